@@ -11,7 +11,7 @@ pub(crate) mod registry;
 
 use std::{
     io,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::{Arc, LazyLock},
     time::Duration,
 };
@@ -27,7 +27,7 @@ use hyper::{
 };
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use network::stream::Stream;
-use security::{http::AllowedCredentials, principal::Principal, tls};
+use security::{principal::Principal, tls};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, watch},
@@ -80,9 +80,13 @@ pub(crate) struct Endpoint(pub(crate) TcpListener);
 pub(crate) struct Access {
     /// `None`: connections are not encrypted.
     pub tls: Option<Arc<tls::Server>>,
-    /// The credentials that a scrape needs. Probes need none.
-    pub readers: AllowedCredentials,
+    /// The clients that may scrape. Probes are open to all.
+    pub readers: monitoring::Readers,
 }
+
+/// The address of this machine that a request has arrived at. Every request has it as an extension.
+#[derive(Clone, Copy)]
+struct LocalAddress(IpAddr);
 
 struct Connection {
     task: AbortHandle,
@@ -186,13 +190,14 @@ async fn serve(
     requested: watch::Sender<Option<Instant>>,
 ) -> io::Result<()> {
     socket.set_nodelay(true)?;
+    let local = socket.local_addr()?;
     // A request of Kafka's protocol begins with its size, and no request of HTTP or TLS with a zero.
     let mut first = [1];
     socket.peek(&mut first).await?;
     if first == [0] && MISTAKES.should_log(&address.ip().to_string()) {
         tracing::info!(
             peer = %address,
-            port = socket.local_addr()?.port(),
+            port = local.port(),
             "a Kafka client has reached a port for HTTP by mistake: check its bootstrap servers, and advertised.listeners"
         );
     }
@@ -208,6 +213,7 @@ async fn serve(
     let service = service_fn(|mut request: Request<_>| {
         requested.send_replace(Some(Instant::now()));
         request.extensions_mut().insert(visitor.clone());
+        request.extensions_mut().insert(LocalAddress(local.ip().to_canonical()));
         routes.call(request)
     });
     let connection = http1::Builder::new()
@@ -224,13 +230,15 @@ async fn serve(
 
 #[cfg(test)]
 mod tests {
+    use security::http::AllowedCredentials;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 
     #[tokio::test]
     async fn only_a_get_of_a_probe_needs_no_credentials() {
-        let readers = AllowedCredentials::new(None, Some("t0ken"));
+        let credentials = AllowedCredentials::new(None, Some("t0ken"));
+        let readers = monitoring::Readers { credentials, open_at: None };
         let late = |_| async { Err("late".to_owned()) };
         let address = start(monitoring::routes(Arc::default(), readers, late)).await;
         let token = "Authorization: Bearer t0ken\r\n";

@@ -160,6 +160,7 @@ async fn run(mut config: Config) -> Exit {
                 StartError::Host { .. }
                 | StartError::Certificates(_)
                 | StartError::Keys { .. }
+                | StartError::UnenforcedAcls(_)
                 | StartError::Tiering(_) => Exit::Configuration,
                 StartError::Failed(why) => exit_after(&why),
                 StartError::Controller(Error::Stopped) => Exit::Failed,

@@ -185,10 +185,15 @@ fn every_api_is_served_in_the_versions_it_was_served_in() {
 #[test]
 fn every_configuration_key_is_known() {
     let shown = sordini(&["config"]);
-    let known: BTreeSet<&str> = shown.lines().filter_map(|line| line.split('=').next()).collect();
-    for key in lines("config-keys.txt") {
-        assert!(known.contains(&*key), "{key}");
+    let known: BTreeSet<&str> = shown.lines().filter_map(key_of).collect();
+    for line in lines("config-keys.txt") {
+        assert!(key_of(&line).is_some_and(|key| known.contains(key)), "{line}");
     }
+}
+
+/// A key without a value is shown as a comment.
+fn key_of(line: &str) -> Option<&str> {
+    line.trim_start_matches("# ").split(['=', ' ']).next()
 }
 
 #[test]

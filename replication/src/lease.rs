@@ -66,7 +66,7 @@ impl Lease {
     }
 
     /// Extends a valid lease as if the controller had heard from this broker at `at`. The caller knows that the broker was not replaced by
-    /// then: no majority of the controllers ran, or none could decide without this node's knowledge. The next active controller gives every
+    /// then, because no majority of the controllers could decide without this node's knowledge. The next active controller gives every
     /// broker a whole session.
     pub fn extend(&mut self, at: i64, now: i64) {
         if self.check_valid(now) {

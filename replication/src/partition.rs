@@ -48,7 +48,7 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, Guard};
-use cluster::NO_LEADER;
+use cluster::{MinIsr, NO_LEADER};
 use network::clock;
 use storage::{
     config::LogSettings,
@@ -103,7 +103,9 @@ impl std::fmt::Display for PartitionName {
 pub struct PartitionSettings {
     pub log: LogSettings,
     pub rules: AdmissionRules,
-    pub min_insync_replicas: usize,
+    pub min_isr: MinIsr,
+    /// A write with `acks=all` is synced if no other replica is in sync.
+    pub flushes_single_replica: bool,
 }
 
 /// A partition's log, and the log directory that holds it.
@@ -186,6 +188,11 @@ impl Partition {
 
     pub fn leadership(&self) -> Guard<Arc<Leadership>> {
         self.leadership.get()
+    }
+
+    /// Returns the time since this broker learned of the current leader epoch.
+    pub fn leader_epoch_age_ms(&self) -> i64 {
+        self.leadership.epoch_age_ms()
     }
 
     pub fn high_watermark(&self) -> i64 {
@@ -374,7 +381,7 @@ impl Partition {
         let was_in_isr = before.isr.contains(&node_id);
         let is_in_isr = after.isr.contains(&node_id);
         if was_in_isr && !is_in_isr {
-            self.hold_if_tiered(false);
+            self.hold_if_tiered();
         } else if !was_in_isr && is_in_isr && after.leader != node_id {
             self.tiered_end.confirm();
         }
@@ -399,12 +406,17 @@ impl Partition {
     fn apply_settings(&self, role: &mut RoleGuard<'_>, settings: &PartitionSettings) {
         self.rules.store(Arc::new(settings.rules.clone()));
         let is_mirrored = self.is_mirroring();
-        self.log().set_settings(LogSettings { is_mirrored, ..settings.log.clone() });
+        let is_flushed_on_demand = self.log().settings().is_flushed_on_demand;
+        self.log().set_settings(LogSettings {
+            is_mirrored,
+            is_flushed_on_demand,
+            ..settings.log.clone()
+        });
         if settings.log.tiering.is_none() {
             self.tiered_end.confirm();
         }
-        self.flush_policy.set(settings.log.flush_messages);
-        self.leadership.set_min_isr(settings.min_insync_replicas);
+        self.flush_policy.set(settings);
+        self.leadership.set_min_isr(settings.min_isr.of_replicas(self.leadership().replicas.len()));
         self.advance_watermarks(role);
         // The end of tiering releases a log that was held.
         self.seal_as_leader(role, clock::now());
@@ -602,7 +614,8 @@ pub(crate) mod tests {
         partition.set_settings(&PartitionSettings {
             log: LogSettings { flush_messages: 1, ..LogSettings::default() },
             rules: AdmissionRules::clone(&partition.rules()),
-            min_insync_replicas: 1,
+            min_isr: MinIsr::Fixed(1),
+            flushes_single_replica: false,
         });
         assert_eq!(partition.log().flushed_offset(), 1);
 

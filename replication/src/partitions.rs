@@ -1093,11 +1093,7 @@ mod tests {
     }
 
     fn partitions(dir: &std::path::Path) -> Partitions {
-        let min_isr = |overrides: &BTreeMap<String, String>| {
-            let value = overrides.get("min.insync.replicas");
-            value.map_or(1, |value| value.parse().expect("a number"))
-        };
-        let settings_of = move |overrides: &BTreeMap<String, String>| PartitionSettings {
+        let settings_of = |_: &BTreeMap<String, String>| PartitionSettings {
             log: LogSettings::default(),
             rules: AdmissionRules {
                 max_message_bytes: 1 << 20,
@@ -1109,7 +1105,8 @@ mod tests {
                 keys_required: false,
                 schema_validation: Default::default(),
             },
-            min_insync_replicas: min_isr(overrides),
+            min_isr: cluster::MinIsr::Fixed(1),
+            flushes_single_replica: false,
         };
         let settings = FetcherSettings {
             node_id: NODE,

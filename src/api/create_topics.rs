@@ -211,7 +211,14 @@ fn described(
             .with_replication_factor(-1)
             .with_configs(None);
     }
-    let configs = broker.config().describe_topic(&created.configs).into_iter().map(|config| {
+    let config = broker.config();
+    let default = || broker.image().default_min_isr(config.node_id, config.static_min_isr());
+    let min_isr = cluster::MinIsr::set_in(&created.configs).unwrap_or_else(default);
+    let min_isr = min_isr.of_replicas(usize::try_from(created.replication_factor).unwrap_or(0));
+    let configs = config.describe_topic(&created.configs).into_iter().map(|mut config| {
+        if config.name == cluster::min_isr::KEY {
+            config.value = Some(min_isr.to_string());
+        }
         CreatableTopicConfigs::default()
             .with_name(config.name.into())
             .with_value(config.value.map(StrBytes::from))

@@ -13,10 +13,10 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use cluster::{ClusterImage, ResourceKind};
+use cluster::{ClusterImage, ResourceKind, min_isr};
 use config::{Config, Entry, Kind};
 use controller::{
-    decisions::topics,
+    decisions::{placement, topics},
     error::{Reason, Refusal},
 };
 use host::request::{Context, Error};
@@ -192,13 +192,17 @@ fn describe(
                 let why = format!("Topic name is invalid: {why}");
                 return Err(Refusal::new(Reason::InvalidTopic, why).into());
             }
-            image.topic(name).ok_or(Error::UnknownTopicOrPartition)?;
-            return Ok(describe_topic(overrides(ResourceKind::Topic)));
+            let topic = image.topic(name).ok_or(Error::UnknownTopicOrPartition)?;
+            let mut results = describe_topic(overrides(ResourceKind::Topic));
+            if let Some(first) = topic.partitions.values().next() {
+                show(&mut results, min_isr::KEY, config.min_isr(image, name).of_partition(first));
+            }
+            return Ok(results);
         }
         BROKER if name.is_empty() => config.describe_broker_defaults(),
         BROKER => {
             check_is_this_broker(node_id, name, &format!("{node_id} or empty string,"))?;
-            config.describe_broker()
+            return Ok(describe_broker(image, config));
         }
         BROKER_LOGGER if name.is_empty() => return Err(invalid("Broker id must not be empty")),
         BROKER_LOGGER => {
@@ -214,6 +218,23 @@ fn describe(
         _ => return Err(Error::UnknownResourceType),
     };
     Ok(results_of(entries))
+}
+
+/// Two defaults depend on the size of the cluster. They are shown as a new topic would get them.
+fn describe_broker(image: &ClusterImage, config: &Config) -> Vec<DescribeConfigsResourceResult> {
+    let mut results = results_of(config.describe_broker());
+    let factor = config.chosen_replication_factor();
+    let factor = factor.unwrap_or_else(|| placement::automatic_factor(image));
+    let min_isr = image.default_min_isr(config.node_id, config.static_min_isr());
+    show(&mut results, "default.replication.factor", factor);
+    show(&mut results, min_isr::KEY, min_isr.of_replicas(usize::try_from(factor).unwrap_or(0)));
+    results
+}
+
+fn show(results: &mut [DescribeConfigsResourceResult], name: &str, value: impl ToString) {
+    if let Some(result) = results.iter_mut().find(|it| &*it.name == name) {
+        result.value = Some(value.to_string().into());
+    }
 }
 
 fn check_is_this_broker(node_id: i32, name: &str, expected: &str) -> Result<(), Error> {

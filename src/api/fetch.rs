@@ -115,7 +115,7 @@ pub(crate) struct DelayedFetch {
     held_memory: HeldMemory,
     version: i16,
     listener: Arc<str>,
-    /// The client's quota usage. Followers have none, because client quotas do not apply to them.
+    /// The client's quota usage. A follower with a node's principal has none.
     usage: Option<Arc<QuotaUsage>>,
 }
 
@@ -150,7 +150,7 @@ pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> F
         held_memory: HeldMemory::default(),
         version: ctx.version,
         listener: Arc::clone(&ctx.listener),
-        usage: ctx.usage.clone().filter(|_| client.follower.is_none()),
+        usage: ctx.usage.clone(),
     };
     fetch.add_partitions(entries);
 

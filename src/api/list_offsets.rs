@@ -16,7 +16,7 @@
 //! LEADER_NOT_AVAILABLE.
 //!
 //! A time that no record has reached is no error, and gets offset -1 and timestamp -1. A partition that a request names twice gets
-//! INVALID_REQUEST.
+//! INVALID_REQUEST. An unknown topic or partition may have just been created, so the request first waits for the newest metadata.
 //!
 //! In a tiered log, -3 looks at the local segments only. A look-up in remote storage ends with REQUEST_TIMED_OUT after the request's
 //! timeout (v10, KIP-1075), or else after `remote.list.offsets.request.timeout.ms`. The look-ups by time of one request run side by
@@ -35,7 +35,10 @@ use kafka_protocol::messages::{
     list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
 };
 use network::run_queue::yield_if_due;
-use replication::partition::{FetchIsolation, Partition};
+use replication::{
+    partition::{FetchIsolation, Partition},
+    partitions::TopicPartitions,
+};
 use security::acl::Operation;
 use storage::log::TimestampOffset;
 use tiering::{Tiering, offset_for_timestamp};
@@ -100,9 +103,10 @@ pub(crate) async fn handle(
     let mut seen: HashMap<_, HashSet<i32, RandomState>> = HashMap::new();
     let mut local: BTreeMap<Option<usize>, Vec<OffsetLookup>> = BTreeMap::new();
     let mut remote = Vec::new();
+    let mut has_newest_metadata = false;
     let mut topics = Vec::with_capacity(req.topics.len());
     for topic in req.topics.into_iter().filter(|it| !it.partitions.is_empty()) {
-        let hosted = broker.partitions().topic(&topic.name);
+        let mut hosted = broker.partitions().topic(&topic.name);
         let seen = seen.entry(topic.name.clone()).or_default();
         seen.reserve(topic.partitions.len());
         let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -111,12 +115,20 @@ pub(crate) async fn handle(
             let place = (topics.len(), partitions.len());
             // The authorizer's log counts each partition.
             let authorized = ctx.access.topic(Operation::DESCRIBE, &topic.name);
-            let partition = match (authorized, &hosted) {
+            let mut partition = match authorized {
                 _ if !seen.insert(index) => Err(Error::DuplicatePartition),
-                (Err(forbidden), _) => Err(forbidden.into()),
-                (Ok(()), None) => Err(Error::UnknownTopicOrPartition),
-                (Ok(()), Some(hosted)) => hosted.get(index).map_err(Error::from),
+                Err(forbidden) => Err(forbidden.into()),
+                Ok(()) => find_partition(hosted.as_deref(), index),
             };
+            if matches!(partition, Err(Error::UnknownTopicOrPartition))
+                && !has_newest_metadata
+                && broker.may_lack_new_topics()
+            {
+                broker.wait_for_newest_metadata(ctx.received_at).await;
+                has_newest_metadata = true;
+                hosted = broker.partitions().topic(&topic.name);
+                partition = find_partition(hosted.as_deref(), index);
+            }
             if isolation == FetchIsolation::ReadCommitted {
                 producer_state::load(broker, ctx.node.is_some(), partition.iter(), ctx.now).await;
             }
@@ -157,6 +169,10 @@ pub(crate) async fn handle(
         find_in_tiers(tiering, ctx, remote, put).await;
     }
     ListOffsetsResponse::default().with_topics(topics)
+}
+
+fn find_partition(topic: Option<&TopicPartitions>, index: i32) -> Result<Arc<Partition>, Error> {
+    Ok(topic.ok_or(Error::UnknownTopicOrPartition)?.get(index)?)
 }
 
 /// Starts no more tasks than there are readers, so that a large request takes turns with fetches.

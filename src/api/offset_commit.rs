@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 use security::acl::Operation;
 
 use super::common::committed_topics::{
-    RequestedTopic, TopicKey, merge_responses, refuse, split_refused,
+    RequestedTopic, TopicKey, flush_consumed, merge_responses, refuse, split_refused,
 };
 use crate::broker::Broker;
 
@@ -43,6 +43,7 @@ pub(crate) async fn handle(
         return OffsetCommitResponse::default().with_topics(topics);
     }
     let named: Vec<RequestedTopic> = known.iter().map(RequestedTopic::new).collect();
+    flush_consumed(broker, &known).await;
     req.topics = known;
     let group_id = req.group_id.clone();
     let commit = ctx.sent(req);

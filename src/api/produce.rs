@@ -16,13 +16,14 @@
 //! The response depends on `acks`:
 //!
 //! - With `acks=all` it waits until the high watermark has passed the batch.
-//! - With `acks=1` it follows the leader's append. A broker that may have lost its leadership without knowing it waits for the high
-//!   watermark too.
+//! - With `acks=1` it follows the leader's append. A broker that is about to stop, or may have lost its leadership without knowing it,
+//!   waits for the high watermark too.
 //! - With `acks=0` there is none. An error closes the connection, as in Apache Kafka, so that the client refreshes its metadata.
 //! - With `flush.messages=1` the response also waits until the batch is on disk. With `acks=0` the next request waits for that.
 //!
-//! Four things can delay the append itself. The request is then a [`PendingAppend`], and holds up only its own connection:
+//! Five things can delay the append itself. The request is then a [`PendingAppend`], and holds up only its own connection:
 //!
+//! - the newest metadata, if a topic or a partition is unknown: see [`new_topics`];
 //! - the [`verification`] of a transaction's first batch in a partition, by the transaction coordinator;
 //! - a [`validation`] that is slow, or waits for the schema registry;
 //! - the removal of deleted files from a disk that is short of [`space`];
@@ -33,6 +34,7 @@
 
 mod append;
 mod handover;
+mod new_topics;
 mod producer_order;
 mod response;
 mod space;
@@ -48,7 +50,7 @@ use activity::connection::Activity;
 use bytes::Bytes;
 use config::TopicChange;
 use coordinators::verification::Verification;
-use host::request::{Context, Error};
+use host::request::{Context, Error, Software};
 use kafka_protocol::{
     messages::{
         ProduceRequest, ProduceResponse, TopicName,
@@ -66,7 +68,7 @@ use security::acl::{Operation, access::Forbidden};
 use storage::producers::AppendOrigin;
 use uuid::Uuid;
 
-use self::validation::RegistryView;
+use self::{new_topics::SecondLookup, validation::RegistryView};
 use super::common::merge::merged;
 use crate::broker::Broker;
 
@@ -79,7 +81,7 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 /// The stage that a Produce has reached when [`start`] returns.
 pub(crate) enum ProduceStage {
     Done(ProduceOutcome),
-    /// Nothing is appended yet: a verification, a slow validation, the removal of deleted files or a handover comes first.
+    /// Nothing is appended yet: new metadata, a verification, a slow validation, the removal of deleted files or a handover comes first.
     Preparing(PendingAppend),
     /// Some appends still wait for replicas or for the disk.
     Waiting(DelayedProduce),
@@ -99,6 +101,8 @@ pub(crate) enum ProduceOutcome {
 /// A request that needs slow work before its append. Other connections must not wait for that work.
 pub(crate) struct PendingAppend {
     request: ResolvedRequest,
+    /// This is set if the request names an unknown topic or partition. The verification is then prepared after the look-up.
+    second_lookup: Option<Box<SecondLookup>>,
     /// The call to the transaction coordinator, if the request needs one.
     verification: Option<Verification>,
 }
@@ -123,6 +127,7 @@ struct ResolvedRequest {
     /// The time at which the request arrived, in ms since the Unix epoch.
     now_ms: i64,
     client_id: Option<StrBytes>,
+    software: Software,
     listener: Arc<str>,
     registry_view: RegistryView,
     /// The last pass of the validation has stopped early, so that other connections get a turn.
@@ -203,9 +208,16 @@ pub(crate) fn start(
         .then_some(TopicError::NoTransactionalId);
 
     let mut request = ResolvedRequest::new(broker, ctx, req, refusal);
-    let verification = transactional_id
-        .filter(|_| refusal.is_none())
-        .and_then(|id| request.prepare_verification(broker, &id));
+    let transactional_id = transactional_id.filter(|_| refusal.is_none());
+    if request.has_unknown_partition() && broker.may_lack_new_topics() {
+        let second_lookup = Some(Box::new(SecondLookup { ctx: ctx.clone(), transactional_id }));
+        return ProduceStage::Preparing(PendingAppend {
+            request,
+            second_lookup,
+            verification: None,
+        });
+    }
+    let verification = transactional_id.and_then(|id| request.prepare_verification(broker, &id));
     if verification.is_none()
         && request.validate_quickly(broker)
         && !request.must_wait_for_space(broker)
@@ -213,7 +225,7 @@ pub(crate) fn start(
     {
         return request.append(broker, activity);
     }
-    ProduceStage::Preparing(PendingAppend { request, verification })
+    ProduceStage::Preparing(PendingAppend { request, second_lookup: None, verification })
 }
 
 impl PendingAppend {
@@ -223,14 +235,17 @@ impl PendingAppend {
         broker: &Broker,
         activity: Option<&Activity>,
     ) -> ProduceOutcome {
-        let mut request = self.request;
-        let is_validated = match self.verification {
-            Some(verification) => {
-                request.verify(broker, verification).await;
-                request.validate_quickly(broker)
-            }
-            None => false,
-        };
+        let Self { mut request, second_lookup, mut verification } = self;
+        let has_tried_validation = second_lookup.is_none() && verification.is_none();
+        if let Some(lookup) = second_lookup {
+            request.resolve_again(broker, &lookup.ctx).await;
+            let transactional_id = lookup.transactional_id.as_ref();
+            verification = transactional_id.and_then(|id| request.prepare_verification(broker, id));
+        }
+        if let Some(verification) = verification {
+            request.verify(broker, verification).await;
+        }
+        let is_validated = !has_tried_validation && request.validate_quickly(broker);
         if !is_validated {
             request.validate_remaining(broker).await;
         }
@@ -309,6 +324,7 @@ impl ResolvedRequest {
             version: ctx.version,
             now_ms: ctx.now,
             client_id: ctx.client_id.clone(),
+            software: ctx.software,
             listener: Arc::clone(&ctx.listener),
             registry_view: RegistryView::Local,
             has_yielded: false,

@@ -27,7 +27,7 @@ use security::acl::Operation;
 use storage::producers::VerificationGuard;
 
 use super::common::committed_topics::{
-    RequestedTopic, TopicKey, merge_responses, refuse, split_refused,
+    RequestedTopic, TopicKey, flush_consumed, merge_responses, refuse, split_refused,
 };
 use crate::broker::Broker;
 
@@ -61,6 +61,7 @@ pub(crate) async fn handle(
     let mut committed = Vec::new();
     if !known.is_empty() {
         let named: Vec<RequestedTopic> = known.iter().map(RequestedTopic::new).collect();
+        flush_consumed(broker, &known).await;
         req.topics = known;
         committed = match commit(broker, ctx, req).await {
             Ok(response) => response.topics,

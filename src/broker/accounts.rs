@@ -1,4 +1,8 @@
 //! The SCRAM accounts and delegation tokens that clients authenticate with.
+//!
+//! A connection is closed when its user has no SCRAM credential left or, if it has used a token, no token. A new password closes nothing.
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use cluster::ClusterImage;
 use config::Sasl;
@@ -12,6 +16,19 @@ use security::{
     },
     token,
 };
+use tracing::info;
+
+use super::Broker;
+
+/// The time from the removal of an account until its connections are closed. A user who has removed itself gets the response meanwhile.
+const CLOSE_DELAY: Duration = Duration::from_secs(1);
+
+/// The account in the metadata without which a connection is closed.
+#[derive(Debug, Clone)]
+pub(crate) enum RequiredAccount {
+    Scram(Principal),
+    TokenOwner(Principal),
+}
 
 /// The identity of a client whose credentials are valid.
 #[derive(Debug)]
@@ -37,6 +54,21 @@ pub(crate) enum Accounts<'a> {
     Metadata(&'a ClusterImage, Option<&'a token::Key>),
     /// The node has no metadata yet. Other controllers meanwhile authenticate with the account that this node uses itself.
     Own(Option<&'a OwnCredentials>),
+}
+
+impl RequiredAccount {
+    pub(crate) fn exists_in(&self, image: &ClusterImage) -> bool {
+        self.exists(image, |owner| image.tokens().values().any(|token| token.owner == owner))
+    }
+
+    fn exists(&self, image: &ClusterImage, has_token: impl FnOnce(&str) -> bool) -> bool {
+        match self {
+            Self::Scram(user) => scram::Hash::ALL.iter().any(|hash| {
+                image.credentials().contains_key(&(user.name().to_owned(), hash.code()))
+            }),
+            Self::TokenOwner(owner) => has_token(owner.as_str()),
+        }
+    }
 }
 
 impl<'a> Accounts<'a> {
@@ -108,5 +140,35 @@ impl<'a> Accounts<'a> {
         let iterations = usual.and_then(|(_, account)| u32::try_from(account.iterations).ok());
         let iterations = iterations.unwrap_or(*scram::ITERATIONS.start());
         Credential::decoy(hash, user, secret.as_bytes(), iterations)
+    }
+}
+
+/// Closes the connections of removed accounts. Never returns while the node has metadata.
+pub(crate) async fn close_connections_of_removed(broker: Arc<Broker>) {
+    let mut images = broker.router().watch_image();
+    let mut before = Arc::clone(&images.borrow_and_update());
+    while images.changed().await.is_ok() {
+        let mut image = Arc::clone(&images.borrow_and_update());
+        if has_removals(&before, &image) {
+            tokio::time::sleep(CLOSE_DELAY).await;
+            image = Arc::clone(&images.borrow_and_update());
+            close_connections(&broker, &image);
+        }
+        before = image;
+    }
+}
+
+fn has_removals(before: &ClusterImage, after: &ClusterImage) -> bool {
+    let mut credentials = after.credentials().changes_since(before.credentials(), |_, _| true);
+    let mut tokens = after.tokens().changes_since(before.tokens(), |_, _| true);
+    credentials.any(|(_, _, new)| new.is_none()) || tokens.any(|(_, _, new)| new.is_none())
+}
+
+fn close_connections(broker: &Broker, image: &ClusterImage) {
+    let owners: HashSet<&str> = image.tokens().values().map(|it| it.owner.as_str()).collect();
+    let is_removed = |it: &RequiredAccount| !it.exists(image, |owner| owners.contains(owner));
+    let count = broker.connections.abort_accounts(is_removed);
+    if 0 < count {
+        info!(count, "closed the connections of removed accounts and delegation tokens");
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use balancer::Mode;
-use cluster::{ClusterImage, ResourceKind};
+use cluster::{ClusterImage, MinIsr, ResourceKind, min_isr};
 use config::{CORDONED_LOG_DIRS, Config, ConfigRefusal, IgnoredValue};
 use host::{controller::warnings, process::lock};
 use tracing::{error, warn};
@@ -21,19 +21,26 @@ pub(super) struct Overrides {
 }
 
 impl Overrides {
-    fn of(image: &ClusterImage, node_id: i32) -> Self {
+    fn of(image: &ClusterImage, config: &Config) -> Self {
         let of = |name: &str| {
             let found = image.config(ResourceKind::Broker, name);
             found.map(|overrides| BTreeMap::clone(overrides)).unwrap_or_default()
         };
-        Self { all: of(""), own: of(&node_id.to_string()) }
+        let mut all = of("");
+        // This node's file may raise the value that the controller has copied from its own.
+        if let Some(stored) = all.get_mut(min_isr::KEY)
+            && let MinIsr::Fixed(count) = image.cluster_min_isr(config.static_min_isr())
+        {
+            *stored = count.to_string();
+        }
+        Self { all, own: of(&config.node_id.to_string()) }
     }
 }
 
 impl Broker {
     /// Puts the overrides of `image` in force, if they have changed.
     pub(super) fn reconfigure(&self, image: &ClusterImage) {
-        let overrides = Overrides::of(image, self.node_id());
+        let overrides = Overrides::of(image, self.fixed_config());
         let mut applied = lock(&self.overrides);
         if *applied == overrides {
             return;
@@ -62,7 +69,7 @@ impl Broker {
         *applied = overrides;
     }
 
-    /// Enabling eligible leader replicas gives a running broker the value of the controller's file. A start has a warning of its own.
+    /// An operator's value for all brokers replaces a higher one in this broker's file. A start has a warning of its own.
     fn warn_of_lower_min_isr(&self, before: &Config) {
         let warning =
             |config: &Config| warnings::of_overridden_min_isr(self.fixed_config(), config);
@@ -81,7 +88,7 @@ impl Broker {
         changes: impl Iterator<Item = (&'a str, Option<String>)>,
     ) -> Result<(), ConfigRefusal> {
         let image = self.image();
-        let Overrides { all, mut own } = Overrides::of(&image, self.node_id());
+        let Overrides { all, mut own } = Overrides::of(&image, self.fixed_config());
         let (_, known) = self.fixed_config().following(&all, &own);
         let mut is_only_cordon = true;
         for (key, value) in changes {

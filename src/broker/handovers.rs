@@ -2,7 +2,11 @@
 //!
 //! Producers with `acks=1` wait meanwhile, so each step has a timeout. After any failure the partitions take writes again.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use cluster::ClusterImage;
@@ -20,6 +24,9 @@ use super::Broker;
 
 /// No event signals a follower's progress while the high watermark stands still, so a drain polls at this interval.
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(1);
+
+/// A drain that is not complete after this time is reported in part, so that one slow partition does not keep the others here.
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The timeout of each request about handovers. The controller may wait for other leaders before it decides, and must then commit the
 /// decision.
@@ -49,13 +56,18 @@ pub(crate) async fn run(broker: &Broker) {
     }
 }
 
+/// Returns the offset of the active controller's metadata, which it adds to its response to any report. Apache Kafka's does not.
+pub(super) async fn controller_offset(broker: &Broker) -> Option<i64> {
+    Some(report_drained(broker, &PartitionIds::new()).await?.metadata_offset)
+}
+
 /// Holds and drains the partitions that the controller names, until it names none.
 async fn hand_over(broker: &Broker) {
     let mut handovers: BTreeMap<(Uuid, i32), Handover> = BTreeMap::new();
     let mut drained = PartitionIds::new();
     while let Ok(Some(pending)) = timeout(DECISION_TIMEOUT, report_drained(broker, &drained)).await
     {
-        if !drained.is_subset(&pending.partitions) {
+        if handovers.keys().any(|id| !pending.partitions.contains(id)) {
             // A write that went ahead now would be acknowledged by a leader that has been replaced.
             let applied = broker.partitions().wait_for_metadata_offset(pending.metadata_offset);
             let _ = timeout(TIMEOUT, applied).await;
@@ -64,15 +76,17 @@ async fn hand_over(broker: &Broker) {
         if pending.partitions.is_empty() {
             return;
         }
-        for &(topic_id, index) in pending.partitions.difference(&drained) {
-            let topic = broker.partitions().topic_by_id(topic_id);
-            if let Some(partition) = topic.and_then(|topic| topic.get(index).ok()) {
-                handovers.insert((topic_id, index), Handover::begin(partition));
+        for &(topic_id, index) in &pending.partitions {
+            if let Entry::Vacant(entry) = handovers.entry((topic_id, index))
+                && let Some(topic) = broker.partitions().topic_by_id(topic_id)
+                && let Ok(partition) = topic.get(index)
+            {
+                entry.insert(Handover::begin(partition));
             }
         }
-        // By this timeout the controller has stopped waiting, and has logged that.
-        let _ = timeout(TIMEOUT, drain(Vec::from_iter(handovers.values()))).await;
+        let _ = timeout(REPORT_INTERVAL, drain(Vec::from_iter(handovers.values()))).await;
         drained = pending.partitions;
+        drained.retain(|id| handovers.get(id).is_none_or(Handover::is_drained));
     }
 }
 

@@ -7,6 +7,7 @@
 //! A node that is the whole quorum lives as long as its controller: it unfences itself, and sends no
 //! heartbeats.
 
+mod barrier;
 mod departures;
 mod reports;
 mod shutdown;
@@ -46,7 +47,7 @@ use storage::directory::Directory;
 use tokio::sync::Semaphore;
 use tracing::warn;
 
-use self::{departures::Departures, witness::Witness};
+use self::{barrier::MetadataBarrier, departures::Departures, witness::Witness};
 use super::{Broker, STOPPING};
 
 /// The heartbeat interval of a broker that is catching up or shutting down.
@@ -65,6 +66,9 @@ const LEASE_CHECK_MAX: Duration = Duration::from_millis(500);
 pub(super) struct Membership {
     witness: Witness,
     pub(super) departures: Departures,
+    barrier: MetadataBarrier,
+    /// See [`Broker::is_leaving`].
+    is_leaving: AtomicBool,
     /// The heartbeats request a controlled shutdown. The broker still serves.
     wants_shutdown: AtomicBool,
     /// The heartbeats request that this broker stay unfenced during its shutdown.
@@ -78,6 +82,8 @@ impl Membership {
         Self {
             witness: Witness::new(host.node_id(), security, Arc::clone(host.contact())),
             departures: Departures::default(),
+            barrier: MetadataBarrier::default(),
+            is_leaving: AtomicBool::new(false),
             wants_shutdown: AtomicBool::new(false),
             redirects_clients: AtomicBool::new(false),
             deleting: Arc::new(Semaphore::new(1)),
@@ -117,7 +123,7 @@ impl Broker {
     /// A broker stays ready without an active controller. It still serves its partitions then, and an outage of the controllers
     /// must not take all brokers out of a load balancer.
     pub(crate) fn readiness(&self) -> Result<(), &'static str> {
-        if self.is_stopping() || self.membership.wants_shutdown.load(Relaxed) {
+        if self.is_stopping() || self.is_leaving() {
             return Err(STOPPING);
         }
         if self.disks().all_directories().any(|it| it.is_hung()) {
@@ -396,8 +402,8 @@ impl Broker {
         }
     }
 
-    /// Extends the lease while no other leader can be elected without this node's knowing: it is part of every majority of the
-    /// controllers, or a majority is down. Only a node that is a controller can tell.
+    /// Extends the lease while no other leader can be elected without this node's knowing, because it is part of every majority of the
+    /// controllers. Refused connections do not prove that the other controllers are down, because a firewall refuses them too.
     async fn extend_lease_without_controllers(&self) -> ! {
         let Some(controller) = self.link().own() else { std::future::pending().await };
         loop {
@@ -405,9 +411,7 @@ impl Broker {
             let sent = clock::steady_now();
             if self.may_be_replaced() {
                 tokio::time::sleep(LEASE_CHECK_MAX).await;
-            } else if controller.decisions().voters().knows_all_decisions()
-                || controller.has_lost_majority().await
-            {
+            } else if controller.decisions().voters().knows_all_decisions() {
                 self.contact().with_lease(|lease| lease.extend(sent, clock::steady_now()));
             }
         }

@@ -62,7 +62,8 @@ impl Broker {
         let config_of = {
             let config = Arc::clone(&parts.config);
             move |overrides: &BTreeMap<String, String>| {
-                partition_settings(config.load().topic_settings(overrides))
+                let config = config.load();
+                partition_settings(config.topic_settings(overrides), config.static_min_isr())
             }
         };
         let epoch = Arc::new(AtomicI64::new(-1));
@@ -111,7 +112,10 @@ impl Broker {
 }
 
 /// The part of a topic's configuration that partitions need.
-fn partition_settings(config: TopicSettings) -> partition::PartitionSettings {
+fn partition_settings(
+    config: TopicSettings,
+    min_isr: cluster::MinIsr,
+) -> partition::PartitionSettings {
     partition::PartitionSettings {
         rules: replication::admission::AdmissionRules {
             max_message_bytes: config.max_message_bytes,
@@ -126,7 +130,8 @@ fn partition_settings(config: TopicSettings) -> partition::PartitionSettings {
             keys_required: config.log.compact,
             schema_validation: config.schema_validation,
         },
-        min_insync_replicas: config.min_insync_replicas,
+        min_isr,
+        flushes_single_replica: config.flushes_single_replica,
         log: config.log,
     }
 }

@@ -1,9 +1,9 @@
 //! The routes for monitoring: `/metrics` for Prometheus, and the probes, which need no credentials.
 
-use std::{sync::Arc, time::Instant};
+use std::{net::IpAddr, sync::Arc, time::Instant};
 
 use axum::{
-    Router,
+    Extension, Router,
     body::Body,
     extract::{Request, State},
     http::{HeaderValue, Method, StatusCode, header},
@@ -12,13 +12,14 @@ use axum::{
     routing::get,
 };
 use bytes::Bytes;
+use console::node::Visitor;
 use futures_util::stream;
 use host::metrics::Metrics;
 use network::task;
 use security::http::AllowedCredentials;
 use tokio::sync::Semaphore;
 
-use super::with_permit;
+use super::{LocalAddress, with_permit};
 
 const LIVE: &str = "/health/live";
 
@@ -44,10 +45,18 @@ pub(crate) enum Probe {
     Restart,
 }
 
+/// The clients that may read the metrics. The default admits all.
+#[derive(Debug, Default)]
+pub(crate) struct Readers {
+    pub(crate) credentials: AllowedCredentials,
+    /// The addresses of this machine at which other machines are admitted. `None` stands for all, as an unspecified address does.
+    pub(crate) open_at: Option<Vec<IpAddr>>,
+}
+
 /// The error of `check` is one line that says why the probe fails.
 pub(crate) fn routes<F: Future<Output = Result<(), String>> + Send>(
     metrics: Arc<Metrics>,
-    readers: AllowedCredentials,
+    readers: Readers,
     check: impl Fn(Probe) -> F + Clone + Send + Sync + 'static,
 ) -> Router {
     let mut router = Router::new();
@@ -67,9 +76,20 @@ pub(crate) fn routes<F: Future<Output = Result<(), String>> + Send>(
         .with_state((metrics, Arc::new(Semaphore::new(SCRAPES_MAX))))
 }
 
+impl Readers {
+    fn admits_peer(&self, peer: IpAddr, local: IpAddr) -> bool {
+        let is_open = |it: &IpAddr| it.is_unspecified() || it.to_canonical() == local;
+        peer.is_loopback()
+            || peer == local
+            || self.open_at.as_ref().is_none_or(|it| it.iter().any(is_open))
+    }
+}
+
 /// Passes on only GET requests, and without credentials only those for a probe.
 async fn authenticate(
-    readers: State<Arc<AllowedCredentials>>,
+    readers: State<Arc<Readers>>,
+    Extension(visitor): Extension<Visitor>,
+    Extension(LocalAddress(local)): Extension<LocalAddress>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -78,7 +98,12 @@ async fn authenticate(
     let is_probe = is_get && (path == LIVE || PROBES.iter().any(|(_, it, _)| path == *it));
     let credentials = request.headers().get(header::AUTHORIZATION);
     let credentials = credentials.map_or(&[][..], HeaderValue::as_bytes);
-    let mut response = if !is_probe && !readers.admits(&[b"Authorization:", credentials].concat()) {
+    let head = [b"Authorization:", credentials].concat();
+    let mut response = if !is_probe && !readers.admits_peer(visitor.address.ip(), local) {
+        let text = "the metrics are closed to other machines, as the Kafka listeners are. To open them, set sordini.metrics.listener, \
+                    sordini.metrics.bearer.token or sordini.metrics.basic.auth\n";
+        (StatusCode::FORBIDDEN, text).into_response()
+    } else if !is_probe && !readers.credentials.admits(&head) {
         let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"metrics\"")];
         let text = "a password or a token is needed\n";
         (StatusCode::UNAUTHORIZED, challenge, text).into_response()
@@ -112,6 +137,23 @@ async fn scrape(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn another_machine_reads_only_at_an_open_address() {
+        let ip = |text: &str| text.parse::<IpAddr>().unwrap();
+        for (open_at, peer, is_admitted) in [
+            (&[][..], "127.0.0.1", true),
+            (&[], "192.0.2.1", true),
+            (&[], "192.0.2.2", false),
+            (&["127.0.0.1", "198.51.100.1"], "192.0.2.2", false),
+            (&["192.0.2.1"], "192.0.2.2", true),
+            (&["::"], "192.0.2.2", true),
+        ] {
+            let open_at = Some(open_at.iter().copied().map(ip).collect());
+            let readers = Readers { open_at, ..Readers::default() };
+            assert_eq!(readers.admits_peer(ip(peer), ip("192.0.2.1")), is_admitted, "{readers:?}");
+        }
+    }
 
     #[tokio::test]
     async fn a_scrape_holds_its_permit_until_its_body_is_dropped() {

@@ -23,7 +23,7 @@ use tokio::{
 };
 use tracing::{error, warn};
 
-use crate::broker::{Broker, cleaner, handovers, isr};
+use crate::broker::{Broker, accounts, cleaner, handovers, isr};
 
 /// The interval between checks for an expired `flush.ms` and for deleted files that may be removed.
 const TICK: Duration = Duration::from_secs(1);
@@ -82,6 +82,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         every(broker, config.log_flush_start_offset_checkpoint_interval, |broker| {
             checkpoint(broker, Directory::checkpoint_start_offsets)
         }),
+        broker.spawn_until_stop(accounts::close_connections_of_removed),
     ]
 }
 
@@ -231,14 +232,14 @@ fn every(broker: &Arc<Broker>, period: Duration, work: fn(&Broker)) -> JoinHandl
     })
 }
 
-/// Flushes the logs that have unflushed records older than `flush.ms`, and removes the files of deleted topics and segments after
+/// Flushes the logs whose flush is due or was demanded, and removes the files of deleted topics and segments after
 /// `file.delete.delay.ms`.
 fn finish_pending(broker: &Broker) {
     let now = clock::now();
     let mut pending = Vec::new();
     for directory in broker.partitions().responsive_directories() {
         let logs = directory.pending_logs();
-        flush(broker, directory, logs.iter().filter(|it| it.flush_due(now)));
+        flush(broker, directory, logs.iter().filter(|it| it.flush_due(now) || it.awaits_flush()));
         pending.extend(logs);
     }
     let now = clock::now();

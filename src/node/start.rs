@@ -22,7 +22,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use cluster::Endpoint;
+use cluster::{Endpoint, MinIsr, min_isr};
 use config::{Config, Users, features};
 use controller::{
     active::{Controller, ControllerConfig},
@@ -128,7 +128,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     let health = Health::shown_in(&metrics);
     let stopping = watch::Sender::new(false);
     let metrics_address = endpoint.as_ref().and_then(|it| it.address().ok());
-    let access = metrics_access(&config, &certificates);
+    let access = metrics_access(&config, &certificates, &listeners);
     let scrapes = endpoint.map(|it| serve_metrics(it, access, &metrics, &health, &stopping));
     let shared_config = Arc::new(ArcSwap::from_pointee(config.clone()));
     let reloads = Arc::clone(&certificates);
@@ -302,9 +302,12 @@ async fn join_cluster(
         if let Some(member) = &member {
             member.wait_for_voters(broker).await;
         }
+        check_acls_are_enforced(broker)?;
         broker.register(registration(broker, endpoints)).await??;
         tasks.push(send_heartbeats(broker));
         broker.is_registered().await;
+        // The metadata is known to be recent only now. The first check spares the cluster a registration.
+        check_acls_are_enforced(broker)?;
     }
     health.enter(Phase::Recovery);
     tasks.extend(background::start(broker).await);
@@ -320,6 +323,15 @@ async fn join_cluster(
         if !broker.fixed_config().first_topics.is_empty() {
             tasks.push(task::spawn(Arc::clone(broker).create_first_topics()));
         }
+    }
+    Ok(())
+}
+
+/// A broker ignores the ACLs of its cluster only if the operator has set the authorizer to the empty string.
+fn check_acls_are_enforced(broker: &Broker) -> Result<(), StartError> {
+    let count = broker.image().acls.len();
+    if 0 < count && !broker.fixed_config().is_set(error::AUTHORIZER) {
+        return Err(StartError::UnenforcedAcls(count));
     }
     Ok(())
 }
@@ -340,6 +352,9 @@ fn registration(broker: &Broker, endpoints: Vec<Endpoint>) -> Registration {
     features.insert(balancer::load::FEATURE.to_owned(), (0, 1));
     features.insert(handovers::FEATURE.to_owned(), (0, 1));
     features.insert(cluster::mirrors::FEATURE.to_owned(), (0, 1));
+    if config.static_min_isr() != MinIsr::Fixed(1) {
+        features.insert(min_isr::FEATURE.to_owned(), (0, 1));
+    }
     if directories.iter().any(|it| it.ignores_case()) {
         features.insert(topics::IGNORES_CASE.to_owned(), (0, 1));
     }
@@ -530,12 +545,13 @@ fn controller_config(
         snapshot_bytes: config.metadata_log_max_record_bytes_between_snapshots,
         snapshot_interval_ms: millis(config.metadata_log_max_snapshot_interval),
         endpoints,
+        is_broker: config.is_broker,
         supported_features: features::supported(),
         features: features::initial(),
         accounts: accounts.collect(),
         defaults: Defaults {
             partition_count: config.num_partitions,
-            replication_factor: config.default_replication_factor,
+            replication_factor: config.chosen_replication_factor(),
         },
         rules: Arc::new(ConfigValidator::new(shared)),
     }

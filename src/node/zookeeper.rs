@@ -78,17 +78,10 @@ impl Member {
         let home = config.metadata_log_dir.clone();
         if zookeeper.is_secured {
             let why = "the settings require TLS there, or ACLs without a password, which is not supported";
-            let is_new = !has_metadata(disk, &home)?;
-            let sign = if is_new || zookeeper.needs_several.is_some() {
-                discovery::sign_of_others(zookeeper.clone()).await
-            } else {
-                None
-            };
-            discovery::start_alone(&zookeeper, why, sign)?;
-            if is_new {
-                config.cluster_id =
-                    config.chosen_cluster_id().or(Some(new_cluster_id(disk, config)?));
+            if !has_metadata(disk, &home)? || !config.may_be_whole_cluster() {
+                return Err(discovery::unusable(&zookeeper, why));
             }
+            warn!("this broker stays a cluster of its own, because it cannot use ZooKeeper: {why}");
             return Ok(None);
         }
         let node_id = if zookeeper.generates_id {
@@ -223,6 +216,7 @@ impl Member {
             id: node_id,
             entry: self.entry.clone(),
             own_ports: own_ports.chain(config.metrics_listener.map(|it| it.port())).collect(),
+            may_be_whole_cluster: config.may_be_whole_cluster(),
             history: if has_had_peers {
                 History::Member(membership.map(|it| it.incarnation))
             } else {

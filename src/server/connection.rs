@@ -20,6 +20,7 @@ mod close_mode;
 mod memory;
 mod multiplexer;
 mod nodes;
+mod principal;
 mod responses;
 
 use std::{
@@ -68,10 +69,7 @@ use super::{
     reply::DispatchOutcome,
     voters,
 };
-use crate::{
-    api::fetch,
-    broker::{Broker, accounts::Accounts, budget::TICK},
-};
+use crate::broker::{Broker, accounts::Accounts, budget::TICK};
 
 /// The most responses that may be pending on a connection, such as those of Produce requests that wait for replicas. At this limit the
 /// connection stops reading. Clients keep five requests in flight by default, and may be configured for more.
@@ -126,6 +124,8 @@ pub(super) struct Connection {
     /// The component of another node, such as a fetcher, that the client id claims to be. The claim counts only if the principal has
     /// CLUSTER_ACTION.
     claimed_node: Option<NodeClient>,
+    /// Whether the principal is a node's. `None` until the peer first looks like a node.
+    has_node_principal: Option<bool>,
     software: Software,
     /// Counts the connection in the metrics of its client's software. It is set when the client first names that software.
     software_token: OnceLock<SoftwareToken>,
@@ -177,6 +177,7 @@ impl Connection {
             session: None,
             client_id: None,
             claimed_node: None,
+            has_node_principal: None,
             software: Software::default(),
             software_token: OnceLock::new(),
             read_at: Instant::now(),
@@ -256,7 +257,7 @@ impl Connection {
                 self.activity.set_principal(&self.principal);
                 let session = SaslSession::new(Arc::clone(&sasl), client.user);
                 self.session = Some(Box::new(session));
-                true
+                self.require_account()
             }
             Err(err) => {
                 match err {
@@ -542,7 +543,11 @@ impl Connection {
             self.activity.record_invalid_request(&reason);
             return Err(CloseReason::ByBroker(reason));
         }
-        let ctx = self.request_context(api_key, request.header.version, size);
+        let is_follower_fetch = self.is_follower_fetch(&request);
+        if self.has_node_principal.is_none() && (self.claimed_node.is_some() || is_follower_fetch) {
+            Box::pin(self.classify_principal(api_key)).await;
+        }
+        let ctx = self.request_context(api_key, request.header.version, size, is_follower_fetch);
         if !self.is_admitted {
             self.admit(ctx.node)?;
         }
@@ -552,12 +557,7 @@ impl Connection {
             api_key: request.header.api_key,
             version: ctx.version,
             size,
-            is_follower_fetch: match &request.body {
-                RequestBody::Codec(RequestKind::Fetch(fetch)) => {
-                    self.role == Role::Controller || fetch::is_from_follower(ctx.version, fetch)
-                }
-                _ => false,
-            },
+            is_follower_fetch,
             grant: grant.map(|grant| self.memory.hold_grant(grant)),
             read_at: self.read_at,
             handler_started_at: ctx.received_at,

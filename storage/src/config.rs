@@ -39,6 +39,8 @@ pub struct LogSettings {
     pub tiering: Option<Tiering>,
     /// The log only copies one of another cluster. No producer can retry here, so only those with an open transaction are remembered.
     pub is_mirrored: bool,
+    /// Single appends have been flushed at their writers' request, so the log uses the journal like one with `flush.messages`.
+    pub is_flushed_on_demand: bool,
 }
 
 /// The settings of a tiered log. Values that stand for another setting (-2, and -1 for a lag) are resolved.
@@ -57,9 +59,9 @@ pub struct Tiering {
 }
 
 impl LogSettings {
-    /// Whether `flush.messages` or `flush.ms` is set.
+    /// Whether the log is flushed often: on demand, or because `flush.messages` or `flush.ms` is set.
     pub(crate) fn has_flush_policy(&self) -> bool {
-        self.flush_messages < i64::MAX || self.flush_ms < i64::MAX
+        self.is_flushed_on_demand || self.flush_messages < i64::MAX || self.flush_ms < i64::MAX
     }
 
     /// Returns the retention settings for the copied segments on the disk, or `None` if no segments are copied.
@@ -109,6 +111,7 @@ impl Default for LogSettings {
             producer_id_expiration_ms: DAY_MS,
             tiering: None,
             is_mirrored: false,
+            is_flushed_on_demand: false,
         }
     }
 }

@@ -63,7 +63,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, RwLockReadGuard, RwLockWriteGuard, Weak,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicI64, AtomicU64, Ordering},
     },
 };
 
@@ -131,6 +131,7 @@ pub struct Log {
     flush_lock: RankedMutex<(), { ranks::FLUSH }>,
     unflushed: UnflushedBytes,
     journal_cursor: JournalCursor,
+    demanded_end: AtomicI64,
 
     removal_lock: RankedMutex<(), { ranks::REMOVAL }>,
     postponement: PostponementNotice,
@@ -218,6 +219,7 @@ impl Log {
             flush_lock: RankedMutex::default(),
             unflushed: UnflushedBytes::default(),
             journal_cursor,
+            demanded_end: AtomicI64::new(0),
             removal_lock: RankedMutex::default(),
             postponement: PostponementNotice::new(),
             kept_copies: KeptCopies::new(copies),
@@ -339,7 +341,7 @@ impl Log {
         self.unflushed.discard(&self.folder.volume);
     }
 
-    /// Lists the log as pending if it has `flush.messages` or `flush.ms`, because records that were appended before these settings applied
+    /// Lists the log as pending if it has a flush policy, because records that were appended before that policy applied
     /// may be due for a flush.
     fn list_as_pending_if_flush_policy(&self) {
         if self.settings().has_flush_policy() {

@@ -143,25 +143,35 @@ fn pruning_spares_what_was_made_by_hand_unless_it_was_adopted() {
         site.remove("old");
         site.remove("shop");
         site.apply("").unwrap();
-        site.apply("--prune --dry-run").unwrap();
+        site.apply("--prune --allow-empty --dry-run").unwrap();
         assert_eq!(site.state(), applied);
-        site.apply("--prune").unwrap();
+        site.apply("--prune --allow-empty").unwrap();
         assert_eq!(site.state(), left);
         assert_eq!(site.logins("shop", "geheim"), 0);
     }
 }
 
+/// Docker mounts an empty directory in the place of one that is missing.
 #[test]
-fn only_another_user_prunes_the_caller_and_is_warned_of_its_token() {
-    let site = Site::start(&[AUTHORIZER, ("delegation.token.secret.key", "key")]);
+fn an_empty_directory_prunes_nothing_by_accident() {
+    let site = Site::start(&[AUTHORIZER]);
+    site.account("shop", "--topic a");
+    site.apply("").unwrap();
+    site.remove("shop");
+    assert!(site.apply("--prune").unwrap_err().contains("--allow-empty"));
+    assert_eq!(site.logins("shop", "geheim"), 2);
+}
+
+#[test]
+fn only_another_user_prunes_the_caller() {
+    let site = Site::start(&[AUTHORIZER]);
     site.account("ops", "--cluster --operation Alter");
     site.apply("").unwrap();
     let (state, ops) = (site.state(), site.login("SCRAM-SHA-512", "ops", "geheim"));
     site.remove("ops");
-    site.run("accounts @ --directory accounts --prune", &ops).unwrap();
+    site.run("accounts @ --directory accounts --prune --allow-empty", &ops).unwrap();
     assert_eq!(site.state(), state);
-    site.run("delegation-tokens @ --create --max-life-time-period -1", &ops).unwrap();
-    assert!(site.apply("--prune").unwrap().contains("authenticates as ops"));
+    site.apply("--prune --allow-empty").unwrap();
     assert_eq!(site.state(), "");
 }
 
@@ -175,7 +185,7 @@ fn a_cluster_without_an_authorizer_takes_accounts_but_no_acls() {
     site.apply("").unwrap();
     assert_eq!(site.logins("shop", "geheim"), 2);
     site.remove("shop");
-    site.apply("--prune").unwrap();
+    site.apply("--prune --allow-empty").unwrap();
     assert_eq!(site.logins("shop", "geheim"), 0);
 }
 
@@ -248,9 +258,9 @@ fn the_steps_of_the_manual_lock_a_user_out() {
         let jaas = format!(
             "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required {options};"
         );
-        site.run("topics @ --list", &site.connection("SCRAM-SHA-256", &jaas)).unwrap()
+        site.run("topics @ --list", &site.connection("SCRAM-SHA-256", &jaas))
     };
-    assert_eq!(topics_by_token(), "a\n");
+    assert_eq!(topics_by_token().unwrap(), "a\n");
     let page =
         fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/authentication.md")).unwrap();
     let section = page.split("\n#").find(|it| it.starts_with("## Remove a user")).unwrap();
@@ -258,7 +268,7 @@ fn the_steps_of_the_manual_lock_a_user_out() {
         site.admin(&step.replace("-b localhost:9092", "@")).unwrap();
     }
     assert_eq!(site.logins("alice", "geheim"), 0);
-    assert_eq!(topics_by_token().trim(), "");
+    topics_by_token().unwrap_err();
 }
 
 #[test]

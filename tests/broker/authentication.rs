@@ -27,7 +27,9 @@ use security::sasl::{
 use crate::common::{
     self, Client, TestBroker, batch, framed,
     nodes::{Nodes, brokers},
+    quotas::limit,
     topic_name,
+    wait::until,
 };
 
 const JAAS: &str =
@@ -366,6 +368,62 @@ fn scram_users_log_in_until_they_are_deleted_and_unknown_ones_are_not_told_from_
         admin.call(0, &AlterUserScramCredentialsRequest::default().with_deletions(vec![gone]));
     assert_eq!(altered.results[0].error_code, 0);
     assert_eq!(try_login("SCRAM-SHA-256", "alice", "geheim"), refused);
+}
+
+#[test]
+fn a_removed_account_loses_its_connections_and_tokens_and_a_changed_password_does_not() {
+    let broker = start(&[("delegation.token.secret.key", "secret")]);
+    let [mut alice, mut bob] = ["alice", "bob"].map(|user| {
+        create_account(&broker, user, "geheim");
+        let mut client = client(&broker);
+        log_in(&mut client, &login("SCRAM-SHA-256", user, "geheim")).expect("a login");
+        client
+    });
+    let wanted = CreateDelegationTokenRequest::default()
+        .with_owner_principal_name(None)
+        .with_owner_principal_type(None)
+        .with_max_lifetime_ms(-1);
+    let token = alice.call(3, &wanted);
+    let by_token = SaslCredentials::Scram {
+        hash: Hash::Sha256,
+        user: token.token_id.to_string(),
+        password: Secret::new(security::token::to_text(&token.hmac)),
+        by_token: true,
+    };
+    let mut program = client(&broker);
+    log_in(&mut program, &by_token).expect("a login by token");
+
+    create_account(&broker, "bob", "anders");
+    let gone = ScramCredentialDeletion::default().with_name("alice".into()).with_mechanism(1);
+    let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![gone]);
+    assert_eq!(broker.client().call(0, &request).results[0].error_code, 0);
+    for client in [&mut alice, &mut program] {
+        until(|| client.try_call(13, &MetadataRequest::default()).is_err());
+    }
+    assert!(log_in(&mut client(&broker), &by_token).is_err());
+    is_served(&mut bob);
+}
+
+#[test]
+fn a_client_does_not_evade_its_quota_by_the_client_id_of_a_broker() {
+    let broker = start(&[]);
+    broker.client().create_topic("t", 1);
+    limit(&mut broker.client(), &[("user", "alice")], "producer_byte_rate", 1000.0);
+    let mut alice = client(&broker);
+    alice.id = "sordini-broker-2";
+    log_in(&mut alice, &login("PLAIN", "alice", "geheim")).expect("a login");
+    assert!(0 < alice.produce("t", 0, batch(&[&"x".repeat(100_000)])).throttle_time_ms);
+}
+
+#[test]
+fn a_super_user_counts_as_a_node_without_an_authorizer() {
+    let broker = start(&[("super.users", "User:alice")]);
+    broker.client().create_topic("t", 1);
+    limit(&mut broker.client(), &[("user", "alice")], "producer_byte_rate", 1000.0);
+    let mut alice = client(&broker);
+    alice.id = "sordini-broker-2";
+    log_in(&mut alice, &login("PLAIN", "alice", "geheim")).expect("a login");
+    assert_eq!(alice.produce("t", 0, batch(&[&"x".repeat(100_000)])).throttle_time_ms, 0);
 }
 
 #[test]

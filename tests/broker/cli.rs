@@ -35,7 +35,7 @@ fn config_shows_every_value_and_where_it_came_from() {
     shows(&output.stdout, &format!("broker.rack=a  ({}:2)", file.path));
     shows(&output.stdout, "message.max.bytes=2000  (env KAFKA_MESSAGE_MAX_BYTES)");
     shows(&output.stdout, "fetch.max.bytes=57671680  (default)");
-    shows(&output.stdout, "sordini.metrics.listener=0.0.0.0:9404  (default)");
+    shows(&output.stdout, "sordini.metrics.listener=127.0.0.1:9404  (default)");
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn config_shows_a_key_without_a_value_as_a_comment() {
 fn without_file_and_environment_the_data_is_in_the_working_directory() {
     let output = sordini(&["config"], &[]);
     shows(&output.stdout, "log.dirs=./data  (built in)");
-    shows(&output.stdout, "listeners=PLAINTEXT://:9092  (default)");
+    shows(&output.stdout, "listeners=PLAINTEXT://127.0.0.1:9092  (built in)");
     assert_eq!(text(&output.stderr), "");
 }
 
@@ -271,7 +271,7 @@ fn a_default_address_for_metrics_that_is_taken_is_a_warning_and_one_that_was_ask
     let said = lines_of_start(&mut broker);
     let warnings: Vec<&String> = said.iter().filter(|line| line.contains("WARN")).collect();
     assert!(
-        matches!(*warnings, [one] if one.contains("0.0.0.0:9404") && one.contains("sordini.metrics.listener")),
+        matches!(*warnings, [one] if one.contains("127.0.0.1:9404") && one.contains("sordini.metrics.listener")),
         "{said:#?}"
     );
 

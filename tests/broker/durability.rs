@@ -93,7 +93,7 @@ fn flush_messages_holds_for_acks_0() {
     }
 }
 
-/// The topic that is not synced shows that the cut takes something.
+/// The node has default settings. The write with `acks=1` shows that the cut takes something.
 #[test]
 fn a_real_power_cut_loses_no_synced_record_of_many_partitions() {
     const PARTITIONS: i32 = 30;
@@ -103,7 +103,7 @@ fn a_real_power_cut_loses_no_synced_record_of_many_partitions() {
     };
     nodes.start_alone(1);
     let mut client = nodes.client(1);
-    client.create_topic_with("synced", PARTITIONS, &[("flush.messages", "1")]);
+    client.create_topic("synced", PARTITIONS);
     client.create_topic("unsynced", 1);
     let mut request = produce_request("synced", 0, batch(&["v"]));
     let first = request.topic_data[0].partition_data.remove(0);
@@ -121,7 +121,7 @@ fn a_real_power_cut_loses_no_synced_record_of_many_partitions() {
             assert!(response.responses[0].partition_responses.iter().all(|it| it.error_code == 0));
         }
         acknowledged += count;
-        client.produce("unsynced", 0, batch(&["v"]));
+        client.call(9, &produce_request("unsynced", 0, batch(&["v"])).with_acks(1));
         let written = end(&mut client, "unsynced", 0);
         nodes.signal(1, SIGSTOP);
         disk.cut_power();

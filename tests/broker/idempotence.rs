@@ -238,6 +238,20 @@ fn no_batch_overtakes_one_that_went_to_the_previous_leader() {
     check_offsets(&second, 0..5);
 }
 
+/// librdkafka would report the first batch as delivered if the second one were written.
+#[test]
+fn the_first_batch_of_librdkafka_is_awaited_for_many_retries() {
+    let (_first, second) = two_brokers(&[1, 2]);
+    move_to(&second, 2);
+    let mut client = second.client();
+    let versions = ApiVersionsRequest::default()
+        .with_client_software_name("librdkafka".into())
+        .with_client_software_version("2.16.0".into());
+    client.call(3, &versions);
+    (0..30).for_each(|_| assert_eq!(produce(&mut client, 1), RETRY));
+    check_offsets(&second, 0..2);
+}
+
 /// librdkafka can write to a new leader before it has queued the batch again that the old one has refused.
 #[test]
 fn a_known_producer_has_two_retries_for_a_batch_that_went_to_the_previous_leader() {

@@ -18,6 +18,7 @@ mod configs;
 mod console;
 mod consumer_groups;
 mod controller;
+mod defaults;
 mod directories;
 mod dump_log;
 mod durability;

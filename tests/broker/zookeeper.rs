@@ -25,6 +25,8 @@ const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/zookeeper");
 const TOPIC: &str = "orders";
 const ALL: [i32; 3] = [1, 2, 3];
 const SHORT_TIMEOUT: &str = "zookeeper.connection.timeout.ms=500";
+/// The resolver refuses this name without a query.
+const UNRESOLVED: &str = "zookeeper.connect=no..name:2181";
 const UNREPLICATED: &str = "offsets.topic.replication.factor=1";
 const IMAGE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 const OTHER_CLUSTER: &str = "belong to another cluster";
@@ -316,45 +318,44 @@ fn a_new_broker_exits_where_apache_kafka_is_registered() {
 }
 
 #[test]
-fn without_a_usable_zookeeper_one_broker_starts_alone_and_one_of_several_exits() {
+fn no_broker_starts_alone_if_it_cannot_use_its_zookeeper() {
     let Some(mut site) = Site::new() else { return };
     let check = |site: &mut Site, settings: &[&str], why: &str| {
         site.nodes = nodes();
-        site.start(&[1], settings);
-        site.start(&[2], &[settings, &[SHORT_TIMEOUT]].concat());
-        assert_eq!(brokers(&mut site.nodes.client(1)), [1]);
-        assert_ne!(site.cluster_id(1), IMAGE_CLUSTER_ID);
-        assert_eq!(site.nodes.ended(2), 3);
-        site.until_all_log(&[1, 2], why);
-        assert!(!site.nodes.log(1).contains("waits for ZooKeeper"), "{settings:?}");
+        site.start(&[1], &[settings, &[SHORT_TIMEOUT, UNREPLICATED]].concat());
+        assert_eq!(site.nodes.ended(1), 3);
+        site.until_all_log(&[1], why);
+        site.until_all_log(&[1], "remove zookeeper.connect");
     };
-    check(&mut site, &["zookeeper.ssl.client.enable=true", UNREPLICATED], "require TLS");
-    // The resolver refuses this name without a query.
-    check(&mut site, &["zookeeper.connect=no..name:2181"], "cannot be used");
-
+    check(&mut site, &["zookeeper.ssl.client.enable=true", UNRESOLVED], "require TLS");
     site.zookeeper.create("/sordini", "{\"brokers\":");
-    check(&mut site, &[UNREPLICATED], "is not a list of brokers");
-
+    check(&mut site, &[], "is not a list of brokers");
     site.zookeeper.require_sasl();
-    check(&mut site, &[UNREPLICATED], "it requires authentication");
-    let wrong = [UNREPLICATED, "zookeeper.user=kafka", "zookeeper.password=wrong"];
+    check(&mut site, &[], "it requires authentication");
+    let wrong = ["zookeeper.user=kafka", "zookeeper.password=wrong"];
     check(&mut site, &wrong, "it requires authentication");
 }
 
 #[test]
-fn the_other_brokers_join_the_first_although_zookeeper_is_later_than_their_timeout() {
+fn a_broker_waits_for_a_zookeeper_whose_name_does_not_resolve() {
     let Some(mut site) = Site::new() else { return };
-    for timeout in [SHORT_TIMEOUT, "zookeeper.connection.timeout.ms="] {
-        site.zookeeper.stop();
-        site.nodes = nodes();
-        site.start(&ALL, &[timeout, UNREPLICATED]);
-        assert_eq!(brokers(&mut site.nodes.client(1)), [1]);
-        site.nodes.create(TOPIC, 1);
-        site.until_all_log(&[2, 3], "waits for ZooKeeper");
-        site.zookeeper.start_empty();
-        site.until_cluster(&ALL);
-        site.until_all_log(&[2, 3], "this broker joins");
-    }
+    site.start(&[1], &[UNRESOLVED, SHORT_TIMEOUT, UNREPLICATED]);
+    site.until_all_log(&[1], "If this is the only broker, remove zookeeper.connect");
+    assert!(!site.nodes.log(1).contains("Kafka Server started"));
+}
+
+#[test]
+fn a_broker_starts_without_a_zookeeper_on_loopback_and_others_join_it_later() {
+    let Some(mut site) = Site::new() else { return };
+    site.zookeeper.stop();
+    site.start(&[1], &["zookeeper.connection.timeout.ms=", UNREPLICATED]);
+    assert_eq!(brokers(&mut site.nodes.client(1)), [1]);
+    assert_ne!(site.cluster_id(1), IMAGE_CLUSTER_ID);
+    site.start(&[2, 3], &[SHORT_TIMEOUT, "default.replication.factor=3"]);
+    site.until_all_log(&[2, 3], "waits for ZooKeeper");
+    site.zookeeper.start_empty();
+    site.until_cluster(&ALL);
+    site.until_all_log(&[2, 3], "this broker joins");
 }
 
 #[test]

@@ -113,6 +113,13 @@ impl Bucket {
                 read(&cluster.nodes.bootstrap())
             })
         };
+        // The manual has this step, because followers cannot catch up before the metadata is rebuilt.
+        let command = "--alter --add-config min.insync.replicas=1";
+        eventually(|| {
+            operator::sordini(&format!(
+                "configs --bootstrap-server {address} --topic {TOPIC} {command}"
+            ))
+        });
         let mut before = (self.records(), readable());
         self.acknowledged.lock().unwrap().clear();
         for command in ["verify", "rebuild --execute", "clean --execute"] {

@@ -85,7 +85,7 @@ impl Auditor {
                 PLAIN => &[],
                 _ => random::one_of::<&[_]>(&[&[], &[("segment.ms", "5000")]]),
             };
-            let replicas = world.setup.replicas(name);
+            let replicas = world.setup.has_settings.then(|| world.setup.replicas(name));
             self.expect(world, now() + RECOVERY_MAX, async |client| {
                 let created = client.create_topic(name, partitions, replicas, configs).await;
                 created.ok_or(format!("{name} is not created"))

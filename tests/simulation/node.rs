@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use config::Sources;
 use nix::sys::resource::{Resource, setrlimit};
 use simulator::Process;
 use sordini::Config;
@@ -129,8 +130,10 @@ impl Node {
     /// Returns at once.
     pub(crate) fn start(&mut self) {
         assert_eq!(self.process(), None, "node {} runs", self.id);
-        let settings = Vec::from_iter(self.settings.iter().filter_map(|it| it.split_once('=')));
-        let config = Config::single_node(&settings).expect("valid settings");
+        let settings = self.settings.iter().filter_map(|it| it.split_once('='));
+        let overrides = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let config = Config::load(&Sources { overrides, ..Sources::default() });
+        let config = config.expect("valid settings");
         self.sigterm = Arc::default();
         let (disks, sigterm, failure) =
             (self.disks.clone(), self.sigterm.clone(), self.failure.clone());

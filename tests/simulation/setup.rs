@@ -57,8 +57,10 @@ pub(crate) struct Partition {
 pub(crate) struct Setup {
     pub(crate) roles: Roles,
     pub(crate) disks: usize,
+    /// Without settings, the next two fields are what the defaults promise.
+    pub(crate) has_settings: bool,
     pub(crate) min_isr: usize,
-    /// `flush.messages=1` for all topics.
+    /// No power cut takes an acknowledged record. The setting for that is `flush.messages=1` for all topics.
     pub(crate) is_synced: bool,
     /// Most seeds have fewer than the default, because idle partitions take most of a restart's CPU time.
     internal_partitions: usize,
@@ -73,9 +75,27 @@ pub(crate) struct Setup {
 
 impl Setup {
     pub(crate) fn draw() -> Self {
+        let setup = Self::draw_with_settings();
+        // The internal topics need three brokers, or a node that is the whole cluster.
+        match setup.roles.brokers.len() {
+            count @ (1 | 3..) if chance(15) => Self {
+                has_settings: false,
+                min_isr: count.min(2),
+                is_synced: count == 1,
+                has_quotas: false,
+                // The default limit of deliveries is too low for the faults.
+                group_kind: one_of(&[GroupKind::Classic, GroupKind::Consumer]),
+                ..setup
+            },
+            _ => setup,
+        }
+    }
+
+    fn draw_with_settings() -> Self {
         let roles = one_of(&ROLES);
         Self {
             roles,
+            has_settings: true,
             disks: one_of(&[1, 1, 2]),
             min_isr: one_of(&[1, 2]).min(roles.brokers.len()),
             is_synced: chance(50),
@@ -97,16 +117,22 @@ impl Setup {
             is_synced: true,
             internal_partitions: 2,
             has_quotas: false,
-            ..Self::draw()
+            ..Self::draw_with_settings()
         }
     }
 
     pub(crate) fn replicas(&self, topic: &str) -> usize {
-        self.roles.brokers.len().min(if topic == PAIR { 2 } else { 3 })
+        self.roles.brokers.len().min(if topic == PAIR && self.has_settings { 2 } else { 3 })
     }
 
     pub(crate) fn node(&self, site: Site, id: i32) -> Node {
         let mut node = Node::new(site, id, self.roles, self.disks);
+        for volume in &node.disks.0 {
+            volume.state().sync_time_max = self.sync_time_max;
+        }
+        if !self.has_settings {
+            return node;
+        }
         let mut set = |key: &str, value: usize| node.settings.push(format!("{key}={value}"));
         set("default.replication.factor", self.replicas(PLAIN));
         set("min.insync.replicas", self.min_isr);
@@ -122,9 +148,6 @@ impl Setup {
         }
         if self.is_synced {
             set("log.flush.interval.messages", 1);
-        }
-        for volume in &node.disks.0 {
-            volume.state().sync_time_max = self.sync_time_max;
         }
         node
     }

@@ -1,8 +1,10 @@
 //! Single stories about timeouts, leases, quotas, outages and repairs. A busy machine does not change their simulated time.
 
+mod access;
 mod calls;
 mod cluster;
 mod copies;
+mod defaults;
 mod disks;
 mod files;
 mod handovers;

@@ -16,6 +16,7 @@ pub mod acls;
 mod broker;
 mod deletions;
 mod map;
+pub mod min_isr;
 pub mod mirrors;
 mod replay;
 mod resource;
@@ -40,6 +41,7 @@ use uuid::Uuid;
 pub use self::{
     broker::{Broker, Endpoint},
     map::{Difference, Map},
+    min_isr::MinIsr,
     replay::ReplayError,
     resource::{Resource, ResourceKind},
     tables::PlainTables,
@@ -58,6 +60,9 @@ pub use self::{
 
 /// The feature that says which metadata records may be written.
 pub const METADATA_VERSION: &str = "metadata.version";
+
+/// The feature of KIP-966. It is the only one that depends on a minimum metadata version.
+pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 
 #[derive(Debug, Clone)]
 pub struct ClusterImage {

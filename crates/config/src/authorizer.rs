@@ -18,6 +18,14 @@ const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 const BEFORE: [&str; 2] =
     ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
 
+impl Config {
+    /// Whether `super.users` names the principal. The setting identifies other nodes even without an authorizer.
+    pub fn is_super_user(&self, principal: &Principal) -> bool {
+        let users = self.settings.set_value(SUPER_USERS).unwrap_or_default();
+        Authorizer::super_users(users).is_ok_and(|it| it.contains(principal.as_str()))
+    }
+}
+
 pub(super) fn read(read: &mut Reader<'_>) -> Option<Authorizer> {
     let class = read.text(CLASS);
     let super_users = read.text_of_plugin(SUPER_USERS);
@@ -51,7 +59,7 @@ pub(super) fn warnings(settings: &Settings, config: &Config) -> Vec<String> {
     let Some(authorizer) = &config.authorizer else {
         if settings.is_set(SUPER_USERS) || settings.is_set(ALLOW_EVERYONE) {
             warnings.push(format!(
-                "{SUPER_USERS} and {ALLOW_EVERYONE} do nothing without {CLASS}: every client may do everything. Set {CLASS}={STANDARD}"
+                "{SUPER_USERS} and {ALLOW_EVERYONE} restrict no client without {CLASS}: every client may do everything. Set {CLASS}={STANDARD}"
             ));
         }
         return warnings;

@@ -331,7 +331,8 @@ mod tests {
         let none = BTreeMap::new();
         let plain = Config::single_node(&[]).expect("a configuration");
         let described = [plain.describe_broker(), plain.describe_topic(&none)].concat();
-        assert!(described.iter().all(|it| !it.name.starts_with("sordini.")));
+        let own = described.iter().map(|it| &*it.name).filter(|it| it.starts_with("sordini."));
+        assert_eq!(Vec::from_iter(own), ["sordini.log.flush.single.replica"]);
 
         let fixed = [(RACKS, "a"), ("sordini.metrics.bearer.token", "secret")];
         let cluster = map(&[("sordini.balancer.mode", "heal")]);

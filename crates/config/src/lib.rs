@@ -1,7 +1,7 @@
 //! The node's configuration: `server.properties`, the environment and `--override`, read into [`Config`].
 //!
-//! - There are four layers, and the later wins: built-in values, the file, `KAFKA_*` variables, overrides. The built-in values
-//!   for a single node count only while neither a file nor a variable sets anything, as in the Apache image.
+//! - There are four layers, and the later wins: built-in values, the file, `KAFKA_*` variables, overrides. Those of the
+//!   controller's listener and the internal topics are built in only while neither a file nor a variable sets anything.
 //! - Above them lie the dynamic layers, which come from the cluster's metadata: the defaults of all brokers, then those of this
 //!   one. [`Config::following`] makes a new `Config`, so every `Config` is consistent.
 //! - Everything that is wrong is found at once, before anything is opened. A key that is unknown, or known and
@@ -242,6 +242,8 @@ pub struct Config {
     deleted_topic_retention_ms: Option<i64>,
     scrub_bytes_per_second: i64,
     keeps_abandoned_remote_segments: bool,
+    flushes_single_replica: bool,
+    remote_log_check_timeout: Option<Duration>,
     telemetry: client_metrics::Telemetry,
     has_cluster_id_of_image: bool,
     advertises_localhost: bool,
@@ -295,6 +297,8 @@ impl Config {
                 && !self.is_set(name)
             {
                 *value = Some(own.to_string());
+            } else if *name == listeners::METRICS_LISTENER && !self.is_set(name) {
+                *value = self.metrics_listener.map(|it| it.to_string());
             }
         }
         listing
@@ -349,6 +353,11 @@ impl Config {
     /// `sordini.remote.log.keep.abandoned`
     pub fn keeps_abandoned_remote_segments(&self) -> bool {
         self.keeps_abandoned_remote_segments
+    }
+
+    /// `sordini.remote.log.check.timeout.ms`
+    pub fn remote_log_check_timeout(&self) -> Option<Duration> {
+        self.remote_log_check_timeout
     }
 
     /// Is `CLUSTER_ID` the container image's default? [`Self::cluster_id`] is then only for directories that have none.
@@ -433,6 +442,7 @@ impl Config {
         };
         let registry = RegistryConfig::read(read, kafka_listeners);
         let console = ConsoleConfig::read(read, kafka_listeners);
+        let metrics_listener = listeners::metrics_address(read, &network);
         let mut config = Config {
             node_id: node_id(read),
             authorizer: authorizer::read(read),
@@ -507,6 +517,7 @@ impl Config {
             delete_topic_enable: read.boolean("delete.topic.enable"),
             num_partitions: read.int("num.partitions"),
             default_replication_factor: read.short("default.replication.factor"),
+            flushes_single_replica: read.boolean("sordini.log.flush.single.replica"),
 
             log_cleaner_backoff: read.duration("log.cleaner.backoff.ms"),
             log_cleaner_dedupe_buffer_size: u64::try_from(
@@ -552,7 +563,7 @@ impl Config {
                 .unwrap_or(u64::MAX),
             metadata_max_retention_ms: read.long("metadata.max.retention.ms"),
 
-            metrics_listener: read.text("sordini.metrics.listener").parse().ok(),
+            metrics_listener,
             metrics_readers: AllowedCredentials::new(
                 read.optional_text("sordini.metrics.basic.auth")
                     .as_deref()
@@ -573,6 +584,9 @@ impl Config {
             scrub_bytes_per_second: read.long("sordini.log.scrub.bytes.per.second"),
             telemetry: client_metrics::Telemetry::read(read),
             keeps_abandoned_remote_segments: read.boolean("sordini.remote.log.keep.abandoned"),
+            remote_log_check_timeout: read
+                .optional_long("sordini.remote.log.check.timeout.ms")
+                .map(settings::milliseconds),
             has_cluster_id_of_image: false,
             advertises_localhost: network.advertises_localhost,
             zookeeper: None,

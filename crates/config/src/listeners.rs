@@ -1,14 +1,22 @@
 //! Listeners: a name, the protocol spoken there and where to bind or connect.
 
-use std::{collections::BTreeMap, fmt, sync::LazyLock};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    net::{Ipv4Addr, SocketAddr},
+    sync::LazyLock,
+};
 
 use dns_lookup::AddrInfoHints;
 use nix::libc;
 
 use crate::{
     environment::DEFAULT_PREFIX,
-    settings::{Origin, Reader, Settings},
+    settings::{Origin, Reader, Setting, Settings},
+    zookeeper::is_loopback,
 };
+
+pub(super) const METRICS_LISTENER: &str = "sordini.metrics.listener";
 
 /// One entry of `listeners` or `advertised.listeners`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -269,6 +277,7 @@ impl Network {
         let is_default = ["listeners", "advertised.listeners"]
             .iter()
             .filter_map(|key| settings.fixed.get(*key))
+            .filter(|it| it.origin != Origin::BuiltIn)
             .all(|it| matches!(&it.origin, Origin::Environment(name) if name.starts_with(DEFAULT_PREFIX)));
         let advertises_localhost =
             read.boolean("sordini.advertise.localhost") && is_default && crate::is_alone(read);
@@ -316,6 +325,34 @@ impl Network {
     }
 }
 
+/// Makes a node listen only on loopback if its settings name no listener and no other node.
+pub(super) fn default_to_loopback(settings: &mut Settings) {
+    const LOOPBACK: [(&str, &str); 2] = [
+        ("listeners", "PLAINTEXT://127.0.0.1:9092"),
+        ("advertised.listeners", "PLAINTEXT://localhost:9092"),
+    ];
+    let has_value = |key| settings.set_value(key).is_some_and(|it| !it.trim().is_empty());
+    if LOOPBACK.iter().any(|(key, _)| settings.is_set(key))
+        || ["zookeeper.connect", "controller.quorum.bootstrap.servers"].into_iter().any(has_value)
+        || !crate::is_alone(&mut Reader::new(settings))
+    {
+        return;
+    }
+    for (key, value) in LOOPBACK {
+        settings.fixed.insert(key.to_owned(), Setting::new(value, Origin::BuiltIn));
+    }
+}
+
+/// The address of the metrics. The default one is on loopback if all listeners are.
+pub(super) fn metrics_address(read: &mut Reader<'_>, network: &Network) -> Option<SocketAddr> {
+    let mut address: SocketAddr = read.text(METRICS_LISTENER).parse().ok()?;
+    let mut all = network.listeners.iter().chain(&network.controller_listeners);
+    if !read.settings().is_set(METRICS_LISTENER) && all.all(|it| is_loopback(&it.host)) {
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    Some(address)
+}
+
 fn inter_broker_listener(read: &mut Reader<'_>, listeners: &[Listener]) -> String {
     let by_name = read.optional_text("inter.broker.listener.name").map(|name| name.to_uppercase());
     let by_protocol = read.text("security.inter.broker.protocol");
@@ -357,7 +394,7 @@ pub(super) fn reachable(mut listener: Listener, settings: &Settings) -> Listener
 /// This machine's host name, for listeners that are bound to every interface and advertise nothing else.
 fn own_host(settings: &Settings) -> String {
     // A node without any configuration runs on a developer's machine, and a laptop's name need not resolve.
-    if settings.is_built_in("log.dirs") {
+    if settings.is_unconfigured {
         return "localhost".to_owned();
     }
     // Once: a lookup can take seconds, and the configuration is read again at each dynamic change.

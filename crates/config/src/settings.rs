@@ -26,7 +26,7 @@ use crate::{
 /// Where a value came from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
-    /// Ours, for a node that was told nothing.
+    /// A default of sordini that is not Apache Kafka's.
     BuiltIn,
     File {
         path: PathBuf,
@@ -78,7 +78,11 @@ pub(super) struct Settings {
     pub(super) build: Build,
     /// The quorum that the node has found by ZooKeeper.
     pub(super) quorum: Option<Quorum>,
+    /// No file and no variable sets a key, and no override sets `log.dirs`.
+    pub(super) is_unconfigured: bool,
 }
+
+pub(super) const FLUSH_SINGLE_REPLICA: &str = "sordini.log.flush.single.replica";
 
 /// The list for Java.
 pub(super) const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
@@ -109,6 +113,7 @@ impl Settings {
             default_trust: self.default_trust.clone(),
             build: self.build,
             quorum: self.quorum.clone(),
+            is_unconfigured: self.is_unconfigured,
         }
     }
 
@@ -544,5 +549,5 @@ fn row(name: &str) -> &'static Key {
 
 /// Keys that only have a meaning through the topics that have no value of their own.
 fn topic_keys() -> BTreeSet<&'static str> {
-    table::TOPIC.iter().filter_map(|key| key.broker).collect()
+    table::TOPIC.iter().filter_map(|key| key.broker).chain([FLUSH_SINGLE_REPLICA]).collect()
 }

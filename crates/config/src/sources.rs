@@ -12,19 +12,19 @@ use network::text_file;
 
 use crate::{
     Config, Error, Problem,
+    directories::{self, DEFAULT_DIR, KAFKAS_DIR},
     environment::{self, Environment},
     initial_controllers,
     jaas_file::JaasFile,
-    java_options, memory, properties, providers,
-    settings::{ALLOWED_URLS, Origin, Setting, Settings},
+    java_options, listeners, memory, properties, providers,
+    settings::{ALLOWED_URLS, FLUSH_SINGLE_REPLICA, Origin, Setting, Settings},
     table,
     tiering::{self, Build},
 };
 
-/// The settings of a single node without any configuration: Kafka's defaults, in `./data`.
+/// The settings of a single node without any configuration.
 const SINGLE_NODE: &[(&str, &str)] = &[
     ("controller.listener.names", "CONTROLLER"),
-    ("log.dirs", "./data"),
     ("node.id", "1"),
     ("process.roles", "broker,controller"),
 ];
@@ -79,11 +79,13 @@ impl Config {
         Config::of(Build::THIS, file, &sources.environment, &sources.overrides)
     }
 
-    /// A single node with these settings, for a test or another caller that starts a broker in its own process.
+    /// A single node with these settings, for a test or another caller that starts a broker in its own process. By default it
+    /// does not sync a write before it acknowledges it.
     pub fn single_node(settings: &[(&str, &str)]) -> Result<Config, Error> {
         let own = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
         let overrides: Vec<(String, String)> = settings.iter().map(own).collect();
-        Config::of(Build::THIS, Vec::new(), &[], &overrides)
+        let unsynced = (FLUSH_SINGLE_REPLICA.to_owned(), Setting::new("false", Origin::BuiltIn));
+        Config::of(Build::THIS, vec![unsynced], &[], &overrides)
     }
 
     pub(super) fn of(
@@ -94,7 +96,7 @@ impl Config {
     ) -> Result<Config, Error> {
         refuse_swallowed(&file)?;
         let mut fixed: BTreeMap<String, Setting> = file.into_iter().collect();
-        let from_file = !fixed.is_empty();
+        let from_file = fixed.values().any(|it| it.origin != Origin::BuiltIn);
         let mut from_environment = false;
         let told = Environment::read(environment, &|path| text_file::read(Path::new(path)));
         for (key, (value, variable)) in told.properties {
@@ -105,7 +107,8 @@ impl Config {
             from_environment |= table::broker(&key).is_some();
             fixed.insert(key, Setting::new(&value, Origin::Environment(variable)));
         }
-        if !from_file && !from_environment {
+        let has_settings = from_file || from_environment;
+        if !has_settings {
             let unreplicated = UNREPLICATED.iter().filter(|_| !expect_replicas(overrides));
             for (key, value) in SINGLE_NODE.iter().chain(unreplicated) {
                 fixed.entry((*key).to_owned()).or_insert(Setting::new(value, Origin::BuiltIn));
@@ -121,6 +124,15 @@ impl Config {
                 fixed.insert(key, Setting::new(&value, Origin::Environment(variable)));
             }
         }
+        let is_unconfigured = !has_settings && !fixed.contains_key("log.dirs");
+        let mut dir_warning = None;
+        if !fixed.contains_key("log.dirs") && !fixed.contains_key("log.dir") {
+            let mut dir = DEFAULT_DIR;
+            if has_settings {
+                (dir, dir_warning) = directories::choose(DEFAULT_DIR, KAFKAS_DIR);
+            }
+            fixed.insert("log.dirs".to_owned(), Setting::new(dir, Origin::BuiltIn));
+        }
         providers::resolve(&mut fixed, environment)?;
         complete(&mut fixed);
         initial_controllers::complete(&mut fixed);
@@ -135,6 +147,11 @@ impl Config {
         }
         let mut settings = Settings::new(fixed);
         settings.build = build;
+        settings.is_unconfigured = is_unconfigured;
+        // A container's own loopback interface is of no use to its clients.
+        if environment.iter().all(|(name, _)| name != "SORDINI_IMAGE") {
+            listeners::default_to_loopback(&mut settings);
+        }
         let mut java = java_options::read(environment);
         settings.jaas_file = told
             .jaas_file
@@ -147,7 +164,7 @@ impl Config {
         config.has_cluster_id_of_image = told.has_cluster_id_of_image;
         config.first_accounts = told.accounts;
         config.first_topics = told.topics;
-        config.warnings.extend(told.warnings);
+        config.warnings.extend(told.warnings.into_iter().chain(dir_warning));
         let options = java_options::revocation(environment);
         let warning = crate::tls::revocation_warning(&options, &config);
         config.warnings.extend(warning);

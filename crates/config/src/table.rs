@@ -131,7 +131,7 @@ pub(super) static BROKER: &[Key] = keys! {
     "create.topic.policy.class.name": Class = null, Any, ReadOnly;
         "A Java class that may refuse new topics. A node does not start if it is set.";
     "default.replication.factor": Int = "1", Any, ReadOnly;
-        "The replication factor of topics created without one.";
+        "The replication factor of topics created without one. When not set it is three, or the number of brokers if there are fewer.";
     "delegation.token.expiry.check.interval.ms": Long = "3600000", AtLeast(1), ReadOnly;
         "How often expired delegation tokens are removed.";
     "delegation.token.expiry.time.ms": Long = "86400000", AtLeast(1), ReadOnly;
@@ -286,7 +286,8 @@ pub(super) static BROKER: &[Key] = keys! {
     "listener.security.protocol.map": String = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", Any, PerBroker;
         "The security protocol of each listener, by the listener's name.";
     "listeners": List = "PLAINTEXT://:9092", NonEmptyList, PerBroker;
-        "What this node listens on, as NAME://host:port; an empty host means every interface.";
+        "What this node listens on, as NAME://host:port; an empty host means every interface. A single node outside the \
+         container image defaults to loopback.";
     "log.cleaner.backoff.ms": Long = "15000", AtLeast(0), ClusterWide;
         "How long the cleaner sleeps when nothing is to be compacted.";
     "log.cleaner.dedupe.buffer.size": Long = "134217728", Any, ClusterWide;
@@ -312,11 +313,11 @@ pub(super) static BROKER: &[Key] = keys! {
     "log.cleanup.policy": List = "delete", ListOf(&["compact", "delete"]), ClusterWide;
         "What happens to old segments: delete, compact, both, or neither.";
     "log.dir": List = "/tmp/kafka-logs", NonEmptyList, ReadOnly;
-        "The log directory when log.dirs is not set.";
+        "The older name of log.dirs.";
     "log.dir.failure.timeout.ms": Long = "30000", AtLeast(1), ReadOnly;
         "How long a broker tries to report a failed directory to the controller before it stops.";
     "log.dirs": List = null, NonEmptyList, ReadOnly;
-        "The directories that hold the partitions; log.dir when not set.";
+        "The directories that hold the partitions. When not set, a node whose data is in /tmp/kafka-logs goes on there.";
     "log.flush.interval.messages": Long = "9223372036854775807", AtLeast(1), ClusterWide;
         "Records appended to a partition before they are forced to disk; 1 forces every append.";
     "log.flush.interval.ms": Long = null, Any, ClusterWide;
@@ -410,7 +411,8 @@ pub(super) static BROKER: &[Key] = keys! {
     "metrics.sample.window.ms": Long = "30000", AtLeast(1), ReadOnly;
         "The span of each sample of a metric in Apache Kafka.";
     "min.insync.replicas": Int = "1", AtLeast(1), ClusterWide;
-        "The smallest ISR with which a partition accepts writes with acks=all.";
+        "The smallest ISR with which a partition accepts writes with acks=all. When not set it is two for a partition with three or \
+         more replicas, and otherwise one.";
     "node.id": Int = null, AtLeast(0), ReadOnly;
         "The id of this node. No other node may have it.";
     "num.io.threads": Int = "8", AtLeast(1), ClusterWide;
@@ -434,7 +436,8 @@ pub(super) static BROKER: &[Key] = keys! {
     "offsets.retention.check.interval.ms": Long = "600000", AtLeast(1), ReadOnly;
         "How often expired offsets are removed.";
     "offsets.retention.minutes": Int = "10080", AtLeast(1), ReadOnly;
-        "How long a group's offsets are kept after its last member has left.";
+        "How long an empty group's offsets are kept. When not set, an offset stays beyond seven days \
+         while its next record exists.";
     "offsets.topic.compression.codec": Int = "0", Any, ReadOnly;
         "The codec of the offsets topic: 0 is none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.";
     "offsets.topic.num.partitions": Int = "50", AtLeast(1), ReadOnly;
@@ -858,6 +861,9 @@ pub(super) static SORDINI: &[Key] = keys! {
         "How long writes to a log directory may wait without any returning, before other replicas take over its partitions.";
     "sordini.log.dir.reserve.bytes": Long = "-1", AtLeast(-1), ReadOnly;
         "The free space below which a log directory refuses producers; -1 is 5% of its file system and at most 1 GiB.";
+    "sordini.log.flush.single.replica": Boolean = "true", Any, ClusterWide;
+        "Whether a partition with one in-sync replica syncs a write with acks=all before it acknowledges it. It is off in a sandbox \
+         and in an embedded broker.";
     "sordini.log.scrub.bytes.per.second": Long = "8388608", AtLeast(0), ClusterWide;
         "How fast the scrub reads each log directory to find damaged files; 0 turns it off.";
     "sordini.max.partitions": Int = "2147483647", AtLeast(1), ClusterWide;
@@ -867,7 +873,7 @@ pub(super) static SORDINI: &[Key] = keys! {
     "sordini.metrics.bearer.token": Password = null, Any, ReadOnly;
         "The token that a scraper must send to read the metrics.";
     "sordini.metrics.listener": String = "0.0.0.0:9404", Address, ReadOnly;
-        "Where /metrics is served for Prometheus; empty turns it off.";
+        "Where /metrics is served for Prometheus; empty turns it off. When not set, the metrics are no more open than the listeners.";
     "sordini.metrics.security.protocol": String = "PLAINTEXT", OneOf(&["PLAINTEXT", "SSL"]), ReadOnly;
         "Whether metrics are served with TLS: with the stores of listener.name.metrics.ssl.*, else with those of ssl.*.";
     "sordini.min.replication.factor": Int = "1", Between(1, 32_767), ClusterWide;
@@ -884,6 +890,9 @@ pub(super) static SORDINI: &[Key] = keys! {
         "The listener whose TLS, SASL mechanisms and accounts apply to the schema registry; by default the only one for clients.";
     "sordini.registry.topic": String = "_schemas", NonEmpty, ReadOnly;
         "The topic in which the schema registry keeps its schemas.";
+    "sordini.remote.log.check.timeout.ms": Long = null, AtLeast(0), ClusterWide;
+        "How long a tiered log waits for its comparison with remote storage before it serves without one, and may use offsets twice; \
+         no limit when not set.";
     "sordini.remote.log.keep.abandoned": Boolean = "false", Any, ClusterWide;
         "Whether remote segments stay when their topic is unknown, deleted or no longer tiered. The command sordini metadata recover \
          sets it.";
@@ -967,7 +976,8 @@ pub(super) static TOPIC: &[Key] = keys! {
     "min.compaction.lag.ms": Long = "0", AtLeast(0) => "log.cleaner.min.compaction.lag.ms";
         "A record is compacted at the earliest after this time.";
     "min.insync.replicas": Int = "1", AtLeast(1) => "min.insync.replicas";
-        "The smallest ISR with which a partition accepts writes with acks=all.";
+        "The smallest ISR with which a partition accepts writes with acks=all. When the broker does not set it either, it is two \
+         for three or more replicas.";
     "preallocate": Boolean = "false", Any => "log.preallocate";
         "Whether a new segment's file is allocated at its full size.";
     "redpanda.key.schema.id.validation": Boolean = "false", Any;

@@ -15,10 +15,28 @@ fn a_node_that_is_told_nothing_serves_plaintext_on_9092_from_the_working_directo
     assert_eq!(config.node_id, 1);
     assert_eq!(config.log_dirs, [PathBuf::from("./data")]);
     assert_eq!(config.metadata_log_dir, PathBuf::from("./data"));
-    assert_eq!(addresses(&config.listeners), "PLAINTEXT://:9092");
+    assert_eq!(addresses(&config.listeners), "PLAINTEXT://127.0.0.1:9092");
     assert_eq!(addresses(&config.advertised_listeners), "PLAINTEXT://localhost:9092");
-    assert_eq!(config.metrics_listener, "0.0.0.0:9404".parse().ok());
+    assert_eq!(config.metrics_listener, "127.0.0.1:9404".parse().ok());
     assert_eq!(config.warnings(), [""; 0]);
+}
+
+#[test]
+fn a_node_listens_on_all_interfaces_only_if_other_machines_are_expected() {
+    let joins = "process.roles=broker\ncontroller.listener.names=C\ncontroller.quorum.voters=2@a:1";
+    for (file, variable, listener, metrics) in [
+        ("num.partitions=3", "KAFKA_BROKER_RACK=a", "127.0.0.1:9092", "127.0.0.1:9404"),
+        ("listeners=PLAINTEXT://localhost:1", "A=", "localhost:1", "127.0.0.1:9404"),
+        ("listeners=PLAINTEXT://:9092", "A=", ":9092", "0.0.0.0:9404"),
+        ("advertised.listeners=PLAINTEXT://kafka:9092", "A=", ":9092", "0.0.0.0:9404"),
+        ("zookeeper.connect=zookeeper:2181", "A=", ":9092", "0.0.0.0:9404"),
+        (joins, "A=", ":9092", "0.0.0.0:9404"),
+        ("", "SORDINI_IMAGE=1", ":9092", "0.0.0.0:9404"),
+    ] {
+        let config = load(file, &[variable], &[]).expect("a configuration");
+        assert_eq!(addresses(&config.listeners), format!("PLAINTEXT://{listener}"), "{file}");
+        assert_eq!(config.metrics_listener, metrics.parse().ok(), "{file}");
+    }
 }
 
 #[test]
@@ -37,19 +55,16 @@ fn a_host_that_no_header_could_match_is_refused() {
     }
 }
 
-/// This follows the image: a configuration that sets anything must set everything that differs from Kafka's own defaults.
 #[test]
-fn built_in_values_count_only_while_nothing_is_set() {
-    let config = load("", &["KAFKA_NODE_ID=7"], &[]).expect("a configuration");
-    assert_eq!(config.node_id, 7);
-    assert_eq!(config.log_dirs, [PathBuf::from("/tmp/kafka-logs")]);
-    let config = load("num.partitions=3", &[], &[]).expect("a configuration");
-    assert_eq!(config.log_dirs, [PathBuf::from("/tmp/kafka-logs")]);
-    let config =
-        load("", &["KAFKA_HEAP_OPTS=-Xmx1g", "KAFKA_HOME=/opt/kafka"], &["num.partitions=3"]);
-    let config = config.expect("a configuration");
-    assert_eq!(config.log_dirs, [PathBuf::from("./data")]);
-    assert_eq!(config.num_partitions, 3);
+fn no_other_setting_moves_the_data() {
+    for (file, variable, overridden, dir) in [
+        ("", "KAFKA_NODE_ID=7", "broker.rack=a", "./data"),
+        ("num.partitions=3", "KAFKA_HOME=/opt/kafka", "broker.rack=a", "./data"),
+        ("", "KAFKA_HEAP_OPTS=-Xmx1g", "log.dir=/a", "/a"),
+    ] {
+        let config = load(file, &[variable], &[overridden]).expect("a configuration");
+        assert_eq!(config.log_dirs, [PathBuf::from(dir)]);
+    }
 }
 
 #[test]
@@ -69,9 +84,12 @@ fn the_environment_goes_over_the_file_and_an_override_over_both() {
     assert_eq!(
         origins,
         [
+            "advertised.listeners=PLAINTEXT://localhost:9092 built in",
             "broker.id=1 built in",
             "broker.rack=a server.properties:3",
             "fetch.max.bytes=3072 env KAFKA_FETCH_MAX_BYTES",
+            "listeners=PLAINTEXT://127.0.0.1:9092 built in",
+            "log.dirs=./data built in",
             "node.id=1 built in",
             "num.partitions=4 --override",
             "process.roles=broker,controller built in",

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cluster::{ClusterImage, MinIsr, min_isr};
 use protocol::{batch::TimestampType, schema_validation::Validation};
 use storage::config::LogSettings;
 
@@ -25,7 +26,10 @@ pub struct TopicSettings {
     pub message_timestamp_type: TimestampType,
     pub message_timestamp_before_max_ms: i64,
     pub message_timestamp_after_max_ms: i64,
+    /// A partition may need more: see [`Config::min_isr`].
     pub min_insync_replicas: usize,
+    /// A write with `acks=all` is synced if no other replica is in sync. A `flush.messages` that is set takes the place of this.
+    pub flushes_single_replica: bool,
     /// The checks of records against the schema registry.
     pub schema_validation: Validation,
     /// Share groups may have their dead letters here (`errors.deadletterqueue.group.enable`).
@@ -72,8 +76,9 @@ impl Config {
                 min_cleanable_dirty_ratio: topic.double(topic_key!("min.cleanable.dirty.ratio")),
                 producer_id_expiration_ms: self.producer_id_expiration_ms,
                 tiering: tiering.filter(|_| self.tiering.is_some()),
-                // No key sets this. A partition takes it from its topic's state.
+                // No key sets these. A partition takes them from its own state.
                 is_mirrored: false,
+                is_flushed_on_demand: false,
             },
             compression_type: topic.compression(),
             max_message_bytes: topic.size(topic_key!("max.message.bytes")),
@@ -89,11 +94,30 @@ impl Config {
             message_timestamp_after_max_ms: topic
                 .long(topic_key!("message.timestamp.after.max.ms")),
             min_insync_replicas: topic.size(topic_key!("min.insync.replicas")),
+            flushes_single_replica: self.flushes_single_replica
+                && !overrides.contains_key("flush.messages")
+                && !self.is_set("log.flush.interval.messages"),
             schema_validation: schema_validation::resolve(&topic),
             takes_dead_letters: topic.boolean(topic_key!("errors.deadletterqueue.group.enable")),
             unclean_leader_election_enable: topic
                 .boolean(topic_key!("unclean.leader.election.enable")),
         }
+    }
+
+    /// `default.replication.factor`, if it is set.
+    pub fn chosen_replication_factor(&self) -> Option<i16> {
+        self.is_set("default.replication.factor").then_some(self.default_replication_factor)
+    }
+
+    /// The `min.insync.replicas` that `topic` has on this node.
+    pub fn min_isr(&self, image: &ClusterImage, topic: &str) -> MinIsr {
+        image.min_isr(topic, self.node_id, self.static_min_isr())
+    }
+
+    /// The `min.insync.replicas` of this node's file, without dynamic changes.
+    pub fn static_min_isr(&self) -> MinIsr {
+        let setting = self.settings.fixed.get(min_isr::KEY);
+        setting.and_then(|it| it.value.trim().parse().ok()).map_or(MinIsr::Automatic, MinIsr::Fixed)
     }
 
     pub(super) fn resolve<'a>(

@@ -8,13 +8,12 @@ use storage::{directory, disk};
 use crate::{
     Config, Error, Listener,
     listeners::host_and_port,
-    settings::{Origin, Reader, Setting, Settings, milliseconds},
+    settings::{Origin, Reader, Setting, milliseconds},
 };
 
 const CONNECT: &str = "zookeeper.connect";
 const TIMEOUT: &str = "zookeeper.connection.timeout.ms";
 const SET_ACL: &str = "zookeeper.set.acl";
-const OFFSETS: &str = "offsets.topic.replication.factor";
 
 /// Apache Kafka's defaults.
 const TIMEOUT_MS: i64 = 18_000;
@@ -36,16 +35,10 @@ pub struct ZooKeeper {
     pub sets_acl: bool,
     /// No setting gives this broker an id.
     pub generates_id: bool,
-    /// A key whose value one broker cannot meet.
-    pub needs_several: Option<&'static str>,
-    /// The settings suggest that there are other brokers.
-    pub expects_several: bool,
-    /// All servers are on loopback, and no timeout is set. Testcontainers names such a server, and expects the image to have it.
-    pub may_be_embedded: bool,
-    /// A server is named neither by the address of a machine nor by this broker's name. If that name resolves, the ZooKeeper exists.
-    pub names_service: bool,
-    /// The names that other brokers would have beside this one's, such as `kafka2` beside `kafka1`.
-    pub sibling_hosts: Vec<String>,
+    /// All servers are on loopback. Testcontainers names such a server, and expects the image to have it.
+    pub is_on_loopback: bool,
+    /// `zookeeper.connection.timeout.ms` is set.
+    pub has_timeout: bool,
     /// This machine's name.
     pub own_host: String,
 }
@@ -120,17 +113,7 @@ impl ZooKeeper {
         let (servers, chroot) = connect.split_at(connect.find('/').unwrap_or(connect.len()));
         let servers = Vec::from_iter(crate::key::split(servers).into_iter().map(with_port));
         let is_on = |key| value(key).eq_ignore_ascii_case("true");
-        // Brokers are usually numbered from 0 or 1, and a single one must lower Kafka's default of three replicas.
-        let is_later_broker = (2..10).contains(&config.node_id);
-        let needs_several = key_above_one(settings)
-            .or((is_later_broker && value(OFFSETS).is_empty()).then_some(OFFSETS));
-        let hosts = Vec::from_iter(servers.iter().filter_map(|it| Some(host_and_port(it)?.0)));
-        let may_be_embedded = timeout_ms.is_none() && hosts.iter().all(|it| is_loopback(it));
-        let advertised = config.advertised_listeners.iter().filter(|_| !may_be_embedded);
-        let own_host = dns_lookup::get_hostname().unwrap_or_default();
-        let is_own = |host: &str| {
-            host == own_host || config.advertised_listeners.iter().any(|it| it.host == host)
-        };
+        let is_local = |it: &String| host_and_port(it).is_some_and(|(host, _)| is_loopback(&host));
         // The keys `zookeeper.user`, `zookeeper.password` and `zookeeper.protocol` come from Bitnami's variables.
         let of_variables = Some(value("zookeeper.user")).filter(|it| !it.is_empty());
         let of_variables =
@@ -153,12 +136,9 @@ impl ZooKeeper {
             credentials,
             sets_acl: is_on(SET_ACL),
             generates_id: settings.is_built_in("node.id"),
-            needs_several,
-            expects_several: is_later_broker || needs_several.is_some(),
-            may_be_embedded,
-            names_service: hosts.iter().any(|it| is_service_name(it) && !is_own(it)),
-            sibling_hosts: advertised.flat_map(|it| siblings(&it.host)).collect(),
-            own_host,
+            is_on_loopback: servers.iter().all(is_local),
+            has_timeout: timeout_ms.is_some(),
+            own_host: dns_lookup::get_hostname().unwrap_or_default(),
             servers,
         })
     }
@@ -187,23 +167,6 @@ impl Quorum {
 /// Whether a host name or an address stands for the loopback interface.
 pub fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
-}
-
-/// Names like `host.docker.internal` stand for the machine that runs the containers.
-fn is_service_name(host: &str) -> bool {
-    host != "localhost" && !host.ends_with(".internal") && host.parse::<IpAddr>().is_err()
-}
-
-/// The host's name with the number before and the one after that in its first label.
-fn siblings(host: &str) -> Vec<String> {
-    let (label, domain) = host.split_at(host.find('.').unwrap_or(host.len()));
-    let stem = label.trim_end_matches(|c: char| c.is_ascii_digit());
-    let digits = &label[stem.len()..];
-    let Some(number) = digits.parse::<u8>().ok().filter(|_| is_service_name(host)) else {
-        return Vec::new();
-    };
-    let others = [number.checked_sub(1), number.checked_add(1)].into_iter().flatten();
-    others.map(|it| format!("{stem}{it:0width$}{domain}", width = digits.len())).collect()
 }
 
 /// With ZooKeeper, `broker.id=-1` requests a generated id.
@@ -235,35 +198,9 @@ fn add_controller_listener(config: &mut Config, port: u16) {
     config.advertised_controller_listeners = vec![listener];
 }
 
-fn key_above_one(settings: &Settings) -> Option<&'static str> {
-    let keys = [
-        "default.replication.factor",
-        "min.insync.replicas",
-        OFFSETS,
-        "transaction.state.log.min.isr",
-        "transaction.state.log.replication.factor",
-    ];
-    let count = |key: &str| settings.fixed.get(key)?.value.trim().parse::<i32>().ok();
-    keys.into_iter().find(|key| Some(1) < count(key))
-}
-
 fn with_port(server: String) -> String {
     match host_and_port(&server) {
         Some(_) => server,
         None => format!("{server}:{PORT}"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_numbered_name_has_siblings() {
-        assert_eq!(siblings("kafka1"), ["kafka0", "kafka2"]);
-        assert_eq!(siblings("kafka-00.example.com"), ["kafka-01.example.com"]);
-        for host in ["kafka", "10.0.0.1", "::1", "localhost", "k8s.example2.com", ""] {
-            assert_eq!(siblings(host), [""; 0], "{host}");
-        }
     }
 }

@@ -66,6 +66,8 @@ pub struct ControllerConfig {
     pub snapshot_interval_ms: u64,
     /// The endpoints that this controller registers.
     pub endpoints: Vec<Endpoint>,
+    /// The node is a broker too.
+    pub is_broker: bool,
     /// The feature levels that this release supports.
     pub supported_features: Supported,
     /// The feature levels of a new cluster.

@@ -45,6 +45,8 @@ pub struct Context<'a> {
     pub rules: &'a dyn ConfigRules,
     pub node_id: i32,
     pub(crate) dice: &'a mut Rng,
+    /// The drained partitions, once the wait for handovers has timed out. See [`handovers::allows`].
+    pub(crate) drained: Option<&'a handovers::ByLeader>,
 }
 
 /// The records to append, and the response to send once they are committed. There are no records if nothing changes.

@@ -443,21 +443,6 @@ impl ActiveController {
         }
     }
 
-    /// Do so many voters refuse connections that no controller can be active?
-    pub async fn has_lost_majority(&self) -> bool {
-        let ids: Vec<i32> = self.controller.voters().ids().collect();
-        let addresses = ids.iter().filter_map(|id| self.controller.voter_address(*id));
-        let mut probes: JoinSet<Connection> =
-            addresses.map(|it| async move { probe::connect(&it).await }).collect();
-        let mut left = ids.len();
-        while ids.len() < 2 * left
-            && let Some(connection) = probes.join_next().await
-        {
-            left -= usize::from(connection.is_ok_and(|it| it == Connection::Refused));
-        }
-        0 < left && 2 * left <= ids.len()
-    }
-
     /// Does the registered process respond at one of its addresses? A process that has not registered yet does not.
     fn responds(&self, broker: &Broker) -> impl Future<Output = bool> + Send + use<> {
         let (listener, security) = &self.brokers;

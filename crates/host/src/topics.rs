@@ -137,11 +137,7 @@ impl Host {
                     } else {
                         -1
                     },
-                    replication_factor: if config.is_set("default.replication.factor") {
-                        config.default_replication_factor
-                    } else {
-                        -1
-                    },
+                    replication_factor: config.chosen_replication_factor().unwrap_or(-1),
                     assignments: Vec::new(),
                     configs: Vec::new(),
                 }),

@@ -37,6 +37,8 @@ pub enum Link {
     Delay(Duration),
     /// Packets are dropped.
     Cut,
+    /// A firewall responds to each packet with a reset.
+    Reject,
 }
 
 impl Default for Link {
@@ -313,7 +315,7 @@ impl Tcp {
 
     /// Delivers the socket's packets that are due.
     pub(crate) fn deliver(&mut self, id: SocketId, scheduler: &mut Scheduler) {
-        let is_cut = self.link(id) == Link::Cut;
+        let link = self.link(id);
         loop {
             let socket = &mut self.sockets[id];
             if socket.state == State::Closed && ORPHAN_RETRIES < socket.retransmissions {
@@ -324,7 +326,7 @@ impl Tcp {
                 socket.has_timer = false;
                 return;
             };
-            if is_cut {
+            if link == Link::Cut {
                 due = now() + RETRANSMISSION * (1 << socket.retransmissions.min(DOUBLINGS_MAX));
                 socket.retransmissions += 1;
             }
@@ -335,6 +337,7 @@ impl Tcp {
             }
             socket.retransmissions = 0;
             match socket.peer {
+                _ if link == Link::Reject => self.receive(id, Packet::Reset, scheduler),
                 Some(peer) => self.receive(peer, packet, scheduler),
                 None => self.receive_syn(id, scheduler),
             }
@@ -403,6 +406,7 @@ impl Tcp {
         let due = match self.link(id) {
             Link::Delay(delay) => now() + delay - scheduler.time_up_to(delay / 2),
             Link::Cut => now() + RETRANSMISSION,
+            Link::Reject => now() + Duration::from_micros(200),
         };
         let socket = &mut self.sockets[id];
         socket.sending.push_back((due, packet));

@@ -31,6 +31,9 @@ pub struct Options {
     /// Also remove this tool's own accounts and ACLs that the files no longer have
     #[arg(long)]
     prune: bool,
+    /// Let --prune run although the directory has no account
+    #[arg(long)]
+    allow_empty: bool,
     /// Count the accounts and ACLs of the files as this tool's own, even if they existed before
     #[arg(long)]
     adopt: bool,
@@ -47,6 +50,12 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             return refuse("Nothing was changed.");
         }
     };
+    // Docker mounts an empty directory in the place of one that is missing.
+    if options.prune && wanted.passwords.is_empty() && !options.allow_empty {
+        return refuse(
+            "The directory has no account, so --prune would remove all that this tool owns. Add --allow-empty to do that.",
+        );
+    }
     let mut client = options.connection.open("sordini-accounts", console).await?;
     if options.prune
         && matches!(client.sasl_credentials(), Some(SaslCredentials::Scram { by_token: true, .. }))

@@ -1,7 +1,7 @@
 //! A leader's appends, and the wait until one may be acknowledged.
 //!
 //! An append checks the leadership and the ISR, writes the batch, and advances the watermarks, all under the partition's lock. It is
-//! committed when the ISR has it, and when it is on disk if the topic requires that.
+//! committed when the ISR has it, and when it is on disk if the [policy](super::flush_policy) requires that.
 
 use std::{
     sync::{Arc, MutexGuard, atomic::Ordering::SeqCst},
@@ -16,7 +16,9 @@ use storage::{
 };
 use tokio::sync::oneshot;
 
-use super::{Error, FetchIsolation, Partition, marker::TxnMarker, role::RoleGuard};
+use super::{
+    Error, FetchIsolation, Partition, PartitionSettings, marker::TxnMarker, role::RoleGuard,
+};
 use crate::{
     admission::{AdmissionRules, AdmittedBatch},
     refused_batches::RefusedBatches,
@@ -33,7 +35,7 @@ pub struct AppendedBatch {
     /// The time of the append in a topic with `LogAppendTime`. For a duplicate it is the max timestamp of the original batch.
     pub log_append_time: Option<i64>,
     pub log_start_offset: i64,
-    /// The topic requires this append to be on disk before it is acknowledged.
+    /// This append must be on disk before it is acknowledged.
     pub flush: bool,
 }
 
@@ -150,6 +152,10 @@ impl Partition {
         if !acks_all {
             self.early_acks.record(end_offset);
         }
+        let demands_flush = acks_all && self.flush_policy.replaces_replication(&leadership);
+        if demands_flush {
+            log.demand_flush(end_offset);
+        }
         self.publish_append(role, now);
         if !acks_all {
             // A write that has hung is not acknowledged, because another broker may lead by now.
@@ -162,7 +168,7 @@ impl Partition {
             // Apache Kafka returns the original batch's timestamp for a duplicate, also in a topic with `CreateTime`.
             log_append_time: appended.duplicate.or(log_append_time),
             log_start_offset: appended.log_start_offset,
-            flush: log.flush_due(now),
+            flush: demands_flush || log.flush_due(now),
         })
     }
 
@@ -283,11 +289,32 @@ impl Partition {
         }
     }
 
+    /// Returns a flush of the records below `offset`, if this leader has their only copy and has not synced it. A group's offset must not
+    /// outlive those records, or the group would skip the ones that get their offsets after a power cut.
+    pub fn flush_only_copy(
+        &self,
+        offset: i64,
+    ) -> Option<impl Future<Output = Result<(), Error>> + use<>> {
+        let log = self.log();
+        let end_offset = offset.min(log.end_offset());
+        let is_only_copy = self.leadership.is_leader()
+            && self.flush_policy.replaces_replication(&self.leadership());
+        (is_only_copy && !self.is_suspended() && log.flushed_offset() < end_offset).then(|| {
+            log.expect_flushes();
+            self.flush(end_offset)
+        })
+    }
+
     /// Moves the high watermark over the records that have waited for a flush.
     pub fn commit_flushed(&self) {
         if let Ok(role) = self.lock() {
             self.advance_watermarks(&role);
         }
+    }
+
+    /// Gives a partition that has just been opened the settings that its log does not have. The call must precede the first append.
+    pub(crate) fn open_with_flush_policy(&self, settings: &PartitionSettings) {
+        self.flush_policy.set(settings);
     }
 
     /// Returns whether the topic sets `flush.messages`.

@@ -21,7 +21,7 @@ pub(super) struct EarlyAcks {
 
 impl EarlyAcks {
     pub(super) fn end(&self) -> i64 {
-        self.end.load(Relaxed)
+        self.end.load(SeqCst)
     }
 
     /// Records an append that ends at `end_offset`, and whose producer does not wait for the ISR.
@@ -34,11 +34,8 @@ impl EarlyAcks {
         self.end.fetch_min(offset, Relaxed);
     }
 
-    /// Stops early acknowledgements. Returns the offset below which there may have been some.
-    pub(super) fn pause(&self) -> i64 {
-        // An append raises `end` before its caller reads the flag. So either this call sees the append, or that caller sees the flag.
+    pub(super) fn pause(&self) {
         self.is_paused.store(true, SeqCst);
-        self.end.load(SeqCst)
     }
 
     pub(super) fn unpause(&self) {

@@ -1,9 +1,13 @@
 //! A partition's leader, replicas and ISR, as the controller has decided them.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicI64, Ordering::Relaxed},
+};
 
 use arc_swap::{ArcSwap, Guard};
 use cluster::NO_LEADER;
+use network::clock;
 
 use super::Error;
 
@@ -72,13 +76,20 @@ impl Leadership {
 pub(super) struct LeadershipView {
     node_id: i32,
     current: ArcSwap<Leadership>,
+    /// The time at which this broker learned of the current leader epoch, in milliseconds of the steady clock.
+    epoch_began_at: AtomicI64,
     /// The leader and its epoch, once this replica has been reassigned to another broker.
     successor: OnceLock<(i32, i32)>,
 }
 
 impl LeadershipView {
     pub(super) fn new(node_id: i32, leadership: Leadership) -> Self {
-        Self { node_id, current: ArcSwap::from_pointee(leadership), successor: OnceLock::new() }
+        Self {
+            node_id,
+            current: ArcSwap::from_pointee(leadership),
+            epoch_began_at: AtomicI64::new(clock::steady_now()),
+            successor: OnceLock::new(),
+        }
     }
 
     pub(super) fn node_id(&self) -> i32 {
@@ -90,7 +101,14 @@ impl LeadershipView {
     }
 
     pub(super) fn set(&self, leadership: Leadership) {
+        if self.get().leader_epoch != leadership.leader_epoch {
+            self.epoch_began_at.store(clock::steady_now(), Relaxed);
+        }
         self.current.store(Arc::new(leadership));
+    }
+
+    pub(super) fn epoch_age_ms(&self) -> i64 {
+        clock::steady_now().saturating_sub(self.epoch_began_at.load(Relaxed))
     }
 
     pub(super) fn set_isr(&self, partition_epoch: i32, isr: Vec<i32>) {

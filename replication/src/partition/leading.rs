@@ -178,7 +178,8 @@ impl Partition {
     /// Moves the log start offset to `before`, or to the high watermark if `before` is -1. Returns the new log start offset.
     pub fn delete_records(&self, before: i64) -> Result<i64, Error> {
         let _role = self.lock()?;
-        self.check_leader()?;
+        // An eligible leader replica outside the ISR would bring the records back.
+        self.check_leader()?.check_min_isr()?;
         if self.is_mirroring() {
             return Err(Error::Mirrored);
         }
@@ -224,7 +225,7 @@ impl Partition {
     /// Returns the low watermark. From now on, no follower with a lower start offset joins the ISR.
     fn commit_low_watermark(&self, is_alive: impl Fn(i32) -> bool) -> Result<i64, Error> {
         let mut role = self.lock()?;
-        self.check_leader()?;
+        self.check_leader()?.check_min_isr()?;
         let log_start_offset = self.log().start_offset();
         let Some(tracker) = role.follower_tracker_mut() else { return Ok(log_start_offset) };
         let low_watermark = tracker.low_watermark(log_start_offset, is_alive);
@@ -271,21 +272,15 @@ impl Partition {
         self.tiered_end.is_unconfirmed()
     }
 
-    /// Returns whether this process has created the log in place of one that is gone.
-    pub fn has_replacement_log(&self) -> bool {
-        self.tiered_end.is_replacement()
-    }
-
     /// Returns whether this broker refuses requests as the leader, because the log's end is unconfirmed.
     pub fn is_held_for_remote_check(&self) -> bool {
         self.tiered_end.is_held_for_remote_check()
     }
 
-    /// Makes the partition refuse requests as the leader if its log is tiered, until the log's end is confirmed. `is_replacement` means
-    /// that the log has been created in place of one that is gone.
-    pub(crate) fn hold_if_tiered(&self, is_replacement: bool) {
+    /// Makes the partition refuse requests as the leader if its log is tiered, until the log's end is confirmed.
+    pub(crate) fn hold_if_tiered(&self) {
         if self.log().settings().tiering.is_some() {
-            self.tiered_end.hold(is_replacement);
+            self.tiered_end.hold();
         }
     }
 
@@ -349,7 +344,7 @@ impl Partition {
         if self.leader_end() != Some(expected) {
             return Err(Error::FencedLeaderEpoch);
         }
-        self.hold_if_tiered(true);
+        self.hold_if_tiered();
         Ok(role)
     }
 }
@@ -528,10 +523,10 @@ mod tests {
     async fn records_are_deleted_when_living_followers_have_deleted_them() {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
-        partition.set_leadership(with_follower(4, &[NODE, 2]), 0);
+        partition.set_leadership(with_optional_follower(4, &[NODE, 2]), 0);
         partition.append_marker(&MARKER, 0).unwrap();
         partition.record_follower_fetch(&follower_at(1), 4, 0).unwrap();
-        partition.set_leadership(with_follower(5, &[NODE]), 0);
+        partition.set_leadership(with_optional_follower(5, &[NODE]), 0);
         assert_eq!(partition.delete_records(1).unwrap(), 1);
         let deadline = Instant::now() + Duration::from_secs(60);
         assert_eq!(partition.wait_for_deletion(1, |_| false, deadline).await.unwrap(), 1);
@@ -546,7 +541,7 @@ mod tests {
     async fn no_member_of_the_isr_lacks_an_acknowledged_deletion() {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
-        partition.set_leadership(with_follower(4, &[NODE, 2]), 0);
+        partition.set_leadership(with_optional_follower(4, &[NODE, 2]), 0);
         partition.append_marker(&MARKER, 0).unwrap();
         partition.record_follower_fetch(&follower_at(1), 4, 0).unwrap();
         partition.delete_records(1).unwrap();
@@ -554,7 +549,7 @@ mod tests {
         let deleted = || Box::pin(partition.wait_for_deletion(1, |_| false, deadline));
         assert!(is_pending(&mut deleted()).await, "a fenced member");
 
-        partition.set_leadership(with_follower(5, &[NODE]), 0);
+        partition.set_leadership(with_optional_follower(5, &[NODE]), 0);
         assert!(partition.record_follower_fetch(&follower_at(1), 5, 0).unwrap());
         assert!(is_pending(&mut deleted()).await, "a proposed member");
         partition.reject_isr(&partition.proposed_isr().unwrap());
@@ -562,7 +557,7 @@ mod tests {
         assert!(!partition.record_follower_fetch(&follower_at(1), 5, 0).unwrap());
 
         partition.set_leadership(leadership(2, 6), 0);
-        partition.set_leadership(with_follower(7, &[NODE]), 0);
+        partition.set_leadership(with_optional_follower(7, &[NODE]), 0);
         assert!(!partition.record_follower_fetch(&follower_at(1), 7, 0).unwrap(), "a new leader");
         let caught_up = FollowerPosition { start_offset: 1, ..follower_at(1) };
         assert!(partition.record_follower_fetch(&caught_up, 7, 0).unwrap());
@@ -644,6 +639,10 @@ mod tests {
             min_insync_replicas: 2,
             ..leadership(NODE, leader_epoch)
         }
+    }
+
+    fn with_optional_follower(leader_epoch: i32, isr: &[i32]) -> Leadership {
+        Leadership { min_insync_replicas: 1, ..with_follower(leader_epoch, isr) }
     }
 
     async fn is_pending<T>(future: &mut (impl Future<Output = T> + Unpin)) -> bool {

@@ -59,7 +59,8 @@ mod tests {
         PartitionSettings {
             log: storage::config::LogSettings::default(),
             rules: (*partition.rules()).clone(),
-            min_insync_replicas: 1,
+            min_isr: cluster::MinIsr::Fixed(1),
+            flushes_single_replica: false,
         }
     }
 

@@ -21,8 +21,6 @@ pub(super) struct TieredEnd {
     is_unconfirmed: AtomicBool,
     /// This broker refuses requests as the leader.
     is_held_for_remote_check: AtomicBool,
-    /// This process has created the log, for a partition that is not new.
-    is_replacement: AtomicBool,
 }
 
 impl TieredEnd {
@@ -34,13 +32,8 @@ impl TieredEnd {
         self.is_held_for_remote_check.load(Relaxed)
     }
 
-    pub(super) fn is_replacement(&self) -> bool {
-        self.is_replacement.load(Relaxed)
-    }
-
     /// Marks the end as unconfirmed, and holds the partition.
-    pub(super) fn hold(&self, is_replacement: bool) {
-        self.is_replacement.store(is_replacement, Relaxed);
+    pub(super) fn hold(&self) {
         self.is_unconfirmed.store(true, Relaxed);
         self.is_held_for_remote_check.store(true, Relaxed);
     }

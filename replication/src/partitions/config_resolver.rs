@@ -2,24 +2,26 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use cluster::{ClusterImage, Configs, Resource, ResourceKind, Topic, is_tiered};
+use cluster::{ClusterImage, Configs, MinIsr, ResourceKind, Topic, is_tiered};
 use protocol::topic_name;
 
 use super::SettingsCallback;
 use crate::partition::PartitionSettings;
 
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 
 #[derive(Clone)]
 pub(super) struct ConfigResolver {
     node_id: i32,
     settings_of: Arc<SettingsCallback>,
+    /// The `min.insync.replicas` of this broker's file.
+    static_min_isr: MinIsr,
 }
 
 impl ConfigResolver {
     pub(super) fn new(node_id: i32, settings_of: Box<SettingsCallback>) -> Self {
-        Self { node_id, settings_of: Arc::from(settings_of) }
+        let static_min_isr = settings_of(&Configs::new()).min_isr;
+        Self { node_id, settings_of: Arc::from(settings_of), static_min_isr }
     }
 
     /// Returns a function from a topic's name to its config. Resolving a config is slow and many topics have the same overrides, so the
@@ -52,12 +54,9 @@ impl ConfigResolver {
         self.log_settings(&Configs::new()).file_delete_delay_ms
     }
 
-    /// Returns the dynamic `min.insync.replicas` of this broker, or else that of all brokers.
-    pub(super) fn default_min_isr(&self, image: &ClusterImage) -> Option<usize> {
-        let value = |resource: &Resource| {
-            image.configs_of(resource)?.get(MIN_INSYNC_REPLICAS)?.trim().parse().ok()
-        };
-        value(&Resource::broker(self.node_id)).or_else(|| value(&Resource::all_brokers()))
+    /// Returns the `min.insync.replicas` of a topic without its own.
+    pub(super) fn default_min_isr(&self, image: &ClusterImage) -> MinIsr {
+        image.default_min_isr(self.node_id, self.static_min_isr)
     }
 
     /// Whether this broker can serve tiered topics.
@@ -77,11 +76,7 @@ impl ConfigResolver {
         let mut settings = (self.settings_of)(overrides);
         // The default of `min.insync.replicas` is taken from `image`, because the broker's own configuration may be an image behind. An ISR
         // and its minimum must come from one image, because the controller names eligible leader replicas by both.
-        if !overrides.contains_key(MIN_INSYNC_REPLICAS)
-            && let Some(count) = self.default_min_isr(image)
-        {
-            settings.min_insync_replicas = count;
-        }
+        settings.min_isr = MinIsr::set_in(overrides).unwrap_or_else(|| self.default_min_isr(image));
         settings
     }
 }

@@ -57,7 +57,7 @@ impl LogOpening {
     ) -> OpenedReplica {
         let mut duplicates = Vec::new();
         let opened = self.open(set_topic_id, &mut duplicates, now);
-        let Self { name, settings, leadership, found_in, is_new, ended_transactions, .. } = self;
+        let Self { name, settings, leadership, is_new, ended_transactions, .. } = self;
         let is_newer_than_metadata =
             |location: &LogLocation| Some(leadership.leader_epoch) < location.log.latest_epoch();
         let state = match opened {
@@ -78,12 +78,13 @@ impl LogOpening {
                     name.clone(),
                     node_id,
                     location,
-                    settings.rules,
+                    settings.rules.clone(),
                     leadership,
                     now,
                 );
+                partition.open_with_flush_policy(&settings);
                 if !is_new {
-                    partition.hold_if_tiered(found_in.is_empty());
+                    partition.hold_if_tiered();
                 }
                 partition.open_in_mirror_phase(self.mirror_phase, now);
                 partition.end_transactions_after_undelete(ended_transactions, now);
@@ -146,8 +147,8 @@ impl LogOpening {
         }
         match self.leadership.replicas.len() {
             // On a broker with tiered storage, missing oldest segments do not count as lost. They may be in remote storage although the
-            // topic is not tiered in the metadata, which may come from a backup.
-            _ if self.has_remote_storage => (),
+            // topic is not tiered in the metadata, which may come from a backup. A compacted log was never tiered.
+            _ if self.has_remote_storage && !self.settings.log.compact => (),
             1 => log.report_lost_start(),
             _ => log.restore_lost_start(now)?,
         }

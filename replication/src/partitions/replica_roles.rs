@@ -98,7 +98,7 @@ impl ReplicaRoles {
                         || is_hung(partition),
                         now,
                     );
-                    limit_min_isr(partition, info);
+                    limit_min_isr(partition, info, &settings);
                 }
             }
             fetchers.follow(&partitions);
@@ -162,7 +162,7 @@ impl ReplicaRoles {
                     self.note.prepare_for(topic.id, &settings);
                     partition.set_settings(&settings);
                 }
-                limit_min_isr(partition, info);
+                limit_min_isr(partition, info, &settings);
                 changed.push(partition);
             }
             fetchers.follow(changed);
@@ -182,7 +182,7 @@ impl ReplicaRoles {
                 partition.set_settings(&settings);
                 if let Some(info) = topic.and_then(|it| it.partitions.get(&partition.name().index))
                 {
-                    limit_min_isr(partition, info);
+                    limit_min_isr(partition, info, &settings);
                 }
             }
         }
@@ -196,15 +196,19 @@ pub(super) fn leadership(info: &PartitionInfo, settings: &PartitionSettings) -> 
         partition_epoch: info.partition_epoch,
         replicas: info.replicas.clone(),
         isr: info.isr.clone(),
-        min_insync_replicas: settings.min_insync_replicas.min(min_isr_max(info)),
+        min_insync_replicas: min_isr(info, settings),
     }
 }
 
-/// Applies [`min_isr_max`]. This must follow each new config of a partition, because a config restores the full `min.insync.replicas`.
-fn limit_min_isr(partition: &Partition, info: &PartitionInfo) {
-    if min_isr_max(info) < info.replicas.len() {
-        partition.limit_min_isr(info.partition_epoch, min_isr_max(info));
+/// Applies [`min_isr`]. This must follow each new config of a partition, because a config counts the replicas that are being added.
+fn limit_min_isr(partition: &Partition, info: &PartitionInfo, settings: &PartitionSettings) {
+    if !info.adding_replicas.is_empty() {
+        partition.limit_min_isr(info.partition_epoch, min_isr(info, settings));
     }
+}
+
+fn min_isr(info: &PartitionInfo, settings: &PartitionSettings) -> usize {
+    settings.min_isr.of_partition(info).min(min_isr_max(info))
 }
 
 /// Returns the upper limit of a partition's `min.insync.replicas` while a reassignment adds one replica.

@@ -1,14 +1,9 @@
 //! A leader's log goes on after the remote segments, if they reach further: it has lost records, or `sordini tiered restore` has added them.
 //!
 //! No disk shows that it is a backup, and the metadata of the segments may be as old. So every log that no leader has confirmed is
-//! compared with the bucket itself. It is held meanwhile:
+//! compared with the bucket itself. It is held until then, however long the bucket is away.
 //!
-//! | the log | is held |
-//! |---|---|
-//! | ends before a segment that may be its own | until it has gone on after that |
-//! | has replaced one that is gone | for up to `rlmm.config.remote.log.metadata.consume.wait.ms` |
-//! | any other | for up to [`HOLD_TIMEOUT`], so that a restart takes writes while the bucket is away |
-//!
+//! `sordini.remote.log.check.timeout.ms` limits that time, except for a log that is known to end before a segment that may be its own.
 //! Records that a log takes before the comparison begin another [history](tiered::history).
 
 use std::{
@@ -35,13 +30,16 @@ use tiered::{
     metadata::TOPIC,
     segment::{Segment, State},
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, warn};
 
 use super::{Error, Tiering, batch_at, id_of, lineage_of};
 
-/// Counts from the last comparison that has ended on this broker, because all partitions share the bucket.
-const HOLD_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a log that is held checks its timeout, which may change at any time.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A log that is held for so long is worth a warning.
+const WARNING_DELAY: Duration = Duration::from_secs(5);
 
 /// The longest pause between two attempts for a log that is held.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
@@ -70,27 +68,36 @@ impl Tiering {
         let comparison =
             Comparison { tiering: &self, partition: &partition, is_behind: AtomicBool::new(false) };
         let mut attempts = pin!(comparison.repeat());
-        let hold_timeout = if partition.has_replacement_log() {
-            self.remote.fixed_config.metadata_timeout
-        } else {
-            HOLD_TIMEOUT
-        };
         let mut count = self.remote.comparison_count.load(Relaxed);
-        while timeout(hold_timeout, &mut attempts).await.is_err() {
+        // The time counts from the last comparison that has ended on this broker, because all partitions share the bucket.
+        let mut progress_at = Instant::now();
+        while timeout(POLL_INTERVAL, &mut attempts).await.is_err() {
             let before = std::mem::replace(&mut count, self.remote.comparison_count.load(Relaxed));
-            if before == count
-                && partition.is_held_for_remote_check()
-                && !comparison.is_behind.load(Relaxed)
-            {
-                partition.release_hold();
-                if self.remote.log_throttle.should_log("unconfirmed") {
-                    warn!(
-                        partition = %partition.name(),
-                        "remote storage does not respond, so tiered logs take writes without a comparison with it. If they have lost \
-                         records, `sordini tiered verify` will name another history"
-                    );
-                }
+            if before != count {
+                progress_at = Instant::now();
+            } else if partition.is_held_for_remote_check() && !comparison.is_behind.load(Relaxed) {
+                self.release_or_warn(&partition, progress_at.elapsed());
             }
+        }
+    }
+
+    fn release_or_warn(&self, partition: &Partition, waited: Duration) {
+        let throttle = &self.remote.log_throttle;
+        if self.host.config().remote_log_check_timeout().is_some_and(|it| it <= waited) {
+            partition.release_hold();
+            if throttle.should_log("unconfirmed") {
+                warn!(
+                    partition = %partition.name(),
+                    "remote storage does not respond, so tiered logs take writes without a comparison with it. If they have lost \
+                     records, `sordini tiered verify` will name another history"
+                );
+            }
+        } else if WARNING_DELAY <= waited && throttle.should_log("held") {
+            warn!(
+                partition = %partition.name(),
+                "remote storage does not respond, and tiered logs refuse requests until they are compared with it. If they have lost \
+                 no records, set sordini.remote.log.check.timeout.ms to let them serve"
+            );
         }
     }
 }

@@ -19,6 +19,7 @@ use security::acl::Operation;
 use uuid::Uuid;
 
 use super::merge::merged;
+use crate::broker::Broker;
 
 /// A topic of such a request, with the offsets to commit for its partitions.
 pub(crate) trait CommittedTopic {
@@ -31,6 +32,8 @@ pub(crate) trait CommittedTopic {
 
     /// The indexes of its partitions.
     fn partitions(&self) -> impl Iterator<Item = i32>;
+    /// The indexes of its partitions, with their offsets.
+    fn offsets(&self) -> impl Iterator<Item = (i32, i64)>;
     /// Removes partitions by their indexes, and returns those.
     fn take_partitions(&mut self, is_taken: impl Fn(i32) -> bool) -> Vec<i32>;
 
@@ -61,6 +64,10 @@ macro_rules! committed_topic {
 
             fn partitions(&self) -> impl Iterator<Item = i32> {
                 self.partitions.iter().map(|partition| partition.partition_index)
+            }
+
+            fn offsets(&self) -> impl Iterator<Item = (i32, i64)> {
+                self.partitions.iter().map(|it| (it.partition_index, it.committed_offset))
             }
 
             fn take_partitions(&mut self, is_taken: impl Fn(i32) -> bool) -> Vec<i32> {
@@ -96,6 +103,27 @@ macro_rules! committed_topic {
 
 committed_topic!(OffsetCommitRequestTopic => OffsetCommitResponseTopic of OffsetCommitResponsePartition);
 committed_topic!(TxnOffsetCommitRequestTopic => TxnOffsetCommitResponseTopic of TxnOffsetCommitResponsePartition);
+
+/// Waits until the records before the offsets are on the disk, where this broker has their only copy. `acks=1` has not waited for that.
+pub(crate) async fn flush_consumed(broker: &Broker, topics: &[impl CommittedTopic]) {
+    let mut flushes = Vec::new();
+    for topic in topics {
+        flushes.extend(topic.offsets().filter_map(|(index, offset)| {
+            broker.partition(topic.name(), index).ok()?.flush_only_copy(offset)
+        }));
+    }
+    // A flush that fails or hangs takes its directory out of service, which must not keep a group from committing.
+    let all = async {
+        for flush in flushes {
+            let _ = flush.await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = all => (),
+        () = broker.disks().next_hang() => (),
+    }
+}
 
 /// A topic and its partitions as the request names them, without the offsets.
 pub(crate) struct RequestedTopic {

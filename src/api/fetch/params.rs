@@ -47,8 +47,7 @@ impl FetchParams {
         let follower = replica_id_and_epoch(ctx.version, req)
             .map(|(id, epoch)| FetchingReplica::new(&broker.image(), id, epoch));
         // A response larger than the quota allows would be withheld every time.
-        let quota = ctx.usage.as_ref().filter(|_| follower.is_none());
-        let quota_max = quota.and_then(|usage| usage.fetch_max());
+        let quota_max = ctx.usage.as_ref().and_then(|usage| usage.fetch_max());
         let max_bytes = usize::try_from(req.max_bytes)
             .unwrap_or(0)
             .min(broker.config().fetch_max_bytes)

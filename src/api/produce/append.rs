@@ -3,7 +3,10 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use activity::connection::Activity;
-use host::{metrics::Counts, request::Error};
+use host::{
+    metrics::Counts,
+    request::{Error, Software},
+};
 use protocol::{error::ErrorCode, topic_name};
 use replication::{partition::group_commit::GroupCommit, partitions::TopicPartitions};
 
@@ -18,6 +21,7 @@ struct Appender<'a> {
     broker: &'a Broker,
     activity: Option<&'a Activity>,
     client_id: Option<&'a str>,
+    software: Software,
     acks: Acks,
     now_ms: i64,
     /// The first error of a request with `acks=0`, for which the connection is closed.
@@ -31,6 +35,7 @@ impl ResolvedRequest {
             broker,
             activity,
             client_id: self.client_id.as_deref(),
+            software: self.software,
             acks: self.acks,
             now_ms: self.now_ms,
             close_reason: None,
@@ -43,9 +48,10 @@ impl ResolvedRequest {
         }
 
         // A planned change of leader (a handover) may have begun during the append. A write with `acks=1` then waits for the replicas too,
-        // as it does when this broker may have been replaced as the leader.
+        // as it does when this broker is about to stop, or may have been replaced as the leader.
         let waits_for_replicas = self.acks == Acks::All
-            || self.acks == Acks::Leader && (broker.may_be_replaced() || has_handover(&topics));
+            || self.acks == Acks::Leader
+                && (broker.may_be_replaced() || broker.is_leaving() || has_handover(&topics));
         let mut delayed = DelayedProduce {
             topics,
             waits_for_replicas,
@@ -101,7 +107,7 @@ impl Appender<'_> {
     ) -> PartitionWrite {
         let Self { broker, activity, acks, now_ms, .. } = *self;
         let PartitionBatch { index, records, target, validated } = batch;
-        let mut producer_order = ProducerOrder::new(broker, activity);
+        let mut producer_order = ProducerOrder::new(broker, activity, self.software);
         let (partition, origin) = match target {
             Ok(target) => target,
             Err(err) => {

@@ -15,7 +15,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use activity::connection::Activity;
-use host::request::Error;
+use host::request::{Error, Software};
 use network::clock;
 use protocol::{batch::BatchHeader, error::ErrorCode};
 use replication::{
@@ -39,17 +39,30 @@ const KNOWN_PRODUCER_RETRIES: u8 = 2;
 /// The retries that an unknown producer gets. Its state has usually just expired, and it may allow itself only one retry.
 const UNKNOWN_PRODUCER_RETRIES: u8 = 1;
 
+/// The retries that an unknown producer of librdkafka gets from a new leader. Its default back-offs make them last for about 30 s.
+///
+/// librdkafka reports the missing batch as delivered if a later one is written, and by default it retries without a limit.
+const LIBRDKAFKA_RETRIES: u8 = 32;
+
+/// A leader counts as new for this time (ms), which is twice librdkafka's default `message.timeout.ms`.
+const NEW_LEADER_MS: i64 = 600_000;
+
 /// Keeps one batch in its producer's order.
 pub(super) struct ProducerOrder<'a> {
     broker: &'a Broker,
     activity: Option<&'a Activity>,
+    software: Software,
     /// The value of [`RefusedBatch::retries`] if this batch is refused too. It is 0 unless [`Self::take_refused`] finds an earlier refusal.
     retries: u8,
 }
 
 impl<'a> ProducerOrder<'a> {
-    pub(super) fn new(broker: &'a Broker, activity: Option<&'a Activity>) -> Self {
-        Self { broker, activity, retries: 0 }
+    pub(super) fn new(
+        broker: &'a Broker,
+        activity: Option<&'a Activity>,
+        software: Software,
+    ) -> Self {
+        Self { broker, activity, software, retries: 0 }
     }
 
     /// Appends a batch by calling `append`, unless it would overtake an earlier one.
@@ -99,8 +112,13 @@ impl<'a> ProducerOrder<'a> {
             None if is_known_producer && header.is_transactional() => false,
             None => self.may_have_missed_a_refusal(partition),
         };
-        let retries_max =
-            if is_known_producer { KNOWN_PRODUCER_RETRIES } else { UNKNOWN_PRODUCER_RETRIES };
+        let retries_max = if is_known_producer {
+            KNOWN_PRODUCER_RETRIES
+        } else if self.software == Software::Librdkafka && has_new_leader(partition) {
+            LIBRDKAFKA_RETRIES
+        } else {
+            UNKNOWN_PRODUCER_RETRIES
+        };
         if may_still_arrive && self.retries < retries_max {
             return Err(Error::Overtaking);
         }
@@ -173,6 +191,10 @@ impl<'a> ProducerOrder<'a> {
     fn may_have_new_leader(&self, partition: &Partition) -> bool {
         1 < partition.leadership().replicas.len() && self.broker.may_be_replaced()
     }
+}
+
+fn has_new_leader(partition: &Partition) -> bool {
+    0 < partition.leadership().leader_epoch && partition.leader_epoch_age_ms() < NEW_LEADER_MS
 }
 
 /// Whether the log knows the producer in the batch's epoch. The sequences of a new epoch begin at 0, and reuse nothing.

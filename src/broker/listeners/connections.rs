@@ -18,6 +18,7 @@ use host::process::lock;
 use tokio::{sync::Notify, task::AbortHandle};
 
 use super::watched_socket::WatchedSocket;
+use crate::broker::accounts::RequiredAccount;
 
 /// The most provisional connections from one address. Further ones are refused.
 const PROVISIONAL_MAX: usize = 8;
@@ -74,6 +75,8 @@ struct PermitTable {
     /// The connections that the console lists, by the ids of their permits.
     activities: HashMap<u64, Arc<Activity>>,
     sockets: HashMap<u64, Arc<WatchedSocket>>,
+    /// The map is ordered, so that a simulation closes the connections in the same order on each run.
+    accounts: BTreeMap<u64, RequiredAccount>,
     next_id: u64,
 }
 
@@ -220,6 +223,19 @@ impl Connections {
         }
     }
 
+    /// Aborts the connections whose accounts are removed, and returns their number.
+    pub(crate) fn abort_accounts(&self, is_removed: impl Fn(&RequiredAccount) -> bool) -> usize {
+        let permits = lock(&self.permits);
+        let mut count = 0;
+        for (id, _) in permits.accounts.iter().filter(|(_, account)| is_removed(account)) {
+            if let Some(Some((_, task))) = permits.tasks.get(id) {
+                task.abort();
+                count += 1;
+            }
+        }
+        count
+    }
+
     /// Aborts the connections of one listener.
     pub(crate) fn abort_listener(&self, listener: &str) {
         for (own, task) in lock(&self.permits).tasks.values().flatten() {
@@ -292,6 +308,11 @@ impl ConnectionPermit {
         socket
     }
 
+    /// Lets [`Connections::abort_accounts`] close the connection when this account is removed.
+    pub(crate) fn require(&self, account: RequiredAccount) {
+        lock(&self.connections.permits).accounts.insert(self.id, account);
+    }
+
     /// Lists the connection for the console, until the permit is dropped.
     pub(crate) fn list(&self, activity: &Arc<Activity>) {
         let mut permits = lock(&self.connections.permits);
@@ -308,6 +329,7 @@ impl Drop for ConnectionPermit {
         permits.tasks.remove(&self.id);
         permits.activities.remove(&self.id);
         permits.sockets.remove(&self.id);
+        permits.accounts.remove(&self.id);
         if permits.tasks.is_empty() {
             self.connections.empty.notify_waiters();
         }

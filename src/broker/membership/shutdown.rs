@@ -1,19 +1,23 @@
 //! The controlled shutdown of a broker.
 //!
 //! ```text
-//! hand over the partitions -> redirect the clients -> get fenced -> may stop
+//! drain -> hand over the partitions -> redirect the clients -> get fenced -> may stop
 //! ```
+//!
+//! A stop cannot be given up like an election, so the broker first waits until its followers have all acknowledged records. It serves
+//! meanwhile, but writes with `acks=1` wait for the ISR.
 //!
 //! Some clients keep their coordinator until it responds with NOT_COORDINATOR. librdkafka hangs if that broker leaves Metadata first
 //! (librdkafka#5511), and kafka-python and aiokafka if it closes its port. A broker therefore stays listed for a moment, and serves.
 
 use std::{
-    sync::atomic::Ordering::{Relaxed, Release},
+    sync::atomic::Ordering::{Relaxed, Release, SeqCst},
     time::Duration,
 };
 
 use cluster::ClusterImage;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use replication::partition::handover::Drain;
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::warn;
 
 use super::FAST_HEARTBEAT_INTERVAL;
@@ -24,6 +28,11 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The timeout for reporting the directories of the newest replicas.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The longest wait for followers. By default a follower that does not catch up has left the ISR after 45 s.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// After this time the broker stops even if it still leads partitions.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(300);
@@ -44,6 +53,7 @@ impl Broker {
         // If a directory fails before the next start, only the controller knows which logs were in it.
         let _ = timeout(REPORT_TIMEOUT, self.report_directories()).await;
         let began = Instant::now();
+        self.drain(began).await;
         if let Some(controller) = self.link().own().filter(|_| self.link().is_alone()) {
             let relieved = controller.relieve_own_broker(self.epoch());
             if !matches!(timeout(RESPONSE_TIMEOUT, relieved).await, Ok(Ok(()))) {
@@ -53,8 +63,36 @@ impl Broker {
             } else if self.can_redirect(&self.image()) {
                 sleep_until(redirect_end(began)).await;
             }
-        } else if timeout(SHUTDOWN_TIMEOUT, self.request_shutdown(began)).await.is_err() {
+        } else if timeout_at(began + SHUTDOWN_TIMEOUT, self.request_shutdown(began)).await.is_err()
+        {
             warn!("other brokers have not taken over what this one leads: it stops all the same");
+        }
+    }
+
+    /// Whether a controlled shutdown has begun. The broker then acknowledges no record that the ISR lacks.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.membership.is_leaving.load(SeqCst)
+    }
+
+    /// Stops early acknowledgements, and waits until the ISRs have the records that were acknowledged before.
+    async fn drain(&self, began: Instant) {
+        self.membership.is_leaving.store(true, SeqCst);
+        let mut drains = Vec::from_iter(self.partitions().all().into_iter().map(Drain::begin));
+        loop {
+            drains.retain(|drain| !drain.is_complete());
+            if drains.is_empty() {
+                return;
+            }
+            // Without a lease there may be no controller that could remove a dead follower from the ISR.
+            let limit = if self.may_be_replaced() { RESPONSE_TIMEOUT } else { DRAIN_TIMEOUT };
+            if limit <= began.elapsed() {
+                warn!(
+                    partitions = drains.len(),
+                    "in-sync followers lack records that this broker has acknowledged with acks=1: it stops all the same"
+                );
+                return;
+            }
+            sleep(DRAIN_CHECK_INTERVAL).await;
         }
     }
 

@@ -9,6 +9,8 @@ use security::sasl::gssapi;
 use super::METRICS_LISTENER;
 use crate::broker::listeners::certificates::CertificateError;
 
+pub(super) const AUTHORIZER: &str = "authorizer.class.name";
+
 /// Why the broker did not start. The text says what was tried and what to do.
 #[derive(Debug)]
 pub enum StartError {
@@ -44,6 +46,8 @@ pub enum StartError {
     },
     /// The bucket's settings, or the index of remote segments, cannot be used.
     Tiering(String),
+    /// The cluster has this many ACLs, and the broker has no authorizer to enforce them.
+    UnenforcedAcls(usize),
     Controller(controller::error::Error),
     /// The cluster's metadata cannot be fetched from the remote controllers.
     Metadata(controller::error::Error),
@@ -75,6 +79,11 @@ impl fmt::Display for StartError {
                     "no client can authenticate at the listener {listener} by Kerberos: {source}"
                 )
             }
+            Self::UnenforcedAcls(count) => write!(
+                f,
+                "the cluster has {count} ACLs, and without an authorizer this broker would allow every client everything: set \
+                 {AUTHORIZER}=org.apache.kafka.metadata.authorizer.StandardAuthorizer, or an empty {AUTHORIZER}= to ignore the ACLs"
+            ),
             Self::Controller(err) => write!(f, "the controller does not start: {err}"),
             Self::Metadata(err) => write!(f, "the broker cannot join its cluster: {err}"),
             Self::Failed(why) => why.fmt(f),

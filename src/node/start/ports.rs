@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use axum::Router;
-use config::{Config, HttpListener};
+use config::{Config, HttpListener, Origin};
 use host::{metrics::Metrics, request::Role};
 use network::task;
 use tokio::{
@@ -25,6 +25,12 @@ pub(super) async fn bind(
     config: &Config,
     certificates: &Certificates,
 ) -> Result<Vec<Listener<ReservedPort>>, StartError> {
+    if config.origin("listeners") == Some(Origin::BuiltIn) {
+        info!(
+            "only this machine can connect. To admit others, set listeners=PLAINTEXT://:9092 and \
+             advertised.listeners=PLAINTEXT://HOST:9092, and see docs/security.md"
+        );
+    }
     let mut listeners = Vec::new();
     let brokers = config.listeners.iter().map(|it| (it, Role::Broker));
     let controllers = config.controller_listeners.iter();
@@ -155,7 +161,8 @@ impl HttpPort {
     ) -> Result<JoinHandle<()>, StartError> {
         let address = self.address();
         let security = &self.listener.security;
-        if !address.ip().to_canonical().is_loopback() && !authenticates(&broker.config(), security)
+        if !address.ip().to_canonical().is_loopback()
+            && !authenticates(&broker.config(), &security.name)
         {
             warn!(
                 "the console at {address} has no authentication, because the listener {} has none: every visitor is \
@@ -200,10 +207,22 @@ impl HttpPort {
     }
 }
 
-pub(super) fn metrics_access(config: &Config, certificates: &Certificates) -> http::Access {
+/// Unless a setting opens or guards the metrics, other machines read them only where they could read the topics without an account.
+pub(super) fn metrics_access(
+    config: &Config,
+    certificates: &Certificates,
+    listeners: &[Listener<ReservedPort>],
+) -> http::Access {
+    let credentials = config.metrics_readers.clone();
+    let has_credentials = !credentials.admits(&[]) || authenticates(config, config::METRICS);
+    let is_default = !has_credentials && !config.is_set(METRICS_LISTENER);
+    let open = listeners.iter().filter(|it| {
+        it.role == Role::Broker && config.authorizer.is_none() && !authenticates(config, &it.name)
+    });
+    let open_at = is_default.then(|| open.map(|it| it.address().ip()).collect());
     http::Access {
         tls: certificates.server(config::METRICS),
-        readers: config.metrics_readers.clone(),
+        readers: http::monitoring::Readers { credentials, open_at },
     }
 }
 
@@ -230,8 +249,8 @@ pub(super) fn serve_metrics(
 }
 
 /// Whether every client of the listener must prove who it is.
-fn authenticates(config: &Config, listener: &config::Listener) -> bool {
-    let tls = config.tls.get(&listener.name);
-    config.sasl.contains_key(&listener.name)
+fn authenticates(config: &Config, listener: &str) -> bool {
+    let tls = config.tls.get(listener);
+    config.sasl.contains_key(listener)
         || tls.is_some_and(|it| it.client_auth == security::tls::ClientAuth::Required)
 }

@@ -8,7 +8,7 @@
 //! |---------------------------------|--------------------------|-----------------------------------------------------|
 //! | a controller of the same id     | refused                  | observes                                            |
 //! | a controller of another cluster | begins                   | refused if the cluster id is given, else observes   |
-//! | no response                     | begins                   | observes, but begins with one address and no id     |
+//! | no response                     | begins                   | observes                                            |
 //!
 //! The only voter of `controller.quorum.voters` is not checked, as in Apache Kafka. During a rolling update in Kubernetes, its address
 //! still leads to the pod that it replaces.
@@ -38,6 +38,9 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Between two requests for the cluster id, and between two warnings that there is no response.
 const BACKOFF: Duration = Duration::from_millis(100);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+const TO_BEGIN: &str = "To begin a new cluster, format this node with --standalone or --initial-controllers. If this is the only \
+                        node, remove controller.quorum.bootstrap.servers";
 
 /// `cluster_id` is the id that the node was given, and `bound` are the addresses of its controller's listeners.
 pub(super) async fn voters(
@@ -122,8 +125,7 @@ pub(super) async fn cluster_id(setup: &metadata::Setup) -> String {
         match tokio::time::timeout(WARNING_INTERVAL, &mut requests).await {
             Ok(id) => return id,
             Err(_) => warn!(
-                "no controller responds at {addresses:?} (controller.quorum.bootstrap.servers). To begin a new cluster, format this node \
-                 with --standalone or --initial-controllers"
+                "no controller responds at {addresses:?} (controller.quorum.bootstrap.servers). {TO_BEGIN}"
             ),
         }
     }
@@ -142,7 +144,7 @@ async fn begins_alone(
     }
     let refuse = |why: String| Err(StartError::Metadata(Error::Setup(why)));
     let setup = following(config, String::new(), &[], security);
-    let mut begins = true;
+    let mut silent = Vec::new();
     for metadata::Address { address, .. } in &setup.controllers {
         if is_this_node(address, config, bound).await {
             continue;
@@ -163,19 +165,16 @@ async fn begins_alone(
                 ));
             }
             Some(_) => return Ok(false),
-            None if cluster_id.is_some()
-                || 1 < setup.controllers.len()
-                || config.controller_quorum_auto_join =>
-            {
-                begins = false
-            }
-            None => warn!(
-                "this node begins a cluster of its own, because {address} (controller.quorum.bootstrap.servers) does not respond. If \
-                 it is to join that controller, format it with the cluster's id and --no-initial-controllers"
-            ),
+            None => silent.push(address),
         }
     }
-    Ok(begins)
+    if !silent.is_empty() {
+        warn!(
+            "this node has no metadata, and waits as an observer for a controller at {silent:?} \
+             (controller.quorum.bootstrap.servers). {TO_BEGIN}"
+        );
+    }
+    Ok(silent.is_empty())
 }
 
 async fn is_this_node(address: &str, config: &Config, bound: &[SocketAddr]) -> bool {

@@ -1,14 +1,8 @@
 //! How a node without metadata finds its cluster: it reads the list, probes the brokers, decides, and writes its entry, until it may start.
 //!
-//! A single broker must start without its ZooKeeper, and cannot know that it is single. So a broker with no sign of others may begin a
-//! cluster alone, and [announces](super::announcing) it when ZooKeeper appears. All others wait, and then join it.
-//!
-//! | ZooKeeper | no sign of others | a sign of others |
-//! |---|---|---|
-//! | its name does not resolve | starts alone | waits for the timeout, and starts alone if its settings allow that |
-//! | its name resolves, and it is silent | waits for five minutes, and starts alone | waits |
-//! | it is silent at a machine's address | waits for the timeout, and starts alone | waits |
-//! | it refuses this broker | starts alone | exits |
+//! A broker cannot know that it is the only one, so it waits for a ZooKeeper that is unreachable, and exits if ZooKeeper refuses it.
+//! The exception is a ZooKeeper on loopback that does not listen: Testcontainers names one, and expects the image to have it. The broker
+//! then begins a cluster alone, and [announces](super::announcer) it if ZooKeeper appears.
 
 use std::{ops::Range, time::Duration};
 
@@ -16,8 +10,7 @@ use config::zookeeper::ZooKeeper;
 use futures_util::future::join_all;
 use network::{
     stream::{ConnectionSecurity, Stream},
-    task,
-    zookeeper::Error::{Io, Unresolved},
+    zookeeper::Error::Refused,
 };
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
@@ -45,11 +38,10 @@ const BEGIN_DELAY: Duration = Duration::from_millis(2500);
 /// These brokers wait twice as long if they are not alone in the list, because broker 0 or 1 may run already.
 const LATER_IDS: Range<i32> = 2..10;
 
-/// A name may resolve although its ZooKeeper is gone for good, as that of an empty service in Kubernetes does.
-const SILENCE_MAX: Duration = Duration::from_secs(300);
-
 /// ZooKeeper ends the session of a killed broker up to one tick after its timeout.
 const TICK: Duration = Duration::from_secs(3);
+
+const IF_SINGLE: &str = "If this is the only broker, remove zookeeper.connect";
 
 pub(super) struct NewNode {
     /// `None` until a generated id is in the list.
@@ -59,6 +51,8 @@ pub(super) struct NewNode {
     /// The ports of its other listeners.
     pub(super) own_ports: Vec<u16>,
     pub(super) history: History,
+    /// Its settings need no other broker.
+    pub(super) may_be_whole_cluster: bool,
 }
 
 /// The history that the disk of a node without metadata shows.
@@ -83,6 +77,8 @@ struct Discovery<'a> {
     store: Option<Store>,
     first_read_at: Option<Instant>,
     has_entry: bool,
+    /// A ZooKeeper on loopback has accepted a connection.
+    has_met_server: bool,
     /// The clusters that the list names, and since when.
     clusters: (Vec<Cluster>, Instant),
 }
@@ -101,17 +97,13 @@ pub(super) async fn run(
     node: NewNode,
 ) -> Result<Option<DiscoveredCluster>, StartError> {
     let began = Instant::now();
-    // When ZooKeeper's name has last resolved.
-    let mut resolved_at = began;
-    // Its lookups run beside that of ZooKeeper, so that a single broker starts no later.
-    let mut search = Some(task::spawn(sign_of_others(zookeeper.clone())));
-    let mut sign = None;
     let mut discovery = Discovery {
         zookeeper,
         node,
         store: None,
         first_read_at: None,
         has_entry: false,
+        has_met_server: false,
         clusters: (Vec::new(), began),
     };
     let servers = zookeeper.servers.join(",");
@@ -131,28 +123,17 @@ pub(super) async fn run(
                 format!("the end of a conflict: {why}")
             }
             Ok(Round::Conflict(why)) => return Err(refusal(why)),
+            Err(err @ (Error::Session(Refused(_)) | Error::Malformed)) if !discovery.is_bound() => {
+                return Err(unusable(zookeeper, &err.to_string()));
+            }
             Err(err) => {
-                if let Some(search) = search.take() {
-                    sign = search.await.ok().flatten();
+                if discovery.may_start_alone(began).await {
+                    warn!(
+                        "this broker is a cluster of its own, because ZooKeeper at {servers} (zookeeper.connect) does not run: {err}"
+                    );
+                    return Ok(None);
                 }
-                if !matches!(err, Error::Session(Unresolved(_))) {
-                    resolved_at = Instant::now();
-                }
-                if sign.is_none()
-                    && PROBE_TIMEOUT * 2 < began.elapsed()
-                    && discovery.gives_up(&err, false, began, resolved_at)
-                {
-                    // Other containers may have started meanwhile.
-                    sign = sign_of_others(zookeeper.clone()).await;
-                }
-                if discovery.gives_up(&err, sign.is_some(), began, resolved_at) {
-                    let is_absent = matches!(err, Error::Session(Unresolved(_)));
-                    let sign = sign.filter(|_| !is_absent || zookeeper.needs_several.is_some());
-                    return start_alone(zookeeper, &err.to_string(), sign).map(|()| None);
-                }
-                format!(
-                    "ZooKeeper at {servers}: {err}. If this is the only broker, remove zookeeper.connect"
-                )
+                format!("ZooKeeper at {servers}: {err}. {IF_SINGLE}")
             }
         };
         if warn_at <= Instant::now() {
@@ -173,42 +154,13 @@ pub(super) fn same_id(id: i32, address: &str) -> String {
     )
 }
 
-/// Returns a sign that this broker is one of several, as a clause.
-pub(super) async fn sign_of_others(zookeeper: ZooKeeper) -> Option<String> {
-    if let Some(key) = zookeeper.needs_several {
-        return Some(format!("{key} needs several brokers"));
-    }
-    if zookeeper.expects_several {
-        return Some("its id is from 2 to 9".to_owned());
-    }
-    let exists = |host: String| async move {
-        let found = timeout(PROBE_TIMEOUT, tokio::net::lookup_host((host.clone(), 0))).await;
-        matches!(found, Ok(Ok(_))).then(|| format!("there is a host {host}"))
-    };
-    let found = join_all(zookeeper.sibling_hosts.into_iter().map(exists)).await;
-    found.into_iter().flatten().next()
-}
-
-/// Warns that ZooKeeper cannot be used, or fails if there is a `sign` of other brokers.
-pub(super) fn start_alone(
-    zookeeper: &ZooKeeper,
-    why: &str,
-    sign: Option<String>,
-) -> Result<(), StartError> {
+/// The refusal of a broker that can never use its ZooKeeper with these settings.
+pub(super) fn unusable(zookeeper: &ZooKeeper, why: &str) -> StartError {
     let servers = zookeeper.servers.join(",");
-    let unusable = format!("ZooKeeper at {servers} (zookeeper.connect) cannot be used: {why}");
-    if let Some(sign) = sign {
-        let if_single = match zookeeper.needs_several {
-            Some(key) => format!("set {key} to 1"),
-            None => "remove zookeeper.connect".to_owned(),
-        };
-        return Err(refusal(format!(
-            "{unusable}. This broker does not start alone, because {sign}. Remove that cause, or give each broker \
-             KAFKA_CONTROLLER_QUORUM_VOTERS as docs/zookeeper.md shows. If this is the only broker, {if_single}"
-        )));
-    }
-    warn!("this broker is a cluster of its own, because {unusable}");
-    Ok(())
+    refusal(format!(
+        "ZooKeeper at {servers} (zookeeper.connect) cannot be used: {why}. Remove that cause, or give each broker \
+         KAFKA_CONTROLLER_QUORUM_VOTERS as docs/zookeeper.md shows. {IF_SINGLE}"
+    ))
 }
 
 impl Discovery<'_> {
@@ -314,21 +266,23 @@ impl Discovery<'_> {
         0
     }
 
-    /// The table at the head of this file.
-    fn gives_up(&self, err: &Error, has_sign: bool, began: Instant, resolved_at: Instant) -> bool {
+    /// Whether this node is in the list, has seen a cluster there, or has been part of one. It then waits whatever the error is.
+    fn is_bound(&self) -> bool {
+        self.has_entry
+            || !self.clusters.0.is_empty()
+            || matches!(self.node.history, History::Member(_))
+    }
+
+    /// A server that has ever accepted a connection is starting, restarting or read-only, and is waited for.
+    async fn may_start_alone(&mut self, began: Instant) -> bool {
         let zookeeper = self.zookeeper;
-        let is_overdue = |since: Instant| zookeeper.connection_timeout <= since.elapsed();
-        let knows_others = self.has_entry || !self.clusters.0.is_empty();
-        match err {
-            _ if knows_others || matches!(self.node.history, History::Member(_)) => false,
-            Error::Session(Unresolved(_)) => !has_sign || is_overdue(resolved_at),
-            Error::Session(Io(_)) if has_sign => false,
-            Error::Session(Io(_)) if zookeeper.names_service => {
-                is_overdue(began) && SILENCE_MAX <= began.elapsed()
-            }
-            Error::Session(Io(_)) => zookeeper.may_be_embedded || is_overdue(began),
-            _ => true,
+        if !zookeeper.is_on_loopback || !self.node.may_be_whole_cluster || self.is_bound() {
+            return false;
         }
+        let servers = join_all(zookeeper.servers.iter().map(|it| accepts(it))).await;
+        self.has_met_server |= servers.contains(&true);
+        let is_overdue = !zookeeper.has_timeout || zookeeper.connection_timeout <= began.elapsed();
+        is_overdue && !self.has_met_server
     }
 }
 

@@ -10,15 +10,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use config::Sasl;
+use config::{Sasl, Users};
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use protocol::{error::ErrorCode, request::RequestBody};
-use security::sasl::AuthenticationRefusal;
+use security::sasl::{AuthenticationRefusal, Mechanism};
 
 use super::{
     AuthenticatedUser, ExchangeOutcome, SaslExchange, authenticate_response, handshake_response,
 };
-use crate::broker::accounts::Accounts;
+use crate::broker::accounts::{Accounts, RequiredAccount};
 
 /// The shortest time between the starts of two re-authentications, as in Apache Kafka. An earlier SaslHandshake gets ILLEGAL_SASL_STATE.
 /// The first re-authentication may start at any time.
@@ -55,6 +55,23 @@ impl SaslSession {
 
     pub(in crate::server) fn uses_delegation_token(&self) -> bool {
         self.user.by_token
+    }
+
+    /// Returns the source of users against which the client has authenticated.
+    pub(in crate::server) fn users(&self) -> Option<&Users> {
+        self.sasl.mechanisms.get(&self.user.mechanism).map(|offer| &offer.users)
+    }
+
+    /// Returns the client's account, if it is one in the metadata.
+    pub(in crate::server) fn account(&self) -> Option<RequiredAccount> {
+        let principal = self.user.principal.clone();
+        match self.user.mechanism {
+            Mechanism::Scram(_) if self.user.by_token => {
+                Some(RequiredAccount::TokenOwner(principal))
+            }
+            Mechanism::Scram(_) => Some(RequiredAccount::Scram(principal)),
+            _ => None,
+        }
     }
 
     /// Returns the end of the session, in milliseconds since the epoch. `None` if the session lasts as long as the connection.
@@ -155,7 +172,6 @@ mod tests {
     use kafka_protocol::messages::{
         MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
     };
-    use security::sasl::Mechanism;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! The three threads that sync a directory's logs. A caller that needs an offset to be durable queues a request, and is called back.
 //!
-//! - `journal` serves the logs with `flush.messages` or `flush.ms`, by [group commit](super::group_commit). All requests that arrive during
+//! - `journal` serves the logs that are flushed often, by [group commit](super::group_commit). All requests that arrive during
 //!   one sync share the next.
 //! - `flusher` syncs the files of other logs, and of logs that the journal cannot take. It syncs several logs in parallel.
 //! - `writeback` does the work that no caller waits for: the journal's checkpoints, and the steady write-back of segments with small

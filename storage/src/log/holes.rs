@@ -77,6 +77,7 @@ impl<'a> HoleDetector<'a> {
         };
         let _writer = log.writer()?;
         let mut empty = ActiveSegment::create(&log.folder, lost.start, &log.settings(), now)?;
+        empty.index_lost_records(now)?;
         empty.seal()?;
         empty.segment.sync(true)?;
         log.folder.sync_dir()?;
@@ -121,11 +122,10 @@ impl<'a> HoleDetector<'a> {
 
     /// Returns the offsets of the oldest segments, if those were removed while the log was closed.
     ///
-    /// Every deletion of records trims the leader epoch cache first, so its first entry shows where the log should start. That does not
-    /// hold for a compacted or a tiered log.
+    /// Every deletion of records trims the leader epoch cache first, so its first entry shows where the log should start. Compaction keeps
+    /// the first base offset. The oldest segments of a tiered log are removed without that.
     fn lost_start(&self) -> Option<Range<i64>> {
-        let settings = self.log.settings();
-        if settings.compact || settings.tiering.is_some() {
+        if self.log.settings().tiering.is_some() {
             return None;
         }
         let view = self.log.view();

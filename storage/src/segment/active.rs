@@ -226,6 +226,11 @@ impl ActiveSegment {
         self.bytes_since_index_entry = u64::from(u32::MAX) + 1;
     }
 
+    /// Gives an empty segment the index of one that has lost its records. That tells it from a segment that compaction has emptied.
+    pub(crate) fn index_lost_records(&self, now: i64) -> Result<(), Error> {
+        self.index_max_timestamp((now.max(1), self.segment.base_offset))
+    }
+
     /// Adds the largest timestamp to the time index, if it is larger than that of the last entry.
     fn index_max_timestamp(&self, (timestamp, offset): (i64, i64)) -> Result<(), Error> {
         let segment = &self.segment;

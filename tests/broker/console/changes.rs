@@ -42,7 +42,7 @@ sordini configs @ --alter --user eve --add-config 'SCRAM-SHA-256=[password=x]'
 const CHANGES: [(&str, &str, &str); 25] = [
     (
         "create-topic?topic=new&partitions=3&configs=cleanup.policy%3Dcompact,delete",
-        "The topic new is created with 3 partitions and replication factor 1.",
+        "The topic new is created with 3 partitions and replication factor 3.",
         "topics @ --describe --topic new | grep 'PartitionCount: 3.*compact,delete'",
     ),
     (

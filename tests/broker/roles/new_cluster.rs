@@ -36,7 +36,7 @@ fn a_node_that_names_a_running_controller_of_its_cluster_begins_no_other() {
 }
 
 #[test]
-fn a_node_that_names_a_silent_address_begins_only_if_it_cannot_split_a_cluster() {
+fn a_node_that_names_a_silent_address_begins_only_if_it_was_formatted_to() {
     let (_socket, silent) = reserved(Ipv4Addr::LOCALHOST);
     let servers = [(SERVERS, &*silent.to_string())];
     for flags in [&["--no-initial-controllers"][..], &[]] {
@@ -44,7 +44,7 @@ fn a_node_that_names_a_silent_address_begins_only_if_it_cannot_split_a_cluster()
     }
     let standalone = Node::formatted("1", &["--standalone"]);
     assert!(standalone.start(&servers).is_ok());
-    assert!(Node::new("1").start(&servers).is_ok(), "its id is random");
+    assert!(!Node::new("1").begins(&servers));
 
     let has_begun = Node::formatted("1", &[]);
     drop(has_begun.start(&[]).expect("it names nobody"));

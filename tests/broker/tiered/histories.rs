@@ -15,6 +15,8 @@ use super::{
 };
 use crate::common::batch;
 
+const BROKER: i8 = 4;
+const SHORT_HOLD: &str = "sordini.remote.log.check.timeout.ms=2000";
 const AWAY: Fault = Fault::Refuse(403, "AccessDenied");
 
 /// A node with S3 that is down, and whose disk is a backup from the offset 8. The bucket has the records up to 24.
@@ -67,11 +69,27 @@ fn a_backup_whose_lost_run_had_later_epochs_goes_on_above_them() {
 }
 
 #[test]
-fn a_backup_that_starts_without_its_bucket_takes_writes_and_both_runs_stay_readable() {
+fn a_backup_that_starts_without_its_bucket_uses_no_offset_twice() {
+    let (mut cluster, mut t) = put_back();
+    cluster.s3().fail(AWAY, |_| true);
+    cluster.start(1);
+    cluster.nodes.until_told(&[1], "remote storage does not respond");
+    let response = cluster.client().produce("t", 0, batch(&["too early"]));
+    let code = response.responses[0].partition_responses[0].error_code;
+    assert_eq!(code, ErrorCode::NotLeaderOrFollower.code());
+    cluster.s3().heal();
+    t.truncate(24);
+    cluster.offload(&mut t, 1);
+    cluster.check(&mut t, 0);
+}
+
+#[test]
+fn a_backup_that_may_take_writes_without_its_bucket_keeps_both_runs_readable() {
     let (mut cluster, mut t) = put_back();
     let lost = t.written(0, UNCOMMITTED)[..24].to_vec();
     cluster.s3().fail(AWAY, |_| true);
     cluster.start(1);
+    cluster.client().configure(BROKER, "", &[("sordini.remote.log.check.timeout.ms", "0")]);
     t.truncate(8);
     t.write_segments(1);
     cluster.s3().heal();
@@ -130,6 +148,7 @@ fn a_backup_that_starts_without_its_bucket_takes_writes_and_both_runs_stay_reada
 fn a_segment_of_the_lost_run_does_not_count_as_the_copy_of_a_new_one() {
     let (mut cluster, mut t) = put_back();
     let lost = cluster.segments_in_bucket("t");
+    cluster.settings.push(SHORT_HOLD.to_owned());
     cluster.s3().fail(AWAY, |_| true);
     cluster.start(1);
     t.truncate(8);
@@ -182,8 +201,7 @@ fn a_node_that_has_lost_its_data_disk_reads_its_history_before_any_rebuild() {
 
 #[test]
 fn clean_keeps_a_history_that_a_new_log_has_grown_past() {
-    let mut cluster =
-        Cluster::one_with_s3(&["rlmm.config.remote.log.metadata.consume.wait.ms=2000"]);
+    let mut cluster = Cluster::one_with_s3(&[SHORT_HOLD]);
     let mut t = cluster.create_offloaded(2);
     let (lost, objects) = (t.written(0, UNCOMMITTED)[..12].to_vec(), cluster.objects());
     lose_data(&mut cluster, &t);
@@ -205,8 +223,7 @@ fn clean_keeps_a_history_that_a_new_log_has_grown_past() {
 
 #[test]
 fn new_records_below_the_start_of_the_lost_history_stay_readable() {
-    let mut cluster =
-        Cluster::one_with_s3(&["rlmm.config.remote.log.metadata.consume.wait.ms=2000"]);
+    let mut cluster = Cluster::one_with_s3(&[SHORT_HOLD]);
     let mut t = cluster.create_offloaded(2);
     t.delete_records(12);
     cluster.offload(&mut t, 1);

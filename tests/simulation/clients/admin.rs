@@ -42,11 +42,11 @@ impl Client {
         &mut self,
         name: &str,
         partitions: i32,
-        replicas: usize,
+        replicas: Option<usize>,
         configs: &[(&str, &str)],
     ) -> Option<()> {
         let mut request = common::Client::new_topic(name, partitions, configs);
-        request.topics[0].replication_factor = replicas.try_into().unwrap();
+        request.topics[0].replication_factor = replicas.map_or(-1, |it| it.try_into().unwrap());
         let code = self.call_any(7, &request).await?.topics[0].error_code;
         [0, ErrorCode::TopicAlreadyExists.code()].contains(&code).then_some(())
     }

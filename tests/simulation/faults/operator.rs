@@ -65,6 +65,9 @@ pub(super) fn elect(world: &mut World) {
 }
 
 pub(super) fn change_setting(world: &mut World) {
+    if !world.setup.has_settings {
+        return;
+    }
     let (topic, _) = random::one_of(&TOPICS);
     let min_isr = random::one_of(&[1, 2]).min(world.setup.replicas(topic));
     let (key, value) = random::one_of(&[

@@ -33,10 +33,6 @@ pub(crate) struct Copies {
     struck_epochs: BTreeMap<i32, Option<i64>>,
     /// What each replica had when it last left the ISR and the ELR.
     at_leaving: BTreeMap<(String, i32), BTreeSet<BatchId>>,
-    /// How far DeleteRecords was acknowledged when each replica last joined the ELR.
-    deleted_before_elr: BTreeMap<(String, i32), i64>,
-    /// The same for each partition when the metadata was last read. A later acknowledgement may be the result of a change that is read now.
-    deleted_at_last_read: BTreeMap<Partition, i64>,
 }
 
 impl Copies {
@@ -48,42 +44,21 @@ impl Copies {
             members: Members::new(),
             struck_epochs: BTreeMap::new(),
             at_leaving: BTreeMap::new(),
-            deleted_before_elr: BTreeMap::new(),
-            deleted_at_last_read: BTreeMap::new(),
         }
     }
 
     pub(crate) fn follow_metadata(&mut self, judge: &Judge, nodes: &BTreeMap<i32, Node>) {
         let events = Vec::from_iter(nodes.values().flat_map(|it| self.members.follow(it)));
         for (partition, id, event) in events {
-            let mut history = judge.history();
-            if matches!(event, Event::JoinedIsr) && !self.is_standby {
-                self.check_joined(&history, &partition, &nodes[&id]);
-            }
-            let deletion = history.deletions.iter_mut().find(|(it, _)| it.to_string() == partition);
             match event {
                 Event::Left => {
                     let held = batches(&nodes[&id], |it| it == partition);
                     self.at_leaving.insert((partition, id), held.into_keys().collect());
                 }
-                Event::JoinedIsr => (),
-                Event::JoinedElr => {
-                    let known = deletion.and_then(|(it, _)| self.deleted_at_last_read.get(it));
-                    self.deleted_before_elr.insert((partition, id), known.copied().unwrap_or(0));
-                }
-                Event::ElectedFromElr => {
-                    let known = self.deleted_before_elr[&(partition, id)];
-                    if let Some((_, deletion)) = deletion.filter(|(_, it)| known < it.acknowledged)
-                    {
-                        deletion.acknowledged = known;
-                        history.count(Exception::MissedDeletion);
-                    }
-                }
+                Event::JoinedIsr if self.is_standby => (),
+                Event::JoinedIsr => self.check_joined(&judge.history(), &partition, &nodes[&id]),
             }
         }
-        let deletions = &judge.history().deletions;
-        self.deleted_at_last_read =
-            deletions.iter().map(|(partition, it)| (*partition, it.acknowledged)).collect();
     }
 
     /// A replica that joins the ISR may be elected at once, so it must have every acknowledged record.

@@ -14,8 +14,6 @@ pub(crate) enum Exception {
     ForcedElection,
     /// A partition has waited for a broken node, after the last member of its ISR had started with a failed disk. This excuses no loss.
     OfflineDirectory,
-    /// The new leader has been in the ELR since before a DeleteRecords was acknowledged. This excuses no loss.
-    MissedDeletion,
     /// The start offset has gone with the disk of the only member. This excuses no loss.
     DestroyedDeletion,
     /// The record was acknowledged after the recovery point, and the mirror was stopped without a drain.
@@ -29,14 +27,13 @@ pub(crate) enum Exception {
 }
 
 impl Exception {
-    pub(super) const ALL: [Self; 8] = [
+    pub(super) const ALL: [Self; 7] = [
         Self::EveryDisk,
         Self::OutsideIsr,
         Self::Snapshot,
         Self::CoordinatorState,
         Self::ForcedElection,
         Self::OfflineDirectory,
-        Self::MissedDeletion,
         Self::DestroyedDeletion,
     ];
 
@@ -57,11 +54,8 @@ impl Exception {
             Self::CoordinatorState => {
                 "If every disk loses one of these, an offset can go back, and a transaction can tear or hang"
             }
-            Self::MissedDeletion => {
-                "An eligible leader replica that was down during DeleteRecords brings those records back if it is elected"
-            }
             Self::DestroyedDeletion => {
-                "Deleted records also return if the only member of the ISR returns on an older snapshot, or loses the only disk that had the deletion"
+                "Deleted records return only if the one member of the ISR returns on an older snapshot, or loses the only disk that had the deletion"
             }
             Self::OfflineDirectory => {
                 "It also waits for every replica if that member returns with a log directory that was offline at its last start"

@@ -29,8 +29,6 @@ pub(super) enum Event {
     Left,
     /// Its leader has added it.
     JoinedIsr,
-    JoinedElr,
-    ElectedFromElr,
 }
 
 impl Members {
@@ -118,17 +116,6 @@ impl Members {
                         let added = it.isr.iter().filter(|id| !old.isr.contains(id));
                         events.extend(added.map(|id| (name.clone(), *id, Event::JoinedIsr)));
                     }
-                    let was_eligible = |id: &i32| {
-                        before
-                            .partition(&topic.name, *index)
-                            .is_some_and(|it| it.eligible_leader_replicas.contains(id))
-                    };
-                    let joined = it.eligible_leader_replicas.iter().filter(|id| !was_eligible(id));
-                    events.extend(joined.map(|id| (name.clone(), *id, Event::JoinedElr)));
-                    events.extend(
-                        was_eligible(&it.leader)
-                            .then(|| (name.clone(), it.leader, Event::ElectedFromElr)),
-                    );
                     let now = BTreeSet::from_iter(
                         it.isr.iter().chain(&it.eligible_leader_replicas).copied(),
                     );

@@ -63,8 +63,8 @@ fn a_segment_without_its_last_batch_is_repaired() {
 #[test]
 fn a_removed_segment_is_repaired_even_if_it_was_the_first() {
     simulate(|| {
-        for at in [0, 1] {
-            check_repair(&PLAIN, at, |volume, path| {
+        for (configs, at) in [(&PLAIN[..], 0), (&PLAIN, 1), (&COMPACTED, 0)] {
+            check_repair(configs, at, |volume, path| {
                 for suffix in ["log", "index", "timeindex", "snapshot"] {
                     let path = path.with_extension(suffix);
                     volume.bytes(&path).inspect(|_| volume.cut(&path, None));

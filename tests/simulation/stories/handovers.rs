@@ -15,7 +15,7 @@ use super::{
     cluster::{Cluster, THREE, connect, others},
     is_logged,
     leases::{create_group, fetch_offset},
-    simulate, until_logged,
+    simulate,
 };
 use crate::{
     common::{
@@ -89,21 +89,58 @@ fn a_reassignment_to_a_new_replica_loses_no_record() {
 }
 
 #[test]
-fn an_election_does_not_wait_long_for_a_follower_that_cannot_fetch() {
+fn an_election_is_given_up_only_where_a_follower_lacks_acknowledged_records() {
     simulate(|| {
-        let roles = Roles { controllers: &[4], ..THREE };
-        // With this key set, no witness reports the follower.
-        let session = |_| vec!["broker.session.timeout.ms=9000".to_owned()];
-        let _cluster = Cluster::start_with(roles, 1, session);
-        connect(1).create_topic_replicated("t", &[1, 2, 3], &[]);
-        connect(1).call(0, &reassignment(&[2, 1, 3]));
-        set_link(host(3), host(1), Link::Cut);
-        assert_eq!(write(&mut connect(1), "unreplicated"), 0);
+        let _cluster = start_with_unreplicated_record();
         check_within(Duration::from_secs(2), || {
-            connect(2).call(2, &election());
-            until_equal(|| leader(&mut connect(2), "t"), Some(2));
+            let results = connect(3).call(2, &election()).replica_election_results;
+            let t = results.iter().find(|it| it.topic == topic_name("t")).unwrap();
+            let code = t.partition_result[0].error_code;
+            assert_eq!(code, ErrorCode::PreferredLeaderNotAvailable.code());
+            until_equal(|| leader(&mut connect(3), "idle"), Some(3));
+            assert_eq!(write(&mut connect(1), "1"), 0);
         });
-        until_logged(&[4], "may be lost");
+        set_link(host(1), host(2), Link::default());
+        until(|| {
+            connect(3).call(2, &election());
+            leader(&mut connect(3), "t") == Some(2)
+        });
+        check_records(2, &["0", "1"].map(str::to_owned));
+    });
+}
+
+#[test]
+fn a_reassignment_does_not_remove_the_only_replica_of_acknowledged_records() {
+    simulate(|| {
+        let _cluster = start_with_unreplicated_record();
+        let response = connect(3).call(0, &reassignment(&[2, 3]));
+        assert_ne!(response.responses[0].partitions[0].error_code, 0);
+        assert_eq!(leader(&mut connect(3), "t"), Some(1));
+    });
+}
+
+#[test]
+fn a_reassignment_to_a_new_replica_completes_when_a_slow_follower_has_caught_up() {
+    simulate(|| {
+        let _cluster = start_without_witnesses();
+        connect(1).create_topic_replicated("t", &[1, 2], &[]);
+        write_unreplicated_record();
+        connect(3).call(0, &reassignment(&[2, 3]));
+        pause(Duration::from_secs(5));
+        assert_eq!(leader(&mut connect(3), "t"), Some(1));
+        set_link(host(1), host(2), Link::default());
+        check_records(2, &["0".to_owned()]);
+    });
+}
+
+#[test]
+fn a_leader_that_stops_waits_for_a_slow_follower() {
+    simulate(|| {
+        let cluster = start_with_unreplicated_record();
+        cluster.nodes[&1].terminate();
+        pause(Duration::from_secs(3));
+        set_link(host(1), host(2), Link::default());
+        check_records(2, &["0".to_owned()]);
     });
 }
 
@@ -135,16 +172,25 @@ fn librdkafka_sees_a_broker_that_has_stopped_for_a_session() {
         let cluster = Cluster::start(THREE);
         create_group();
         stop(&cluster, 1);
-        let mut librdkafka = connect(2);
-        let versions = ApiVersionsRequest::default()
-            .with_client_software_name("librdkafka".into())
-            .with_client_software_version("2.16.0".into());
-        librdkafka.call(3, &versions);
+        let mut librdkafka = connect_as_librdkafka(2);
         pause(Duration::from_secs(5));
         assert_eq!(listed(&mut librdkafka), [1, 2, 3]);
         assert_eq!(listed(&mut connect(2)), [2, 3]);
         pause(Duration::from_secs(5));
         assert_eq!(listed(&mut librdkafka), [2, 3]);
+    });
+}
+
+#[test]
+fn librdkafka_sees_a_broker_that_returns_late_after_all_were_killed() {
+    simulate(|| {
+        let mut cluster = Cluster::start(THREE);
+        cluster.nodes.values().for_each(|it| it.kill());
+        (2..=3).for_each(|id| cluster.nodes.get_mut(&id).unwrap().start());
+        until_equal(|| listed(&mut connect(2)), vec![2, 3]);
+        assert_eq!(listed(&mut connect_as_librdkafka(2)), [1, 2, 3]);
+        pause(Duration::from_secs(10));
+        assert_eq!(listed(&mut connect_as_librdkafka(2)), [2, 3]);
     });
 }
 
@@ -156,6 +202,30 @@ fn the_last_broker_stops_at_once() {
         (1..=2).for_each(|id| stop(&cluster, id));
         check_within(Duration::from_millis(500), || stop(&cluster, 3));
     });
+}
+
+/// Node 1 leads `t`, whose preferred leader 2 lacks its only record. It also leads `idle`, whose preferred leader is 3.
+fn start_with_unreplicated_record() -> Cluster {
+    let cluster = start_without_witnesses();
+    for (topic, replicas) in [("t", [2, 1, 3]), ("idle", [3, 1, 2])] {
+        connect(1).create_topic_replicated(topic, &[1, 2, 3], &[]);
+        connect(1).reassign(topic, 1, &replicas);
+    }
+    write_unreplicated_record();
+    cluster
+}
+
+fn start_without_witnesses() -> Cluster {
+    // With this key set, no witness reports a follower that is cut off.
+    let session = |_| vec!["broker.session.timeout.ms=9000".to_owned()];
+    Cluster::start_with(Roles { controllers: &[4], ..THREE }, 1, session)
+}
+
+/// Node 1 acknowledges a record that cannot reach node 2.
+fn write_unreplicated_record() {
+    pause(Duration::from_secs(1));
+    set_link(host(1), host(2), Link::Cut);
+    assert_eq!(write(&mut connect(1), "0"), 0);
 }
 
 fn check_stop(roles: Roles) {
@@ -242,4 +312,13 @@ fn reassignment(replicas: &[i32]) -> AlterPartitionReassignmentsRequest {
     let topic =
         ReassignableTopic::default().with_name(topic_name("t")).with_partitions(vec![partition]);
     AlterPartitionReassignmentsRequest::default().with_topics(vec![topic])
+}
+
+fn connect_as_librdkafka(id: i32) -> Client {
+    let mut client = connect(id);
+    let versions = ApiVersionsRequest::default()
+        .with_client_software_name("librdkafka".into())
+        .with_client_software_version("2.16.0".into());
+    client.call(3, &versions);
+    client
 }

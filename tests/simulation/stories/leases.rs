@@ -66,14 +66,18 @@ fn the_loss_of_the_controllers_alone_stops_no_writes() {
     });
 }
 
+/// Its connections to the other voters are refused, exactly as if their processes had exited.
 #[test]
-fn the_last_of_three_nodes_goes_on_acknowledging_when_the_others_have_exited() {
+fn a_leader_behind_a_firewall_that_rejects_loses_its_lease() {
     simulate(|| {
         let cluster = Cluster::start(THREE);
         (1..=3).for_each(until_witnessed);
-        create_topic(&cluster, &[1, 2, 3], &[MIN_ISR]);
-        (2..=3).for_each(|id| cluster.process(id).kill());
-        check_acks_1();
+        create_topic(&cluster, &[1, 2, 3], &[]);
+        separate(1, Link::Reject);
+        pause(Duration::from_secs(1));
+        let request = produce_request("t", 0, batch(&["v"])).with_acks(1).with_timeout_ms(1000);
+        let code = connect(1).call(9, &request).responses[0].partition_responses[0].error_code;
+        assert_eq!(outcome(code), Err(ErrorCode::RequestTimedOut));
     });
 }
 
@@ -166,9 +170,13 @@ fn a_coordinator_that_is_cut_off_does_not_reserve_an_instance_id_that_was_releas
 }
 
 fn cut_off(id: i32) {
+    separate(id, Link::Cut);
+}
+
+fn separate(id: i32, link: Link) {
     for other in others(id) {
-        set_link(host(id), host(other), Link::Cut);
-        set_link(host(other), host(id), Link::Cut);
+        set_link(host(id), host(other), link);
+        set_link(host(other), host(id), link);
     }
 }
 

@@ -12,7 +12,7 @@ fn a_file_for_the_apache_image_means_the_same() {
 }
 
 #[test]
-fn a_file_for_the_confluent_image_needs_no_zookeeper() {
+fn a_file_for_the_confluent_image_finds_its_quorum_by_zookeeper() {
     let config = of("confluent.yml");
     assert_eq!(
         addresses(&config.listeners),
@@ -20,29 +20,20 @@ fn a_file_for_the_confluent_image_needs_no_zookeeper() {
     );
     assert!(config.is_broker && config.is_controller);
     assert!(config.warnings().is_empty());
-    assert!(config.zookeeper().is_some_and(|it| !it.expects_several));
+    assert!(config.zookeeper().is_some_and(|it| !it.is_on_loopback));
 }
 
 #[test]
-fn the_settings_show_whether_several_brokers_meet_in_zookeeper() {
-    const ZOOKEEPER: &str = "KAFKA_CFG_ZOOKEEPER_CONNECT=zookeeper:2181";
-    let needs_several = |file: &str, variable: &str| {
-        let config = load(file, &[ZOOKEEPER, variable], &[]).expect(variable);
-        config.zookeeper().map(|it| it.needs_several.is_some())
-    };
-    for several in [
-        "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3",
-        "KAFKA_DEFAULT_REPLICATION_FACTOR=2",
-        "KAFKA_MIN_INSYNC_REPLICAS=2",
-        "KAFKA_BROKER_ID=2",
+fn a_zookeeper_is_on_loopback_only_if_all_its_servers_are_and_counts_only_without_a_quorum() {
+    let quorum = "controller.quorum.voters=1@a:1,2@b:1\ncontroller.listener.names=C\nlisteners=PLAINTEXT://:2,C://:1";
+    for (file, servers, is_on_loopback) in [
+        ("", "localhost,127.0.0.2:1,[::1]/a", Some(true)),
+        ("", "localhost,zookeeper:2181", Some(false)),
+        (quorum, "localhost", None),
     ] {
-        assert_eq!(needs_several("", several), Some(true), "{several}");
-        let quorum = "controller.quorum.voters=1@a:1,2@b:1\ncontroller.listener.names=C\nlisteners=PLAINTEXT://:2,C://:1";
-        assert_eq!(needs_several(quorum, several), None, "{several}");
-    }
-    for (id, factor) in [(-1, ""), (1, ""), (1001, ""), (2, "offsets.topic.replication.factor=1")] {
-        let id = format!("KAFKA_BROKER_ID={id}");
-        assert_eq!(needs_several(factor, &id), Some(false), "{id}");
+        let variable = format!("KAFKA_CFG_ZOOKEEPER_CONNECT={servers}");
+        let config = load(file, &[&variable], &[]).expect(servers);
+        assert_eq!(config.zookeeper().map(|it| it.is_on_loopback), is_on_loopback, "{servers}");
     }
 }
 

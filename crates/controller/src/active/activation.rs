@@ -154,6 +154,7 @@ pub(super) fn registration(config: &ControllerConfig) -> RegisterControllerRecor
             .iter()
             .map(|(name, range)| (name.as_str(), range))
             .chain([(cluster::mirrors::FEATURE, &(0, 1))])
+            .chain(config.is_broker.then_some((crate::decisions::placement::IS_BROKER, &(0, 1))))
             .map(|(name, (min, max))| ControllerFeature {
                 name: name.to_owned(),
                 min_supported_version: *min,

@@ -9,13 +9,13 @@ use tokio::{
     sync::watch,
     time::{Instant, timeout_at},
 };
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::Controller;
 use crate::{
     decisions::{
         Context, Decision,
-        handovers::{self, PartitionIds, TIMEOUT},
+        handovers::{self, ByLeader, PartitionIds, TIMEOUT},
     },
     error::Error,
 };
@@ -27,7 +27,8 @@ pub(super) type Handovers = watch::Sender<Vec<Arc<Handover>>>;
 pub(super) struct Handover {
     leader: i32,
     partitions: PartitionIds,
-    is_drained: watch::Sender<bool>,
+    /// Those of `partitions` that the leader has reported as drained.
+    drained: watch::Sender<PartitionIds>,
 }
 
 /// Keeps a handover in the list. The leader holds back its writes until this is dropped.
@@ -38,7 +39,7 @@ struct HandoverGuard {
 
 impl Controller {
     /// Works like [`Self::propose`], but the leaders that the decision replaces hand their partitions over first. `decide` may run several
-    /// times.
+    /// times. After the timeout it must leave out the changes that [`handovers::allows`] rejects, unless they are forced.
     pub(super) async fn propose_with_handovers<T: Send + 'static>(
         &self,
         decide: impl Fn(&mut Context<'_>) -> Decision<T> + Send + Sync + 'static,
@@ -59,18 +60,15 @@ impl Controller {
         loop {
             let decide = Arc::clone(&decide);
             let list = self.shared.handovers.clone();
-            let held: Vec<_> = guards.iter().map(|it| Arc::clone(&it.handover)).collect();
-            let is_late = !held.is_empty() && deadline <= Instant::now();
+            let drained = drained_by_leader(&guards);
+            let is_late = !guards.is_empty() && deadline <= Instant::now();
             let attempt = self.propose(move |ctx| {
-                let (records, response) = decide(ctx).into_parts();
-                let mut needed = handovers::needed_by(ctx.image, &records);
-                needed.retain(|leader, partitions| {
-                    let is_held = |it: &Arc<Handover>| {
-                        it.leader == *leader && partitions.is_subset(&it.partitions)
-                    };
-                    !is_late && !held.iter().any(is_held)
-                });
-                if needed.is_empty() {
+                let mut ctx =
+                    Context { dice: &mut *ctx.dice, drained: is_late.then_some(&drained), ..*ctx };
+                let (records, response) = decide(&mut ctx).into_parts();
+                let needed = handovers::needed_by(ctx.image, &records, &drained);
+                if needed.is_empty() || is_late {
+                    warn_of_forced_elections(&needed);
                     return Decision::new(records, Ok(response));
                 }
                 let wake = |id: &i32| handovers::wake(ctx.image, *id);
@@ -91,7 +89,7 @@ impl Controller {
     }
 
     /// Takes a leader's report that it has drained these partitions. Returns the partitions that it must hold from now on, as soon as
-    /// they are other ones.
+    /// they are other ones. An empty report has no effect, and does not wait.
     pub async fn exchange_handovers(
         &self,
         leader: i32,
@@ -106,9 +104,8 @@ impl Controller {
             for handover in list.borrow_and_update().iter() {
                 if handover.leader == leader {
                     wanted.extend(&handover.partitions);
-                    if handover.partitions.is_subset(drained) {
-                        handover.is_drained.send_replace(true);
-                    }
+                    let reported = handover.partitions.intersection(drained);
+                    handover.drained.send_modify(|known| known.extend(reported));
                 }
             }
             if wanted.is_empty() || wanted != *drained {
@@ -121,14 +118,13 @@ impl Controller {
 
 impl Handover {
     async fn wait_until_drained(&self, deadline: Instant) {
-        let mut is_drained = self.is_drained.subscribe();
-        let drained = timeout_at(deadline, is_drained.wait_for(|it| *it)).await;
-        if drained.is_err() {
-            warn!(
+        let mut drained = self.drained.subscribe();
+        let all = drained.wait_for(|it| it.len() == self.partitions.len());
+        if timeout_at(deadline, all).await.is_err() {
+            info!(
                 broker = self.leader,
-                partitions = self.partitions.len(),
-                "a leader has not reported within {} ms that its followers have caught up. It is replaced all the same, so records that \
-                 it has acknowledged with acks=1 may be lost",
+                partitions = self.partitions.len() - self.drained.borrow().len(),
+                "a leader has not reported within {} ms that its followers have caught up. It keeps these partitions unless it stops",
                 TIMEOUT.as_millis()
             );
         }
@@ -137,8 +133,7 @@ impl Handover {
 
 impl HandoverGuard {
     fn new(list: &Handovers, leader: i32, partitions: PartitionIds) -> Self {
-        let handover =
-            Arc::new(Handover { leader, partitions, is_drained: watch::Sender::new(false) });
+        let handover = Arc::new(Handover { leader, partitions, drained: watch::Sender::default() });
         list.send_modify(|all| all.push(Arc::clone(&handover)));
         Self { handover, list: list.clone() }
     }
@@ -147,5 +142,23 @@ impl HandoverGuard {
 impl Drop for HandoverGuard {
     fn drop(&mut self) {
         self.list.send_modify(|all| all.retain(|it| !Arc::ptr_eq(it, &self.handover)));
+    }
+}
+
+fn drained_by_leader(guards: &[HandoverGuard]) -> ByLeader {
+    let mut drained = ByLeader::new();
+    for HandoverGuard { handover, .. } in guards {
+        drained.entry(handover.leader).or_default().extend(handover.drained.borrow().iter());
+    }
+    drained
+}
+
+fn warn_of_forced_elections(undrained: &ByLeader) {
+    for (&broker, partitions) in undrained {
+        warn!(
+            broker,
+            partitions = partitions.len(),
+            "a leader stops before its followers have caught up, so records that it has acknowledged with acks=1 may be lost"
+        );
     }
 }

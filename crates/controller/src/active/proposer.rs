@@ -304,6 +304,7 @@ impl Proposer {
             rules: &*self.config.rules,
             node_id: self.config.node_id,
             dice: &mut self.rng,
+            drained: None,
         };
         let DecidedProposal { records, responder } = (proposal.0)(Ok(&mut ctx))?;
         match draft.add_records(&records) {
@@ -527,7 +528,8 @@ mod tests {
             supported_features: Default::default(),
             features: Default::default(),
             accounts: Vec::new(),
-            defaults: Defaults { partition_count: 1, replication_factor: 1 },
+            is_broker: false,
+            defaults: Defaults { partition_count: 1, replication_factor: Some(1) },
             rules: Arc::new(Rules),
         };
         let mut proposer = Proposer::new(config, raft, images, log, fixture.closed, queue, active);

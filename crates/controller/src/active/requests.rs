@@ -47,8 +47,9 @@ impl Controller {
         if let Some(refusal) = self.refuse_if_full(topics.iter().map(|it| &*it.name)) {
             return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
         }
-        let defaults = self.shared.defaults;
-        self.propose(move |ctx| topics::create(ctx, defaults, &topics, validate_only)).await
+        let (defaults, voters) = (self.shared.defaults, Vec::from_iter(self.shared.voters.ids()));
+        self.propose(move |ctx| topics::create(ctx, defaults, &voters, &topics, validate_only))
+            .await
     }
 
     pub async fn delete_topics(
@@ -75,8 +76,8 @@ impl Controller {
         if let Some(refusal) = self.refuse_if_full(growing.into_iter()) {
             return Ok(Err(refusal));
         }
-        let defaults = self.shared.defaults;
-        self.propose(move |ctx| mirrors::decide(ctx, defaults, change, clock::now())).await
+        let (defaults, voters) = (self.shared.defaults, Vec::from_iter(self.shared.voters.ids()));
+        self.propose(move |ctx| mirrors::decide(ctx, defaults, &voters, change, clock::now())).await
     }
 
     /// Replaces the disk report of broker `id`, and has other replicas take over from the reported ones. Returns the number of changed

@@ -13,7 +13,8 @@ use balancer::{
 use protocol::records::metadata::MetadataRecord;
 
 use super::{
-    Context, Decision, brokers, disks, partition_change::Change, topic_policy::TopicPolicy,
+    Context, Decision, brokers, disks, handovers, partition_change::Change,
+    topic_policy::TopicPolicy,
 };
 use crate::error::Refusal;
 
@@ -90,7 +91,8 @@ fn start(
         ..change
     };
     let marker = OwnMove::of(planned).map(|own| record_of(&Update::Move(planned.key(), Some(own))));
-    Some([change.record()?.into()].into_iter().chain(marker).collect())
+    let record = change.record().filter(|it| handovers::allows(ctx, it))?;
+    Some([record.into()].into_iter().chain(marker).collect())
 }
 
 /// Cancels a move that the balancer started, and restores the old replica order. A partition without a leader stays so. A target that has
@@ -104,7 +106,8 @@ fn cancel(ctx: &Context<'_>, key: Key) -> Option<Vec<MetadataRecord>> {
     }
     let change =
         Change { replicas: own.before, adding: Vec::new(), removing: Vec::new(), ..change };
-    Some(vec![change.record()?.into(), record_of(&Update::Move(key, None))])
+    let record = change.record().filter(|it| handovers::allows(ctx, it))?;
+    Some(vec![record.into(), record_of(&Update::Move(key, None))])
 }
 
 fn unregister(ctx: &Context<'_>, id: i32) -> Option<Vec<MetadataRecord>> {

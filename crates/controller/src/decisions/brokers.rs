@@ -209,7 +209,7 @@ fn replay(image: &mut ClusterImage, records: &[MetadataRecord]) {
 
 /// `ctx` with another image.
 fn with_image<'a>(image: &'a ClusterImage, ctx: &'a mut Context<'_>) -> Context<'a> {
-    Context { image, rules: ctx.rules, node_id: ctx.node_id, dice: &mut *ctx.dice }
+    Context { image, dice: &mut *ctx.dice, ..*ctx }
 }
 
 /// Unfences a broker, and elects leaders for the partitions that were waiting for it.

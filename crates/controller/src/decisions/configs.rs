@@ -3,19 +3,21 @@
 //! - A resource is altered atomically. A refusal of one resource does not affect the others.
 //! - The broker knows the valid names and values, and passes them in as [`ConfigRules`].
 //! - A broker config is written even if its value is unchanged: that makes the broker reload its key stores (KAFKA-14136).
-//! - With eligible leader replicas (ELR), `min.insync.replicas` is in the metadata, and is the same for all brokers. A leader that used a
-//!   lower value than the controller would commit records that an eligible replica lacks.
+//! - With eligible leader replicas (ELR), `min.insync.replicas` is in the metadata, and no broker has a lower value: see
+//!   [`cluster::min_isr`].
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use balancer::LEADER_RACKS;
-use cluster::{ClusterImage, Resource, ResourceKind, Topic, settings::TopicLimits};
+use cluster::{
+    ClusterImage, Resource, ResourceKind, Topic,
+    min_isr::{self, KEY as MIN_INSYNC_REPLICAS},
+    settings::TopicLimits,
+};
 use protocol::records::metadata::{ClearElrRecord, ConfigRecord, MetadataRecord};
 
 use super::{Decision, features::ELIGIBLE_LEADER_REPLICAS, partition_change::unchanged, recovery};
 use crate::error::{Reason, Refusal};
-
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// The longest value that fits a record, in bytes.
 pub(super) const VALUE_MAX: usize = 32_767;
@@ -85,9 +87,10 @@ pub fn alter(
     validate_only: bool,
 ) -> Decision<Vec<Result<(), Refusal>>> {
     decide(image, changes, validate_only, |resource, operations| {
-        let records = apply_operations(image, rules, resource, operations)?;
+        let mut records = apply_operations(image, rules, resource, operations)?;
         check(image, rules, resource, &records)?;
         check_exists(image, resource)?;
+        records.extend(min_isr_mark(resource, &records));
         Ok(records)
     })
 }
@@ -112,8 +115,17 @@ pub(crate) fn replace(
         records.extend(dropped.map(|name| record(resource, name, None)));
         check(image, rules, resource, &records)?;
         check_exists(image, resource)?;
+        // This request must repeat each value that it keeps, so only another value is a choice.
+        let mark = min_isr_mark(resource, &records);
+        records.extend(mark.filter(|it| it.value.as_ref() != current.get(MIN_INSYNC_REPLICAS)));
         Ok(records)
     })
+}
+
+/// The mark of an operator's choice, if `records` change the `min.insync.replicas` of all brokers.
+fn min_isr_mark(resource: &Resource, records: &[ConfigRecord]) -> Option<ConfigRecord> {
+    let record = records.iter().rfind(|it| it.name == MIN_INSYNC_REPLICAS)?;
+    (*resource == Resource::all_brokers()).then(|| min_isr::mark(record.value.clone()))
 }
 
 /// The config records for a resource that the same decision creates.

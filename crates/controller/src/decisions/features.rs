@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+pub(crate) use cluster::ELIGIBLE_LEADER_REPLICAS;
 use cluster::{ClusterImage, METADATA_VERSION};
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
@@ -15,9 +16,6 @@ pub type Supported = BTreeMap<String, (i16, i16)>;
 
 /// The metadata versions that changed the records' contents. A downgrade below one of them could lose metadata.
 const METADATA_CHANGED: &[i16] = &[7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
-
-/// The only feature that depends on a minimum metadata version.
-pub(crate) const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 
 /// The feature whose level 1 makes the quorum dynamic. Its level is in control records, unlike those of the others.
 pub(crate) const KRAFT_VERSION: &str = "kraft.version";

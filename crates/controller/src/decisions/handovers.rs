@@ -3,9 +3,11 @@
 //! ```text
 //! controller   finds that a decision replaces a leader that runs, holds it back, and wakes that broker
 //! leader       requests the partitions, holds back their writes with acks=1, and waits until the ISR has the earlier ones
-//! leader       reports the partitions as drained
+//! leader       reports each partition that is drained
 //! controller   decides again, on the newest image
 //! ```
+//!
+//! A partition that is not drained within [`TIMEOUT`] keeps its leader, unless that broker stops.
 //!
 //! A controller cannot count on reaching a broker, but every broker follows the metadata log. So a record wakes the broker: it changes
 //! nothing in its registration. Brokers without [`FEATURE`] are replaced at once, as in Apache Kafka.
@@ -16,37 +18,67 @@ use std::{
 };
 
 use cluster::ClusterImage;
-use protocol::records::metadata::{BrokerRegistrationChangeRecord, MetadataRecord};
+use protocol::records::metadata::{
+    BrokerRegistrationChangeRecord, MetadataRecord, PartitionChangeRecord,
+};
 use uuid::Uuid;
+
+use super::Context;
+use crate::error::{Reason, Refusal};
 
 pub const FEATURE: &str = "sordini.handover";
 
-/// The longest wait for a leader's followers. The leader is then replaced all the same, because it may be the cause of the delay.
+/// The longest wait for a leader's followers. Producers with `acks=1` wait meanwhile.
 pub const TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Partitions by their topic id and their index.
 pub type PartitionIds = BTreeSet<(Uuid, i32)>;
 
-/// The partitions that `records` give another leader, by the broker that must hand them over.
+/// Partitions by the id of their leader.
+pub(crate) type ByLeader = BTreeMap<i32, PartitionIds>;
+
+/// The partitions that `records` give another leader, except those that are `drained`.
 pub(crate) fn needed_by(
     image: &ClusterImage,
     records: &[MetadataRecord],
-) -> BTreeMap<i32, PartitionIds> {
-    let mut needed: BTreeMap<i32, PartitionIds> = BTreeMap::new();
+    drained: &ByLeader,
+) -> ByLeader {
+    let mut needed = ByLeader::new();
     for record in records {
         if let MetadataRecord::PartitionChange(change) = record
-            && let Some(topic) = image.topic_by_id(change.topic_id)
-            && let Some(partition) = topic.partitions.get(&change.partition_id)
-            && 0 <= change.leader
-            && change.leader != partition.leader
-            && let Some(leader) = image.brokers.get(&partition.leader)
-            && leader.features.contains_key(FEATURE)
+            && let Some(leader) = undrained_leader(image, change, drained)
         {
-            let partitions = needed.entry(leader.id).or_default();
-            partitions.insert((topic.id, change.partition_id));
+            needed.entry(leader).or_default().insert((change.topic_id, change.partition_id));
         }
     }
     needed
+}
+
+/// Whether a decision that nothing forces may make this change. It must not replace a leader that has failed to drain the partition.
+pub(crate) fn allows(ctx: &Context<'_>, change: &PartitionChangeRecord) -> bool {
+    ctx.drained.is_none_or(|drained| undrained_leader(ctx.image, change, drained).is_none())
+}
+
+/// The refusal of an operator's change that is not [allowed](allows).
+pub(super) fn refusal(reason: Reason) -> Refusal {
+    Refusal::new(
+        reason,
+        "The leader has not confirmed that all in-sync replicas have the records that it has acknowledged with acks=1. Try again later.",
+    )
+}
+
+/// The leader that `change` replaces, if it has yet to hand the partition over.
+fn undrained_leader(
+    image: &ClusterImage,
+    change: &PartitionChangeRecord,
+    drained: &ByLeader,
+) -> Option<i32> {
+    let partition = image.topic_by_id(change.topic_id)?.partitions.get(&change.partition_id)?;
+    let leader = image.brokers.get(&partition.leader)?;
+    let id = (change.topic_id, change.partition_id);
+    let is_replaced = 0 <= change.leader && change.leader != leader.id;
+    let is_drained = drained.get(&leader.id).is_some_and(|it| it.contains(&id));
+    (is_replaced && !is_drained && leader.features.contains_key(FEATURE)).then_some(leader.id)
 }
 
 /// The record that makes a broker request its handovers.

@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::{
     Context, Decision, brokers,
     disks::{Reports, State, blocks_writes, state_of},
+    handovers,
     partition_change::Change,
 };
 use crate::error::{Reason, Refusal};
@@ -78,6 +79,10 @@ pub fn alter(
         };
         let mut updated = PartitionInfo::clone(partition);
         if let Some(change) = change.unclean_if_configured().record() {
+            if !handovers::allows(ctx, &change) {
+                // The leader proposes the new replica again at its next fetch.
+                return Err(Refusal::bare(Reason::IneligibleReplica));
+            }
             updated.change(&change);
             records.push(MetadataRecord::PartitionChange(change));
         }

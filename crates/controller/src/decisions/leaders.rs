@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 pub use super::partition_change::Election;
 use super::{
-    Context, Decision,
+    Context, Decision, handovers,
     partition_change::{Change, allows_unclean, unchanged},
     recovery::{Intact, Loss, Reports, compares_logs, is_in_isr_or_elr, last_resort},
 };
@@ -112,7 +112,11 @@ fn elect_one(
         chosen =
             best.or_else(|| partition.replicas.iter().copied().find(|id| change.is_alive(*id)));
     }
-    Change { chosen, ..change }.record().ok_or_else(|| {
+    let record = Change { chosen, ..change }.record();
+    if record.as_ref().is_some_and(|it| !handovers::allows(ctx, it)) {
+        return Err(handovers::refusal(Reason::PreferredLeaderNotAvailable));
+    }
+    record.ok_or_else(|| {
         Refusal::bare(match election {
             Election::Preferred => Reason::PreferredLeaderNotAvailable,
             Election::Unclean | Election::Online => Reason::EligibleLeadersNotAvailable,

@@ -106,10 +106,11 @@ type Records = Result<Vec<MetadataRecord>, Refusal>;
 pub fn decide(
     ctx: &mut Context<'_>,
     defaults: Defaults,
+    voters: &[i32],
     change: MirrorChange,
     now: i64,
 ) -> Decision<Result<(), Refusal>> {
-    match records(ctx, defaults, change, now) {
+    match records(ctx, defaults, voters, change, now) {
         Ok(records) => Decision::accepted(records, ()),
         Err(refusal) => Decision::refused(Err(refusal)),
     }
@@ -146,7 +147,13 @@ pub(super) fn any_copying(image: &ClusterImage) -> Option<&str> {
     image.mirrors().map(|it| &*it.name).find(|name| copies(image, name).next().is_some())
 }
 
-fn records(ctx: &mut Context<'_>, defaults: Defaults, change: MirrorChange, now: i64) -> Records {
+fn records(
+    ctx: &mut Context<'_>,
+    defaults: Defaults,
+    voters: &[i32],
+    change: MirrorChange,
+    now: i64,
+) -> Records {
     let image = ctx.image;
     match change {
         MirrorChange::Create { mirror, connection } => create(image, &mirror, &connection),
@@ -166,7 +173,7 @@ fn records(ctx: &mut Context<'_>, defaults: Defaults, change: MirrorChange, now:
             let configs = configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
             let assignments = Vec::new();
             let new = NewTopic { name, partition_count, replication_factor, assignments, configs };
-            add_topic(ctx, defaults, find(image, &mirror)?, new, source_topic_id, now)
+            add_topic(ctx, defaults, voters, find(image, &mirror)?, new, source_topic_id, now)
         }
         MirrorChange::Grow { topic_id, partition_count } => grow(ctx, topic_id, partition_count),
         MirrorChange::Configure { topic_id, configs } => configure(ctx, topic_id, configs),
@@ -324,6 +331,7 @@ fn delete(image: &ClusterImage, mirror: &Mirror) -> Records {
 fn add_topic(
     ctx: &mut Context<'_>,
     defaults: Defaults,
+    voters: &[i32],
     mirror: &Mirror,
     new: NewTopic,
     source_topic_id: Uuid,
@@ -344,7 +352,7 @@ fn add_topic(
     check_nodes(ctx.image)?;
     check_size(ctx.image, &mirror.name, count)?;
     let (written, outcomes) =
-        topics::create(ctx, defaults, std::slice::from_ref(&new), false).into_parts();
+        topics::create(ctx, defaults, voters, std::slice::from_ref(&new), false).into_parts();
     let mut records = Vec::new();
     for created in outcomes {
         let entry = new_entry(created?.id, name, mirror, source_topic_id, now);

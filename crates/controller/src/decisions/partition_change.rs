@@ -417,10 +417,11 @@ impl<'a> Change<'a> {
     }
 
     pub(super) fn min_isr(&self) -> usize {
-        let configured = topic_config(self.ctx, self.topic, "min.insync.replicas")
-            .and_then(|value| value.trim().parse().ok())
-            .unwrap_or(1);
-        self.replicas.len().min(configured)
+        let of_own_file =
+            || topic_config(self.ctx, self.topic, cluster::min_isr::KEY)?.trim().parse().ok();
+        let least =
+            self.ctx.image.least_min_isr(&self.topic.name, &self.replicas, self.adding.len());
+        self.replicas.len().min(least.or_else(of_own_file).unwrap_or(1))
     }
 }
 

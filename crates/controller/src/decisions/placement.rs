@@ -6,9 +6,37 @@
 use std::collections::BTreeMap;
 
 use balancer::tasks::is_decommissioned;
-use cluster::ClusterImage;
+use cluster::{Broker, ClusterImage};
 
 use super::rng::Rng;
+
+/// The replication factor of a topic without one, if the cluster has that many brokers.
+pub(super) const AUTOMATIC_FACTOR: usize = 3;
+
+/// A controller registers with this feature if its node is a broker too.
+pub(crate) const IS_BROKER: &str = "sordini.broker";
+
+/// The number of registered brokers that hold the replicas of a topic without a replication factor. A broker that is down counts.
+pub fn automatic_factor(image: &ClusterImage) -> i16 {
+    let count = usable(image).count().clamp(1, AUTOMATIC_FACTOR);
+    i16::try_from(count).unwrap_or(i16::MAX)
+}
+
+/// Those of `voters` that will be brokers, but have not registered as such. A topic that is created while a new cluster starts would
+/// otherwise keep too few replicas. A voter without any registration is taken to have the roles of the `active` controller.
+pub(super) fn awaited_brokers(image: &ClusterImage, voters: &[i32], active: i32) -> Vec<i32> {
+    let is_broker = |id: &i32| {
+        let registration = image.controllers.get(id).or_else(|| image.controllers.get(&active));
+        registration.is_some_and(|it| it.features.iter().any(|feature| feature.name == IS_BROKER))
+    };
+    let is_missing = |id: &i32| !image.brokers.contains_key(id) && !is_decommissioned(image, *id);
+    voters.iter().copied().filter(|id| is_missing(id) && is_broker(id)).collect()
+}
+
+fn usable(image: &ClusterImage) -> impl Iterator<Item = &Broker> {
+    let brokers = image.brokers.values().map(|broker| &**broker);
+    brokers.filter(|broker| !broker.is_cordoned() && !is_decommissioned(image, broker.id))
+}
 
 /// The replicas of each of `count` partitions, or why they cannot be placed.
 pub(super) fn place(
@@ -19,10 +47,7 @@ pub(super) fn place(
 ) -> Result<Vec<Vec<i32>>, String> {
     let ids = image.brokers.keys().copied();
     let decommissioned: Vec<i32> = ids.filter(|id| is_decommissioned(image, *id)).collect();
-    let brokers = image.brokers.values();
-    let usable =
-        brokers.filter(|broker| !broker.is_cordoned() && !decommissioned.contains(&broker.id));
-    let candidates = usable.map(|broker| (broker.id, broker.rack.as_deref(), broker.fenced));
+    let candidates = usable(image).map(|broker| (broker.id, broker.rack.as_deref(), broker.fenced));
     place_on(candidates, rng, count, factor).map_err(|why| {
         if decommissioned.is_empty() {
             why

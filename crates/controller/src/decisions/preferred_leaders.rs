@@ -8,6 +8,7 @@ use protocol::records::metadata::{MetadataRecord, PartitionChangeRecord};
 use super::{
     Context, Decision,
     disks::{Reports, may_take_lead},
+    handovers,
     leaders::Election,
     partition_change::Change,
 };
@@ -55,9 +56,12 @@ fn elect(
     let changes = partitions.filter_map(|(topic, (index, partition))| {
         due(Change::of(ctx, topic, *index, partition))?.record()
     });
-    let records: Vec<_> =
-        changes.take(ELECTIONS_MAX).map(MetadataRecord::PartitionChange).collect();
-    let response = records.len() == ELECTIONS_MAX;
+    let changes = Vec::from_iter(changes.take(ELECTIONS_MAX));
+    let is_full = changes.len() == ELECTIONS_MAX;
+    let allowed = changes.into_iter().filter(|it| handovers::allows(ctx, it));
+    let records = Vec::from_iter(allowed.map(MetadataRecord::PartitionChange));
+    // Elections that were all given up wait for the next interval.
+    let response = is_full && !records.is_empty();
     Decision::new(records, response)
 }
 

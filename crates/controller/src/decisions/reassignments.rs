@@ -6,8 +6,8 @@
 use cluster::{PartitionInfo, Topic};
 
 use super::{
-    Context, Decision, leaders::Election, partition_change::Change, topic_policy::TopicPolicy,
-    topics,
+    Context, Decision, handovers, leaders::Election, partition_change::Change,
+    topic_policy::TopicPolicy, topics,
 };
 use crate::error::{Reason, Refusal};
 
@@ -35,7 +35,11 @@ pub fn alter(
             Some(replicas) => start(change, replicas, may_change_factor, &policy)?,
             None => cancel(change)?,
         };
-        records.extend(change.record().map(Into::into));
+        let record = change.record();
+        if record.as_ref().is_some_and(|it| !handovers::allows(ctx, it)) {
+            return Err(handovers::refusal(Reason::EligibleLeadersNotAvailable));
+        }
+        records.extend(record.map(Into::into));
         Ok(())
     };
     let response = reassignments.iter().map(&mut alter).collect();

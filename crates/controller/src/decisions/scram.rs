@@ -2,17 +2,22 @@
 //!
 //! The client sends a salted password. The record keeps only the keys derived from it, which suffice for authentication. Each user of a
 //! request has its own result. The results are in Apache Kafka's order: deletions, then new credentials, then refusals.
+//!
+//! The removal of a user's last credential also removes the delegation tokens that the user owns. Apache Kafka keeps them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use cluster::{ClusterImage, METADATA_VERSION};
 use protocol::records::metadata::{
     MetadataRecord, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
-use security::sasl::scram::{Credential, Hash, ITERATIONS};
+use security::{
+    principal::Principal,
+    sasl::scram::{Credential, Hash, ITERATIONS},
+};
 
-use super::Decision;
+use super::{Decision, tokens};
 use crate::error::{Reason, Refusal};
 
 /// The first metadata version with SCRAM records.
@@ -74,7 +79,28 @@ pub(crate) fn alter(image: &ClusterImage, changes: &[Change]) -> Decision<Altera
         }
     }
     done.append(&mut refused);
-    Decision::new(records, done)
+    // The tokens go first, so that none outlives its owner if the records are committed in several batches.
+    let mut all = token_removals(image, &records);
+    all.append(&mut records);
+    Decision::new(all, done)
+}
+
+/// Returns the records that remove the tokens of the users who lose their last credential by `records`.
+fn token_removals(image: &ClusterImage, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
+    let owners = records.iter().filter_map(|record| {
+        let MetadataRecord::RemoveUserScramCredential(removed) = record else {
+            return None;
+        };
+        // A request changes at most one credential of a user.
+        let is_kept = |hash: &Hash| {
+            hash.code() != removed.mechanism
+                && image.credentials().contains_key(&(removed.name.clone(), hash.code()))
+        };
+        (!Hash::ALL.iter().any(is_kept)).then(|| Principal::user(&removed.name).to_string())
+    });
+    let owners: BTreeSet<String> = owners.collect();
+    let owned = image.tokens().values().filter(|token| owners.contains(&token.owner));
+    owned.map(tokens::removal).collect()
 }
 
 fn record(image: &ClusterImage, change: &Change) -> Result<MetadataRecord, Refusal> {
@@ -130,6 +156,7 @@ pub fn credential_record(
 
 #[cfg(test)]
 mod tests {
+    use protocol::records::metadata::DelegationTokenRecord;
     use security::sasl::Secret;
 
     use super::*;
@@ -163,6 +190,29 @@ mod tests {
     fn reasons(altered: &AlterationResults) -> Vec<(&str, Option<Reason>)> {
         let reason = |result: &Result<(), Refusal>| result.as_ref().err().map(|err| err.reason);
         altered.iter().map(|(user, result)| (user.as_str(), reason(result))).collect()
+    }
+
+    #[test]
+    fn the_tokens_of_a_user_go_with_its_last_credential() {
+        let mut records = Vec::from(["a", "b"].map(|user| {
+            MetadataRecord::DelegationToken(DelegationTokenRecord {
+                owner: format!("User:{user}"),
+                token_id: user.to_owned(),
+                ..DelegationTokenRecord::default()
+            })
+        }));
+        let steps = [
+            (set("a", 1, 4096), 2),
+            (set("a", 2, 4096), 2),
+            (delete("a", 1), 2),
+            (delete("a", 2), 1),
+        ];
+        for (change, token_count) in steps {
+            let decided = alter(&image(&records), &[change]).into_parts().0;
+            records.extend(decided);
+            assert_eq!(image(&records).tokens().len(), token_count);
+        }
+        assert!(image(&records).tokens().contains_key("b"));
     }
 
     #[test]

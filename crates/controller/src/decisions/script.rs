@@ -415,9 +415,9 @@ impl Cluster {
             }
             _ => {}
         }
-        let defaults = Defaults { partition_count: 1, replication_factor: 1 };
+        let defaults = Defaults { partition_count: 1, replication_factor: Some(1) };
         self.decide(|ctx| {
-            first(topics::create(ctx, defaults, &[topic], false), |created| {
+            first(topics::create(ctx, defaults, &[], &[topic], false), |created| {
                 format!("{}x{}", created.partition_count, created.replication_factor)
             })
         })
@@ -540,8 +540,13 @@ impl Cluster {
         &mut self,
         decide: impl FnOnce(&mut Context<'_>) -> (Vec<MetadataRecord>, String),
     ) -> String {
-        let mut ctx =
-            Context { image: &self.image, rules: &Rules, node_id: 1, dice: &mut self.rng };
+        let mut ctx = Context {
+            image: &self.image,
+            rules: &Rules,
+            node_id: 1,
+            dice: &mut self.rng,
+            drained: None,
+        };
         let (records, response) = decide(&mut ctx);
         self.unclean_elections += unclean_elections(&self.image, &records);
         for record in records {

@@ -130,7 +130,7 @@ fn expire_at(token: &DelegationTokenRecord, at: i64) -> Decision<Result<i64, Ref
     Decision::accepted(vec![record], expiration_timestamp)
 }
 
-fn removal(token: &DelegationTokenRecord) -> MetadataRecord {
+pub(super) fn removal(token: &DelegationTokenRecord) -> MetadataRecord {
     MetadataRecord::RemoveDelegationToken(RemoveDelegationTokenRecord {
         token_id: token.token_id.clone(),
     })

@@ -44,7 +44,8 @@ pub struct CreatedTopic {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Defaults {
     pub partition_count: i32,
-    pub replication_factor: i16,
+    /// With `None`, a topic gets three replicas, or one on each broker of a smaller cluster.
+    pub replication_factor: Option<i16>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,6 +73,7 @@ pub struct MorePartitions {
 pub fn create(
     ctx: &mut Context<'_>,
     defaults: Defaults,
+    voters: &[i32],
     topics: &[NewTopic],
     validate_only: bool,
 ) -> Decision<Vec<Result<CreatedTopic, Refusal>>> {
@@ -94,7 +96,7 @@ pub fn create(
     let mut response = Vec::with_capacity(topics.len());
     for topic in topics {
         let created = check_name(ctx.image, &mut names, &topic.name)
-            .and_then(|()| create_one(ctx, defaults, topic));
+            .and_then(|()| create_one(ctx, defaults, voters, topic));
         response.push(created.and_then(|(created, written)| {
             policy.admit(&topic.name, &written)?;
             records.extend(written);
@@ -107,11 +109,12 @@ pub fn create(
 fn create_one(
     ctx: &mut Context<'_>,
     defaults: Defaults,
+    voters: &[i32],
     topic: &NewTopic,
 ) -> Result<(CreatedTopic, Vec<MetadataRecord>), Refusal> {
     let configs = creation_configs(ctx, topic)?;
     let partitions = if topic.assignments.is_empty() {
-        automatic_placements(ctx, defaults, topic)?
+        automatic_placements(ctx, defaults, voters, topic)?
     } else {
         manual_placements(ctx.image, topic)?
     };
@@ -172,9 +175,10 @@ struct Placement {
 fn automatic_placements(
     ctx: &mut Context<'_>,
     defaults: Defaults,
+    voters: &[i32],
     topic: &NewTopic,
 ) -> Result<Vec<Placement>, Refusal> {
-    let factor = match topic.replication_factor {
+    let chosen_factor = match topic.replication_factor {
         -1 => defaults.replication_factor,
         i16::MIN..=0 => {
             return Err(Refusal::new(
@@ -182,7 +186,7 @@ fn automatic_placements(
                 "Replication factor must be larger than 0, or -1 to use the default value.",
             ));
         }
-        factor => factor,
+        factor => Some(factor),
     };
     let count = match topic.partition_count {
         -1 => defaults.partition_count,
@@ -194,11 +198,22 @@ fn automatic_placements(
         }
         count => count,
     };
-    place(ctx.image, ctx.dice, count, factor).map_err(|refusal| {
+    let factor = chosen_factor.unwrap_or_else(|| placement::automatic_factor(ctx.image));
+    let mut placements = place(ctx.image, ctx.dice, count, factor).map_err(|refusal| {
         let why = refusal.message.unwrap_or_default();
         let text = format!("Unable to replicate the partition {factor} time(s): {why}");
         Refusal::new(refusal.reason, text)
-    })
+    })?;
+    if chosen_factor.is_none() {
+        let mut awaited = placement::awaited_brokers(ctx.image, voters, ctx.node_id);
+        for Placement { replicas, .. } in &mut placements {
+            replicas.extend(awaited.iter().take(placement::AUTOMATIC_FACTOR - replicas.len()));
+            if !awaited.is_empty() {
+                awaited.rotate_left(1);
+            }
+        }
+    }
+    Ok(placements)
 }
 
 fn place(

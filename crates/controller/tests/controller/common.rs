@@ -661,7 +661,8 @@ fn config(
         supported_features: BTreeMap::from([("metadata.version".to_owned(), (7, 33))]),
         features,
         accounts: Vec::new(),
-        defaults: Defaults { partition_count: 1, replication_factor: 1 },
+        is_broker: false,
+        defaults: Defaults { partition_count: 1, replication_factor: Some(1) },
         rules: Arc::new(AnyConfig),
     };
     (config, directory)

@@ -620,7 +620,8 @@ impl Node {
                 .collect(),
             features: features(),
             accounts: Vec::new(),
-            defaults: Defaults { partition_count: 1, replication_factor: 1 },
+            is_broker: false,
+            defaults: Defaults { partition_count: 1, replication_factor: Some(1) },
             rules: Arc::new(AnyConfig { min_isr: "1" }),
         };
         change(&mut config);

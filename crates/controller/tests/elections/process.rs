@@ -115,7 +115,8 @@ impl Process {
             supported_features: [(feature(), (7, 33))].into(),
             features: [(feature(), 33)].into(),
             accounts: Vec::new(),
-            defaults: Defaults { partition_count: 1, replication_factor: 1 },
+            is_broker: false,
+            defaults: Defaults { partition_count: 1, replication_factor: Some(1) },
             rules: Arc::new(AnyConfig),
         })
     }

@@ -129,7 +129,7 @@ fn of_remote_metadata(config: &Config, image: &ClusterImage) -> Vec<String> {
     unsynced.into_iter().chain(unclean).collect()
 }
 
-/// A node was started with a higher `min.insync.replicas` than holds. The cluster's value is written down when it begins (KIP-966).
+/// A node was started with a higher `min.insync.replicas` than the one that an operator has set for all brokers.
 pub fn of_overridden_min_isr(fixed: &Config, current: &Config) -> Option<String> {
     let [wanted, holds] =
         [fixed, current].map(|it| it.topic_settings(&BTreeMap::new()).min_insync_replicas);

@@ -1,7 +1,7 @@
 //! The clients by which nodes call each other, and their client ids.
 //!
 //! A client id is only a claim. It counts if the principal has CLUSTER_ACTION, with which it can read every log and act for any user
-//! anyway. Without an authorizer every client has that permission, and could also delete its quotas.
+//! anyway. Without an authorizer every client has that permission, so the exemption from quotas also needs a node's principal.
 
 use std::fmt;
 

@@ -161,6 +161,17 @@ impl Service {
         Context::accept(&self.keys).map(drop).map_err(|err| Error { keytab, ..err })
     }
 
+    /// Returns the user that the rules make of the service's own principal.
+    pub fn own_user(&self) -> Option<String> {
+        let (principal, realm) = (&self.keys.principal, library::default_realm());
+        let qualified = if principal.contains('@') {
+            principal.clone()
+        } else {
+            format!("{principal}@{realm}")
+        };
+        self.rules.user(&qualified, &realm).ok()
+    }
+
     /// A client has chosen to log in here.
     pub fn begin(&self) -> Result<Server, Failure> {
         let context = Context::accept(&self.keys).map_err(|err| {

@@ -1,7 +1,6 @@
 //! The requests of `sordini accounts`.
 
 use client::{Client, Error};
-use kafka_protocol::messages::DescribeDelegationTokenRequest;
 use protocol::error::ErrorCode;
 use security::sasl::{
     Secret,
@@ -36,7 +35,6 @@ pub(super) async fn read(
     let mut found = ClusterAccounts {
         marked_acls: acls.iter().filter_map(marker::marked_acl).collect(),
         acls: acls.into_iter().collect(),
-        tokens: tokens(client).await?,
         ..ClusterAccounts::default()
     };
     for (user, hash) in client.scram_credentials().await? {
@@ -78,13 +76,6 @@ pub(super) async fn apply(client: &mut Client, step: &Step<'_>) -> Result<(), Er
         Step::RemoveAcls(acls) => requests::delete(client, acls.iter().copied()).await,
         Step::UnmarkAcls(acls) => requests::delete(client, &markers(acls)).await,
     }
-}
-
-/// A response with an error has no tokens: they are turned off, or this listener does not show them.
-async fn tokens(client: &mut Client) -> Result<Vec<(String, String)>, Error> {
-    let request = DescribeDelegationTokenRequest::default().with_owners(None);
-    let tokens = client.any(3, &request).await?.tokens.into_iter();
-    Ok(tokens.map(|it| (it.principal_name.to_string(), it.token_id.to_string())).collect())
 }
 
 async fn remove_password(client: &mut Client, user: &str, hash: Hash) -> Result<(), Error> {

@@ -33,8 +33,6 @@ pub(super) struct ClusterAccounts {
     pub(super) acls: BTreeSet<Binding>,
     pub(super) marked_users: BTreeSet<String>,
     pub(super) marked_acls: BTreeSet<Binding>,
-    /// The owner and the id of each delegation token that the caller may see.
-    pub(super) tokens: Vec<(String, String)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -104,11 +102,6 @@ impl<'a> Plan<'a> {
                 return;
             }
             self.steps.extend(passwords.keys().map(|hash| Step::RemovePassword(user, *hash)));
-            for (_, id) in found.tokens.iter().filter(|(owner, _)| owner == user) {
-                self.warnings.push(format!(
-                    "the delegation token {id} authenticates as {user} until it expires"
-                ));
-            }
         }
         self.steps.push(Step::UnmarkUser(user));
     }

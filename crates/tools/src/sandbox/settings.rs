@@ -140,6 +140,7 @@ fn defaults(count: i32) -> Settings {
         ("share.coordinator.state.topic.min.isr", min_isr),
         ("sordini.console.listener", ""),
         ("sordini.log.dir.reserve.bytes", RESERVE_BYTES),
+        ("sordini.log.flush.single.replica", "false"),
         ("sordini.metrics.listener", ""),
     ];
     let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());

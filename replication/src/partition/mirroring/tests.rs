@@ -301,7 +301,7 @@ fn held(dir: &Path) -> Partition {
         copy_disable: false,
     };
     configure(&partition, Some(tiering));
-    partition.hold_if_tiered(false);
+    partition.hold_if_tiered();
     partition
 }
 
@@ -309,7 +309,8 @@ fn configure(partition: &Partition, tiering: Option<Tiering>) {
     partition.set_settings(&PartitionSettings {
         log: LogSettings { tiering, ..LogSettings::default() },
         rules: (*partition.rules()).clone(),
-        min_insync_replicas: 1,
+        min_isr: cluster::MinIsr::Fixed(1),
+        flushes_single_replica: false,
     });
 }
 

@@ -1,8 +1,9 @@
 //! The methods that make records survive a power cut: flushes, group commit, and a clean stop.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use crate::{
+    config::LogSettings,
     directory::CommitFrame,
     error::Error,
     log::{
@@ -18,10 +19,37 @@ impl Log {
         FlushGuard::lock(self).flush()
     }
 
+    /// Notes that the records below `end_offset` must be flushed, even if their writer does not wait for that any more.
+    pub fn demand_flush(&self, end_offset: i64) {
+        self.demanded_end.fetch_max(end_offset, Relaxed);
+        self.expect_flushes();
+    }
+
+    /// The offset up to which a flush was demanded, or 0.
+    pub fn demanded_end(&self) -> i64 {
+        self.demanded_end.load(Relaxed)
+    }
+
+    /// Whether a demanded flush is still to be made.
+    pub fn awaits_flush(&self) -> bool {
+        self.flushed_offset() < self.demanded_end().min(self.end_offset())
+    }
+
+    /// Lets the log use the journal. A log that is never flushed is spared the journal's copy of each write.
+    pub fn expect_flushes(&self) {
+        if !self.settings.read().is_flushed_on_demand {
+            let mut settings = self.settings.write();
+            *settings =
+                Arc::new(LogSettings { is_flushed_on_demand: true, ..(**settings).clone() });
+            drop(settings);
+            self.list_as_pending_if_flush_policy();
+        }
+    }
+
     /// Whether `flush.messages` or `flush.ms` requires a flush.
     pub fn flush_due(&self, now: i64) -> bool {
         let settings = self.settings();
-        if !settings.has_flush_policy() {
+        if settings.flush_messages == i64::MAX && settings.flush_ms == i64::MAX {
             return false;
         }
         let view = self.view();

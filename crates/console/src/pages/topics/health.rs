@@ -1,6 +1,6 @@
 //! The health of partitions, by the cluster's metadata.
 
-use std::{cell::LazyCell, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 use cluster::{ClusterImage, PartitionInfo, ResourceKind, Topic};
 use config::{Config, TopicSettings};
@@ -52,19 +52,19 @@ pub(crate) fn states<'a>(
     config: &'a Config,
     topic: &'a Topic,
 ) -> impl Iterator<Item = (i32, &'a PartitionInfo, State)> {
-    // Resolving a topic's settings is slow, and healthy topics do not need it.
-    let min_isr = LazyCell::new(move || config_of(image, config, &topic.name).min_insync_replicas);
+    let min_isr = config.min_isr(image, &topic.name);
     let partitions = topic.partitions.iter();
-    partitions.map(move |(index, info)| (*index, &**info, State::of(info, || *min_isr)))
+    partitions
+        .map(move |(index, info)| (*index, &**info, State::of(info, min_isr.of_partition(info))))
 }
 
 impl State {
-    fn of(partition: &PartitionInfo, min_isr: impl FnOnce() -> usize) -> Self {
+    fn of(partition: &PartitionInfo, min_isr: usize) -> Self {
         let isr = partition.isr.len();
         let replicas = partition.replicas.len();
         if !partition.has_leader() {
             Self::Offline
-        } else if isr < replicas && isr < min_isr() {
+        } else if isr < replicas && isr < min_isr {
             Self::UnderMinIsr
         } else if isr + partition.adding_replicas.len() < replicas {
             // A replica that a reassignment adds is not missing.
@@ -188,7 +188,7 @@ mod tests {
                 eligible_leader_replicas: Vec::new(),
                 last_known_eligible_leader_replicas: Vec::new(),
             };
-            assert_eq!(State::of(&partition, || min_isr), state, "{partition:?}");
+            assert_eq!(State::of(&partition, min_isr), state, "{partition:?}");
         }
     }
 }

@@ -66,6 +66,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let holders = logs.reports.iter().filter(|(_, it)| it.size_bytes.is_some_and(|size| 0 < size));
     let samplers = history.reports.iter().filter(|(_, it)| it.contains_key(SIZE));
     let has_size = !size.values.is_empty() && holders.count() <= samplers.count();
+    let min_isr = first.map(|it| config.min_isr(&image, name).of_partition(it));
     let produce = format!("echo hello | {}", command(&cx, "produce", &format!("--topic {name}")));
     let body = html! {
         (ui::findings(findings))
@@ -82,7 +83,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
             p.muted { "There are no charts. Every 10 s, each broker samples the topics with the most traffic." }
         }
         @if cx.access().sees_configs(name) {
-            (ui::card("Policy", policy(&cx, name, &config_of(&image, &config, name))))
+            (ui::card("Policy", policy(&cx, name, &config_of(&image, &config, name), min_isr)))
         }
     };
     let params = [("topic", name)];
@@ -98,12 +99,12 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(page.actions(actions).live().body(body))
 }
 
-fn policy(cx: &Cx, topic: &str, config: &TopicSettings) -> Html {
+fn policy(cx: &Cx, topic: &str, config: &TopicSettings, min_isr: Option<usize>) -> Html {
     let segment = fmt::bytes(config.log.segment_bytes.into());
     let mut facts = vec![
         ("Retention", html! { (disk::retention(config)) }),
         ("Segments", html! { (segment) " or " (fmt::duration(config.log.segment_ms)) }),
-        ("Minimum ISR", html! { (config.min_insync_replicas) }),
+        ("Minimum ISR", html! { (min_isr.unwrap_or(config.min_insync_replicas)) }),
         ("Largest batch", html! { (fmt::bytes(config.max_message_bytes as u64)) }),
     ];
     let demands = schemas::demands(cx, topic).into_iter();

@@ -12,7 +12,7 @@ use crate::decisions::{
     topics::TopicRef,
 };
 
-const DEFAULTS: Defaults = Defaults { partition_count: 1, replication_factor: 1 };
+const DEFAULTS: Defaults = Defaults { partition_count: 1, replication_factor: Some(1) };
 const SOURCE_ID: Uuid = Uuid::from_u128(77);
 const NOW: i64 = 1000;
 
@@ -252,7 +252,7 @@ impl Cluster {
     fn try_change(&mut self, change: MirrorChange) -> (Vec<MetadataRecord>, Result<(), Reason>) {
         let change = serde_json::from_slice(&serde_json::to_vec(&change).unwrap()).unwrap();
         self.decide(|ctx| {
-            let (records, outcome) = decide(ctx, DEFAULTS, change, NOW).into_parts();
+            let (records, outcome) = decide(ctx, DEFAULTS, &[], change, NOW).into_parts();
             Decision::new(records.clone(), (records, outcome.map_err(|it| it.reason)))
         })
     }
@@ -263,8 +263,13 @@ impl Cluster {
     }
 
     fn decide<T>(&mut self, decide: impl FnOnce(&mut Context<'_>) -> Decision<T>) -> T {
-        let mut ctx =
-            Context { image: &self.image, rules: &Rules, node_id: 1, dice: &mut self.rng };
+        let mut ctx = Context {
+            image: &self.image,
+            rules: &Rules,
+            node_id: 1,
+            dice: &mut self.rng,
+            drained: None,
+        };
         let (records, response) = decide(&mut ctx).into_parts();
         self.replay(records);
         response

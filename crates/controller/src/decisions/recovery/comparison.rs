@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, fmt};
 
-use cluster::{ClusterImage, PartitionInfo, Resource, ResourceKind, Topic, may_be_online};
+use cluster::{ClusterImage, PartitionInfo, Topic, may_be_online};
 
 use super::{LogEnd, compares_logs, is_in_isr_or_elr, last_synced_isr};
 
@@ -151,12 +151,8 @@ impl<'a> Comparison<'a> {
 
     /// With eligible leader replicas the default is in the metadata. Without them, 1 is the safe guess.
     fn min_isr(&self) -> usize {
-        let configs = [
-            self.image.config(ResourceKind::Topic, &self.topic.name),
-            self.image.configs_of(&Resource::all_brokers()),
-        ];
-        let value = configs.into_iter().find_map(|it| it?.get("min.insync.replicas"));
-        value.and_then(|it| it.trim().parse().ok()).unwrap_or(1)
+        let PartitionInfo { replicas, adding_replicas, .. } = self.partition;
+        self.image.least_min_isr(&self.topic.name, replicas, adding_replicas.len()).unwrap_or(1)
     }
 
     fn replicas(&self, is_wanted: impl Fn(i32) -> bool) -> Vec<i32> {
