@@ -3,8 +3,10 @@
 #   docker compose -f docker-compose.cluster.yml up
 #
 # Clients on this machine connect to localhost:9092, localhost:9093 or localhost:9094, other containers to kafka1:19092.
-# The console is at http://localhost:9480, 9481 and 9482, and each shows the whole cluster. Its ports are published only for this
-# machine: without authentication, every visitor may change everything.
+# The console is at http://localhost:9480, 9481 and 9482, and each shows the whole cluster.
+#
+# The ports are published only for this machine, because whoever reaches them may change everything. To admit other machines,
+# remove 127.0.0.1 from the ports 9092 to 9094, and advertise this machine's name in the place of localhost.
 
 x-node: &node
   image: sordini
@@ -22,8 +24,6 @@ x-environment: &environment
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT,CONTROLLER:PLAINTEXT
   KAFKA_LISTENERS: PLAINTEXT://:19092,HOST://:9092,CONTROLLER://:19093
   KAFKA_LOG_DIRS: /var/lib/kafka/data
-  KAFKA_DEFAULT_REPLICATION_FACTOR: 3
-  KAFKA_MIN_INSYNC_REPLICAS: 2
   KAFKA_SORDINI_CONSOLE_LISTENER: 0.0.0.0:9480
 
 services:
@@ -31,7 +31,7 @@ services:
     <<: *node
     # Compose builds the image if it is missing, or with --build. Only one service builds it, because builds of one name can collide.
     build: .
-    ports: ["9092:9092", "127.0.0.1:9480:9480"]
+    ports: ["127.0.0.1:9092:9092", "127.0.0.1:9480:9480"]
     environment:
       <<: *environment
       KAFKA_NODE_ID: 1
@@ -40,7 +40,7 @@ services:
 
   kafka2:
     <<: *node
-    ports: ["9093:9092", "127.0.0.1:9481:9480"]
+    ports: ["127.0.0.1:9093:9092", "127.0.0.1:9481:9480"]
     environment:
       <<: *environment
       KAFKA_NODE_ID: 2
@@ -49,7 +49,7 @@ services:
 
   kafka3:
     <<: *node
-    ports: ["9094:9092", "127.0.0.1:9482:9480"]
+    ports: ["127.0.0.1:9094:9092", "127.0.0.1:9482:9480"]
     environment:
       <<: *environment
       KAFKA_NODE_ID: 3

@@ -5,6 +5,9 @@
 #
 # Clients connect to localhost:9092, or to broker:19092 from another container. The bucket is `tiered`.
 # The console is at http://localhost:9480.
+#
+# The ports are published only for this machine, because whoever reaches them may change everything. To admit other machines,
+# remove 127.0.0.1 from the port 9092, and advertise this machine's name in the place of localhost.
 
 services:
   s3:
@@ -31,9 +34,8 @@ services:
     build: .
     pull_policy: never
     ports:
-      - "9092:9092"
-      - "9404:9404"
-      # Only for this machine: without authentication, every visitor of the console may change everything.
+      - "127.0.0.1:9092:9092"
+      - "127.0.0.1:9404:9404"
       - "127.0.0.1:9480:9480"
     environment:
       KAFKA_LISTENERS: PLAINTEXT://:19092,HOST://:9092

@@ -4,6 +4,9 @@
 #
 # Clients connect to localhost:9092, or to broker:19092 from another container. The console is at http://localhost:9480,
 # Grafana at http://localhost:3000 and Prometheus at http://localhost:9090.
+#
+# The ports are published only for this machine, because whoever reaches them may change everything. To admit other machines,
+# remove 127.0.0.1 from the port 9092, and advertise this machine's name in the place of localhost.
 
 services:
   broker:
@@ -12,9 +15,8 @@ services:
     build: .
     pull_policy: never
     ports:
-      - "9092:9092"
-      - "9404:9404"
-      # Only for this machine: without authentication, every visitor of the console may change everything.
+      - "127.0.0.1:9092:9092"
+      - "127.0.0.1:9404:9404"
       - "127.0.0.1:9480:9480"
     environment:
       # The first listener is for other containers, the second for programs on this machine.
@@ -34,7 +36,7 @@ services:
   prometheus:
     image: prom/prometheus:v3.5.0
     ports:
-      - "9090:9090"
+      - "127.0.0.1:9090:9090"
     volumes:
       - ./prometheus/prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - prometheus:/prometheus
@@ -42,7 +44,7 @@ services:
   grafana:
     image: grafana/grafana:12.1.0
     ports:
-      - "3000:3000"
+      - "127.0.0.1:3000:3000"
     environment:
       # Everybody who can reach the port may look at the dashboards. Changing them needs a login.
       GF_AUTH_ANONYMOUS_ENABLED: "true"

@@ -97,7 +97,8 @@ def rendered(release: Release) -> None:
 
 def larger_volumes(release: Release) -> None:
     """The printed steps ask for larger volumes, and no pod restarts. Changes that would leave the volumes behind have no steps."""
-    install_with_records(release, voters=1, extraBrokers=1, persistence={"size": "1.5Gi"})
+    # The last step removes a broker, which a topic with two replicas would prevent.
+    install_with_records(release, voters=1, extraBrokers=1, persistence={"size": "1.5Gi"}, config={"default.replication.factor": 1})
     pod = release.get("pod", "sordini-0")["metadata"]["uid"]
     grow = partial(release.upgrade, persistence={"size": "2.5Gi"})
     run_printed_steps(refusal(grow))

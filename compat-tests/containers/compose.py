@@ -62,7 +62,7 @@ def single(file: pathlib.Path, directory: str, *settings: str) -> str:
     client("-P", input="hello\n")
     stores(name, directory, "hello")
     compose("stop")
-    same(docker("inspect", "-f", "{{.State.ExitCode}}", compose("ps", "-aq").strip()), "0\n")
+    same(docker("inspect", "-f", "{{.State.ExitCode}}", compose("ps", "-aq", name).strip()), "0\n")
     compose("down")
     compose("up", "--wait")
     same(wait_for(lambda: client("-C", "-c", "1")), "hello\n")
@@ -158,13 +158,14 @@ def up(file: pathlib.Path) -> dict[str, Any]:
 def load(file: pathlib.Path) -> dict[str, Any]:
     """Writes ./compose.yaml with those services of the file that have a broker's image, and with ours in its place. Returns them.
 
-    Several brokers also keep the service `zookeeper`.
+    The service `zookeeper` stays too, because a new broker waits for it. Strimzi runs it from the broker's image.
     """
     project = json.loads(compose("-f", str(file), "--project-directory", ".", "config", "--format", "json"))
-    services = {name: service for name, service in project["services"].items() if service["image"].split(":")[0] in REPLACED}
+    services = {name: service for name, service in project["services"].items()
+                if name != "zookeeper" and service["image"].split(":")[0] in REPLACED}
     if not services:
         raise Failure(f"{file} has no broker")
-    kept = services | ({"zookeeper": zookeeper()} if len(services) > 1 and "zookeeper" in project["services"] else {})
+    kept = services | ({"zookeeper": zookeeper()} if "zookeeper" in project["services"] else {})
     for service in services.values():
         service["image"] = IMAGE
         service.pop("build", None)

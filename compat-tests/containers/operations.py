@@ -143,7 +143,7 @@ def repair(release: Release) -> None:
 def load_balancers(release: Release) -> None:
     """Each pod waits for the address of its load balancer, and advertises it with its zone. The test assigns the addresses."""
     run("kubectl", "label", "--overwrite", "node/node", "topology.kubernetes.io/zone=east-1")
-    release.upgrade(external={"type": "LoadBalancer"}, rack={"enabled": True})
+    release.upgrade(external={"type": "LoadBalancer", "allowAnonymous": True}, rack={"enabled": True})
     wait_for(lambda: holds(release.kubectl("logs", "sordini-0", "-c", "configure"), "waiting for an address"))
     for index in range(3):
         status = {"status": {"loadBalancer": {"ingress": [{"ip": f"{EXTERNAL_NETWORK}.{10 + index}"}]}}}

@@ -35,15 +35,15 @@ COMMANDS = {
                "&& ./bin/kafka-server-start.sh ./config/server.properties --override num.partitions=3",
 }
 
-# Variables, and the broker that a client then finds at the container's port 9092.
+# Variables, and the broker that a client then finds at the container's port 9092. Only a ZooKeeper on loopback may be missing.
 DEFAULTS = {
     "HOST_NAME=other NODE_ROLE=broker": "1 at localhost:9092",
     "NODE_ID=worker-a": "1 at localhost:9092",
     "NODE_ID=2 HOST_NAME=other KAFKA_CFG_BROKER_ID=3": "3 at localhost:9092",
-    "ZOOKEEPER_CONNECT=removed:2181": "1 at localhost:9092",
+    "ZOOKEEPER_CONNECT=localhost:2181": "1 at localhost:9092",
     "BROKER_ID=1 KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9093": "1 at localhost:9092",
-    "ZOOKEEPER_CONNECT=removed:2181 BROKER_ID=2 HOST_NAME=kafka ADVERTISED_PORT=19092": "2 at kafka:19092",
-    "ZOOKEEPER_CONNECT=removed:2181 KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:19092": "1 at localhost:19092",
+    "ZOOKEEPER_CONNECT=localhost:2181 BROKER_ID=2 HOST_NAME=kafka ADVERTISED_PORT=19092": "2 at kafka:19092",
+    "ZOOKEEPER_CONNECT=localhost:2181 KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:19092": "1 at localhost:19092",
     "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:29092,PLAINTEXT_HOST://localhost:19092": "1 at localhost:19092",
 }
 
@@ -80,6 +80,18 @@ def defaults() -> None:
         broker = Container(*PUBLISHED, *(f"-e{variable}" for variable in variables.split())).serving()
         holds(kcat("-L"), f"broker {wanted}")
         docker("rm", "-fv", broker.id)
+
+
+def removed_zookeeper() -> None:
+    """A new broker waits for a ZooKeeper whose service is gone, and says how to start alone. Then its volume serves."""
+    options = (*PUBLISHED, "-v", "data:/var/lib/kafka/data")
+    for variable in ("ZOOKEEPER_CONNECT", "KAFKA_ZOOKEEPER_CONNECT"):
+        broker = Container(*options, f"-e{variable}=removed.invalid:2181")
+        broker.wait_for_log("If this is the only broker, remove zookeeper.connect")
+        same("Kafka Server started" in broker.log(), False)
+        broker.stop()
+    Container(*options).serving()
+    holds(kcat("-L"), "broker 1 at localhost:9092")
 
 
 def debezium_roles() -> None:

@@ -10,6 +10,7 @@ from .engine import IMAGE, Container, docker, kcat, read, wait_for, write
 
 PUBLISHED = ("-p", "9092:9092")
 TOPICS = "kafka-topics.sh --bootstrap-server localhost:9092"
+OUTSIDE = "is outside of the mounted volumes"
 
 
 def of_apache_kafka() -> None:
@@ -69,21 +70,40 @@ def with_data_goes_first() -> None:
     holds(broker.log(), "/var/lib/kafka/data is used, and not /kafka/kafka-logs /tmp/kafka-logs")
 
 
+def above_anonymous() -> None:
+    """A volume at /var/lib/kafka gets the records, although the image's anonymous volume covers its directory `data`."""
+    for values in (["first"], ["first", "second"]):
+        broker = Container(*PUBLISHED, "-v", "above:/var/lib/kafka").serving()
+        write("orders", values[-1])
+        same((read("orders"), OUTSIDE in broker.log()), (values, False))
+        broker.exec("test -f /var/lib/kafka/logs/meta.properties")
+        docker("rm", "-fv", broker.id)
+
+    def chosen(*options: str) -> str:
+        return docker("run", "-v", "empty:/var/lib/kafka", *options, IMAGE, "default-log-dir").strip()
+
+    for source in ("named", os.getcwd()):
+        same(chosen("-v", f"{source}:/var/lib/kafka/data"), "/var/lib/kafka/data")
+    # Compose hands the anonymous volume on to the container that replaces an older one.
+    old = Container(command=("touch", "/var/lib/kafka/data/meta.properties"))
+    same(old.exit_code(), 0)
+    same(chosen("--volumes-from", old.id), "/var/lib/kafka/data")
+
+
 def missed() -> None:
     """The node warns if its logs are in none of the user's volumes, and the warning's advice keeps the records."""
-    warning = "is outside of the mounted volumes"
     settings = Container("-v", f"{os.getcwd()}:/etc/kafka/secrets", "-v", f"{ROOT}/LICENSE:/file").serving()
-    same(warning in settings.log(), False)
-    holds(Container("-v", "unused:/data", "-e", "KAFKA_LOG_DIRS=/tmp/logs").serving().log(), f"/tmp/logs {warning} (/data)")
-    # The image's anonymous volume covers this one.
-    broker = Container(*PUBLISHED, "-v", "above:/var/lib/kafka").serving()
-    holds(broker.log(), f"/var/lib/kafka/data {warning} (/var/lib/kafka)")
+    same(OUTSIDE in settings.log(), False)
+    holds(Container("-v", "unused:/data", "-e", "KAFKA_LOG_DIRS=/tmp/logs").serving().log(), f"/tmp/logs {OUTSIDE} (/data)")
+    # The image's anonymous volume covers this directory of the user's volume.
+    broker = Container(*PUBLISHED, "-v", "above:/var/lib/kafka", "-e", "KAFKA_LOG_DIRS=/var/lib/kafka/data").serving()
+    holds(broker.log(), f"/var/lib/kafka/data {OUTSIDE} (/var/lib/kafka)")
     write("orders", "first")
     broker.stop()
     docker("cp", f"{broker.id}:/var/lib/kafka/data", "saved")
     run("chown", "-R", "1000", "saved")
     broker = Container(*PUBLISHED, "-v", "above:/var/lib/kafka", "-v", f"{os.getcwd()}/saved:/var/lib/kafka/data").serving()
-    same((read("orders"), warning in broker.log()), (["first"], False))
+    same((read("orders"), OUTSIDE in broker.log()), (["first"], False))
 
 
 def with_another_id() -> None:

@@ -31,10 +31,10 @@ SETUPS = {setup.name: setup for setup in (
 KAFKA_ALONE = dict.fromkeys((
     "offsets.topic.replication.factor", "transaction.state.log.replication.factor", "transaction.state.log.min.isr",
     "share.coordinator.state.topic.replication.factor", "share.coordinator.state.topic.min.isr"), "1")
+# These are sordini's defaults, on which the campaign runs. With an ISR of one, a crash may lose acknowledged records.
+KAFKA_REPLICATED = {"default.replication.factor": "3", "min.insync.replicas": "2"}
 # With the default of 15 s, the first reading of the compacted topic would have to wait for the cleaner.
 EAGER_CLEANER = {"log.cleaner.backoff.ms": "1000"}
-# The settings that docs/cluster.md starts with. With an ISR of one, a crash may lose acknowledged records.
-REPLICATED = {"default.replication.factor": "3", "min.insync.replicas": "2"}
 
 
 class Cluster:
@@ -96,6 +96,6 @@ class Cluster:
             "inter.broker.listener.name": "BROKER",
             "listener.security.protocol.map": "BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT",
         }
-        if len(self.nodes) > 1:
-            return listeners | REPLICATED
-        return listeners | (KAFKA_ALONE if self.broker == "kafka" else {})
+        if self.broker != "kafka":
+            return listeners
+        return listeners | (KAFKA_REPLICATED if len(self.nodes) > 1 else KAFKA_ALONE)

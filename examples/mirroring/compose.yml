@@ -5,6 +5,9 @@
 #
 # Clients on this machine connect to localhost:9092 for east and to localhost:9093 for west. The clusters reach each other at east:19092
 # and west:19092. Their consoles are at http://localhost:9480 and http://localhost:9481.
+#
+# The ports are published only for this machine, because whoever reaches them may change everything. To admit other machines,
+# remove 127.0.0.1 from the ports 9092 and 9093, and advertise this machine's name in the place of localhost.
 
 x-node: &node
   image: sordini
@@ -29,8 +32,7 @@ services:
     <<: *node
     # Compose builds the image if it is missing, or with --build. Only one service builds it, because builds of one name can collide.
     build: ../..
-    # The console is only for this machine: without authentication, every visitor may change everything.
-    ports: ["9092:9092", "127.0.0.1:9480:9480"]
+    ports: ["127.0.0.1:9092:9092", "127.0.0.1:9480:9480"]
     environment:
       <<: *environment
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://east:19092,HOST://localhost:9092
@@ -38,7 +40,7 @@ services:
 
   west:
     <<: *node
-    ports: ["9093:9092", "127.0.0.1:9481:9480"]
+    ports: ["127.0.0.1:9093:9092", "127.0.0.1:9481:9480"]
     environment:
       <<: *environment
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://west:19092,HOST://localhost:9093

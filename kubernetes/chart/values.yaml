@@ -70,8 +70,10 @@ networkPolicy:
 
 # A listener for clients outside of Kubernetes, with a Service for each pod. {index} stands for the pod's number.
 external:
-  # NodePort, LoadBalancer, or empty for none.
+  # NodePort, LoadBalancer, or empty for none. It needs auth.enabled or allowAnonymous.
   type: ""
+  # Allows this listener without auth.enabled. Every client that reaches it may then read and change everything.
+  allowAnonymous: false
   # The advertised host, such as kafka-{index}.example.com. Empty is the address of the pod's machine, or of its load balancer.
   host: ""
   # The node port of pod 0. The other pods have the next ones.

@@ -11,6 +11,8 @@ controller.listener.names: CONTROLLER
 inter.broker.listener.name: {{ $protocol }}
 # The root of a volume may hold lost+found, which does not belong in a log directory.
 log.dirs: /var/lib/kafka/data/logs
+# By default a node with accounts would refuse Prometheus. networkPolicy.metrics limits who may scrape.
+sordini.metrics.listener: 0.0.0.0:9404
 
 {{- if eq (int .Values.voters) 1 }}
 offsets.topic.replication.factor: 1

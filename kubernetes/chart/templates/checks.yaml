@@ -20,6 +20,9 @@
 {{- if and .Values.external.loadBalancerSourceRanges (ne .Values.external.type "LoadBalancer") }}
 {{- fail "external.loadBalancerSourceRanges needs external.type LoadBalancer." }}
 {{- end }}
+{{- if and .Values.external.type (not (or .Values.auth.enabled .Values.external.allowAnonymous)) }}
+{{- fail "external.type needs auth.enabled, or else external.allowAnonymous, with which every client may read and change everything." }}
+{{- end }}
 {{- if and .Values.serviceAccount.annotations (eq .Values.serviceAccount.create false) }}
 {{- fail "serviceAccount.annotations needs serviceAccount.create. Annotate your own account instead." }}
 {{- end }}

@@ -28,6 +28,9 @@ spec:
             - {name: REPLICAS, value: {{ include "sordini.replicas" . | quote }}}
             {{- if $prunes }}
             - {name: PRUNE, value: "true"}
+            {{- if not .Values.auth.accounts }}
+            - {name: ALLOW_EMPTY, value: "true"}
+            {{- end }}
             {{- end }}
             {{- include "sordini.clientEnv" . | nindent 12 }}
           volumeMounts:
