@@ -146,8 +146,8 @@ impl Broker {
         self.quotas.follow(image);
         self.services.telemetry.follow(image);
         let before = self.partitions().applied_image();
-        self.membership.departures.note(before.as_deref(), image, Instant::now());
         if let Some(before) = &before {
+            (self.membership.departures).note(before, image, Instant::now());
             self.services.events.record_changes(self, before, image);
             self.services.history.note_fencings(before, image);
         }

@@ -9,7 +9,6 @@
 //!
 //! A broker that has stopped stays in the list for as long, but only for librdkafka. That hangs if its cached group coordinator leaves the
 //! list (librdkafka#5511), and looks for another if it is merely down. Other clients would only send their admin requests there in vain.
-//! The same holds for a broker that is fenced when this one starts, because the two may have gone down together.
 
 use std::{
     collections::HashMap,
@@ -32,26 +31,27 @@ pub(in crate::broker) struct Departures(Mutex<HashMap<i32, Departure>>);
 #[derive(Debug, Clone, Copy)]
 struct Departure {
     fenced_at: Instant,
-    /// This broker has seen it fenced without a controlled shutdown.
-    is_crash: bool,
+    is_controlled_shutdown: bool,
 }
 
 impl Departures {
-    /// Records the fencings and unfencings between two images. There is no image `before` the first.
+    /// Records the fencings and unfencings between two images.
     pub(in crate::broker) fn note(
         &self,
-        before: Option<&ClusterImage>,
+        before: &ClusterImage,
         after: &ClusterImage,
         now: Instant,
     ) {
-        let served =
-            |id: &i32| before.is_some_and(|it| it.brokers.get(id).is_some_and(|it| !it.fenced));
+        let served = |id: &i32| before.brokers.get(id).is_some_and(|it| !it.fenced);
         for (id, broker) in &after.brokers {
             if !broker.fenced {
                 lock(&self.0).remove(id);
-            } else if served(id) || before.is_none() {
-                let is_crash = served(id) && !broker.in_controlled_shutdown;
-                lock(&self.0).insert(*id, Departure { fenced_at: now, is_crash });
+            } else if served(id) {
+                let departure = Departure {
+                    fenced_at: now,
+                    is_controlled_shutdown: broker.in_controlled_shutdown,
+                };
+                lock(&self.0).insert(*id, departure);
             }
         }
     }
@@ -86,7 +86,7 @@ impl Broker {
         }
         let departure = lock(&self.membership.departures.0).get(&broker.id).copied();
         departure.is_some_and(|it| {
-            (it.is_crash || software == Software::Librdkafka)
+            (!it.is_controlled_shutdown || software == Software::Librdkafka)
                 && it.fenced_at.elapsed() < self.fixed_config().broker_session_timeout
         })
     }

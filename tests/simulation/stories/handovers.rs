@@ -172,25 +172,16 @@ fn librdkafka_sees_a_broker_that_has_stopped_for_a_session() {
         let cluster = Cluster::start(THREE);
         create_group();
         stop(&cluster, 1);
-        let mut librdkafka = connect_as_librdkafka(2);
+        let mut librdkafka = connect(2);
+        let versions = ApiVersionsRequest::default()
+            .with_client_software_name("librdkafka".into())
+            .with_client_software_version("2.16.0".into());
+        librdkafka.call(3, &versions);
         pause(Duration::from_secs(5));
         assert_eq!(listed(&mut librdkafka), [1, 2, 3]);
         assert_eq!(listed(&mut connect(2)), [2, 3]);
         pause(Duration::from_secs(5));
         assert_eq!(listed(&mut librdkafka), [2, 3]);
-    });
-}
-
-#[test]
-fn librdkafka_sees_a_broker_that_returns_late_after_all_were_killed() {
-    simulate(|| {
-        let mut cluster = Cluster::start(THREE);
-        cluster.nodes.values().for_each(|it| it.kill());
-        (2..=3).for_each(|id| cluster.nodes.get_mut(&id).unwrap().start());
-        until_equal(|| listed(&mut connect(2)), vec![2, 3]);
-        assert_eq!(listed(&mut connect_as_librdkafka(2)), [1, 2, 3]);
-        pause(Duration::from_secs(10));
-        assert_eq!(listed(&mut connect_as_librdkafka(2)), [2, 3]);
     });
 }
 
@@ -312,13 +303,4 @@ fn reassignment(replicas: &[i32]) -> AlterPartitionReassignmentsRequest {
     let topic =
         ReassignableTopic::default().with_name(topic_name("t")).with_partitions(vec![partition]);
     AlterPartitionReassignmentsRequest::default().with_topics(vec![topic])
-}
-
-fn connect_as_librdkafka(id: i32) -> Client {
-    let mut client = connect(id);
-    let versions = ApiVersionsRequest::default()
-        .with_client_software_name("librdkafka".into())
-        .with_client_software_version("2.16.0".into());
-    client.call(3, &versions);
-    client
 }
