@@ -36,7 +36,7 @@ fn space_that_xfs_has_preallocated_counts_as_free() {
     nodes.put_on(1, METADATA, &disk);
     nodes.start_alone(1);
     let mut client = nodes.client(1);
-    // The records are not synced, because syncs use up a few percent of so small a disk.
+    // The records are not synced. With syncs, the broker refuses writes about 10 MB earlier on this disk.
     let configs = [("retention.ms", "-1"), ("flush.messages", "9223372036854775807")];
     client.create_topic_with("t", PARTITIONS, &configs);
     let (room, reserve) = (disk.usable_bytes(), disk.total_bytes() / 20);
