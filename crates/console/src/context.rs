@@ -12,7 +12,7 @@ use cluster::ClusterImage;
 use config::Config;
 use futures_util::future::join_all;
 use network::peer::relay::{self, Relay};
-use security::acl::access::Access;
+use security::acl::access::RequestAccess;
 use serde_json::Value;
 
 use crate::{
@@ -96,7 +96,7 @@ impl Cx {
     }
 
     /// The user's permissions by the ACLs of this moment.
-    pub(crate) fn access(&self) -> Access {
+    pub(crate) fn access(&self) -> RequestAccess {
         self.console.node.access(&self.user)
     }
 

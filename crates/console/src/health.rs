@@ -9,7 +9,7 @@ use crate::{
     context::Cx,
     node::{Node, User},
     pages::overview::Overview,
-    ui::{self, Finding, Level},
+    ui::{Finding, Level},
 };
 
 /// Examines the cluster in the name of `user`, as the overview does. The node need not serve a console.
@@ -22,7 +22,7 @@ pub async fn report(node: Arc<dyn Node>, user: User, scope: Scope) -> Report {
     if !overview.missing_permissions.is_empty() {
         let missing = overview.missing_permissions.join(", ");
         let sentence =
-            maud::html! { "Not everything was checked. This needs DESCRIBE on " (missing) "." };
+            sentence! { "Not everything was checked. This needs DESCRIBE on " (missing) "." };
         findings.push(Finding { level: Level::Unknown, sentence });
     }
     findings.sort_by_key(|it| Reverse(it.level));
@@ -35,7 +35,7 @@ pub async fn report(node: Arc<dyn Node>, user: User, scope: Scope) -> Report {
     };
     let findings = findings.into_iter().map(|it| health::Finding {
         level: it.level.name().to_owned(),
-        message: ui::plain_text(it.sentence),
+        message: it.sentence.to_text().trim().to_owned(),
     });
     Report { status, findings: findings.collect(), counts }
 }

@@ -27,6 +27,9 @@
 //! - A search leaves no state at a broker. It runs in steps of 200 ms, each authorized again, and its URL holds the remaining offsets.
 //! - The server renders everything, so no number passes through JavaScript's floats, and pages work without script.
 
+#[macro_use]
+mod ui;
+
 pub mod health;
 pub mod node;
 pub mod records;
@@ -39,11 +42,11 @@ mod guard;
 mod login;
 mod pages;
 mod sessions;
-mod ui;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::{Router, middleware::from_fn_with_state};
+use parking_lot::Mutex;
 
 use self::{node::Node, sessions::Sessions, slots::Slots};
 

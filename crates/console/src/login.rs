@@ -1,6 +1,6 @@
 //! Logging in and out, with the accounts of a Kafka listener.
 
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use axum::{
     Extension, Router,
@@ -11,10 +11,11 @@ use axum::{
 };
 use bytes::Bytes;
 use maud::html;
-use network::{clock, mutex::lock};
+use network::clock;
+use parking_lot::MutexGuard;
 use security::{
-    http::Credentials,
-    sasl::{Mechanism, Secret},
+    http::HttpCredentials,
+    sasl::{SaslMechanism, Secret},
 };
 
 use crate::{
@@ -89,11 +90,11 @@ async fn log_in(
     }
     let params = Params::parse(&body);
     let credentials = match params.get("token").trim() {
-        "" => Credentials::Password {
+        "" => HttpCredentials::Password {
             user: params.get("user").to_owned(),
             password: Secret::new(params.get("password")),
         },
-        token => Credentials::Token(Secret::new(token)),
+        token => HttpCredentials::Token(Secret::new(token)),
     };
     let Some(login) = console.node.authenticate(&visitor, Some(credentials)).await else {
         let why = "The broker has refused these credentials. Its log has the reason.";
@@ -118,9 +119,9 @@ fn form(console: &Console, status: StatusCode, params: &Params, error: Option<&s
     let listener = &console.node.listener().security.name;
     let sasl = config.sasl.get(listener).into_iter();
     let mechanisms = sasl.flat_map(|sasl| sasl.mechanisms.keys());
-    let offers = |is_it: fn(&Mechanism) -> bool| mechanisms.clone().any(is_it);
-    let has_passwords = offers(|it| matches!(it, Mechanism::Plain | Mechanism::Scram(_)));
-    let has_tokens = offers(|it| *it == Mechanism::OAuthBearer);
+    let offers = |is_it: fn(&SaslMechanism) -> bool| mechanisms.clone().any(is_it);
+    let has_passwords = offers(|it| matches!(it, SaslMechanism::Plain | SaslMechanism::Scram(_)));
+    let has_tokens = offers(|it| *it == SaslMechanism::OAuthBearer);
     let body = html! {
         p { "Use your Kafka account of the listener " code { (listener) } ". Its ACLs hold here too." }
         @if let Some(error) = error { p.error role="alert" { (error) } }
@@ -199,7 +200,7 @@ impl Console {
     }
 
     fn sessions(&self) -> MutexGuard<'_, Sessions> {
-        lock(&self.sessions)
+        self.sessions.lock()
     }
 }
 

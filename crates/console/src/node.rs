@@ -7,7 +7,7 @@ use bytes::Bytes;
 use cluster::ClusterImage;
 use config::{Config, HttpListener};
 use futures_util::future::BoxFuture;
-use security::{acl::access::Access, http::Credentials, principal::Principal};
+use security::{acl::access::RequestAccess, http::HttpCredentials, principal::Principal};
 
 /// A broker. The calls that take a [`User`] are authorized where they are served.
 pub trait Node: fmt::Debug + Send + Sync {
@@ -21,13 +21,13 @@ pub trait Node: fmt::Debug + Send + Sync {
     fn image(&self) -> Arc<ClusterImage>;
 
     /// The user's permissions by the ACLs of this moment.
-    fn access(&self, user: &User) -> Access;
+    fn access(&self, user: &User) -> RequestAccess;
 
     /// `None` if the credentials are wrong, or missing where the listener has SASL. A failure is counted, logged and delayed.
     fn authenticate<'a>(
         &'a self,
         visitor: &'a Visitor,
-        credentials: Option<Credentials>,
+        credentials: Option<HttpCredentials>,
     ) -> BoxFuture<'a, Option<Login>>;
 
     /// Has a broker of the cluster serve a request, and returns the response.

@@ -3,10 +3,10 @@
 use std::{
     collections::HashMap,
     net::IpAddr,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
 };
 
-use network::mutex::lock;
+use parking_lot::Mutex;
 use security::principal::Principal;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -51,7 +51,7 @@ impl Slots {
     fn share(&self, principal: &Principal, address: IpAddr) -> Arc<Semaphore> {
         let owner =
             (principal.to_string(), (*principal == Principal::anonymous()).then_some(address));
-        let mut shares = lock(&self.shares);
+        let mut shares = self.shares.lock();
         shares.retain(|_, share| 0 < share.strong_count());
         shares.get(&owner).and_then(Weak::upgrade).unwrap_or_else(|| {
             let share = Arc::new(Semaphore::new(self.share));

@@ -5,6 +5,9 @@
 //!
 //! `tests/tidy.rs` forbids the ways around `maud`'s escaping.
 
+#[macro_use]
+mod sentence;
+
 pub(crate) mod fmt;
 pub(crate) mod link;
 
@@ -12,7 +15,6 @@ mod chart;
 mod failure;
 mod page;
 mod parts;
-mod plain;
 mod table;
 mod visible;
 
@@ -25,7 +27,7 @@ pub(crate) use self::{
         Finding, Level, action, badge, card, code, command, empty, facts, findings, grid, meter,
         stats,
     },
-    plain::plain_text,
+    sentence::{Sentence, TextStyle, page_only},
     table::{
         Order::{Ascending, Descending},
         Table,

@@ -13,7 +13,7 @@ pub(super) use self::quotas::limit;
 use crate::{
     context::Cx,
     reports::events::AclEntry,
-    ui::{self, Failure, Page, Section, link},
+    ui::{self, Failure, Page, Section, Sentence, link},
 };
 
 /// A link to the form of a change, with its fields filled in.
@@ -43,27 +43,25 @@ pub(super) fn require(cx: &Cx, operation: Operation) -> Result<(), Failure> {
 }
 
 /// Reads `the topic orders`. `kind` is Kafka's constant.
-pub(super) fn resource(kind: &str, name: &str) -> Html {
-    html! {
-        @match kind {
-            "CLUSTER" => { "the cluster" }
-            "TOPIC" => { "the topic " (link::topic(name)) }
-            "GROUP" => { "the group " (link::group(name)) }
-            _ => { "the " (kind.to_lowercase().replace('_', " ")) " " (name) }
-        }
+pub(super) fn resource(kind: &str, name: &str) -> Sentence {
+    match kind {
+        "CLUSTER" => sentence! { "the cluster" },
+        "TOPIC" => sentence! { "the topic " (link::topic(name)) },
+        "GROUP" => sentence! { "the group " (link::group(name)) },
+        _ => sentence! { "the " (kind.to_lowercase().replace('_', " ")) " " (name) },
     }
 }
 
 /// Reads `DENY User:alice WRITE on TOPIC orders`, and links to the principal's ACLs.
-pub(super) fn entry(acl: &AclEntry) -> Html {
-    html! {
-        a href=(ui::url("/access/acls", &[("principal", &acl.principal)])) {
-            code {
+pub(super) fn entry(acl: &AclEntry) -> Sentence {
+    sentence! {
+        [Link(ui::url("/access/acls", &[("principal", &acl.principal)])):
+            [Code:
                 (acl.permission) " " (acl.principal) " " (acl.operation) " on " (acl.resource_type) " "
-                @if acl.pattern == "PREFIXED" { "with the prefix " } (acl.resource_name)
-                @if acl.host != WILDCARD { " from " (acl.host) }
-            }
-        }
+                [if acl.pattern == "PREFIXED" => "with the prefix "] (acl.resource_name)
+                [if acl.host != WILDCARD => " from " (acl.host)]
+            ]
+        ]
     }
 }
 

@@ -154,14 +154,14 @@ impl Action {
         let outcome = tokio::spawn((plan.run)(Secret::new(secret))).await;
         let outcome = outcome.map_err(|err| Failure::new(StatusCode::INTERNAL_SERVER_ERROR, err));
         let (status, result) = match outcome.and_then(|it| it) {
-            Ok(done) => (StatusCode::OK, finding(Level::Good, html! { (done) })),
+            Ok(done) => (StatusCode::OK, finding(Level::Good, sentence! { (done) })),
             Err(Failure { status, message }) => {
                 let verdict = if status.is_server_error() {
                     "The change is not confirmed, and may still have been made."
                 } else {
                     "The change was refused."
                 };
-                let sentence = html! { strong { (verdict) } " " (message) };
+                let sentence = sentence! { [Strong: (verdict)] " " (message) };
                 (status, finding(Level::Critical, sentence))
             }
         };

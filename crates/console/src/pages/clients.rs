@@ -18,11 +18,15 @@ use self::{
     diagnosis::Cause,
     survey::{Client, Survey},
 };
-use super::{changes::client_metrics::is_subscribed, events, words::counted};
+use super::{
+    changes::client_metrics::is_subscribed,
+    events,
+    words::{self, counted},
+};
 use crate::{
     context::Cx,
     reports::connections::{Connection, LastError, Traffic},
-    ui::{self, Failure, Finding, Level, Page, Section, Table, fmt, link},
+    ui::{self, Failure, Finding, Level, Page, Section, Sentence, Table, fmt, link},
 };
 
 /// The most findings about clients on one page.
@@ -49,10 +53,8 @@ fn troubles(cx: &Cx, clients: &[Client]) -> Vec<Finding> {
     let shown = troubles.iter().take(FINDINGS_MAX);
     let mut findings: Vec<Finding> = shown.map(|(_, it)| finding(cx, it)).collect();
     let more = troubles.len() - findings.len();
-    findings.extend((0 < more).then(|| Finding {
-        level: Level::Warning,
-        sentence: html! { "The " a href="/clients" { "list of clients" } " has " (counted(more, "more finding", "more findings")) "." },
-    }));
+    let sentence = sentence! { "The " [Link("/clients"): "list of clients"] " has " (counted(more, "more finding", "more findings")) "." };
+    findings.extend((0 < more).then(|| words::finding(Level::Warning, sentence)));
     findings
 }
 
@@ -122,7 +124,7 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
     let actions = html! {
         @if is_subscribed { (ui::action(&cx, "End the subscription", "unsubscribe", &params)) }
         @else if !id.is_empty() { (ui::action(&cx, "Subscribe to its metrics", "subscribe", &params)) }
-        @if !name.is_empty() && cx.access().is_guarded() {
+        @if !name.is_empty() && cx.access().has_authorizer() {
             a.button href=(ui::url("/access/acls", &[("principal", name)])) { "ACLs" }
         }
     };
@@ -200,9 +202,7 @@ fn connections(cx: &Cx, connections: Vec<(i32, Connection)>) -> Html {
         .sorted_by(|(node, _)| *node)
         .column("Address", |(_, it)| html! { span.mono { (it.address) } br; span.muted { (it.listener) } })
         .sorted_by(|(_, it)| it.address)
-        .column("Wrote to", |(_, it)| html! {
-            @for (at, written) in it.topics.iter().enumerate() { @if 0 < at { ", " } (link::topic(&written.topic)) }
-        })
+        .column("Wrote to", |(_, it)| words::list(it.topics.iter().map(|it| link::topic(&it.topic))))
         .column("Last error", |(_, it)| html! { @if let Some(error) = &it.last_error { (last_error(error)) } })
         .number("Age", |(_, it)| fmt::duration(now - it.opened_ms))
         .sorted_by(|(_, it)| Reverse(it.opened_ms))
@@ -227,10 +227,9 @@ fn last_error(error: &LastError) -> Html {
 
 fn finding(cx: &Cx, cause: &Cause) -> Finding {
     let has_remedies = !cause.remedies.is_empty() && !cx.is_read_only();
-    Finding {
-        level: cause.level,
-        sentence: html! { (cause.sentence) @if has_remedies { .remedies { @for remedy in &cause.remedies { (remedy.button(cx)) } } } },
-    }
+    let buttons =
+        html! { @if has_remedies { .remedies { @for it in &cause.remedies { (it.button(cx)) } } } };
+    words::finding(cause.level, sentence! { (cause.sentence) (ui::page_only(buttons)) })
 }
 
 fn principal(name: &str) -> Html {
@@ -242,11 +241,11 @@ fn unlisted_note(count: usize) -> Html {
 }
 
 /// The first text, and how many more there are.
-fn few(texts: Vec<String>) -> Html {
-    html! {
-        @if let [first, more @ ..] = &texts[..] {
-            (first) @if !more.is_empty() { span.muted { " and " (more.len()) " more" } }
-        }
+fn few(texts: Vec<String>) -> Sentence {
+    sentence! {
+        [if let [first, more @ ..] = &texts[..] =>
+            (first) [if !more.is_empty() => [Muted: " and " (more.len()) " more"]]
+        ]
     }
 }
 

@@ -16,14 +16,14 @@ use futures_util::future::join_all;
 use maud::{Html, html};
 
 use self::list::Listing;
-use super::topics::command;
+use super::{topics::command, words};
 use crate::{
     context::{BrokerReports, Cx},
     reports::{
         Refusal,
         groups::{Detail, INSPECTED_MAX, Inspect, Log, Offsets, Position, Reader},
     },
-    ui::{self, Failure, Level, Page, Section, Table, fmt, link},
+    ui::{self, Failure, Level, Page, Section, Sentence, Table, fmt, link},
 };
 
 /// How many groups the overview names.
@@ -93,7 +93,7 @@ pub(super) fn furthest_behind(cx: &Cx, listing: Listing) -> Html {
 }
 
 /// The sentences about the groups that have passed the record at this offset, and those that have not.
-pub(crate) async fn passed(cx: &Cx, topic: &str, partition: i32, offset: i64) -> Html {
+pub(crate) async fn passed(cx: &Cx, topic: &str, partition: i32, offset: i64) -> Sentence {
     let partitions = vec![(topic.to_owned(), partition)];
     let BrokerReports { reports, missing } = cx.query_all(&Offsets { partitions }).await;
     let mut readers: Vec<Reader> = reports.into_iter().flat_map(|(_, it)| it).collect();
@@ -105,17 +105,17 @@ pub(crate) async fn passed(cx: &Cx, topic: &str, partition: i32, offset: i64) ->
     let names = |readers: &[&Reader]| {
         let (noun, verb) = if readers.len() == 1 { ("group", "has") } else { ("groups", "have") };
         let links = some_of(readers.iter().map(|it| reader_link(it)), READERS_NAMED);
-        html! { "The " (noun) " " (links) " " (verb) }
+        sentence! { "The " (noun) " " (links) " " (verb) }
     };
-    html! {
-        @if beyond.is_empty() && before.is_empty() { "No group that you may see is known to have passed this record. " }
-        @if !beyond.is_empty() { (names(&beyond)) " passed this record. " }
-        @if !before.is_empty() { (names(&before)) " not passed this record. " }
-        @for (node, _) in missing { "The groups of node " (node) " are missing. " }
+    sentence! {
+        [if beyond.is_empty() && before.is_empty() => "No group that you may see is known to have passed this record. "]
+        [if !beyond.is_empty() => (names(&beyond)) " passed this record. "]
+        [if !before.is_empty() => (names(&before)) " not passed this record. "]
+        [for (node, _) in missing => "The groups of node " (node) " are missing. "]
     }
 }
 
-pub(super) fn reader_link(reader: &Reader) -> Html {
+pub(super) fn reader_link(reader: &Reader) -> Sentence {
     if reader.is_queue { link::queue(&reader.group) } else { link::group(&reader.group) }
 }
 
@@ -129,17 +129,14 @@ pub(super) fn state_badge(state: &str) -> Html {
 }
 
 /// Links to the first few of these topics.
-pub(super) fn topic_links<'a>(topics: impl ExactSizeIterator<Item = &'a str>) -> Html {
+pub(super) fn topic_links<'a>(topics: impl ExactSizeIterator<Item = &'a str>) -> Sentence {
     some_of(topics.map(link::topic), 3)
 }
 
 /// The first `count` items with commas, and how many more there are.
-pub(super) fn some_of(items: impl ExactSizeIterator<Item = Html>, count: usize) -> Html {
+pub(super) fn some_of(items: impl ExactSizeIterator<Item = Sentence>, count: usize) -> Sentence {
     let more = items.len().saturating_sub(count);
-    html! {
-        @for (at, item) in items.take(count).enumerate() { @if 0 < at { ", " } (item) }
-        @if 0 < more { " and " (more) " more" }
-    }
+    sentence! { (words::list(items.take(count))) [if 0 < more => " and " (more) " more"] }
 }
 
 /// `1 record`, `1,234 records`.

@@ -134,7 +134,7 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
 fn unreported(missing: &[&MissingReports]) -> Option<Finding> {
     let ids: BTreeSet<i32> = missing.iter().copied().flatten().map(|(id, _)| *id).collect();
     let ids = Vec::from_iter(ids);
-    let sentence = html! { "The state of some topics, groups or transactions on " (events::sentence::nodes(&ids)) " is not known." };
+    let sentence = sentence! { "The state of some topics, groups or transactions on " (events::sentence::nodes(&ids)) " is not known." };
     (!ids.is_empty()).then(|| finding(Level::Unknown, sentence))
 }
 
@@ -166,14 +166,14 @@ fn all_is_well(survey: &Survey, missing_permissions: &[&str], scope: Scope) -> F
         if scope == Scope::Everything { ", topic, group or transaction" } else { " or topic" };
     let brokers = counted(survey.brokers.len(), "broker responds", "brokers respond");
     let sentence = match missing_permissions {
-        [] => html! {
+        [] => sentence! {
             "The cluster is healthy: " (brokers)
-            @if 0 < survey.health.partitions { ", every partition is in sync," }
+            [if 0 < survey.health.partitions => ", every partition is in sync,"]
             " and no node" (subjects) " has a warning."
         },
-        _ => html! {
+        _ => sentence! {
             (brokers) ", and every partition that you may see is in sync. No topic"
-            @if scope == Scope::Everything { ", group or transaction" }
+            [if scope == Scope::Everything => ", group or transaction"]
             " that you may see has a warning."
         },
     };

@@ -10,7 +10,7 @@ use axum::{
 use cluster::ResourceKind;
 use config::ShareGroupConfig;
 use futures_util::future::join4;
-use maud::{Html, html};
+use maud::{Html, ToHtml, html};
 use network::clock;
 use security::acl::{Operation, ResourceType};
 
@@ -160,52 +160,36 @@ pub(super) fn verdicts(
     let given_up = outcomes.rejected + outcomes.exhausted;
     // A member rejects a record on purpose, but expects a released one to come back.
     let drops = 0 < outcomes.exhausted && config(cx, id).dead_letter_topic.is_none();
-    let candidates = [
-        (
-            is_partial,
-            "not known",
-            Level::Unknown,
-            html! { "The queue's length is not known in full: a leader has not reported, or no member has fetched from a partition yet." },
-        ),
-        (
-            member_count == 0 && 0 < length,
-            "no members",
-            Level::Warning,
-            html! {
-                "The queue has no members, and a length of " (records(length)) "."
-            },
-        ),
-        (
-            0 < outcomes.lost_letters,
-            "dead letters lost",
-            Level::Critical,
-            html! {
-                "The dead letter topic lacks " (records(outcomes.lost_letters)) " that could not be written to it."
-            },
-        ),
-        (
-            drops,
-            "records dropped",
-            Level::Warning,
-            html! {
-                "The queue has dropped " (records(outcomes.exhausted)) " at the delivery limit, and has no dead letter topic. Set "
-                code { "errors.deadletterqueue.topic.name" } " to keep such records."
-            },
-        ),
-        (
-            0 < given_up && !drops,
-            "records given up",
-            Level::Info,
-            html! {
-                "The queue has given up on " (records(given_up)) ": " (fmt::count(outcomes.rejected)) " rejected by a member, and "
-                (fmt::count(outcomes.exhausted)) " at the delivery limit."
-            },
-        ),
-    ];
-    let found = candidates.into_iter().filter(|(holds, ..)| *holds);
-    found
-        .map(|(_, label, level, sentence)| Verdict::new(label, Finding { level, sentence }))
-        .collect()
+    let mut verdicts = Vec::new();
+    let mut add =
+        |label, level, sentence| verdicts.push(Verdict::new(label, Finding { level, sentence }));
+    if is_partial {
+        let sentence = sentence! { "The queue's length is not known in full: a leader has not reported, or no member has fetched from a partition yet." };
+        add("not known", Level::Unknown, sentence);
+    }
+    if member_count == 0 && 0 < length {
+        let sentence =
+            sentence! { "The queue has no members, and a length of " (records(length)) "." };
+        add("no members", Level::Warning, sentence);
+    }
+    if 0 < outcomes.lost_letters {
+        let sentence = sentence! { "The dead letter topic lacks " (records(outcomes.lost_letters)) " that could not be written to it." };
+        add("dead letters lost", Level::Critical, sentence);
+    }
+    if drops {
+        let sentence = sentence! {
+            "The queue has dropped " (records(outcomes.exhausted)) " at the delivery limit, and has no dead letter topic. Set "
+            [Code: "errors.deadletterqueue.topic.name"] " to keep such records."
+        };
+        add("records dropped", Level::Warning, sentence);
+    } else if 0 < given_up {
+        let sentence = sentence! {
+            "The queue has given up on " (records(given_up)) ": " (fmt::count(outcomes.rejected)) " rejected by a member, and "
+            (fmt::count(outcomes.exhausted)) " at the delivery limit."
+        };
+        add("records given up", Level::Info, sentence);
+    }
+    verdicts
 }
 
 fn partitions_card(cx: &Cx, partitions: Vec<Partition>) -> Html {
@@ -219,7 +203,7 @@ fn partitions_card(cx: &Cx, partitions: Vec<Partition>) -> Html {
             let at = &it.queued.start;
             match it.log.map(|log| log.next) {
                 Some(Next::Record { offset, .. }) if offset == at.offset => {
-                    link::record(&at.topic, at.partition, offset)
+                    link::record(&at.topic, at.partition, offset).to_html()
                 }
                 _ => html! { (at.offset) },
             }
@@ -269,7 +253,7 @@ fn sees_config(cx: &Cx, id: &str) -> bool {
 
 fn settings_card(config: &ShareGroupConfig) -> Html {
     let dead_letters = match &config.dead_letter_topic {
-        Some(topic) => link::topic(topic),
+        Some(topic) => link::topic(topic).to_html(),
         None => html! { "None: records that the queue gives up on are skipped" },
     };
     let facts = ui::facts(&[

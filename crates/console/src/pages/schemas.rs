@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use axum::{Router, http::StatusCode, routing::get};
 use cluster::ResourceKind;
 use futures_util::future::{join_all, try_join_all, try_join3};
-use maud::{Html, html};
+use maud::{Html, ToHtml, html};
 use protocol::schema_validation::{Check, Strategy};
 
 use self::subjects::{Reference, Version, compatibility, encoded, found, meaning, path, versions};
@@ -115,8 +115,8 @@ async fn subject(cx: Cx) -> Result<Page, Failure> {
         ("Format", html! { (shown.format) }),
         ("Compatibility", html! { (level) " " span.muted { (meaning(&level)) } }),
     ];
-    facts.extend(shown.ts.map(|ms| ("Registered", ui::fmt::time(ms))));
-    facts.extend(topic.map(|it| ("Topic", link::topic(it))));
+    facts.extend(shown.ts.map(|ms| ("Registered", ui::fmt::time(ms).to_html())));
+    facts.extend(topic.map(|it| ("Topic", link::topic(it).to_html())));
     facts.push(("Refers to", references(&shown.references)));
     facts.push(("Referred to by", references(&referrers)));
     let choice = |parameter: &str, chosen: Option<i32>| {

@@ -258,7 +258,7 @@ pub(super) fn check_setting(cx: &Cx, topic: &str, key: &str) -> Result<(), Failu
 }
 
 pub(super) fn no_topics(cx: &Cx) -> Html {
-    if cx.access().is_guarded() {
+    if cx.access().has_authorizer() {
         html! { "There is no topic that you may see." }
     } else {
         html! { "There is no topic yet." }

@@ -9,7 +9,7 @@ use std::{
 
 use axum::{Router, http::StatusCode, routing::get};
 use futures_util::future::join_all;
-use maud::{Html, html};
+use maud::{Html, ToHtml, html};
 use network::clock;
 
 use super::groups::{MissingReports, reader_link, records, some_of, topic_links};
@@ -21,7 +21,7 @@ use crate::{
         groups::{Offsets, Reader},
         transactions::{self, Failures, Hold, Transaction, Transactions},
     },
-    ui::{self, Descending, Failure, Finding, Level, Page, Section, Table, fmt, link},
+    ui::{self, Descending, Failure, Finding, Level, Page, Section, Sentence, Table, fmt, link},
 };
 
 /// Coordinators and leaders report at different moments. A producer that has written more recently may just have ended its transaction.
@@ -119,14 +119,14 @@ async fn failures(cx: &Cx, id: Option<&str>, silent: &[(i32, Refusal)]) -> Vec<F
 }
 
 fn failure_finding(failure: &transactions::Failure) -> Finding {
-    let sentence = html! {
+    let sentence = sentence! {
         (link::transaction(&failure.id)) " has " (counted(failure.count, "aborted transaction", "aborted transactions"))
         " and no commit since, last at " (fmt::time(failure.last_ms)) ". "
-        @if let Some(ms) = failure.exceeded_timeout_ms {
-            "The coordinator has aborted one that was open for longer than its " code { "transaction.timeout.ms" } " of "
+        [if let Some(ms) = failure.exceeded_timeout_ms =>
+            "The coordinator has aborted one that was open for longer than its " [Code: "transaction.timeout.ms"] " of "
             (fmt::duration(ms.into())) ". "
-        }
-        span.muted { "A read_committed consumer does not get their records." }
+        ]
+        [Muted: "A read_committed consumer does not get their records."]
     };
     finding(Level::Warning, sentence)
 }
@@ -160,11 +160,11 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
         _ if transaction.is_open => row.finding(now),
         (None, None) if open.missing.is_empty() => Some(finding(
             Level::Good,
-            html! { (ended) ", and neither has a partition that you may read." },
+            sentence! { (ended) ", and neither has a partition that you may read." },
         )),
         (None, _) => Some(finding(
             Level::Unknown,
-            html! { (ended) ". Whether it has ended in every partition is not known yet." },
+            sentence! { (ended) ". Whether it has ended in every partition is not known yet." },
         )),
     };
     let mut findings = failures(&cx, Some(id), &open.missing).await;
@@ -195,10 +195,10 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
         (ui::card("Details", ui::facts(&[
             ("Producer id", html! { (transaction.producer_id) }),
             ("Producer epoch", html! { (transaction.producer_epoch) }),
-            ("Began", fmt::time(transaction.start_ms)),
-            ("Last change", fmt::time(transaction.update_ms)),
+            ("Began", fmt::time(transaction.start_ms).to_html()),
+            ("Last change", fmt::time(transaction.update_ms).to_html()),
             ("Timeout", html! { (fmt::duration(transaction.timeout_ms.into())) }),
-            ("Partitions", partition_links(&transaction)),
+            ("Partitions", partition_links(&transaction).to_html()),
         ])))
     };
     let page = Page::new(&cx, Section::Transactions, id)
@@ -249,7 +249,7 @@ impl OpenTransactions {
         if self.is_complete {
             findings.extend(unowned.into_iter().take(FINDINGS_MAX).map(hanging_finding));
         } else if let Some(hold) = unowned.first() {
-            findings.push(finding(Level::Unknown, html! {
+            findings.push(finding(Level::Unknown, sentence! {
                 "It is not known whether the open transaction in " (link::partition(&hold.topic, hold.partition)) " is hanging: "
                 "a coordinator has not listed all its transactions, or you may not see their ids."
             }));
@@ -330,24 +330,21 @@ impl<'a> Row<'a> {
         let it = self.transaction;
         let name = link::transaction(&self.transaction.id);
         if it.state != "Ongoing" && MARKERS_LATE_MS <= now - it.update_ms {
-            let sentence = html! {
+            let sentence = sentence! {
                 "The transaction " (name) " has been in " (it.state) " for " (fmt::duration(now - it.update_ms))
                 ": its marker cannot be written to at least one of " (partition_links(it)) "."
             };
             return Some(finding(Level::Critical, sentence));
         }
-        (LONG_MS <= now - it.start_ms && !self.waiting.is_empty()).then(|| Finding {
-            level: Level::Warning,
-            sentence: html! {
-                "The transaction " (name) " has been open for " (fmt::duration(now - it.start_ms)) ", and holds back "
-                (records(self.held().unwrap_or(0))) " from " (group_links(&self.waiting)) "."
-            },
-        })
+        (LONG_MS <= now - it.start_ms && !self.waiting.is_empty()).then(|| finding(Level::Warning, sentence! {
+            "The transaction " (name) " has been open for " (fmt::duration(now - it.start_ms)) ", and holds back "
+            (records(self.held().unwrap_or(0))) " from " (group_links(&self.waiting)) "."
+        }))
     }
 }
 
 fn hanging_finding(hold: &Hold) -> Finding {
-    let sentence = html! {
+    let sentence = sentence! {
         "A transaction of the producer " (hold.producer_id) " is hanging in " (link::partition(&hold.topic, hold.partition))
         ": no coordinator has it open, so read_committed consumers cannot pass record "
         (link::record(&hold.topic, hold.partition, hold.start_offset)) " until it is aborted."
@@ -384,17 +381,18 @@ fn holds_table(cx: &Cx, holds: Vec<&Hold>, readers: &Readers, offers_abort: bool
     table.number("Action", abort).render()
 }
 
-fn group_links(readers: &[&Reader]) -> Html {
-    known((!readers.is_empty()).then(|| some_of(readers.iter().map(|it| reader_link(it)), 3)))
+fn group_links(readers: &[&Reader]) -> Sentence {
+    let links = readers.iter().map(|it| reader_link(it));
+    sentence! { [if readers.is_empty() => { [Muted: "–"] } else { (some_of(links, 3)) }] }
 }
 
-fn partition_links(transaction: &Transaction) -> Html {
+fn partition_links(transaction: &Transaction) -> Sentence {
     let topics = transaction.partitions.iter();
     let all: Vec<_> = topics
         .flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)))
         .collect();
     let links = all.iter().map(|(topic, index)| link::partition(topic, *index));
-    known((!all.is_empty()).then(|| some_of(links, 10)))
+    sentence! { [if all.is_empty() => { [Muted: "–"] } else { (some_of(links, 10)) }] }
 }
 
 /// Queries all brokers but those in `silent`, which stay missing.

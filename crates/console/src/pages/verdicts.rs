@@ -51,7 +51,7 @@ pub(super) fn worst(verdicts: &[Verdict]) -> Option<Level> {
 pub(super) fn headlines(mut findings: Vec<Finding>, list: &str) -> Vec<Finding> {
     findings.sort_by_key(|it| Reverse(it.level));
     if let Some(next) = findings.get(HEADLINES_MAX).filter(|_| HEADLINES_MAX + 1 < findings.len()) {
-        let sentence = html! { a href=(list) { "The list" } " has " (count(findings.len() - HEADLINES_MAX)) " more findings." };
+        let sentence = sentence! { [Link(list): "The list"] " has " (count(findings.len() - HEADLINES_MAX)) " more findings." };
         let others = finding(next.level, sentence);
         findings.truncate(HEADLINES_MAX);
         findings.push(others);

@@ -4,10 +4,10 @@ use maud::{Html, ToHtml, html};
 
 use crate::{
     reports::status::AffectedPartitions,
-    ui::{self, Finding, Level, fmt, link},
+    ui::{self, Finding, Level, Sentence, fmt, link},
 };
 
-pub(super) fn finding(level: Level, sentence: Html) -> Finding {
+pub(super) fn finding(level: Level, sentence: Sentence) -> Finding {
     Finding { level, sentence }
 }
 
@@ -22,30 +22,29 @@ pub(super) fn counted(number: impl TryInto<i64>, one: &str, many: &str) -> Strin
 }
 
 /// A link that begins a sentence: `Node 2`.
-pub(super) fn node(id: i32) -> Html {
-    html! { a href=(ui::url("/node", &[("id", &id.to_string())])) { "Node " (id) } }
+pub(super) fn node(id: i32) -> Sentence {
+    sentence! { [Link(ui::url("/node", &[("id", &id.to_string())])): "Node " (id)] }
 }
 
 /// Separates by commas.
-pub(super) fn list(items: impl IntoIterator<Item = impl ToHtml>) -> Html {
-    html! { @for (at, item) in items.into_iter().enumerate() { @if 0 < at { ", " } (item) } }
+pub(super) fn list(items: impl IntoIterator<Item = Sentence>) -> Sentence {
+    sentence! { [for (at, item) in items.into_iter().enumerate() => [if 0 < at => ", "] (item)] }
 }
 
-pub(super) fn nodes(ids: &[i32]) -> Html {
+pub(super) fn nodes(ids: &[i32]) -> Sentence {
     list(ids.iter().map(|id| link::node(*id)))
 }
 
-/// The end of a sentence: `: a-0, a-1 and 12 more.`
-pub(super) fn naming(affected: &AffectedPartitions) -> Html {
-    let named = affected.named.iter();
-    let more = affected.count.saturating_sub(affected.named.len());
-    html! {
-        @if !affected.named.is_empty() {
-            ": " (list(named.map(|(topic, index)| link::partition(topic, *index))))
-            @if 0 < more { " and " (count(more)) " more" }
-        }
-        "."
-    }
+/// Lists the first of `total` items, and counts the others: `a-0, a-1 and 12 more`.
+pub(super) fn first_of(first: impl ExactSizeIterator<Item = Sentence>, total: usize) -> Sentence {
+    let more = total.saturating_sub(first.len());
+    sentence! { (list(first)) [if 0 < more => " and " (count(more)) " more"] }
+}
+
+/// Ends a sentence with the names of the partitions: `: a-0, a-1 and 12 more.`
+pub(super) fn naming(affected: &AffectedPartitions) -> Sentence {
+    let named = affected.named.iter().map(|(topic, index)| link::partition(topic, *index));
+    sentence! { [if !affected.named.is_empty() => ": " (first_of(named, affected.count))] "." }
 }
 
 /// A value, or a dash where it is not known.
@@ -62,11 +61,5 @@ pub(super) fn key(rate: f64) -> i64 {
 /// The sentences of findings without their markup, each after its level.
 #[cfg(test)]
 pub(super) fn texts(findings: &[Finding]) -> Vec<String> {
-    let text = |finding: &Finding| {
-        let html = finding.sentence.clone().into_string();
-        let parts = html.split('<');
-        let text: String = parts.filter_map(|part| part.rsplit('>').next()).collect();
-        format!("{:?}: {text}", finding.level)
-    };
-    findings.iter().map(text).collect()
+    findings.iter().map(|it| format!("{:?}: {}", it.level, it.sentence.to_text())).collect()
 }

@@ -1,8 +1,9 @@
 //! Numbers and times as people read them.
 
 use chrono::DateTime;
-use maud::{Html, html};
 use network::clock;
+
+use super::Sentence;
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -48,20 +49,19 @@ pub(crate) fn duration(ms: i64) -> String {
 }
 
 /// In UTC, with the date unless it is today. A negative time is Kafka's "none".
-pub(crate) fn time(ms_since_epoch: i64) -> Html {
+pub(crate) fn time(ms_since_epoch: i64) -> Sentence {
     if ms_since_epoch < 0 {
-        return html! { span.muted { "–" } };
+        return sentence! { [Muted: "–"] };
     }
     let Some(time) = DateTime::from_timestamp_millis(ms_since_epoch) else {
-        return html! { (ms_since_epoch) " ms" };
+        return sentence! { (ms_since_epoch) " ms" };
     };
     let format = if ms_since_epoch / DAY_MS == clock::now() / DAY_MS {
         "%H:%M:%S"
     } else {
         "%Y-%m-%d %H:%M:%S"
     };
-    let exact = time.format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string();
-    html! { time datetime=(exact) title=(exact) { (time.format(format).to_string()) } }
+    sentence! { [Time(time.format("%Y-%m-%dT%H:%M:%S%.3fZ")): (time.format(format))] }
 }
 
 /// `1.2k`.
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn any_timestamp_of_a_record_can_be_shown() {
-        assert!(time(1500).into_string().contains(">1970-01-01 00:00:01<"));
-        assert_eq!(time(i64::MAX).into_string(), "9223372036854775807 ms");
+        assert_eq!(time(1500).to_text(), "1970-01-01 00:00:01");
+        assert_eq!(time(i64::MAX).to_text(), "9223372036854775807 ms");
     }
 }

@@ -1,6 +1,6 @@
 //! Links to the pages of topics, groups and the other things that have one. A name is only ever an encoded parameter.
 
-use maud::{Html, html};
+use super::Sentence;
 
 /// A path of the console with these parameters, encoded.
 pub(crate) fn url(path: &str, params: &[(&str, &str)]) -> String {
@@ -11,55 +11,55 @@ pub(crate) fn url(path: &str, params: &[(&str, &str)]) -> String {
     format!("{path}?{query}")
 }
 
-pub(crate) fn topic(name: &str) -> Html {
+pub(crate) fn topic(name: &str) -> Sentence {
     link("/topic", &[("name", name)], name)
 }
 
 /// Reads `orders-3`.
-pub(crate) fn partition(topic: &str, index: i32) -> Html {
+pub(crate) fn partition(topic: &str, index: i32) -> Sentence {
     let text = format!("{topic}-{index}");
     link("/topic/partitions", &[("name", topic)], &text)
 }
 
-pub(crate) fn group(id: &str) -> Html {
+pub(crate) fn group(id: &str) -> Sentence {
     link("/group", &[("id", id)], id)
 }
 
-pub(crate) fn queue(id: &str) -> Html {
+pub(crate) fn queue(id: &str) -> Sentence {
     link("/queue", &[("id", id)], id)
 }
 
 /// Reads as the bare id.
-pub(crate) fn node(id: i32) -> Html {
+pub(crate) fn node(id: i32) -> Sentence {
     let id = id.to_string();
     link("/node", &[("id", &id)], &id)
 }
 
-pub(crate) fn client(client_id: &str, principal: &str) -> Html {
+pub(crate) fn client(client_id: &str, principal: &str) -> Sentence {
     let params = [("id", client_id), ("principal", principal)];
     link("/client", &params, client_id)
 }
 
-pub(crate) fn mirror(name: &str) -> Html {
+pub(crate) fn mirror(name: &str) -> Sentence {
     link("/topics/mirror", &[("name", name)], name)
 }
 
-pub(crate) fn subject(name: &str) -> Html {
+pub(crate) fn subject(name: &str) -> Sentence {
     link("/subject", &[("name", name)], name)
 }
 
-pub(crate) fn transaction(id: &str) -> Html {
+pub(crate) fn transaction(id: &str) -> Sentence {
     link("/transaction", &[("id", id)], id)
 }
 
 /// Reads as the bare offset.
-pub(crate) fn record(topic: &str, partition: i32, offset: i64) -> Html {
+pub(crate) fn record(topic: &str, partition: i32, offset: i64) -> Sentence {
     let partition = partition.to_string();
     let offset = offset.to_string();
     let params = [("topic", topic), ("partition", &partition), ("offset", &offset)];
     link("/record", &params, &offset)
 }
 
-fn link(path: &str, params: &[(&str, &str)], text: &str) -> Html {
-    html! { a href=(url(path, params)) { @if text.is_empty() { em { "(empty)" } } @else { (text) } } }
+fn link(path: &str, params: &[(&str, &str)], text: &str) -> Sentence {
+    sentence! { [Link(url(path, params)): [if text.is_empty() => { [Emphasis: "(empty)"] } else { (text) }]] }
 }

@@ -4,7 +4,7 @@ use std::{cmp::Reverse, fmt::Display};
 
 use maud::{Html, html};
 
-use super::url;
+use super::{Sentence, url};
 use crate::context::Cx;
 
 /// How much attention a fact needs.
@@ -23,7 +23,7 @@ pub(crate) enum Level {
 #[derive(Debug, Clone)]
 pub(crate) struct Finding {
     pub(crate) level: Level,
-    pub(crate) sentence: Html,
+    pub(crate) sentence: Sentence,
 }
 
 impl Level {

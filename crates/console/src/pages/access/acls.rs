@@ -1,8 +1,8 @@
 //! The list of ACLs: all of them, a principal's, or those that apply to a topic.
 
-use maud::{Html, html};
+use maud::{Html, ToHtml, html};
 use security::acl::{
-    Acl, Operation, PatternType, Permission, ResourceType, WILDCARD, filter::Filter,
+    Acl, Operation, PatternType, Permission, ResourceType, WILDCARD, filter::AclFilter,
 };
 
 use super::{Remedy, frame, no_authorizer, require};
@@ -13,7 +13,7 @@ use crate::{
 
 pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     require(&cx, Operation::DESCRIBE)?;
-    if !cx.access().is_guarded() {
+    if !cx.access().has_authorizer() {
         return Ok(frame(&cx).body(no_authorizer()));
     }
     let image = cx.image();
@@ -43,17 +43,17 @@ pub(super) async fn of_topic(cx: Cx) -> Result<Page, Failure> {
         let why = html! { "The ACLs of a topic need DESCRIBE on the cluster." };
         return Ok(page.body(ui::empty(why, None)));
     }
-    if !cx.access().is_guarded() {
+    if !cx.access().has_authorizer() {
         return Ok(page.body(no_authorizer()));
     }
-    let filter = Filter {
+    let filter = AclFilter {
         resource_type: ResourceType::TOPIC,
         pattern_type: PatternType::MATCH,
         name: Some(name.to_owned()),
-        ..Filter::EVERYTHING
+        ..AclFilter::EVERYTHING
     };
     let image = cx.image();
-    let acls = image.acls.iter().map(|acl| &**acl).filter(|acl| filter.finds(acl));
+    let acls = image.acls.iter().map(|acl| &**acl).filter(|acl| filter.matches(acl));
     let empty = html! { "No ACL applies to this topic. " (default_rule(&cx)) };
     let params = [("resource_type", "TOPIC"), ("resource_name", name)];
     let actions = html! {
@@ -94,8 +94,8 @@ fn pattern(acl: &Acl) -> Html {
     match (acl.pattern_type, acl.resource_type) {
         (PatternType::PREFIXED, _) => html! { (name) span.muted { " (prefix)" } },
         _ if name == WILDCARD => html! { (name) span.muted { " (all)" } },
-        (_, ResourceType::TOPIC) => link::topic(name),
-        (_, ResourceType::GROUP) => link::group(name),
+        (_, ResourceType::TOPIC) => link::topic(name).to_html(),
+        (_, ResourceType::GROUP) => link::group(name).to_html(),
         _ => html! { (name) },
     }
 }

@@ -6,7 +6,7 @@ use maud::{Html, html};
 use security::{
     acl::{
         CLUSTER_NAME, Operation, ResourceType,
-        authorizer::{Authorizer, Client, Rule},
+        authorizer::{Authorizer, ClientIdentity, DecidingRule},
     },
     principal::Principal,
 };
@@ -69,23 +69,24 @@ fn question<'a>(cx: &'a Cx, principal: &str) -> Result<Question<'a>, String> {
 fn decide(cx: &Cx, authorizer: &Authorizer, question: &Question<'_>) -> Finding {
     let &Question { ref principal, host, operation, kind, name } = question;
     let image = cx.image();
-    let rule = authorizer.decide(&image.acls, Client { principal, host }, operation, kind, name);
+    let rule =
+        authorizer.decide(&image.acls, ClientIdentity { principal, host }, operation, kind, name);
     let remedy = match rule {
-        Rule::DefaultDeny => {
+        DecidingRule::DefaultDeny => {
             Some(Remedy::allow(principal.as_str(), operation.name(), kind.name(), name))
         }
-        Rule::Matching(acl) if !rule.allows() => Some(Remedy::remove(&acl.into())),
+        DecidingRule::Matching(acl) if !rule.allows() => Some(Remedy::remove(&acl.into())),
         _ => None,
     };
-    let sentence = html! {
-        (principal) " at " (host) @if rule.allows() { " may " } @else { " may not " } (operation) " " (resource(kind.name(), name)) ": "
-        @match rule {
-            Rule::SuperUser => { "the principal is in " code { "super.users" } "." }
-            Rule::Matching(acl) => { "the ACL " (entry(&AclEntry::from(acl))) @if rule.allows() { " allows it." } @else { " denies it." } }
-            Rule::DefaultAllow => { "the resource has no ACL, and " code { "allow.everyone.if.no.acl.found" } " is true." }
-            Rule::DefaultDeny => { "no ACL allows it." }
-        }
-        @if let Some(remedy) = remedy { .remedies { (remedy.button(cx)) } }
+    let sentence = sentence! {
+        (principal) " at " (host) (if rule.allows() { " may " } else { " may not " }) (operation) " " (resource(kind.name(), name)) ": "
+        (match rule {
+            DecidingRule::SuperUser => sentence! { "the principal is in " [Code: "super.users"] "." },
+            DecidingRule::Matching(acl) => sentence! { "the ACL " (entry(&AclEntry::from(acl))) (if rule.allows() { " allows it." } else { " denies it." }) },
+            DecidingRule::DefaultAllow => sentence! { "the resource has no ACL, and " [Code: "allow.everyone.if.no.acl.found"] " is true." },
+            DecidingRule::DefaultDeny => sentence! { "no ACL allows it." },
+        })
+        [if let Some(remedy) = remedy => (ui::page_only(html! { .remedies { (remedy.button(cx)) } }))]
     };
     Finding { level: if rule.allows() { Level::Good } else { Level::Critical }, sentence }
 }

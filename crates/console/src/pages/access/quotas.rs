@@ -4,7 +4,7 @@ use cluster::QuotaEntity;
 use maud::{Html, html};
 use security::{
     acl::Operation,
-    quotas::key::{CLIENT_ID, IP, Key, USER},
+    quotas::key::{CLIENT_ID, IP, QuotaKey, USER},
 };
 
 use super::{frame, require};
@@ -41,7 +41,8 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         .column("Quota", |row| html! { code { (row.key) } })
         .sorted_by(|row| row.key)
         .number("Limit for each broker", |row| {
-            Key::parse(row.key).map_or_else(|| row.value.to_string(), |key| limit(key, row.value))
+            QuotaKey::parse(row.key)
+                .map_or_else(|| row.value.to_string(), |key| limit(key, row.value))
         })
         .number("", |row| row.change(&cx))
         .empty(ui::empty(empty, None))
@@ -51,12 +52,12 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
 }
 
 /// A quota's value with its unit.
-pub(in crate::pages) fn limit(key: Key, value: f64) -> String {
+pub(in crate::pages) fn limit(key: QuotaKey, value: f64) -> String {
     match key {
-        Key::ProducerByteRate | Key::ConsumerByteRate => fmt::byte_rate(value),
-        Key::RequestPercentage => format!("{value}% of a thread"),
-        Key::ControllerMutationRate => format!("{value} partitions/s"),
-        Key::ConnectionCreationRate => format!("{value} connections/s"),
+        QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate => fmt::byte_rate(value),
+        QuotaKey::RequestPercentage => format!("{value}% of a thread"),
+        QuotaKey::ControllerMutationRate => format!("{value} partitions/s"),
+        QuotaKey::ConnectionCreationRate => format!("{value} connections/s"),
     }
 }
 

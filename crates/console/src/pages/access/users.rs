@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
     DescribeDelegationTokenRequest, describe_delegation_token_response::DescribedDelegationToken,
 };
 use maud::{Html, html};
-use security::{acl::Operation, sasl::scram::Hash};
+use security::{acl::Operation, sasl::scram::ScramHash};
 
 use super::frame;
 use crate::{
@@ -41,7 +41,7 @@ fn users(cx: &Cx) -> Html {
     let mut users: BTreeMap<String, User> = BTreeMap::new();
     for (name, code) in image.credentials().keys() {
         let user = users.entry(format!("User:{name}")).or_default();
-        user.mechanisms.extend(Hash::from_code(*code).map(Hash::mechanism));
+        user.mechanisms.extend(ScramHash::from_code(*code).map(ScramHash::mechanism));
     }
     for acl in image.acls.iter() {
         users.entry(acl.principal.to_string()).or_default().acls += 1;

@@ -10,12 +10,14 @@ use kafka_protocol::messages::{
     create_acls_request::AclCreation,
     delete_acls_request::DeleteAclsFilter,
 };
-use maud::{Html, html};
+use maud::html;
 use security::{
-    acl::{Acl, CLUSTER_NAME, Operation, Parts, PatternType, Permission, ResourceType, WILDCARD},
+    acl::{
+        Acl, AclFields, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD,
+    },
     principal::Principal,
     quotas::key::{CLIENT_ID, IP, USER},
-    sasl::scram::{Hash, ITERATIONS, new_salt},
+    sasl::scram::{ITERATIONS, ScramHash, new_salt},
 };
 
 use super::{
@@ -26,13 +28,13 @@ use super::{
 };
 use crate::{
     context::{Cx, Params},
-    ui::{self, Failure, Section},
+    ui::{self, Failure, Section, Sentence},
 };
 
 /// In place of a name, the entity whose quota holds for all without their own.
 const DEFAULT_ENTITY: &str = "<default>";
 
-const HASHES: [Hash; 2] = [Hash::Sha256, Hash::Sha512];
+const HASHES: [ScramHash; 2] = [ScramHash::Sha256, ScramHash::Sha512];
 
 const ACL: &[Field] = &[
     Field::required("principal", "Principal").hint("Such as User:alice. User:* means all users."),
@@ -150,10 +152,10 @@ fn add_acl(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
         }
         Ok("Added the ACL.".to_owned())
     });
-    let closes = html! {
+    let closes = sentence! {
         "A resource without any ACL is open to all users here. With this ACL, it is closed to all that no ACL allows, but for super users."
     };
-    let plan = plan.effect(html! { "A new ACL " (rule(&acl)) "." });
+    let plan = plan.effect(sentence! { "A new ACL " (rule(&acl)) "." });
     Ok(plan.warning_if(decides_openness(cx, &acl), closes))
 }
 
@@ -183,8 +185,8 @@ fn remove_acl(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
         }
         Ok(format!("Removed {}.", counted(count, "ACL")))
     });
-    let opens = html! { "This is the last ACL of its pattern. A resource without any ACL is open to all users here." };
-    let plan = plan.effect(html! { "The ACL is removed that " (rule(&acl)) "." });
+    let opens = sentence! { "This is the last ACL of its pattern. A resource without any ACL is open to all users here." };
+    let plan = plan.effect(sentence! { "The ACL is removed that " (rule(&acl)) "." });
     Ok(plan.warning_if(decides_openness(cx, &acl), opens))
 }
 
@@ -204,7 +206,7 @@ fn acl(cx: &Cx, form: &Params) -> Result<Acl, Failure> {
     };
     let host = Some(form.get("host")).filter(|it| !it.is_empty());
     // The form's choices are all known. The broker would refuse the code 0.
-    Ok(Acl::new(&Parts {
+    Ok(Acl::new(&AclFields {
         resource_type: ResourceType::parse(form.get("resource_type")).map_or(0, |it| it.0),
         pattern_type: PatternType::parse(form.get("pattern")).map_or(0, |it| it.0),
         name,
@@ -216,16 +218,16 @@ fn acl(cx: &Cx, form: &Params) -> Result<Acl, Failure> {
 }
 
 /// `allows User:alice READ on the topic orders, from any host`
-fn rule(acl: &Acl) -> Html {
+fn rule(acl: &Acl) -> Sentence {
     let kind = acl.resource_type.name().to_lowercase().replace('_', " ");
-    html! {
-        @if acl.permission == Permission::ALLOW { "allows " } @else { "denies " }
-        strong { (acl.principal) } " " (acl.operation.name()) " on "
-        @if acl.resource_type == ResourceType::CLUSTER { "the cluster" }
-        @else if acl.pattern_type == PatternType::PREFIXED { "every " (kind) " whose name begins with " strong { (acl.name) } }
-        @else if &*acl.name == WILDCARD { "every " (kind) }
-        @else { "the " (kind) " " strong { (acl.name) } }
-        ", from " @if acl.host() == WILDCARD { "any host" } @else { (acl.host()) }
+    sentence! {
+        (if acl.permission == Permission::ALLOW { "allows " } else { "denies " })
+        [Strong: (acl.principal)] " " (acl.operation.name()) " on "
+        (if acl.resource_type == ResourceType::CLUSTER { sentence! { "the cluster" } }
+        else if acl.pattern_type == PatternType::PREFIXED { sentence! { "every " (kind) " whose name begins with " [Strong: (acl.name)] } }
+        else if &*acl.name == WILDCARD { sentence! { "every " (kind) } }
+        else { sentence! { "the " (kind) " " [Strong: (acl.name)] } })
+        ", from " [if acl.host() == WILDCARD => { "any host" } else { (acl.host()) }]
     }
 }
 
@@ -323,7 +325,7 @@ async fn set_quota(cx: Cx, form: Params) -> Result<Plan, Failure> {
             @if let Some(limit) = limit { code { (limit) } } @else { span.muted { "not set, so a less specific quota holds if there is one" } }
         }
     };
-    let effect = html! { "The quota " code { (key) } @if limit.is_some() { " is set for " } @else { " is removed for " } (names) "." };
+    let effect = sentence! { "The quota " [Code: (key)] (if limit.is_some() { " is set for " } else { " is removed for " }) (names) "." };
     let facts = ui::facts(&[("Now", shown(old)), ("Afterwards", shown(limit))]);
     Ok(plan.effect(effect).details("Limit", facts).basis(format!("{old:?}")))
 }
@@ -334,10 +336,10 @@ fn set_password(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     let old = credentials(cx, &user)?;
     let mut new = HASHES.to_vec();
     new.retain(|hash| wanted == "both" || wanted == hash.mechanism());
-    let kept: Vec<Hash> = old.iter().copied().filter(|it| !new.contains(it)).collect();
-    let effect = html! {
-        @if old.is_empty() { "The user " strong { (user) } " is created, with a password for " (mechanisms(&new, " and ")) ". Its permissions are those of the ACLs." }
-        @else { "The user " strong { (user) } " gets a new password for " (mechanisms(&new, " and ")) ". Clients need it for their next connection." }
+    let kept: Vec<ScramHash> = old.iter().copied().filter(|it| !new.contains(it)).collect();
+    let effect = sentence! {
+        [if old.is_empty() => { "The user " [Strong: (user)] " is created, with a password for " (mechanisms(&new, " and ")) ". Its permissions are those of the ACLs." }
+        else { "The user " [Strong: (user)] " gets a new password for " (mechanisms(&new, " and ")) ". Clients need it for their next connection." }]
     };
     let is_own = is_own(cx, &user);
     let starts = new.iter().enumerate().map(|(at, hash)| {
@@ -363,9 +365,9 @@ fn set_password(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
         Ok(format!("Set the password of {user}."))
     });
     plan.secret_label = Some("New password");
-    let stays = html! { "The old password stays valid for " (mechanisms(&kept, " and ")) "." };
+    let stays = sentence! { "The old password stays valid for " (mechanisms(&kept, " and ")) "." };
     let plan = plan.effect(effect).warning_if(!kept.is_empty(), stays);
-    let plan = plan.warning_if(is_own, html! { "This is your own account." });
+    let plan = plan.warning_if(is_own, sentence! { "This is your own account." });
     Ok(plan.basis(mechanisms(&old, ",")))
 }
 
@@ -376,11 +378,11 @@ fn delete_user(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
         return Err(invalid(format!("There is no SCRAM user {user}.")));
     }
     let acl_count = cx.image().acls.of_principal(&format!("User:{user}")).count();
-    let effect = html! {
-        "The user " strong { (user) } " loses the password for " (mechanisms(&old, " and ")) ". "
+    let effect = sentence! {
+        "The user " [Strong: (user)] " loses the password for " (mechanisms(&old, " and ")) ". "
         "Kafka connections that are open stay until they authenticate again."
     };
-    let stay = html! { "The user keeps " (counted(acl_count, "ACL")) ", as would a new user of this name." };
+    let stay = sentence! { "The user keeps " (counted(acl_count, "ACL")) ", as would a new user of this name." };
     let requests = old.iter().map(|hash| {
         let deletion = ScramCredentialDeletion::default()
             .with_name(user.to_owned().into())
@@ -394,7 +396,7 @@ fn delete_user(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
         alter_credentials(client, requests).await.map(|()| done)
     });
     let plan = plan.effect(effect).warning_if(0 < acl_count, stay);
-    let plan = plan.warning_if(is_own(cx, user), html! { "This is your own account." });
+    let plan = plan.warning_if(is_own(cx, user), sentence! { "This is your own account." });
     Ok(plan.basis(mechanisms(&old, ",")).confirmed_by(user))
 }
 
@@ -412,14 +414,14 @@ async fn alter_credentials(
 }
 
 /// The mechanisms for which the user has a password.
-fn credentials(cx: &Cx, user: &str) -> Result<Vec<Hash>, Failure> {
+fn credentials(cx: &Cx, user: &str) -> Result<Vec<ScramHash>, Failure> {
     require(cx, Operation::DESCRIBE)?;
     let image = cx.image();
-    let has = |hash: &Hash| image.credentials().get(&(user.to_owned(), hash.code())).is_some();
+    let has = |hash: &ScramHash| image.credentials().get(&(user.to_owned(), hash.code())).is_some();
     Ok(HASHES.into_iter().filter(has).collect())
 }
 
-fn mechanisms(hashes: &[Hash], separator: &str) -> String {
+fn mechanisms(hashes: &[ScramHash], separator: &str) -> String {
     let names: Vec<&str> = hashes.iter().map(|it| it.mechanism()).collect();
     names.join(separator)
 }

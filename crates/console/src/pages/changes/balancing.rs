@@ -4,7 +4,7 @@ use balancer::{
     Move,
     status::{BrokerStatus, Call},
 };
-use maud::html;
+use maud::{ToHtml, html};
 
 use super::{
     Action,
@@ -42,14 +42,14 @@ pub(super) const CANCEL: Action = Action {
 async fn execute(cx: Cx) -> Result<Plan, Failure> {
     let status = call(&cx, &Call::Plan { moves_max: MOVES_MAX }).await?;
     let effect = match status.remaining_count() {
-        0 => html! { "A balancing would move nothing." },
+        0 => sentence! { "A balancing would move nothing." },
         _ => {
-            html! { "The balancer makes " (remaining(&status)) ". It plans anew as the load changes, so the moves can differ from these." }
+            sentence! { "The balancer makes " (remaining(&status)) ". It plans anew as the load changes, so the moves can differ from these." }
         }
     };
     let broker = |it: &BrokerStatus| {
         [
-            link::node(it.id),
+            link::node(it.id).to_html(),
             change(it, |load| count(load.replicas)),
             change(it, |load| count(load.leaders)),
             change(it, |load| fmt::bytes(load.size_bytes)),
@@ -59,9 +59,9 @@ async fn execute(cx: Cx) -> Result<Plan, Failure> {
     let planned = |it: &Move| {
         let size = known(it.added().map(|_| fmt::bytes(it.size_bytes)));
         [
-            link::partition(&it.topic, it.index),
-            nodes(&it.before),
-            nodes(&it.after),
+            link::partition(&it.topic, it.index).to_html(),
+            nodes(&it.before).to_html(),
+            nodes(&it.after).to_html(),
             html! { (it.reason) },
             size,
         ]
@@ -75,7 +75,7 @@ async fn execute(cx: Cx) -> Result<Plan, Failure> {
         let status = client.call_balancer(&Call::Execute).await?;
         Ok(format!("The balancing has started: {}.", remaining(&status)))
     });
-    let obstacles = status.obstacles.iter().map(|it| finding(Level::Warning, html! { (it) }));
+    let obstacles = status.obstacles.iter().map(|it| finding(Level::Warning, sentence! { (it) }));
     Ok(plan
         .effect(effect)
         .findings(obstacles)
@@ -84,11 +84,11 @@ async fn execute(cx: Cx) -> Result<Plan, Failure> {
 
 async fn cancel(cx: Cx) -> Result<Plan, Failure> {
     let status = call(&cx, &Call::Describe).await?;
-    let effect = html! {
+    let effect = sentence! {
         "The balancing and all changes of replication factors end. Moves in progress are cancelled, and those that have ended stay. "
         "A decommission goes on."
     };
-    let warning = html! { "The mode is " code { (status.mode()) } ", so the balancer may start other moves." };
+    let warning = sentence! { "The mode is " [Code: (status.mode())] ", so the balancer may start other moves." };
     let command = Command::new(&cx, "balance").words("--cancel");
     let plan = Plan::new(&cx, command, back(), |mut client, _| async move {
         client.call_balancer(&Call::Cancel).await?;

@@ -3,7 +3,6 @@
 use std::fmt::Write;
 
 use cluster::ResourceKind;
-use maud::html;
 
 use super::{
     Action,
@@ -71,13 +70,13 @@ async fn change(cx: Cx, form: Params, subscribes: bool) -> Result<Plan, Failure>
                 .option("metrics", "*")
                 .option("interval", INTERVAL_MS)
                 .option("match", &selector),
-            html! { "Clients with the id " strong { (id) } " push their metrics every 5 s, until the subscription is ended. They need no restart." },
+            sentence! { "Clients with the id " [Strong: (id)] " push their metrics every 5 s, until the subscription is ended. They need no restart." },
             format!("Subscribed to {id}. Its first metrics arrive within 45 s."),
         )
     } else {
         (
             command.words("--delete"),
-            html! { "The subscription " code { (name) } " is deleted. Other subscriptions may still match the client." },
+            sentence! { "The subscription " [Code: (name)] " is deleted. Other subscriptions may still match the client." },
             format!("Ended the subscription to {id}."),
         )
     };

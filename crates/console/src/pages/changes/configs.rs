@@ -106,9 +106,9 @@ async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
     ];
     let definition = ResourceKind::from_id(resource.kind).and_then(|it| Config::key(it, key));
     facts.extend(definition.map(|it| ("Meaning", html! { (it.documentation) })));
-    let effect = html! {
-        code { (key) } @if is_set { " is set for " } @else { " is no longer set for " } (subject) "."
-        @if form.get("type") == "broker-loggers" { " The change lasts until the node restarts." }
+    let effect = sentence! {
+        [Code: (key)] (if is_set { " is set for " } else { " is no longer set for " }) (subject) "."
+        [if form.get("type") == "broker-loggers" => " The change lasts until the node restarts."]
     };
     let may_delete = (is_set || has_own) && may_delete_records(key, old_value, new_value);
     let command = command(&cx, &form, needs_prompt);
@@ -121,7 +121,7 @@ async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
         Ok(done)
     });
     plan.secret_label = needs_prompt.then_some("Value");
-    let warning = html! { "With this value, the brokers may delete records that they keep now. Undoing the change does not bring those back." };
+    let warning = sentence! { "With this value, the brokers may delete records that they keep now. Undoing the change does not bring those back." };
     let plan = plan.effect(effect).warning_if(may_delete, warning);
     Ok(plan.details("Value", ui::facts(&facts)).basis(basis))
 }

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use chrono::NaiveDateTime;
 use client::{CommittedOffset, Committer, Error, Partition, refused};
 use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
-use maud::{Html, html};
+use maud::{Html, ToHtml, html};
 use protocol::error::ErrorCode;
 
 use super::{
@@ -98,11 +98,11 @@ async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
 
     let sum = |sign: i64| moves.values().map(|it| (sign * it.distance).max(0)).sum();
     let (skipped, repeated): (i64, i64) = (sum(1), sum(-1));
-    let effect = html! {
-        "The group " strong { (id) } " gets these offsets in " (counted(moves.len(), "partition")) ", also if records arrive meanwhile."
-        @if 0 < repeated { " It reads up to " (counted(repeated, "record")) " again." }
+    let effect = sentence! {
+        "The group " [Strong: (id)] " gets these offsets in " (counted(moves.len(), "partition")) ", also if records arrive meanwhile."
+        [if 0 < repeated => " It reads up to " (counted(repeated, "record")) " again."]
     };
-    let skips = html! { "The group skips up to " (counted(skipped, "record")) "." };
+    let skips = sentence! { "The group skips up to " (counted(skipped, "record")) "." };
     let details = table(
         ["Partition", "Offset now", "New offset", "Effect"],
         moves.iter().map(|(partition, it)| it.row(partition)),
@@ -131,7 +131,7 @@ async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
         client.commit(&id, &Committer::NON_MEMBER, &new).await?;
         Ok(done)
     });
-    let creates = html! { "There is no group of this kind and name. The reset creates it, unless a group of another kind has the name." };
+    let creates = sentence! { "There is no group of this kind and name. The reset creates it, unless a group of another kind has the name." };
     let plan = plan.effect(effect).warning_if(0 < skipped, skips);
     let plan = plan.warning_if(is_new, creates).basis(basis);
     Ok(plan.details("Offsets", details))
@@ -204,13 +204,13 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let kind = form.get("kind");
     let missing = || Failure::new(StatusCode::NOT_FOUND, format!("There is no {kind} group {id}."));
     let offsets = idle(&cx, &form).await?.ok_or_else(missing)?.offsets;
-    let effect = html! {
-        "The group " strong { (id) } " is deleted, with its offsets in " (counted(offsets.len(), "partition")) ". "
+    let effect = sentence! {
+        "The group " [Strong: (id)] " is deleted, with its offsets in " (counted(offsets.len(), "partition")) ". "
         "A member that joins later starts where "
-        code { @if kind == "share" { "share." } "auto.offset.reset" } " says. No record is deleted."
+        [Code: [if kind == "share" => "share."] "auto.offset.reset"] " says. No record is deleted."
     };
-    let rows = offsets.iter();
-    let rows = rows.map(|((topic, index), at)| [link::partition(topic, *index), html! { (at) }]);
+    let rows = (offsets.iter())
+        .map(|((topic, index), at)| [link::partition(topic, *index).to_html(), at.to_html()]);
     let back = match kind {
         "share" => Back::to("the queues", "/queues", &[]),
         _ => Back::to("the groups", "/groups", &[]),
@@ -316,7 +316,7 @@ impl Move {
             _ => format!("reads {count} again"),
         };
         let old = html! { @if let Some(old) = self.old { (old) } @else { span.muted { "none" } } };
-        let partition = link::partition(topic, *index);
+        let partition = link::partition(topic, *index).to_html();
         [partition, old, html! { (self.new) }, html! { (effect) }]
     }
 }

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
     describe_log_dirs_request::DescribableLogDirTopic,
     elect_leaders_request::TopicPartitions,
 };
-use maud::{Html, html};
+use maud::{ToHtml, html};
 use protocol::error::ErrorCode;
 use serde_json::json;
 
@@ -26,7 +26,7 @@ use super::{
 use crate::{
     context::{Cx, Params},
     pages::words::finding,
-    ui::{self, Failure, Level, Section, link},
+    ui::{self, Failure, Level, Section, Sentence, link},
 };
 
 const PARTITION: Field = Field::required("partition", "Partition");
@@ -108,7 +108,7 @@ fn elect(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     }
     let rows = ready.iter().map(|((topic, index), old, new)| {
         let old = html! { @if 0 <= *old { (link::node(*old)) } @else { "none" } };
-        [link::partition(topic, *index), old, link::node(*new)]
+        [link::partition(topic, *index).to_html(), old, link::node(*new).to_html()]
     });
     let details = table(["Partition", "Leader now", "New leader"], rows);
     let command = Command::new(cx, "leader-election").words("--election-type preferred");
@@ -127,12 +127,12 @@ fn elect(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     });
     let request = ElectLeadersRequest::default().with_topic_partitions(Some(partitions));
     let count = counted(ready.len(), "partition");
-    let effect = html! { "The preferred leader takes over in " (count) ". It is in the ISR, so no committed record is lost." };
+    let effect = sentence! { "The preferred leader takes over in " (count) ". It is in the ISR, so no committed record is lost." };
     let plan = Plan::new(cx, command, back, move |client, _| async move {
         send_election(client, request).await?;
         Ok(format!("Elected the preferred leader of {count}."))
     });
-    let plan = plan.effect(effect).warning_if(0 < unready_count, html! { (unready) });
+    let plan = plan.effect(effect).warning_if(0 < unready_count, sentence! { (unready) });
     let basis: String =
         ready.iter().map(|(at, _, new)| offsets::pin(at, i64::from(*new))).collect();
     Ok(plan.details("Leaders", details).basis(basis))
@@ -184,24 +184,25 @@ async fn reassign(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let added = without(&new, &info.replicas);
     let removed = without(&info.replicas, &new);
     let size = size(&cx, info.leader, &partition).await;
-    let effect = html! {
+    let effect = sentence! {
         "The replicas of " (link::partition(&partition.0, partition.1)) " change from " (nodes(&info.replicas)) " to " (nodes(&new)) ". "
-        @match (added.len() as u64, size) {
-            (0, _) => { "No new replica has to be copied." }
-            (count, Some(size)) => { (ui::fmt::bytes(size.saturating_mul(count))) " are copied to " (nodes(&added)) ". The console sets no throttle." }
-            (_, None) => { "The log is copied to " (nodes(&added)) ". Its size is unknown, because its leader has not reported it." }
-        }
-        @if !removed.is_empty() { " The log is then deleted on " (nodes(&removed)) "." }
+        (match (added.len() as u64, size) {
+            (0, _) => sentence! { "No new replica has to be copied." },
+            (count, Some(size)) => sentence! { (ui::fmt::bytes(size.saturating_mul(count))) " are copied to " (nodes(&added)) ". The console sets no throttle." },
+            (_, None) => sentence! { "The log is copied to " (nodes(&added)) ". Its size is unknown, because its leader has not reported it." },
+        })
+        [if !removed.is_empty() => " The log is then deleted on " (nodes(&removed)) "."]
     };
     let mut offline = added;
     offline.retain(|id| !image.is_active(*id));
-    let waits = html! { "The reassignment waits for " (nodes(&offline)) " to be online." };
+    let waits = sentence! { "The reassignment waits for " (nodes(&offline)) " to be online." };
     let factor = info.replicas.len() - info.adding_replicas.len().min(info.replicas.len());
-    let shrinks = html! { "The replication factor falls from " (factor) " to " (new.len()) "." };
+    let shrinks =
+        sentence! { "The replication factor falls from " (factor) " to " (new.len()) "." };
     let is_shrinking = new.len() < factor;
     let command = reassignment_command(&cx, "--execute --additional", &partition, &new);
     let plan = reassignment(&cx, command, partition, Some(new), "Started");
-    let replaces = html! { "This replaces the reassignment that is under way." };
+    let replaces = sentence! { "This replaces the reassignment that is under way." };
     let plan = plan.effect(effect).warning_if(!offline.is_empty(), waits);
     let plan = plan.warning_if(is_shrinking, shrinks).warning_if(info.is_reassigning(), replaces);
     Ok(plan.basis(format!("{:?}", info.replicas)))
@@ -213,9 +214,9 @@ fn cancel(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
         return Err(invalid("No reassignment of this partition is under way."));
     }
     let old = without(&info.replicas, &info.adding_replicas);
-    let effect = html! {
+    let effect = sentence! {
         (link::partition(&partition.0, partition.1)) " keeps its replicas on " (nodes(&old)) "."
-        @if !info.adding_replicas.is_empty() { " The copy on " (nodes(&info.adding_replicas)) " is deleted." }
+        [if !info.adding_replicas.is_empty() => " The copy on " (nodes(&info.adding_replicas)) " is deleted."]
     };
     let command = reassignment_command(cx, "--cancel --preserve-throttles", &partition, &old);
     let plan = reassignment(cx, command, partition, None, "Cancelled");
@@ -288,25 +289,25 @@ async fn abort(cx: Cx, form: Params) -> Result<Plan, Failure> {
         // A producer without a marker in the partition has -1. Epoch 0 fences no coordinator.
         coordinator_epoch: producer.coordinator_epoch.max(0),
     };
-    let effect = html! {
+    let effect = sentence! {
         "The records of producer " (marker.producer_id) " in " (link::partition(topic, index)) " are aborted from "
-        (link::record(topic, index, offset)) " on. Consumers with " code { "read_committed" } " skip them, and no longer wait for this transaction."
+        (link::record(topic, index, offset)) " on. Consumers with " [Code: "read_committed"] " skip them, and no longer wait for this transaction."
     };
     let risk = match owner(&cx, producer.producer_id, &partition).await {
         Ok(Some(id)) => finding(
             Level::Critical,
-            html! {
+            sentence! {
                 "This transaction does not hang: the coordinator of " (link::transaction(&id)) " will end it. "
                 "If its producer commits after this abort, the records in this partition are lost while those in others count."
             },
         ),
         Ok(None) => finding(
             Level::Info,
-            html! { "No transactional id that you may describe has this transaction open." },
+            sentence! { "No transactional id that you may describe has this transaction open." },
         ),
         Err(err) => finding(
             Level::Warning,
-            html! { "It is unknown whether a coordinator will still end this transaction: " (err.to_string()) },
+            sentence! { "It is unknown whether a coordinator will still end this transaction: " (err.to_string()) },
         ),
     };
     let command = Command::new(&cx, "transactions")
@@ -356,7 +357,7 @@ fn without(ids: &[i32], others: &[i32]) -> Vec<i32> {
 }
 
 /// `node 1`, `nodes 2, 3`.
-fn nodes(ids: &[i32]) -> Html {
+fn nodes(ids: &[i32]) -> Sentence {
     let list: Vec<String> = ids.iter().map(i32::to_string).collect();
-    html! { "node" @if ids.len() != 1 { "s" } " " (list.join(", ")) }
+    sentence! { "node" [if ids.len() != 1 => "s"] " " (list.join(", ")) }
 }

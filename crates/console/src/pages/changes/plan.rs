@@ -12,7 +12,7 @@ use super::command::Command;
 use crate::{
     context::Cx,
     pages::words::{self, finding},
-    ui::{self, Failure, Finding, Level},
+    ui::{self, Failure, Finding, Level, Sentence},
 };
 
 /// The value in which a confirmation brings back [`Plan::basis`].
@@ -73,11 +73,11 @@ impl Plan {
         }
     }
 
-    pub(super) fn effect(self, sentence: Html) -> Self {
+    pub(super) fn effect(self, sentence: Sentence) -> Self {
         self.findings([finding(Level::Info, sentence)])
     }
 
-    pub(super) fn warning_if(self, holds: bool, sentence: Html) -> Self {
+    pub(super) fn warning_if(self, holds: bool, sentence: Sentence) -> Self {
         self.findings(holds.then(|| finding(Level::Warning, sentence)))
     }
 

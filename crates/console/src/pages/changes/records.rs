@@ -159,7 +159,7 @@ async fn write(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let size = |part: &Option<Vec<u8>>| {
         part.as_ref().map_or("null".to_owned(), |it| fmt::bytes(it.len() as u64))
     };
-    let effect = html! {
+    let effect = sentence! {
         "This appends one record to " (link::partition(topic, target.partition)) ", with the current time. It cannot be taken back."
     };
     let shown = |part: &str, bytes| {
@@ -187,13 +187,13 @@ async fn write(cx: Cx, form: Params) -> Result<Plan, Failure> {
         let offset = target.produce(&as_user, &record).await?;
         Ok(format!("Wrote the record at offset {offset} of {}-{}.", target.topic, target.partition))
     });
-    let without_schema = html! { "The topic has a schema for its values, and this value has none. Consumers may fail on it. Choose the format schema." };
+    let without_schema = sentence! { "The topic has a schema for its values, and this value has none. Consumers may fail on it. Choose the format schema." };
     Ok(plan
         .effect(effect)
         .warning_if(lacks_schema, without_schema)
         .warning_if(
             is_tombstone,
-            html! { "The value is null. In a compacted topic, the record deletes its key." },
+            sentence! { "The value is null. In a compacted topic, the record deletes its key." },
         )
         .details("Record", facts)
         .basis(basis.finish()))

@@ -107,15 +107,15 @@ async fn register(cx: Cx, form: Params) -> Result<Plan, Failure> {
     plan.is_possible = is_compatible && known.is_none();
     let reasons = verdict["messages"].as_array().into_iter().flatten().filter_map(Value::as_str);
     plan = plan.findings([match (&known, &latest) {
-        (Some(known), _) => finding(Level::Good, html! { "This schema is version " (known["version"].to_string()) " of " (link::subject(name)) " already." }),
-        _ if !is_compatible => finding(Level::Critical, html! {
+        (Some(known), _) => finding(Level::Good, sentence! { "This schema is version " (known["version"].to_string()) " of " (link::subject(name)) " already." }),
+        _ if !is_compatible => finding(Level::Critical, sentence! {
             "The schema is not compatible with " (link::subject(name)) " at the level " (level) ", so the registry would refuse it."
-            @for reason in reasons { br; code { (reason) } }
+            [for reason in reasons => (ui::page_only(html! { br; })) [Code: (reason)]]
         }),
-        (None, Some(_)) => finding(Level::Good, html! {
+        (None, Some(_)) => finding(Level::Good, sentence! {
             "The schema is compatible with " (link::subject(name)) " at the level " (level) ", and becomes its latest version."
         }),
-        (None, None) => finding(Level::Good, html! { "The schema is valid, and becomes the first version of the new subject " strong { (name) } "." }),
+        (None, None) => finding(Level::Good, sentence! { "The schema is valid, and becomes the first version of the new subject " [Strong: (name)] "." }),
     }]);
     let new = subjects::pretty(format, text);
     Ok(match latest {
@@ -155,11 +155,11 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
         None => counted(doomed.len(), "version"),
     };
     let is_all = doomed == all;
-    let effect = html! {
-        (link::subject(name)) " loses " (what) @if is_all { ", and is no longer listed" } ". "
+    let effect = sentence! {
+        (link::subject(name)) " loses " (what) [if is_all => ", and is no longer listed"] ". "
         "This is a soft delete: the ids stay, so consumers can still decode existing records."
     };
-    let warning = html! { "A producer that looks up a deleted schema under this subject fails, unless it may register the schema again." };
+    let warning = sentence! { "A producer that looks up a deleted schema under this subject fails, unless it may register the schema again." };
     let registry = cx.clone();
     let done = format!("Soft-deleted {what} of {name}.");
     let back = back_to(if is_all { "" } else { name });
@@ -180,8 +180,8 @@ async fn set_compatibility(cx: Cx, form: Params) -> Result<Plan, Failure> {
         "" => "subjects without their own",
         name => name,
     };
-    let effect = html! {
-        "The compatibility level of " strong { (scope) } " changes from " (old) " to " (new) ". "
+    let effect = sentence! {
+        "The compatibility level of " [Strong: (scope)] " changes from " (old) " to " (new) ". "
         (subjects::meaning(new)) " Existing versions are not checked again."
     };
     let registry = cx.clone();

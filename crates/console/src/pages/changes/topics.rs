@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
     delete_topics_request::DeleteTopicState,
 };
-use maud::html;
+use maud::{ToHtml, html};
 use serde_json::json;
 
 use super::{
@@ -117,11 +117,11 @@ async fn create(cx: Cx, form: Params) -> Result<Plan, Failure> {
         .options("partitions", (0 < count).then_some(count))
         .options("replication-factor", (0 < factor).then_some(factor))
         .options("config", &settings);
-    let effect = html! {
-        "The topic " strong { (name) } " is created with "
-        @if 0 < count { (counted(count, "partition")) } @else { "the default number of partitions" }
-        @if 0 < factor { " and replication factor " (factor) } "."
-        @for setting in &settings { " It has " code { (setting) } "." }
+    let effect = sentence! {
+        "The topic " [Strong: (name)] " is created with "
+        [if 0 < count => { (counted(count, "partition")) } else { "the default number of partitions" }]
+        [if 0 < factor => " and replication factor " (factor)] "."
+        [for setting in &settings => " It has " [Code: (setting)] "."]
     };
     let is_fragile = factor == 1 && 1 < cx.image().brokers.len();
     let back = Back::to("the topics", "/topics", &[]);
@@ -129,7 +129,7 @@ async fn create(cx: Cx, form: Params) -> Result<Plan, Failure> {
         send_create(client, CreateTopicsRequest::default(), topic).await?;
         Ok(format!("Created the topic {name}."))
     });
-    let warning = html! { "With one replica, a partition is offline whenever its node is." };
+    let warning = sentence! { "With one replica, a partition is offline whenever its node is." };
     let plan = plan.effect(effect).warning_if(is_fragile, warning);
     Ok(plan.basis(format!("{count} {factor}")))
 }
@@ -160,12 +160,12 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let partitions = offsets::partitions(&topic, &form)?;
     // A topic whose leaders are gone can still be deleted.
     let logs = offsets::logs(&cx, &partitions).await;
-    let effect = html! {
+    let effect = sentence! {
         "The topic " (link::topic(name)) " is deleted, with its " (counted(partitions.len(), "partition"))
-        @match &logs {
-            Ok(logs) => { " and " (records(logs)) "." }
-            Err(failure) => { ". Its records cannot be counted: " (failure.message) }
-        }
+        (match &logs {
+            Ok(logs) => sentence! { " and " (records(logs)) "." },
+            Err(failure) => sentence! { ". Its records cannot be counted: " (failure.message) },
+        })
     };
     let losses = losses(&cx, name, &logs.unwrap_or_default(), true).await;
     // The tool takes a regular expression.
@@ -183,10 +183,10 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     });
     let kept = match cx.config().deleted_topic_retention_ms() {
         Some(ms) => {
-            html! { "It can be undeleted for " (ui::fmt::duration(ms)) ", unless a disk is nearly full." }
+            sentence! { "It can be undeleted for " (ui::fmt::duration(ms)) ", unless a disk is nearly full." }
         }
         None => {
-            html! { "It is gone for good after its " code { "file.delete.delay.ms" } ", and at once if it is tiered." }
+            sentence! { "It is gone for good after its " [Code: "file.delete.delay.ms"] ", and at once if it is tiered." }
         }
     };
     let plan = plan.effect(effect).findings(losses).effect(kept);
@@ -219,8 +219,8 @@ async fn add_partitions(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let plan = Plan::new(&cx, command, back_to(name), move |client, _| async move {
         send(client, request).await.map(|()| done)
     });
-    let effect = html! { (link::topic(name)) " grows from " (old) " to " (counted(new, "partition")) ". Partitions cannot be removed." };
-    let warning = html! {
+    let effect = sentence! { (link::topic(name)) " grows from " (old) " to " (counted(new, "partition")) ". Partitions cannot be removed." };
+    let warning = sentence! {
         "Producers that choose the partition by the key send many keys to another partition afterwards. "
         "The old and the new records of such a key are not read in order."
     };
@@ -249,10 +249,10 @@ async fn delete_records(cx: Cx, form: Params) -> Result<Plan, Failure> {
         return Err(invalid("There are no such records."));
     }
     let losses = losses(&cx, name, &doomed, false).await;
-    let effect = html! { (link::topic(name)) " loses " (records(&doomed)) " for good." };
+    let effect = sentence! { (link::topic(name)) " loses " (records(&doomed)) " for good." };
     let rows = doomed.iter().map(|((topic, index), log)| {
         let count = ui::fmt::count(log.end - log.start);
-        let partition = link::partition(topic, *index);
+        let partition = link::partition(topic, *index).to_html();
         [partition, html! { (log.start) }, html! { (log.end) }, html! { (count) }]
     });
     let details =
@@ -317,7 +317,7 @@ async fn losses(
     is_whole_topic: bool,
 ) -> Vec<Finding> {
     let (readers, missing) = offsets::readers(cx, topic).await;
-    let missing = missing.into_iter().map(|(id, failure)| html! {
+    let missing = missing.into_iter().map(|(id, failure)| sentence! {
         "The groups of node " (link::node(id)) " may be hit too, and are unknown: " (failure.message)
     });
     let mut hit = Vec::new();
@@ -331,12 +331,13 @@ async fn losses(
     hit.retain(|(unread, _)| is_whole_topic || 0 < *unread);
     hit.sort_by_key(|(unread, _)| -unread);
     let rest = hit.len().saturating_sub(GROUPS_MAX);
-    let named = hit.into_iter().take(GROUPS_MAX).map(|(unread, reader)| html! {
-        @if reader.is_share_group { "The queue " (link::queue(&reader.group)) } @else { "The group " (link::group(&reader.group)) }
-        @if is_whole_topic { " loses its offsets in the topic" } @if is_whole_topic && 0 < unread { ", and" }
-        @if 0 < unread { " has not consumed up to " (ui::fmt::count(unread)) " of these records" } "."
+    let named = hit.into_iter().take(GROUPS_MAX).map(|(unread, reader)| sentence! {
+        [if reader.is_share_group => { "The queue " (link::queue(&reader.group)) } else { "The group " (link::group(&reader.group)) }]
+        [if is_whole_topic => " loses its offsets in the topic"] [if is_whole_topic && 0 < unread => ", and"]
+        [if 0 < unread => " has not consumed up to " (ui::fmt::count(unread)) " of these records"] "."
     });
-    let rest = (0 < rest).then(|| html! { "The deletion hits " (counted(rest, "more group")) "." });
+    let rest =
+        (0 < rest).then(|| sentence! { "The deletion hits " (counted(rest, "more group")) "." });
     let sentences = named.chain(rest).chain(missing);
     sentences.map(|it| finding(Level::Warning, it)).collect()
 }

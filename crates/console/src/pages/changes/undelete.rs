@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use client::undelete::Decisions;
-use maud::html;
 use storage::properties::encode_uuid;
 
 use super::{
@@ -48,11 +47,11 @@ async fn undelete(cx: Cx, form: Params) -> Result<Plan, Failure> {
         }
     };
     topic.obstacle.as_ref().map_or(Ok(()), |why| Err(invalid(why)))?;
-    let effect = html! {
-        "The topic " strong { (name) } ", deleted at " (fmt::time(topic.deleted_at)) ", comes back with its "
+    let effect = sentence! {
+        "The topic " [Strong: (name)] ", deleted at " (fmt::time(topic.deleted_at)) ", comes back with its "
         (counted(topic.partition_count, "partition")) ", " (counted(topic.record_count.unwrap_or(0), "record")) " and its settings."
     };
-    let warning = html! {
+    let warning = sentence! {
         "Groups get their offsets back, unless they have committed to another topic of this name since. Their consumers go on at once."
     };
     let id = topic.topic_id;

@@ -7,16 +7,15 @@ use std::{
 };
 
 use cluster::{ClusterImage, ResourceKind};
-use maud::{Html, html};
 use protocol::error::ErrorCode;
 use security::{
     acl::{
         Operation, ResourceType,
-        access::Access,
+        access::RequestAccess,
         authorizer::{self, Authorizer},
     },
     principal::Principal,
-    quotas::{key::Key, rules::Rules},
+    quotas::{key::QuotaKey, rules::QuotaRules},
 };
 
 use crate::{
@@ -32,7 +31,7 @@ use crate::{
         connections::Throttling,
         events::{Client, Event, Kind, Reason},
     },
-    ui::{Level, fmt, link},
+    ui::{Level, Sentence, fmt, link},
 };
 
 /// A problem that has not occurred for this long counts as past.
@@ -49,16 +48,16 @@ pub(super) struct Facts<'a> {
     image: &'a ClusterImage,
     authorizer: Option<&'a Authorizer>,
     /// The permissions of the console's user.
-    access: &'a Access,
+    access: &'a RequestAccess,
     /// Built for the first throttled client.
-    quotas: OnceCell<Rules>,
+    quotas: OnceCell<QuotaRules>,
     now: i64,
 }
 
 pub(super) struct Cause {
     pub(super) level: Level,
     pub(super) label: &'static str,
-    pub(super) sentence: Html,
+    pub(super) sentence: Sentence,
     pub(super) remedies: Vec<Remedy>,
 }
 
@@ -67,12 +66,12 @@ enum Outlook {
     /// The same request would pass now, for this reason.
     Resolved(&'static str),
     /// With further sentences, if the state explains more.
-    Open(Html, Vec<Remedy>),
+    Open(Sentence, Vec<Remedy>),
 }
 
 impl Cause {
     /// Without remedies.
-    pub(super) fn new(level: Level, label: &'static str, sentence: Html) -> Self {
+    pub(super) fn new(level: Level, label: &'static str, sentence: Sentence) -> Self {
         Self { level, label, sentence, remedies: Vec::new() }
     }
 }
@@ -81,7 +80,7 @@ impl<'a> Facts<'a> {
     pub(super) fn new(
         image: &'a ClusterImage,
         authorizer: Option<&'a Authorizer>,
-        access: &'a Access,
+        access: &'a RequestAccess,
         now: i64,
     ) -> Self {
         Self { image, authorizer, access, quotas: OnceCell::new(), now }
@@ -101,7 +100,7 @@ impl<'a> Facts<'a> {
             && event.count < LOOKUPS_MAX;
         let is_recent = self.now - event.last_ms < RECENT_MS && !is_lookup;
         let (level, more, remedies) = match self.outlook(&event.kind) {
-            Outlook::Resolved(why) => (Level::Good, html! { " " (why) }, Vec::new()),
+            Outlook::Resolved(why) => (Level::Good, sentence! { " " (why) }, Vec::new()),
             Outlook::Open(more, remedies) if is_recent => (Level::Critical, more, remedies),
             Outlook::Open(more, remedies) => (Level::Info, more, remedies),
         };
@@ -111,15 +110,15 @@ impl<'a> Facts<'a> {
                 Level::Info => EARLIER,
                 _ => label(&event.kind).1,
             },
-            sentence: html! {
-                (sentence(&event.kind)) (more) " " span.muted { "Last at " (fmt::time(event.last_ms)) "." } (repeats(event))
+            sentence: sentence! {
+                (sentence(&event.kind)) (more) " " [Muted: "Last at " (fmt::time(event.last_ms)) "."] (repeats(event))
             },
             remedies,
         }
     }
 
     fn outlook(&self, kind: &Kind) -> Outlook {
-        let open = |remedies| Outlook::Open(Html::default(), remedies);
+        let open = |remedies| Outlook::Open(Sentence::default(), remedies);
         match kind {
             Kind::RefusedBatch { topic, partition, reason, .. } => match (reason, reason.code()) {
                 (Reason::TooLarge { size, .. }, _) => self.of_size(topic, *size),
@@ -162,14 +161,14 @@ impl<'a> Facts<'a> {
                 action: "create-topic",
                 params: vec![("topic", topic.to_owned())],
             };
-            let more = html! { " There is still no such topic: compare the name with the " a href="/topics" { "topics" } "." };
+            let more = sentence! { " There is still no such topic: compare the name with the " [Link("/topics"): "topics"] "." };
             return Outlook::Open(more, vec![remedy]);
         };
         if partition < 0 || known.partitions.contains_key(&partition) {
             Outlook::Resolved("It exists now.")
         } else {
             Outlook::Open(
-                html! { " The topic has " (counted(known.partitions.len(), "partition", "partitions")) "." },
+                sentence! { " The topic has " (counted(known.partitions.len(), "partition", "partitions")) "." },
                 Vec::new(),
             )
         }
@@ -182,7 +181,7 @@ impl<'a> Facts<'a> {
         match &Vec::from_iter(replicas)[..] {
             [] => Outlook::Resolved("The topic lacks no leader now."),
             replicas => Outlook::Open(
-                html! { " The offline partitions have their replicas on " (nodes(replicas)) "." },
+                sentence! { " The offline partitions have their replicas on " (nodes(replicas)) "." },
                 Vec::new(),
             ),
         }
@@ -207,12 +206,12 @@ impl<'a> Facts<'a> {
                 ("value", proposed.unwrap_or(i32::MAX).to_string()),
             ],
         };
-        Outlook::Open(Html::default(), vec![remedy])
+        Outlook::Open(Sentence::default(), vec![remedy])
     }
 
     fn of_replicas(&self, topic: &str, required: usize) -> Outlook {
         let Some(topic) = self.image.topic(topic) else {
-            return Outlook::Open(Html::default(), Vec::new());
+            return Outlook::Open(Sentence::default(), Vec::new());
         };
         let short = topic.partitions.values().filter(|it| it.isr.len() < required);
         if short.clone().next().is_none() {
@@ -221,7 +220,7 @@ impl<'a> Facts<'a> {
         let behind = short.flat_map(|it| it.replicas.iter().filter(|id| !it.isr.contains(id)));
         let behind = Vec::from_iter(behind.copied().collect::<BTreeSet<i32>>());
         let more =
-            html! { @if !behind.is_empty() { " The ISR still lacks " (nodes(&behind)) "." } };
+            sentence! { [if !behind.is_empty() => " The ISR still lacks " (nodes(&behind)) "."] };
         Outlook::Open(more, Vec::new())
     }
 
@@ -232,7 +231,7 @@ impl<'a> Facts<'a> {
         let operation = Operation::parse(operation)?;
         let kind = ResourceType::parse(kind)?;
         let principal = Principal::parse(&client.principal)?;
-        let who = authorizer::Client { principal: &principal, host: client.host };
+        let who = authorizer::ClientIdentity { principal: &principal, host: client.host };
         let writes_any = || {
             let own = acls.of_principal(principal.as_str());
             rules.allows_any(acls, own, who, Operation::WRITE, ResourceType::TOPIC)
@@ -245,31 +244,31 @@ impl<'a> Facts<'a> {
     pub(super) fn throttling(&self, client_id: &str, principal: &str, last: &Throttling) -> Cause {
         let user = principal.split_once(':').map_or("", |(_, name)| name);
         let own_key = match &*last.request {
-            "Produce" => Some(Key::ProducerByteRate),
-            "Fetch" | "ShareFetch" => Some(Key::ConsumerByteRate),
+            "Produce" => Some(QuotaKey::ProducerByteRate),
+            "Fetch" | "ShareFetch" => Some(QuotaKey::ConsumerByteRate),
             "CreateTopics" | "CreatePartitions" | "DeleteTopics" => {
-                Some(Key::ControllerMutationRate)
+                Some(QuotaKey::ControllerMutationRate)
             }
             _ => None,
         };
-        let quotas = self.quotas.get_or_init(|| Rules::new(self.image.quotas().iter()));
-        let keys = own_key.into_iter().chain([Key::RequestPercentage]);
+        let quotas = self.quotas.get_or_init(|| QuotaRules::new(self.image.quotas().iter()));
+        let keys = own_key.into_iter().chain([QuotaKey::RequestPercentage]);
         let rules = keys.filter_map(|key| Some((key, quotas.of(key, user, client_id)?)));
         let mut rules: Vec<_> = rules.collect();
         let has_quota = !rules.is_empty();
         if !self.access.has_cluster(Operation::DESCRIBE_CONFIGS) {
             rules.clear();
         }
-        let sentence = html! {
+        let sentence = sentence! {
             "The client " (link::client(client_id, principal)) " (" (principal) ") "
-            @if has_quota { "is throttled by " a href="/access/quotas" { "a quota" } } @else { "was throttled by a quota that is gone now" }
-            @for (at, (key, rule)) in rules.iter().enumerate() {
-                @if at == 0 { ": " } @else { ", or " }
-                code { (key.name()) } " is " (limit(*key, rule.limit)) " for each broker"
-            }
+            [if has_quota => { "is throttled by " [Link("/access/quotas"): "a quota"] } else { "was throttled by a quota that is gone now" }]
+            [for (at, (key, rule)) in rules.iter().enumerate() =>
+                (if at == 0 { ": " } else { ", or " })
+                [Code: (key.name())] " is " (limit(*key, rule.limit)) " for each broker"
+            ]
             ". "
-            @if 0 < last.total_ms { "One connection has waited " (fmt::duration(last.total_ms)) " in all. " }
-            span.muted { "Last at " (fmt::time(last.last_ms)) ", after " (last.request) "." }
+            [if 0 < last.total_ms => "One connection has waited " (fmt::duration(last.total_ms)) " in all. "]
+            [Muted: "Last at " (fmt::time(last.last_ms)) ", after " (last.request) "."]
         };
         let remedies = rules.iter().map(|(key, rule)| Remedy {
             label: format!("Change {}", key.name()),
@@ -336,7 +335,7 @@ mod tests {
 
     fn causes(authorizer: &Authorizer, events: &[BrokerEvent]) -> Vec<Cause> {
         let image = ClusterImage::empty("cluster");
-        let access = Access::default();
+        let access = RequestAccess::default();
         Facts::new(&image, Some(authorizer), &access, NOW).causes(events)
     }
 
@@ -350,7 +349,7 @@ mod tests {
         let causes = causes(&Authorizer::default(), &events);
         let levels: Vec<Level> = causes.iter().map(|it| it.level).collect();
         assert_eq!(levels, [Level::Critical, Level::Info]);
-        assert!(causes[0].sentence.clone().into_string().contains("4 times since"));
+        assert!(causes[0].sentence.to_text().contains("4 times since"));
         let remedies: Vec<&str> = causes[0].remedies.iter().map(|it| &*it.label).collect();
         assert_eq!(remedies, ["Allow WRITE", "Allow READ"]);
     }

@@ -9,7 +9,7 @@ use crate::{
     context::Cx,
     pages::words::known,
     reports::telemetry::{Instance, SUMMARIZED, TelemetryReport},
-    ui::{self, Level, Table, fmt, link},
+    ui::{self, Level, Sentence, Table, fmt, link},
 };
 
 /// An application that waits in `poll` for less than this share of its time is what limits its consumer.
@@ -117,10 +117,10 @@ impl OwnView {
         let mut latencies = self.latencies(instance);
         let (node, own_ms, broker_ms) = latencies
             .find(|(_, own_ms, broker_ms)| factor * broker_ms + NETWORK_MIN_MS < *own_ms)?;
-        let sentence = html! {
+        let sentence = sentence! {
             "The time goes to the network: " (name(instance)) " waits " (duration(own_ms)) " for a response of node " (link::node(node))
             ", which takes " (duration(broker_ms)) " itself. "
-            span.muted { "A client whose threads get too little CPU time looks the same." }
+            [Muted: "A client whose threads get too little CPU time looks the same."]
         };
         Some(Cause::new(Level::Warning, "Slow network", sentence))
     }
@@ -137,9 +137,9 @@ impl OwnView {
 fn given_up(instance: &Instance) -> Option<Cause> {
     let total = value(instance, "producer_record_error_total").filter(|it| 0.0 < *it)?;
     let is_recent = value(instance, "producer_record_error_rate").is_some_and(|it| 0.0 < it);
-    let sentence = html! {
+    let sentence = sentence! {
         "The producer has given up records: " (name(instance)) " has failed " (count(total)) " since its start"
-        @if is_recent { ", some in the last minute" } ". No broker may have seen them. The application's callbacks got the errors."
+        [if is_recent => ", some in the last minute"] ". No broker may have seen them. The application's callbacks got the errors."
     };
     let level = if is_recent { Level::Critical } else { Level::Warning };
     Some(Cause::new(level, "Records given up", sentence))
@@ -151,13 +151,13 @@ fn full_buffer(instance: &Instance) -> Option<Cause> {
     let queued_ms =
         value(instance, "producer_record_queue_time_max").filter(|it| QUEUE_TIME_MAX_MS < *it);
     let sentence = match (ratio, queued_ms) {
-        (Some(ratio), _) => html! {
+        (Some(ratio), _) => sentence! {
             "The producer's buffer is full: " (name(instance)) " waits for room in it for " (percent(ratio))
             " of its time. The application writes faster than its records leave."
         },
-        (None, Some(ms)) => html! {
+        (None, Some(ms)) => sentence! {
             "The producer's buffer fills: records of " (name(instance)) " wait up to " (duration(ms)) " before they are sent. Unless "
-            code { "linger.ms" } " is that long, the application writes faster than its records leave."
+            [Code: "linger.ms"] " is that long, the application writes faster than its records leave."
         },
         (None, None) => return None,
     };
@@ -168,18 +168,18 @@ fn slow_application(instance: &Instance) -> Option<Cause> {
     let idle = value(instance, "consumer_poll_idle_ratio_avg").filter(|it| *it < IDLE_RATIO_MIN);
     let Some(pause_ms) = value(instance, "consumer_time_between_poll_max") else {
         // librdkafka returns one record from a poll, and its ratio is the mean of all polls. A burst of records makes it small.
-        let sentence = html! {
-            "The application may be slow: " (name(instance)) " seldom waits in " code { "poll" } ". "
-            span.muted { "With librdkafka, one that keeps up with bursts of records looks the same. The lag of its group tells." }
+        let sentence = sentence! {
+            "The application may be slow: " (name(instance)) " seldom waits in " [Code: "poll"] ". "
+            [Muted: "With librdkafka, one that keeps up with bursts of records looks the same. The lag of its group tells."]
         };
         return idle.map(|_| Cause::new(Level::Info, "May be slow", sentence));
     };
     let pause_ms = Some(pause_ms).filter(|it| BETWEEN_POLLS_MAX_MS < *it);
-    let sentence = html! {
+    let sentence = sentence! {
         "The application is slow, and not the cluster: " (name(instance))
-        @if let Some(idle) = idle { " spends " (percent(1.0 - idle)) " of its time outside of " code { "poll" } }
-        @if idle.and(pause_ms).is_some() { ", and" }
-        @if let Some(ms) = pause_ms { " takes up to " (duration(ms)) " between two polls" }
+        [if let Some(idle) = idle => " spends " (percent(1.0 - idle)) " of its time outside of " [Code: "poll"]]
+        [if idle.and(pause_ms).is_some() => ", and"]
+        [if let Some(ms) = pause_ms => " takes up to " (duration(ms)) " between two polls"]
         "."
     };
     idle.or(pause_ms).map(|_| Cause::new(Level::Warning, "Slow application", sentence))
@@ -190,8 +190,8 @@ fn value(instance: &Instance, name: &str) -> Option<f64> {
     instance.values.get(name).copied()
 }
 
-fn name(instance: &Instance) -> Html {
-    html! { "the instance " span.mono { (instance.id) } " at " (instance.host) }
+fn name(instance: &Instance) -> Sentence {
+    sentence! { "the instance " [Mono: (instance.id)] " at " (instance.host) }
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "a client's number may saturate")]

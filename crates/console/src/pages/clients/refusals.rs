@@ -20,7 +20,7 @@ use crate::{
         events::Kind,
         refusals::{Error, PAUSE_MAX_MS, RefusedRequest, Resource, Series, Severity},
     },
-    ui::{Level, Table, fmt, link},
+    ui::{Level, Sentence, Table, fmt, link},
 };
 
 /// A client that has got the same transient error for this long does not recover.
@@ -149,12 +149,12 @@ fn cause(series: &Series<RefusedRequest>, now: i64) -> Cause {
     } else {
         (Level::Info, EARLIER)
     };
-    let sentence = html! {
+    let sentence = sentence! {
         (sentence(&series.item)) " "
-        span.muted {
+        [Muted:
             "Last at " (fmt::time(series.last_ms)) "."
-            @if 1 < series.count { " " (count(series.count)) " times since " (fmt::time(series.first_ms)) "." }
-        }
+            [if 1 < series.count => " " (count(series.count)) " times since " (fmt::time(series.first_ms)) "."]
+        ]
     };
     Cause::new(level, label, sentence)
 }
@@ -199,47 +199,51 @@ fn label(refused: &RefusedRequest) -> (Level, &'static str) {
     }
 }
 
-fn sentence(refused: &RefusedRequest) -> Html {
+fn sentence(refused: &RefusedRequest) -> Sentence {
     let (request, error) = names(refused.error);
-    html! {
+    sentence! {
         (subject(&refused.client))
-        @if let Error::Registry(_) = refused.error { " was refused by the schema registry" } @else { " was refused at " (request) }
-        @if refused.resource != Resource::Unnamed { " for " (resource(&refused.resource)) }
+        [if matches!(refused.error, Error::Registry(_)) => { " was refused by the schema registry" } else { " was refused at " (request) }]
+        [if refused.resource != Resource::Unnamed => " for " (resource(&refused.resource))]
         ": " (error) "."
-        @if let Some((api_key, code)) = refused.error.api_and_code() { " " (explanation(api_key, code)) }
-        @if !refused.message.is_empty() { " " (refused.message.trim_end_matches('.')) "." }
-        @for (at, (key, value)) in refused.settings.iter().enumerate() {
-            @if at == 0 { " " } @else { ", and " }
-            code { (key) } " is " (value)
-        }
-        @if !refused.settings.is_empty() { "." }
+        [if let Some((api_key, code)) = refused.error.api_and_code() => " " (explanation(api_key, code))]
+        [if !refused.message.is_empty() => " " (refused.message.trim_end_matches('.')) "."]
+        [for (at, (key, value)) in refused.settings.iter().enumerate() =>
+            (if at == 0 { " " } else { ", and " })
+            [Code: (key)] " is " (value)
+        ]
+        [if !refused.settings.is_empty() => "."]
     }
 }
 
-fn explanation(api_key: ApiKey, code: ErrorCode) -> Html {
+fn explanation(api_key: ApiKey, code: ErrorCode) -> Sentence {
     use ErrorCode as E;
-    html! {
-        @match (api_key, code) {
-            (_, E::InconsistentGroupProtocol) => {
-                "The client has no assignor in common with the group's members, or the group is of another type."
-            }
-            (_, E::UnsupportedAssignor) => { "The brokers do not have this assignor." }
-            (_, E::InvalidSessionTimeout | E::InvalidTransactionTimeout) => { "The broker does not allow this timeout." }
-            (_, E::FencedInstanceId | E::UnreleasedInstanceId) => { "Another member has the same instance id." }
-            (_, E::ProducerFenced | E::InvalidProducerEpoch) => {
-                "Another producer has the same " code { "transactional.id" } ", or the transaction has exceeded "
-                code { "transaction.timeout.ms" } "."
-            }
-            (_, E::OffsetMetadataTooLarge) => { "The commit's metadata exceeds " code { "offset.metadata.max.bytes" } "." }
-            (_, E::GroupIdNotFound) => { "The group does not exist, or is of another type." }
-            (ApiKey::Fetch, E::OffsetOutOfRange) => {
-                "The log does not have the consumer's offset. The consumer continues as its " code { "auto.offset.reset" } " says."
-            }
-            (ApiKey::ConsumerGroupHeartbeat, E::UnsupportedVersion) => {
-                "The cluster does not offer " code { "group.protocol=consumer" } "."
-            }
-            _ => { (error::sentence(code).unwrap_or_default()) }
+    match (api_key, code) {
+        (_, E::InconsistentGroupProtocol) => sentence! {
+            "The client has no assignor in common with the group's members, or the group is of another type."
+        },
+        (_, E::UnsupportedAssignor) => sentence! { "The brokers do not have this assignor." },
+        (_, E::InvalidSessionTimeout | E::InvalidTransactionTimeout) => {
+            sentence! { "The broker does not allow this timeout." }
         }
+        (_, E::FencedInstanceId | E::UnreleasedInstanceId) => {
+            sentence! { "Another member has the same instance id." }
+        }
+        (_, E::ProducerFenced | E::InvalidProducerEpoch) => sentence! {
+            "Another producer has the same " [Code: "transactional.id"] ", or the transaction has exceeded "
+            [Code: "transaction.timeout.ms"] "."
+        },
+        (_, E::OffsetMetadataTooLarge) => {
+            sentence! { "The commit's metadata exceeds " [Code: "offset.metadata.max.bytes"] "." }
+        }
+        (_, E::GroupIdNotFound) => sentence! { "The group does not exist, or is of another type." },
+        (ApiKey::Fetch, E::OffsetOutOfRange) => sentence! {
+            "The log does not have the consumer's offset. The consumer continues as its " [Code: "auto.offset.reset"] " says."
+        },
+        (ApiKey::ConsumerGroupHeartbeat, E::UnsupportedVersion) => sentence! {
+            "The cluster does not offer " [Code: "group.protocol=consumer"] "."
+        },
+        _ => sentence! { (error::sentence(code).unwrap_or_default()) },
     }
 }
 
@@ -257,15 +261,15 @@ fn api_name(api_key: i16) -> String {
     ApiKey::try_from(api_key).map_or_else(|_| format!("API {api_key}"), |it| format!("{it:?}"))
 }
 
-fn resource(resource: &Resource) -> Html {
-    html! {
-        @match resource {
-            Resource::Unnamed => {}
-            Resource::Topic(name) => { "the topic " (link::topic(name)) }
-            Resource::Group(id) => { "the group " (link::group(id)) }
-            Resource::TransactionalId(id) => { "the transactional id " (link::transaction(id)) }
-            Resource::Subject(name) => { "the subject " (link::subject(name)) }
+fn resource(resource: &Resource) -> Sentence {
+    match resource {
+        Resource::Unnamed => Sentence::default(),
+        Resource::Topic(name) => sentence! { "the topic " (link::topic(name)) },
+        Resource::Group(id) => sentence! { "the group " (link::group(id)) },
+        Resource::TransactionalId(id) => {
+            sentence! { "the transactional id " (link::transaction(id)) }
         }
+        Resource::Subject(name) => sentence! { "the subject " (link::subject(name)) },
     }
 }
 
@@ -344,6 +348,6 @@ mod tests {
         };
         let causes = causes(&refusals, &[(1, event)], NOW);
         assert_eq!(causes.len(), 1);
-        assert!(causes[0].sentence.clone().into_string().contains("InvalidTimestamp"));
+        assert!(causes[0].sentence.to_text().contains("InvalidTimestamp"));
     }
 }

@@ -8,7 +8,6 @@ use std::{
 };
 
 use cluster::ClusterImage;
-use maud::{Html, html};
 use network::clock;
 use security::acl::Operation;
 
@@ -31,7 +30,7 @@ use crate::{
         refusals::{Error, Refusals},
         telemetry::{self, ByClient, INSTANCES_MAX, Summaries, Telemetry},
     },
-    ui::{Failure, Level, link},
+    ui::{Failure, Level, Sentence, link},
 };
 
 /// The label of the green verdict.
@@ -68,9 +67,9 @@ type Key = (String, String);
 #[derive(Default)]
 struct UnattributedTroubles {
     /// Failed authentications, by client id.
-    of_ids: BTreeMap<String, Html>,
+    of_ids: BTreeMap<String, Sentence>,
     /// The schema registry's refusals, by principal and host.
-    of_hosts: BTreeMap<(String, IpAddr), Html>,
+    of_hosts: BTreeMap<(String, IpAddr), Sentence>,
 }
 
 impl Survey {
@@ -169,7 +168,7 @@ impl Client {
             .filter(|it| now.saturating_sub(it.last_ms) < RECENT_MS)
             .max_by_key(|it| it.last_ms);
         let own = self.own_view.causes(throttling.is_some()).into_iter().map(|it| Cause {
-            sentence: html! { (link::client(&self.id, &self.principal)) ": " (it.sentence) },
+            sentence: sentence! { (link::client(&self.id, &self.principal)) ": " (it.sentence) },
             ..it
         });
         let mut causes = facts.causes(&self.events);
@@ -183,7 +182,7 @@ impl Client {
     fn verdict(&self, image: &ClusterImage, incomplete: &[i32]) -> Option<Cause> {
         let info = |label, sentence| Some(Cause::new(Level::Info, label, sentence));
         if !incomplete.is_empty() {
-            let sentence = html! {
+            let sentence = sentence! {
                 "What this client meets at " (nodes(incomplete)) " is not known, because a report is missing or incomplete."
             };
             return Some(Cause::new(Level::Unknown, "Not known", sentence));
@@ -192,7 +191,7 @@ impl Client {
             return None;
         }
         let Some((_, connection)) = self.connections.first() else {
-            let sentence = html! { "This client is not connected, and no broker refuses it." };
+            let sentence = sentence! { "This client is not connected, and no broker refuses it." };
             return info("Not connected", sentence);
         };
         let has_written = self.connections.iter().any(|(_, it)| !it.topics.is_empty());
@@ -202,16 +201,16 @@ impl Client {
             let addresses = endpoints
                 .filter(|it| it.name == connection.listener)
                 .map(|it| it.address().to_string());
-            let sentence = html! {
+            let sentence = sentence! {
                 "No broker refuses this client, but it requests only metadata. It is idle, or it cannot reach what the listener "
                 (connection.listener) " advertises: " (few(addresses.collect())) "."
             };
             return info("Only metadata", sentence);
         }
-        let sentence = html! {
+        let sentence = sentence! {
             "No broker refuses this client, apart from errors that clients recover from, and no quota throttles it. "
-            @if self.own_view.is_empty() { span.muted { "It pushes no metrics, so its own errors are not known." } }
-            @else { "Its own metrics show no trouble." }
+            [if self.own_view.is_empty() => { [Muted: "It pushes no metrics, so its own errors are not known."] }
+            else { "Its own metrics show no trouble." }]
         };
         Some(Cause::new(Level::Good, CONNECTED, sentence))
     }
@@ -248,7 +247,7 @@ impl UnattributedTroubles {
         let of_host = hosts.find_map(|host| self.of_hosts.get(&(client.principal.clone(), host)));
         let sentences = self.of_ids.get(&client.id).into_iter().chain(of_host);
         let causes = sentences.map(|sentence| {
-            let sentence = html! { (sentence) " That may be this client." };
+            let sentence = sentence! { (*sentence) " That may be this client." };
             Cause::new(Level::Info, "May be refused", sentence)
         });
         causes.collect()

@@ -2,7 +2,7 @@
 
 use axum::response::{IntoResponse, Redirect, Response};
 use futures_util::future::join3;
-use maud::{Html, html};
+use maud::{Html, ToHtml, html};
 
 use super::{
     coordinator_of,
@@ -128,7 +128,7 @@ fn offset_cell(partition: &Partition) -> Html {
     let at = &partition.commit.position;
     match partition.log.map(|log| log.next) {
         Some(Next::Record { offset, .. }) if offset == at.offset => {
-            link::record(&at.topic, at.partition, offset)
+            link::record(&at.topic, at.partition, offset).to_html()
         }
         _ => known(partition.is_committed().then_some(at.offset)),
     }

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::ClusterImage;
+use maud::html;
 use network::clock;
 
 use super::{
@@ -83,12 +84,9 @@ impl Examination {
                 ("to", "offset"),
                 ("value", &next),
             ];
-            ui::action(
-                cx,
-                "Skip this record",
-                "reset-offsets",
-                &[&group.params()[..], &place].concat(),
-            )
+            let params = [&group.params()[..], &place].concat();
+            let button = ui::action(cx, "Skip this record", "reset-offsets", &params);
+            ui::page_only(html! { .remedies { (button) } })
         };
         then(&Facts {
             now: clock::now(),

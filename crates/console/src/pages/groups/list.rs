@@ -33,7 +33,7 @@ use crate::{
             SHARE, Summary,
         },
     },
-    ui::{self, Finding, Level, Table, fmt, link},
+    ui::{self, Finding, Level, Sentence, Table, fmt, link},
 };
 
 /// The most partitions of queues whose first record is read.
@@ -216,21 +216,19 @@ impl Listing {
             for it in
                 row.verdicts.iter().flatten().filter(|it| it.needs_attention() && is_wanted(it))
             {
-                findings.push(finding(
-                    it.finding.level,
-                    html! { (row.link()) ": " (it.finding.sentence) },
-                ));
+                let sentence = sentence! { (row.link()) ": " (it.finding.sentence) };
+                findings.push(finding(it.finding.level, sentence));
             }
         }
         let mut findings = verdicts::headlines(findings, list);
         if 0 < unchecked {
-            findings.push(finding(Level::Unknown, html! {
+            findings.push(finding(Level::Unknown, sentence! {
                 "The state of " (counted(unchecked, "group", "groups")) " with members or a lag is not known: there are too many to check, "
                 "or the coordinator has not reported. A group's page checks it."
             }));
         }
         if self.is_partial {
-            findings.push(finding(Level::Unknown, html! {
+            findings.push(finding(Level::Unknown, sentence! {
                 "Some groups are missing: a coordinator is loading them, or has more than a list can hold, or runs Apache Kafka and has groups of other kinds."
             }));
         }
@@ -287,7 +285,7 @@ impl Row {
         self.group.topics.iter().map(|(_, lag)| *lag).reduce(i64::saturating_add)
     }
 
-    pub(in crate::pages) fn link(&self) -> Html {
+    pub(in crate::pages) fn link(&self) -> Sentence {
         if self.group.kind == SHARE {
             link::queue(&self.group.id)
         } else {
@@ -317,7 +315,7 @@ impl Row {
         }
     }
 
-    pub(in crate::pages) fn topics_cell(&self) -> Html {
+    pub(in crate::pages) fn topics_cell(&self) -> Sentence {
         topic_links(self.group.topics.iter().map(|(topic, _)| topic.as_str()))
     }
 

@@ -14,7 +14,7 @@ use crate::{
         events::Events,
         groups::{self, Rebalance},
     },
-    ui::{self, Level, Table, fmt, link},
+    ui::{self, Level, Sentence, Table, fmt, link},
 };
 
 /// A member counts as throttled for so long after a quota has delayed its Fetch. A delay may last many seconds.
@@ -76,22 +76,22 @@ pub(in crate::pages) fn with_connections(
 
 impl Member {
     /// Its client id, as a link if the client has a page.
-    pub(super) fn client(&self) -> Html {
+    pub(super) fn client(&self) -> Sentence {
         match &self.principal {
             Some(principal) => link::client(&self.facts.client_id, principal),
-            None => html! { (self.facts.client_id) },
+            None => sentence! { (self.facts.client_id) },
         }
     }
 
     /// Reads `billing-1 at 10.0.0.7`.
-    pub(super) fn name(&self) -> Html {
-        html! { (self.client()) " at " (self.facts.host) }
+    pub(super) fn name(&self) -> Sentence {
+        sentence! { (self.client()) " at " (self.facts.host) }
     }
 
     fn assignment(&self) -> Html {
         let topics = self.facts.assignment.iter();
         let topics = topics
-            .map(|(topic, indexes)| html! { (link::topic(topic)) " (" (ranges(indexes)) ")" });
+            .map(|(topic, indexes)| sentence! { (link::topic(topic)) " (" (ranges(indexes)) ")" });
         known((0 < topics.len()).then(|| some_of(topics, 5)))
     }
 }
@@ -141,13 +141,13 @@ pub(in crate::pages) fn rebalances_card(cx: &Cx, rebalances: Option<&[Rebalance]
 }
 
 /// Reads `0–3, 7`.
-fn ranges(indexes: &[i32]) -> Html {
+fn ranges(indexes: &[i32]) -> Sentence {
     let mut indexes = indexes.to_vec();
     indexes.sort_unstable();
     let runs: Vec<&[i32]> = indexes.chunk_by(|a, b| a.checked_add(1) == Some(*b)).collect();
     let runs = runs.into_iter().map(|run| match run {
-        [first, .., last] => html! { (first) "–" (last) },
-        _ => known(run.first()),
+        [first, .., last] => sentence! { (first) "–" (last) },
+        _ => sentence! { (run[0]) },
     });
     some_of(runs, RANGES_MAX)
 }

@@ -8,8 +8,6 @@ mod loss;
 #[cfg(test)]
 mod tests;
 
-use maud::{Html, html};
-
 use super::{
     list::{age_ms, records_of},
     members::Member,
@@ -22,7 +20,7 @@ use crate::{
         words::finding,
     },
     reports::groups::{Commit, Departure, Log, Next, Position, Rates, Rebalance, Restart, Skip},
-    ui::{Finding, Level, fmt, link},
+    ui::{Finding, Level, Sentence, fmt, link},
 };
 
 /// Twice the default of `auto.commit.interval.ms`.
@@ -57,7 +55,7 @@ pub(super) struct Facts<'a> {
     pub(super) skips: &'a [Skip],
     pub(super) open: &'a OpenTransactions,
     /// The button that moves the group past a record.
-    pub(super) skip: &'a (dyn Fn(&Position) -> Html + Sync),
+    pub(super) skip: &'a (dyn Fn(&Position) -> Sentence + Sync),
 }
 
 /// A partition of a topic that the members read, or one with a committed offset.
@@ -143,7 +141,7 @@ impl Partition {
         age_ms(self.log.as_ref().filter(|_| self.is_committed()), now)
     }
 
-    pub(super) fn link(&self) -> Html {
+    pub(super) fn link(&self) -> Sentence {
         link::partition(&self.commit.position.topic, self.commit.position.partition)
     }
 
@@ -169,9 +167,9 @@ impl Partition {
     }
 
     /// Reads `record 7 of orders-0`.
-    fn record(&self, offset: i64) -> Html {
+    fn record(&self, offset: i64) -> Sentence {
         let at = &self.commit.position;
-        html! { "record " (link::record(&at.topic, at.partition, offset)) " of " (self.link()) }
+        sentence! { "record " (link::record(&at.topic, at.partition, offset)) " of " (self.link()) }
     }
 
     /// The records that the group has yet to read. Without a commit, that may be all of them.
@@ -199,14 +197,8 @@ impl Facts<'_> {
     fn without_leader(&self) -> Option<Finding> {
         let offline: Vec<_> = self.partitions.iter().filter(|it| it.leader < 0).collect();
         let verb = if offline.len() == 1 { "has" } else { "have" };
-        (!offline.is_empty()).then(|| {
-            finding(
-                Level::Critical,
-                html! {
-                    "The group cannot read " (links(&offline)) ", which " (verb) " no leader."
-                },
-            )
-        })
+        let sentence = sentence! { "The group cannot read " (links(&offline)) ", which " (verb) " no leader." };
+        (!offline.is_empty()).then(|| finding(Level::Critical, sentence))
     }
 
     fn behind_transaction(&self) -> Option<Finding> {
@@ -221,19 +213,17 @@ impl Facts<'_> {
         // Transactions that end within seconds are how such a producer works.
         let held: Vec<_> = held.filter(|(.., open_ms)| PAUSE_MS <= *open_ms).collect();
         let (partition, transaction, open_ms) = held.iter().max_by_key(|(.., open_ms)| *open_ms)?;
-        Some(finding(
-            Level::Warning,
-            html! {
-                "The group waits for "
-                @match transaction {
-                    Some(it) => { "the open transaction " (link::transaction(&it.id)) ", which began " (fmt::duration(*open_ms)) " ago" },
-                    None => { "an " a href="/transactions" { "open transaction" } },
-                }
-                ": it has reached the last stable offset of " (partition.link())
-                @if 1 < held.len() { " and of " (held.len() - 1) " more" }
-                ", which a read_committed consumer cannot pass."
-            },
-        ))
+        let sentence = sentence! {
+            "The group waits for "
+            (match transaction {
+                Some(it) => sentence! { "the open transaction " (link::transaction(&it.id)) ", which began " (fmt::duration(*open_ms)) " ago" },
+                None => sentence! { "an " [Link("/transactions"): "open transaction"] },
+            })
+            ": it has reached the last stable offset of " (partition.link())
+            [if 1 < held.len() => " and of " (held.len() - 1) " more"]
+            ", which a read_committed consumer cannot pass."
+        };
+        Some(finding(Level::Warning, sentence))
     }
 
     fn without_members(&self) -> Option<Finding> {
@@ -250,16 +240,14 @@ impl Facts<'_> {
         } else {
             Level::Info
         };
-        Some(finding(
-            level,
-            html! {
-                "The group has no members"
-                @if 0 < lag { ", and is " (records(lag)) " behind" }
-                @if let Some(ms) = silent_ms { "; its last commit was " (fmt::duration(ms)) " ago" }
-                @if is_moving { ", so its consumers have just left or assign partitions to themselves" }
-                "."
-            },
-        ))
+        let sentence = sentence! {
+            "The group has no members"
+            [if 0 < lag => ", and is " (records(lag)) " behind"]
+            [if let Some(ms) = silent_ms => "; its last commit was " (fmt::duration(ms)) " ago"]
+            [if is_moving => ", so its consumers have just left or assign partitions to themselves"]
+            "."
+        };
+        Some(finding(level, sentence))
     }
 
     fn rebalancing(&self) -> Option<Finding> {
@@ -267,23 +255,21 @@ impl Facts<'_> {
             return None;
         }
         if self.state == "NotReady" {
-            let sentence = html! { "The group has no tasks to assign: a topic of its topology is missing, or has the wrong number of partitions." };
+            let sentence = sentence! { "The group has no tasks to assign: a topic of its topology is missing, or has the wrong number of partitions." };
             return Some(finding(Level::Warning, sentence));
         }
         let awaited: Vec<_> = self.members.iter().filter(|it| it.facts.is_awaited).collect();
-        Some(finding(
-            Level::Warning,
-            html! {
-                "The group is rebalancing"
-                @if !awaited.is_empty() { ", and waits for " (names(&awaited)) }
-                @if let Some(it) = self.rebalances.first() {
-                    "; it began at " (fmt::time(it.time_ms))
-                    @if !it.member.is_empty() { " because of " (it.member) }
-                    " (" (it.cause) ")"
-                }
-                "."
-            },
-        ))
+        let sentence = sentence! {
+            "The group is rebalancing"
+            [if !awaited.is_empty() => ", and waits for " (names(&awaited))]
+            [if let Some(it) = self.rebalances.first() =>
+                "; it began at " (fmt::time(it.time_ms))
+                [if !it.member.is_empty() => " because of " (it.member)]
+                " (" (it.cause) ")"
+            ]
+            "."
+        };
+        Some(finding(Level::Warning, sentence))
     }
 
     /// Members that join a new group one by one also start at the same offset, but they commit soon after.
@@ -304,23 +290,22 @@ impl Facts<'_> {
         let at = Position { offset: partition.next_offset()?, ..restart.position.clone() };
         let others: Vec<_> =
             looping.iter().map(|it| it.0).filter(|it| !std::ptr::eq(*it, *partition)).collect();
-        Some(finding(
-            if partition.is_committed() { Level::Critical } else { Level::Warning },
-            html! {
-                "Consumers have started " (restart.count) " times at " (partition.record(at.offset)) " and never got past it, last at "
-                (fmt::time(restart.last_ms)) ". If they fail on this record, stop them and skip it. "
-                span.muted {
-                    "A consumer commits whole batches, so the record that it fails on may be a later one"
-                    @if !others.is_empty() { ", or the first unread one of " (links(&others)) }
-                    "."
-                    @if !partition.is_committed() {
-                        " The group has no offset there. Consumers that begin at the end, by " code { "auto.offset.reset=latest" }
-                        ", look the same, and would read the whole partition after a skip."
-                    }
-                }
-                .remedies { ((self.skip)(&at)) }
-            },
-        ))
+        let sentence = sentence! {
+            "Consumers have started " (restart.count) " times at " (partition.record(at.offset)) " and never got past it, last at "
+            (fmt::time(restart.last_ms)) ". If they fail on this record, stop them and skip it. "
+            [Muted:
+                "A consumer commits whole batches, so the record that it fails on may be a later one"
+                [if !others.is_empty() => ", or the first unread one of " (links(&others))]
+                "."
+                [if !partition.is_committed() =>
+                    " The group has no offset there. Consumers that begin at the end, by " [Code: "auto.offset.reset=latest"]
+                    ", look the same, and would read the whole partition after a skip."
+                ]
+            ]
+            ((self.skip)(&at))
+        };
+        let level = if partition.is_committed() { Level::Critical } else { Level::Warning };
+        Some(finding(level, sentence))
     }
 
     /// A member that drops out loses its work since the last commit. A slow one may never get to commit.
@@ -342,18 +327,18 @@ impl Facts<'_> {
         let dropouts = self.rebalances.iter().filter(is_dropout);
         let last = dropouts.clone().next().filter(|it| self.now - it.time_ms < DROPOUTS_MS)?;
         let count: u64 = dropouts.filter(|it| it.member == last.member).map(|it| it.count).sum();
-        (DROPOUTS_MIN <= count).then(|| finding(Level::Warning, html! {
+        (DROPOUTS_MIN <= count).then(|| finding(Level::Warning, sentence! {
             "Members keep dropping out of the group: "
-            @if last.member.is_empty() { "they have" } @else { (last.member) " has" }
+            [if last.member.is_empty() => { "they have" } else { (last.member) " has" }]
             " done so " (count) " times, last at " (fmt::time(last.time_ms)) " (" (last.cause) "). "
-            span.muted { "A member drops out when it crashes, or takes longer than " code { "max.poll.interval.ms" } " between two polls." }
+            [Muted: "A member drops out when it crashes, or takes longer than " [Code: "max.poll.interval.ms"] " between two polls."]
         }))
     }
 
     fn throttled(&self) -> Option<Finding> {
         let throttled: Vec<_> = self.members.iter().filter(|it| it.is_throttled).collect();
-        (!throttled.is_empty() && 0 < self.lag()).then(|| finding(Level::Warning, html! {
-            "The group is throttled: a " a href="/access/quotas" { "quota" } " delays the fetches of " (names(&throttled))
+        (!throttled.is_empty() && 0 < self.lag()).then(|| finding(Level::Warning, sentence! {
+            "The group is throttled: a " [Link("/access/quotas"): "quota"] " delays the fetches of " (names(&throttled))
             ", and it is " (records(self.lag())) " behind."
         }))
     }
@@ -366,23 +351,21 @@ impl Facts<'_> {
         let offset = partition.next_offset()?;
         let standing_ms = partition.commit.standing_ms;
         let owner = partition.owner.and_then(|owner| self.members.get(owner));
-        Some(finding(
-            Level::Critical,
-            html! {
-                "The group is stuck on " (partition.record(offset)) ": "
-                @match owner { Some(owner) => (owner.name()), None => "it" }
-                " has not committed this record for at least " (fmt::duration(standing_ms))
-                @if 1 < standing.len() { ", and " (standing.len()) " partitions stand still in all" }
-                ". "
-                span.muted {
-                    "A consumer commits whole batches, so the record that it fails on may be a later one."
-                    @if self.rates.is_some_and(|it| 0.0 < it.consumed) {
-                        " The group has lately committed other records, so it may only be too slow to get to this one."
-                    }
-                    @if standing_ms < 6 * PAUSE_MS && self.usual_standing_ms == 0 { " A healthy consumer that commits only once a minute would look the same so far." }
-                }
-            },
-        ))
+        let sentence = sentence! {
+            "The group is stuck on " (partition.record(offset)) ": "
+            (match owner { Some(owner) => sentence! { (owner.name()) }, None => sentence! { "it" } })
+            " has not committed this record for at least " (fmt::duration(standing_ms))
+            [if 1 < standing.len() => ", and " (standing.len()) " partitions stand still in all"]
+            ". "
+            [Muted:
+                "A consumer commits whole batches, so the record that it fails on may be a later one."
+                [if self.rates.is_some_and(|it| 0.0 < it.consumed) =>
+                    " The group has lately committed other records, so it may only be too slow to get to this one."
+                ]
+                [if standing_ms < 6 * PAUSE_MS && self.usual_standing_ms == 0 => " A healthy consumer that commits only once a minute would look the same so far."]
+            ]
+        };
+        Some(finding(Level::Critical, sentence))
     }
 
     /// A broker cannot tell a consumer that is stuck on its first record from one that began at the end and has got nothing since. So
@@ -404,27 +387,25 @@ impl Facts<'_> {
         let owner = self.members.get(partition.owner?)?;
         let first = partition.record(partition.next_offset()?);
         let is_overdue = has_arrivals(partition) && assigned_ms <= recent_ms;
-        Some(finding(
-            if is_overdue { Level::Warning } else { Level::Info },
-            html! {
-                "The group has never committed in " (partition.link()) ", which has " (records(count))
-                @if 1 < waiting.len() { ", nor in " (waiting.len() - 1) " more with records" }
-                ". " (owner.name())
-                @if has_arrivals(partition) {
-                    " may be stuck on " (first) ". "
-                    span.muted { "A consumer that has just got its first record looks the same. So does one that does not commit." }
-                } @else {
-                    " may have begun at the end, by " code { "auto.offset.reset=latest" } ", and have nothing to commit yet. "
-                    span.muted { "A consumer that does not get past " (first) " looks the same." }
-                }
-            },
-        ))
+        let sentence = sentence! {
+            "The group has never committed in " (partition.link()) ", which has " (records(count))
+            [if 1 < waiting.len() => ", nor in " (waiting.len() - 1) " more with records"]
+            ". " (owner.name())
+            [if has_arrivals(partition) => {
+                " may be stuck on " (first) ". "
+                [Muted: "A consumer that has just got its first record looks the same. So does one that does not commit."]
+            } else {
+                " may have begun at the end, by " [Code: "auto.offset.reset=latest"] ", and have nothing to commit yet. "
+                [Muted: "A consumer that does not get past " (first) " looks the same."]
+            }]
+        };
+        Some(finding(if is_overdue { Level::Warning } else { Level::Info }, sentence))
     }
 
     fn unreported(&self) -> Option<Finding> {
         let unknown = self.partitions.iter().filter(|it| 0 <= it.leader && it.log.is_none());
         let unknown: Vec<_> = unknown.collect();
-        let sentence = html! { "The lag in " (links(&unknown)) " is not known, because the leader has not reported." };
+        let sentence = sentence! { "The lag in " (links(&unknown)) " is not known, because the leader has not reported." };
         (!unknown.is_empty()).then(|| finding(Level::Unknown, sentence))
     }
 
@@ -432,23 +413,22 @@ impl Facts<'_> {
     fn progress(&self) -> Verdict {
         let lag = self.lag();
         let (produced, consumed) = self.rates.map_or((0.0, 0.0), |it| (it.produced, it.consumed));
-        let speeds =
-            html! { "it commits " (fmt::rate(consumed)) " while " (fmt::rate(produced)) " arrive" };
+        let speeds = sentence! { "it commits " (fmt::rate(consumed)) " while " (fmt::rate(produced)) " arrive" };
         let not_behind = "The group is not behind: each partition of its topics has a member, and ";
         let (label, level, sentence) = match self.catch_up_ms() {
             // Such a member requests no metadata of a missing topic, so no refusal shows it. A classic group may be no consumer at all.
             _ if self.partitions.is_empty() && self.kind == "consumer" && !self.has_assignment => (
                 "no partitions",
                 Level::Warning,
-                html! {
+                sentence! {
                     "No member is assigned a partition. Compare the names and patterns that the members "
-                    "subscribe to with the " a href="/topics" { "topics" } "."
+                    "subscribe to with the " [Link("/topics"): "topics"] "."
                 },
             ),
             _ if self.partitions.is_empty() => (
                 "no partitions",
                 Level::Info,
-                html! {
+                sentence! {
                     "No member is assigned a partition of a topic that you may see. If the group should read, the topics that its members "
                     "subscribe to may not exist. Their clients' pages name a missing topic."
                 },
@@ -456,30 +436,30 @@ impl Facts<'_> {
             Some(ms) => (
                 "catching up",
                 Level::Info,
-                html! { "The group is catching up: " (speeds) ", so its lag of " (records(lag)) " is gone in about " (fmt::duration(ms)) "." },
+                sentence! { "The group is catching up: " (speeds) ", so its lag of " (records(lag)) " is gone in about " (fmt::duration(ms)) "." },
             ),
             None if self.is_trailing() && 0.0 < consumed => (
                 "too slow",
                 Level::Warning,
-                html! { "The group is too slow: " (speeds) ", and it is " (records(lag)) " behind." },
+                sentence! { "The group is too slow: " (speeds) ", and it is " (records(lag)) " behind." },
             ),
             None if lag == 0 => {
-                ("not behind", Level::Good, html! { (not_behind) "no record waits." })
+                ("not behind", Level::Good, sentence! { (not_behind) "no record waits." })
             }
             None if lag as f64 <= consumed * self.pause_max_ms() as f64 / 1000.0 => (
                 "not behind",
                 Level::Good,
-                html! { (not_behind) "its lag of " (records(lag)) " is what arrives between two commits." },
+                sentence! { (not_behind) "its lag of " (records(lag)) " is what arrives between two commits." },
             ),
             None if self.rates.is_none() => (
                 "not known",
                 Level::Unknown,
-                html! { "The group has a lag of " (records(lag)) ". Its rates are not known, so it may only be between two commits." },
+                sentence! { "The group has a lag of " (records(lag)) ". Its rates are not known, so it may only be between two commits." },
             ),
             None => (
                 "lag",
                 Level::Info,
-                html! { "The group has a lag of " (records(lag)) ", and may only be between two commits." },
+                sentence! { "The group has a lag of " (records(lag)) ", and may only be between two commits." },
             ),
         };
         Verdict::new(label, finding(level, sentence))
@@ -520,10 +500,10 @@ fn time_ms(amount: f64, per_second: f64) -> Option<i64> {
     (0.0 < per_second).then(|| (amount / per_second * 1000.0) as i64)
 }
 
-fn links(partitions: &[&Partition]) -> Html {
+fn links(partitions: &[&Partition]) -> Sentence {
     some_of(partitions.iter().map(|it| it.link()), NAMED)
 }
 
-fn names(members: &[&Member]) -> Html {
+fn names(members: &[&Member]) -> Sentence {
     some_of(members.iter().map(|it| it.name()), NAMED)
 }

@@ -60,14 +60,15 @@ pub(in crate::pages) fn change(broker: &BrokerStatus, cell: impl Fn(&Load) -> St
 }
 
 fn findings(status: &Status) -> Vec<ui::Finding> {
-    let mode = html! { " The mode is " code { (status.mode()) } "." };
+    let mode = sentence! { " The mode is " [Code: (status.mode())] "." };
     let summary = match status.remaining_count() {
-        0 => html! { "No move is in progress or planned." (mode) },
-        _ => html! { "Left: " (remaining(status)) "." (mode) },
+        0 => sentence! { "No move is in progress or planned." (mode) },
+        _ => sentence! { "Left: " (remaining(status)) "." (mode) },
     };
-    let factors = status.factors.iter().take(10).map(|(topic, factor)| html! { (link::topic(topic)) " is getting the replication factor " (factor) "." });
+    let factors = status.factors.iter().take(10).map(|(topic, factor)| sentence! { (link::topic(topic)) " is getting the replication factor " (factor) "." });
     let notes = [summary].into_iter().chain(factors).map(|it| finding(Level::Info, it));
-    notes.chain(status.obstacles.iter().map(|it| finding(Level::Warning, html! { (it) }))).collect()
+    let obstacles = status.obstacles.iter().map(|it| finding(Level::Warning, sentence! { (it) }));
+    notes.chain(obstacles).collect()
 }
 
 fn brokers(cx: &Cx, status: &Status) -> Html {

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use config::TopicSettings;
-use maud::{Html, html};
+use maud::{Html, ToHtml, html};
 
 use super::survey::Broker;
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
     pages::{
         topics::{health::config_of, is_internal},
         verdicts::Verdict,
-        words::{count, finding, key, known, list, node},
+        words::{finding, first_of, key, known, node},
     },
     reports::{
         connections::Connection,
@@ -19,7 +19,7 @@ use crate::{
         status::Directory,
         topics::{Cause, Obstacle, TopicUsage},
     },
-    ui::{self, Finding, Level, Table, fmt, link},
+    ui::{self, Finding, Level, Sentence, Table, fmt, link},
 };
 
 const HOUR_MS: i64 = 3_600_000;
@@ -56,12 +56,12 @@ impl<'a> Disk<'a> {
         let id = self.node;
         let path = &self.directory.path;
         let Some(space) = self.directory.space else {
-            let sentence = html! { (node(id)) " has a log directory that has failed: " code { (path) } ". Its replicas are offline until the node restarts." };
+            let sentence = sentence! { (node(id)) " has a log directory that has failed: " [Code: (path)] ". Its replicas are offline until the node restarts." };
             return Some(finding(Level::Critical, sentence));
         };
         if self.is_full {
-            let sentence = html! {
-                (node(id)) " refuses producers in " code { (path) } ", which has only " (fmt::bytes(space.usable_bytes)) " of "
+            let sentence = sentence! {
+                (node(id)) " refuses producers in " [Code: (path)] ", which has only " (fmt::bytes(space.usable_bytes)) " of "
                 (fmt::bytes(space.total_bytes)) " free. Delete a topic, shorten a retention or enlarge the disk. Writes then resume by themselves."
             };
             return Some(finding(Level::Critical, sentence));
@@ -73,12 +73,12 @@ impl<'a> Disk<'a> {
             (Some(_), _) | (_, 0.9..) => Level::Warning,
             _ => return None,
         };
-        let sentence = html! {
-            (node(id)) " has " (fmt::bytes(space.usable_bytes)) " of " (fmt::bytes(space.total_bytes)) " free for " code { (path) } "."
-            @if let Some((trend, left_ms)) = forecast {
+        let sentence = sentence! {
+            (node(id)) " has " (fmt::bytes(space.usable_bytes)) " of " (fmt::bytes(space.total_bytes)) " free for " [Code: (path)] "."
+            [if let Some((trend, left_ms)) = forecast =>
                 " The disk is full in " (roughly(left_ms)) " if it keeps the growth of the last "
                 (fmt::duration(trend.over_ms)) ", " (fmt::byte_rate(trend.per_second)) "."
-            }
+            ]
         };
         Some(finding(level, sentence))
     }
@@ -149,7 +149,10 @@ pub(super) fn topics(cx: &Cx, usages: &[TopicUsage], connections: &[Connection])
             let is_visible = access.sees_configs(&it.name);
             known(is_visible.then(|| retention(&config_of(&image, &config, &it.name))))
         })
-        .column("Producers", |it| producers(&it.name, connections))
+        .column("Producers", |it| match &writers(&it.name, connections)[..] {
+            [] => html! { a.muted href=(ui::url("/topic/producers", &[("name", &it.name)])) { "none at this node" } },
+            writers => producers(writers).to_html(),
+        })
         .empty(html! { p.muted { "No topic that you may see has records on this node." } })
         .render()
 }
@@ -178,31 +181,31 @@ pub(crate) fn explain(
     let partition = link::partition(topic, index);
     let settings = ui::url("/topic/settings", &[("name", topic)]);
     let sentence = match obstacle.cause {
-        Cause::UnlimitedRetention => html! {
-            (link::topic(topic)) " has unlimited retention: its " a href=(settings) { "settings" } " free nothing by age or by size."
+        Cause::UnlimitedRetention => sentence! {
+            (link::topic(topic)) " has unlimited retention: its " [Link(settings): "settings"] " free nothing by age or by size."
         },
-        Cause::ActiveSegment { segment_bytes } => html! {
+        Cause::ActiveSegment { segment_bytes } => sentence! {
             (partition) " has only its active segment, which may grow to " (fmt::bytes(segment_bytes.into()))
             ". Retention frees only whole segments, and compaction only closed ones. A smaller "
-            a href=(settings) { "segment.bytes or segment.ms" } " frees space sooner."
+            [Link(settings): "segment.bytes or segment.ms"] " frees space sooner."
         },
-        Cause::FutureTimestamp { timestamp } => html! {
+        Cause::FutureTimestamp { timestamp } => sentence! {
             (partition) " has a timestamp in the future, " (fmt::time(timestamp))
             ", in its oldest segment. retention.ms counts from then, and frees no later segment before that one."
         },
-        Cause::Uncleanable => html! {
+        Cause::Uncleanable => sentence! {
             (partition) " is uncleanable on node " (link::node(id)) ": compaction has given up on it. The node's log says why."
         },
-        Cause::CleanerStopped => html! {
+        Cause::CleanerStopped => sentence! {
             (link::topic(topic)) " is not compacted on node " (link::node(id)) ", whose log cleaner is off or has stopped."
         },
-        Cause::OpenTransaction { first_offset } => html! {
-            (partition) " has an " a href="/transactions" { "open transaction" } " from offset " (link::record(topic, index, first_offset))
+        Cause::OpenTransaction { first_offset } => sentence! {
+            (partition) " has an " [Link("/transactions"): "open transaction"] " from offset " (link::record(topic, index, first_offset))
             ". No later record is compacted or copied to remote storage until it ends."
         },
-        Cause::LateCopies { bytes, since } => html! {
+        Cause::LateCopies { bytes, since } => sentence! {
             (partition) " has " (fmt::bytes(bytes)) " that wait for their copy to "
-            a href=(ui::url("/topic/tiered", &[("name", topic)])) { "remote storage" } " since " (fmt::time(since))
+            [Link(ui::url("/topic/tiered", &[("name", topic)])): "remote storage"] " since " (fmt::time(since))
             ". Only copied segments leave the disk."
         },
     };
@@ -216,8 +219,8 @@ pub(super) fn other_files(id: i32, broker: &Broker) -> Option<Finding> {
         Disk::all(id, broker).filter(|it| it.left_ms().is_some_and(|ms| ms < 24 * HOUR_MS));
     let mut growths = filling.filter_map(|it| Some((it.directory, it.trend?.per_second)));
     let (directory, growth) = growths.find(|(_, growth)| 10.0 * logs < *growth)?;
-    let sentence = html! {
-        "The file system of " code { (directory.path) } " grows by " (fmt::byte_rate(growth)) ", and all logs of this node by only "
+    let sentence = sentence! {
+        "The file system of " [Code: (directory.path)] " grows by " (fmt::byte_rate(growth)) ", and all logs of this node by only "
         (fmt::byte_rate(logs)) ". The rest is in other files, which include deleted segments until file.delete.delay.ms has passed."
     };
     Some(finding(Level::Info, sentence))
@@ -227,10 +230,11 @@ pub(super) fn other_files(id: i32, broker: &Broker) -> Option<Finding> {
 pub(super) fn fastest(usages: &[TopicUsage], connections: &[Connection]) -> Option<Finding> {
     let usage = usages.first()?;
     let growth = usage.growth.filter(|it| 0.0 < it.per_second)?;
-    let sentence = html! {
+    let writers = writers(&usage.name, connections);
+    let sentence = sentence! {
         (link::topic(&usage.name)) " grows fastest, by " (fmt::byte_rate(growth.per_second)) " in the last "
         (fmt::duration(growth.over_ms)) ", and has " (fmt::bytes(usage.size_bytes)) " here."
-        @if !writers(&usage.name, connections).is_empty() { " It is written by " (producers(&usage.name, connections)) "." }
+        [if !writers.is_empty() => " It is written by " (producers(&writers)) "."]
     };
     Some(finding(Level::Info, sentence))
 }
@@ -257,14 +261,9 @@ pub(crate) fn retention(config: &TopicSettings) -> String {
     }
 }
 
-fn producers(topic: &str, connections: &[Connection]) -> Html {
-    let writers = writers(topic, connections);
+fn producers(writers: &[(&str, &str)]) -> Sentence {
     let named = writers.iter().take(PRODUCERS_MAX);
-    html! {
-        (list(named.map(|(id, principal)| link::client(id, principal))))
-        @if PRODUCERS_MAX < writers.len() { " and " (count(writers.len() - PRODUCERS_MAX)) " more" }
-        @if writers.is_empty() { a.muted href=(ui::url("/topic/producers", &[("name", topic)])) { "none at this node" } }
-    }
+    first_of(named.map(|(id, principal)| link::client(id, principal)), writers.len())
 }
 
 /// The client ids and principals that write to a topic, the connection with the most bytes first.

@@ -1,7 +1,5 @@
 //! The verdicts on nodes and on the controller quorum (pure). They follow the alerts of `docs/alerts.md`.
 
-use maud::html;
-
 use super::{
     disk::Disk,
     scrub,
@@ -16,7 +14,7 @@ use crate::{
         history::{REFUSED_CONNECTIONS, STEP_MS},
         status::NodeStatus,
     },
-    ui::{self, Finding, Level, fmt},
+    ui::{self, Finding, Level, Sentence, fmt},
 };
 
 const CERTIFICATE_NOTICE_MS: i64 = 7 * 86_400_000;
@@ -42,15 +40,15 @@ pub(super) fn of_node(survey: &Survey, id: i32) -> Vec<Finding> {
     let mut findings = Vec::from_iter(absence.or_else(|| of_voter(survey, id)));
     if let Some(broker) = broker {
         findings.extend(last_words(id, broker, survey.now));
-        let warning = |why| finding(Level::Warning, html! { (node(id)) " warns that " (why) "." });
+        let warning =
+            |why| finding(Level::Warning, sentence! { (node(id)) " warns that " (why) "." });
         findings.extend(broker.address_warnings.iter().map(warning));
         findings.extend(broker.hung_directories.iter().map(|path| hang(id, path)));
         findings.extend(broker.scrubs.iter().filter_map(|it| scrub::finding_of(id, it)));
         findings.extend(Disk::all(id, broker).filter_map(|disk| disk.finding()));
         if let Some(status) = &broker.status {
             if broker.lacks_directories && !broker.is_kafka() {
-                let sentence =
-                    html! { (node(id)) " has not reported whether a directory is full or hangs." };
+                let sentence = sentence! { (node(id)) " has not reported whether a directory is full or hangs." };
                 findings.push(finding(Level::Unknown, sentence));
             }
             findings.extend(refused_connections(id, broker));
@@ -63,7 +61,7 @@ pub(super) fn of_node(survey: &Survey, id: i32) -> Vec<Finding> {
 
 /// `ids` are the brokers that run Apache Kafka.
 pub(crate) fn of_kafka(ids: &[i32]) -> Option<Finding> {
-    let sentence = html! {
+    let sentence = sentence! {
         "Apache Kafka runs on " (nodes(ids)) ". The console reads records, consumer groups and disks there. "
         "The charts, the events and the clients are only those of sordini's brokers."
     };
@@ -73,20 +71,20 @@ pub(crate) fn of_kafka(ids: &[i32]) -> Option<Finding> {
 pub(super) fn of_quorum(quorum: &Quorum) -> Option<Finding> {
     let cause = match quorum {
         Quorum::Forbidden => return None,
-        Quorum::Silent(voters) => html! {
+        Quorum::Silent(voters) => sentence! {
             "No active controller responds."
-            @if !voters.is_empty() { " It needs a majority of the voters " (list(voters)) "." }
+            [if !voters.is_empty() => " It needs a majority of the voters " (list(voters.iter().map(Sentence::from))) "."]
         },
         Quorum::Led { voters, .. } => {
             let responding = voters.iter().filter(|it| !it.is_silent).count();
             if voters.len() < 2 * responding {
                 return None;
             }
-            html! { "The controller quorum has no majority: the active controller hears from " (responding) " of " (voters.len()) " voters." }
+            sentence! { "The controller quorum has no majority: the active controller hears from " (responding) " of " (voters.len()) " voters." }
         }
     };
     let effect = " Until that changes, no broker takes over from one that fails, and the partitions' state on this page may be old.";
-    Some(finding(Level::Critical, html! { (cause) (effect) }))
+    Some(finding(Level::Critical, sentence! { (cause) (effect) }))
 }
 
 fn absence(survey: &Survey, id: i32, broker: &Broker) -> Option<Finding> {
@@ -94,11 +92,11 @@ fn absence(survey: &Survey, id: i32, broker: &Broker) -> Option<Finding> {
     if broker.is_fenced {
         let troubled = || share.into_iter().flat_map(|it| it.troubled.iter().rev());
         let level = troubled().map(|(state, _)| state.level()).max();
-        let sentence = html! {
+        let sentence = sentence! {
             (node(id))
-            @if broker.silence.is_none() { " is fenced" } @else { " is away" }
-            @if let Some(since) = survey.fenced_at(id) { " since " (fmt::time(since)) }
-            @for (state, count) in troubled() { "; " (state.clause(*count)) }
+            (if broker.silence.is_none() { " is fenced" } else { " is away" })
+            [if let Some(since) = survey.fenced_at(id) => " since " (fmt::time(since))]
+            [for (state, count) in troubled() => "; " (state.clause(*count))]
             "."
         };
         return Some(finding(level.unwrap_or(Level::Warning), sentence));
@@ -106,14 +104,14 @@ fn absence(survey: &Survey, id: i32, broker: &Broker) -> Option<Finding> {
     if let Some(why) = &broker.silence {
         let leaders = share.map_or(0, |it| it.leaders);
         let reason = why.split_once(": ").map_or(&**why, |(_, reason)| reason);
-        let sentence = html! {
+        let sentence = sentence! {
             (node(id)) " does not respond (" (reason.trim_end_matches('.')) "). It is not fenced yet, and leads "
             (counted(leaders, "partition", "partitions")) "."
         };
         let level = if 0 < leaders { Level::Critical } else { Level::Warning };
         return Some(finding(level, sentence));
     }
-    let stopping = html! { (node(id)) " is shutting down, and hands over its partitions." };
+    let stopping = sentence! { (node(id)) " is shutting down, and hands over its partitions." };
     broker.is_stopping.then(|| finding(Level::Info, stopping))
 }
 
@@ -122,8 +120,8 @@ fn last_words(id: i32, broker: &Broker, now: i64) -> Option<Finding> {
     let state = broker.last_state.as_ref()?;
     let is_back = broker.silence.is_none() && !broker.is_fenced;
     if let Some(why) = &state.failure {
-        let sentence = html! {
-            (node(id)) " stopped at " (fmt::time(state.at_ms)) " because " (why.trim_end_matches('.')) "." @if is_back { " It runs again." }
+        let sentence = sentence! {
+            (node(id)) " stopped at " (fmt::time(state.at_ms)) " because " (why.trim_end_matches('.')) "." [if is_back => " It runs again."]
         };
         let level = if is_back { Level::Info } else { Level::Critical };
         return (!is_back || now - state.at_ms < FAILURE_SHOWN_MS)
@@ -134,15 +132,15 @@ fn last_words(id: i32, broker: &Broker, now: i64) -> Option<Finding> {
         .chain(state.full_directories.iter().map(|it| (it, " was full")))
         .chain(state.hung_directories.iter().map(|it| (it, " hung")));
     let troubles: Vec<_> = troubles
-        .map(|(path, trouble)| html! { "the directory " code { (path) } (trouble) })
+        .map(|(path, trouble)| sentence! { "the directory " [Code: (path)] (trouble) })
         .collect();
-    let sentence = html! { (node(id)) " last reported at " (fmt::time(state.at_ms)) ", when " (list(&troubles)) "." };
+    let sentence = sentence! { (node(id)) " last reported at " (fmt::time(state.at_ms)) ", when " (list(troubles.clone())) "." };
     (broker.silence.is_some() && !troubles.is_empty()).then(|| finding(Level::Warning, sentence))
 }
 
 fn hang(id: i32, path: &str) -> Finding {
-    let sentence = html! {
-        (node(id)) " has a directory that hangs: " code { (path) } ". Healthy replicas take over its partitions. \
+    let sentence = sentence! {
+        (node(id)) " has a directory that hangs: " [Code: (path)] ". Healthy replicas take over its partitions. \
         Check the file system and its device; the node uses the directory again when it responds."
     };
     finding(Level::Critical, sentence)
@@ -151,14 +149,14 @@ fn hang(id: i32, path: &str) -> Finding {
 fn of_voter(survey: &Survey, id: i32) -> Option<Finding> {
     let voter = survey.voter(id)?;
     let sentence = match (voter.is_silent, voter.lag) {
-        (true, _) => html! {
+        (true, _) => sentence! {
             (node(id)) ", a controller, is away"
-            @if let Some(since) = voter.heard_at { " since " (fmt::time(since)) }
+            [if let Some(since) = voter.heard_at => " since " (fmt::time(since))]
             ": it does not respond to the active controller."
         },
-        (false, Some(lag)) if voter.is_behind => html! {
+        (false, Some(lag)) if voter.is_behind => sentence! {
             (node(id)) ", a controller, is behind the metadata log by " (fmt::count(lag))
-            @if lag == 1 { " record." } @else { " records." }
+            (if lag == 1 { " record." } else { " records." })
         },
         (false, _) => return None,
     };
@@ -169,7 +167,7 @@ fn refused_connections(id: i32, broker: &Broker) -> Option<Finding> {
     let rates = broker.lines.get(REFUSED_CONNECTIONS)?.values.iter().rev();
     let rates: f32 = rates.take(RECENT_VALUES).flatten().sum();
     let refused = (rates * STEP_MS as f32 / 1000.0).max(1.0);
-    let sentence = html! {
+    let sentence = sentence! {
         (node(id)) " has refused connections in the last 5 minutes, about " (format!("{refused:.0}"))
         ". It has reached max.connections, max.connections.per.ip or its limit of open files."
     };
@@ -180,32 +178,22 @@ fn of_replicas(id: i32, status: &NodeStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
     if 0 < status.offline_replicas {
         let replicas = counted(status.offline_replicas, "replica", "replicas");
-        let sentence = html! { (node(id)) " cannot use " (replicas) ". Its log says why." };
+        let sentence = sentence! { (node(id)) " cannot use " (replicas) ". Its log says why." };
         findings.push(finding(Level::Critical, sentence));
     }
-    let held_up = html! { "read_committed consumers wait for it: see the " a href="/transactions" { "transactions" } "." };
+    let held_up = sentence! { "read_committed consumers wait for it: see the " [Link("/transactions"): "transactions"] "." };
+    let logged = sentence! { "Its log says why." };
+    let grows = sentence! { "Such a log grows. The node's log says why." };
+    let stay = sentence! { "Their segments stay on its disk. Check the bucket, the copy quota and open transactions." };
     for (affected, problem, effect) in [
-        (
-            &status.failed_fetchers,
-            "has stopped following the leader of",
-            html! { "Its log says why." },
-        ),
-        (
-            &status.uncleanable,
-            "cannot compact",
-            html! { "Such a log grows. The node's log says why." },
-        ),
+        (&status.failed_fetchers, "has stopped following the leader of", logged),
+        (&status.uncleanable, "cannot compact", grows),
         (&status.late_transactions, "has a transaction beyond its timeout in", held_up),
-        (
-            &status.late_copies,
-            "is late with the copies to remote storage of",
-            html! { "Their segments stay on its disk. Check the bucket, the copy quota and open transactions." },
-        ),
+        (&status.late_copies, "is late with the copies to remote storage of", stay),
     ] {
         if 0 < affected.count {
             let partitions = counted(affected.count, "partition", "partitions");
-            let sentence =
-                html! { (node(id)) " " (problem) " " (partitions) (naming(affected)) " " (effect) };
+            let sentence = sentence! { (node(id)) " " (problem) " " (partitions) (naming(affected)) " " (effect) };
             findings.push(finding(Level::Warning, sentence));
         }
     }
@@ -216,7 +204,7 @@ fn of_services(id: i32, status: &NodeStatus, now: i64) -> Vec<Finding> {
     let mut findings = Vec::new();
     if status.is_cut_off {
         let sentence =
-            html! { (node(id)) " gets no response to its heartbeats from a controller." };
+            sentence! { (node(id)) " gets no response to its heartbeats from a controller." };
         findings.push(finding(Level::Warning, sentence));
     }
     for (listener, end) in &status.certificates {
@@ -225,14 +213,14 @@ fn of_services(id: i32, status: &NodeStatus, now: i64) -> Vec<Finding> {
             1..CERTIFICATE_NOTICE_MS => (Level::Warning, " expires"),
             _ => continue,
         };
-        let sentence = html! { (node(id)) " has a certificate that" (verb) " at " (fmt::time(*end)) ", on the listener " (listener) "." };
+        let sentence = sentence! { (node(id)) " has a certificate that" (verb) " at " (fmt::time(*end)) ", on the listener " (listener) "." };
         findings.push(finding(level, sentence));
     }
     let age = status.registry_age_ms.filter(|age| REGISTRY_AGE_MAX_MS < *age);
     if age.is_some() || status.is_registry_unread {
-        let sentence = html! {
-            (node(id)) " has not read the topic of the " a href=(ui::url("/schemas", &[])) { "schema registry" } " to its end "
-            @match age { Some(age) => { "for " (fmt::duration(age)) } None => "yet" }
+        let sentence = sentence! {
+            (node(id)) " has not read the topic of the " [Link(ui::url("/schemas", &[])): "schema registry"] " to its end "
+            (match age { Some(age) => sentence! { "for " (fmt::duration(age)) }, None => sentence! { "yet" } })
             ". It serves only the schemas that it knows."
         };
         findings.push(finding(Level::Warning, sentence));

@@ -1,7 +1,7 @@
 //! The results of a node's scrub: the data that it has checked, found damaged and repaired (pure).
 
 use client::scrub::Status;
-use maud::{Html, html};
+use maud::{Html, ToHtml, html};
 
 use crate::{
     pages::words::{counted, finding, node},
@@ -12,9 +12,9 @@ use crate::{
 const NAMED_MAX: usize = 3;
 
 pub(super) fn finding_of(id: i32, status: &Status) -> Option<Finding> {
-    let sentence = html! {
+    let sentence = sentence! {
         (node(id)) " has " (counted(status.damaged_count, "damaged segment", "damaged segments")) "."
-        @for file in status.damaged.iter().take(NAMED_MAX) { " " (file) "." }
+        [for file in status.damaged.iter().take(NAMED_MAX) => " " (file) "."]
     };
     (0 < status.damaged_count).then(|| finding(Level::Critical, sentence))
 }
@@ -24,7 +24,7 @@ pub(super) fn card(statuses: &[Status]) -> Html {
         html! {
             (ui::facts(&[
                 ("Directory", html! { code { (status.directory) } }),
-                ("Last full pass", status.last_pass_ms.map_or(html! { "none yet" }, fmt::time)),
+                ("Last full pass", status.last_pass_ms.map_or(html! { "none yet" }, |ms| fmt::time(ms).to_html())),
                 ("Checked since the start", html! { (fmt::bytes(status.checked_bytes)) }),
                 ("Damaged files", html! { (status.found) " found, " (status.repaired) " repaired" }),
             ]))

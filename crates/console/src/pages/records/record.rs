@@ -115,5 +115,5 @@ pub(super) fn outcome(hit: &Hit) -> Option<Finding> {
             "The transaction of this record is still open. Consumers with read_committed get the record only if it commits."
         }
     };
-    Some(finding(Level::Warning, html! { (sentence) }))
+    Some(finding(Level::Warning, sentence! { (sentence) }))
 }

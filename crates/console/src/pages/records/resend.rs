@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     context::{Cx, Params},
-    pages::words::counted,
+    pages::words::{counted, finding},
     reports::records::{Detail, Hit},
     ui::{self, Failure, Finding, Level, Page, Section},
 };
@@ -76,12 +76,11 @@ pub(super) async fn send(cx: Cx, form: Bytes) -> Result<Redirect, Failure> {
 /// It reads nothing, because a user who may write to a topic need not be allowed to read it.
 pub(super) async fn sent(cx: Cx) -> Result<Page, Failure> {
     let (topic, (partition, offset)) = (cx.params.get("topic"), record::place(&cx.params)?);
-    let sentence = html! {
+    let sentence = sentence! {
         "The copy is at offset " (ui::link::record(topic, partition, offset)) " of " (ui::link::partition(topic, partition)) "."
     };
-    let level = Level::Good;
     let page = Page::new(&cx, Section::Topics, "Send a record again");
-    Ok(page.body(ui::findings(vec![Finding { level, sentence }])))
+    Ok(page.body(ui::findings(vec![finding(Level::Good, sentence)])))
 }
 
 /// Without a choice, the record stays in its partition. In another topic it goes where the Java client would send its key.
@@ -101,23 +100,23 @@ fn target_topic(params: &Params) -> &str {
 
 fn effects(hit: &Hit, target: &Target) -> Vec<Finding> {
     let size = hit.key.iter().chain(&hit.value).map(|it| it.size as u64);
-    let appends = html! {
+    let appends = sentence! {
         "This appends one record to " (ui::link::partition(&target.topic, target.partition)) ", with the same key and value ("
         (ui::fmt::bytes(size.sum())) "), " (counted(hit.header_count, "header", "headers"))
         " and the current time. Consumers get it as a new record, and it cannot be taken back."
     };
-    let mut effects = vec![(Level::Info, appends)];
+    let mut effects = vec![finding(Level::Info, appends)];
     if hit.value.is_none() && hit.key.is_some() {
         let sentence =
-            html! { "The value is null. In a compacted topic, the record deletes its key." };
-        effects.push((Level::Warning, sentence));
+            sentence! { "The value is null. In a compacted topic, the record deletes its key." };
+        effects.push(finding(Level::Warning, sentence));
     }
     if let Some(Finding { level, sentence }) = record::outcome(hit) {
-        let sentence = html! { (sentence) " The copy is in no transaction, so they get the copy." };
-        effects.push((level, sentence));
+        let sentence =
+            sentence! { (sentence) " The copy is in no transaction, so they get the copy." };
+        effects.push(finding(level, sentence));
     }
-    let effects = effects.into_iter();
-    (effects.map(|(level, sentence)| Finding { level, sentence })).collect()
+    effects
 }
 
 fn command(cx: &Cx, topic: &str, hit: &Hit, target: &Target) -> String {

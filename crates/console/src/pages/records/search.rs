@@ -8,7 +8,6 @@ use std::{
 use axum::http::StatusCode;
 use chrono::NaiveDateTime;
 use futures_util::future::join_all;
-use maud::Html;
 use security::acl::Operation;
 
 use super::progress::{Place, Progress};
@@ -22,7 +21,7 @@ use crate::{
             Span, Surplus,
         },
     },
-    ui::{self, Failure},
+    ui::{self, Failure, Sentence},
 };
 
 /// One request stops searching after this time, or after this many bytes.
@@ -57,7 +56,7 @@ pub(super) struct Search {
     /// The offsets that a tail has yet to read.
     pub(super) lag: u64,
     /// The sentence about the groups that have passed the first hit, once it is known.
-    pub(super) readers: Option<Html>,
+    pub(super) readers: Option<Sentence>,
     detail: Detail,
     /// They are searched before the others.
     likely_partitions: Vec<i32>,

@@ -31,7 +31,7 @@ pub(super) enum Activity {
 pub(super) async fn render(search: &mut Search, activity: Activity) -> Html {
     if let Activity::Failed(failure) = &activity {
         let what = if search.is_tail() { "tail" } else { "search" };
-        let sentence = html! { "The " (what) " has ended. " (failure.message) };
+        let sentence = sentence! { "The " (what) " has ended. " (failure.message) };
         return ui::findings(vec![finding(Level::Warning, sentence)]);
     }
     let has_verdict = search.is_filtered && !search.is_tail();
@@ -63,23 +63,23 @@ fn verdict(search: &Search) -> Finding {
     let topic = &search.topic;
     let progress = &search.progress;
     let so_far = if progress.spans.is_empty() { "" } else { " so far" };
-    let filter = html! { code { (search.filter) } };
+    let filter = sentence! { [Code: (search.filter)] };
     let Some(hit) = progress.first_hit else {
         let is_certain = progress.omitted.is_empty()
             && (progress.counts.undecoded, progress.counts.unreadable) == (0, 0);
         let subject = if is_certain { "No record" } else { "No readable record" };
-        return finding(Level::Info, html! { (subject) " matches " (filter) (so_far) "." });
+        return finding(Level::Info, sentence! { (subject) " matches " (filter) (so_far) "." });
     };
-    let sentence = html! {
-        @if progress.hit_count == 1 {
+    let sentence = sentence! {
+        [if progress.hit_count == 1 => {
             "One record matches " (filter) (so_far) ": offset "
-        } @else {
+        } else {
             (count(progress.hit_count)) " records match " (filter) (so_far) ". The first found is offset "
-        }
+        }]
         (ui::link::record(topic, hit.partition, hit.offset)) " of " (ui::link::partition(topic, hit.partition))
-        @if 0 <= hit.timestamp_ms { ", with the timestamp " (ui::fmt::time(hit.timestamp_ms)) }
+        [if 0 <= hit.timestamp_ms => ", with the timestamp " (ui::fmt::time(hit.timestamp_ms))]
         ". "
-        @if let Some(readers) = &search.readers { (readers) }
+        [if let Some(readers) = &search.readers => (*readers)]
     };
     finding(Level::Good, sentence)
 }
@@ -96,25 +96,18 @@ fn gaps(search: &Search) -> Vec<Finding> {
     }
     let mut sentences = Vec::new();
     for (why, partitions) in by_reason {
-        sentences.push(html! {
-            "Records of "
-            @for (at, index) in partitions.iter().take(NAMED_MAX).enumerate() {
-                @if at != 0 { ", " }
-                (ui::link::partition(&search.topic, *index))
-            }
-            @if NAMED_MAX < partitions.len() { " and " (partitions.len() - NAMED_MAX) " more" }
-            " are missing here: " (why.trim_end_matches('.')) "."
-        });
+        let links = partitions.iter().map(|index| ui::link::partition(&search.topic, *index));
+        sentences.push(sentence! { "Records of " (groups::some_of(links, NAMED_MAX)) " are missing here: " (why.trim_end_matches('.')) "." });
     }
     if counts.undecoded != 0 {
-        sentences.push(html! {
+        sentences.push(sentence! {
             (counted(counts.undecoded, "record", "records")) " could not be decoded, or cost a regular expression too much work. The filter may have missed a match there."
         });
     }
     if counts.unreadable != 0 {
-        sentences.push(html! {
+        sentences.push(sentence! {
             (counted(counts.unreadable, "batch", "batches")) " could not be read."
-            @if let Some(damage) = &search.damage { " The last is at " (damage) "." }
+            [if let Some(damage) = &search.damage => " The last is at " (damage) "."]
         });
     }
     let sentences = sentences.into_iter();

@@ -6,7 +6,6 @@ use std::{
 };
 
 use cluster::Topic;
-use maud::html;
 
 use super::{holders, is_internal};
 use crate::{
@@ -79,7 +78,7 @@ impl Checks {
         }
         if !silent.is_empty() {
             let sentence =
-                html! { "The state of the topic's logs on " (nodes(&silent)) " is not known." };
+                sentence! { "The state of the topic's logs on " (nodes(&silent)) " is not known." };
             verdicts.push(Verdict::new("not known", finding(Level::Unknown, sentence)));
         } else if !checks.is_empty() && !is_internal(&cx.config(), name) {
             verdicts.extend(skew(name, topic.partitions.len(), checks));
@@ -108,15 +107,15 @@ pub(in crate::pages) fn hot_percent(count: i64, total: i64) -> Option<i64> {
 fn old_timestamp(topic: &str, batch: ExpiredBatch) -> Verdict {
     let is_in_seconds = batch.timestamp.saturating_mul(1000).abs_diff(batch.arrived_ms) < YEAR_MS;
     let producers = ui::url("/topic/producers", &[("name", topic)]);
-    let sentence = html! {
+    let sentence = sentence! {
         (link::partition(topic, batch.partition)) " has got records that were already older than retention.ms, last at "
         (fmt::time(batch.arrived_ms)) ", so retention may delete them before a consumer reads them. "
-        @if is_in_seconds {
-            "Their timestamp " (batch.timestamp) " is in seconds: the " a href=(producers) { "producer" } " must send milliseconds."
-        } @else {
-            "Their " a href=(producers) { "producer" } " has dated them " (fmt::time(batch.timestamp)) "."
-        }
-        " " span.muted { "With " code { "message.timestamp.type=LogAppendTime" } " retention counts from a record's arrival." }
+        [if is_in_seconds => {
+            "Their timestamp " (batch.timestamp) " is in seconds: the " [Link(producers): "producer"] " must send milliseconds."
+        } else {
+            "Their " [Link(producers): "producer"] " has dated them " (fmt::time(batch.timestamp)) "."
+        }]
+        " " [Muted: "With " [Code: "message.timestamp.type=LogAppendTime"] " retention counts from a record's arrival."]
     };
     if is_in_seconds {
         Verdict::new("timestamps in seconds", finding(Level::Critical, sentence))
@@ -129,7 +128,7 @@ fn skew(topic: &str, partition_count: usize, checks: &[(i32, TopicCheck)]) -> Op
     let (count, index) = checks.iter().map(|(_, it)| it.largest).max()?;
     let total = checks.iter().map(|(_, it)| it.offset_count).fold(0, i64::saturating_add);
     let percent = hot_percent(count, total).filter(|_| SKEWED_PARTITIONS_MIN <= partition_count)?;
-    let sentence = html! {
+    let sentence = sentence! {
         (link::partition(topic, index)) " has " (percent) " % of the records of " (partition_count) " partitions. One key may be hot, "
         "or the other partitions are new. Only one member of a group can read a partition."
     };

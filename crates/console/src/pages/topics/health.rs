@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster::{ClusterImage, PartitionInfo, ResourceKind, Topic};
 use config::{Config, TopicSettings};
-use maud::{Html, html};
+use maud::Html;
 
 use crate::{
     pages::words::{counted, finding, naming},
@@ -150,13 +150,11 @@ impl Health {
                 State::Healthy => "",
             };
             let clause = state.clause(affected.count);
-            finding(
-                state.level(),
-                html! {
-                    (clause) (naming(affected)) (why)
-                    @if *state == State::Offline { " " a href="/topics/offline" { "See what they wait for." } }
-                },
-            )
+            let sentence = sentence! {
+                (clause) (naming(affected)) (why)
+                [if *state == State::Offline => " " [Link("/topics/offline"): "See what they wait for."]]
+            };
+            finding(state.level(), sentence)
         };
         self.troubled.iter().rev().map(sentence).collect()
     }

@@ -37,9 +37,9 @@ pub(super) async fn one(cx: Cx) -> Result<Page, Failure> {
     let call = Call::Describe { mirror: cx.params.get("name").to_owned() };
     let mirror: MirrorDescription = cx.client_within(TIMEOUT).call_mirrors(&call).await?;
     let patterns = mirror.patterns.iter().map(|it| {
-        html! {
-            (if it.is_start { "started for " } else { "stopped for " }) code { (it.topics) }
-            @if let Some(exclude) = &it.exclude { " except " code { (exclude) } }
+        sentence! {
+            (if it.is_start { "started for " } else { "stopped for " }) [Code: (it.topics)]
+            [if let Some(exclude) = &it.exclude => " except " [Code: (exclude)]]
         }
     });
     let subtitle = html! {
@@ -63,15 +63,15 @@ pub(super) async fn one(cx: Cx) -> Result<Page, Failure> {
 
 fn findings(mirror: &MirrorDescription) -> Vec<Finding> {
     let held = mirror.obstacle.iter();
-    let mut findings =
-        Vec::from_iter(held.map(|why| {
-            finding(Level::Warning, html! { "The recovery point is held back. " (why) })
-        }));
+    let mut findings = Vec::from_iter(held.map(|why| {
+        finding(Level::Warning, sentence! { "The recovery point is held back. " (why) })
+    }));
     for mark in [PartitionMark::Failed, PartitionMark::Incomplete] {
         let number = mirror.partitions.iter().filter(|it| it.mark == Some(mark)).count();
         if 0 < number {
             let marked = counted(number, "partition is", "partitions are");
-            findings.push(finding(level(mark), html! { (marked) " marked. " (mark.meaning()) }));
+            findings
+                .push(finding(level(mark), sentence! { (marked) " marked. " (mark.meaning()) }));
         }
     }
     findings

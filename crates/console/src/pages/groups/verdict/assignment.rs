@@ -1,7 +1,5 @@
 //! The partitions that no member of a group has, and the one that has nearly all of its work (pure).
 
-use maud::html;
-
 use super::{Facts, Partition, links};
 use crate::{
     pages::{groups::records, topics::checks::hot_percent, words::finding},
@@ -17,14 +15,14 @@ impl Facts<'_> {
         let left: Vec<_> = left.collect();
         let waiting = left.iter().map(|it| it.waiting()).fold(0, i64::saturating_add);
         let level = if 0 < waiting { Level::Warning } else { Level::Info };
-        (!left.is_empty()).then(|| finding(level, html! {
-            "No member is assigned " (links(&left)) @if 0 < waiting { ", with " (records(waiting)) " unread" } ". "
-            @if self.kind == "classic" {
-                span.muted {
+        (!left.is_empty()).then(|| finding(level, sentence! {
+            "No member is assigned " (links(&left)) [if 0 < waiting => ", with " (records(waiting)) " unread"] ". "
+            [if self.kind == "classic" =>
+                [Muted:
                     "A consumer notices new partitions and topics when it refreshes its metadata, by default within 5 minutes. With "
-                    code { "auto.offset.reset=latest" } " it then skips their records."
-                }
-            }
+                    [Code: "auto.offset.reset=latest"] " it then skips their records."
+                ]
+            ]
         }))
     }
 
@@ -34,7 +32,7 @@ impl Facts<'_> {
             .iter()
             .filter(|it| !it.is_subscribed && it.has_unread() && !self.is_read(it));
         let left: Vec<_> = left.collect();
-        let sentence = html! { "The group has offsets in " (links(&left)) ", but no member reads the topic, so the lag there does not shrink." };
+        let sentence = sentence! { "The group has offsets in " (links(&left)) ", but no member reads the topic, so the lag there does not shrink." };
         (!left.is_empty()).then(|| finding(Level::Info, sentence))
     }
 
@@ -63,11 +61,11 @@ impl Facts<'_> {
         let idle = by_member.iter().filter(|sum| **sum < weight(hot) / IDLE_FACTOR).count();
         let owner = self.members.get(hot.owner?)?;
         let level = if is_behind { Level::Warning } else { Level::Info };
-        (0 < idle).then(|| finding(level, html! {
-            (hot.link()) " has " (percent) " % of the group's " @if is_behind { "lag" } @else { "records" } ", so "
-            (idle) " of its " (self.members.len()) " members " @if idle == 1 { "has" } @else { "have" } " almost nothing to read. "
-            "One key may be hot" @if is_behind { ", or " (owner.name()) " is slower than the others" } ". "
-            span.muted { "Only one member can read a partition, so more members do not help." }
+        (0 < idle).then(|| finding(level, sentence! {
+            (hot.link()) " has " (percent) " % of the group's " (if is_behind { "lag" } else { "records" }) ", so "
+            (idle) " of its " (self.members.len()) " members " (if idle == 1 { "has" } else { "have" }) " almost nothing to read. "
+            "One key may be hot" [if is_behind => ", or " (owner.name()) " is slower than the others"] ". "
+            [Muted: "Only one member can read a partition, so more members do not help."]
         }))
     }
 }

@@ -2,8 +2,6 @@
 
 use std::cmp::Reverse;
 
-use maud::html;
-
 use super::{Facts, NAMED, Partition, links, time_ms};
 use crate::{
     pages::{
@@ -22,21 +20,19 @@ impl Facts<'_> {
         skips.sort_by_key(|it| Reverse(it.time_ms));
         let last_ms = skips.first()?.time_ms;
         let count = skips.iter().map(|it| it.count).fold(0, i64::saturating_add);
-        let ranges = skips.iter().map(|it| html! {
+        let ranges = skips.iter().map(|it| sentence! {
             "offsets " (it.position.offset) " to " (it.end_offset - 1) " of " (link::partition(&it.position.topic, it.position.partition))
         });
         let level = match self.now.saturating_sub(last_ms) {
             ..LOSS_SOON_MS => Level::Critical,
             _ => Level::Info,
         };
-        Some(finding(
-            level,
-            html! {
-                "The group has skipped up to " (records(count)) " that were deleted before it read them, last at " (fmt::time(last_ms)) ": "
-                (some_of(ranges, NAMED)) ". "
-                span.muted { "With " code { "auto.offset.reset=latest" } " it has also skipped the records that the log still had." }
-            },
-        ))
+        let sentence = sentence! {
+            "The group has skipped up to " (records(count)) " that were deleted before it read them, last at " (fmt::time(last_ms)) ": "
+            (some_of(ranges, NAMED)) ". "
+            [Muted: "With " [Code: "auto.offset.reset=latest"] " it has also skipped the records that the log still had."]
+        };
+        Some(finding(level, sentence))
     }
 
     pub(super) fn lost(&self) -> Option<Finding> {
@@ -48,13 +44,11 @@ impl Facts<'_> {
         let count = passed.iter().filter_map(|it| deleted(it)).reduce(i64::saturating_add)?;
         // A consumer that has read a whole transaction commits the offset of its marker.
         let may_be_markers = passed.iter().all(|it| deleted(it) == Some(1));
-        Some(finding(
-            if may_be_markers { Level::Info } else { Level::Critical },
-            html! {
-                "The log of " (links(&passed)) " begins after the committed offset: up to " (records(count))
-                " that the group has not committed can no longer be read."
-            },
-        ))
+        let sentence = sentence! {
+            "The log of " (links(&passed)) " begins after the committed offset: up to " (records(count))
+            " that the group has not committed can no longer be read."
+        };
+        Some(finding(if may_be_markers { Level::Info } else { Level::Critical }, sentence))
     }
 
     /// The lag of such a partition is 0, although the group reads nothing.
@@ -67,13 +61,13 @@ impl Facts<'_> {
         let first = beyond.first()?;
         let offset = first.commit.position.offset;
         let end = first.log?.high_watermark;
-        let sentence = html! {
+        let sentence = sentence! {
             "The group has committed offset " (offset) " in " (first.link()) ", whose log ends at " (end)
-            @if 1 < beyond.len() { ", and is beyond the end in " (beyond.len() - 1) " more" } ". "
-            span.muted {
-                "A consumer that starts there does what its " code { "auto.offset.reset" } " says. "
+            [if 1 < beyond.len() => ", and is beyond the end in " (beyond.len() - 1) " more"] ". "
+            [Muted:
+                "A consumer that starts there does what its " [Code: "auto.offset.reset"] " says. "
                 "Once the log has reached the offset, such a consumer skips all earlier records."
-            }
+            ]
         };
         Some(finding(Level::Critical, sentence))
     }
@@ -84,13 +78,11 @@ impl Facts<'_> {
         let losses = self.unread().filter_map(|it| Some((self.loss_ms(it, total)?, it)));
         let (ms, partition) = losses.min_by_key(|(ms, _)| *ms)?;
         let level = if ms < LOSS_SOON_MS { Level::Critical } else { Level::Info };
-        Some(finding(
-            level,
-            html! {
-                @if ms <= 0 { "Retention may delete unread records of " (partition.link()) " at any moment." }
-                @else { "If nothing changes, retention may delete unread records of " (partition.link()) " in about " (fmt::duration(ms)) "." }
-            },
-        ))
+        let sentence = sentence! {
+            [if ms <= 0 => { "Retention may delete unread records of " (partition.link()) " at any moment." }
+            else { "If nothing changes, retention may delete unread records of " (partition.link()) " in about " (fmt::duration(ms)) "." }]
+        };
+        Some(finding(level, sentence))
     }
 
     /// The group's rates are shared out among its partitions by their lag.

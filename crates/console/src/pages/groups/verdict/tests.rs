@@ -80,7 +80,7 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
         rebalances: &scene.rebalances,
         skips: &scene.skips,
         open: &scene.open,
-        skip: &|at| html! { "Skip " (at.offset) },
+        skip: &|at| sentence! { "Skip " (at.offset) },
     });
     let findings: Vec<_> = found.into_iter().map(|it| it.finding).collect();
     texts(&findings).join(" ")

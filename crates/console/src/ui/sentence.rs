@@ -1,0 +1,125 @@
+//! The sentence of a finding, as data (pure). A page renders it as HTML, and `sordini cluster health` as plain text.
+//!
+//! Every value in a sentence is text, whatever it spells. A page escapes it, and the tool prints it as it is.
+
+use std::fmt::Display;
+
+use maud::{Html, Output, ToHtml, html};
+
+/// Builds a [`Sentence`] of literals, of values in parentheses, and of these forms:
+///
+/// - `[Code: parts]`, `[Link(url): parts]`, and the same for any other [`TextStyle`]
+/// - `[if condition => parts]`, `[if condition => { parts } else { parts }]`, `[if let ... => parts]` and `[for ... => parts]`
+macro_rules! sentence {
+    (@$to:ident [if let $pattern:pat = $value:expr => $($part:tt)*]) => { if let $pattern = $value { $(sentence!(@$to $part);)* } };
+    (@$to:ident [if $condition:expr => { $($part:tt)* } else { $($other:tt)* }]) => {
+        if $condition { $(sentence!(@$to $part);)* } else { $(sentence!(@$to $other);)* }
+    };
+    (@$to:ident [if $condition:expr => $($part:tt)*]) => { if $condition { $(sentence!(@$to $part);)* } };
+    (@$to:ident [for $pattern:pat in $items:expr => $($part:tt)*]) => { for $pattern in $items { $(sentence!(@$to $part);)* } };
+    (@$to:ident [$style:ident $(($value:expr))? : $($part:tt)*]) => {
+        $to.push_styled($crate::ui::TextStyle::$style $(($value.to_string()))?, sentence! { $($part)* })
+    };
+    (@$to:ident $value:tt) => { $to.push($crate::ui::Sentence::from(&$value)) };
+    ($($part:tt)*) => {{
+        let mut built = $crate::ui::Sentence::default();
+        $(sentence!(@built $part);)*
+        built
+    }};
+}
+
+/// A sentence with its links and styles, or a part of one.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Sentence(Vec<SentencePart>);
+
+#[derive(Debug, Clone)]
+enum SentencePart {
+    Text(String),
+    Styled(TextStyle, Sentence),
+    PageOnly(Html),
+}
+
+/// The way in which a page sets off a part of a sentence. Plain text has no styles.
+#[derive(Debug, Clone)]
+pub(crate) enum TextStyle {
+    Code,
+    Mono,
+    Strong,
+    Emphasis,
+    Muted,
+    /// A link to this URL.
+    Link(String),
+    /// A time, with its exact value in ISO 8601.
+    Time(String),
+}
+
+/// Returns a part that plain text leaves out, such as a button.
+pub(crate) fn page_only(markup: Html) -> Sentence {
+    Sentence(vec![SentencePart::PageOnly(markup)])
+}
+
+impl Sentence {
+    pub(crate) fn push(&mut self, next: Self) {
+        self.0.extend(next.0);
+    }
+
+    pub(crate) fn push_styled(&mut self, style: TextStyle, next: Self) {
+        self.0.push(SentencePart::Styled(style, next));
+    }
+
+    pub(crate) fn to_text(&self) -> String {
+        let texts = self.0.iter().map(|part| match part {
+            SentencePart::Text(text) => text.clone(),
+            SentencePart::Styled(_, inner) => inner.to_text(),
+            SentencePart::PageOnly(_) => String::new(),
+        });
+        texts.collect()
+    }
+}
+
+impl ToHtml for Sentence {
+    fn append_html_to(&self, output: &mut Output) {
+        for part in &self.0 {
+            output.push(match part {
+                SentencePart::Text(text) => text.to_html(),
+                SentencePart::Styled(style, inner) => match style {
+                    TextStyle::Code => html! { code { (inner) } },
+                    TextStyle::Mono => html! { span.mono { (inner) } },
+                    TextStyle::Strong => html! { strong { (inner) } },
+                    TextStyle::Emphasis => html! { em { (inner) } },
+                    TextStyle::Muted => html! { span.muted { (inner) } },
+                    TextStyle::Link(url) => html! { a href=(url) { (inner) } },
+                    TextStyle::Time(at) => html! { time datetime=(at) title=(at) { (inner) } },
+                },
+                SentencePart::PageOnly(markup) => markup.clone(),
+            });
+        }
+    }
+}
+
+impl<T: Display + ?Sized> From<&T> for Sentence {
+    fn from(value: &T) -> Self {
+        Self(vec![SentencePart::Text(value.to_string())])
+    }
+}
+
+impl From<&Self> for Sentence {
+    fn from(sentence: &Self) -> Self {
+        sentence.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_stays_text_and_only_a_page_has_buttons() {
+        let name = "<b>\"&lt;";
+        let sentence = sentence! { [Link(name): (name)] " is stuck." (page_only(html! { button { "Reset" } })) };
+        assert_eq!(sentence.to_text(), format!("{name} is stuck."));
+        let name = "&lt;b&gt;&quot;&amp;lt;";
+        let page = format!(r#"<a href="{name}">{name}</a> is stuck.<button>Reset</button>"#);
+        assert_eq!(sentence.to_html().into_string(), page);
+    }
+}
