@@ -20,25 +20,21 @@ mod refusals;
 mod rollout;
 mod subnet;
 
-use std::{
-    net::IpAddr,
-    ops::Deref,
-    sync::{Arc, Mutex, MutexGuard},
-    time::Instant,
-};
+use std::{net::IpAddr, ops::Deref, sync::Arc, time::Instant};
 
 use cluster::ClusterImage;
 use controller::active::Controller;
 use coordinator::group::GroupCoordinator;
-use coordinators::{runtime::Runtime, share::Shares, transactions::Transactions};
+use coordinators::{runtime::CoordinatorRuntime, share::ShareService, transactions::TransactionService};
 use disks::Disks;
 use host::{
     Host,
     metrics::Metrics,
-    process::{lock, log_throttle::LogThrottle},
+    process::log_throttle::LogThrottle,
     request::{Context, quotas::Quotas},
 };
 use network::{clock, oauth::jwks};
+use parking_lot::{Mutex, MutexGuard};
 use replication::replica::throttle::Throttle;
 use tiering::Tiering;
 use tokio::task::JoinHandle;
@@ -69,7 +65,7 @@ pub(crate) struct Broker {
     overrides: Mutex<Overrides>,
     pub(crate) certificates: Arc<Certificates>,
     /// The keys of the issuers of OAuth tokens.
-    keys: jwks::Readers,
+    keys: jwks::KeyRefreshTasks,
     pub(crate) listeners: Listeners,
     pub(crate) connections: Arc<Connections>,
     pub(crate) probes: Probes,
@@ -105,17 +101,17 @@ impl Broker {
     }
 
     /// Returns the group coordinator, which has the groups, their members and their offsets.
-    pub(crate) fn groups(&self) -> &Arc<Runtime<GroupCoordinator>> {
+    pub(crate) fn groups(&self) -> &Arc<CoordinatorRuntime<GroupCoordinator>> {
         &self.services.groups
     }
 
     /// Returns the transaction coordinator.
-    pub(crate) fn transactions(&self) -> &Transactions {
+    pub(crate) fn transactions(&self) -> &TransactionService {
         &self.services.transactions
     }
 
     /// Returns the state of share groups for the partitions that this broker leads.
-    pub(crate) fn shares(&self) -> &Arc<Shares> {
+    pub(crate) fn shares(&self) -> &Arc<ShareService> {
         &self.services.shares
     }
 
@@ -129,7 +125,7 @@ impl Broker {
     }
 
     pub(crate) fn lock_leader_throttle(&self) -> MutexGuard<'_, Throttle> {
-        lock(&self.leader_throttle)
+        self.leader_throttle.lock()
     }
 
     pub(crate) fn metrics(&self) -> &Metrics {

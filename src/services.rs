@@ -6,23 +6,24 @@
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use ::coordinators::{
-    regex_resolver::RegexResolver, runtime::Runtime, share::Shares, transactions::Transactions,
+    regex_resolver::RegexResolver, runtime::CoordinatorRuntime, share::ShareService, transactions::TransactionService,
 };
 use activity::{
-    events::Events,
-    history::History,
-    last_states::{LastStates, Sources},
-    telemetry::Telemetry,
+    events::RecentEvents,
+    history::MetricHistory,
+    last_states::{LastStates, LastStateSources},
+    telemetry::ClientTelemetry,
 };
 use console::slots::Slots;
-use coordinator::group::{GroupCoordinator, stats::Stats};
+use coordinator::group::{GroupCoordinator, stats::GroupStats};
 use disks::{Disks, scrub::Scrub};
-use host::{Host, process::lock};
+use host::Host;
 use mirrors::Mirrors;
-use schemas::Registry;
+use parking_lot::Mutex;
+use schemas::SchemaRegistry;
 use tiering::{RemoteStorage, Tiering};
 use undelete::Undelete;
 
@@ -34,20 +35,20 @@ const HEALTH_CHECKS_MAX: usize = 4;
 
 pub(crate) struct Services {
     pub(crate) host: Arc<Host>,
-    pub(crate) groups: Arc<Runtime<GroupCoordinator>>,
-    pub(crate) group_stats: Arc<Stats>,
+    pub(crate) groups: Arc<CoordinatorRuntime<GroupCoordinator>>,
+    pub(crate) group_stats: Arc<GroupStats>,
     pub(crate) regex_resolver: RegexResolver,
-    pub(crate) transactions: Transactions,
-    pub(crate) shares: Arc<Shares>,
+    pub(crate) transactions: TransactionService,
+    pub(crate) shares: Arc<ShareService>,
     pub(crate) tiering: Option<Tiering>,
     pub(crate) undelete: Undelete,
     pub(crate) mirrors: Mirrors,
     pub(crate) disks: Disks,
     pub(crate) scrub: Scrub,
-    pub(crate) registry: Registry,
-    pub(crate) telemetry: Telemetry,
-    pub(crate) events: Arc<Events>,
-    pub(crate) history: Arc<History>,
+    pub(crate) registry: SchemaRegistry,
+    pub(crate) telemetry: ClientTelemetry,
+    pub(crate) events: Arc<RecentEvents>,
+    pub(crate) history: Arc<MetricHistory>,
     pub(crate) last_states: LastStates,
     pub(crate) scans: Slots,
     pub(crate) health_checks: Slots,
@@ -57,11 +58,11 @@ pub(crate) struct Services {
 impl Services {
     /// Builds each service after those that it needs.
     pub(crate) fn new(host: &Arc<Host>, remote_storage: Option<RemoteStorage>) -> Self {
-        let events = Arc::<Events>::default();
+        let events = Arc::<RecentEvents>::default();
         let group_stats = Arc::default();
         let regex_resolver = RegexResolver::new(host.fixed_config().groups.background_threads);
         let tiering = remote_storage.map(|it| Tiering::new(host, it));
-        let shares = Arc::new(Shares::new(host, tiering.clone()));
+        let shares = Arc::new(ShareService::new(host, tiering.clone()));
         let report = {
             let events = Arc::clone(&events);
             move |rebalance| events.record_rebalance(rebalance)
@@ -69,7 +70,7 @@ impl Services {
         let groups = coordinators::groups(host, &group_stats, &regex_resolver, &shares, report);
         Self {
             host: Arc::clone(host),
-            transactions: Transactions::new(host, &groups),
+            transactions: TransactionService::new(host, &groups),
             mirrors: Mirrors::new(host, &groups, &shares),
             groups,
             group_stats,
@@ -79,8 +80,8 @@ impl Services {
             scrub: Scrub::new(host, tiering.as_ref()),
             tiering,
             disks: Disks::new(host),
-            registry: Registry::new(host),
-            telemetry: Telemetry::default(),
+            registry: SchemaRegistry::new(host),
+            telemetry: ClientTelemetry::default(),
             events,
             history: Arc::default(),
             last_states: LastStates::default(),
@@ -90,13 +91,13 @@ impl Services {
         }
     }
 
-    pub(crate) fn state_sources(&self) -> Sources<'_> {
-        Sources { host: &self.host, events: &self.events, history: &self.history }
+    pub(crate) fn state_sources(&self) -> LastStateSources<'_> {
+        LastStateSources { host: &self.host, events: &self.events, history: &self.history }
     }
 
     /// Loads and drops the coordinators' partitions, by the newest image that the partitions have applied.
     pub(crate) fn follow(&self) {
-        let _alone = lock(&self.following);
+        let _alone = self.following.lock();
         let Some(image) = self.host.partitions().applied_image() else {
             return;
         };

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use coordinator::{Producer, transaction::request::Request};
+use coordinator::{ProducerIdAndEpoch, transaction::request::TxnRequest};
 use host::request::{Context, audit};
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use protocol::{error::ErrorCode, topic_name};
@@ -53,9 +53,9 @@ async fn add(
         return Err(ErrorCode::CoordinatorNotAvailable);
     };
     let transactional_id: Arc<str> = Arc::from(&**req.transactional_id);
-    let request = Request::Add {
+    let request = TxnRequest::Add {
         transactional_id: Arc::clone(&transactional_id),
-        producer: Producer::new(req.producer_id.0, req.producer_epoch),
+        producer: ProducerIdAndEpoch::new(req.producer_id.0, req.producer_epoch),
         partitions: BTreeMap::from([(Arc::from(topic_name::OFFSETS), BTreeSet::from([index]))]),
         client_version: 0,
     };

@@ -17,10 +17,10 @@ use std::{
 use cluster::ClusterImage;
 use config::{Config, TopicChange};
 use coordinator::{
-    Producer,
+    ProducerIdAndEpoch,
     transaction::{
-        request::{Request, Response},
-        state::{BUMPING, Partitions},
+        request::{TxnRequest, TxnResponse},
+        state::{BUMPING, TxnPartitions},
     },
 };
 use host::request::Context;
@@ -32,7 +32,7 @@ use kafka_protocol::messages::{
     },
 };
 use protocol::error::ErrorCode;
-use security::acl::{Operation, access::Forbidden};
+use security::acl::{Operation, access::NotAuthorized};
 
 use crate::broker::Broker;
 
@@ -89,7 +89,7 @@ async fn add_to_transaction(
     } = transaction;
     let is_client = ctx.version < BATCHES;
     if is_client
-        && let Err(Forbidden(code)) =
+        && let Err(NotAuthorized(code)) =
             ctx.access.transactional_id(Operation::WRITE, &transactional_id)
     {
         return results(&topics, |_, _| Some(code));
@@ -119,7 +119,7 @@ async fn add_to_transaction(
         let not_attempted = Some(ErrorCode::OperationNotAttempted);
         return results(&topics, |topic, index| error_of(topic, index).or(not_attempted));
     }
-    let producer = Producer::new(producer_id.0, producer_epoch);
+    let producer = ProducerIdAndEpoch::new(producer_id.0, producer_epoch);
     let call =
         call_coordinator(broker, &transactional_id, producer, &topics, verify_only, client_version);
     match call.await {
@@ -156,22 +156,22 @@ fn check(
 async fn call_coordinator(
     broker: &Broker,
     transactional_id: &TransactionalId,
-    producer: Producer,
+    producer: ProducerIdAndEpoch,
     topics: &[AddPartitionsToTxnTopic],
     verify_only: bool,
     client_version: i16,
-) -> Result<Partitions, ErrorCode> {
-    let mut partitions: Partitions = BTreeMap::new();
+) -> Result<TxnPartitions, ErrorCode> {
+    let mut partitions: TxnPartitions = BTreeMap::new();
     for topic in topics {
         let indexes = partitions.entry(Arc::from(&**topic.name)).or_default();
         indexes.extend(&topic.partitions);
     }
     let id: Arc<str> = Arc::from(&***transactional_id);
     let (request, timeout) = if verify_only {
-        let request = Request::Verify { transactional_id: Arc::clone(&id), producer, partitions };
+        let request = TxnRequest::Verify { transactional_id: Arc::clone(&id), producer, partitions };
         (request, Duration::ZERO)
     } else {
-        let request = Request::Add {
+        let request = TxnRequest::Add {
             transactional_id: Arc::clone(&id),
             producer,
             partitions,
@@ -180,8 +180,8 @@ async fn call_coordinator(
         (request, broker.config().transactions.add_partitions_retry_max)
     };
     match broker.transactions().call_with_retries(&id, request, timeout, || ()).await? {
-        Response::Missing(missing) => Ok(missing),
-        _ => Ok(Partitions::new()),
+        TxnResponse::Missing(missing) => Ok(missing),
+        _ => Ok(TxnPartitions::new()),
     }
 }
 

@@ -9,10 +9,10 @@ use std::{
 };
 
 use coordinator::{
-    group::share::{KnownStates, StatesChanged, StatesOf},
+    group::share::{KnownStates, StatesChanged, ShareStatesQuery},
     share::{
-        Key,
-        request::{Initial, Request},
+        SharePartitionKey,
+        request::{ShareStart, ShareRequest},
     },
 };
 use coordinators::share;
@@ -27,7 +27,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::error::{ErrorCode, sentence};
-use security::acl::{Operation, access::Forbidden};
+use security::acl::{Operation, access::NotAuthorized};
 use uuid::Uuid;
 
 use super::share_group_heartbeat::is_served;
@@ -84,14 +84,14 @@ async fn alter(
         let allowed = ctx.access.topic(Operation::READ, &topic.topic_name);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
-            let key = Key::new(&group_id, topic_id, partition.partition_index);
+            let key = SharePartitionKey::new(&group_id, topic_id, partition.partition_index);
             let initial =
-                Initial { state_epoch: known.epoch, start_offset: partition.start_offset };
+                ShareStart { state_epoch: known.epoch, start_offset: partition.start_offset };
             let begun = match allowed {
-                Err(Forbidden(code)) => Err(code),
+                Err(NotAuthorized(code)) => Err(code),
                 Ok(()) if topic_id.is_nil() => Err(ErrorCode::UnknownTopicOrPartition),
                 Ok(()) => {
-                    let request = Request::Initialize(key, initial);
+                    let request = ShareRequest::Initialize(key, initial);
                     share::persister::call_with_retries(broker.shares(), request).await
                 }
             };
@@ -136,7 +136,7 @@ pub(super) async fn empty_group(
         return Err(ErrorCode::InvalidGroupId.into());
     }
     let group_id: Arc<str> = Arc::from(group_id);
-    let states = StatesOf(Arc::clone(&group_id));
+    let states = ShareStatesQuery(Arc::clone(&group_id));
     match broker.groups().call_group(&group_id, states).await {
         Ok(known) if known.is_empty => Ok((group_id, known)),
         Ok(_) => Err(ErrorCode::NonEmptyGroup.into()),

@@ -10,7 +10,7 @@ use std::{
 
 use coordinator::{
     group::share::StatesChanged,
-    share::{Key, request::Request},
+    share::{SharePartitionKey, request::ShareRequest},
 };
 use coordinators::share;
 use host::request::Context;
@@ -19,7 +19,7 @@ use kafka_protocol::messages::{
     delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic,
 };
 use protocol::error::ErrorCode;
-use security::acl::{Operation, access::Forbidden};
+use security::acl::{Operation, access::NotAuthorized};
 use uuid::Uuid;
 
 use super::alter_share_group_offsets::{Refusal, empty_group};
@@ -58,7 +58,7 @@ async fn delete(
         let allowed = ctx.access.topic(Operation::READ, &topic.topic_name);
         let unknown = ErrorCode::UnknownTopicOrPartition;
         let outcome = match (allowed, partitions) {
-            (Err(Forbidden(code)), _) => Err(code.into()),
+            (Err(NotAuthorized(code)), _) => Err(code.into()),
             (Ok(()), None) if topic_id.is_nil() => Err(unknown.into()),
             (Ok(()), None) => {
                 Err(Refusal::new(unknown, "There is no offset information to delete."))
@@ -99,8 +99,8 @@ async fn delete_states(
     indexes: &BTreeSet<i32>,
 ) -> Result<(), ErrorCode> {
     for &partition in indexes {
-        let key = Key::new(group_id, topic_id, partition);
-        share::persister::call_with_retries(broker.shares(), Request::Delete(key)).await?;
+        let key = SharePartitionKey::new(group_id, topic_id, partition);
+        share::persister::call_with_retries(broker.shares(), ShareRequest::Delete(key)).await?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! DeleteShareGroupState (key 86), v0: delete the stored state of a share group's partitions (KIP-932).
 
-use coordinator::share::request::Request;
+use coordinator::share::request::ShareRequest;
 use host::request::Context;
 use kafka_protocol::messages::{
     DeleteShareGroupStateRequest, DeleteShareGroupStateResponse,
@@ -21,7 +21,7 @@ pub(crate) async fn handle(
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
             let key = states.key(topic.topic_id, partition.partition);
-            let code = states.change(Request::Delete(key)).await;
+            let code = states.change(ShareRequest::Delete(key)).await;
             let result = PartitionResult::default().with_partition(partition.partition);
             partitions.push(result.with_error_code(code));
         }

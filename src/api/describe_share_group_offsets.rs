@@ -12,10 +12,10 @@ use std::{
 };
 
 use coordinator::{
-    group::share::StatesOf,
+    group::share::ShareStatesQuery,
     share::{
-        Key,
-        request::{Request, Response, Summary},
+        SharePartitionKey,
+        request::{ShareRequest, ShareResponse, StateSummary},
     },
 };
 use coordinators::{
@@ -36,7 +36,7 @@ use kafka_protocol::messages::{
     },
 };
 use protocol::error::{ErrorCode, sentence};
-use security::acl::{Operation, access::Forbidden};
+use security::acl::{Operation, access::NotAuthorized};
 use uuid::Uuid;
 
 use super::{
@@ -88,7 +88,7 @@ async fn describe(
 ) -> Result<Vec<OffsetsOfTopic>, ErrorCode> {
     ctx.access.group(Operation::DESCRIBE, &group.group_id)?;
     let group_id: Arc<str> = Arc::from(&*group.group_id.0);
-    let states = StatesOf(Arc::clone(&group_id));
+    let states = ShareStatesQuery(Arc::clone(&group_id));
     let initialized = match broker.groups().call_group(&group_id, states).await {
         Ok(known) => known.initialized,
         // A group of another kind has no such offsets.
@@ -118,7 +118,7 @@ async fn describe(
     }
     let mut topics = Vec::with_capacity(requested.len());
     for (name, (topic_id, indexes)) in requested {
-        if let Err(Forbidden(code)) = ctx.access.topic(Operation::DESCRIBE, &name) {
+        if let Err(NotAuthorized(code)) = ctx.access.topic(Operation::DESCRIBE, &name) {
             topics.push(forbidden(name, &indexes, code));
             continue;
         }
@@ -128,7 +128,7 @@ async fn describe(
                 .await;
         let mut partitions = Vec::with_capacity(indexes.len());
         for partition_index in indexes {
-            let key = Key::new(&group_id, topic_id, partition_index);
+            let key = SharePartitionKey::new(&group_id, topic_id, partition_index);
             let summary = summary(broker, key).await;
             let extent = extents.get(&place(partition_index));
             partitions.push(
@@ -165,10 +165,10 @@ fn forbidden(name: String, indexes: &BTreeSet<i32>, code: ErrorCode) -> OffsetsO
 }
 
 /// Reads the summary from the share coordinator. If that fails, the state is shown as unknown.
-async fn summary(broker: &Arc<Broker>, key: Key) -> Summary {
-    match share::persister::call_with_retries(broker.shares(), Request::Summarize(key)).await {
-        Ok(Response::Summary(summary)) => summary,
-        _ => Summary::default(),
+async fn summary(broker: &Arc<Broker>, key: SharePartitionKey) -> StateSummary {
+    match share::persister::call_with_retries(broker.shares(), ShareRequest::Summarize(key)).await {
+        Ok(ShareResponse::Summary(summary)) => summary,
+        _ => StateSummary::default(),
     }
 }
 

@@ -4,7 +4,7 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use coordinator::transaction::request::{Request, Response};
+use coordinator::transaction::request::{TxnRequest, TxnResponse};
 use host::request::Context;
 use kafka_protocol::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse,
@@ -36,9 +36,9 @@ pub(crate) async fn handle(
             states.push(refused.with_transactional_id(transactional_id));
             continue;
         }
-        let request = Request::Describe(Arc::from(&**transactional_id));
+        let request = TxnRequest::Describe(Arc::from(&**transactional_id));
         let described = match broker.transactions().call(&transactional_id, request).await {
-            Ok(Response::Described(described)) => *described,
+            Ok(TxnResponse::Described(described)) => *described,
             Ok(_) => refused(ErrorCode::UnknownServerError),
             Err(code) => refused(code),
         };

@@ -11,8 +11,8 @@
 use std::sync::Arc;
 
 use coordinator::{
-    Producer,
-    transaction::request::{Request, Response},
+    ProducerIdAndEpoch,
+    transaction::request::{TxnRequest, TxnResponse},
 };
 use host::request::Context;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
@@ -28,7 +28,7 @@ const PRODUCER_FENCED: i16 = 2;
 const BUMPS: i16 = 5;
 
 /// The producer of a response that names none.
-const NONE: Producer = Producer { id: -1, epoch: -1 };
+const NONE: ProducerIdAndEpoch = ProducerIdAndEpoch { id: -1, epoch: -1 };
 
 pub(crate) async fn handle(broker: &Broker, ctx: &Context, req: EndTxnRequest) -> EndTxnResponse {
     let (code, producer) = match end(broker, ctx, &req).await {
@@ -45,22 +45,22 @@ pub(crate) async fn handle(broker: &Broker, ctx: &Context, req: EndTxnRequest) -
     response.with_producer_id(ProducerId(producer.id)).with_producer_epoch(producer.epoch)
 }
 
-async fn end(broker: &Broker, ctx: &Context, req: &EndTxnRequest) -> Result<Producer, ErrorCode> {
+async fn end(broker: &Broker, ctx: &Context, req: &EndTxnRequest) -> Result<ProducerIdAndEpoch, ErrorCode> {
     let access = &ctx.access;
     access.transactional_id(Operation::WRITE, &req.transactional_id)?;
     let transactional_id: Arc<str> = Arc::from(&**req.transactional_id);
     let mut new_id = None;
     loop {
-        let request = Request::End {
+        let request = TxnRequest::End {
             transactional_id: Arc::clone(&transactional_id),
-            producer: Producer::new(req.producer_id.0, req.producer_epoch),
+            producer: ProducerIdAndEpoch::new(req.producer_id.0, req.producer_epoch),
             commit: req.committed,
             bumps: BUMPS <= ctx.version,
             new_id,
         };
         match broker.transactions().call(&transactional_id, request).await? {
-            Response::Producer(producer) => return Ok(producer),
-            Response::NeedsId if new_id.is_none() => {
+            TxnResponse::Producer(producer) => return Ok(producer),
+            TxnResponse::NeedsId if new_id.is_none() => {
                 let id = broker.next_producer_id().await;
                 new_id = Some(id.map_err(|err| err.code())?);
             }

@@ -5,7 +5,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use activity::connection::Activity;
+use activity::connection::ConnectionActivity;
 use bytes::Bytes;
 use host::request::Context;
 use kafka_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
@@ -36,7 +36,7 @@ pub(crate) fn unpack(
     if !versions::OF_CONTROLLERS.contains(&request.header.api_key) {
         return Err(ErrorCode::InvalidRequest);
     }
-    let activity = Activity::new(&broker.services.events, (peer, 0).into(), &ctx.listener);
+    let activity = ConnectionActivity::new(&broker.services.events, (peer, 0).into(), &ctx.listener);
     activity.set_principal(&principal);
     activity.set_client_id(request.header.client_id.as_deref());
     let access = broker.access(&principal, peer, request.header.api_key);

@@ -5,7 +5,7 @@
 //! - Apache Kafka throttles a request that comes early. That is not done here, because a client whose response was lost would then wait
 //!   for five minutes.
 
-use activity::connection::Activity;
+use activity::connection::ConnectionActivity;
 use host::request::Context;
 use kafka_protocol::messages::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
@@ -21,7 +21,7 @@ const CODECS: [i8; 4] = [4, 3, 1, 2];
 pub(crate) fn handle(
     broker: &Broker,
     ctx: &Context,
-    activity: Option<&Activity>,
+    activity: Option<&ConnectionActivity>,
     req: GetTelemetrySubscriptionsRequest,
 ) -> GetTelemetrySubscriptionsResponse {
     let config = broker.fixed_config().telemetry();

@@ -14,8 +14,8 @@
 use std::sync::Arc;
 
 use coordinator::{
-    Producer,
-    transaction::request::{Request, Response},
+    ProducerIdAndEpoch,
+    transaction::request::{TxnRequest, TxnResponse},
 };
 use host::request::{Context, Error};
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
@@ -67,12 +67,12 @@ fn log_outcome(
     broker: &Broker,
     ctx: &Context,
     transactional_id: &str,
-    outcome: &Result<Producer, Error>,
+    outcome: &Result<ProducerIdAndEpoch, Error>,
 ) {
     let peer = ctx.peer;
     let client_id = ctx.client_id.as_deref();
     match outcome {
-        Ok(Producer { id: producer_id, epoch: producer_epoch }) => info!(
+        Ok(ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch }) => info!(
             ?transactional_id,
             producer_id, producer_epoch, %peer, client_id,
             "initialized a producer; producers with earlier epochs are fenced"
@@ -95,7 +95,7 @@ async fn init(
     broker: &Broker,
     ctx: &Context,
     req: &InitProducerIdRequest,
-) -> Result<Producer, Error> {
+) -> Result<ProducerIdAndEpoch, Error> {
     match &req.transactional_id {
         Some(id) => ctx.access.transactional_id(Operation::WRITE, id)?,
         None => ctx.access.idempotent_write()?,
@@ -106,7 +106,7 @@ async fn init(
     }
     let Some(transactional_id) = &req.transactional_id else {
         let id = broker.next_producer_id().await?;
-        return Ok(Producer { id, epoch: 0 });
+        return Ok(ProducerIdAndEpoch { id, epoch: 0 });
     };
     if transactional_id.is_empty() {
         return Err(Error::InvalidRequest("the transactional id is empty"));
@@ -119,16 +119,16 @@ async fn init(
     let transactional_id: Arc<str> = Arc::from(&***transactional_id);
     let mut new_id = None;
     loop {
-        let request = Request::Init {
+        let request = TxnRequest::Init {
             transactional_id: Arc::clone(&transactional_id),
-            expected: is_known.then_some(Producer::new(req.producer_id.0, req.producer_epoch)),
+            expected: is_known.then_some(ProducerIdAndEpoch::new(req.producer_id.0, req.producer_epoch)),
             timeout_ms: req.transaction_timeout_ms,
             new_id,
         };
         let response = broker.transactions().call(&transactional_id, request).await;
         match response.map_err(|code| Error::Transaction(code, None))? {
-            Response::Producer(producer) => return Ok(producer),
-            Response::NeedsId if new_id.is_none() => {
+            TxnResponse::Producer(producer) => return Ok(producer),
+            TxnResponse::NeedsId if new_id.is_none() => {
                 new_id = Some(broker.next_producer_id().await?);
             }
             _ => return Err(Error::Unprocessable("unexpected response from the coordinator")),

@@ -1,6 +1,6 @@
 //! InitializeShareGroupState (key 83), v0: a share group begins to read partitions (KIP-932).
 
-use coordinator::share::request::{Initial, Request};
+use coordinator::share::request::{ShareStart, ShareRequest};
 use host::request::Context;
 use kafka_protocol::messages::{
     InitializeShareGroupStateRequest, InitializeShareGroupStateResponse,
@@ -20,12 +20,12 @@ pub(crate) async fn handle(
     for topic in req.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
-            let initial = Initial {
+            let initial = ShareStart {
                 state_epoch: partition.state_epoch,
                 start_offset: partition.start_offset,
             };
             let key = states.key(topic.topic_id, partition.partition);
-            let code = states.change(Request::Initialize(key, initial)).await;
+            let code = states.change(ShareRequest::Initialize(key, initial)).await;
             let result = PartitionResult::default().with_partition(partition.partition);
             partitions.push(result.with_error_code(code));
         }

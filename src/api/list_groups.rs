@@ -5,7 +5,7 @@
 //!
 //! Versions: v4 states (KIP-518), v5 types (KIP-848).
 
-use coordinator::group::request::ListFilter;
+use coordinator::group::request::GroupFilter;
 use host::request::Context;
 use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use protocol::error::ErrorCode;
@@ -18,7 +18,7 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: ListGroupsRequest,
 ) -> ListGroupsResponse {
-    let filter = ListFilter::new(
+    let filter = GroupFilter::new(
         req.states_filter.iter().map(|state| &**state),
         req.types_filter.iter().map(|kind| &**kind),
     );

@@ -9,8 +9,8 @@
 use std::{collections::HashSet, sync::Arc};
 
 use coordinator::transaction::{
-    request::{ListFilter, Request, Response},
-    state::Status,
+    request::{TxnFilter, TxnRequest, TxnResponse},
+    state::TxnStatus,
 };
 use host::request::Context;
 use kafka_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
@@ -51,7 +51,7 @@ pub(crate) async fn handle(
             None => unknown.push(name.clone()),
         }
     }
-    let filter = ListFilter {
+    let filter = TxnFilter {
         statuses: (!req.state_filters.is_empty()).then_some(statuses),
         producer_ids: Arc::new(req.producer_id_filters.iter().map(|id| id.0).collect()),
         longer_than_ms: (0 <= req.duration_filter).then_some(req.duration_filter),
@@ -60,9 +60,9 @@ pub(crate) async fn handle(
     let runtime = broker.transactions().runtime();
     let mut listed = Vec::new();
     for index in runtime.coordinated() {
-        let request = Request::List(filter.clone());
+        let request = TxnRequest::List(filter.clone());
         match runtime.call_partition(index, request).await {
-            Ok(Response::Listed(states)) => listed.extend(states),
+            Ok(TxnResponse::Listed(states)) => listed.extend(states),
             // It has just gone to another broker, or cannot be read.
             Ok(_) | Err(ErrorCode::NotCoordinator) => (),
             Err(code) => return response.with_error_code(code.code()),
@@ -73,14 +73,14 @@ pub(crate) async fn handle(
 }
 
 /// `None` if there is no such state; nothing is ever in the last two.
-fn status(name: &str) -> Option<Option<Status>> {
+fn status(name: &str) -> Option<Option<TxnStatus>> {
     Some(match name {
-        "Empty" => Some(Status::Empty),
-        "Ongoing" => Some(Status::Ongoing),
-        "PrepareCommit" => Some(Status::PrepareCommit),
-        "PrepareAbort" => Some(Status::PrepareAbort),
-        "CompleteCommit" => Some(Status::CompleteCommit),
-        "CompleteAbort" => Some(Status::CompleteAbort),
+        "Empty" => Some(TxnStatus::Empty),
+        "Ongoing" => Some(TxnStatus::Ongoing),
+        "PrepareCommit" => Some(TxnStatus::PrepareCommit),
+        "PrepareAbort" => Some(TxnStatus::PrepareAbort),
+        "CompleteCommit" => Some(TxnStatus::CompleteCommit),
+        "CompleteAbort" => Some(TxnStatus::CompleteAbort),
         "Dead" | "PrepareEpochFence" => None,
         _ => return None,
     })

@@ -14,7 +14,7 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use activity::connection::Activity;
+use activity::connection::ConnectionActivity;
 use cluster::{ClusterImage, NO_LEADER, PartitionInfo, Topic};
 use host::request::{Context, Error, audit};
 use kafka_protocol::messages::{
@@ -44,7 +44,7 @@ const JUST_DELETED_MS: i64 = 60_000;
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
-    activity: Option<&Activity>,
+    activity: Option<&ConnectionActivity>,
     req: MetadataRequest,
 ) -> MetadataResponse {
     let mut req = req;
@@ -139,7 +139,7 @@ fn describe_again(topics: &mut [MetadataResponseTopic], image: &ClusterImage, ct
 }
 
 /// Tells the console of the first few topics that the client has named and cannot use.
-fn record_unavailable(activity: &Activity, topics: &[MetadataResponseTopic]) {
+fn record_unavailable(activity: &ConnectionActivity, topics: &[MetadataResponseTopic]) {
     const RECORDED_MAX: usize = 3;
     let errors = topics.iter().filter_map(|topic| {
         let of_partitions = topic.partitions.iter().map(|it| (it.partition_index, it.error_code));

@@ -46,10 +46,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use activity::connection::Activity;
+use activity::connection::ConnectionActivity;
 use bytes::Bytes;
 use config::TopicChange;
-use coordinators::verification::Verification;
+use coordinators::verification::TxnVerification;
 use host::request::{Context, Error, Software};
 use kafka_protocol::{
     messages::{
@@ -64,7 +64,7 @@ use replication::{
     partition::{AppendedBatch, Partition, group_commit::GroupCommit},
     partitions::TopicPartitions,
 };
-use security::acl::{Operation, access::Forbidden};
+use security::acl::{Operation, access::NotAuthorized};
 use storage::producers::AppendOrigin;
 use uuid::Uuid;
 
@@ -104,7 +104,7 @@ pub(crate) struct PendingAppend {
     /// This is set if the request names an unknown topic or partition. The verification is then prepared after the look-up.
     second_lookup: Option<Box<SecondLookup>>,
     /// The call to the transaction coordinator, if the request needs one.
-    verification: Option<Verification>,
+    verification: Option<TxnVerification>,
 }
 
 /// A request whose batches are appended, and which waits for replicas or for the disk.
@@ -195,7 +195,7 @@ pub(crate) fn start(
     broker: &Broker,
     ctx: &Context,
     mut req: ProduceRequest,
-    activity: Option<&Activity>,
+    activity: Option<&ConnectionActivity>,
 ) -> ProduceStage {
     req.topic_data = deduplicate(req.topic_data);
 
@@ -233,7 +233,7 @@ impl PendingAppend {
     pub(crate) async fn append_and_respond(
         self,
         broker: &Broker,
-        activity: Option<&Activity>,
+        activity: Option<&ConnectionActivity>,
     ) -> ProduceOutcome {
         let Self { mut request, second_lookup, mut verification } = self;
         let has_tried_validation = second_lookup.is_none() && verification.is_none();
@@ -450,7 +450,7 @@ impl From<TopicError> for Error {
         match err {
             TopicError::NoTransactionalId => Self::NoTransactionalId,
             TopicError::Forbidden => {
-                Self::Forbidden(Forbidden(ErrorCode::TopicAuthorizationFailed))
+                Self::Forbidden(NotAuthorized(ErrorCode::TopicAuthorizationFailed))
             }
             TopicError::UnknownId => Self::UnknownTopicId,
             TopicError::UnknownName => Self::UnknownTopicOrPartition,

@@ -6,8 +6,8 @@
 //! - A push that is refused changes nothing, also if it is terminating.
 
 use activity::{
-    connection::Activity,
-    telemetry::{count, instances::Push},
+    connection::ConnectionActivity,
+    telemetry::{count, instances::TelemetryPush},
 };
 use host::request::Context;
 use kafka_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
@@ -18,7 +18,7 @@ use crate::broker::Broker;
 pub(crate) async fn handle(
     broker: &Broker,
     ctx: &Context,
-    activity: Option<&Activity>,
+    activity: Option<&ConnectionActivity>,
     req: PushTelemetryRequest,
 ) -> PushTelemetryResponse {
     let counts = &broker.services.telemetry.counts;
@@ -36,7 +36,7 @@ pub(crate) async fn handle(
 async fn receive(
     broker: &Broker,
     ctx: &Context,
-    activity: Option<&Activity>,
+    activity: Option<&ConnectionActivity>,
     req: PushTelemetryRequest,
 ) -> Result<(), ErrorCode> {
     let config = broker.fixed_config().telemetry();
@@ -69,7 +69,7 @@ async fn receive(
         return Ok(());
     };
     count(&telemetry.counts.dropped_points, points.dropped);
-    let push = Push {
+    let push = TelemetryPush {
         principal: principal.into(),
         instance_id: id,
         client_id: ctx.client_id.as_deref().unwrap_or_default().to_owned(),

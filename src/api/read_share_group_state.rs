@@ -4,7 +4,7 @@
 
 use std::collections::HashSet;
 
-use coordinator::share::request::{Request, Response};
+use coordinator::share::request::{ShareRequest, ShareResponse};
 use host::request::Context;
 use kafka_protocol::messages::{
     ReadShareGroupStateRequest, ReadShareGroupStateResponse,
@@ -35,11 +35,11 @@ pub(crate) async fn handle(
             let outcome = if is_again && !budget.is_left() {
                 Err(repeat_budget::REFUSED)
             } else {
-                states.call(Request::Read(key, partition.leader_epoch)).await
+                states.call(ShareRequest::Read(key, partition.leader_epoch)).await
             };
             let result = PartitionResult::default().with_partition(partition.partition);
             let result = match outcome {
-                Ok(Response::State(state)) => {
+                Ok(ShareResponse::State(state)) => {
                     let batches = state.batches.iter().map(|batch| {
                         StateBatch::default()
                             .with_first_offset(batch.first_offset)

@@ -4,7 +4,7 @@
 //!
 //! Versions: v1 how many records have a final outcome (KIP-1226).
 
-use coordinator::share::request::{Request, Response};
+use coordinator::share::request::{ShareRequest, ShareResponse};
 use host::request::Context;
 use kafka_protocol::messages::{
     ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse,
@@ -26,10 +26,10 @@ pub(crate) async fn handle(
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
             let key = states.key(topic.topic_id, partition.partition);
-            let outcome = states.call(Request::Summarize(key)).await;
+            let outcome = states.call(ShareRequest::Summarize(key)).await;
             let result = PartitionResult::default().with_partition(partition.partition);
             partitions.push(match outcome {
-                Ok(Response::Summary(summary)) => result
+                Ok(ShareResponse::Summary(summary)) => result
                     .with_state_epoch(summary.state_epoch)
                     .with_leader_epoch(summary.leader_epoch)
                     .with_start_offset(summary.start_offset)

@@ -9,7 +9,7 @@ use protocol::{
     between_brokers::{SchemaRegistryRequest, SchemaRegistryResponse},
     error::ErrorCode,
 };
-use schemas::Call;
+use schemas::RegistryCall;
 use security::principal::Principal;
 
 use crate::broker::Broker;
@@ -41,14 +41,14 @@ pub(crate) async fn handle(
     }
 }
 
-fn call(req: SchemaRegistryRequest) -> Option<Call> {
+fn call(req: SchemaRegistryRequest) -> Option<RegistryCall> {
     let mut http = http::Request::builder().method(req.method.as_str()).uri(req.target.as_str());
     if let Some(accept) = &req.accept {
         http = http.header(header::ACCEPT, accept.as_str());
     }
     let principal = Principal::parse(&req.principal)?;
     let host = req.client_host.parse().ok()?;
-    Call::new(http.body(req.body).ok()?, principal, host).ok()
+    RegistryCall::new(http.body(req.body).ok()?, principal, host).ok()
 }
 
 impl_response!(SchemaRegistryResponse, quota: exempt, errors: [error_code], own_schema);

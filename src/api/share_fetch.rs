@@ -21,11 +21,11 @@ use std::{
 
 use activity::refusals::fields::{ErrorFields, NamedResource};
 use coordinators::share::{
-    Content, Delivery, Limits, Share, acknowledgement,
+    BatchContent, DeliveredRecords, DeliveryLimits, OpenShare, acknowledgement,
     acknowledgement::AllowedAcknowledgements,
     group_config,
     partition::RecordLimits,
-    session::{Member, Plan, Refusal, TopicIdPartition},
+    session::{SessionMember, ShareFetchPlan, ShareSessionError, TopicIdPartition},
 };
 use host::request::{
     Context, Error,
@@ -47,7 +47,7 @@ use replication::{
     partition::{Error as PartitionError, FetchIsolation},
     watermark::Waiter,
 };
-use security::acl::{Operation, access::Forbidden};
+use security::acl::{Operation, access::NotAuthorized};
 use storage::log::LogSlice;
 
 use super::{
@@ -99,7 +99,7 @@ pub(crate) async fn handle(
     let plan = match plan(broker, ctx, &member, &req) {
         Ok(plan) => plan,
         Err(refusal) => {
-            if refusal == Refusal::Full {
+            if refusal == ShareSessionError::Full {
                 // The member would otherwise retry at once.
                 tokio::time::sleep_until(deadline.into()).await;
             }
@@ -133,14 +133,14 @@ pub(super) fn member(
     ctx: &Context,
     group_id: Option<&str>,
     member_id: Option<&str>,
-) -> Result<Member, ErrorCode> {
+) -> Result<SessionMember, ErrorCode> {
     if !is_served(broker) {
         return Err(ErrorCode::UnsupportedVersion);
     }
     match (group_id, member_id) {
         (Some(group_id), Some(id)) if is_member_id(id) => {
             ctx.access.group(Operation::READ, group_id)?;
-            Ok(Member { group_id: Arc::from(group_id), id: Arc::from(id) })
+            Ok(SessionMember { group_id: Arc::from(group_id), id: Arc::from(id) })
         }
         _ => Err(ErrorCode::InvalidRequest),
     }
@@ -149,9 +149,9 @@ pub(super) fn member(
 fn plan(
     broker: &Broker,
     ctx: &Context,
-    member: &Member,
+    member: &SessionMember,
     req: &ShareFetchRequest,
-) -> Result<Plan, Refusal> {
+) -> Result<ShareFetchPlan, ShareSessionError> {
     let place = |topic_id, index| TopicIdPartition { topic_id, index };
     let added = req.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
@@ -168,12 +168,12 @@ fn plan(
     sessions.fetch(member, from, req.share_session_epoch, added, forgotten, acknowledges)
 }
 
-pub(super) fn code_of(refusal: Refusal) -> ErrorCode {
+pub(super) fn code_of(refusal: ShareSessionError) -> ErrorCode {
     match refusal {
-        Refusal::NotFound => ErrorCode::ShareSessionNotFound,
-        Refusal::InvalidEpoch => ErrorCode::InvalidShareSessionEpoch,
-        Refusal::Full => ErrorCode::ShareSessionLimitReached,
-        Refusal::AcknowledgesFirst => ErrorCode::InvalidRequest,
+        ShareSessionError::NotFound => ErrorCode::ShareSessionNotFound,
+        ShareSessionError::InvalidEpoch => ErrorCode::InvalidShareSessionEpoch,
+        ShareSessionError::Full => ErrorCode::ShareSessionLimitReached,
+        ShareSessionError::AcknowledgesFirst => ErrorCode::InvalidRequest,
     }
 }
 
@@ -181,7 +181,7 @@ pub(super) fn code_of(refusal: Refusal) -> ErrorCode {
 pub(super) async fn acknowledge(
     broker: &Arc<Broker>,
     ctx: &Context,
-    member: &Member,
+    member: &SessionMember,
     topics: &[FetchTopic],
     allowed: AllowedAcknowledgements,
 ) -> Vec<(TopicIdPartition, Result<(), Error>)> {
@@ -221,7 +221,7 @@ pub(super) async fn acknowledge(
 }
 
 /// Checks that the member may read the topic. An unknown topic passes, and fails in the look-up that follows.
-fn allow(broker: &Broker, ctx: &Context, place: TopicIdPartition) -> Result<(), Forbidden> {
+fn allow(broker: &Broker, ctx: &Context, place: TopicIdPartition) -> Result<(), NotAuthorized> {
     match broker.partitions().topic_by_id(place.topic_id) {
         Some(topic) => ctx.access.topic(Operation::READ, topic.name()),
         None => Ok(()),
@@ -232,9 +232,9 @@ fn allow(broker: &Broker, ctx: &Context, place: TopicIdPartition) -> Result<(), 
 fn known(
     broker: &Broker,
     ctx: &Context,
-    member: &Member,
+    member: &SessionMember,
     place: TopicIdPartition,
-) -> Result<Arc<Share>, Error> {
+) -> Result<Arc<OpenShare>, Error> {
     allow(broker, ctx, place)?;
     let topic = broker.partitions().topic_by_id(place.topic_id);
     let partition = topic.ok_or(Error::UnknownTopicId)?.get(place.index)?;
@@ -247,8 +247,8 @@ fn known(
 async fn fetch(
     broker: &Arc<Broker>,
     ctx: &Context,
-    member: &Member,
-    plan: &Plan,
+    member: &SessionMember,
+    plan: &ShareFetchPlan,
     req: &ShareFetchRequest,
     deadline: Instant,
     builder: &mut ResponseBuilder,
@@ -267,7 +267,7 @@ async fn fetch(
         allow(broker, ctx, *place)?;
         broker.shares().open(&member.group_id, *place)
     };
-    let mut shares: Vec<(TopicIdPartition, Result<Arc<Share>, Error>)> =
+    let mut shares: Vec<(TopicIdPartition, Result<Arc<OpenShare>, Error>)> =
         shares.map(|place| (*place, open(place))).collect();
     let waiter = Arc::new(Waiter::default());
     let listening: Vec<_> = shares
@@ -287,7 +287,7 @@ async fn fetch(
             if left <= 0 {
                 break;
             }
-            let limits = Limits {
+            let limits = DeliveryLimits {
                 min_bytes: if is_last { 0 } else { min_bytes },
                 max_bytes,
                 room_bytes: match builder.records_size {
@@ -373,10 +373,10 @@ impl ResponseBuilder {
         })
     }
 
-    fn add_delivery(&mut self, place: TopicIdPartition, delivery: Delivery) {
+    fn add_delivery(&mut self, place: TopicIdPartition, delivery: DeliveredRecords) {
         let records = match delivery.records {
-            Content::Copied(bytes) => Records::Bytes(bytes),
-            Content::InFile(slice) => {
+            BatchContent::Copied(bytes) => Records::Bytes(bytes),
+            BatchContent::InFile(slice) => {
                 let index = self.slices.len();
                 let size = slice.size();
                 self.slices.push(slice);

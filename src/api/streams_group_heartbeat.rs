@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use controller::{decisions::topics::NewTopic, error::Reason};
 use coordinator::group::streams::{
-    Heartbeat, MISSING_INTERNAL_TOPICS, SOON_MS, topics, topology_record,
+    StreamsHeartbeatResult, MISSING_INTERNAL_TOPICS, WAITING_INTERVAL_MS, topics, topology_record,
 };
 use host::request::{Context, audit};
 use kafka_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
@@ -55,12 +55,12 @@ pub(crate) async fn handle(
     }
     let sent = ctx.sent(req);
     match broker.groups().call_group(&group_id, sent).await {
-        Ok(Heartbeat { response, missing }) if missing.is_empty() => response,
-        Ok(Heartbeat { mut response, missing }) => {
+        Ok(StreamsHeartbeatResult { response, missing }) if missing.is_empty() => response,
+        Ok(StreamsHeartbeatResult { mut response, missing }) => {
             let failures = create(broker, ctx, missing).await;
             if failures.is_empty() {
                 // They are there now.
-                response.heartbeat_interval_ms = response.heartbeat_interval_ms.min(SOON_MS);
+                response.heartbeat_interval_ms = response.heartbeat_interval_ms.min(WAITING_INTERVAL_MS);
             }
             let status = response.status.iter_mut().flatten();
             for status in status.filter(|it| it.status_code == MISSING_INTERNAL_TOPICS) {

@@ -12,10 +12,10 @@ use std::{
     sync::Arc,
 };
 
-use coordinator::Producer;
+use coordinator::ProducerIdAndEpoch;
 use coordinators::{
     verification,
-    verification::{Client, Verification},
+    verification::{TxnSupport, TxnVerification},
 };
 use host::request::{Context, Error};
 use kafka_protocol::messages::{
@@ -82,9 +82,9 @@ async fn commit(
     }
     let index = broker.groups().partition_of(&req.group_id);
     let index = index.ok_or(ErrorCode::NotCoordinator)?;
-    let client = Client::of(ctx.version, ABORTABLE, ADDING);
+    let client = TxnSupport::of(ctx.version, ABORTABLE, ADDING);
     let must_be_verified = broker.config().transactions.partition_verification_enable;
-    let standing = if must_be_verified || client == Client::Adding {
+    let standing = if must_be_verified || client == TxnSupport::Adding {
         verified(broker, ctx, client, index, &req).await?
     } else {
         VerificationGuard::Unverified
@@ -97,11 +97,11 @@ async fn commit(
 async fn verified(
     broker: &Broker,
     ctx: &Context,
-    client: Client,
+    client: TxnSupport,
     index: i32,
     req: &TxnOffsetCommitRequest,
 ) -> Result<VerificationGuard, ErrorCode> {
-    let producer = Producer::new(req.producer_id.0, req.producer_epoch);
+    let producer = ProducerIdAndEpoch::new(req.producer_id.0, req.producer_epoch);
     let partition = broker.partition(topic_name::OFFSETS, index);
     let partition = partition.map_err(|_| ErrorCode::NotCoordinator)?;
     let look = || {
@@ -116,7 +116,7 @@ async fn verified(
     if matches!(standing, Err(_) | Ok(VerificationGuard::Open)) {
         return standing;
     }
-    let verification = Verification {
+    let verification = TxnVerification {
         client,
         transactional_id: Arc::from(req.transactional_id.as_str()),
         producer,

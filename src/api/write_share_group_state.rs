@@ -2,7 +2,7 @@
 //!
 //! Versions: v1 how many records have a final outcome (KIP-1226).
 
-use coordinator::share::request::{Request, Write};
+use coordinator::share::request::{ShareRequest, StateUpdate};
 use host::request::Context;
 use kafka_protocol::messages::{
     WriteShareGroupStateRequest, WriteShareGroupStateResponse,
@@ -29,7 +29,7 @@ pub(crate) async fn handle(
                 delivery_state: batch.delivery_state,
                 delivery_count: batch.delivery_count,
             });
-            let write = Write {
+            let write = StateUpdate {
                 state_epoch: partition.state_epoch,
                 leader_epoch: partition.leader_epoch,
                 start_offset: partition.start_offset,
@@ -37,7 +37,7 @@ pub(crate) async fn handle(
                 batches: batches.collect(),
             };
             let key = states.key(topic.topic_id, partition.partition);
-            let code = states.change(Request::Write(key, write)).await;
+            let code = states.change(ShareRequest::Write(key, write)).await;
             let result = PartitionResult::default().with_partition(partition.partition);
             partitions.push(result.with_error_code(code));
         }

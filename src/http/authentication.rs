@@ -8,14 +8,14 @@
 
 use std::sync::Arc;
 
-use activity::connection::Activity;
+use activity::connection::ConnectionActivity;
 use cluster::ClusterImage;
 use config::{HttpListener, Sasl, Users};
 use console::node::Visitor;
 use network::{clock, task};
 use security::{
-    http::Credentials,
-    sasl::{Mechanism, Secret, scram::Hash, shown, verifier::Verifier},
+    http::HttpCredentials,
+    sasl::{SaslMechanism, Secret, scram::ScramHash, shown, verifier::PasswordVerifier},
 };
 use tokio::sync::Semaphore;
 use tracing::info;
@@ -30,7 +30,7 @@ pub(crate) struct Authenticator {
     listener: String,
     /// The SASL settings from the start: a Kafka listener that is removed later must not leave this one open.
     sasl: Option<Arc<Sasl>>,
-    verifier: Arc<Verifier>,
+    verifier: Arc<PasswordVerifier>,
     /// One key derivation at a time, so that wrong passwords cannot take more than one processor.
     deriving: Arc<Semaphore>,
 }
@@ -54,13 +54,13 @@ impl Authenticator {
     pub(crate) async fn authenticate(
         &self,
         client: &Visitor,
-        credentials: Option<Credentials>,
+        credentials: Option<HttpCredentials>,
     ) -> Result<Identity, Unauthenticated> {
         let checked = match (&self.sasl, credentials) {
             (None, _) => client.principal.clone().map(Identity::of),
             (Some(_), None) => return Err(Unauthenticated),
-            (Some(sasl), Some(Credentials::Token(token))) => check_token(sasl, &token),
-            (Some(sasl), Some(Credentials::Password { user, password })) => {
+            (Some(sasl), Some(HttpCredentials::Token(token))) => check_token(sasl, &token),
+            (Some(sasl), Some(HttpCredentials::Password { user, password })) => {
                 let identity = self.check_password(sasl, &user, &password).await;
                 identity.ok_or_else(|| format!("user {} or its password is wrong", shown(&user)))
             }
@@ -72,7 +72,7 @@ impl Authenticator {
         let listener = &self.listener;
         let peer = client.address;
         self.broker.metrics().listener(listener).count_failed_authentication(None);
-        let activity = Activity::new(&self.broker.services.events, peer, &listener.as_str().into());
+        let activity = ConnectionActivity::new(&self.broker.services.events, peer, &listener.as_str().into());
         activity.record_failed_authentication("HTTP", &why);
         if self.broker.should_log(peer.ip(), &why) {
             info!(%peer, listener, "the authentication of an HTTP request has failed: {why}");
@@ -88,7 +88,7 @@ impl Authenticator {
         let image = self.broker.image();
         let accounts = self.accounts(&image);
         let has_token = accounts.token_owner(name, clock::now()).is_some();
-        (has_token, Hash::ALL.map(|hash| accounts.find(hash, name)))
+        (has_token, ScramHash::ALL.map(|hash| accounts.find(hash, name)))
     }
 
     fn accounts<'a>(&'a self, image: &'a ClusterImage) -> Accounts<'a> {
@@ -105,7 +105,7 @@ impl Authenticator {
                 (Users::Listed(listed), _) if listed.has(user, password) => {
                     return Some(Identity::user(user));
                 }
-                (Users::InMetadata, Mechanism::Scram(hash)) => {
+                (Users::InMetadata, SaslMechanism::Scram(hash)) => {
                     if let Some((owner, key)) = accounts.token_owner(user, clock::now())
                         && key.password(user).is(password.reveal())
                     {
@@ -135,7 +135,7 @@ impl Authenticator {
 }
 
 fn check_token(sasl: &Sasl, token: &Secret) -> Result<Identity, String> {
-    let offer = sasl.mechanisms.get(&Mechanism::OAuthBearer);
+    let offer = sasl.mechanisms.get(&SaslMechanism::OAuthBearer);
     let claims = match offer.map(|offer| &offer.users) {
         Some(Users::Unsecured(tokens)) => tokens.validate(token.reveal(), clock::now()),
         Some(Users::Signed(issuer)) => issuer.validate(token.reveal(), clock::now()),

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use activity::connection::Activity;
+use activity::connection::ConnectionActivity;
 use axum::{
     Extension, Router,
     body::Body,
@@ -15,8 +15,8 @@ use config::HttpListener;
 use console::node::Visitor;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use registry::rest::{BODY_SIZE_MAX, Error};
-use schemas::Call;
-use security::{http::Credentials, principal::Principal};
+use schemas::RegistryCall;
+use security::{http::HttpCredentials, principal::Principal};
 use tokio::{sync::Semaphore, time::timeout};
 
 use super::{
@@ -110,13 +110,13 @@ impl Service {
             return Err(Error::new(403, why));
         }
         let credentials = head.headers.get(header::AUTHORIZATION);
-        let credentials = credentials.and_then(|it| Credentials::parse(it.to_str().ok()?));
+        let credentials = credentials.and_then(|it| HttpCredentials::parse(it.to_str().ok()?));
         let identity = self.authenticator.authenticate(client, credentials).await;
         let identity = identity.map_err(|_| Error::new(40101, "Unauthorized"))?;
         known.principal = Some(identity.principal.clone());
 
         let request = http::Request::from_parts(head, read(body).await?);
-        let call = Call::new(request, identity.principal, client.address.ip())?;
+        let call = RegistryCall::new(request, identity.principal, client.address.ip())?;
         known.subject = call.subject(&self.broker.services.registry.state());
         let response = self.broker.services.registry.serve(call).await?;
         if response.body().len() <= SMALL_RESPONSE_MAX {
@@ -140,7 +140,7 @@ impl Service {
             error_code: response.status().as_u16().into(),
             message: String::new(),
         });
-        let activity = Activity::new(&self.broker.services.events, client.address, &self.listener);
+        let activity = ConnectionActivity::new(&self.broker.services.events, client.address, &self.listener);
         if let Some(principal) = &known.principal {
             activity.set_principal(principal);
         }

@@ -162,7 +162,7 @@ async fn call_controller(broker: Arc<Broker>) {
 async fn keep_history(broker: Arc<Broker>) {
     let services = &broker.services;
     let (history, groups) = (Arc::clone(&services.history), Arc::clone(&services.groups));
-    history::keep(history, groups, || broker.connections.count()).await;
+    history::sample_regularly(history, groups, || broker.connections.count()).await;
 }
 
 fn look_after_clients(broker: &Broker) {

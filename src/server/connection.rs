@@ -33,7 +33,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use activity::connection::Activity;
+use activity::connection::ConnectionActivity;
 use cluster::METADATA_VERSION;
 use config::Sasl;
 use controller::quorum::voters::Voters;
@@ -116,7 +116,7 @@ pub(super) struct Connection {
     /// The first request has shown whether the peer is a client or another node, and the connection limits have been applied.
     is_admitted: bool,
     principal: Principal,
-    activity: Arc<Activity>,
+    activity: Arc<ConnectionActivity>,
     /// The SASL session, on a listener that requires authentication.
     session: Option<Box<SaslSession>>,
     /// The client id of the last request.
@@ -157,7 +157,7 @@ impl Connection {
         broker: Arc<Broker>,
         pending: PendingConnection,
         admission: ConnectionAdmission,
-        activity: Arc<Activity>,
+        activity: Arc<ConnectionActivity>,
         role: Role,
     ) -> Box<Self> {
         activity.set_principal(&pending.principal);
@@ -623,7 +623,7 @@ impl Connection {
 /// Counts a connection in the metrics of its client's software, unless `token` shows that it is already counted.
 fn count_software(
     broker: &Broker,
-    activity: &Activity,
+    activity: &ConnectionActivity,
     body: &ApiVersionsRequest,
     token: &OnceLock<SoftwareToken>,
 ) {

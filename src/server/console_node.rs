@@ -9,8 +9,8 @@ use config::{Config, HttpListener};
 use console::node::{Login, Node, Request, User, Visitor};
 use host::router::Route;
 use protocol::{api::ApiKey, between_brokers::ConsoleRequest, error::ErrorCode};
-use schemas::Call;
-use security::{acl::access::Access, http::Credentials};
+use schemas::RegistryCall;
+use security::{acl::access::RequestAccess, http::HttpCredentials};
 
 use super::relay;
 use crate::broker::Broker;
@@ -19,7 +19,7 @@ type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Authenticates a visitor of the console's listener, as [`Node::authenticate`] does.
 type LogIn =
-    Box<dyn Fn(Visitor, Option<Credentials>) -> BoxFuture<'static, Option<Login>> + Send + Sync>;
+    Box<dyn Fn(Visitor, Option<HttpCredentials>) -> BoxFuture<'static, Option<Login>> + Send + Sync>;
 
 pub(crate) struct ConsoleNode {
     broker: Arc<Broker>,
@@ -73,14 +73,14 @@ impl Node for ConsoleNode {
         self.broker.image()
     }
 
-    fn access(&self, user: &User) -> Access {
+    fn access(&self, user: &User) -> RequestAccess {
         (self.broker).access(&user.principal, user.address.ip(), ApiKey::Console)
     }
 
     fn authenticate<'a>(
         &'a self,
         visitor: &'a Visitor,
-        credentials: Option<Credentials>,
+        credentials: Option<HttpCredentials>,
     ) -> BoxFuture<'a, Option<Login>> {
         (self.log_in)(visitor.clone(), credentials)
     }
@@ -111,7 +111,7 @@ impl Node for ConsoleNode {
     ) -> BoxFuture<'a, http::Response<Bytes>> {
         Box::pin(async move {
             let served = async {
-                let call = Call::new(request, user.principal.clone(), user.address.ip())?;
+                let call = RegistryCall::new(request, user.principal.clone(), user.address.ip())?;
                 self.broker.services.registry.serve(call).await
             };
             served.await.unwrap_or_else(|err| err.response())

@@ -1,6 +1,6 @@
 //! The TLS handshake of a new connection, which yields the principal of the client's certificate.
 
-use activity::connection::Activity;
+use activity::connection::ConnectionActivity;
 use host::metrics::Listener as ListenerMetrics;
 use network::stream::{ConnectError, Stream};
 use security::{principal::Principal, tls};
@@ -20,7 +20,7 @@ pub(super) struct PendingConnection {
 /// principal.
 pub(super) async fn accept(
     socket: TcpStream,
-    tls: Option<&tls::Server>,
+    tls: Option<&tls::TlsServer>,
     uses_sasl: bool,
 ) -> Result<PendingConnection, ConnectError> {
     let Some(tls) = tls else {
@@ -40,7 +40,7 @@ pub(super) async fn accept(
 /// Counts and logs a failed handshake. A recent repetition for the same address is logged at debug level.
 pub(super) fn record_failure(
     broker: &Broker,
-    activity: &Activity,
+    activity: &ConnectionActivity,
     listener_metrics: &ListenerMetrics,
     failure: &ConnectError,
 ) {

@@ -7,11 +7,11 @@ use std::{
     time::Duration,
 };
 
-use activity::connection::Activity;
+use activity::connection::ConnectionActivity;
 use config::{Config, Sasl, Sockets};
 use host::{metrics::Listener as ListenerMetrics, request::Role};
 use network::{run_queue, task};
-use security::{quotas::rate::Rate, tls};
+use security::{quotas::rate::SampledRate, tls};
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tracing::warn;
@@ -29,7 +29,7 @@ pub(crate) struct Listener<S = TcpListener> {
     pub(crate) role: Role,
     socket: S,
     /// `None` if the listener is not encrypted.
-    tls: Option<Arc<tls::Server>>,
+    tls: Option<Arc<tls::TlsServer>>,
     /// `None` if the listener does not require SASL. The listener keeps these settings, because the configuration forgets a removed
     /// listener before its socket is closed.
     sasl: Option<Arc<Sasl>>,
@@ -40,7 +40,7 @@ impl Listener<ReservedPort> {
     pub(crate) async fn bind(
         listener: &config::Listener,
         role: Role,
-        tls: Option<Arc<tls::Server>>,
+        tls: Option<Arc<tls::TlsServer>>,
         config: &Config,
     ) -> io::Result<Self> {
         // Socket buffers that are sized for clients would slow down the connections between nodes. The send buffer of a client's connection
@@ -79,7 +79,7 @@ impl Listener<ReservedPort> {
 }
 
 impl Listener {
-    pub(super) fn tls(&self) -> Option<Arc<tls::Server>> {
+    pub(super) fn tls(&self) -> Option<Arc<tls::TlsServer>> {
         self.tls.clone()
     }
 
@@ -91,7 +91,7 @@ impl Listener {
         let listener_metrics = broker.metrics().listener(&self.name);
         let stopping = broker.stopping();
         tokio::pin!(stopping);
-        let mut rate = Rate::default();
+        let mut rate = SampledRate::default();
         loop {
             let (socket, peer) = tokio::select! {
                 accepted = self.accept() => accepted,
@@ -119,7 +119,7 @@ impl Listener {
 
     /// Counts a new connection against `max.connection.creation.rate`, and returns how long the listener must pause before it serves this
     /// connection and accepts others. `rate` counts the connections of this listener.
-    fn throttle_time(&self, broker: &Broker, rate: &mut Rate) -> Duration {
+    fn throttle_time(&self, broker: &Broker, rate: &mut SampledRate) -> Duration {
         let config = broker.config();
         let quotas = &broker.quotas;
         let is_exempt = admission::is_only_for_nodes(&config, &self.name, self.role);
@@ -184,7 +184,7 @@ impl Listener {
         let watched_socket = admission.permit.watch(&socket, peer);
         let provisional_timeout = admission.start_provisional_timeout();
         let serve = async move {
-            let activity = Activity::new(&task_broker.services.events, peer, &name);
+            let activity = ConnectionActivity::new(&task_broker.services.events, peer, &name);
             let pending = match handshake::accept(socket, tls.as_deref(), sasl.is_some()).await {
                 Ok(pending) => pending,
                 Err(failure) => {

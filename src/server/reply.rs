@@ -2,7 +2,7 @@
 
 use std::{pin::Pin, sync::Arc};
 
-use activity::{connection::Activity, refusals::Inputs};
+use activity::{connection::ConnectionActivity, refusals::RequestInputs};
 use bytes::Bytes;
 use host::request::{
     Context,
@@ -53,8 +53,8 @@ pub(super) struct HandlerCall {
     pub(super) ctx: Context,
     pub(super) header: RequestHeader,
     /// The activity of the connection that carried the request, if one did.
-    pub(super) activity: Option<Arc<Activity>>,
-    inputs: Inputs,
+    pub(super) activity: Option<Arc<ConnectionActivity>>,
+    inputs: RequestInputs,
     /// The administrative changes of the request, if it has any.
     attempt: Option<Box<Attempt>>,
     /// If this returns true for the response, the response is neither counted nor charged, and the reply is [`Reply::None`].
@@ -65,8 +65,8 @@ impl Reply {
     /// Records the response's error codes in `activity` and counts them, charges the request to `usage`, and encodes the response.
     pub(super) fn new(
         broker: &Broker,
-        (header, inputs): (&RequestHeader, &Inputs),
-        activity: Option<&Activity>,
+        (header, inputs): (&RequestHeader, &RequestInputs),
+        activity: Option<&ConnectionActivity>,
         usage: Option<&Arc<QuotaUsage>>,
         mut response: impl Response,
     ) -> Reply {
@@ -159,13 +159,13 @@ impl HandlerCall {
         broker: &Arc<Broker>,
         ctx: Context,
         (header, body): (RequestHeader, &RequestBody),
-        activity: Option<&Arc<Activity>>,
+        activity: Option<&Arc<ConnectionActivity>>,
     ) -> HandlerCall {
         HandlerCall {
             broker: Arc::clone(broker),
             attempt: Attempt::begin(broker, &ctx, (&header, body), activity.map(Arc::as_ref)),
             ctx,
-            inputs: Inputs::of(&header, body),
+            inputs: RequestInputs::of(&header, body),
             header,
             activity: activity.cloned(),
             should_withhold: |_, _| false,

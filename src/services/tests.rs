@@ -11,9 +11,8 @@ use std::{
 use bytes::Bytes;
 use config::Config;
 use controller::decisions::topics::NewTopic;
-use coordinator::{Effects, Env, Machine, Origin, Outcome, Producer, Ticket};
-use coordinators::runtime::{Job, Runtime, States};
-use host::process::lock;
+use coordinator::{Effects, Env, StateMachine, RecordOrigin, RequestResult, ProducerIdAndEpoch, Ticket};
+use coordinators::runtime::{CoordinatorJob, CoordinatorRuntime, ShardCounts};
 use protocol::{
     batch::BatchBuilder,
     error::{DecodeError, ErrorCode},
@@ -47,7 +46,7 @@ enum Call {
     Fail,
 }
 
-impl Machine for Counter {
+impl StateMachine for Counter {
     type Request = Call;
     type Response = usize;
     type Record = ();
@@ -73,7 +72,7 @@ impl Machine for Counter {
         }
     }
 
-    fn replay(&mut self, (): (), _: Origin) {
+    fn replay(&mut self, (): (), _: RecordOrigin) {
         if let Some(go) = self.go.take() {
             // The test may have failed before it sent the signal.
             let _ = go.recv();
@@ -81,7 +80,7 @@ impl Machine for Counter {
         self.count += 1;
     }
 
-    fn end_transaction(&mut self, _: Producer, _: bool) {}
+    fn end_transaction(&mut self, _: ProducerIdAndEpoch, _: bool) {}
 
     fn loaded(&mut self, _: &mut Env<'_>) -> Effects<Self> {
         Effects::default()
@@ -102,7 +101,7 @@ impl Machine for Counter {
         _: Vec<()>,
         _: ErrorCode,
         _: &mut Env<'_>,
-    ) -> Vec<(Ticket, Outcome<Self>)> {
+    ) -> Vec<(Ticket, RequestResult<Self>)> {
         Vec::new()
     }
 }
@@ -153,15 +152,15 @@ impl World {
     }
 
     /// A runtime that has begun to load, and the sender that lets the loading continue.
-    fn runtime(&self) -> (Arc<Runtime<Counter>>, Sender<()>) {
+    fn runtime(&self) -> (Arc<CoordinatorRuntime<Counter>>, Sender<()>) {
         let (go, held) = channel();
-        let held = std::sync::Mutex::new(Some(held));
+        let held = parking_lot::Mutex::new(Some(held));
         let host = Arc::clone(&self.broker().host);
-        let runtime = Runtime::new(
+        let runtime = CoordinatorRuntime::new(
             TOPIC,
             host,
-            move || Counter { go: lock(&held).take(), count: 0 },
-            |job: Job<Counter>| match job.task {},
+            move || Counter { go: held.lock().take(), count: 0 },
+            |job: CoordinatorJob<Counter>| match job.task {},
         );
         runtime.follow(&self.broker().image());
         (runtime, go)
@@ -169,7 +168,7 @@ impl World {
 }
 
 /// Retries until the partition is loaded, or has failed to load.
-async fn settled(runtime: &Arc<Runtime<Counter>>) -> Outcome<Counter> {
+async fn settled(runtime: &Arc<CoordinatorRuntime<Counter>>) -> RequestResult<Counter> {
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {
         match runtime.call("any", Call::Count).await {
@@ -186,7 +185,7 @@ async fn settled(runtime: &Arc<Runtime<Counter>>) -> Outcome<Counter> {
 async fn requests_are_refused_while_their_partition_loads() {
     let world = World::new(&[KEY, KEY, KEY]).await;
     let (runtime, go) = world.runtime();
-    let loading = States { loading: 1, ..States::default() };
+    let loading = ShardCounts { loading: 1, ..ShardCounts::default() };
     for _ in 0..3 {
         let response = runtime.call("any", Call::Count).await;
         assert_eq!(response, Err(ErrorCode::CoordinatorLoadInProgress));

@@ -8,17 +8,16 @@ use protocol::{
     records::{EncodedRecord, control::ControlRecord},
 };
 
-use crate::{Machine, Origin, Producer};
+use crate::{StateMachine, RecordOrigin, ProducerIdAndEpoch};
 
-/// The most that the records of one batch may take when decompressed. Coordinators wrote them, and a client's
-/// share of each was bounded then.
+/// The size limit of a decompressed batch. It is generous, because coordinators wrote the batches and bounded each client's part then.
 pub const DECOMPRESSED_MAX: usize = 256 << 20;
 
-/// Records as one batch, byte for byte as a real broker writes them: the sequence is 0 with and without a producer.
-/// `None` if they do not fit, or if their keys and values take more than `bytes_max`.
-pub fn batch_of<M: Machine>(
+/// Builds one batch, byte for byte as Apache Kafka does: its sequence is 0, with or without a producer. Returns `None` if the records do
+/// not fit the format, or if their keys and values exceed `bytes_max`.
+pub fn batch_of<M: StateMachine>(
     records: &[M::Record],
-    producer: Option<Producer>,
+    producer: Option<ProducerIdAndEpoch>,
     compression: Compression,
     bytes_max: usize,
     now: i64,
@@ -43,13 +42,13 @@ pub fn batch_of<M: Machine>(
     batch.build()
 }
 
-/// Replays a batch as it stands in the log. Returns how many records it has.
+/// Replays a batch of the log, and returns its record count.
 ///
 /// # Errors
-/// If a record cannot be decompressed or decoded. The records before it have been replayed.
-pub fn replay<M: Machine>(machine: &mut M, batch: &Batch) -> Result<u64, Box<dyn Error>> {
+/// Fails if a record cannot be decompressed or decoded. The records before it have then been replayed.
+pub fn replay<M: StateMachine>(machine: &mut M, batch: &Batch) -> Result<u64, Box<dyn Error>> {
     let header = batch.header();
-    let producer = Producer::new(header.producer_id, header.producer_epoch);
+    let producer = ProducerIdAndEpoch::new(header.producer_id, header.producer_epoch);
     let mut record_count = 0;
     for record in batch.records(DECOMPRESSED_MAX)? {
         let record = record?;
@@ -63,7 +62,7 @@ pub fn replay<M: Machine>(machine: &mut M, batch: &Batch) -> Result<u64, Box<dyn
                 _ => (),
             }
         } else if let Some(decoded) = M::decode(key, record.value)? {
-            let origin = Origin {
+            let origin = RecordOrigin {
                 offset: record.offset,
                 producer: header.is_transactional().then_some(producer),
             };

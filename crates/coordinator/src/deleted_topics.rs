@@ -1,7 +1,7 @@
 //! The deleted topics that an undelete may still bring back (pure).
 //!
-//! A coordinator keeps its state of such a topic. If the image does not remember the deletion, the time counts from when the coordinator
-//! first missed the topic.
+//! A coordinator keeps its state of such a topic. If the image does not remember the deletion, the retention begins when the coordinator
+//! first notices that the topic is missing.
 
 use std::collections::BTreeMap;
 
@@ -14,17 +14,17 @@ use crate::Env;
 const MARGIN_MS: i64 = 10 * 60 * 1000;
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct DeletedTopics(BTreeMap<Uuid, Deletion>);
+pub(crate) struct DeletedTopics(BTreeMap<Uuid, PendingDeletion>);
 
 #[derive(Debug, Clone, Copy)]
-struct Deletion {
-    /// Milliseconds since the Unix epoch.
+struct PendingDeletion {
+    /// The time of the deletion, in milliseconds since the Unix epoch.
     timestamp: i64,
     file_delete_delay_ms: i64,
 }
 
 impl DeletedTopics {
-    /// Whether the topic is deleted for good. Remembers a missing topic until [`Self::forget_final`].
+    /// Returns whether the topic can no longer be undeleted. A missing topic is remembered until [`Self::forget_final`].
     pub(crate) fn is_final(&mut self, topic_id: Uuid, env: &Env<'_>) -> bool {
         if env.image.topic_by_id(topic_id).is_some() {
             return false;
@@ -38,7 +38,7 @@ impl DeletedTopics {
         let deletion = self.0.entry(topic_id).or_insert_with(|| {
             let none = Configs::new();
             let settings = env.config.topic_settings(removal.map_or(&none, |it| &*it.configs));
-            Deletion {
+            PendingDeletion {
                 timestamp: timestamp.unwrap_or(env.now),
                 file_delete_delay_ms: settings.log.file_delete_delay_ms,
             }
@@ -53,14 +53,14 @@ impl DeletedTopics {
         });
     }
 
-    /// When the next deletion becomes final, by [`Env::steady_now`].
+    /// Returns the time at which the next deletion becomes final, on the clock of [`Env::steady_now`].
     pub(crate) fn next_deadline(&self, env: &Env<'_>) -> Option<i64> {
         let first = self.0.values().map(|deletion| deletion.final_at(env)).min()?;
         Some(env.steady_now.saturating_add(first.saturating_sub(env.now).max(0)))
     }
 }
 
-impl Deletion {
+impl PendingDeletion {
     /// A new `sordini.deleted.topic.retention.ms` applies to earlier deletions too.
     fn final_at(self, env: &Env<'_>) -> i64 {
         let retention_ms = env.config.deleted_topic_retention_ms().unwrap_or(0);

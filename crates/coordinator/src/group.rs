@@ -39,30 +39,30 @@ pub use self::offsets::{LocalOffset, LogStarts, MirroredOffset, MirroredOffsetKi
 use self::{
     classic::ClassicGroup,
     consumer::ConsumerGroup,
-    offsets::Offsets,
-    rebalance::{Cause, Rebalance},
-    request::{Request, Response},
+    offsets::OffsetStore,
+    rebalance::{RebalanceCause, Rebalance},
+    request::{GroupRequest, GroupResponse},
     share::{InitializeStates, ShareGroup},
-    stats::Stats,
+    stats::GroupStats,
     streams::StreamsGroup,
 };
-use crate::{Env, Machine, Origin, Outcome, Producer, Ticket, timers::Timers};
+use crate::{Env, StateMachine, RecordOrigin, RequestResult, ProducerIdAndEpoch, Ticket, timers::Timers};
 
 pub type Effects = crate::Effects<GroupCoordinator>;
 
-/// A partition's groups and their offsets.
+/// The groups of one partition of `__consumer_offsets`, with their offsets.
 #[derive(Debug, Default)]
 pub struct GroupCoordinator {
     groups: HashMap<Arc<str>, Group>,
-    classic: classic::Stats,
-    offsets: Offsets,
-    timers: Timers<Timer>,
-    stats: Arc<Stats>,
+    classic: classic::ClassicStats,
+    offsets: OffsetStore,
+    timers: Timers<GroupTimer>,
+    stats: Arc<GroupStats>,
     /// The requests that were waiting in a group when a replayed record removed it.
-    called_off: Vec<Ticket>,
-    /// Loading has finished: records replayed from now on are new events.
+    orphaned_tickets: Vec<Ticket>,
+    /// Whether loading has finished. Records that are replayed after that are new events, and count in the statistics.
     is_live: bool,
-    /// When the record that is being replayed was written (ms).
+    /// The time at which the record that is being replayed was written (ms).
     record_timestamp: i64,
 }
 
@@ -75,15 +75,15 @@ pub enum Group {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum GroupKind {
     Classic,
     Consumer,
     Share,
     Streams,
 }
 
-impl Kind {
-    /// Returns the name, as ListGroups names it.
+impl GroupKind {
+    /// Returns the type's name in ListGroups.
     fn name(self) -> &'static str {
         match self {
             Self::Classic => "classic",
@@ -94,53 +94,52 @@ impl Kind {
     }
 }
 
-/// The deadlines of the coordinator. Setting the same one again moves it.
+/// The deadlines of the coordinator. Setting a timer again moves its deadline.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-enum Timer {
-    /// It is time to look for offsets that have expired.
+enum GroupTimer {
+    /// Searches for expired offsets.
     ExpireOffsets,
     /// Drops the offsets of topics that can no longer be undeleted.
     DropDeletedTopics,
     /// Commits offset 0 in the partitions that were added to a topic.
     CommitFirstOffsets,
-    Classic(Arc<str>, classic::Timer),
-    Member(Arc<str>, members::Timer),
+    Classic(Arc<str>, classic::ClassicTimer),
+    Member(Arc<str>, members::MemberTimer),
 }
 
 /// Work that the coordinator hands to its runtime.
 #[derive(Debug)]
-pub enum Task {
-    /// Members' expressions are to be held against the names of topics.
+pub enum GroupTask {
+    /// Matches the members' regular expressions against the topic names.
     Resolve(ResolveExpressions),
-    /// The share coordinator is to begin states.
+    /// Has the share coordinator initialize the states of a share group's partitions.
     Initialize(InitializeStates),
-    /// Operators are to learn of a rebalance.
+    /// Reports a rebalance to operators.
     Report(Rebalance),
-    /// The leaders are to report the start offsets of these partitions, as [`LogStarts`].
+    /// Requests the start offsets of these partitions from their leaders. The result comes back as [`LogStarts`].
     FindLogStarts(BTreeSet<(Uuid, i32)>),
 }
 
 impl GroupCoordinator {
-    /// A partition of which nothing has been replayed yet, and which counts here.
-    pub fn counting(stats: Arc<Stats>) -> Self {
+    /// Creates an empty coordinator that counts its events in `stats`.
+    pub fn with_stats(stats: Arc<GroupStats>) -> Self {
         Self { stats, ..Self::default() }
     }
 }
 
 impl Group {
-    /// May this member commit offsets? `epoch` is a generation in classic groups; without a group's member (a
-    /// "simple" consumer) it is negative and the member id empty.
-    fn check_commit(&self, commit: &Committer<'_>) -> Result<(), ErrorCode> {
+    /// Checks that the sender may commit offsets. A consumer outside the group sends a negative epoch and an empty member id.
+    fn check_commit(&self, commit: &OffsetCommitter<'_>) -> Result<(), ErrorCode> {
         match self {
             Self::Classic(group) => group.check_commit(commit),
             Self::Consumer(group) => group.check_commit(commit),
-            // How far a share group has come is known to the share coordinator alone.
+            // The share coordinator stores the position of a share group.
             Self::Share(_) => Err(ErrorCode::GroupIdNotFound),
             Self::Streams(group) => group.check_commit(commit),
         }
     }
 
-    /// May this member (`None`: an unidentified client) fetch the group's offsets?
+    /// Checks that the sender may fetch the group's offsets. `member_id` is `None` for a client that is not a member.
     fn check_fetch(&self, member_id: Option<&str>, member_epoch: i32) -> Result<(), ErrorCode> {
         match self {
             // Any client may fetch the offsets of a classic group.
@@ -151,22 +150,21 @@ impl Group {
         }
     }
 
-    /// May the group be deleted?
     fn check_delete(&self) -> Result<(), ErrorCode> {
         if self.is_empty() { Ok(()) } else { Err(ErrorCode::NonEmptyGroup) }
     }
 
-    /// May offsets of the group be deleted, of topics its members do not read?
+    /// Checks that the group allows OffsetDelete. The offsets of subscribed topics are kept in any case.
     fn check_delete_offsets(&self) -> Result<(), ErrorCode> {
         match self {
             Self::Classic(group) => group.check_delete_offsets(),
-            // A real broker only checks the subscriptions of such a group.
+            // For these types, Apache Kafka checks only the subscriptions.
             Self::Consumer(_) | Self::Streams(_) => Ok(()),
             Self::Share(_) => Err(ErrorCode::GroupIdNotFound),
         }
     }
 
-    /// The tombstones of all that the log holds of the group, but for its offsets.
+    /// Returns the tombstones of all the group's records, except its offsets.
     fn tombstones(&self, group_id: &str) -> Vec<GroupRecord> {
         match self {
             Self::Classic(group) => group.tombstones(group_id),
@@ -176,7 +174,7 @@ impl Group {
         }
     }
 
-    /// Do its members read this topic? Its offsets are then neither expired nor deleted.
+    /// Returns whether a member subscribes to the topic. The topic's offsets then neither expire nor can be deleted.
     fn is_subscribed_to(&self, topic: &str) -> bool {
         match self {
             Self::Classic(group) => group.is_subscribed_to(topic),
@@ -186,11 +184,11 @@ impl Group {
         }
     }
 
-    /// From when an offset's retention counts; `None` while offsets of the group do not expire at all.
+    /// Returns when the retention of the group's offsets begins, or `None` while they do not expire.
     fn retention_base(&self) -> Option<RetentionBase> {
         match self {
             Self::Classic(group) => group.retention_base(),
-            // The last member's leave has begun the current epoch.
+            // The current epoch began when the last member left.
             Self::Consumer(group) if group.is_empty() => {
                 Some(RetentionBase::CommitOrEmpty(group.epoch_timestamp))
             }
@@ -202,16 +200,16 @@ impl Group {
         }
     }
 
-    fn kind(&self) -> Kind {
+    fn kind(&self) -> GroupKind {
         match self {
-            Self::Classic(_) => Kind::Classic,
-            Self::Consumer(_) => Kind::Consumer,
-            Self::Share(_) => Kind::Share,
-            Self::Streams(_) => Kind::Streams,
+            Self::Classic(_) => GroupKind::Classic,
+            Self::Consumer(_) => GroupKind::Consumer,
+            Self::Share(_) => GroupKind::Share,
+            Self::Streams(_) => GroupKind::Streams,
         }
     }
 
-    /// Its state as ListGroups names it.
+    /// Returns the name of the group's state in ListGroups.
     fn state(&self) -> &'static str {
         match self {
             Self::Classic(group) => group.state(),
@@ -230,7 +228,6 @@ impl Group {
         }
     }
 
-    /// Has it no members?
     fn is_empty(&self) -> bool {
         match self {
             Self::Classic(group) => group.is_empty(),
@@ -241,40 +238,39 @@ impl Group {
     }
 }
 
-/// Is shown topics' ids and partitions.
-pub(crate) type Visit<'a> = &'a mut dyn FnMut(Uuid, i32);
+/// A callback that receives a topic id and a partition index.
+pub(crate) type PartitionVisitor<'a> = &'a mut dyn FnMut(Uuid, i32);
 
 /// The sender of an OffsetCommit or TxnOffsetCommit, as the request identifies it.
 #[derive(Clone, Copy)]
-pub(crate) struct Committer<'a> {
+pub(crate) struct OffsetCommitter<'a> {
     pub(crate) member_id: &'a str,
     pub(crate) group_instance_id: Option<&'a str>,
-    /// Generation or member epoch.
+    /// The generation in a classic group, and the member epoch in the others.
     pub(crate) epoch: i32,
     pub(crate) transactional: bool,
     /// The API version of the request.
     pub(crate) version: i16,
     /// Calls its argument with each committed partition, by topic id. Used only if the epoch is an older one: a member
     /// may still commit in that epoch for partitions that it has owned since (KIP-1251).
-    pub(crate) partitions: &'a dyn Fn(Visit<'_>),
+    pub(crate) partitions: &'a dyn Fn(PartitionVisitor<'_>),
 }
 
-impl Committer<'_> {
-    /// Whether a consumer or streams group accepts this commit without looking for a member.
+impl OffsetCommitter<'_> {
+    /// Returns whether a consumer or streams group accepts this commit without looking up a member.
     fn needs_no_member(&self, group_is_empty: bool) -> bool {
         let is_non_member =
             self.epoch == -1 && self.member_id.is_empty() && self.group_instance_id.is_none();
-        // A non-member may commit while the group is empty. A producer that says nothing of its consumer is fenced by its
-        // epoch, and by nothing else.
+        // A non-member may commit while the group is empty. A producer that names no member is fenced only by its own epoch.
         (self.epoch < 0 && group_is_empty) || (self.transactional && is_non_member)
     }
 
-    /// Whether this is an OffsetCommit from before version 9, the first that knows of member epochs.
+    /// Returns whether this is an OffsetCommit before version 9, which introduced member epochs.
     fn predates_member_epochs(&self) -> bool {
         !self.transactional && self.version < 9
     }
 
-    /// Whether the commit is in `member_epoch`, or in an older epoch since which the member has owned every partition in it.
+    /// Returns whether the commit is in `member_epoch`, or in an older epoch since which the member has owned every partition in it.
     /// `since` returns the epoch in which the member was given a partition.
     fn is_current(&self, member_epoch: i32, since: impl Fn(Uuid, i32) -> Option<i32>) -> bool {
         if !(0..member_epoch).contains(&self.epoch) {
@@ -288,24 +284,23 @@ impl Committer<'_> {
     }
 }
 
-/// When the retention of a group's offsets begins.
+/// The moment at which the retention of a group's offsets begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RetentionBase {
-    /// With each commit.
+    /// The retention of each offset begins at its commit.
     Commit,
-    /// When the group became empty (ms). This applies to later commits too: a real broker expired such a commit with
-    /// the others.
+    /// The retention begins when the group became empty (ms). As in Apache Kafka, this also holds for offsets that were committed later.
     Empty(i64),
-    /// With each commit, but not before the group became empty (ms). Apache Kafka counts from the commit alone, so a group that stops for
-    /// a moment loses the offsets of its quiet partitions.
+    /// The retention begins at the commit, but not before the group became empty (ms). Apache Kafka counts from the commit alone, so a
+    /// group that stops for a moment loses the offsets of its quiet partitions.
     CommitOrEmpty(i64),
 }
 
-impl Machine for GroupCoordinator {
-    type Request = Request;
-    type Response = Response;
+impl StateMachine for GroupCoordinator {
+    type Request = GroupRequest;
+    type Response = GroupResponse;
     type Record = GroupRecord;
-    type Task = Task;
+    type Task = GroupTask;
 
     fn compression(config: &config::Config) -> Compression {
         config.groups.offsets_topic_compression
@@ -322,38 +317,38 @@ impl Machine for GroupCoordinator {
         })
     }
 
-    fn handle(&mut self, ticket: Ticket, request: Request, env: &mut Env<'_>) -> Effects {
+    fn handle(&mut self, ticket: Ticket, request: GroupRequest, env: &mut Env<'_>) -> Effects {
         let effects = match request {
-            Request::Join(join) => self.join(ticket, join, env),
-            Request::Sync(sync) => self.sync(ticket, sync, env),
-            Request::Heartbeat(heartbeat) => self.heartbeat(ticket, heartbeat, env),
-            Request::Leave(leave) => self.leave(ticket, leave, env),
-            Request::Commit(commit) => self.commit(ticket, commit, env),
-            Request::CommitInTransaction(commit) => self.commit_in_transaction(ticket, commit, env),
-            Request::FetchOffsets(fetch) => self.fetch_offsets(ticket, fetch, env),
-            Request::DeleteOffsets(delete) => self.delete_offsets(ticket, delete, env),
-            Request::Delete(group_ids) => self.delete(ticket, group_ids, env),
-            Request::List(filter) => self.list(ticket, &filter),
-            Request::Describe(group_ids) => self.describe(ticket, &group_ids),
-            Request::ConsumerHeartbeat(heartbeat) => {
+            GroupRequest::Join(join) => self.join(ticket, join, env),
+            GroupRequest::Sync(sync) => self.sync(ticket, sync, env),
+            GroupRequest::Heartbeat(heartbeat) => self.heartbeat(ticket, heartbeat, env),
+            GroupRequest::Leave(leave) => self.leave(ticket, leave, env),
+            GroupRequest::Commit(commit) => self.commit(ticket, commit, env),
+            GroupRequest::CommitInTransaction(commit) => self.commit_in_transaction(ticket, commit, env),
+            GroupRequest::FetchOffsets(fetch) => self.fetch_offsets(ticket, fetch, env),
+            GroupRequest::DeleteOffsets(delete) => self.delete_offsets(ticket, delete, env),
+            GroupRequest::Delete(group_ids) => self.delete(ticket, group_ids, env),
+            GroupRequest::List(filter) => self.list(ticket, &filter),
+            GroupRequest::Describe(group_ids) => self.describe(ticket, &group_ids),
+            GroupRequest::ConsumerHeartbeat(heartbeat) => {
                 self.consumer_heartbeat(ticket, heartbeat, env)
             }
-            Request::Resolved(resolution) => self.resolved(ticket, resolution, env),
-            Request::ConsumerDescribe(group_ids) => self.consumer_describe(ticket, &group_ids, env),
-            Request::ShareHeartbeat(heartbeat) => self.share_heartbeat(ticket, heartbeat, env),
-            Request::ShareDescribe(group_ids) => self.share_describe(ticket, &group_ids, env),
-            Request::StreamsHeartbeat(heartbeat) => self.streams_heartbeat(ticket, heartbeat, env),
-            Request::StreamsDescribe(group_ids) => self.streams_describe(ticket, &group_ids, env),
-            Request::ShareInitialized(states) => self.share_initialized(ticket, &states, env),
-            Request::ShareStates(group) => self.share_states(ticket, &group.0),
-            Request::ShareStatesChanged(changed) => self.share_states_changed(ticket, changed, env),
-            Request::ShareDeleting(deleting) => self.share_deleting(ticket, &deleting.0, env),
-            Request::LogStarts(starts) => self.note_log_starts(ticket, starts),
+            GroupRequest::Resolved(resolution) => self.resolved(ticket, resolution, env),
+            GroupRequest::ConsumerDescribe(group_ids) => self.consumer_describe(ticket, &group_ids, env),
+            GroupRequest::ShareHeartbeat(heartbeat) => self.share_heartbeat(ticket, heartbeat, env),
+            GroupRequest::ShareDescribe(group_ids) => self.share_describe(ticket, &group_ids, env),
+            GroupRequest::StreamsHeartbeat(heartbeat) => self.streams_heartbeat(ticket, heartbeat, env),
+            GroupRequest::StreamsDescribe(group_ids) => self.streams_describe(ticket, &group_ids, env),
+            GroupRequest::ShareInitialized(states) => self.share_initialized(ticket, &states, env),
+            GroupRequest::ShareStates(group) => self.share_states(ticket, &group.0),
+            GroupRequest::ShareStatesChanged(changed) => self.share_states_changed(ticket, changed, env),
+            GroupRequest::ShareDeleting(deleting) => self.share_deleting(ticket, &deleting.0, env),
+            GroupRequest::LogStarts(starts) => self.note_log_starts(ticket, starts),
         };
-        self.with_rebalance(effects, Cause::Leave.clause())
+        self.with_rebalance(effects, RebalanceCause::Leave.clause())
     }
 
-    fn replay(&mut self, record: GroupRecord, origin: Origin) {
+    fn replay(&mut self, record: GroupRecord, origin: RecordOrigin) {
         use GroupRecord as R;
         match record {
             R::LegacyOffsetCommit { key, value } => self.replay_legacy_offset(key, value, origin),
@@ -363,7 +358,7 @@ impl Machine for GroupCoordinator {
                 if value.is_some() && self.is_live {
                     self.stats.consumer_rebalances.add(1);
                 }
-                self.replay_member(record, Kind::Consumer);
+                self.replay_member(record, GroupKind::Consumer);
             }
             R::ConsumerGroupPartitionMetadata { .. }
             | R::ConsumerGroupMemberMetadata { .. }
@@ -371,20 +366,20 @@ impl Machine for GroupCoordinator {
             | R::ConsumerGroupTargetAssignmentMember { .. }
             | R::ConsumerGroupCurrentMemberAssignment { .. }
             | R::ConsumerGroupRegularExpression { .. } => {
-                self.replay_member(record, Kind::Consumer);
+                self.replay_member(record, GroupKind::Consumer);
             }
             R::ShareGroupMemberMetadata { .. }
             | R::ShareGroupMetadata { .. }
             | R::ShareGroupTargetAssignmentMetadata { .. }
             | R::ShareGroupTargetAssignmentMember { .. }
             | R::ShareGroupCurrentMemberAssignment { .. }
-            | R::ShareGroupStatePartitionMetadata { .. } => self.replay_member(record, Kind::Share),
+            | R::ShareGroupStatePartitionMetadata { .. } => self.replay_member(record, GroupKind::Share),
             R::StreamsGroupMetadata { .. }
             | R::StreamsGroupMemberMetadata { .. }
             | R::StreamsGroupTargetAssignmentMetadata { .. }
             | R::StreamsGroupTargetAssignmentMember { .. }
             | R::StreamsGroupCurrentMemberAssignment { .. }
-            | R::StreamsGroupTopology { .. } => self.replay_member(record, Kind::Streams),
+            | R::StreamsGroupTopology { .. } => self.replay_member(record, GroupKind::Streams),
             R::Unknown(_) => (),
         }
     }
@@ -393,7 +388,7 @@ impl Machine for GroupCoordinator {
         self.record_timestamp = timestamp;
     }
 
-    fn end_transaction(&mut self, producer: Producer, commit: bool) {
+    fn end_transaction(&mut self, producer: ProducerIdAndEpoch, commit: bool) {
         self.offsets.end_transaction(producer, commit);
     }
 
@@ -401,8 +396,8 @@ impl Machine for GroupCoordinator {
         self.is_live = true;
         let check_interval = env.config.groups.offsets_retention_check_interval_ms;
         let at = env.steady_now.saturating_add(check_interval);
-        self.timers.set(Timer::ExpireOffsets, at);
-        self.timers.set(Timer::DropDeletedTopics, env.steady_now);
+        self.timers.set(GroupTimer::ExpireOffsets, at);
+        self.timers.set(GroupTimer::DropDeletedTopics, env.steady_now);
         self.note_growth(env);
         self.classic_loaded(env);
         self.members_loaded(env);
@@ -410,7 +405,7 @@ impl Machine for GroupCoordinator {
     }
 
     fn image_changed(&mut self, env: &mut Env<'_>) {
-        self.timers.set(Timer::DropDeletedTopics, env.steady_now);
+        self.timers.set(GroupTimer::DropDeletedTopics, env.steady_now);
         self.note_growth(env);
     }
 
@@ -420,11 +415,11 @@ impl Machine for GroupCoordinator {
 
     fn tick(&mut self, env: &mut Env<'_>) -> Option<Effects> {
         Some(match self.timers.pop(env.steady_now)? {
-            Timer::ExpireOffsets => self.expire_offsets(env),
-            Timer::DropDeletedTopics => self.drop_deleted_topics(env),
-            Timer::CommitFirstOffsets => self.commit_first_offsets(env),
-            Timer::Classic(group_id, timer) => self.classic_due(&group_id, timer, env),
-            Timer::Member(group_id, timer) => self.member_due(&group_id, timer, env),
+            GroupTimer::ExpireOffsets => self.expire_offsets(env),
+            GroupTimer::DropDeletedTopics => self.drop_deleted_topics(env),
+            GroupTimer::CommitFirstOffsets => self.commit_first_offsets(env),
+            GroupTimer::Classic(group_id, timer) => self.on_classic_timer(&group_id, timer, env),
+            GroupTimer::Member(group_id, timer) => self.on_member_timer(&group_id, timer, env),
         })
     }
 
@@ -433,13 +428,13 @@ impl Machine for GroupCoordinator {
         records: Vec<GroupRecord>,
         code: ErrorCode,
         env: &mut Env<'_>,
-    ) -> Vec<(Ticket, Outcome<Self>)> {
+    ) -> Vec<(Ticket, RequestResult<Self>)> {
         self.offsets_append_failed(&records, env);
         self.classic_append_failed(&records, code, env)
     }
 }
 
-/// A log after compaction: the last record of each key, without tombstones.
+/// Returns a log as compaction leaves it: the last record of each key, without tombstones.
 #[cfg(test)]
 fn compacted(log: &[GroupRecord]) -> Vec<GroupRecord> {
     let mut seen = std::collections::HashSet::new();

@@ -4,13 +4,14 @@
 //! request -> handle (decide) -> append -> replay -> high watermark -> response
 //! ```
 //!
-//! A coordinator is a pure [`Machine`]. The broker runs each in the same loop, `sordini_coordinators::runtime`.
+//! A coordinator is a pure [`StateMachine`]. The broker runs each in the same loop, `sordini_coordinators::runtime`.
 //!
 //! - Durable state is changed only by *replay*, one record at a time, on every path: live, while a partition loads, and
 //!   in tests. `handle` reads that state and returns the records that would change it.
 //! - Transient state (waiting requests, session deadlines) is changed by `handle` and `tick`.
 //! - Records are appended first and replayed afterwards, so a failed append changes nothing.
-//! - The records of one decision are one batch, so all of them count or none. If the append fails, the waiting clients get an error.
+//! - The records of one decision are one batch, so either all of them take effect or none does. If the append fails, the waiting clients
+//!   get an error.
 //! - [`Effects::then`] updates transient state that depends on the append. It runs after the replay, or after the append has failed.
 //! - A response is sent only after the high watermark has passed every record that the machine had replayed when it
 //!   produced the response. A client therefore never sees state that a leader change could undo.
@@ -38,7 +39,7 @@ use protocol::{
 };
 use uuid::Uuid;
 
-/// A request that waits for its response. It gets exactly one.
+/// The handle of a request that waits for its response. Each ticket gets exactly one response.
 #[derive(Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Ticket(u64);
 
@@ -47,20 +48,20 @@ impl Ticket {
         Self(number)
     }
 
-    /// The ticket's number, for use as a map key.
+    /// Returns the ticket's number, for use as a map key.
     pub fn number(&self) -> u64 {
         self.0
     }
 }
 
-/// An incarnation of a producer.
+/// One incarnation of a producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Producer {
+pub struct ProducerIdAndEpoch {
     pub id: i64,
     pub epoch: i16,
 }
 
-impl Producer {
+impl ProducerIdAndEpoch {
     pub fn new(id: i64, epoch: i16) -> Self {
         Self { id, epoch }
     }
@@ -68,13 +69,13 @@ impl Producer {
 
 /// The inputs from outside that a machine may use when it decides.
 pub struct Env<'a> {
-    /// Milliseconds since the Unix epoch, for timestamps in records.
+    /// The time in milliseconds since the Unix epoch, for timestamps in records.
     pub now: i64,
-    /// Milliseconds on a monotonic clock, for deadlines. Correcting the wall clock by a minute expires no session.
+    /// The time in milliseconds on a monotonic clock, for deadlines. A correction of the wall clock therefore expires no session.
     pub steady_now: i64,
     pub image: &'a Arc<ClusterImage>,
     pub config: &'a Config,
-    /// More than this in keys and values cannot be appended at once.
+    /// The limit on the total size of the keys and values in one append.
     pub records_bytes_max: usize,
     /// Generates unique ids.
     pub new_id: &'a mut dyn FnMut() -> Uuid,
@@ -83,30 +84,30 @@ pub struct Env<'a> {
 /// A machine's decision. State outside the log that depends on the append changes only afterwards, so a failed append
 /// leaves nothing to undo.
 #[derive(Debug)]
-pub struct Effects<M: Machine> {
-    /// Appended as one batch, all or nothing, and replayed in this order.
+pub struct Effects<M: StateMachine> {
+    /// The records, which are appended as one batch and replayed in this order.
     pub append: Vec<M::Record>,
-    /// In whose transaction the records are written, if in one: they count when it has committed.
-    pub producer: Option<Producer>,
-    /// Sent once these records and all earlier ones have committed. If the append fails, each ticket gets the error
-    /// instead.
-    pub responses: Vec<(Ticket, Outcome<M>)>,
-    /// Runs after these records have been replayed, or after the append has failed.
-    pub then: Option<Then<M>>,
-    /// Started once these records and all earlier ones have committed; never if the append fails.
+    /// The producer whose transaction the records belong to, if any. They then take effect only when that transaction commits.
+    pub producer: Option<ProducerIdAndEpoch>,
+    /// The responses, which are sent once these records and all earlier ones have committed. If the append fails, each ticket gets its
+    /// error.
+    pub responses: Vec<(Ticket, RequestResult<M>)>,
+    /// The callback that runs after these records have been replayed, or after the append has failed.
+    pub then: Option<AfterAppend<M>>,
+    /// The tasks, which start after the append and never if it fails. A task that needs the records to be committed waits for that.
     pub tasks: Vec<M::Task>,
 }
 
-/// Runs after an append succeeds or fails, and updates state that is not in the log.
-pub struct Then<M: Machine>(Box<Follow<M>>);
+/// A callback that runs after an append succeeds or fails, and updates state that is not in the log.
+pub struct AfterAppend<M: StateMachine>(Box<AfterAppendFn<M>>);
 
-type Follow<M> =
-    dyn FnOnce(&mut M, Result<(), ErrorCode>, &mut Env<'_>) -> Vec<(Ticket, Outcome<M>)>;
+type AfterAppendFn<M> =
+    dyn FnOnce(&mut M, Result<(), ErrorCode>, &mut Env<'_>) -> Vec<(Ticket, RequestResult<M>)>;
 
-impl<M: Machine> Then<M> {
+impl<M: StateMachine> AfterAppend<M> {
     /// `follow` receives the result of the append, and returns responses that are sent at once.
     pub(crate) fn new(
-        follow: impl FnOnce(&mut M, Result<(), ErrorCode>, &mut Env<'_>) -> Vec<(Ticket, Outcome<M>)>
+        follow: impl FnOnce(&mut M, Result<(), ErrorCode>, &mut Env<'_>) -> Vec<(Ticket, RequestResult<M>)>
         + 'static,
     ) -> Self {
         Self(Box::new(follow))
@@ -117,21 +118,21 @@ impl<M: Machine> Then<M> {
         machine: &mut M,
         written: Result<(), ErrorCode>,
         env: &mut Env<'_>,
-    ) -> Vec<(Ticket, Outcome<M>)> {
+    ) -> Vec<(Ticket, RequestResult<M>)> {
         (self.0)(machine, written, env)
     }
 }
 
-impl<M: Machine> fmt::Debug for Then<M> {
+impl<M: StateMachine> fmt::Debug for AfterAppend<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Then")
+        f.write_str("AfterAppend")
     }
 }
 
 /// A response or an error code. The API's handler knows where the code goes in its response.
-pub type Outcome<M> = Result<<M as Machine>::Response, ErrorCode>;
+pub type RequestResult<M> = Result<<M as StateMachine>::Response, ErrorCode>;
 
-impl<M: Machine> Default for Effects<M> {
+impl<M: StateMachine> Default for Effects<M> {
     fn default() -> Self {
         Self {
             append: Vec::new(),
@@ -143,34 +144,34 @@ impl<M: Machine> Default for Effects<M> {
     }
 }
 
-impl<M: Machine> Effects<M> {
-    /// Only this response.
-    pub fn respond(ticket: Ticket, response: Outcome<M>) -> Self {
+impl<M: StateMachine> Effects<M> {
+    /// Sends one response, and writes nothing.
+    pub fn respond(ticket: Ticket, response: RequestResult<M>) -> Self {
         Self { responses: vec![(ticket, response)], ..Self::default() }
     }
 
-    /// These records, and this response once they have committed.
+    /// Appends the records, and sends the response once they have committed.
     pub fn append(records: Vec<M::Record>, ticket: Ticket, response: M::Response) -> Self {
         Self { append: records, responses: vec![(ticket, Ok(response))], ..Self::default() }
     }
 
-    /// These effects, and this response once their records have committed.
+    /// Adds a response that is sent once the records have committed.
     pub(crate) fn with_response(mut self, ticket: Ticket, response: M::Response) -> Self {
         self.responses.push((ticket, Ok(response)));
         self
     }
 
-    /// Only these records.
+    /// Appends the records, and sends no response.
     pub(crate) fn write(records: Vec<M::Record>) -> Self {
         Self { append: records, ..Self::default() }
     }
 
-    /// These records, and `follow` if they could be appended. It returns responses that are sent immediately.
+    /// Appends the records, and calls `follow` if that succeeds. `follow` returns further responses.
     pub(crate) fn write_then(
         records: Vec<M::Record>,
-        follow: impl FnOnce(&mut M, &mut Env<'_>) -> Vec<(Ticket, Outcome<M>)> + 'static,
+        follow: impl FnOnce(&mut M, &mut Env<'_>) -> Vec<(Ticket, RequestResult<M>)> + 'static,
     ) -> Self {
-        let then = Then::new(|machine, written, env| match written {
+        let then = AfterAppend::new(|machine, written, env| match written {
             Ok(()) => follow(machine, env),
             Err(_) => Vec::new(),
         });
@@ -178,29 +179,26 @@ impl<M: Machine> Effects<M> {
     }
 }
 
-/// Where a record comes from that is replayed.
+/// The position and the transaction of a record that is replayed.
 #[derive(Debug, Clone, Copy)]
-pub struct Origin {
+pub struct RecordOrigin {
     pub offset: i64,
-    /// The transaction it belongs to, and which is not over.
-    pub producer: Option<Producer>,
+    /// The producer of the record, if the record belongs to a transaction. Its marker follows later.
+    pub producer: Option<ProducerIdAndEpoch>,
 }
 
-/// A replicated state machine: one partition's share of a coordinator.
-pub trait Machine: Sized + Send + 'static {
+/// A replicated state machine that holds a coordinator's state for one partition of its topic.
+pub trait StateMachine: Sized + Send + 'static {
     type Request: Send + 'static;
     type Response: fmt::Debug + Send + 'static;
     type Record: fmt::Debug + Send;
-    /// Something to be done outside, of whose end the machine hears by a request.
+    /// Work that the runtime does outside the machine. Its result, if it has one, comes back as a request.
     type Task: fmt::Debug + Send;
 
-    /// Key and value as Kafka writes them.
-    ///
-    /// # Errors
-    /// If a string in it is too long to be written.
+    /// Encodes the record's key and value as Apache Kafka writes them. Fails if a string is too long for the format.
     fn encode(record: &Self::Record, out: &mut EncodedRecord) -> Result<(), EncodeError>;
 
-    /// One record's key and value.
+    /// Returns the record's key and value.
     #[cfg(test)]
     fn encoded(record: &Self::Record) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         let mut out = EncodedRecord::default();
@@ -208,12 +206,12 @@ pub trait Machine: Sized + Send + 'static {
         Ok(out.to_bytes())
     }
 
-    /// How batches of records are compressed.
+    /// Returns the codec for this machine's batches.
     fn compression(_config: &Config) -> Compression {
         Compression::None
     }
 
-    /// `None` is a record of a later version of Kafka, which is passed over.
+    /// Decodes a record. Returns `None` for a record type of a later version of Kafka, which is skipped.
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Self::Record>, DecodeError>;
 
     /// Decides the effects of a request.
@@ -225,33 +223,32 @@ pub trait Machine: Sized + Send + 'static {
     ) -> Effects<Self>;
 
     /// Applies one record.
-    fn replay(&mut self, record: Self::Record, origin: Origin);
+    fn replay(&mut self, record: Self::Record, origin: RecordOrigin);
 
-    /// Precedes [`Self::replay`], with the time at which the next records were written (ms since the epoch).
+    /// Tells the machine when the records that it replays next were written, in milliseconds since the epoch.
     fn set_record_timestamp(&mut self, _timestamp: i64) {}
 
     /// Ends a transaction: the records replayed for this producer take effect, or are discarded.
-    fn end_transaction(&mut self, producer: Producer, commit: bool);
+    fn end_transaction(&mut self, producer: ProducerIdAndEpoch, commit: bool);
 
-    /// All that was written has been replayed, and requests are about to come.
+    /// Runs once, after the whole log has been replayed and before the first request.
     fn loaded(&mut self, env: &mut Env<'_>) -> Effects<Self>;
 
-    /// The cluster is another one now: topics have come, gone or grown.
+    /// Runs when the cluster image has changed. Topics may have been created, deleted or given more partitions.
     fn image_changed(&mut self, env: &mut Env<'_>);
 
-    /// When [`Machine::tick`] wants to be called next, by [`Env::steady_now`].
+    /// Returns the time at which [`StateMachine::tick`] must next be called, on the clock of [`Env::steady_now`].
     fn next_deadline(&self) -> Option<i64>;
 
-    /// Does one thing whose time has come; `None` when there is none.
+    /// Handles one deadline that has passed. Returns `None` if none has.
     fn tick(&mut self, env: &mut Env<'_>) -> Option<Effects<Self>>;
 
-    /// These records could not be appended, and the requests that depended on them have failed. Updates state outside
-    /// the log that [`Effects::then`] does not cover, and returns responses for other waiting requests. Any follow-up
-    /// work is due at once ([`Machine::next_deadline`]).
+    /// Runs after the append of these records has failed. Updates the transient state that [`Effects::then`] does not cover, and returns
+    /// the responses for other waiting requests. Further work is scheduled through [`StateMachine::next_deadline`].
     fn append_failed(
         &mut self,
         records: Vec<Self::Record>,
         code: ErrorCode,
         env: &mut Env<'_>,
-    ) -> Vec<(Ticket, Outcome<Self>)>;
+    ) -> Vec<(Ticket, RequestResult<Self>)>;
 }

@@ -3,10 +3,10 @@
 //! It stores the delivery state of share groups' records for the leaders of their partitions. [`state`] is the state of
 //! one group in one partition.
 //!
-//! - A leader first reads the state. By that an earlier leader, whose epoch is lower, can no longer write.
-//! - A write is an update in the log. After so many of them a snapshot has everything again.
-//! - The topic is not compacted. Records before the last snapshot of every partition are deleted. A partition without writes
-//!   gets another snapshot if it alone keeps much of the log.
+//! - A leader first reads the state. That fences earlier leaders, whose epochs are lower.
+//! - A write appends an update record. After a configured number of updates, it appends a full snapshot.
+//! - The topic is not compacted. Records before the last snapshot of every partition are deleted. A partition without writes gets a new
+//!   snapshot if its old one keeps much of the log from being deleted.
 //! - The states of a deleted topic stay until it can no longer be undeleted.
 
 pub mod request;
@@ -27,34 +27,34 @@ use protocol::{
     schema::EncodeError,
 };
 
-pub use self::request::Key;
+pub use self::request::SharePartitionKey;
 use self::{
-    request::{Request, Response},
+    request::{ShareRequest, ShareResponse},
     state::ShareState,
 };
 use crate::{
-    Env, Machine, Origin, Outcome, Producer, Ticket, deleted_topics::DeletedTopics, timers::Timers,
+    Env, StateMachine, RecordOrigin, RequestResult, ProducerIdAndEpoch, Ticket, deleted_topics::DeletedTopics, timers::Timers,
 };
 
 pub type Effects = crate::Effects<ShareCoordinator>;
 
-/// How many states are forgotten, or written anew, in one batch.
-const AT_ONCE: usize = 100;
+/// The most states that one batch deletes or snapshots again.
+const STATES_PER_BATCH: usize = 100;
 
 /// The delay before the tombstones of a deleted topic are retried.
-const AGAIN_MS: i64 = 1000;
+const RETRY_MS: i64 = 1000;
 
-/// A partition without writes may keep so many records of the log for each state that there is.
-const KEPT_FOR_EACH: i64 = 4;
+/// An idle state gets a new snapshot when its last one is older than this many records for each state in the coordinator.
+const RECORDS_PER_STATE_MAX: i64 = 4;
 
-/// A partition's share of the state of share groups.
+/// The share states in one partition of `__share_group_state`.
 #[derive(Debug, Default)]
 pub struct ShareCoordinator {
-    states: BTreeMap<Key, StoredShare>,
-    timers: Timers<Timer>,
+    states: BTreeMap<SharePartitionKey, StoredShare>,
+    timers: Timers<ShareTimer>,
     /// The offset of the last record.
     newest: i64,
-    /// Up to where the log was last to be deleted.
+    /// The offset up to which the deletion of the log was last requested.
     pruned: i64,
     deleted_topics: DeletedTopics,
 }
@@ -62,23 +62,23 @@ pub struct ShareCoordinator {
 #[derive(Debug)]
 struct StoredShare {
     state: ShareState,
-    /// Where the last snapshot stands in the log.
+    /// The offset of the state's last snapshot in the log.
     snapshot_offset: i64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-enum Timer {
+enum ShareTimer {
     Prune,
     DropDeletedTopics,
 }
 
-/// The log is not needed before this offset.
+/// The task that deletes the log before this offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DeleteBefore(pub i64);
 
-impl Machine for ShareCoordinator {
-    type Request = Request;
-    type Response = Response;
+impl StateMachine for ShareCoordinator {
+    type Request = ShareRequest;
+    type Response = ShareResponse;
     type Record = ShareRecord;
     type Task = DeleteBefore;
 
@@ -93,36 +93,36 @@ impl Machine for ShareCoordinator {
         })
     }
 
-    fn handle(&mut self, ticket: Ticket, request: Request, env: &mut Env<'_>) -> Effects {
+    fn handle(&mut self, ticket: Ticket, request: ShareRequest, env: &mut Env<'_>) -> Effects {
         let key = request.key();
         let known = self.states.get(key).map(|kept| &kept.state);
         let decided = match check(key, env.image) {
             // The state of a deleted group must not return with an undeleted topic.
-            Err(_) if known.is_some() && matches!(request, Request::Delete(_)) => {
-                Ok((vec![tombstone(key)], Response::Done))
+            Err(_) if known.is_some() && matches!(request, ShareRequest::Delete(_)) => {
+                Ok((vec![tombstone(key)], ShareResponse::Done))
             }
             Err(code) => Err(code),
             Ok(current_epoch) => match &request {
-                Request::Initialize(_, initial) => {
+                ShareRequest::Initialize(_, initial) => {
                     initialize(key, known, *initial, current_epoch, env.now)
                 }
-                Request::Read(_, leader_epoch)
+                ShareRequest::Read(_, leader_epoch)
                     if known.is_none() && env.image.undeleted(key.topic_id).is_some() =>
                 {
                     begin_again(key, *leader_epoch, env.now)
                 }
-                Request::Read(_, leader_epoch) => read(key, known, *leader_epoch),
-                Request::Write(_, write) => {
+                ShareRequest::Read(_, leader_epoch) => read(key, known, *leader_epoch),
+                ShareRequest::Write(_, write) => {
                     let updates_max = env.config.share.snapshot_update_records_per_snapshot;
                     self::write(key, known, write, updates_max, env.now)
                 }
-                Request::Delete(_) => {
+                ShareRequest::Delete(_) => {
                     let append = known.map(|_| tombstone(key)).into_iter().collect();
-                    Ok((append, Response::Done))
+                    Ok((append, ShareResponse::Done))
                 }
-                Request::Summarize(_) => Ok((
+                ShareRequest::Summarize(_) => Ok((
                     Vec::new(),
-                    Response::Summary(known.map(ShareState::summary).unwrap_or_default()),
+                    ShareResponse::Summary(known.map(ShareState::summary).unwrap_or_default()),
                 )),
             },
         };
@@ -132,23 +132,23 @@ impl Machine for ShareCoordinator {
         }
     }
 
-    fn replay(&mut self, record: ShareRecord, origin: Origin) {
+    fn replay(&mut self, record: ShareRecord, origin: RecordOrigin) {
         self.newest = origin.offset;
         match record {
             ShareRecord::ShareSnapshot { key, value: None }
             | ShareRecord::ShareUpdate { key, value: None } => {
-                self.states.remove(&Key::of_record(key));
+                self.states.remove(&SharePartitionKey::of_record(key));
             }
             ShareRecord::ShareSnapshot { key, value: Some(value) } => {
                 let kept = StoredShare {
                     state: ShareState::of_snapshot(value),
                     snapshot_offset: origin.offset,
                 };
-                self.states.insert(Key::of_record(key), kept);
+                self.states.insert(SharePartitionKey::of_record(key), kept);
             }
             ShareRecord::ShareUpdate { key, value: Some(value) } => {
-                // Without its snapshot an update says nothing: that was deleted, and the state with it.
-                if let Some(kept) = self.states.get_mut(&Key::of_record(key)) {
+                // An update without a snapshot is ignored. Its snapshot was pruned, so a later record replaces or deletes the state.
+                if let Some(kept) = self.states.get_mut(&SharePartitionKey::of_record(key)) {
                     kept.state.update(value);
                 }
             }
@@ -157,17 +157,17 @@ impl Machine for ShareCoordinator {
     }
 
     /// This topic has no transactional writes.
-    fn end_transaction(&mut self, _producer: Producer, _commit: bool) {}
+    fn end_transaction(&mut self, _producer: ProducerIdAndEpoch, _commit: bool) {}
 
     fn loaded(&mut self, env: &mut Env<'_>) -> Effects {
         let prune_at = env.steady_now + env.config.share.state_topic_prune_interval_ms;
-        self.timers.set(Timer::Prune, prune_at);
-        self.timers.set(Timer::DropDeletedTopics, env.steady_now);
+        self.timers.set(ShareTimer::Prune, prune_at);
+        self.timers.set(ShareTimer::DropDeletedTopics, env.steady_now);
         Effects::default()
     }
 
     fn image_changed(&mut self, env: &mut Env<'_>) {
-        self.timers.set(Timer::DropDeletedTopics, env.steady_now);
+        self.timers.set(ShareTimer::DropDeletedTopics, env.steady_now);
     }
 
     fn next_deadline(&self) -> Option<i64> {
@@ -176,8 +176,8 @@ impl Machine for ShareCoordinator {
 
     fn tick(&mut self, env: &mut Env<'_>) -> Option<Effects> {
         Some(match self.timers.pop(env.steady_now)? {
-            Timer::Prune => self.prune(env),
-            Timer::DropDeletedTopics => self.drop_deleted_topics(env),
+            ShareTimer::Prune => self.prune(env),
+            ShareTimer::DropDeletedTopics => self.drop_deleted_topics(env),
         })
     }
 
@@ -187,34 +187,34 @@ impl Machine for ShareCoordinator {
         _records: Vec<ShareRecord>,
         _code: ErrorCode,
         _env: &mut Env<'_>,
-    ) -> Vec<(Ticket, Outcome<Self>)> {
+    ) -> Vec<(Ticket, RequestResult<Self>)> {
         Vec::new()
     }
 }
 
 impl ShareCoordinator {
-    /// How far groups have come, where anything is stored of it.
-    pub fn positions(&self) -> impl Iterator<Item = (Key, request::Summary)> {
+    /// Returns the summary of every state that has a start offset.
+    pub fn positions(&self) -> impl Iterator<Item = (SharePartitionKey, request::StateSummary)> {
         let states = self.states.iter();
         let positions = states.map(|(key, kept)| (key.clone(), kept.state.summary()));
         positions.filter(|(_, position)| 0 <= position.start_offset)
     }
 
-    /// Has the log deleted up to the oldest snapshot that counts, and writes those anew that are in the way.
+    /// Requests the deletion of the log up to the oldest snapshot that is needed, and writes new snapshots of the states that hold it back.
     fn prune(&mut self, env: &Env<'_>) -> Effects {
         let allowed =
-            KEPT_FOR_EACH * i64::try_from(self.states.len().max(AT_ONCE)).unwrap_or(i64::MAX);
+            RECORDS_PER_STATE_MAX * i64::try_from(self.states.len().max(STATES_PER_BATCH)).unwrap_or(i64::MAX);
         let is_old =
             |kept: &&StoredShare| kept.snapshot_offset.saturating_add(allowed) < self.newest;
         let old = self.states.iter().filter(|(_, kept)| is_old(kept));
         let append: Vec<ShareRecord> = old
-            .take(AT_ONCE)
+            .take(STATES_PER_BATCH)
             .map(|(key, kept)| snapshot(key, kept.state.snapshot(env.now)))
             .collect();
-        let has_more = append.len() == AT_ONCE;
+        let has_more = append.len() == STATES_PER_BATCH;
         let interval_ms = env.config.share.state_topic_prune_interval_ms;
         let wait = if has_more { 0 } else { interval_ms };
-        self.timers.set(Timer::Prune, env.steady_now + wait);
+        self.timers.set(ShareTimer::Prune, env.steady_now + wait);
         let offsets = self.states.values().map(|kept| kept.snapshot_offset);
         let needed = offsets.min().unwrap_or(self.newest);
         let prunes = self.pruned < needed && !has_more;
@@ -231,26 +231,26 @@ impl ShareCoordinator {
     fn drop_deleted_topics(&mut self, env: &Env<'_>) -> Effects {
         let deleted = &mut self.deleted_topics;
         let gone = self.states.keys().filter(|key| deleted.is_final(key.topic_id, env));
-        let append: Vec<ShareRecord> = gone.take(AT_ONCE).map(tombstone).collect();
+        let append: Vec<ShareRecord> = gone.take(STATES_PER_BATCH).map(tombstone).collect();
         if append.is_empty() {
             deleted.forget_final(env.now, env);
             if let Some(at) = deleted.next_deadline(env) {
-                self.timers.set(Timer::DropDeletedTopics, at);
+                self.timers.set(ShareTimer::DropDeletedTopics, at);
             }
             return Effects::default();
         }
-        self.timers.set(Timer::DropDeletedTopics, env.steady_now + AGAIN_MS);
+        self.timers.set(ShareTimer::DropDeletedTopics, env.steady_now + RETRY_MS);
         Effects::write_then(append, |coordinator, env| {
-            coordinator.timers.set(Timer::DropDeletedTopics, env.steady_now);
+            coordinator.timers.set(ShareTimer::DropDeletedTopics, env.steady_now);
             Vec::new()
         })
     }
 }
 
-type ShareDecision = Result<(Vec<ShareRecord>, Response), ErrorCode>;
+type ShareDecision = Result<(Vec<ShareRecord>, ShareResponse), ErrorCode>;
 
-/// Returns the leader epoch of the key's partition.
-fn check(key: &Key, image: &ClusterImage) -> Result<i32, ErrorCode> {
+/// Checks that the key's partition exists, and returns its leader epoch.
+fn check(key: &SharePartitionKey, image: &ClusterImage) -> Result<i32, ErrorCode> {
     if key.topic_id.is_nil() || key.partition < 0 {
         return Err(ErrorCode::InvalidRequest);
     }
@@ -260,9 +260,9 @@ fn check(key: &Key, image: &ClusterImage) -> Result<i32, ErrorCode> {
 }
 
 fn initialize(
-    key: &Key,
+    key: &SharePartitionKey,
     known: Option<&ShareState>,
-    initial: request::Initial,
+    initial: request::ShareStart,
     leader_epoch: i32,
     now: i64,
 ) -> ShareDecision {
@@ -270,35 +270,35 @@ fn initialize(
         return Err(ErrorCode::FencedStateEpoch);
     }
     let value = state::initial(known, initial, leader_epoch, now);
-    Ok((vec![snapshot(key, value)], Response::Done))
+    Ok((vec![snapshot(key, value)], ShareResponse::Done))
 }
 
-/// The state of a topic is gone if it was undeleted very late, but its group may still count it as initialized.
-fn begin_again(key: &Key, leader_epoch: i32, now: i64) -> ShareDecision {
-    let initial = request::Initial { state_epoch: 0, start_offset: -1 };
+/// Initializes and reads a missing state. A topic that was undeleted very late has lost its states, but its group may not know that.
+fn begin_again(key: &SharePartitionKey, leader_epoch: i32, now: i64) -> ShareDecision {
+    let initial = request::ShareStart { state_epoch: 0, start_offset: -1 };
     let value = state::initial(None, initial, 0, now);
     let (append, response) =
         read(key, Some(&ShareState::of_snapshot(value.clone())), leader_epoch)?;
     Ok(([vec![snapshot(key, value)], append].concat(), response))
 }
 
-fn read(key: &Key, known: Option<&ShareState>, leader_epoch: i32) -> ShareDecision {
+fn read(key: &SharePartitionKey, known: Option<&ShareState>, leader_epoch: i32) -> ShareDecision {
     let known = known.ok_or(ErrorCode::InvalidRequest)?;
     let append = match leader_epoch.cmp(&known.leader_epoch()) {
         std::cmp::Ordering::Less => return Err(ErrorCode::FencedLeaderEpoch),
         std::cmp::Ordering::Equal => Vec::new(),
         std::cmp::Ordering::Greater => vec![ShareRecord::ShareUpdate {
             key: key.to_record(),
-            value: Some(known.led(leader_epoch)),
+            value: Some(known.update_for_leader(leader_epoch)),
         }],
     };
-    Ok((append, Response::State(known.read())))
+    Ok((append, ShareResponse::State(known.read())))
 }
 
 fn write(
-    key: &Key,
+    key: &SharePartitionKey,
     known: Option<&ShareState>,
-    write: &request::Write,
+    write: &request::StateUpdate,
     updates_max: i32,
     now: i64,
 ) -> ShareDecision {
@@ -309,7 +309,7 @@ fn write(
     if write.state_epoch < known.state_epoch() {
         return Err(ErrorCode::FencedStateEpoch);
     }
-    let update = known.written(write);
+    let update = known.update_for_write(write);
     let record = if known.update_count() < updates_max {
         ShareRecord::ShareUpdate { key: key.to_record(), value: Some(update) }
     } else {
@@ -317,13 +317,13 @@ fn write(
         after.update(update);
         snapshot(key, after.snapshot(now))
     };
-    Ok((vec![record], Response::Done))
+    Ok((vec![record], ShareResponse::Done))
 }
 
-fn snapshot(key: &Key, value: ShareSnapshotValue) -> ShareRecord {
+fn snapshot(key: &SharePartitionKey, value: ShareSnapshotValue) -> ShareRecord {
     ShareRecord::ShareSnapshot { key: key.to_record(), value: Some(value) }
 }
 
-fn tombstone(key: &Key) -> ShareRecord {
+fn tombstone(key: &SharePartitionKey) -> ShareRecord {
     ShareRecord::ShareSnapshot { key: key.to_record(), value: None }
 }

@@ -18,7 +18,7 @@ impl<K> Default for Timers<K> {
 }
 
 impl<K: Ord + Hash + Clone> Timers<K> {
-    /// `key` is due at `at` (ms), and no longer when it was due before.
+    /// Sets the deadline of `key` to `at` (ms), in the place of any earlier one.
     pub fn set(&mut self, key: K, at: i64) {
         if let Some(before) = self.by_key.insert(key.clone(), at) {
             if before == at {
@@ -38,7 +38,7 @@ impl<K: Ord + Hash + Clone> Timers<K> {
         }
     }
 
-    /// When `key` is due, if it is.
+    /// Returns the deadline of `key`, or `None` if it has none.
     pub fn get(&self, key: &K) -> Option<i64> {
         self.by_key.get(key).copied()
     }
@@ -47,7 +47,7 @@ impl<K: Ord + Hash + Clone> Timers<K> {
         self.by_time.first().map(|(at, _)| *at)
     }
 
-    /// Takes the one that has been due longest.
+    /// Removes and returns the key with the earliest deadline, or `None` if no deadline has passed.
     pub fn pop(&mut self, now: i64) -> Option<K> {
         if self.next()? > now {
             return None;

@@ -45,50 +45,50 @@ use protocol::{
 use tracing::info;
 
 use self::{
-    request::{ListFilter, Request, Response},
-    state::{Aborts, Next, Partitions, State, Status, Transaction},
+    request::{TxnFilter, TxnRequest, TxnResponse},
+    state::{RecentAborts, TxnTransition, TxnPartitions, TxnState, TxnStatus, Transaction},
 };
-use crate::{Env, Machine, Origin, Outcome, Producer, Ticket, timers::Timers};
+use crate::{Env, StateMachine, RecordOrigin, RequestResult, ProducerIdAndEpoch, Ticket, timers::Timers};
 
 pub type Effects = crate::Effects<TransactionCoordinator>;
 
 /// The delay before a failed write is retried.
 const RETRY_MS: i64 = 1000;
 
-/// How many transactional ids are forgotten in one batch.
+/// The most transactional ids that one batch deletes.
 const FORGOTTEN_MAX: usize = 1000;
 
-/// A partition's transactional ids.
+/// The transactional ids of one partition of `__transaction_state`.
 #[derive(Debug, Default)]
 pub struct TransactionCoordinator {
-    /// Ordered, so that loading and expiry start their work in the same order each time.
+    /// The map is ordered, so that loading and expiry start their work in the same order each time.
     transactions: BTreeMap<Arc<str>, Transaction>,
-    timers: Timers<Timer>,
-    /// How far the steady clock, by which deadlines are kept, is ahead of the one whose time is in records (ms).
+    timers: Timers<TxnTimer>,
+    /// The steady clock minus the wall clock (ms). Records have wall-clock times, and deadlines use the steady clock.
     clock_offset: i64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-enum Timer {
-    /// It is time to look for unused transactional ids.
+enum TxnTimer {
+    /// Deletes the transactional ids that have been idle for too long.
     Forget,
-    /// The transaction's time is over.
+    /// Aborts a transaction that has timed out.
     Abort(Arc<str>),
 }
 
-/// A transaction has ended, and these partitions are to be told.
+/// The task that writes the marker of an ended transaction to each of its partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WriteMarkers {
     pub transactional_id: Arc<str>,
-    pub producer: Producer,
+    pub producer: ProducerIdAndEpoch,
     pub commit: bool,
-    pub partitions: Partitions,
+    pub partitions: TxnPartitions,
     pub transaction_version: i16,
 }
 
-impl Machine for TransactionCoordinator {
-    type Request = Request;
-    type Response = Response;
+impl StateMachine for TransactionCoordinator {
+    type Request = TxnRequest;
+    type Response = TxnResponse;
     type Record = TransactionRecord;
     type Task = WriteMarkers;
 
@@ -103,20 +103,20 @@ impl Machine for TransactionCoordinator {
         })
     }
 
-    fn handle(&mut self, ticket: Ticket, request: Request, env: &mut Env<'_>) -> Effects {
+    fn handle(&mut self, ticket: Ticket, request: TxnRequest, env: &mut Env<'_>) -> Effects {
         self.clock_offset = env.steady_now - env.now;
         let decided = match request {
-            Request::Init { transactional_id, expected, timeout_ms, new_id } => {
+            TxnRequest::Init { transactional_id, expected, timeout_ms, new_id } => {
                 self.init(&transactional_id, expected, timeout_ms, new_id, env)
             }
-            Request::Add { transactional_id, producer, partitions, client_version } => self
+            TxnRequest::Add { transactional_id, producer, partitions, client_version } => self
                 .find(&transactional_id)
                 .and_then(|known| known.add(producer, &partitions, client_version, env.now))
-                .map(|next| self.carry_out(&transactional_id, next, env, |_| Response::Done)),
-            Request::Verify { transactional_id, producer, partitions } => {
+                .map(|next| self.carry_out(&transactional_id, next, env, |_| TxnResponse::Done)),
+            TxnRequest::Verify { transactional_id, producer, partitions } => {
                 self.verify(&transactional_id, producer, partitions).map(RequestOutcome::respond)
             }
-            Request::End { transactional_id, producer, commit, bumps, new_id } => self
+            TxnRequest::End { transactional_id, producer, commit, bumps, new_id } => self
                 .find(&transactional_id)
                 .and_then(|known| {
                     if bumps {
@@ -126,17 +126,17 @@ impl Machine for TransactionCoordinator {
                     }
                 })
                 .map(|next| {
-                    let told = |state: &State| Response::Producer(state.producer_afterwards());
-                    self.carry_out(&transactional_id, next, env, told)
+                    let response_of = |state: &TxnState| TxnResponse::Producer(state.producer_afterwards());
+                    self.carry_out(&transactional_id, next, env, response_of)
                 }),
-            Request::MarkersWritten { transactional_id, producer, new_id } => {
+            TxnRequest::MarkersWritten { transactional_id, producer, new_id } => {
                 self.markers_written(&transactional_id, producer, new_id, env)
             }
-            Request::Describe(transactional_id) => self
+            TxnRequest::Describe(transactional_id) => self
                 .describe(&transactional_id)
-                .map(|described| RequestOutcome::respond(Response::Described(Box::new(described)))),
-            Request::List(filter) => {
-                Ok(RequestOutcome::respond(Response::Listed(self.list(&filter, env))))
+                .map(|described| RequestOutcome::respond(TxnResponse::Described(Box::new(described)))),
+            TxnRequest::List(filter) => {
+                Ok(RequestOutcome::respond(TxnResponse::Listed(self.list(&filter, env))))
             }
         };
         match decided {
@@ -145,14 +145,14 @@ impl Machine for TransactionCoordinator {
         }
     }
 
-    fn replay(&mut self, record: TransactionRecord, _origin: Origin) {
+    fn replay(&mut self, record: TransactionRecord, _origin: RecordOrigin) {
         let TransactionRecord::TransactionLog { key, value } = record else {
             return;
         };
         let Some(value) = value else {
             let id: Arc<str> = Arc::from(key.transactional_id);
             self.transactions.remove(&id);
-            self.timers.cancel(&Timer::Abort(id));
+            self.timers.cancel(&TxnTimer::Abort(id));
             return;
         };
         let Some(state) = record::state(value) else {
@@ -172,15 +172,15 @@ impl Machine for TransactionCoordinator {
     }
 
     /// This topic has no transactional writes.
-    fn end_transaction(&mut self, _producer: Producer, _commit: bool) {}
+    fn end_transaction(&mut self, _producer: ProducerIdAndEpoch, _commit: bool) {}
 
     fn loaded(&mut self, env: &mut Env<'_>) -> Effects {
         let check_interval = env.config.transactions.remove_expired_interval_ms;
-        self.timers.set(Timer::Forget, env.steady_now + check_interval);
+        self.timers.set(TxnTimer::Forget, env.steady_now + check_interval);
         self.clock_offset = env.steady_now - env.now;
         for (transactional_id, known) in &self.transactions {
             if let Some(deadline) = deadline(known.state(), self.clock_offset) {
-                let timer = Timer::Abort(Arc::clone(transactional_id));
+                let timer = TxnTimer::Abort(Arc::clone(transactional_id));
                 self.timers.set(timer, deadline);
             }
         }
@@ -199,14 +199,14 @@ impl Machine for TransactionCoordinator {
     fn tick(&mut self, env: &mut Env<'_>) -> Option<Effects> {
         self.clock_offset = env.steady_now - env.now;
         Some(match self.timers.pop(env.steady_now)? {
-            Timer::Forget => self.forget_idle(env),
-            Timer::Abort(transactional_id) => match self.transactions.get(&transactional_id) {
-                Some(known) if known.state().status == Status::Ongoing => {
+            TxnTimer::Forget => self.forget_idle(env),
+            TxnTimer::Abort(transactional_id) => match self.transactions.get(&transactional_id) {
+                Some(known) if known.state().status == TxnStatus::Ongoing => {
                     let aborted = known.fenced(env.now);
                     known.state().assert_transition(&aborted);
                     let (append, tasks) = prepare(&transactional_id, &aborted, env.now);
                     let (producer, timeout_ms) = (known.state().producer, aborted.timeout_ms);
-                    // Not before it is written: until then it is tried again.
+                    // The abort is logged only after its record is written, because a failed append is retried.
                     let then = move |this: &mut Self, env: &mut Env<'_>| {
                         if let Some(known) = this.transactions.get_mut(&transactional_id) {
                             known.aborts.timed_out_ms = env.now;
@@ -232,7 +232,7 @@ impl Machine for TransactionCoordinator {
         records: Vec<TransactionRecord>,
         _code: ErrorCode,
         env: &mut Env<'_>,
-    ) -> Vec<(Ticket, Outcome<Self>)> {
+    ) -> Vec<(Ticket, RequestResult<Self>)> {
         for record in records {
             let TransactionRecord::TransactionLog { key, .. } = record else {
                 continue;
@@ -240,9 +240,9 @@ impl Machine for TransactionCoordinator {
             let Some((id, known)) = self.transactions.get_key_value(&*key.transactional_id) else {
                 continue;
             };
-            // It may have been its deadline that was to be written.
-            let timer = Timer::Abort(Arc::clone(id));
-            if known.state().status == Status::Ongoing && self.timers.get(&timer).is_none() {
+            // The failed record may have been the abort after a timeout, whose timer has already fired.
+            let timer = TxnTimer::Abort(Arc::clone(id));
+            if known.state().status == TxnStatus::Ongoing && self.timers.get(&timer).is_none() {
                 self.timers.set(timer, env.steady_now + RETRY_MS);
             }
         }
@@ -254,11 +254,11 @@ impl Machine for TransactionCoordinator {
 struct RequestOutcome {
     append: Vec<TransactionRecord>,
     tasks: Vec<WriteMarkers>,
-    response: Result<Response, ErrorCode>,
+    response: Result<TxnResponse, ErrorCode>,
 }
 
 impl RequestOutcome {
-    fn respond(response: Response) -> Self {
+    fn respond(response: TxnResponse) -> Self {
         Self { append: Vec::new(), tasks: Vec::new(), response: Ok(response) }
     }
 
@@ -273,8 +273,8 @@ impl RequestOutcome {
 }
 
 impl TransactionCoordinator {
-    fn set_deadline(&mut self, transactional_id: &Arc<str>, state: &State) {
-        let timer = Timer::Abort(Arc::clone(transactional_id));
+    fn set_deadline(&mut self, transactional_id: &Arc<str>, state: &TxnState) {
+        let timer = TxnTimer::Abort(Arc::clone(transactional_id));
         match deadline(state, self.clock_offset) {
             Some(deadline) => self.timers.set(timer, deadline),
             None => self.timers.cancel(&timer),
@@ -288,64 +288,64 @@ impl TransactionCoordinator {
     fn init(
         &mut self,
         transactional_id: &Arc<str>,
-        expected: Option<Producer>,
+        expected: Option<ProducerIdAndEpoch>,
         timeout_ms: i32,
         new_id: Option<i64>,
         env: &Env<'_>,
     ) -> Result<RequestOutcome, ErrorCode> {
         let Some(known) = self.transactions.get_mut(transactional_id) else {
             let Some(id) = new_id else {
-                return Ok(RequestOutcome::respond(Response::NeedsId));
+                return Ok(RequestOutcome::respond(TxnResponse::NeedsId));
             };
             // The id is unknown, so the producer id and epoch that the client claims cannot be checked and are ignored.
-            let state = State::fresh(id, timeout_ms, env.now);
+            let state = TxnState::fresh(id, timeout_ms, env.now);
             return Ok(RequestOutcome {
                 append: vec![record::row(transactional_id, &state)],
                 tasks: Vec::new(),
-                response: Ok(Response::Producer(state.producer)),
+                response: Ok(TxnResponse::Producer(state.producer)),
             });
         };
         let next = known.init(expected, timeout_ms, new_id, env.now)?;
-        if let (Next::Write(state), Some(expected)) = (&next, expected)
-            && state.status == Status::Empty
+        if let (TxnTransition::Write(state), Some(expected)) = (&next, expected)
+            && state.status == TxnStatus::Empty
         {
             known.remember(state.producer, expected.epoch);
         }
         Ok(self
             .carry_out(transactional_id, next, env, |state| match state.status {
-                Status::Empty => Response::Producer(state.producer),
-                _ => Response::Done,
+                TxnStatus::Empty => TxnResponse::Producer(state.producer),
+                _ => TxnResponse::Done,
             })
-            .refused_if(Response::Done, ErrorCode::ConcurrentTransactions))
+            .refused_if(TxnResponse::Done, ErrorCode::ConcurrentTransactions))
     }
 
-    /// The records and tasks for a decision. `told` builds the response from the resulting state.
+    /// Returns the records and tasks of a transition. `response_of` builds the response from the resulting state.
     fn carry_out(
         &self,
         transactional_id: &Arc<str>,
-        next: Next,
+        next: TxnTransition,
         env: &Env<'_>,
-        told: impl Fn(&State) -> Response,
+        response_of: impl Fn(&TxnState) -> TxnResponse,
     ) -> RequestOutcome {
         if cfg!(debug_assertions)
-            && let (Next::Write(state), Ok(known)) = (&next, self.find(transactional_id))
+            && let (TxnTransition::Write(state), Ok(known)) = (&next, self.find(transactional_id))
         {
             known.state().assert_transition(state);
         }
         match next {
-            Next::NeedsId => RequestOutcome::respond(Response::NeedsId),
-            Next::Unchanged => match self.transactions.get(transactional_id) {
-                Some(known) => RequestOutcome::respond(told(known.state())),
-                None => RequestOutcome::respond(Response::Done),
+            TxnTransition::NeedsId => RequestOutcome::respond(TxnResponse::NeedsId),
+            TxnTransition::Unchanged => match self.transactions.get(transactional_id) {
+                Some(known) => RequestOutcome::respond(response_of(known.state())),
+                None => RequestOutcome::respond(TxnResponse::Done),
             },
-            Next::Write(state) if state.status.is_prepared() => {
+            TxnTransition::Write(state) if state.status.is_prepared() => {
                 let (append, tasks) = prepare(transactional_id, &state, env.now);
-                RequestOutcome { append, tasks, response: Ok(told(&state)) }
+                RequestOutcome { append, tasks, response: Ok(response_of(&state)) }
             }
-            Next::Write(state) => RequestOutcome {
+            TxnTransition::Write(state) => RequestOutcome {
                 append: vec![record::row(transactional_id, &state)],
                 tasks: Vec::new(),
-                response: Ok(told(&state)),
+                response: Ok(response_of(&state)),
             },
         }
     }
@@ -353,22 +353,22 @@ impl TransactionCoordinator {
     fn verify(
         &self,
         transactional_id: &str,
-        producer: Producer,
-        mut partitions: Partitions,
-    ) -> Result<Response, ErrorCode> {
+        producer: ProducerIdAndEpoch,
+        mut partitions: TxnPartitions,
+    ) -> Result<TxnResponse, ErrorCode> {
         let known = self.find(transactional_id)?;
         known.verify(producer)?;
         partitions.retain(|topic, indexes| {
             indexes.retain(|index| !known.contains(topic, *index));
             !indexes.is_empty()
         });
-        Ok(Response::Missing(partitions))
+        Ok(TxnResponse::Missing(partitions))
     }
 
     fn markers_written(
         &self,
         transactional_id: &Arc<str>,
-        producer: Producer,
+        producer: ProducerIdAndEpoch,
         new_id: Option<i64>,
         env: &Env<'_>,
     ) -> Result<RequestOutcome, ErrorCode> {
@@ -377,7 +377,7 @@ impl TransactionCoordinator {
             return Err(ErrorCode::InvalidTxnState);
         }
         if state.needs_successor() && new_id.is_none() {
-            return Ok(RequestOutcome::respond(Response::NeedsId));
+            return Ok(RequestOutcome::respond(TxnResponse::NeedsId));
         }
         let completed = state.completed(new_id, env.now);
         let completed = completed.ok_or(ErrorCode::InvalidTxnState)?;
@@ -385,7 +385,7 @@ impl TransactionCoordinator {
         Ok(RequestOutcome {
             append: vec![record::row(transactional_id, &completed)],
             tasks: Vec::new(),
-            response: Ok(Response::Done),
+            response: Ok(TxnResponse::Done),
         })
     }
 
@@ -406,7 +406,7 @@ impl TransactionCoordinator {
             .with_topics(topics.collect()))
     }
 
-    fn list(&self, filter: &ListFilter, env: &Env<'_>) -> Vec<Listed> {
+    fn list(&self, filter: &TxnFilter, env: &Env<'_>) -> Vec<Listed> {
         let matching = self.transactions.iter().filter(|(id, known)| {
             let state = known.state();
             let statuses = filter.statuses.as_ref();
@@ -434,7 +434,7 @@ impl TransactionCoordinator {
         let idle_since = env.now.saturating_sub(config.transactional_id_expiration_ms);
         let idle = self.transactions.iter().filter(|(_, known)| {
             let state = known.state();
-            let is_over = !state.status.is_prepared() && state.status != Status::Ongoing;
+            let is_over = !state.status.is_prepared() && state.status != TxnStatus::Ongoing;
             is_over && state.last_update_timestamp <= idle_since
         });
         let append: Vec<TransactionRecord> =
@@ -443,29 +443,29 @@ impl TransactionCoordinator {
             FORGOTTEN_MAX => RETRY_MS,
             _ => config.remove_expired_interval_ms,
         };
-        self.timers.set(Timer::Forget, env.steady_now + again);
+        self.timers.set(TxnTimer::Forget, env.steady_now + again);
         Effects::write(append)
     }
 
-    /// The status of each transactional id.
-    pub fn statuses(&self) -> impl Iterator<Item = Status> {
+    /// Returns the status of each transactional id.
+    pub fn statuses(&self) -> impl Iterator<Item = TxnStatus> {
         self.transactions.values().map(|known| known.state().status)
     }
 
-    /// Every transactional id with its state.
-    pub fn states(&self) -> impl Iterator<Item = (&Arc<str>, &State)> {
+    /// Returns every transactional id with its state.
+    pub fn states(&self) -> impl Iterator<Item = (&Arc<str>, &TxnState)> {
         self.transactions.iter().map(|(id, known)| (id, known.state()))
     }
 
-    /// The transactional ids that have aborted since their last commit.
-    pub fn aborts(&self) -> impl Iterator<Item = (&Arc<str>, &State, Aborts)> {
+    /// Returns the transactional ids that have aborted since their last commit.
+    pub fn aborts(&self) -> impl Iterator<Item = (&Arc<str>, &TxnState, RecentAborts)> {
         let aborted = self.transactions.iter().filter(|(_, it)| 0 < it.aborts.count);
         aborted.map(|(id, known)| (id, known.state(), known.aborts))
     }
 }
 
 impl RequestOutcome {
-    fn refused_if(mut self, response: Response, code: ErrorCode) -> Self {
+    fn refused_if(mut self, response: TxnResponse, code: ErrorCode) -> Self {
         if self.response.as_ref() == Ok(&response) {
             self.response = Err(code);
         }
@@ -473,23 +473,23 @@ impl RequestOutcome {
     }
 }
 
-/// When the transaction has taken too long, by the steady clock.
+/// Returns the time on the steady clock at which the transaction is aborted, or `None` if it is not ongoing.
 ///
 /// librdkafka gives up a stuck batch up to a second after the timeout, and then aborts by itself. Being fenced first is fatal to it. Apache
 /// Kafka usually leaves it that time, because it looks for timeouts only every 10 s.
-fn deadline(state: &State, clock_offset: i64) -> Option<i64> {
+fn deadline(state: &TxnState, clock_offset: i64) -> Option<i64> {
     const GRACE_MAX_MS: i64 = 3000;
     let timeout_ms = i64::from(state.timeout_ms);
     let grace_ms = (timeout_ms / 5).min(GRACE_MAX_MS);
     let end = state.start_timestamp.saturating_add(timeout_ms + grace_ms);
-    (state.status == Status::Ongoing).then(|| end.saturating_add(clock_offset))
+    (state.status == TxnStatus::Ongoing).then(|| end.saturating_add(clock_offset))
 }
 
-/// The records and tasks that end a transaction. One without partitions needs no markers and completes at once, unless
-/// it first needs a new producer id.
+/// Returns the records and tasks that end a transaction. A transaction without partitions needs no markers and completes at once, unless it
+/// first needs a new producer id.
 fn prepare(
     transactional_id: &Arc<str>,
-    state: &State,
+    state: &TxnState,
     now: i64,
 ) -> (Vec<TransactionRecord>, Vec<WriteMarkers>) {
     let mut records = vec![record::row(transactional_id, state)];
@@ -501,25 +501,25 @@ fn prepare(
     (records, Vec::new())
 }
 
-fn write_markers(transactional_id: &Arc<str>, state: &State) -> WriteMarkers {
+fn write_markers(transactional_id: &Arc<str>, state: &TxnState) -> WriteMarkers {
     debug_assert!(state.status.is_prepared(), "markers for the undecided {state:?}");
     WriteMarkers {
         transactional_id: Arc::clone(transactional_id),
         producer: state.producer,
-        commit: state.status == Status::PrepareCommit,
+        commit: state.status == TxnStatus::PrepareCommit,
         partitions: state.partitions.clone(),
         transaction_version: state.client_version,
     }
 }
 
 /// Returns the status's name as clients know it.
-fn name(status: Status) -> StrBytes {
+fn name(status: TxnStatus) -> StrBytes {
     StrBytes::from_static_str(match status {
-        Status::Empty => "Empty",
-        Status::Ongoing => "Ongoing",
-        Status::PrepareCommit => "PrepareCommit",
-        Status::PrepareAbort => "PrepareAbort",
-        Status::CompleteCommit => "CompleteCommit",
-        Status::CompleteAbort => "CompleteAbort",
+        TxnStatus::Empty => "Empty",
+        TxnStatus::Ongoing => "Ongoing",
+        TxnStatus::PrepareCommit => "PrepareCommit",
+        TxnStatus::PrepareAbort => "PrepareAbort",
+        TxnStatus::CompleteCommit => "CompleteCommit",
+        TxnStatus::CompleteAbort => "CompleteAbort",
     })
 }

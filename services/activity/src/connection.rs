@@ -9,10 +9,7 @@ use std::{
     cmp::Reverse,
     hash::{BuildHasher, Hash},
     net::SocketAddr,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed}},
     time::Duration,
 };
 
@@ -20,18 +17,18 @@ use console::reports::{
     connections::{Connection, LastError, Throttling, TopicWrites, Traffic},
     events::Client,
 };
-use host::process::lock;
 use network::clock;
+use parking_lot::Mutex;
 use protocol::api::ApiKey;
 use security::principal::Principal;
 use uuid::Uuid;
 
-use super::events::{Events, TEXT_MAX, cut};
+use super::events::{RecentEvents, TEXT_MAX, cut};
 
 /// The interval between the samples that rates are computed from.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How many topics a connection remembers having written to.
+/// The most topics whose writes a connection remembers.
 const TOPICS_MAX: usize = 4;
 
 /// The size limits in bytes of a client id, and of the client software's name and version.
@@ -39,46 +36,46 @@ const CLIENT_ID_MAX: usize = 256;
 const SOFTWARE_MAX: usize = 64;
 
 #[derive(Debug)]
-pub struct Activity {
+pub struct ConnectionActivity {
     pub address: SocketAddr,
     pub listener: Arc<str>,
-    events: Arc<Events>,
+    events: Arc<RecentEvents>,
     opened_ms: i64,
     last_request_ms: AtomicI64,
     totals: Traffic<AtomicU64>,
-    /// The responses that are not [for bootstrapping](is_for_bootstrap), and the sum of their requests' times in microseconds.
+    /// The number of responses that are not [for bootstrapping](is_for_bootstrap), and the total time of their requests in microseconds.
     served: [AtomicU64; 2],
     topics: [TopicSlot; TOPICS_MAX],
     /// A batch was refused here for a partition that this broker did not have, so no partition knows of that refusal.
     pub has_missed_partition: AtomicBool,
-    /// The connection is another node's. Nodes provoke errors on purpose, and are no clients of the cluster.
+    /// The connection comes from another node. Nodes provoke errors on purpose, and are not clients of the cluster.
     is_node: AtomicBool,
     /// The number of groups that the client has described, less its offset resets. The audit log tells tools from consumers by it.
     described_groups: AtomicU64,
-    state: Mutex<State>,
+    state: Mutex<ConnectionDetails>,
 }
 
 #[derive(Debug, Default)]
 struct TopicSlot {
-    /// The [`topic_key`].
+    /// The topic's [`topic_key`].
     key: AtomicU64,
-    /// 0 while the slot is unused.
+    /// The time of the last write, or 0 while the slot is unused.
     last_ms: AtomicI64,
     bytes: AtomicU64,
 }
 
 #[derive(Debug)]
-struct State {
+struct ConnectionDetails {
     principal: Principal,
     client_id: Box<str>,
     software: Box<str>,
-    /// The time, the API and the code.
+    /// The time, the API and the code of the last error.
     last_error: Option<(i64, ApiKey, i16)>,
     /// The time and the API of the last delay, and the sum of all delays in milliseconds.
     throttling: Option<(i64, ApiKey, i64)>,
     /// The last two samples with their times, the older first.
     samples: [(i64, Traffic<u64>); 2],
-    /// [`Activity::served`] at those samples.
+    /// The values of [`ConnectionActivity::served`] at those samples.
     served: [[u64; 2]; 2],
 }
 
@@ -88,8 +85,8 @@ pub fn topic_key(id: Uuid) -> u64 {
     high ^ low
 }
 
-impl Activity {
-    pub fn new(events: &Arc<Events>, address: SocketAddr, listener: &Arc<str>) -> Arc<Self> {
+impl ConnectionActivity {
+    pub fn new(events: &Arc<RecentEvents>, address: SocketAddr, listener: &Arc<str>) -> Arc<Self> {
         let now = clock::now();
         Arc::new(Self {
             address,
@@ -103,7 +100,7 @@ impl Activity {
             has_missed_partition: AtomicBool::new(false),
             is_node: AtomicBool::new(false),
             described_groups: AtomicU64::new(0),
-            state: Mutex::new(State {
+            state: Mutex::new(ConnectionDetails {
                 principal: Principal::anonymous(),
                 client_id: Box::default(),
                 software: Box::default(),
@@ -115,9 +112,9 @@ impl Activity {
         })
     }
 
-    /// Samples the totals. To be called each [`SAMPLE_INTERVAL`].
+    /// Samples the totals. Call it once in every [`SAMPLE_INTERVAL`].
     pub fn sample(&self, now: i64) {
-        let State { samples, served, .. } = &mut *lock(&self.state);
+        let ConnectionDetails { samples, served, .. } = &mut *self.state.lock();
         *samples = [samples[1], (now, self.totals())];
         *served = [served[1], self.served()];
     }
@@ -134,7 +131,7 @@ impl Activity {
         add(&self.described_groups, count);
     }
 
-    /// Takes one from the count of described groups. Returns false if it is 0.
+    /// Subtracts one from the count of described groups. Returns `false` if the count was already 0.
     pub fn take_described_group(&self) -> bool {
         let count = self.described_groups.load(Relaxed);
         self.described_groups.store(count.saturating_sub(1), Relaxed);
@@ -142,22 +139,22 @@ impl Activity {
     }
 
     pub fn set_principal(&self, principal: &Principal) {
-        lock(&self.state).principal = principal.clone();
+        self.state.lock().principal = principal.clone();
     }
 
     pub fn set_client_id(&self, id: Option<&str>) {
-        lock(&self.state).client_id = cut(id.unwrap_or_default(), CLIENT_ID_MAX).into();
+        self.state.lock().client_id = cut(id.unwrap_or_default(), CLIENT_ID_MAX).into();
     }
 
     pub fn set_software(&self, name: &str, version: &str) {
         let name = cut(name, SOFTWARE_MAX);
         let version = cut(version, SOFTWARE_MAX);
-        lock(&self.state).software = format!("{name} {version}").into();
+        self.state.lock().software = format!("{name} {version}").into();
     }
 
-    /// The name, a space and the version. Empty if the client has named none.
+    /// Returns the client software's name and version, separated by a space. The text is empty if the client has named none.
     pub fn software(&self) -> Box<str> {
-        lock(&self.state).software.clone()
+        self.state.lock().software.clone()
     }
 
     /// Calls `record` with the hash of `key` and this client, and with a function that describes the client. The connections of one
@@ -165,9 +162,9 @@ impl Activity {
     pub(super) fn with_client(
         &self,
         key: impl Hash,
-        record: impl FnOnce(&Events, u64, &dyn Fn() -> Client),
+        record: impl FnOnce(&RecentEvents, u64, &dyn Fn() -> Client),
     ) {
-        let (state, host) = (lock(&self.state), self.address.ip());
+        let (state, host) = (self.state.lock(), self.address.ip());
         let key = (&state.client_id, &state.principal, host, key);
         record(&self.events, self.events.hasher.hash_one(key), &|| Client {
             id: state.client_id.to_string(),
@@ -177,7 +174,7 @@ impl Activity {
     }
 
     pub(super) fn set_last_error(&self, api_key: ApiKey, code: i16, now: i64) {
-        lock(&self.state).last_error = Some((now, api_key, code));
+        self.state.lock().last_error = Some((now, api_key, code));
     }
 
     pub fn count_request(&self, size: usize, now: i64) {
@@ -186,7 +183,7 @@ impl Activity {
         self.last_request_ms.store(now, Relaxed);
     }
 
-    /// `time` is from the request's last byte to the response's.
+    /// `time` runs from the last byte of the request to the last byte of the response.
     pub fn count_response(&self, api_key: ApiKey, size: usize, time: Duration) {
         if !is_for_bootstrap(api_key) {
             add(&self.served[0], 1);
@@ -218,12 +215,13 @@ impl Activity {
         let now = clock::now();
         let delay_ms = clock::millis(delay);
         self.record_throttling(api_key, now);
-        let throttling = &mut lock(&self.state).throttling;
+        let throttling = &mut self.state.lock().throttling;
         let before_ms = throttling.map_or(0, |(_, _, total_ms)| total_ms);
         *throttling = Some((now, api_key, before_ms.saturating_add(delay_ms)));
     }
 
-    /// `None` before the first request, when the client may not have authenticated yet. `topic_name` resolves a [`topic_key`].
+    /// Returns the connection's report, or `None` before its first request, when the client may not have authenticated yet. `topic_name`
+    /// resolves a [`topic_key`].
     #[expect(clippy::cast_precision_loss, reason = "rates are approximate")]
     pub fn report(
         &self,
@@ -241,7 +239,7 @@ impl Activity {
         let mut topics: Vec<TopicWrites> = topics.collect();
         topics.sort_by_key(|written| Reverse(written.last_ms));
 
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let (since_ms, before) = state.samples[0];
         let seconds = (now - since_ms).max(1000) as f64 / 1000.0;
         let rate = |total: u64, before: u64| total.saturating_sub(before) as f64 / seconds;
@@ -273,10 +271,10 @@ impl Activity {
         })
     }
 
-    /// The client id, the principal, and the mean time of the recent requests. `None` if there were none.
+    /// Returns the client id, the principal and the mean time of the recent requests, or `None` if there were none.
     #[expect(clippy::cast_precision_loss, reason = "a mean is approximate")]
     pub fn request_ms(&self) -> Option<(String, String, f64)> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let ([count, micros], before) = (self.served(), state.served[0]);
         (before[0] < count).then(|| {
             let ms = micros.wrapping_sub(before[1]) as f64 / (count - before[0]) as f64 / 1000.0;
@@ -297,7 +295,7 @@ impl Activity {
     }
 }
 
-/// Whether a client gets as far as this request with nothing but its bootstrap address.
+/// Returns whether a client can send this request while it can reach only its bootstrap address.
 fn is_for_bootstrap(api_key: ApiKey) -> bool {
     use ApiKey::{
         ApiVersions, FindCoordinator, GetTelemetrySubscriptions, Metadata, PushTelemetry,

@@ -7,40 +7,39 @@ mod cluster;
 use std::{
     hash::{BuildHasher, RandomState},
     mem::{self, Discriminant},
-    sync::Mutex,
 };
 
 use console::reports::events::{Event, Kind, Reason};
-use coordinator::group::rebalance::{Cause, Rebalance};
-use host::process::lock;
+use coordinator::group::rebalance::{RebalanceCause, Rebalance};
 use network::clock;
+use parking_lot::Mutex;
 
 use super::{
-    refusals::Refusals,
-    ring::{Item, Ring},
-    starts::Starts,
+    refusals::RecentRefusals,
+    ring::{RingItem, SeriesRing},
+    starts::ConsumerStarts,
 };
 
 /// The size limit of a text in bytes. Every valid topic name fits.
 pub(super) const TEXT_MAX: usize = 512;
 
 #[derive(Debug, Default)]
-pub struct Events {
-    /// Seeded at random, so that a client cannot make its key collide with another event's.
+pub struct RecentEvents {
+    /// The hasher of event keys. Its seed is random, so that a client cannot make its key collide with another event's.
     pub(super) hasher: RandomState,
-    ring: Mutex<Ring<Kind>>,
-    pub refusals: Mutex<Refusals>,
-    pub starts: Mutex<Starts>,
+    ring: Mutex<SeriesRing<Kind>>,
+    pub refusals: Mutex<RecentRefusals>,
+    pub starts: Mutex<ConsumerStarts>,
 }
 
-impl Events {
+impl RecentEvents {
     /// Records an event, or a repeat of an equal one.
     pub fn record(&self, kind: Kind) {
         self.record_keyed(self.hasher.hash_one(&kind), || kind);
     }
 
     pub fn record_rebalance(&self, rebalance: Rebalance) {
-        lock(&self.starts).note_rebalance(&rebalance.group_id, Cause::of(&rebalance.cause));
+        self.starts.lock().note_rebalance(&rebalance.group_id, RebalanceCause::of(&rebalance.cause));
         let member = rebalance.member.map(|it| {
             let host = it.client_host.trim_start_matches('/');
             format!("{} at {host}", it.client_id)
@@ -54,12 +53,12 @@ impl Events {
 
     /// Records an event, or a repeat of the one with this `key`. Most repeats do not call `describe`, and allocate nothing.
     pub(super) fn record_keyed(&self, key: u64, describe: impl FnOnce() -> Kind) {
-        lock(&self.ring).record(key, || with_cut_texts(describe()), clock::now());
+        self.ring.lock().record(key, || with_cut_texts(describe()), clock::now());
     }
 
-    /// At most `count` of the events that `is_wanted` selects, newest first.
+    /// Returns at most `count` of the events that `is_wanted` selects, newest first.
     pub fn newest(&self, is_wanted: impl Fn(&Kind) -> bool, count: usize) -> Vec<Event> {
-        let ring = lock(&self.ring);
+        let ring = self.ring.lock();
         let wanted = ring.newest_first().filter(|it| is_wanted(&it.item));
         let events = wanted.take(count).map(|it| Event {
             first_ms: it.first_ms,
@@ -71,7 +70,7 @@ impl Events {
     }
 }
 
-impl Item for Kind {
+impl RingItem for Kind {
     const PAUSE_MAX_MS: i64 = 300_000;
 
     type Class = Discriminant<Self>;
@@ -136,7 +135,7 @@ mod tests {
 
     #[test]
     fn repeats_are_merged_until_they_pause() {
-        let mut ring = Ring::default();
+        let mut ring = SeriesRing::default();
         ring.record(1, || rebalance("first"), 0);
         ring.record(2, || rebalance("other"), 1);
         ring.record(1, || unreachable!("a quick repeat is not described"), 2);
@@ -150,7 +149,7 @@ mod tests {
 
     #[test]
     fn a_flood_of_one_kind_displaces_only_its_own_oldest_events() {
-        let events = Events::default();
+        let events = RecentEvents::default();
         let fencing = Kind::Fencing { node: 2, is_fenced: true };
         events.record(fencing.clone());
         (0..3000).for_each(|cause| events.record(rebalance(&cause.to_string())));

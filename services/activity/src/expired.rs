@@ -3,10 +3,10 @@
 //! Retention may delete such a batch at once, so only the produce path is sure to see it. A batch of the last minute costs that path
 //! one comparison, and no lock.
 
-use std::{collections::HashMap, sync::Mutex};
+use std::collections::HashMap;
 
 use console::reports::topics::ExpiredBatch;
-use host::process::lock;
+use parking_lot::Mutex;
 use replication::partition::Partition;
 use uuid::Uuid;
 
@@ -16,12 +16,12 @@ const AGE_MIN_MS: i64 = 60_000;
 /// The time for which a batch is remembered.
 const KEPT_MS: i64 = 3_600_000;
 
-/// The last such batch of each topic, by the topic's id.
+/// The last expired batch of each topic, by topic id.
 #[derive(Debug, Default)]
 pub struct ExpiredBatches(Mutex<HashMap<Uuid, ExpiredBatch>>);
 
 impl ExpiredBatches {
-    /// `timestamp` is the largest of a batch that has been appended, or -1 if its records have none.
+    /// Remembers an appended batch if it has already expired. `timestamp` is its largest, or -1 if its records have none.
     pub fn note(&self, partition: &Partition, timestamp: i64, now: i64) {
         if !(0..now - AGE_MIN_MS).contains(&timestamp) {
             return;
@@ -30,7 +30,7 @@ impl ExpiredBatches {
         if !config.delete || !(0..now - timestamp).contains(&config.retention_ms) {
             return;
         }
-        let (name, mut topics) = (partition.name(), lock(&self.0));
+        let (name, mut topics) = (partition.name(), self.0.lock());
         let batch = ExpiredBatch { partition: name.index, timestamp, arrived_ms: now };
         if topics.insert(name.topic_id, batch).is_none() && topics.len() == topics.capacity() {
             topics.retain(|_, it| now - it.arrived_ms < KEPT_MS);
@@ -38,7 +38,7 @@ impl ExpiredBatches {
     }
 
     pub fn last(&self, topic_id: Uuid, now: i64) -> Option<ExpiredBatch> {
-        let batch = lock(&self.0).get(&topic_id).copied();
+        let batch = self.0.lock().get(&topic_id).copied();
         batch.filter(|it| now - it.arrived_ms < KEPT_MS)
     }
 }

@@ -8,19 +8,19 @@ mod sampler;
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
 use cluster::ClusterImage;
 use console::reports::history::{Line, Lines, STEP_MS, Subject, VALUES_MAX};
 use coordinator::group::GroupCoordinator;
-use coordinators::runtime::Runtime;
-use host::process::lock;
+use coordinators::runtime::CoordinatorRuntime;
 use network::{clock, task};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use self::sampler::Sampler;
+use self::sampler::MetricSampler;
 use super::expired::ExpiredBatches;
 
 /// The most topics that have lines, and the most groups.
@@ -36,61 +36,61 @@ const DECAY: f64 = 0.95;
 const MARGIN: f64 = 2.0;
 
 #[derive(Default)]
-pub struct History {
-    node: Mutex<Rings>,
-    pub topics: Busiest,
-    pub groups: Busiest,
+pub struct MetricHistory {
+    node: Mutex<SubjectLines>,
+    pub topics: BusiestSubjects,
+    pub groups: BusiestSubjects,
     fenced_at: Mutex<BTreeMap<i32, i64>>,
     pub queried: Notify,
     pub expired: ExpiredBatches,
     /// The progress of each group that has offsets.
-    pub progress: Mutex<HashMap<Arc<str>, groups::Progress>>,
+    pub progress: Mutex<HashMap<Arc<str>, groups::GroupProgress>>,
 }
 
 /// The lines of the busiest subjects of one kind, by name.
 #[derive(Default)]
-pub struct Busiest(Mutex<HashMap<Arc<str>, TrackedSubject>>);
+pub struct BusiestSubjects(Mutex<HashMap<Arc<str>, TrackedSubject>>);
 
 /// The values of a topic or a group at one time.
-pub struct Sample<const N: usize> {
+pub struct SubjectSample<const N: usize> {
     pub name: Arc<str>,
-    /// How busy the subject is, in any unit that all subjects of its kind share. 0 is idle.
+    /// The subject's activity, in any unit that all subjects of its kind share. An idle subject has 0.
     pub(crate) weight: f64,
-    /// By metric. NaN is unknown.
+    /// The value of each metric. NaN means unknown.
     pub values: [(&'static str, f64); N],
 }
 
 struct TrackedSubject {
-    rings: Rings,
-    /// The moving average of its weights.
+    rings: SubjectLines,
+    /// The moving average of the subject's weights.
     score: f64,
     busy_ms: i64,
 }
 
 /// The lines of one subject.
 #[derive(Default)]
-struct Rings {
+struct SubjectLines {
     end_ms: i64,
-    /// By metric. NaN is unknown.
+    /// The values of each metric, oldest first. NaN means unknown.
     values: Vec<(Box<str>, VecDeque<f32>)>,
 }
 
 /// Takes a sample at each multiple of [`STEP_MS`]. A node without a console starts at its first scrape, or when another
 /// node's console first queries it.
-pub async fn keep(
-    history: Arc<History>,
-    groups: Arc<Runtime<GroupCoordinator>>,
+pub async fn sample_regularly(
+    history: Arc<MetricHistory>,
+    groups: Arc<CoordinatorRuntime<GroupCoordinator>>,
     connection_count: impl Fn() -> usize,
 ) {
     let host = groups.host();
     let config = host.fixed_config();
-    let mut sampler = Sampler::new();
+    let mut sampler = MetricSampler::new();
     if config.console.wanted_listener().is_none() {
         history.queried.notified().await;
         // All traffic since the start would otherwise be that of the first sample.
         let host = Arc::clone(host);
         let baseline = task::spawn_blocking(move || {
-            sampler.sample(&host, &History::default(), 0, 0);
+            sampler.sample(&host, &MetricHistory::default(), 0, 0);
             sampler
         });
         let Ok(next) = baseline.await else { return };
@@ -115,15 +115,16 @@ pub async fn keep(
     }
 }
 
-impl History {
-    /// When each fenced broker was fenced, in milliseconds since the epoch. Fencings before this broker's start are missing.
+impl MetricHistory {
+    /// Returns the time at which each fenced broker was fenced, in milliseconds since the epoch. Fencings before this broker's start are
+    /// missing.
     pub fn fenced_at(&self) -> BTreeMap<i32, i64> {
-        lock(&self.fenced_at).clone()
+        self.fenced_at.lock().clone()
     }
 
     pub fn note_fencings(&self, before: &ClusterImage, after: &ClusterImage) {
         let is_fenced = |id: &i32| after.brokers.get(id).is_some_and(|it| it.fenced);
-        let mut fenced_at = lock(&self.fenced_at);
+        let mut fenced_at = self.fenced_at.lock();
         fenced_at.retain(|id, _| is_fenced(id));
         for (id, broker) in &before.brokers {
             if !broker.fenced && is_fenced(id) {
@@ -132,26 +133,26 @@ impl History {
         }
     }
 
-    /// The time of the oldest sample.
+    /// Returns the time of the oldest sample.
     pub fn since_ms(&self) -> Option<i64> {
-        let node = lock(&self.node);
+        let node = self.node.lock();
         let (_, values) = node.values.first()?;
         Some(node.end_ms - (values.len() as i64 - 1) * STEP_MS)
     }
 
     pub fn lines(&self, subject: &Subject) -> Lines {
         match subject {
-            Subject::Node => lock(&self.node).lines(),
+            Subject::Node => self.node.lock().lines(),
             Subject::Topic(name) => self.topics.lines(name),
             Subject::Group(id) => self.groups.lines(id),
         }
     }
 }
 
-impl Busiest {
+impl BusiestSubjects {
     /// Adds the samples of all subjects at `now`, a multiple of [`STEP_MS`]. A subject without one gets a gap.
-    pub fn record<const N: usize>(&self, now: i64, samples: impl IntoIterator<Item = Sample<N>>) {
-        let mut tracked = lock(&self.0);
+    pub fn record<const N: usize>(&self, now: i64, samples: impl IntoIterator<Item = SubjectSample<N>>) {
+        let mut tracked = self.0.lock();
         for subject in tracked.values_mut() {
             subject.rings.advance(now);
             subject.score *= DECAY;
@@ -178,7 +179,7 @@ impl Busiest {
                 tracked.remove(&name);
             }
             let mut subject = TrackedSubject {
-                rings: Rings::default(),
+                rings: SubjectLines::default(),
                 score: DECAY * sample.weight,
                 busy_ms: now,
             };
@@ -189,23 +190,23 @@ impl Busiest {
     }
 
     pub fn names(&self) -> Vec<Arc<str>> {
-        lock(&self.0).keys().cloned().collect()
+        self.0.lock().keys().cloned().collect()
     }
 
-    /// Whether the limit is reached, so that a busy subject may have no lines.
+    /// Returns whether the limit on subjects is reached, so that a busy subject may have no lines.
     pub fn is_full(&self) -> bool {
-        SUBJECTS_MAX <= lock(&self.0).len()
+        SUBJECTS_MAX <= self.0.lock().len()
     }
 
     pub fn lines(&self, name: &str) -> Lines {
-        let tracked = lock(&self.0);
+        let tracked = self.0.lock();
         let lines = tracked.get(name).map(|subject| subject.rings.lines());
         lines.unwrap_or_default()
     }
 }
 
 impl TrackedSubject {
-    fn add<const N: usize>(&mut self, now: i64, sample: &Sample<N>) {
+    fn add<const N: usize>(&mut self, now: i64, sample: &SubjectSample<N>) {
         if 0.0 < sample.weight {
             self.score += (1.0 - DECAY) * sample.weight;
             self.busy_ms = now;
@@ -216,7 +217,7 @@ impl TrackedSubject {
     }
 }
 
-impl Rings {
+impl SubjectLines {
     /// Extends all lines to `now` with unknown values. Clears them if the clock was set back.
     fn advance(&mut self, now: i64) {
         if now < self.end_ms {
@@ -264,13 +265,13 @@ fn steps(from_ms: i64, to_ms: i64) -> usize {
 mod tests {
     use super::*;
 
-    fn sample(name: impl ToString, weight: f64) -> Sample<1> {
-        Sample { name: name.to_string().into(), weight, values: [("rate", weight)] }
+    fn sample(name: impl ToString, weight: f64) -> SubjectSample<1> {
+        SubjectSample { name: name.to_string().into(), weight, values: [("rate", weight)] }
     }
 
     #[test]
     fn a_line_has_gaps_for_missed_samples_and_holds_one_hour() {
-        let busiest = Busiest::default();
+        let busiest = BusiestSubjects::default();
         busiest.record(STEP_MS, [sample("a", 1.0), sample("idle", 0.0)]);
         busiest.record(3 * STEP_MS, [sample("a", 3.0)]);
         let values = &busiest.lines("a")["rate"].values;
@@ -281,7 +282,7 @@ mod tests {
             busiest.record(step * STEP_MS, [sample("a", 1.0)]);
         }
         assert_eq!(busiest.lines("a")["rate"].values.len(), VALUES_MAX);
-        let capacity = lock(&busiest.0)["a"].rings.values[0].1.capacity();
+        let capacity = busiest.0.lock()["a"].rings.values[0].1.capacity();
         assert_eq!(capacity, VALUES_MAX);
 
         busiest.record(1359 * STEP_MS, [sample("a", 0.0)]);
@@ -290,13 +291,13 @@ mod tests {
 
     #[test]
     fn only_a_much_busier_subject_replaces_another() {
-        let busiest = Busiest::default();
+        let busiest = BusiestSubjects::default();
         let steady = || (0..SUBJECTS_MAX).map(|name| sample(name, 10.0));
         busiest.record(STEP_MS, steady());
         let newcomers = [sample("alike", 15.0), sample("busier", 50.0)];
         busiest.record(2 * STEP_MS, steady().chain(newcomers));
         assert!(busiest.lines("alike").is_empty());
         assert!(!busiest.lines("busier").is_empty());
-        assert_eq!(lock(&busiest.0).len(), SUBJECTS_MAX);
+        assert_eq!(busiest.0.lock().len(), SUBJECTS_MAX);
     }
 }

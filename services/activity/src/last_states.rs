@@ -2,7 +2,7 @@
 //!
 //! A broker sends it to the next two brokers by id that take it, every [`INTERVAL`] and when it fails. It is kept only in memory.
 
-use std::{collections::BTreeMap, sync::Mutex, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use cluster::ClusterImage;
 use console::reports::{
@@ -11,44 +11,45 @@ use console::reports::{
     status::{Directory, Space},
 };
 use futures_util::future::join_all;
-use host::{Host, process::lock, router::Route};
+use host::{Host, router::Route};
 use network::clock;
+use parking_lot::Mutex;
 use protocol::{between_brokers::ConsoleRequest, error::ErrorCode};
 use tokio::time::{sleep, timeout};
 
-use super::{events::Events, history::History};
+use super::{events::RecentEvents, history::MetricHistory};
 
-/// The query of the Console request that carries a state. It has no user.
+/// The name of the Console request's query that carries a state. It is sent without a user.
 pub const KEEP: &str = "keep-state";
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// A broker that has failed exits after this time in any case.
+/// The longest time for which a failed broker delays its exit to send its state.
 const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 
 const KEEPERS: usize = 2;
 const EVENTS_MAX: usize = 100;
 
-/// The bytes of a state's JSON.
+/// The size limit of a state's JSON.
 const SIZE_MAX: usize = 1 << 20;
 
-/// So many processes of one node are remembered, and for so long after the node runs again.
+/// The most past processes of one node that are remembered, and the time for which they are shown after the node runs again.
 const PROCESSES_MAX: usize = 3;
 const KEPT_MS: i64 = 3_600_000;
 
-/// By node id, oldest first.
+/// The states that other brokers have left here, by node id and oldest first.
 #[derive(Debug, Default)]
 pub struct LastStates(Mutex<BTreeMap<i32, Vec<LastState>>>);
 
 /// The parts of a broker from which its state is read.
 #[derive(Clone, Copy)]
-pub struct Sources<'a> {
+pub struct LastStateSources<'a> {
     pub host: &'a Host,
-    pub events: &'a Events,
-    pub history: &'a History,
+    pub events: &'a RecentEvents,
+    pub history: &'a MetricHistory,
 }
 
-pub async fn share_regularly(sources: Sources<'_>) {
+pub async fn share_regularly(sources: LastStateSources<'_>) {
     loop {
         sleep(INTERVAL).await;
         // A keeper that has missed this state gets the next.
@@ -56,12 +57,12 @@ pub async fn share_regularly(sources: Sources<'_>) {
     }
 }
 
-pub async fn share_last(sources: Sources<'_>, failure: String) {
+pub async fn share_last(sources: LastStateSources<'_>, failure: String) {
     let _ = timeout(EXIT_TIMEOUT, share(sources, Some(failure))).await;
 }
 
 /// Sends this broker's state to its keepers. It makes no call that a disk could block.
-async fn share(sources: Sources<'_>, failure: Option<String>) {
+async fn share(sources: LastStateSources<'_>, failure: Option<String>) {
     let host = sources.host;
     let image = host.image();
     let others = image.brokers.values().filter(|it| !it.fenced && it.id != host.node_id());
@@ -75,9 +76,9 @@ async fn share(sources: Sources<'_>, failure: Option<String>) {
     };
     let request =
         ConsoleRequest { query: Some(KEEP.into()), body: body.into(), ..ConsoleRequest::default() };
-    // Apache Kafka keeps no state.
+    // A broker that refuses the state is skipped, because it may be Apache Kafka, which keeps none.
     let candidates = Mutex::new(keepers.into_iter());
-    let next = || lock(&candidates).next();
+    let next = || candidates.lock().next();
     let find_keeper = || async {
         while let Some(id) = next() {
             let response = host.router().call(Route::Broker(id), &request).await;
@@ -89,7 +90,7 @@ async fn share(sources: Sources<'_>, failure: Option<String>) {
     join_all([(); KEEPERS].map(|()| find_keeper())).await;
 }
 
-fn state(sources: Sources<'_>, failure: Option<String>) -> LastState {
+fn state(sources: LastStateSources<'_>, failure: Option<String>) -> LastState {
     let mut state = LastState {
         node: sources.host.node_id(),
         epoch: sources.host.epoch(),
@@ -115,16 +116,15 @@ fn state(sources: Sources<'_>, failure: Option<String>) -> LastState {
 }
 
 impl LastStates {
-    /// # Errors
-    /// INVALID_REQUEST if `json` is no state, or is too large.
+    /// Stores another broker's state. Fails with INVALID_REQUEST if `json` is malformed or too large.
     pub fn keep(&self, json: &[u8], image: &ClusterImage) -> Result<(), ErrorCode> {
         let state =
             (json.len() <= SIZE_MAX).then(|| serde_json::from_slice::<LastState>(json).ok());
         let state = state.flatten().ok_or(ErrorCode::InvalidRequest)?;
-        let mut nodes = lock(&self.0);
+        let mut nodes = self.0.lock();
         let states = nodes.entry(state.node).or_default();
         match states.iter_mut().find(|it| it.epoch == state.epoch) {
-            // A regular state may arrive after the last.
+            // A periodic state may arrive after the one that reports the failure.
             Some(kept) if kept.failure.is_some() => (),
             Some(kept) => *kept = state,
             None => states.push(state),
@@ -134,13 +134,13 @@ impl LastStates {
         Ok(())
     }
 
-    /// The states of the processes that do not serve any more.
+    /// Returns the states of the processes that no longer serve.
     pub fn of_stopped(&self, image: &ClusterImage, now: i64) -> Vec<LastState> {
         let has_stopped = |state: &&LastState| match image.brokers.get(&state.node) {
             Some(broker) if broker.epoch == state.epoch => broker.fenced || state.failure.is_some(),
             Some(broker) => broker.fenced || now.saturating_sub(state.at_ms) < KEPT_MS,
             None => false,
         };
-        lock(&self.0).values().flatten().filter(has_stopped).cloned().collect()
+        self.0.lock().values().flatten().filter(has_stopped).cloned().collect()
     }
 }

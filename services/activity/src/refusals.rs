@@ -1,7 +1,7 @@
 //! The error codes that this broker has lately sent to its clients, for the console.
 //!
-//! No handler records them. The server shows every response to [`Activity::record_response`], so a new API or a new error needs no
-//! code to be seen. A response without an error costs one comparison for each of its error fields.
+//! No handler records them. The server shows every response to [`ConnectionActivity::record_response`], so a new API or a new error needs
+//! no code to be seen. A response without an error costs one comparison for each of its error fields.
 
 pub mod fields;
 mod inputs;
@@ -13,29 +13,29 @@ use console::reports::{
     events::Client,
     refusals::{self, Error, RefusalReport, RefusedRequest, Resource, Series, Severity},
 };
-use host::{Host, process::lock};
+use host::Host;
 use network::clock;
 use protocol::{api::ApiKey, error::ErrorCode};
 
 use self::fields::{ErrorFields, NamedResource};
-pub use self::inputs::Inputs;
+pub use self::inputs::RequestInputs;
 use super::{
-    connection::Activity,
+    connection::ConnectionActivity,
     events::{TEXT_MAX, cut},
-    ring::{Item, Ring},
+    ring::{RingItem, SeriesRing},
 };
 
 /// Each error code of a response is recorded for at most this many topics or groups.
 const NAMED_MAX: usize = 3;
 
 #[derive(Debug, Default)]
-pub struct Refusals {
-    ring: Ring<RefusedRequest>,
+pub struct RecentRefusals {
+    ring: SeriesRing<RefusedRequest>,
     /// See [`RefusalReport::dropped_ms`].
     dropped_ms: i64,
 }
 
-impl Refusals {
+impl RecentRefusals {
     pub fn report(&self, query: &refusals::Refusals) -> RefusalReport {
         let selected = (self.ring.newest_first()).filter(|it| query.selects(&it.item));
         RefusalReport { refusals: selected.cloned().collect(), dropped_ms: self.dropped_ms }
@@ -50,10 +50,10 @@ impl Refusals {
     }
 }
 
-impl Item for RefusedRequest {
+impl RingItem for RefusedRequest {
     const PAUSE_MAX_MS: i64 = refusals::PAUSE_MAX_MS;
 
-    /// The error code.
+    /// The class is the error code.
     type Class = i64;
 
     fn class(&self) -> i64 {
@@ -65,13 +65,13 @@ impl Item for RefusedRequest {
     }
 }
 
-impl Activity {
+impl ConnectionActivity {
     /// Records the error codes of a response to this connection.
     pub fn record_response(
         &self,
         host: &Host,
         api_key: ApiKey,
-        inputs: &Inputs,
+        inputs: &RequestInputs,
         response: &dyn ErrorFields,
     ) {
         let mut errors: Vec<(ErrorCode, Vec<NamedResource<'_>>)> = Vec::new();
@@ -147,7 +147,7 @@ impl Activity {
             return;
         }
         self.with_client(key, |events, key, client| {
-            lock(&events.refusals).record(key, || describe(client()), now);
+            events.refusals.lock().record(key, || describe(client()), now);
         });
     }
 }
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn a_flood_displaces_no_other_error_and_the_report_admits_a_lost_refusal() {
-        let (mut refusals, all) = (Refusals::default(), refusals::Refusals::default());
+        let (mut refusals, all) = (RecentRefusals::default(), refusals::Refusals::default());
         refusals.record(0, || refused(409, Severity::Lasting), 1);
         for key in 1..2000 {
             refusals.record(key, || refused(404, Severity::Transient), 2);

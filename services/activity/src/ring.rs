@@ -9,7 +9,7 @@ use console::reports::{events::EVENTS_MAX, refusals::Series};
 /// A repeat updates the details of its item at most this often.
 const RENEWAL_MS: i64 = 1000;
 
-pub(super) trait Item {
+pub(super) trait RingItem {
     /// After a longer pause, a repeat begins a new series.
     const PAUSE_MAX_MS: i64;
 
@@ -19,26 +19,27 @@ pub(super) trait Item {
     fn class(&self) -> Self::Class;
 }
 
-/// Ordered by the last repeat, oldest first.
+/// The latest series of items, ordered by their last repeat, oldest first.
 #[derive(Debug)]
-pub(super) struct Ring<T: Item>(VecDeque<Entry<T>>);
+pub(super) struct SeriesRing<T: RingItem>(VecDeque<KeyedSeries<T>>);
 
 #[derive(Debug)]
-struct Entry<T: Item> {
+struct KeyedSeries<T: RingItem> {
     key: u64,
     class: T::Class,
-    /// Boxed, so that a search reads little memory.
+    /// The series is boxed, so that a search by key reads little memory.
     series: Box<Series<T>>,
 }
 
-impl<T: Item> Default for Ring<T> {
+impl<T: RingItem> Default for SeriesRing<T> {
     fn default() -> Self {
         Self(VecDeque::new())
     }
 }
 
-impl<T: Item> Ring<T> {
-    /// Adds an item, or a repeat of the one with this `key`. Most repeats do not call `describe`. Returns what was evicted.
+impl<T: RingItem> SeriesRing<T> {
+    /// Adds an item, or a repeat of the one with this `key`. Most repeats do not call `describe`. Returns the series that was evicted, if
+    /// any.
     pub(super) fn record(
         &mut self,
         key: u64,
@@ -59,7 +60,7 @@ impl<T: Item> Ring<T> {
         }
         let evicted = self.make_room();
         let item = describe();
-        self.0.push_back(Entry {
+        self.0.push_back(KeyedSeries {
             key,
             class: item.class(),
             series: Box::new(Series { first_ms: now, last_ms: now, count: 1, item }),
@@ -67,7 +68,7 @@ impl<T: Item> Ring<T> {
         evicted
     }
 
-    pub(super) fn newest_first(&self) -> impl Iterator<Item = &Series<T>> {
+    pub(super) fn newest_first(&self) -> impl Iterator<RingItem = &Series<T>> {
         self.0.iter().rev().map(|entry| &*entry.series)
     }
 
@@ -76,7 +77,7 @@ impl<T: Item> Ring<T> {
         if self.0.len() < EVENTS_MAX {
             return None;
         }
-        // For each class: its count, and the position of its oldest item.
+        // Each class has its count, and the position of its oldest item.
         let mut classes: Vec<(T::Class, usize, usize)> = Vec::new();
         for (at, entry) in self.0.iter().enumerate() {
             match classes.iter_mut().find(|class| class.0 == entry.class) {

@@ -1,4 +1,4 @@
-//! How often consumers have started at the same offset of a partition, which tells a crash loop on one record (pure).
+//! The number of times that consumers have started at the same offset of a partition, which reveals a crash loop on one record (pure).
 //!
 //! A consumer fetches the committed offsets of the partitions that it is assigned. Monitors fetch them too, so at most one fetch counts
 //! after each join of a member, and only from another connection than the last.
@@ -10,34 +10,34 @@ use std::{
 };
 
 use console::reports::groups::RESTARTS_MIN;
-use coordinator::group::rebalance::Cause;
+use coordinator::group::rebalance::RebalanceCause;
 use uuid::Uuid;
 
-/// Beyond these numbers of groups, and of partitions in all of them, the group is forgotten that has rebalanced least recently.
+/// The limits on groups, and on the partitions of all groups. Beyond them, the group that has rebalanced least recently is forgotten.
 const GROUPS_MAX: usize = 1000;
 const PARTITIONS_MAX: usize = 20_000;
 
 #[derive(Debug, Default)]
-pub struct Starts {
+pub struct ConsumerStarts {
     hasher: RandomState,
-    /// By the hash of the id, which may be long.
-    groups: HashMap<u64, Group>,
+    /// The groups by the hash of their id, because an id may be long.
+    groups: HashMap<u64, GroupStarts>,
     partition_count: usize,
-    /// The rebalances of all groups.
+    /// The number of rebalances that have been noted, in all groups.
     rebalance_count: u64,
 }
 
 #[derive(Debug, Default)]
-struct Group {
-    /// The number of its last rebalance among all.
+struct GroupStarts {
+    /// The value of `rebalance_count` at the group's last rebalance.
     rebalance: u64,
-    /// By topic id and index.
-    partitions: HashMap<(Uuid, i32), Start>,
+    /// The starts by topic id and partition index.
+    partitions: HashMap<(Uuid, i32), PartitionStarts>,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Start {
-    /// -1 if none is committed.
+pub struct PartitionStarts {
+    /// The committed offset, or -1 if there is none.
     pub offset: i64,
     pub count: u64,
     /// The times of the last starts, oldest first.
@@ -46,9 +46,9 @@ pub struct Start {
     client: SocketAddr,
 }
 
-impl Starts {
-    pub(crate) fn note_rebalance(&mut self, group: &str, cause: Option<Cause>) {
-        if !matches!(cause, Some(Cause::Join | Cause::Rejoin | Cause::Replacement)) {
+impl ConsumerStarts {
+    pub(crate) fn note_rebalance(&mut self, group: &str, cause: Option<RebalanceCause>) {
+        if !matches!(cause, Some(RebalanceCause::Join | RebalanceCause::Rejoin | RebalanceCause::Replacement)) {
             return;
         }
         self.rebalance_count += 1;
@@ -57,7 +57,7 @@ impl Starts {
         self.shrink();
     }
 
-    /// `offsets` are those that `client` has got, by topic id and index.
+    /// Notes an OffsetFetch. `offsets` are those that `client` has received, by topic id and partition index.
     pub fn note_fetch(
         &mut self,
         group: &str,
@@ -65,14 +65,14 @@ impl Starts {
         offsets: impl Iterator<Item = ((Uuid, i32), i64)>,
         now: i64,
     ) {
-        let Some(Group { rebalance, partitions }) =
+        let Some(GroupStarts { rebalance, partitions }) =
             self.groups.get_mut(&self.hasher.hash_one(group))
         else {
             return;
         };
         self.partition_count -= partitions.len();
         for (partition, offset) in offsets.take(PARTITIONS_MAX) {
-            let first = Start {
+            let first = PartitionStarts {
                 offset,
                 count: 1,
                 times_ms: [now; RESTARTS_MIN],
@@ -94,8 +94,8 @@ impl Starts {
         self.shrink();
     }
 
-    /// The partitions in which consumers have started at least [`RESTARTS_MIN`] times at one offset.
-    pub fn repeated(&self, group: &str) -> Vec<((Uuid, i32), Start)> {
+    /// Returns the partitions in which consumers have started at least [`RESTARTS_MIN`] times at one offset.
+    pub fn repeated(&self, group: &str) -> Vec<((Uuid, i32), PartitionStarts)> {
         let group = self.groups.get(&self.hasher.hash_one(group));
         let starts = group.into_iter().flat_map(|it| &it.partitions);
         let repeated = starts.filter(|(_, it)| RESTARTS_MIN as u64 <= it.count);
@@ -118,9 +118,9 @@ mod tests {
 
     /// Each step is whether a member has joined or left, the client's port, and the offset that it gets. Returns the count of starts.
     fn count(steps: &[(bool, u16, i64)]) -> Option<u64> {
-        let mut starts = Starts::default();
+        let mut starts = ConsumerStarts::default();
         for &(has_joined, port, offset) in steps {
-            let cause = if has_joined { Cause::Join } else { Cause::Leave };
+            let cause = if has_joined { RebalanceCause::Join } else { RebalanceCause::Leave };
             starts.note_rebalance("g", Some(cause));
             let offsets = [((Uuid::nil(), 0), offset)].into_iter();
             starts.note_fetch("g", ([127, 0, 0, 1], port).into(), offsets, 0);
@@ -139,9 +139,9 @@ mod tests {
 
     #[test]
     fn many_groups_and_partitions_displace_the_oldest() {
-        let mut starts = Starts::default();
+        let mut starts = ConsumerStarts::default();
         for group in (0..2 * GROUPS_MAX).map(|it| it.to_string()) {
-            starts.note_rebalance(&group, Some(Cause::Join));
+            starts.note_rebalance(&group, Some(RebalanceCause::Join));
             let offsets = (0..100).map(|index| ((Uuid::nil(), index), 0));
             starts.note_fetch(&group, ([127, 0, 0, 1], 1).into(), offsets, 0);
         }

@@ -18,10 +18,7 @@ pub(crate) mod subscriptions;
 
 use std::{
     net::IpAddr,
-    sync::{
-        Arc, Mutex, MutexGuard,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::{AtomicU64, Ordering::Relaxed}},
     time::{Duration, Instant},
 };
 
@@ -29,8 +26,9 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use cluster::{ClusterImage, ResourceKind};
 use config::client_metrics::{Client, Subscription};
-use host::{process::lock, request::Context};
+use host::request::Context;
 use network::task;
+use parking_lot::{Mutex, MutexGuard};
 use protocol::{
     compression::{Compression, DecompressError, decompress},
     error::ErrorCode,
@@ -40,54 +38,54 @@ use tokio::{sync::Semaphore, time::timeout};
 use tracing::warn;
 use uuid::Uuid;
 
-use self::{instances::Instances, points::Points, subscriptions::ClientSubscription};
-use crate::connection::Activity;
+use self::{instances::ClientInstances, points::MetricPoints, subscriptions::ClientSubscription};
+use crate::connection::ConnectionActivity;
 
-/// The most bytes of a decompressed push.
+/// The size limit of a decompressed push.
 const DECOMPRESSED_MAX: usize = 16 << 20;
 
 /// A push of at most this many bytes, before and after decompression, is decoded sooner than another thread would wake.
 const INLINE_MAX: usize = 32 << 10;
 
-/// How long a larger push waits for its turn. The requests behind it on its connection wait too.
+/// The longest wait of a larger push for its turn. The requests behind it on its connection wait too.
 const TURN_TIMEOUT: Duration = Duration::from_millis(100);
 
-pub struct Telemetry {
+pub struct ClientTelemetry {
     subscriptions: ArcSwap<Vec<Subscription>>,
-    /// The image that `subscriptions` are of.
+    /// The image that `subscriptions` were read from.
     followed: Mutex<Option<Arc<ClusterImage>>>,
-    instances: Mutex<Instances>,
+    instances: Mutex<ClientInstances>,
     /// Large pushes are decoded one at a time.
     decoding: Arc<Semaphore>,
-    pub counts: Counts,
+    pub counts: TelemetryCounters,
 }
 
-/// Since the broker's start.
+/// The counters of telemetry since the broker's start.
 #[derive(Default)]
-pub struct Counts {
+pub struct TelemetryCounters {
     pub unknown_subscriptions: AtomicU64,
     pub throttled: AtomicU64,
     pub dropped_pushes: AtomicU64,
     pub dropped_points: AtomicU64,
 }
 
-impl Default for Telemetry {
+impl Default for ClientTelemetry {
     fn default() -> Self {
         Self {
             subscriptions: ArcSwap::default(),
             followed: Mutex::default(),
             instances: Mutex::default(),
             decoding: Arc::new(Semaphore::new(1)),
-            counts: Counts::default(),
+            counts: TelemetryCounters::default(),
         }
     }
 }
 
-impl Telemetry {
-    /// From now on the subscriptions of this image hold.
+impl ClientTelemetry {
+    /// Adopts the subscriptions of this image.
     pub fn follow(&self, image: &Arc<ClusterImage>) {
         const KIND: ResourceKind = ResourceKind::ClientMetrics;
-        let mut followed = lock(&self.followed);
+        let mut followed = self.followed.lock();
         let before = followed.replace(Arc::clone(image));
         if before.is_some_and(|before| !image.has_changed_configs(&before, KIND)) {
             return;
@@ -96,7 +94,7 @@ impl Telemetry {
         for (resource, configs) in image.configs().filter(|(it, _)| it.kind == KIND) {
             match Subscription::parse(configs) {
                 Ok(subscription) => subscriptions.push(subscription),
-                // Apache Kafka has stored it, or an earlier release.
+                // Apache Kafka or an earlier release may have stored an invalid subscription.
                 Err(why) => {
                     warn!(name = ?resource.name, ?why, "a client metrics subscription is invalid, and matches no client")
                 }
@@ -109,10 +107,10 @@ impl Telemetry {
     pub fn subscribed(
         &self,
         ctx: &Context,
-        activity: Option<&Activity>,
+        activity: Option<&ConnectionActivity>,
         instance_id: Uuid,
     ) -> ClientSubscription {
-        let software = activity.map(Activity::software).unwrap_or_default();
+        let software = activity.map(ConnectionActivity::software).unwrap_or_default();
         let (software_name, software_version) = software.split_once(' ').unwrap_or_default();
         let client = Client {
             instance_id: &encode_uuid(instance_id),
@@ -125,20 +123,21 @@ impl Telemetry {
         ClientSubscription::of(&self.subscriptions.load(), &client)
     }
 
-    pub fn instances(&self) -> MutexGuard<'_, Instances> {
-        lock(&self.instances)
+    pub fn instances(&self) -> MutexGuard<'_, ClientInstances> {
+        self.instances.lock()
     }
 
-    /// `None` if the broker is busy with other large pushes. The time counts for the client's request quota.
+    /// Decodes a push, or returns `None` if the broker is busy with other large ones. The time counts for the client's request quota.
     ///
     /// # Errors
-    /// TELEMETRY_TOO_LARGE beyond 16 MiB after decompression, and INVALID_RECORD for bytes that are not of the codec, or not Protobuf.
+    /// Fails with TELEMETRY_TOO_LARGE beyond 16 MiB after decompression, and with INVALID_RECORD if the compression or the Protobuf is
+    /// malformed.
     pub async fn decode(
         &self,
         ctx: &Context,
         codec: Compression,
         payload: Bytes,
-    ) -> Result<Option<Points>, ErrorCode> {
+    ) -> Result<Option<MetricPoints>, ErrorCode> {
         if payload.len() <= INLINE_MAX {
             match decode(codec, &payload, INLINE_MAX) {
                 Err(ErrorCode::TelemetryTooLarge) => (),
@@ -166,7 +165,7 @@ pub fn count(counter: &AtomicU64, amount: usize) {
     counter.fetch_add(amount as u64, Relaxed);
 }
 
-/// Subscriptions match this text, in which no zeros of an IPv6 address are left out.
+/// Formats an address as Java does, without shortening the zeros of IPv6. Subscriptions match this text.
 fn as_in_java(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
@@ -174,16 +173,16 @@ fn as_in_java(address: IpAddr) -> String {
     }
 }
 
-fn decode(codec: Compression, payload: &[u8], size_max: usize) -> Result<Points, ErrorCode> {
+fn decode(codec: Compression, payload: &[u8], size_max: usize) -> Result<MetricPoints, ErrorCode> {
     // A client without metrics may name a codec and send no frame of it.
     if payload.is_empty() {
-        return Ok(Points::default());
+        return Ok(MetricPoints::default());
     }
     let metrics = decompress(codec, payload, size_max).map_err(|err| match err {
         DecompressError::TooLarge { .. } => ErrorCode::TelemetryTooLarge,
         DecompressError::Malformed => ErrorCode::InvalidRecord,
     })?;
-    Points::decode(&metrics).or(Err(ErrorCode::InvalidRecord))
+    MetricPoints::decode(&metrics).or(Err(ErrorCode::InvalidRecord))
 }
 
 #[cfg(test)]

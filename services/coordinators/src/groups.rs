@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use coordinator::group::{
     GroupCoordinator,
-    request::{Response, TypedRequest},
+    request::{GroupResponse, TypedRequest},
 };
 use protocol::error::ErrorCode;
 use storage::producers::VerificationGuard;
 
-use super::runtime::Runtime;
+use super::runtime::CoordinatorRuntime;
 
-impl Runtime<GroupCoordinator> {
+impl CoordinatorRuntime<GroupCoordinator> {
     /// Calls the coordinator of this group.
     pub async fn call_group<A: TypedRequest>(
         self: &Arc<Self>,
@@ -21,7 +21,7 @@ impl Runtime<GroupCoordinator> {
         self.call_group_in_transaction(group_id, request, VerificationGuard::Unverified).await
     }
 
-    /// Like [`Self::call_group`], for a request that may write transactional records. The last argument is the result of verifying the
+    /// Works like [`Self::call_group`], for a request that may write transactional records. `guard` is the result of verifying the
     /// transaction.
     pub async fn call_group_in_transaction<A: TypedRequest>(
         self: &Arc<Self>,
@@ -38,7 +38,7 @@ impl Runtime<GroupCoordinator> {
         typed::<A>(response?)
     }
 
-    /// Like [`Self::call_group`], for a request that needs a group id that is not empty.
+    /// Works like [`Self::call_group`], but refuses an empty group id.
     pub async fn call_named_group<A: TypedRequest>(
         self: &Arc<Self>,
         group_id: &str,
@@ -60,17 +60,17 @@ impl Runtime<GroupCoordinator> {
     }
 }
 
-/// Whether the response is fatal to a member, for a reason that lies in the group's other members.
-fn ends_member(response: &Result<Response, ErrorCode>) -> bool {
+/// Returns whether the response is fatal to a member, for a reason that depends on the group's other members.
+fn ends_member(response: &Result<GroupResponse, ErrorCode>) -> bool {
     use ErrorCode::{
         FencedInstanceId, GroupMaxSizeReached, InconsistentGroupProtocol, UnreleasedInstanceId,
     };
     let code = match response {
         Err(code) => code.code(),
-        Ok(Response::Join(join)) => join.error_code,
-        Ok(Response::ConsumerHeartbeat(heartbeat)) => heartbeat.error_code,
-        Ok(Response::ShareHeartbeat(heartbeat)) => heartbeat.error_code,
-        Ok(Response::StreamsHeartbeat(heartbeat)) => heartbeat.response.error_code,
+        Ok(GroupResponse::Join(join)) => join.error_code,
+        Ok(GroupResponse::ConsumerHeartbeat(heartbeat)) => heartbeat.error_code,
+        Ok(GroupResponse::ShareHeartbeat(heartbeat)) => heartbeat.error_code,
+        Ok(GroupResponse::StreamsHeartbeat(heartbeat)) => heartbeat.response.error_code,
         Ok(_) => return false,
     };
     matches!(
@@ -84,7 +84,7 @@ fn ends_member(response: &Result<Response, ErrorCode>) -> bool {
     )
 }
 
-fn typed<A: TypedRequest>(response: Response) -> Result<A::Response, ErrorCode> {
+fn typed<A: TypedRequest>(response: GroupResponse) -> Result<A::Response, ErrorCode> {
     // A machine's response always has the type that belongs to the request.
     A::response(response).ok_or(ErrorCode::UnknownServerError)
 }

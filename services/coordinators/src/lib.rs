@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use cluster::ClusterImage;
 use coordinator::{
-    group::{GroupCoordinator, Task, rebalance::Rebalance, stats::Stats},
+    group::{GroupCoordinator, GroupTask, rebalance::Rebalance, stats::GroupStats},
     share::{DeleteBefore, ShareCoordinator},
 };
 use host::Host;
@@ -25,11 +25,11 @@ use tracing::warn;
 
 use self::{
     regex_resolver::RegexResolver,
-    runtime::{Job, Runtime},
+    runtime::{CoordinatorJob, CoordinatorRuntime},
 };
-use crate::share::{Shares, persister};
+use crate::share::{ShareService, persister};
 
-/// Whether a client has ever looked for the coordinator of a group or of a transaction, which creates its topic.
+/// Returns whether a client has ever looked for the coordinator of a group or of a transaction, which creates its topic.
 pub fn are_in_use(image: &ClusterImage) -> bool {
     [topic_name::OFFSETS, topic_name::TRANSACTIONS].iter().any(|name| image.topic(name).is_some())
 }
@@ -37,38 +37,38 @@ pub fn are_in_use(image: &ClusterImage) -> bool {
 /// Builds the group coordinator, which calls `report` for each rebalance.
 pub fn groups(
     host: &Arc<Host>,
-    stats: &Arc<Stats>,
+    stats: &Arc<GroupStats>,
     resolver: &RegexResolver,
-    shares: &Arc<Shares>,
+    shares: &Arc<ShareService>,
     report: impl Fn(Rebalance) + Send + Sync + 'static,
-) -> Arc<Runtime<GroupCoordinator>> {
+) -> Arc<CoordinatorRuntime<GroupCoordinator>> {
     let stats = Arc::clone(stats);
-    let empty = move || GroupCoordinator::counting(Arc::clone(&stats));
+    let empty = move || GroupCoordinator::with_stats(Arc::clone(&stats));
     let resolver = resolver.clone();
     let shares = Arc::clone(shares);
-    let begin = move |job: Job<GroupCoordinator>| {
+    let begin = move |job: CoordinatorJob<GroupCoordinator>| {
         let groups = Arc::clone(&job.runtime);
         let index = job.partition.name().index;
         match job.task {
-            Task::Resolve(task) => {
+            GroupTask::Resolve(task) => {
                 drop(groups.host().spawn(resolver.clone().resolve(job.runtime, index, task)))
             }
-            Task::Initialize(_) => {
+            GroupTask::Initialize(_) => {
                 drop(groups.host().spawn(persister::initialize(Arc::clone(&shares), job)))
             }
-            Task::Report(rebalance) => report(rebalance),
-            Task::FindLogStarts(partitions) => {
+            GroupTask::Report(rebalance) => report(rebalance),
+            GroupTask::FindLogStarts(partitions) => {
                 drop(groups.host().spawn(log_starts::find(job.runtime, index, partitions)))
             }
         }
     };
-    Runtime::new(topic_name::OFFSETS, Arc::clone(host), empty, begin)
+    CoordinatorRuntime::new(topic_name::OFFSETS, Arc::clone(host), empty, begin)
 }
 
-pub(crate) fn shares(host: &Arc<Host>) -> Arc<Runtime<ShareCoordinator>> {
-    let begin = |job: Job<ShareCoordinator>| {
+pub(crate) fn shares(host: &Arc<Host>) -> Arc<CoordinatorRuntime<ShareCoordinator>> {
+    let begin = |job: CoordinatorJob<ShareCoordinator>| {
         let DeleteBefore(offset) = job.task;
-        // It deletes files, which may wait for the disk.
+        // Deleting files may wait for the disk.
         drop(task::spawn_blocking(move || {
             // The snapshots that replace the deleted records must be durable first.
             let flushed = job.partition.log().flush().map_err(Into::into);
@@ -79,5 +79,5 @@ pub(crate) fn shares(host: &Arc<Host>) -> Arc<Runtime<ShareCoordinator>> {
             }
         }));
     };
-    Runtime::new(topic_name::SHARE_STATE, Arc::clone(host), ShareCoordinator::default, begin)
+    CoordinatorRuntime::new(topic_name::SHARE_STATE, Arc::clone(host), ShareCoordinator::default, begin)
 }

@@ -6,13 +6,13 @@ use coordinator::group::{GroupCoordinator, LogStarts};
 use uuid::Uuid;
 
 use crate::{
-    runtime::Runtime,
+    runtime::CoordinatorRuntime,
     share::{lag, session::TopicIdPartition},
 };
 
 /// Requests the start offsets from the partitions' leaders, and passes them to the coordinator of partition `index`.
 pub(crate) async fn find(
-    groups: Arc<Runtime<GroupCoordinator>>,
+    groups: Arc<CoordinatorRuntime<GroupCoordinator>>,
     index: i32,
     partitions: BTreeSet<(Uuid, i32)>,
 ) {

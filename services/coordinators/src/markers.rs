@@ -12,7 +12,7 @@ use coordinator::{
     group::GroupCoordinator,
     transaction::{
         TransactionCoordinator, WriteMarkers,
-        request::{Request, Response},
+        request::{TxnRequest, TxnResponse},
     },
 };
 use host::{Host, request::Error};
@@ -26,7 +26,7 @@ use tracing::{error, warn};
 
 use super::{
     remote,
-    runtime::{Job, Runtime},
+    runtime::{CoordinatorJob, CoordinatorRuntime},
 };
 
 /// The backoff before a failed step is retried.
@@ -35,10 +35,10 @@ const RETRY: Duration = Duration::from_millis(100);
 /// The interval between warnings that markers cannot be written.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-type Groups = Arc<Runtime<GroupCoordinator>>;
+type GroupRuntime = Arc<CoordinatorRuntime<GroupCoordinator>>;
 
 /// Writes the markers of a transaction, and then reports that to its coordinator.
-pub(super) async fn complete(groups: &Groups, job: &Job<TransactionCoordinator>) {
+pub(super) async fn complete(groups: &GroupRuntime, job: &CoordinatorJob<TransactionCoordinator>) {
     let host = groups.host();
     let timeout = host.config().groups.offsets_commit_timeout;
     while !job.committed(timeout).await {
@@ -53,7 +53,7 @@ pub(super) async fn complete(groups: &Groups, job: &Job<TransactionCoordinator>)
 }
 
 /// Returns `false` if another coordinator must write the markers.
-async fn write_markers(groups: &Groups, job: &Job<TransactionCoordinator>) -> bool {
+async fn write_markers(groups: &GroupRuntime, job: &CoordinatorJob<TransactionCoordinator>) -> bool {
     let host = groups.host();
     let WriteMarkers { producer, commit, partitions, transaction_version, transactional_id } =
         &job.task;
@@ -85,9 +85,9 @@ async fn write_markers(groups: &Groups, job: &Job<TransactionCoordinator>) -> bo
             match append(groups, &topic, index, &marker) {
                 Ok((partition, appended)) => written.push((topic, index, partition, appended)),
                 Err(err) => match consequence(host, &topic, index, &err) {
-                    Consequence::Done => (),
-                    Consequence::Fenced => return false,
-                    Consequence::Retry => failed.push((topic, index, err)),
+                    FailureAction::Done => (),
+                    FailureAction::Fenced => return false,
+                    FailureAction::Retry => failed.push((topic, index, err)),
                 },
             }
             yield_if_due().await;
@@ -108,9 +108,9 @@ async fn write_markers(groups: &Groups, job: &Job<TransactionCoordinator>) -> bo
                     continue;
                 };
                 match consequence(host, &topic, index, &err) {
-                    Consequence::Done => (),
-                    Consequence::Fenced => return false,
-                    Consequence::Retry => failed.push((topic, index, err)),
+                    FailureAction::Done => (),
+                    FailureAction::Fenced => return false,
+                    FailureAction::Retry => failed.push((topic, index, err)),
                 }
             }
         }
@@ -134,14 +134,14 @@ async fn write_markers(groups: &Groups, job: &Job<TransactionCoordinator>) -> bo
     }
 }
 
-type Targets = Vec<(Arc<str>, i32)>;
+type MarkerPartitions = Vec<(Arc<str>, i32)>;
 
 /// Splits the partitions into local ones and remote ones by leader. A partition without a leader counts as local, where the append
 /// reports that there is no leader.
-fn by_leader(host: &Host, partitions: Targets) -> (Targets, BTreeMap<i32, Targets>) {
+fn by_leader(host: &Host, partitions: MarkerPartitions) -> (MarkerPartitions, BTreeMap<i32, MarkerPartitions>) {
     let image = host.image();
     let mut local = Vec::new();
-    let mut by_node: BTreeMap<i32, Targets> = BTreeMap::new();
+    let mut by_node: BTreeMap<i32, MarkerPartitions> = BTreeMap::new();
     for (topic, index) in partitions {
         let leader = image.partition(&topic, index).map(|known| known.leader);
         match leader.filter(|leader| 0 <= *leader && *leader != host.node_id()) {
@@ -152,18 +152,18 @@ fn by_leader(host: &Host, partitions: Targets) -> (Targets, BTreeMap<i32, Target
     (local, by_node)
 }
 
-async fn report_to_coordinator(host: &Host, job: &Job<TransactionCoordinator>) {
+async fn report_to_coordinator(host: &Host, job: &CoordinatorJob<TransactionCoordinator>) {
     let index = job.partition.name().index;
     let mut new_id = None;
     loop {
-        let request = Request::MarkersWritten {
+        let request = TxnRequest::MarkersWritten {
             transactional_id: Arc::clone(&job.task.transactional_id),
             producer: job.task.producer,
             new_id,
         };
         match job.runtime.call_partition(index, request).await {
-            Ok(Response::Done) => return,
-            Ok(Response::NeedsId) if new_id.is_none() => match host.next_producer_id().await {
+            Ok(TxnResponse::Done) => return,
+            Ok(TxnResponse::NeedsId) if new_id.is_none() => match host.next_producer_id().await {
                 Ok(id) => new_id = Some(id),
                 Err(_) if !still_coordinates(host, job) => return,
                 Err(_) => tokio::time::sleep(RETRY).await,
@@ -183,7 +183,7 @@ async fn report_to_coordinator(host: &Host, job: &Job<TransactionCoordinator>) {
 
 /// Writes one marker, as the leader of the partition.
 pub fn append(
-    groups: &Groups,
+    groups: &GroupRuntime,
     topic: &str,
     index: i32,
     marker: &TxnMarker,
@@ -197,8 +197,8 @@ pub fn append(
     Ok((partition, appended))
 }
 
-/// The consequence of a failure to write a marker.
-enum Consequence {
+/// The next step after a marker could not be written.
+enum FailureAction {
     /// No marker is needed: the transaction has ended there, or the partition is gone.
     Done,
     Retry,
@@ -206,24 +206,24 @@ enum Consequence {
     Fenced,
 }
 
-fn consequence(host: &Host, topic: &str, index: i32, err: &Error) -> Consequence {
+fn consequence(host: &Host, topic: &str, index: i32, err: &Error) -> FailureAction {
     use storage::error::Error as S;
     match err {
         Error::Partition(PartitionError::Storage(S::CoordinatorFenced { .. })) => {
-            Consequence::Fenced
+            FailureAction::Fenced
         }
         // Another writer, such as an administrator, has ended the transaction here, and the next one too.
         Error::Partition(PartitionError::Storage(S::InvalidProducerEpoch { .. })) => {
-            Consequence::Done
+            FailureAction::Done
         }
-        Error::Transaction(ErrorCode::TransactionCoordinatorFenced, _) => Consequence::Fenced,
-        Error::Transaction(ErrorCode::InvalidProducerEpoch, _) => Consequence::Done,
-        _ if host.image().partition(topic, index).is_none() => Consequence::Done,
-        _ => Consequence::Retry,
+        Error::Transaction(ErrorCode::TransactionCoordinatorFenced, _) => FailureAction::Fenced,
+        Error::Transaction(ErrorCode::InvalidProducerEpoch, _) => FailureAction::Done,
+        _ if host.image().partition(topic, index).is_none() => FailureAction::Done,
+        _ => FailureAction::Retry,
     }
 }
 
-fn still_coordinates(host: &Host, job: &Job<TransactionCoordinator>) -> bool {
+fn still_coordinates(host: &Host, job: &CoordinatorJob<TransactionCoordinator>) -> bool {
     let leadership = job.partition.leadership();
     leadership.leader == host.node_id() && leadership.leader_epoch == job.leader_epoch
 }

@@ -1,6 +1,6 @@
 //! The read of all of `__transaction_state`, for the outcomes of past transactions. Coordinators keep only each producer's last one.
 
-use coordinator::transaction::outcomes::Search;
+use coordinator::transaction::outcomes::TxnOutcomeSearch;
 use host::Host;
 use protocol::{
     error::ErrorCode, records::transaction::TransactionRecord, topic_name::TRANSACTIONS,
@@ -11,8 +11,8 @@ const FETCH_MAX_BYTES: i32 = 1 << 20;
 /// The largest decompressed batch of `__transaction_state`.
 const RECORDS_SIZE_MAX: usize = 64 << 20;
 
-/// Shows all committed records to `search`.
-pub async fn read(host: &Host, search: &mut Search) -> Result<(), ErrorCode> {
+/// Passes all committed records to `search`.
+pub async fn read(host: &Host, search: &mut TxnOutcomeSearch) -> Result<(), ErrorCode> {
     let image = host.image();
     for index in image.topic(TRANSACTIONS).iter().flat_map(|it| it.partitions.keys()) {
         let leader = host.leader(TRANSACTIONS, *index)?;

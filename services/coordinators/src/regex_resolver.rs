@@ -6,7 +6,7 @@ use coordinator::group::{GroupCoordinator, ResolveExpressions};
 use tokio::{sync::Semaphore, task};
 use tracing::error;
 
-use super::runtime::Runtime;
+use super::runtime::CoordinatorRuntime;
 
 /// Limits the matching to `group.coordinator.background.threads` threads.
 #[derive(Debug, Clone)]
@@ -36,7 +36,7 @@ impl RegexResolver {
     /// Resolves a group's regular expressions, and passes the result to the coordinator of partition `index`.
     pub(super) async fn resolve(
         self,
-        groups: Arc<Runtime<GroupCoordinator>>,
+        groups: Arc<CoordinatorRuntime<GroupCoordinator>>,
         index: i32,
         task: ResolveExpressions,
     ) {

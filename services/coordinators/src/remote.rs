@@ -4,7 +4,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use coordinator::transaction::{request::Response, state::Partitions};
+use coordinator::transaction::{request::TxnResponse, state::TxnPartitions};
 use host::{
     Host,
     leader::Leader,
@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use replication::partition::marker::TxnMarker;
 
-use super::verification::Verification;
+use super::verification::TxnVerification;
 
 /// Sends a marker to the broker that leads these partitions. Returns the error code of each.
 pub(super) async fn write_marker(
@@ -70,8 +70,8 @@ fn marker_request(marker: &TxnMarker, partitions: &[(Arc<str>, i32)]) -> WriteTx
 /// it.
 pub(super) async fn add_partitions(
     coordinator: &Leader<'_>,
-    verification: &Verification,
-) -> Result<Response, ErrorCode> {
+    verification: &TxnVerification,
+) -> Result<TxnResponse, ErrorCode> {
     let transactional_id = verification.transactional_id.to_string();
     let topics = verification.partitions.iter().map(|(topic, indexes)| {
         AddPartitionsToTxnTopic::default()
@@ -87,7 +87,7 @@ pub(super) async fn add_partitions(
     let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
     let response = coordinator.call(&request).await?;
     check(response.error_code)?;
-    let mut missing = Partitions::new();
+    let mut missing = TxnPartitions::new();
     let results = response.results_by_transaction.iter();
     for topic in results.flat_map(|transaction| &transaction.topic_results) {
         for partition in &topic.results_by_partition {
@@ -96,7 +96,8 @@ pub(super) async fn add_partitions(
                     let indexes = missing.entry(Arc::from(&**topic.name)).or_default();
                     indexes.insert(partition.partition_index);
                 }
-                // The coordinator does not know another partition of the request yet. Producers retry only after that one's code.
+                // The coordinator does not know another partition of the request yet. Producers retry that partition's code, but not this
+                // one.
                 Some(ErrorCode::OperationNotAttempted) => {
                     return Err(ErrorCode::UnknownTopicOrPartition);
                 }
@@ -104,5 +105,5 @@ pub(super) async fn add_partitions(
             }
         }
     }
-    Ok(Response::Missing(missing))
+    Ok(TxnResponse::Missing(missing))
 }

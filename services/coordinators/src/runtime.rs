@@ -25,7 +25,7 @@ use std::{
 use arc_swap::ArcSwap;
 use cluster::ClusterImage;
 use coordinator::{
-    Effects, Env, Machine, Origin, Outcome, Producer, Ticket,
+    Effects, Env, StateMachine, RecordOrigin, RequestResult, ProducerIdAndEpoch, Ticket,
     batches::{DECOMPRESSED_MAX, batch_of},
 };
 use host::{Host, leader::Leader, process::log_throttle::LogThrottle, request::Error as ApiError};
@@ -40,36 +40,36 @@ use tokio::sync::{Notify, oneshot};
 use tracing::{error, warn};
 use uuid::Uuid;
 
-/// How many ticks a shard runs before it releases its lock.
+/// The most ticks that a shard runs before it releases its lock.
 const TICKS_MAX: usize = 64;
 
 /// The highest compression ratio that the size limit of an append assumes.
 const COMPRESSION_MAX: usize = 16;
 
-/// How much of a record is shown in the broker's log, in characters.
+/// The most characters of a record that the broker's log shows.
 const RECORD_SHOWN_MAX: usize = 200;
 
 /// The value of `wake_at` while no shard has a deadline.
 const NEVER: i64 = i64::MAX;
 
-pub struct Runtime<M: Machine> {
+pub struct CoordinatorRuntime<M: StateMachine> {
     topic: &'static str,
     host: Arc<Host>,
     /// Creates the state machine of a partition, before any replay.
     new_machine: Box<dyn Fn() -> M + Send + Sync>,
     /// Starts a task that a machine has requested.
-    start_job: Box<dyn Fn(Job<M>) + Send + Sync>,
+    start_job: Box<dyn Fn(CoordinatorJob<M>) + Send + Sync>,
     shards: ArcSwap<HashMap<i32, Arc<Shard<M>>>>,
     /// The earliest deadline of all shards, in milliseconds of the steady clock.
     wake_at: AtomicI64,
-    /// Notified when `wake_at` becomes earlier.
+    /// Wakes the timer task when `wake_at` becomes earlier.
     earlier_deadline: Notify,
     log_throttle: LogThrottle,
 }
 
 /// A task that a state machine has requested. It runs outside the shard's lock.
-pub struct Job<M: Machine> {
-    pub runtime: Arc<Runtime<M>>,
+pub struct CoordinatorJob<M: StateMachine> {
+    pub runtime: Arc<CoordinatorRuntime<M>>,
     /// The machine's partition.
     pub partition: Arc<Partition>,
     /// The epoch in which this broker leads the partition.
@@ -78,7 +78,7 @@ pub struct Job<M: Machine> {
     after: Option<AppendedBatch>,
 }
 
-impl<M: Machine> Job<M> {
+impl<M: StateMachine> CoordinatorJob<M> {
     /// Waits until the records that led to the task are committed. Returns `false` after a timeout or a loss of leadership.
     pub async fn committed(&self, timeout: Duration) -> bool {
         let Some(after) = &self.after else {
@@ -93,55 +93,55 @@ impl<M: Machine> Job<M> {
     }
 }
 
-struct Shard<M: Machine> {
+struct Shard<M: StateMachine> {
     partition: Arc<Partition>,
     leader_epoch: i32,
-    state: DiskLock<State<M>>,
+    state: DiskLock<ShardState<M>>,
 }
 
-enum State<M: Machine> {
+enum ShardState<M: StateMachine> {
     Loading,
-    Active(Active<M>),
+    Active(ActiveShard<M>),
     /// The log cannot be decoded, or this broker no longer leads the partition.
     Unloaded,
 }
 
-struct Active<M: Machine> {
+struct ActiveShard<M: StateMachine> {
     machine: M,
     next_ticket: u64,
-    waiting: HashMap<u64, oneshot::Sender<Reply<M>>>,
+    waiting: HashMap<u64, oneshot::Sender<ShardReply<M>>>,
     /// The newest append. When it is committed, the machine's whole state is committed.
     newest: Option<AppendedBatch>,
 }
 
-/// How many of the partitions that this broker leads are in each state.
+/// The number of this broker's shards in each state.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct States {
+pub struct ShardCounts {
     pub loading: usize,
     pub active: usize,
-    /// Partitions that could not be loaded.
+    /// The shards that could not be loaded, or whose log directory hangs.
     pub failed: usize,
 }
 
 /// A response, and the append that must commit before it is sent.
-struct Reply<M: Machine> {
-    response: Outcome<M>,
+struct ShardReply<M: StateMachine> {
+    response: RequestResult<M>,
     after: Option<AppendedBatch>,
 }
 
-impl<M: Machine> fmt::Debug for Runtime<M> {
+impl<M: StateMachine> fmt::Debug for CoordinatorRuntime<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Runtime({})", self.topic)
+        write!(f, "CoordinatorRuntime({})", self.topic)
     }
 }
 
-impl<M: Machine> Runtime<M> {
-    /// The runtime has no shards until the first [`Runtime::follow`].
+impl<M: StateMachine> CoordinatorRuntime<M> {
+    /// The runtime has no shards until the first [`CoordinatorRuntime::follow`].
     pub fn new(
         topic: &'static str,
         host: Arc<Host>,
         new_machine: impl Fn() -> M + Send + Sync + 'static,
-        start_job: impl Fn(Job<M>) + Send + Sync + 'static,
+        start_job: impl Fn(CoordinatorJob<M>) + Send + Sync + 'static,
     ) -> Arc<Self> {
         Arc::new(Self {
             topic,
@@ -159,7 +159,7 @@ impl<M: Machine> Runtime<M> {
         &self.host
     }
 
-    /// The leader of the partition that owns `key`.
+    /// Returns the leader of the partition that owns `key`.
     pub fn leader_of(&self, key: &str) -> Option<Leader<'_>> {
         self.host.leader(self.topic, self.partition_of(key)?).ok()
     }
@@ -176,7 +176,7 @@ impl<M: Machine> Runtime<M> {
         Ok(())
     }
 
-    /// The partition that owns `key`, a group id or a transactional id. `None` while the topic does not exist.
+    /// Returns the partition that owns `key`, such as a group id or a transactional id, or `None` while the topic does not exist.
     pub fn partition_of(&self, key: &str) -> Option<i32> {
         let image = self.host.image();
         let count = image.topic(self.topic)?.partitions.len();
@@ -184,34 +184,34 @@ impl<M: Machine> Runtime<M> {
     }
 
     /// Passes a request to the shard that owns `key`, and waits for the response.
-    pub async fn call(self: &Arc<Self>, key: &str, request: M::Request) -> Outcome<M> {
+    pub async fn call(self: &Arc<Self>, key: &str, request: M::Request) -> RequestResult<M> {
         let index = self.partition_of(key).ok_or(ErrorCode::NotCoordinator)?;
         self.call_partition(index, request).await
     }
 
-    /// Like [`Self::call`], for a caller that knows the partition.
-    pub async fn call_partition(self: &Arc<Self>, index: i32, request: M::Request) -> Outcome<M> {
+    /// Works like [`Self::call`], for a caller that knows the partition.
+    pub async fn call_partition(self: &Arc<Self>, index: i32, request: M::Request) -> RequestResult<M> {
         self.call_in_transaction(index, request, VerificationGuard::Unverified).await
     }
 
-    /// Like [`Self::call_partition`], for a request that may write transactional records. The last argument is the result of verifying the
+    /// Works like [`Self::call_partition`], for a request that may write transactional records. `guard` is the result of verifying the
     /// transaction.
     pub(crate) async fn call_in_transaction(
         self: &Arc<Self>,
         index: i32,
         request: M::Request,
         guard: VerificationGuard,
-    ) -> Outcome<M> {
+    ) -> RequestResult<M> {
         self.decide(index, guard, |machine, ticket, env| machine.handle(ticket, request, env)).await
     }
 
-    /// Like [`Self::call_in_transaction`], with `decision` in the place of [`Machine::handle`].
+    /// Works like [`Self::call_in_transaction`], with `decision` in the place of [`StateMachine::handle`].
     pub async fn decide(
         self: &Arc<Self>,
         index: i32,
         guard: VerificationGuard,
         decision: impl FnOnce(&mut M, Ticket, &mut Env<'_>) -> Effects<M>,
-    ) -> Outcome<M> {
+    ) -> RequestResult<M> {
         let shard = self.shards.load().get(&index).cloned();
         let shard = shard.ok_or(ErrorCode::NotCoordinator)?;
         let response = self.submit(&shard, decision, guard)?;
@@ -245,7 +245,7 @@ impl<M: Machine> Runtime<M> {
             let (batch, origin) = marker.batch(now);
             let partition = Arc::clone(&shard.partition);
             let appended = partition.append_own(&batch, shard.leader_epoch, origin, now)?;
-            let producer = Producer::new(marker.producer_id, marker.producer_epoch);
+            let producer = ProducerIdAndEpoch::new(marker.producer_id, marker.producer_epoch);
             active.machine.end_transaction(producer, marker.commit);
             active.assert_continues(&appended, 1);
             active.newest = Some(appended.clone());
@@ -259,19 +259,19 @@ impl<M: Machine> Runtime<M> {
         })
     }
 
-    /// The partitions that this broker coordinates, loaded or not.
+    /// Returns the partitions that this broker coordinates, loaded or not.
     pub fn coordinated(&self) -> Vec<i32> {
         self.shards.load().keys().copied().collect()
     }
 
     /// Calls `visit` with each loaded state machine, under its shard's lock. Returns the number of partitions in each state.
-    pub fn each(&self, mut visit: impl FnMut(&M)) -> States {
-        let mut states = States::default();
+    pub fn each(&self, mut visit: impl FnMut(&M)) -> ShardCounts {
+        let mut states = ShardCounts::default();
         for shard in self.shards.load().values() {
             match shard.lock().as_deref() {
-                Some(State::Loading) => states.loading += 1,
-                Some(State::Unloaded) | None => states.failed += 1,
-                Some(State::Active(active)) => {
+                Some(ShardState::Loading) => states.loading += 1,
+                Some(ShardState::Unloaded) | None => states.failed += 1,
+                Some(ShardState::Active(active)) => {
                     states.active += 1;
                     visit(&active.machine);
                 }
@@ -299,7 +299,7 @@ impl<M: Machine> Runtime<M> {
                     let shard = Arc::new(Shard {
                         partition,
                         leader_epoch,
-                        state: DiskLock::new(State::Loading),
+                        state: DiskLock::new(ShardState::Loading),
                     });
                     fresh.push(Arc::clone(&shard));
                     shard
@@ -354,7 +354,7 @@ impl<M: Machine> Runtime<M> {
 
     /// Runs the due timers of every machine.
     fn wake(self: &Arc<Self>) {
-        // Reset first, so that a deadline that is set during the loop is not lost.
+        // The reset comes first, so that a deadline that is set during the loop is not lost.
         self.wake_at.store(NEVER, Ordering::SeqCst);
         for shard in self.shards.load().values() {
             // A shard that is loading schedules its timer when it is loaded.
@@ -362,8 +362,8 @@ impl<M: Machine> Runtime<M> {
         }
     }
 
-    /// Returns whether there may be more to do. Requests can lock the shard between two calls.
-    fn tick(self: &Arc<Self>, shard: &Shard<M>, active: &mut Active<M>) -> bool {
+    /// Runs some of the shard's due timers, and returns whether more may be due. Requests can lock the shard between two calls.
+    fn tick(self: &Arc<Self>, shard: &Shard<M>, active: &mut ActiveShard<M>) -> bool {
         for _ in 0..TICKS_MAX {
             let Some(effects) = self.with_env(shard, |env| active.machine.tick(env)) else {
                 return false;
@@ -380,13 +380,13 @@ impl<M: Machine> Runtime<M> {
     fn with_active<T>(
         self: &Arc<Self>,
         shard: &Arc<Shard<M>>,
-        work: impl FnOnce(&mut Active<M>) -> T,
+        work: impl FnOnce(&mut ActiveShard<M>) -> T,
     ) -> Result<T, ErrorCode> {
         let mut state = shard.lock().ok_or(ErrorCode::NotCoordinator)?;
         let active = match &mut *state {
-            State::Loading => return Err(ErrorCode::CoordinatorLoadInProgress),
-            State::Unloaded => return Err(ErrorCode::NotCoordinator),
-            State::Active(active) => active,
+            ShardState::Loading => return Err(ErrorCode::CoordinatorLoadInProgress),
+            ShardState::Unloaded => return Err(ErrorCode::NotCoordinator),
+            ShardState::Active(active) => active,
         };
         let done = panic::catch_unwind(AssertUnwindSafe(|| {
             let done = work(active);
@@ -394,7 +394,7 @@ impl<M: Machine> Runtime<M> {
             done
         }));
         done.map_err(|_| {
-            *state = State::Loading;
+            *state = ShardState::Loading;
             let partition = shard.partition.name();
             error!(
                 %partition, "a coordinator panicked, which is a bug in the broker; loading it again"
@@ -404,7 +404,7 @@ impl<M: Machine> Runtime<M> {
         })
     }
 
-    /// The partitions of the topic that this broker leads, each with its leader epoch.
+    /// Returns the partitions of the topic that this broker leads, each with its leader epoch.
     fn led(&self, image: &ClusterImage) -> HashMap<i32, (Arc<Partition>, i32)> {
         let Some(topic) = image.topic(self.topic) else {
             return HashMap::new();
@@ -424,7 +424,7 @@ impl<M: Machine> Runtime<M> {
         shard: &Arc<Shard<M>>,
         decision: impl FnOnce(&mut M, Ticket, &mut Env<'_>) -> Effects<M>,
         guard: VerificationGuard,
-    ) -> Result<oneshot::Receiver<Reply<M>>, ErrorCode> {
+    ) -> Result<oneshot::Receiver<ShardReply<M>>, ErrorCode> {
         self.with_active(shard, |active| {
             let (sender, receiver) = oneshot::channel();
             let number = active.next_ticket;
@@ -441,7 +441,7 @@ impl<M: Machine> Runtime<M> {
     fn apply_effects(
         self: &Arc<Self>,
         shard: &Shard<M>,
-        active: &mut Active<M>,
+        active: &mut ActiveShard<M>,
         effects: Effects<M>,
     ) {
         self.apply_effects_in_transaction(shard, active, effects, VerificationGuard::Unverified);
@@ -450,7 +450,7 @@ impl<M: Machine> Runtime<M> {
     fn apply_effects_in_transaction(
         self: &Arc<Self>,
         shard: &Shard<M>,
-        active: &mut Active<M>,
+        active: &mut ActiveShard<M>,
         effects: Effects<M>,
         guard: VerificationGuard,
     ) {
@@ -463,7 +463,7 @@ impl<M: Machine> Runtime<M> {
                     active.assert_continues(&appended, append.len());
                     active.machine.set_record_timestamp(now);
                     for (offset, record) in (appended.base_offset..).zip(append) {
-                        active.machine.replay(record, Origin { offset, producer });
+                        active.machine.replay(record, RecordOrigin { offset, producer });
                     }
                     active.newest = Some(appended);
                 }
@@ -487,7 +487,7 @@ impl<M: Machine> Runtime<M> {
             }
         }
         for task in tasks.into_iter().filter(|_| written.is_ok()) {
-            (self.start_job)(Job {
+            (self.start_job)(CoordinatorJob {
                 runtime: Arc::clone(self),
                 partition: Arc::clone(&shard.partition),
                 leader_epoch: shard.leader_epoch,
@@ -501,7 +501,7 @@ impl<M: Machine> Runtime<M> {
         &self,
         shard: &Shard<M>,
         records: &[M::Record],
-        producer: Option<Producer>,
+        producer: Option<ProducerIdAndEpoch>,
         guard: VerificationGuard,
         now: i64,
     ) -> Result<AppendedBatch, ErrorCode> {
@@ -535,7 +535,7 @@ impl<M: Machine> Runtime<M> {
         })
     }
 
-    /// The size limit for the keys and values of one append.
+    /// Returns the size limit for the keys and values of one append.
     fn records_bytes_max(&self, shard: &Shard<M>) -> usize {
         let batch_bytes = shard.partition.max_message_bytes();
         match M::compression(&self.host.config()) {
@@ -562,7 +562,7 @@ impl<M: Machine> Runtime<M> {
     }
 
     /// Moves `wake_at` to the machine's next deadline, if that is earlier.
-    fn schedule_timer(&self, active: &Active<M>) {
+    fn schedule_timer(&self, active: &ActiveShard<M>) {
         let Some(deadline) = active.machine.next_deadline() else {
             return;
         };
@@ -583,9 +583,9 @@ impl<M: Machine> Runtime<M> {
     }
 }
 
-impl<M: Machine> Shard<M> {
-    /// `None` while the log directory hangs.
-    fn lock(&self) -> Option<MutexGuard<'_, State<M>>> {
+impl<M: StateMachine> Shard<M> {
+    /// Locks the state, or returns `None` while the log directory hangs.
+    fn lock(&self) -> Option<MutexGuard<'_, ShardState<M>>> {
         // A machine's panic is caught while the lock is held, and a panic during loading leaves the state unchanged.
         self.state.lock_unless(|| self.partition.is_suspended())
     }
@@ -593,12 +593,12 @@ impl<M: Machine> Shard<M> {
     /// Fails the waiting requests. While the log directory hangs they have failed already.
     fn unload(&self) {
         if let Some(mut state) = self.lock() {
-            *state = State::Unloaded;
+            *state = ShardState::Unloaded;
         }
     }
 }
 
-impl<M: Machine> Active<M> {
+impl<M: StateMachine> ActiveShard<M> {
     /// Asserts that the machine sees its records in the order of the log, and at their offsets.
     #[track_caller]
     fn assert_continues(&self, appended: &AppendedBatch, record_count: usize) {
@@ -616,16 +616,16 @@ impl<M: Machine> Active<M> {
         );
     }
 
-    fn respond(&mut self, ticket: Ticket, response: Outcome<M>) {
+    fn respond(&mut self, ticket: Ticket, response: RequestResult<M>) {
         if let Some(sender) = self.waiting.remove(&ticket.number()) {
             let after = self.newest.clone();
             // The caller may have stopped waiting.
-            let _ = sender.send(Reply { response, after });
+            let _ = sender.send(ShardReply { response, after });
         }
     }
 }
 
-/// Kafka's rule: the absolute value of the key's Java `hashCode`, modulo the partition count.
+/// Returns a key's partition by Kafka's rule: the absolute value of its Java `hashCode`, modulo the partition count.
 fn partition_of(key: &str, count: i32) -> i32 {
     let hash = key
         .encode_utf16()

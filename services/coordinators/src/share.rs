@@ -1,12 +1,12 @@
 //! The delivery of records to share groups, from the partitions that this broker leads (KIP-932).
 //!
 //! ```text
-//! ShareFetch        -> session -> Share::take         reads the log, and locks records for the member
-//! ShareAcknowledge  -> session -> Share::acknowledge  the share coordinator stores their outcomes
+//! ShareFetch        -> session -> OpenShare::take         reads the log, and locks records for the member
+//! ShareAcknowledge  -> session -> OpenShare::acknowledge  the share coordinator stores their outcomes
 //! ```
 //!
 //! - [`partition`] tracks which member holds each record, and [`session`] which partitions a member fetches. Both are pure.
-//! - A [`Share`] is a group's share of a partition, in one leader epoch. Its state is read from the share coordinator when the first
+//! - An [`OpenShare`] is a group's share of a partition, in one leader epoch. Its state is read from the share coordinator when the first
 //!   member fetches, and is dropped when the last one leaves.
 //! - Outcomes are stored by tasks of their own, which finish even if the member's connection closes.
 //! - A group's start offset is stored before a member gets the first record. Otherwise the next leader could start at another offset.
@@ -31,7 +31,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     net::SocketAddr,
     slice,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, atomic::AtomicUsize},
+    sync::{Arc, OnceLock, atomic::AtomicUsize},
     time::Duration,
 };
 
@@ -39,17 +39,14 @@ use cluster::ResourceKind;
 use config::{OffsetReset, ShareGroupConfig};
 use coordinator::{
     share::{
-        Key, ShareCoordinator,
-        request::{Request, Response, State},
+        SharePartitionKey, ShareCoordinator,
+        request::{ShareRequest, ShareResponse, DeliveryState},
     },
     timers::Timers,
 };
-use host::{
-    Host,
-    process::{lock, log_throttle::LogThrottle},
-    request::Error,
-};
+use host::{Host, process::log_throttle::LogThrottle, request::Error};
 use network::{clock, task};
+use parking_lot::{Mutex, MutexGuard};
 use protocol::error::ErrorCode;
 use replication::{
     partition::{FetchIsolation, Partition},
@@ -60,66 +57,66 @@ use tokio::sync::{Mutex as AsyncMutex, Notify};
 use tracing::{debug, error, warn};
 
 pub use self::{
-    batches::Content,
-    delivery::{Delivery, Limits},
+    batches::BatchContent,
+    delivery::{DeliveredRecords, DeliveryLimits},
 };
 use self::{
-    partition::{AcknowledgeType, Range, Refusal, Rules, SharePartition, StoredRange, Write},
-    session::{Member, Sessions, TopicIdPartition},
-    stats::{Counts, Stats},
+    partition::{AcknowledgeType, OffsetRange, AcknowledgeError, DeliveryRules, SharePartition, StoredRange, OutcomeWrite},
+    session::{SessionMember, ShareSessions, TopicIdPartition},
+    stats::{ShareCounters, ShareStats},
 };
-use crate::runtime::Runtime;
+use crate::runtime::CoordinatorRuntime;
 
-/// The backoff before locks expire again, after their write has failed.
+/// The delay before expired locks are released again, after the write of their release has failed.
 const RETRY_MS: i64 = 1000;
 
-/// First level of `share.version` with dead letter queues.
+/// The first level of `share.version` that has dead letter queues.
 const DEAD_LETTERS: i16 = 2;
 
-/// How long the timer task sleeps while no lock has a deadline.
+/// The sleep of the timer task while no lock has a deadline.
 const IDLE: Duration = Duration::from_secs(3600);
 
 /// The assumed size of a record (bytes) until the first ones are read.
 const RECORD_SIZE: usize = 1024;
 
-/// The partitions that all share sessions together may remember.
+/// The most partitions that all share sessions together may remember.
 const SESSION_PARTITIONS_MAX: usize = 1_000_000;
 
-pub struct Shares {
+pub struct ShareService {
     host: Arc<Host>,
     tiering: Option<Tiering>,
-    sessions: Mutex<Sessions>,
-    open: Mutex<HashMap<Key, Arc<Share>>>,
-    /// When the next lock of each share expires, in milliseconds of the steady clock.
-    locks: Mutex<Timers<Key>>,
-    /// Notified when the earliest deadline in `locks` becomes earlier.
+    sessions: Mutex<ShareSessions>,
+    open: Mutex<HashMap<SharePartitionKey, Arc<OpenShare>>>,
+    /// The time at which the next lock of each share expires, in milliseconds of the steady clock.
+    locks: Mutex<Timers<SharePartitionKey>>,
+    /// Wakes the timer task when the earliest deadline in `locks` becomes earlier.
     earlier_deadline: Notify,
-    stats: Mutex<Stats>,
-    coordinator: Arc<Runtime<ShareCoordinator>>,
+    stats: Mutex<ShareStats>,
+    coordinator: Arc<CoordinatorRuntime<ShareCoordinator>>,
     log_throttle: LogThrottle,
 }
 
-/// A share partition: one group's state of one partition, in one leader epoch.
-pub struct Share {
-    key: Key,
+/// One group's share of a partition that this broker leads, in one leader epoch.
+pub struct OpenShare {
+    key: SharePartitionKey,
     partition: Arc<Partition>,
     leader_epoch: i32,
     /// The start offset of a group that wants only new records: those written after its first request.
     latest: i64,
-    state: Mutex<Phase>,
-    /// Held while the log is read for a member.
+    state: Mutex<SharePhase>,
+    /// A member holds this lock while it reads the log and acquires records.
     turn: AsyncMutex<()>,
-    /// Held by the one waiting writer of dead letters that checks whether the state still exists.
+    /// The lock that lets only one waiting writer of dead letters check whether the state still exists.
     stale_check: AsyncMutex<()>,
     /// Wakes fetches when records become available, or the state is loaded.
     changes: Watermark,
-    /// Set with the state, so that a group that does not exist has no metrics.
-    counts: OnceLock<Arc<Counts>>,
-    /// The average bytes per offset in the last read.
+    /// The counters. They are set when the state has loaded, so that a group that does not exist has no metrics.
+    counts: OnceLock<Arc<ShareCounters>>,
+    /// The average number of bytes per offset in the last read.
     record_size: AtomicUsize,
 }
 
-enum Phase {
+enum SharePhase {
     Loading,
     Ready(LoadedShare),
     /// The state could not be loaded, or this broker was fenced.
@@ -131,13 +128,13 @@ struct LoadedShare {
     records: SharePartition,
 }
 
-impl Shares {
+impl ShareService {
     pub fn new(host: &Arc<Host>, tiering: Option<Tiering>) -> Self {
         let sessions_max = host.fixed_config().share.max_share_sessions;
         Self {
             host: Arc::clone(host),
             tiering,
-            sessions: Mutex::new(Sessions::new(
+            sessions: Mutex::new(ShareSessions::new(
                 sessions_max,
                 protocol::memory::scaled(SESSION_PARTITIONS_MAX),
             )),
@@ -150,26 +147,26 @@ impl Shares {
         }
     }
 
-    /// The share coordinator on this broker.
-    pub fn coordinator(&self) -> &Arc<Runtime<ShareCoordinator>> {
+    /// Returns the share coordinator on this broker.
+    pub fn coordinator(&self) -> &Arc<CoordinatorRuntime<ShareCoordinator>> {
         &self.coordinator
     }
 
-    pub fn sessions(&self) -> MutexGuard<'_, Sessions> {
-        lock(&self.sessions)
+    pub fn sessions(&self) -> MutexGuard<'_, ShareSessions> {
+        self.sessions.lock()
     }
 
-    /// A group's share of a partition that this broker leads.
+    /// Returns a group's share of a partition that this broker leads. If it is not open yet, its state begins to load.
     pub fn open(
         self: &Arc<Self>,
         group_id: &Arc<str>,
         place: TopicIdPartition,
-    ) -> Result<Arc<Share>, Error> {
+    ) -> Result<Arc<OpenShare>, Error> {
         let topic = self.host.partitions().topic_by_id(place.topic_id);
         let partition = topic.ok_or(Error::UnknownTopicId)?.get(place.index)?;
         let leader_epoch = partition.check_epoch(-1)?;
         let key = key(group_id, place);
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         if let Some(known) = open.get(&key)
             && known.leader_epoch == leader_epoch
             && Arc::ptr_eq(&known.partition, &partition)
@@ -177,13 +174,13 @@ impl Shares {
         {
             return Ok(Arc::clone(known));
         }
-        let share = Arc::new(Share {
+        let share = Arc::new(OpenShare {
             key: key.clone(),
             counts: OnceLock::new(),
             latest: partition.high_watermark(),
             partition,
             leader_epoch,
-            state: Mutex::new(Phase::Loading),
+            state: Mutex::new(SharePhase::Loading),
             turn: AsyncMutex::default(),
             stale_check: AsyncMutex::default(),
             changes: Watermark::new(0),
@@ -204,10 +201,10 @@ impl Shares {
             let Ok(state_epoch) = share.with_state(|ready| ready.state_epoch) else {
                 continue;
             };
-            let request = Request::Summarize(share.key.clone());
+            let request = ShareRequest::Summarize(share.key.clone());
             match persister::call_with_retries(self, request).await {
                 // A new group of the same name may have the same epoch, but it has no start offset yet.
-                Ok(Response::Summary(now))
+                Ok(ShareResponse::Summary(now))
                     if now.state_epoch != state_epoch || now.start_offset < 0 =>
                 {
                     share.fail(ErrorCode::NotLeaderOrFollower);
@@ -219,19 +216,19 @@ impl Shares {
         }
     }
 
-    /// The share, if it is open.
-    pub fn known(&self, group_id: &Arc<str>, place: TopicIdPartition) -> Option<Arc<Share>> {
-        lock(&self.open).get(&key(group_id, place)).cloned()
+    /// Returns the share, or `None` if it is not open.
+    pub fn known(&self, group_id: &Arc<str>, place: TopicIdPartition) -> Option<Arc<OpenShare>> {
+        self.open.lock().get(&key(group_id, place)).cloned()
     }
 
-    /// The number of acquired records and the counters, by group and topic.
-    pub fn stats(&self) -> BTreeMap<stats::GroupTopic, (i64, Arc<Counts>)> {
+    /// Returns the number of acquired records and the counters, by group and topic.
+    pub fn stats(&self) -> BTreeMap<stats::GroupTopic, (i64, Arc<ShareCounters>)> {
         let mut rows: BTreeMap<_, _> = {
-            let mut stats = lock(&self.stats);
+            let mut stats = self.stats.lock();
             let all = stats.all(clock::steady_now());
             all.map(|(place, counts)| (place.clone(), (0, Arc::clone(counts)))).collect()
         };
-        let shares: Vec<Arc<Share>> = lock(&self.open).values().cloned().collect();
+        let shares: Vec<Arc<OpenShare>> = self.open.lock().values().cloned().collect();
         for share in shares {
             let topic = Arc::clone(&share.partition.name().topic);
             let acquired = share.with_state(|ready| ready.records.acquired_count());
@@ -251,14 +248,14 @@ impl Shares {
     }
 
     /// Closes the session of a member that has left or disconnected, and releases its records.
-    pub fn leave(self: &Arc<Self>, member: &Member, ended: Option<SocketAddr>) {
+    pub fn leave(self: &Arc<Self>, member: &SessionMember, ended: Option<SocketAddr>) {
         // Locks are not stored: when this broker stops, the next leader finds none.
         if !self.sessions().end(member, ended) || self.host.is_stopping() {
             return;
         }
-        let open = lock(&self.open);
+        let open = self.open.lock();
         let of_group = open.values().filter(|it| it.key.group_id == member.group_id);
-        let of_group: Vec<Arc<Share>> = of_group.cloned().collect();
+        let of_group: Vec<Arc<OpenShare>> = of_group.cloned().collect();
         drop(open);
         let shares = Arc::clone(self);
         let member = member.clone();
@@ -275,11 +272,11 @@ impl Shares {
     }
 
     /// Drops the shares of a group without sessions, once the share coordinator has stored all their state.
-    fn forget(&self, group_id: &str, shares: &[Arc<Share>]) {
+    fn forget(&self, group_id: &str, shares: &[Arc<OpenShare>]) {
         if self.sessions().has_group(group_id) {
             return;
         }
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         for share in shares {
             // The pending write drops the share when it completes.
             if share.with_state(|ready| ready.records.is_busy()) == Ok(true) {
@@ -292,8 +289,8 @@ impl Shares {
     }
 
     /// Schedules the expiry of the share's locks for `deadline`, unless it is scheduled earlier.
-    fn schedule_expiry(&self, share: &Share, deadline: i64) {
-        let mut locks = lock(&self.locks);
+    fn schedule_expiry(&self, share: &OpenShare, deadline: i64) {
+        let mut locks = self.locks.lock();
         if locks.get(&share.key).is_some_and(|at| at <= deadline) {
             return;
         }
@@ -309,7 +306,7 @@ impl Shares {
         loop {
             let now = clock::steady_now();
             let (due, next) = {
-                let mut locks = lock(&self.locks);
+                let mut locks = self.locks.lock();
                 (locks.pop(now), locks.next())
             };
             let Some(key) = due else {
@@ -318,14 +315,14 @@ impl Shares {
                 let _ = tokio::time::timeout(wait, self.earlier_deadline.notified()).await;
                 continue;
             };
-            let share = lock(&self.open).get(&key).cloned();
+            let share = self.open.lock().get(&key).cloned();
             if let Some(share) = share {
                 self.expire(&share, now);
             }
         }
     }
 
-    fn expire(self: &Arc<Self>, share: &Arc<Share>, now: i64) {
+    fn expire(self: &Arc<Self>, share: &Arc<OpenShare>, now: i64) {
         let rules = rules(&share.config(self));
         let expired = share.change(|records| records.expire(&rules, now));
         if let Some((state_epoch, write)) = expired {
@@ -342,9 +339,9 @@ impl Shares {
     }
 }
 
-impl Share {
-    /// The group's current configuration.
-    pub fn config(&self, shares: &Shares) -> ShareGroupConfig {
+impl OpenShare {
+    /// Returns the group's current configuration.
+    pub fn config(&self, shares: &ShareService) -> ShareGroupConfig {
         group_config(&shares.host, &self.key.group_id)
     }
 
@@ -365,9 +362,9 @@ impl Share {
     /// Applies a member's acknowledgements. The future completes when they are stored.
     pub fn acknowledge(
         self: &Arc<Self>,
-        shares: &Arc<Shares>,
+        shares: &Arc<ShareService>,
         member: &str,
-        acknowledgements: &[(Range, AcknowledgeType)],
+        acknowledgements: &[(OffsetRange, AcknowledgeType)],
     ) -> impl Future<Output = Result<(), ErrorCode>> + use<> {
         let rules = rules(&self.config(shares));
         let now = clock::steady_now();
@@ -377,8 +374,8 @@ impl Share {
         });
         let storing = match noted {
             Err(code) => Err(code),
-            Ok(Err(Refusal::NeverDelivered)) => Err(ErrorCode::InvalidRequest),
-            Ok(Err(Refusal::NotHeld)) => Err(ErrorCode::InvalidRecordState),
+            Ok(Err(AcknowledgeError::NeverDelivered)) => Err(ErrorCode::InvalidRequest),
+            Ok(Err(AcknowledgeError::NotHeld)) => Err(ErrorCode::InvalidRecordState),
             Ok(Ok((_, None))) => Ok(None),
             Ok(Ok((state_epoch, Some(write)))) => Ok(Some(store(shares, self, state_epoch, write))),
         };
@@ -393,20 +390,20 @@ impl Share {
         }
     }
 
-    /// Whether the state is still valid, and this broker still leads in the epoch in which it was loaded.
+    /// Returns whether the state is still valid, and this broker still leads in the epoch in which it was loaded.
     fn is_current(&self) -> bool {
         let epoch = self.partition.check_epoch(-1);
         !self.has_failed() && epoch.is_ok_and(|epoch| epoch == self.leader_epoch)
     }
 
-    fn count(&self, count: impl FnOnce(&Counts)) {
+    fn count(&self, count: impl FnOnce(&ShareCounters)) {
         if let Some(counts) = self.counts.get() {
             count(counts);
         }
     }
 
     fn has_failed(&self) -> bool {
-        matches!(*lock(&self.state), Phase::Failed(_))
+        matches!(*self.state.lock(), SharePhase::Failed(_))
     }
 
     /// Runs a function on the state. Fails unless the state is loaded.
@@ -414,25 +411,25 @@ impl Share {
         &self,
         with_state: impl FnOnce(&mut LoadedShare) -> T,
     ) -> Result<T, ErrorCode> {
-        match &mut *lock(&self.state) {
-            Phase::Ready(ready) => Ok(with_state(ready)),
-            Phase::Loading => Err(ErrorCode::UnknownTopicOrPartition),
-            Phase::Failed(code) => Err(*code),
+        match &mut *self.state.lock() {
+            SharePhase::Ready(ready) => Ok(with_state(ready)),
+            SharePhase::Loading => Err(ErrorCode::UnknownTopicOrPartition),
+            SharePhase::Failed(code) => Err(*code),
         }
     }
 
     /// Changes the state, and returns the write that stores the change, with the state epoch.
     fn change(
         &self,
-        change: impl FnOnce(&mut SharePartition) -> Option<Write>,
-    ) -> Option<(i32, Write)> {
+        change: impl FnOnce(&mut SharePartition) -> Option<OutcomeWrite>,
+    ) -> Option<(i32, OutcomeWrite)> {
         let changed =
             self.with_state(|ready| Some((ready.state_epoch, change(&mut ready.records)?)));
         changed.ok().flatten()
     }
 
     fn fail(&self, code: ErrorCode) {
-        *lock(&self.state) = Phase::Failed(code);
+        *self.state.lock() = SharePhase::Failed(code);
         self.changed();
     }
 
@@ -441,10 +438,10 @@ impl Share {
     }
 }
 
-/// Registers a waiter with a share as long as it lives.
+/// The registration of a waiter with a share, which ends when this is dropped.
 pub struct WaiterRegistration {
     _records: replication::partition::WatermarkRegistration,
-    share: Arc<Share>,
+    share: Arc<OpenShare>,
     waiter: Arc<Waiter>,
 }
 
@@ -456,15 +453,15 @@ impl Drop for WaiterRegistration {
 
 /// Stores the outcomes, and then unlocks their records. The task continues if the future is dropped.
 fn store(
-    shares: &Arc<Shares>,
-    share: &Arc<Share>,
+    shares: &Arc<ShareService>,
+    share: &Arc<OpenShare>,
     state_epoch: i32,
-    write: Write,
+    write: OutcomeWrite,
 ) -> impl Future<Output = Result<(), ErrorCode>> + use<> {
     let shares = Arc::clone(shares);
     let share = Arc::clone(share);
     let task = task::spawn(async move {
-        let request = Request::Write(
+        let request = ShareRequest::Write(
             share.key.clone(),
             persister::write(&write, state_epoch, share.leader_epoch),
         );
@@ -501,14 +498,14 @@ fn store(
 }
 
 /// Reads the state of a share from the share coordinator.
-async fn load(shares: Arc<Shares>, share: Arc<Share>) {
+async fn load(shares: Arc<ShareService>, share: Arc<OpenShare>) {
     let read = async {
         rewind::rewind_if_truncated(&shares, &share).await?;
-        let request = Request::Read(share.key.clone(), share.leader_epoch);
+        let request = ShareRequest::Read(share.key.clone(), share.leader_epoch);
         persister::call_with_retries(&shares, request).await
     };
     let ready = match read.await {
-        Ok(Response::State(state)) => begin(&shares, &share, state).await,
+        Ok(ShareResponse::State(state)) => begin(&shares, &share, state).await,
         Ok(_) => Err(ErrorCode::UnknownServerError),
         Err(code) => Err(member_code(code)),
     };
@@ -517,10 +514,10 @@ async fn load(shares: Arc<Shares>, share: Arc<Share>) {
             share.counts.get_or_init(|| {
                 let group_id = &share.key.group_id;
                 let topic = &share.partition.name().topic;
-                lock(&shares.stats).of(group_id, topic, clock::steady_now())
+                shares.stats.lock().of(group_id, topic, clock::steady_now())
             });
             let left = ready.records.dead_letters(&rules(&share.config(&shares)));
-            *lock(&share.state) = Phase::Ready(ready);
+            *share.state.lock() = SharePhase::Ready(ready);
             share.changed();
             if !left.is_empty() {
                 dead_letters::spawn_write(&shares, &share, left);
@@ -536,9 +533,9 @@ async fn load(shares: Arc<Shares>, share: Arc<Share>) {
 }
 
 async fn begin(
-    shares: &Arc<Shares>,
-    share: &Arc<Share>,
-    state: State,
+    shares: &Arc<ShareService>,
+    share: &Arc<OpenShare>,
+    state: DeliveryState,
 ) -> Result<LoadedShare, ErrorCode> {
     let log = share.partition.log();
     let start = match state.start_offset {
@@ -555,7 +552,7 @@ async fn begin(
     if state.start_offset < 0 {
         // The next leader must begin there too: members may by then have received records without acknowledging them.
         let write = persister::start(start, state.state_epoch, share.leader_epoch);
-        let request = Request::Write(share.key.clone(), write);
+        let request = ShareRequest::Write(share.key.clone(), write);
         let stored = persister::call_with_retries(shares, request).await;
         stored.map_err(member_code)?;
     }
@@ -576,9 +573,9 @@ async fn begin(
     Ok(LoadedShare { state_epoch: state.state_epoch, records })
 }
 
-/// The first record that is not older than this time (ms since the epoch).
+/// Returns the offset of the first record that is not older than `timestamp` (ms since the epoch).
 async fn offset_since(
-    shares: &Arc<Shares>,
+    shares: &Arc<ShareService>,
     partition: &Partition,
     timestamp: i64,
 ) -> Result<i64, ErrorCode> {
@@ -606,7 +603,7 @@ fn member_code(code: ErrorCode) -> ErrorCode {
     }
 }
 
-/// The effective configuration of a share group.
+/// Returns the effective configuration of a share group.
 pub fn group_config(host: &Host, group_id: &str) -> ShareGroupConfig {
     let image = host.image();
     let mut config = match image.config(ResourceKind::Group, group_id) {
@@ -619,8 +616,8 @@ pub fn group_config(host: &Host, group_id: &str) -> ShareGroupConfig {
     config
 }
 
-fn rules(config: &ShareGroupConfig) -> Rules {
-    Rules {
+fn rules(config: &ShareGroupConfig) -> DeliveryRules {
+    DeliveryRules {
         delivery_count_limit: config.delivery_count_limit,
         record_locks_max: config.partition_max_record_locks,
         lock_duration_ms: i64::from(config.record_lock_duration_ms),
@@ -628,6 +625,6 @@ fn rules(config: &ShareGroupConfig) -> Rules {
     }
 }
 
-fn key(group_id: &Arc<str>, place: TopicIdPartition) -> Key {
-    Key::new(group_id, place.topic_id, place.index)
+fn key(group_id: &Arc<str>, place: TopicIdPartition) -> SharePartitionKey {
+    SharePartitionKey::new(group_id, place.topic_id, place.index)
 }

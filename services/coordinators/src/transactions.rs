@@ -6,7 +6,7 @@ use coordinator::{
     group::GroupCoordinator,
     transaction::{
         TransactionCoordinator,
-        request::{Request, Response},
+        request::{TxnRequest, TxnResponse},
     },
 };
 use host::Host;
@@ -14,18 +14,18 @@ use network::run_queue;
 use protocol::{error::ErrorCode, topic_name};
 use tokio::{sync::Notify, time::Instant};
 
-use super::{markers, runtime::Runtime};
+use super::{markers, runtime::CoordinatorRuntime};
 
 /// The handlers' interface to the transaction coordinator on this broker.
 #[derive(Debug)]
-pub struct Transactions {
-    runtime: Arc<Runtime<TransactionCoordinator>>,
-    /// Notified when all markers of a transaction have been written.
+pub struct TransactionService {
+    runtime: Arc<CoordinatorRuntime<TransactionCoordinator>>,
+    /// Wakes the waiting requests when all markers of a transaction have been written.
     completed: Arc<Notify>,
 }
 
-impl Transactions {
-    pub fn new(host: &Arc<Host>, groups: &Arc<Runtime<GroupCoordinator>>) -> Self {
+impl TransactionService {
+    pub fn new(host: &Arc<Host>, groups: &Arc<CoordinatorRuntime<GroupCoordinator>>) -> Self {
         let completed = Arc::new(Notify::new());
         let groups = Arc::clone(groups);
         let notify = Arc::clone(&completed);
@@ -40,19 +40,19 @@ impl Transactions {
             });
         };
         let empty = TransactionCoordinator::default;
-        let runtime = Runtime::new(topic_name::TRANSACTIONS, Arc::clone(host), empty, begin);
+        let runtime = CoordinatorRuntime::new(topic_name::TRANSACTIONS, Arc::clone(host), empty, begin);
         Self { runtime, completed }
     }
 
-    pub fn runtime(&self) -> &Arc<Runtime<TransactionCoordinator>> {
+    pub fn runtime(&self) -> &Arc<CoordinatorRuntime<TransactionCoordinator>> {
         &self.runtime
     }
 
     pub async fn call(
         &self,
         transactional_id: &str,
-        request: Request,
-    ) -> Result<Response, ErrorCode> {
+        request: TxnRequest,
+    ) -> Result<TxnResponse, ErrorCode> {
         if transactional_id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -69,15 +69,15 @@ impl Transactions {
         }
     }
 
-    /// Like [`Self::call`], but waits while the markers of the producer's last transaction are being written. `before_attempt` runs before
-    /// each attempt, so the state that it reads is never newer than the response.
+    /// Works like [`Self::call`], but waits while the markers of the producer's last transaction are being written. `before_attempt` runs
+    /// before each attempt, so the state that it reads is never newer than the response.
     pub async fn call_with_retries(
         &self,
         transactional_id: &str,
-        request: Request,
+        request: TxnRequest,
         timeout: Duration,
         mut before_attempt: impl FnMut(),
-    ) -> Result<Response, ErrorCode> {
+    ) -> Result<TxnResponse, ErrorCode> {
         let deadline = Instant::now() + timeout;
         loop {
             let completed = self.completed.notified();
@@ -94,11 +94,11 @@ impl Transactions {
     }
 }
 
-/// Whether the response costs the producer its transaction, or ends the producer.
-fn is_refusal(response: &Result<Response, ErrorCode>) -> bool {
+/// Returns whether the response makes the producer lose its transaction, or is fatal to it.
+fn is_refusal(response: &Result<TxnResponse, ErrorCode>) -> bool {
     use ErrorCode::{InvalidProducerIdMapping, InvalidTxnState, ProducerFenced};
     match response {
-        Ok(Response::Missing(partitions)) => !partitions.is_empty(),
+        Ok(TxnResponse::Missing(partitions)) => !partitions.is_empty(),
         Ok(_) => false,
         Err(code) => matches!(code, InvalidTxnState | ProducerFenced | InvalidProducerIdMapping),
     }

@@ -13,28 +13,28 @@
 use std::{sync::Arc, time::Duration};
 
 use coordinator::{
-    Producer,
+    ProducerIdAndEpoch,
     transaction::{
-        request::{Request, Response},
-        state::{BUMPING, Partitions},
+        request::{TxnRequest, TxnResponse},
+        state::{BUMPING, TxnPartitions},
     },
 };
 use protocol::error::ErrorCode;
 
-use super::{remote, transactions::Transactions};
+use super::{remote, transactions::TransactionService};
 
 /// The transaction features that a client supports, by the version of its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Client {
-    /// Does not know TRANSACTION_ABORTABLE, and gets the fatal INVALID_TXN_STATE.
+pub enum TxnSupport {
+    /// The client does not know TRANSACTION_ABORTABLE, and gets the fatal INVALID_TXN_STATE.
     First,
-    /// Knows TRANSACTION_ABORTABLE.
+    /// The client knows TRANSACTION_ABORTABLE.
     Abortable,
-    /// Adds partitions implicitly, by writing to them.
+    /// The client adds partitions implicitly, by writing to them.
     Adding,
 }
 
-impl Client {
+impl TxnSupport {
     /// Classifies a client by its request `version`. `abortable` and `adding` are the first versions with each feature.
     pub fn of(version: i16, abortable: i16, adding: i16) -> Self {
         if adding <= version {
@@ -46,18 +46,18 @@ impl Client {
         }
     }
 
-    /// Does the producer's epoch change with every transaction?
+    /// Returns whether the producer's epoch changes with every transaction.
     pub fn bumps(self) -> bool {
         self == Self::Adding
     }
 }
 
 /// The partitions that the transaction coordinator must verify, or add to the transaction.
-pub struct Verification {
-    pub client: Client,
+pub struct TxnVerification {
+    pub client: TxnSupport,
     pub transactional_id: Arc<str>,
-    pub producer: Producer,
-    pub partitions: Partitions,
+    pub producer: ProducerIdAndEpoch,
+    pub partitions: TxnPartitions,
 }
 
 /// Verifies that the transaction is ongoing and has the partitions. Returns the missing partitions with their error code. `Err` applies
@@ -65,13 +65,13 @@ pub struct Verification {
 ///
 /// `renew_guards` takes a new [`storage::producers::VerificationGuard`] for each partition, and returns whether one has changed.
 pub async fn verify(
-    transactions: &Transactions,
-    verification: &Verification,
+    transactions: &TransactionService,
+    verification: &TxnVerification,
     mut renew_guards: impl FnMut() -> bool,
-) -> Result<(Partitions, ErrorCode), ErrorCode> {
+) -> Result<(TxnPartitions, ErrorCode), ErrorCode> {
     let refusal = match verification.client {
-        Client::First => ErrorCode::InvalidTxnState,
-        Client::Abortable | Client::Adding => ErrorCode::TransactionAbortable,
+        TxnSupport::First => ErrorCode::InvalidTxnState,
+        TxnSupport::Abortable | TxnSupport::Adding => ErrorCode::TransactionAbortable,
     };
     let id = &verification.transactional_id;
     let response = loop {
@@ -96,28 +96,28 @@ pub async fn verify(
         }
     };
     match response {
-        Ok(Response::Missing(missing)) => Ok((missing, refusal)),
-        Ok(_) => Ok((Partitions::new(), refusal)),
+        Ok(TxnResponse::Missing(missing)) => Ok((missing, refusal)),
+        Ok(_) => Ok((TxnPartitions::new(), refusal)),
         // For a write, the code of a fenced producer is INVALID_PRODUCER_EPOCH.
         Err(ErrorCode::ProducerFenced) => Err(ErrorCode::InvalidProducerEpoch),
         Err(code) => Err(code),
     }
 }
 
-/// The request to a coordinator on this broker, and how long it is retried.
-fn local_request(transactions: &Transactions, verification: &Verification) -> (Request, Duration) {
+/// Returns the request for a coordinator on this broker, and the time for which it is retried.
+fn local_request(transactions: &TransactionService, verification: &TxnVerification) -> (TxnRequest, Duration) {
     let transactional_id = Arc::clone(&verification.transactional_id);
     let producer = verification.producer;
     let partitions = verification.partitions.clone();
     match verification.client {
-        Client::Adding => {
+        TxnSupport::Adding => {
             let request =
-                Request::Add { transactional_id, producer, partitions, client_version: BUMPING };
+                TxnRequest::Add { transactional_id, producer, partitions, client_version: BUMPING };
             let config = transactions.runtime().host().config();
             (request, config.transactions.add_partitions_retry_max)
         }
-        Client::First | Client::Abortable => {
-            let request = Request::Verify { transactional_id, producer, partitions };
+        TxnSupport::First | TxnSupport::Abortable => {
+            let request = TxnRequest::Verify { transactional_id, producer, partitions };
             (request, Duration::ZERO)
         }
     }

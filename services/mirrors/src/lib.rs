@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use client::mirrors::PartitionProgress;
 use coordinator::group::GroupCoordinator;
-use coordinators::{runtime::Runtime, share::Shares};
+use coordinators::{runtime::CoordinatorRuntime, share::ShareService};
 use futures_util::future::BoxFuture;
 use host::Host;
 use kafka_protocol::messages::CreateTopicsResponse;
@@ -34,8 +34,8 @@ pub struct Mirrors {
 impl Mirrors {
     pub fn new(
         host: &Arc<Host>,
-        groups: &Arc<Runtime<GroupCoordinator>>,
-        shares: &Arc<Shares>,
+        groups: &Arc<CoordinatorRuntime<GroupCoordinator>>,
+        shares: &Arc<ShareService>,
     ) -> Self {
         Self {
             host: Arc::clone(host),

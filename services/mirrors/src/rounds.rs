@@ -22,18 +22,15 @@ mod settings;
 mod source_groups;
 mod topology;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use client::mirrors::RoundStatus;
 use cluster::{ClusterImage, mirrors::Mirror};
 use coordinator::group::GroupCoordinator;
-use coordinators::{runtime::Runtime, share::Shares};
+use coordinators::{runtime::CoordinatorRuntime, share::ShareService};
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use host::{Host, process::lock, request::audit};
+use host::{Host, request::audit};
+use parking_lot::Mutex;
 use protocol::topic_name::OFFSETS;
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -48,25 +45,25 @@ use super::{
 const CREATION_BACKOFF: Duration = Duration::from_secs(5);
 
 pub(super) struct Rounds {
-    groups: Arc<Runtime<GroupCoordinator>>,
-    shares: Arc<Shares>,
+    groups: Arc<CoordinatorRuntime<GroupCoordinator>>,
+    shares: Arc<ShareService>,
     /// The mirrors whose rounds run on this broker.
     statuses: Mutex<BTreeMap<String, RoundStatus>>,
 }
 
 impl Rounds {
-    pub(super) fn new(groups: &Arc<Runtime<GroupCoordinator>>, shares: &Arc<Shares>) -> Self {
+    pub(super) fn new(groups: &Arc<CoordinatorRuntime<GroupCoordinator>>, shares: &Arc<ShareService>) -> Self {
         Self { groups: Arc::clone(groups), shares: Arc::clone(shares), statuses: Mutex::default() }
     }
 
     /// The mirrors whose rounds run on this broker, each with its recovery point.
     pub(super) fn recovery_points(&self) -> Vec<(String, Option<i64>)> {
-        lock(&self.statuses).iter().map(|(name, it)| (name.clone(), it.recovery_point_ms)).collect()
+        self.statuses.lock().iter().map(|(name, it)| (name.clone(), it.recovery_point_ms)).collect()
     }
 
     /// `None` unless the mirror's rounds run on this broker.
     pub(super) fn status(&self, mirror: &str) -> Option<RoundStatus> {
-        lock(&self.statuses).get(mirror).cloned()
+        self.statuses.lock().get(mirror).cloned()
     }
 
     fn belong_here(&self, mirror: &str) -> bool {
@@ -83,7 +80,7 @@ impl Mirrors {
             loop {
                 let image = Arc::clone(&images.borrow_and_update());
                 for mirror in image.mirrors().filter(|it| self.rounds.belong_here(&it.name)) {
-                    lock(&self.rounds.statuses).entry(mirror.name.clone()).or_insert_with(|| {
+                    self.rounds.statuses.lock().entry(mirror.name.clone()).or_insert_with(|| {
                         runs.push(self.run_rounds_of(Arc::clone(mirror)));
                         let recovery_point_ms = mirror.recovery_point_ms;
                         RoundStatus {
@@ -126,7 +123,7 @@ impl Mirrors {
             () = wait_for_image(&self.host, has_ended) => (),
             () = Runner::new(self, &mirror.name).run() => (),
         }
-        lock(&self.rounds.statuses).remove(&mirror.name);
+        self.rounds.statuses.lock().remove(&mirror.name);
     }
 
     /// Queries the broker that runs a mirror's rounds. Without that broker, the status has the recovery point that was last stored.

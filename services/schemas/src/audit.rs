@@ -8,7 +8,7 @@ use hyper::http::{StatusCode, header};
 use registry::state::State;
 use serde_json::Value;
 
-use super::{Call, Response};
+use super::{RegistryCall, Response};
 
 /// The fields of a request whose values are logged. Others, such as rules and metadata, may hold secrets.
 const SHOWN: [&str; 8] = [
@@ -22,8 +22,8 @@ const SHOWN: [&str; 8] = [
     "version",
 ];
 
-/// A change that is being made. It is logged when it is dropped, so also if the client disconnects meanwhile.
-pub(super) struct Attempt<'a> {
+/// A change that is being made. It is logged when it is dropped, so the log has it even if the client disconnects meanwhile.
+pub(super) struct AuditedChange<'a> {
     log: &'a AuditLog,
     caller: Caller,
     operation: &'static str,
@@ -32,9 +32,9 @@ pub(super) struct Attempt<'a> {
     outcome: Outcome,
 }
 
-impl<'a> Attempt<'a> {
+impl<'a> AuditedChange<'a> {
     /// Returns `None` for a request that only reads.
-    pub(super) fn begin(log: &'a AuditLog, call: &Call, state: &State) -> Option<Self> {
+    pub(super) fn begin(log: &'a AuditLog, call: &RegistryCall, state: &State) -> Option<Self> {
         let (operation, subject, mut values) = call.request.change(state)?;
         let body: Value = serde_json::from_slice(call.http.body()).unwrap_or_default();
         let fields = body.as_object().into_iter().flatten();
@@ -66,7 +66,7 @@ impl<'a> Attempt<'a> {
     }
 }
 
-impl Drop for Attempt<'_> {
+impl Drop for AuditedChange<'_> {
     fn drop(&mut self) {
         let change = Change {
             operation: self.operation,

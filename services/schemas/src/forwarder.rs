@@ -5,16 +5,16 @@ use hyper::http::{self, header};
 use protocol::{between_brokers::SchemaRegistryRequest, error::ErrorCode};
 use registry::rest;
 
-use super::{Call, FORWARDING_FAILED, Response, unavailable, writer::Failure};
+use super::{RegistryCall, FORWARDING_FAILED, Response, unavailable, writer::RegistryWriteError};
 
 /// The error code of a leader without `sordini.registry.listener`.
 pub(super) const REGISTRY_IS_OFF: ErrorCode = ErrorCode::InvalidConfig;
 
-pub(super) async fn forward(leader: &Leader<'_>, call: &Call) -> Result<Response, Failure> {
+pub(super) async fn forward(leader: &Leader<'_>, call: &RegistryCall) -> Result<Response, RegistryWriteError> {
     let response = match leader.call(&request(call)).await {
         Ok(response) => response,
         Err(err) if err.was_sent => return Err(uncertain(leader, &err)),
-        Err(err) => return Err(Failure::NotAppended(err.into())),
+        Err(err) => return Err(RegistryWriteError::NotAppended(err.into())),
     };
     check(response.error_code)?;
     http::Response::builder()
@@ -24,7 +24,7 @@ pub(super) async fn forward(leader: &Leader<'_>, call: &Call) -> Result<Response
         .map_err(|err| uncertain(leader, &err))
 }
 
-/// The error for a leader's refusal that another attempt would not change.
+/// Returns the error for a leader's refusal that another attempt would not change.
 pub(super) fn refused(host: &Host, code: ErrorCode) -> rest::Error {
     if code != REGISTRY_IS_OFF {
         return unavailable(host, code);
@@ -36,7 +36,7 @@ pub(super) fn refused(host: &Host, code: ErrorCode) -> rest::Error {
     rest::Error::new(FORWARDING_FAILED, why)
 }
 
-fn request(call: &Call) -> SchemaRegistryRequest {
+fn request(call: &RegistryCall) -> SchemaRegistryRequest {
     let accept = call.http.headers().get(header::ACCEPT);
     let accept = accept.and_then(|value| value.to_str().ok());
     SchemaRegistryRequest {
@@ -49,7 +49,7 @@ fn request(call: &Call) -> SchemaRegistryRequest {
     }
 }
 
-fn uncertain(leader: &Leader<'_>, why: &dyn std::fmt::Display) -> Failure {
+fn uncertain(leader: &Leader<'_>, why: &dyn std::fmt::Display) -> RegistryWriteError {
     let why = format!("Broker {} has not responded to the forwarded request: {why}", leader.id);
-    Failure::Uncertain(rest::Error::new(FORWARDING_FAILED, why))
+    RegistryWriteError::Uncertain(rest::Error::new(FORWARDING_FAILED, why))
 }

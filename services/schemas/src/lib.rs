@@ -48,61 +48,61 @@ use registry::{
     validation::subjects,
 };
 use security::{
-    acl::{self, access::Access},
+    acl::{self, access::RequestAccess},
     principal::Principal,
 };
 use tokio::sync::{Notify, Semaphore};
 use uuid::Uuid;
 
-pub use self::readable::{Readable, Unreadable};
-use self::{audit::Attempt, turns::Turns};
+pub use self::readable::{ReadableSchemas, UnreadableSchema};
+use self::{audit::AuditedChange, turns::ValidationThreads};
 
-/// Confluent's codes.
+/// The error codes of Confluent's registry.
 const NOT_PERMITTED: u32 = 42205;
 const STORE_FAILED: u32 = 50001;
 const TIMED_OUT: u32 = 50002;
 const FORWARDING_FAILED: u32 = 50003;
 const NO_LEADER: u32 = 50004;
 
-/// How long a request waits for a blocking thread.
+/// The longest wait of a request for a blocking thread.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Room in a batch for its header and those of its records, in bytes.
+/// The room in a batch for its header and those of its records, in bytes.
 const BATCH_OVERHEAD: usize = 1024;
 
 type Response = http::Response<Bytes>;
 
 /// A broker's copy of the registry. Without a listener it stays empty until a topic's validation needs it.
-pub struct Registry {
+pub struct SchemaRegistry {
     host: Arc<Host>,
-    snapshot: ArcSwap<Snapshot>,
+    snapshot: ArcSwap<RegistrySnapshot>,
     reader: Reader,
     /// Starts the task that follows the topic.
     needed: Notify,
     writing: Semaphore,
-    /// One blocking thread each: for GET requests, for other requests, which may compare schemas for seconds, and for the leader's
-    /// decisions. None of the three waits for another, and the other CPUs are for producers and consumers.
+    /// Each of these permits one blocking thread: for GET requests, for other requests, and for the leader's decisions. The last two may
+    /// compare schemas for seconds. None of the three waits for another, and the other CPUs are for producers and consumers.
     getting: Arc<Semaphore>,
     proposing: Arc<Semaphore>,
     leading: Arc<Semaphore>,
-    /// The turns for the checks of records that need a blocking thread.
-    pub validating: Turns,
+    /// The blocking threads that check records against schemas.
+    pub validating: ValidationThreads,
     skipped_count: AtomicU64,
-    /// By the first digit of the HTTP status.
+    /// The number of responses, by the first digit of the HTTP status.
     response_counts: [AtomicU64; 6],
 }
 
 /// The state after a part of the committed log.
 #[derive(Clone, Default)]
-pub struct Snapshot {
+pub struct RegistrySnapshot {
     state: State,
-    /// Nil while there is no topic.
+    /// The id of the registry's topic, or nil while it does not exist.
     topic_id: Uuid,
     next_offset: i64,
 }
 
 /// A request with its authenticated client.
-pub struct Call {
+pub struct RegistryCall {
     /// The original request, for forwarding to the leader.
     http: http::Request<Bytes>,
     request: Request,
@@ -110,7 +110,7 @@ pub struct Call {
     host: IpAddr,
 }
 
-impl Registry {
+impl SchemaRegistry {
     pub fn new(host: &Arc<Host>) -> Self {
         Self {
             host: Arc::clone(host),
@@ -121,19 +121,19 @@ impl Registry {
             getting: Arc::new(Semaphore::new(1)),
             proposing: Arc::new(Semaphore::new(1)),
             leading: Arc::new(Semaphore::new(1)),
-            validating: Turns::default(),
+            validating: ValidationThreads::default(),
             skipped_count: AtomicU64::default(),
             response_counts: Default::default(),
         }
     }
 
-    /// The state as far as this broker has read it. [`Self::catch_up`] returns a current one.
-    pub fn state(&self) -> Guard<Arc<Snapshot>> {
+    /// Returns the state as far as this broker has read it. [`Self::catch_up`] returns a current one.
+    pub fn state(&self) -> Guard<Arc<RegistrySnapshot>> {
         self.snapshot.load()
     }
 
     /// Serves a request to the REST API.
-    pub async fn serve(&self, call: Call) -> Result<Response, rest::Error> {
+    pub async fn serve(&self, call: RegistryCall) -> Result<Response, rest::Error> {
         let host = &*self.host;
         let server = server(host);
         let permissions = call.permissions(host);
@@ -156,7 +156,7 @@ impl Registry {
         if decision.records.is_empty() && decision.response.status().is_success() {
             return Ok(decision.response);
         }
-        let attempt = Attempt::begin(host.audit_log(), &call, &snapshot);
+        let attempt = AuditedChange::begin(host.audit_log(), &call, &snapshot);
         let served = if decision.records.is_empty() {
             Ok(decision.response)
         } else {
@@ -170,8 +170,8 @@ impl Registry {
         served
     }
 
-    /// Those of the topics whose checks would meet a schema that can check no payload, each with the reason. A registry that cannot be
-    /// read does not keep a topic from being created: the last known state decides then, and a busy registry finds nothing.
+    /// Returns the topics whose validation would use a schema that cannot check any payload, each with the reason. The registry never
+    /// blocks a topic's creation: if it cannot be read the last known state decides, and if it is busy the result is empty.
     pub async fn uncheckable(&self, topics: Vec<(String, Validation)>) -> Vec<(String, Invalid)> {
         let snapshot = self.catch_up().await;
         let snapshot = snapshot.unwrap_or_else(|_| self.snapshot.load_full());
@@ -185,23 +185,23 @@ impl Registry {
         }
     }
 
-    /// The number of responses whose status begins with `digit`, which is at most 5.
+    /// Returns the number of responses whose status begins with `digit`, which is at most 5.
     pub fn response_count(&self, digit: usize) -> u64 {
         self.response_counts[digit].load(Relaxed)
     }
 
-    /// The number of unreadable records that replay has met.
+    /// Returns the number of unreadable records that the replay has skipped.
     pub fn skipped_count(&self) -> u64 {
         self.skipped_count.load(Relaxed)
     }
 
-    /// The time since this broker last had all committed records. `None` before the first complete read.
+    /// Returns the time since this broker last had all committed records, or `None` before the first complete read.
     pub fn age(&self) -> Option<Duration> {
         self.reader.current_at().map(|at| at.elapsed())
     }
 }
 
-impl Deref for Snapshot {
+impl Deref for RegistrySnapshot {
     type Target = State;
 
     fn deref(&self) -> &State {
@@ -209,7 +209,7 @@ impl Deref for Snapshot {
     }
 }
 
-impl Call {
+impl RegistryCall {
     /// Fails if the request has no route, or a malformed parameter or body.
     pub fn new(
         http: http::Request<Bytes>,
@@ -223,25 +223,25 @@ impl Call {
         self.request.subject(state).map(str::to_owned)
     }
 
-    fn permissions(&self, host: &Host) -> Permissions {
-        Permissions::new(host, host.access(&self.principal, self.host, ApiKey::SchemaRegistry))
+    fn permissions(&self, host: &Host) -> RegistryPermissions {
+        RegistryPermissions::new(host, host.access(&self.principal, self.host, ApiKey::SchemaRegistry))
     }
 }
 
 /// Kafka's ACLs and the settings of topics, as the registry consults them.
-struct Permissions {
-    access: Access,
+struct RegistryPermissions {
+    access: RequestAccess,
     image: Arc<ClusterImage>,
     config: Arc<Config>,
 }
 
-impl Permissions {
-    fn new(host: &Host, access: Access) -> Self {
+impl RegistryPermissions {
+    fn new(host: &Host, access: RequestAccess) -> Self {
         Self { access, image: host.image(), config: Arc::clone(&host.config()) }
     }
 }
 
-impl rest::Authorizer for Permissions {
+impl rest::Authorizer for RegistryPermissions {
     fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
         let operation = match operation {
             Operation::Describe => acl::Operation::DESCRIBE,
@@ -269,7 +269,7 @@ impl rest::Authorizer for Permissions {
     }
 }
 
-/// Whether the schemas of the topic's keys or values are a contract.
+/// Returns whether the schemas of the topic's keys or values are a contract.
 pub fn is_contract(config: &Config, image: &ClusterImage, topic: &str, part: Part) -> bool {
     image.config(ResourceKind::Topic, topic).is_some_and(|overrides| {
         let [key, value] = config.schema_contracts(overrides);
@@ -282,8 +282,8 @@ pub fn is_contract(config: &Config, image: &ClusterImage, topic: &str, part: Par
 
 async fn decide(
     host: &Host,
-    call: &Arc<Call>,
-    snapshot: &Arc<Snapshot>,
+    call: &Arc<RegistryCall>,
+    snapshot: &Arc<RegistrySnapshot>,
     thread: &Arc<Semaphore>,
 ) -> Result<Decision, rest::Error> {
     let server = server(host);
@@ -323,7 +323,7 @@ fn server(host: &Host) -> Server {
     }
 }
 
-/// The error for a topic that cannot be read or written. Clients retry it.
+/// Returns the error for a topic that cannot be read or written. Clients retry it.
 fn unavailable(host: &Host, code: ErrorCode) -> rest::Error {
     let number = match code {
         ErrorCode::LeaderNotAvailable | ErrorCode::NotLeaderOrFollower => NO_LEADER,

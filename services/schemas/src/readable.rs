@@ -13,45 +13,46 @@ use registry::{
     schema::Schema,
     source::Invalid,
 };
-use security::acl::access::Access;
+use security::acl::access::RequestAccess;
 
-use super::{Permissions, Registry, Snapshot, server};
+use super::{RegistryPermissions, SchemaRegistry, RegistrySnapshot, server};
 
-/// The registry as far as this broker has read it.
-pub struct Readable {
-    snapshot: Arc<Snapshot>,
+/// One user's view of the registry, as far as this broker has read it.
+pub struct ReadableSchemas {
+    snapshot: Arc<RegistrySnapshot>,
     server: Server,
-    permissions: Permissions,
+    permissions: RegistryPermissions,
 }
 
-pub enum Unreadable {
+pub enum UnreadableSchema {
     Unknown,
     Forbidden,
     Invalid(Invalid),
 }
 
-impl Readable {
-    pub fn new(registry: &Registry, access: &Access) -> Self {
+impl ReadableSchemas {
+    pub fn new(registry: &SchemaRegistry, access: &RequestAccess) -> Self {
         Self {
             snapshot: registry.snapshot.load_full(),
             server: server(&registry.host),
-            permissions: Permissions::new(&registry.host, access.clone()),
+            permissions: RegistryPermissions::new(&registry.host, access.clone()),
         }
     }
 
-    /// `subject` is that of the key or value, in a topic that the user may read. It may parse the schema, so it blocks.
-    pub fn schema(&self, subject: &str, id: SchemaId) -> Result<Arc<Schema>, Unreadable> {
+    /// Returns the schema of a key or value whose `subject` belongs to a topic that the user may read. It blocks, because it may parse the
+    /// schema.
+    pub fn schema(&self, subject: &str, id: SchemaId) -> Result<Arc<Schema>, UnreadableSchema> {
         let (stored, route) = match id {
             SchemaId::Id(id) => (self.snapshot.by_id(id, subject), "ids"),
             SchemaId::Guid(guid) => (self.snapshot.by_guid(guid, subject), "guids"),
         };
-        let stored = stored.ok_or(Unreadable::Unknown)?;
+        let stored = stored.ok_or(UnreadableSchema::Unknown)?;
         if !self.snapshot.is_registered(stored, subject)
             && !self.is_served(&format!("/schemas/{route}/{id}?subject={subject}"))
         {
-            return Err(Unreadable::Forbidden);
+            return Err(UnreadableSchema::Forbidden);
         }
-        self.snapshot.parsed(stored).map_err(Unreadable::Invalid)
+        self.snapshot.parsed(stored).map_err(UnreadableSchema::Invalid)
     }
 
     fn is_served(&self, target: &str) -> bool {

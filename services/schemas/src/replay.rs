@@ -15,9 +15,9 @@ use tokio::time::{sleep, timeout_at};
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use super::{Registry, Snapshot, reason};
+use super::{SchemaRegistry, RegistrySnapshot, reason};
 
-/// How long a request waits for a leader and for its records.
+/// The longest wait of a request for a leader and for its records.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The interval between background reads. They let the broker serve recent ids while the partition has no leader.
@@ -32,13 +32,13 @@ const ABSENCE_MAX: Duration = Duration::from_secs(3600);
 /// Skipped records beyond this many are only counted.
 const SKIPPED_LOGGED_MAX: u64 = 100;
 
-impl Registry {
+impl SchemaRegistry {
     /// Returns a state with all records that were committed before the call. Concurrent callers share one read.
     ///
     /// # Errors
     ///
-    /// The error of the last attempt, after [`CATCH_UP_TIMEOUT`].
-    pub async fn catch_up(&self) -> Result<Arc<Snapshot>, ErrorCode> {
+    /// Fails with the error of the last attempt, after [`CATCH_UP_TIMEOUT`].
+    pub async fn catch_up(&self) -> Result<Arc<RegistrySnapshot>, ErrorCode> {
         self.needed.notify_one();
         let since = Instant::now();
         let attempt = || async {
@@ -73,14 +73,14 @@ impl Registry {
         }
     }
 
-    /// The state with all that `leader` has committed by now.
-    pub(super) async fn read_from(&self, leader: &Leader<'_>) -> Result<Arc<Snapshot>, ErrorCode> {
+    /// Returns a state with all records that `leader` has committed by now.
+    pub(super) async fn read_from(&self, leader: &Leader<'_>) -> Result<Arc<RegistrySnapshot>, ErrorCode> {
         let turn = self.reader.turn().await;
         turn.read_to_end(leader, self).await?;
         Ok(self.snapshot.load_full())
     }
 
-    async fn read_since(&self, since: Instant) -> Result<Arc<Snapshot>, ErrorCode> {
+    async fn read_since(&self, since: Instant) -> Result<Arc<RegistrySnapshot>, ErrorCode> {
         let config = &self.host.fixed_config().registry;
         let topic = &*config.topic;
         if let Err(refusal) = self.host.create_internal_topic(topic).await
@@ -92,7 +92,7 @@ impl Registry {
         }
         let turn = self.reader.turn().await;
         if !config.is_on && self.host.image().topic(topic).is_none() {
-            return Ok(self.publish(Snapshot::default()));
+            return Ok(self.publish(RegistrySnapshot::default()));
         }
         let is_first = self.age().is_none();
         turn.catch_up(&self.host.leader(topic, 0)?, self, since).await?;
@@ -116,10 +116,10 @@ impl Registry {
         let _turn = self.reader.turn().await;
         let topic_id = replica.name().topic_id;
         if self.state().topic_id.is_nil() {
-            self.publish(Snapshot {
+            self.publish(RegistrySnapshot {
                 topic_id,
                 next_offset: replica.log().start_offset(),
-                ..Snapshot::default()
+                ..RegistrySnapshot::default()
             });
         }
         let mut next = Some(self.state()).filter(|it| it.topic_id == topic_id)?.next_offset;
@@ -131,11 +131,11 @@ impl Registry {
         Some(())
     }
 
-    /// Returns the next offset.
+    /// Replays the batches into a new snapshot, and returns the next offset.
     async fn replay(&self, batches: Vec<Batch>) -> Result<i64, ErrorCode> {
         let snapshot = self.snapshot.load_full();
         let replayed = task::spawn_blocking(move || {
-            let mut snapshot = Snapshot::clone(&snapshot);
+            let mut snapshot = RegistrySnapshot::clone(&snapshot);
             let mut skipped = Vec::new();
             for batch in &batches {
                 snapshot.replay(batch, &mut skipped);
@@ -153,17 +153,17 @@ impl Registry {
 
     fn start_over(&self, topic_id: Uuid) {
         self.reader.forget();
-        self.publish(Snapshot { topic_id, ..Snapshot::default() });
+        self.publish(RegistrySnapshot { topic_id, ..RegistrySnapshot::default() });
     }
 
-    fn publish(&self, snapshot: Snapshot) -> Arc<Snapshot> {
+    fn publish(&self, snapshot: RegistrySnapshot) -> Arc<RegistrySnapshot> {
         let snapshot = Arc::new(snapshot);
         self.snapshot.store(Arc::clone(&snapshot));
         snapshot
     }
 }
 
-impl Replica for Registry {
+impl Replica for SchemaRegistry {
     type Error = ErrorCode;
 
     /// Each read makes a new snapshot, which copies the parts of the state that it changes. Large reads share those copies.
@@ -185,7 +185,7 @@ impl Replica for Registry {
     }
 
     fn skip_to(&self, _: &Leader<'_>, next_offset: i64) {
-        self.publish(Snapshot { next_offset, ..Snapshot::clone(&self.state()) });
+        self.publish(RegistrySnapshot { next_offset, ..RegistrySnapshot::clone(&self.state()) });
     }
 
     async fn reset(&self, leader: &Leader<'_>, read: i64, end: i64) {
@@ -199,7 +199,7 @@ impl Replica for Registry {
     }
 }
 
-impl Snapshot {
+impl RegistrySnapshot {
     /// Adds the offset and the fault of each record that has no effect to `skipped`.
     fn replay(&mut self, batch: &Batch, skipped: &mut Vec<(i64, String)>) {
         let header = batch.header();
@@ -211,7 +211,7 @@ impl Snapshot {
             }
             return;
         }
-        // Clients can write to this topic, so a batch may decompress to more than this process has.
+        // Clients can write to this topic, so a batch may decompress to more than this process has memory for.
         let read = batch.for_each_record(DECOMPRESSED_MAX, |it| {
             if next <= it.offset
                 && let ReplayOutcome::Skipped(why) =

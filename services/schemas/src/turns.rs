@@ -3,29 +3,29 @@
 use std::{
     collections::HashMap,
     num::NonZero,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
     thread,
 };
 
-use network::mutex::lock;
+use parking_lot::Mutex;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 
 /// This many topics can each have all of their threads. The limit bounds memory, and the scheduler shares the CPUs.
 const BUSY_TOPICS_MAX: usize = 4;
 
-pub struct Turns {
+pub struct ValidationThreads {
     all: Arc<Semaphore>,
     /// An entry lives while a request has or awaits one of its permits.
     topics: Mutex<HashMap<String, Weak<Semaphore>>>,
     per_topic: usize,
 }
 
-/// The right to one thread, until it is dropped.
-pub struct Turn {
+/// The permission to use one thread, until it is dropped.
+pub struct ValidationPermit {
     _permits: [Result<OwnedSemaphorePermit, AcquireError>; 2],
 }
 
-impl Turns {
+impl ValidationThreads {
     fn new(per_topic: usize) -> Self {
         Self {
             all: Arc::new(Semaphore::new(BUSY_TOPICS_MAX * per_topic)),
@@ -34,15 +34,15 @@ impl Turns {
         }
     }
 
-    pub async fn take(&self, topic: &str) -> Turn {
+    pub async fn take(&self, topic: &str) -> ValidationPermit {
         // Only a closed semaphore fails, and these are never closed.
         let own = self.of(topic).acquire_owned().await;
         let shared = Arc::clone(&self.all).acquire_owned().await;
-        Turn { _permits: [own, shared] }
+        ValidationPermit { _permits: [own, shared] }
     }
 
     fn of(&self, topic: &str) -> Arc<Semaphore> {
-        let mut topics = lock(&self.topics);
+        let mut topics = self.topics.lock();
         topics.get(topic).and_then(Weak::upgrade).unwrap_or_else(|| {
             let permits = Arc::new(Semaphore::new(self.per_topic));
             topics.retain(|_, permits| 0 < permits.strong_count());
@@ -52,7 +52,7 @@ impl Turns {
     }
 }
 
-impl Default for Turns {
+impl Default for ValidationThreads {
     /// One topic gets half of the CPUs.
     fn default() -> Self {
         let cpus = thread::available_parallelism().map_or(1, NonZero::get);
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn a_topic_waits_for_its_own_checks_and_for_those_of_many_others() {
-        let turns = Turns::new(1);
+        let turns = ValidationThreads::new(1);
         let take = |topic: &str| turns.take(topic).now_or_never();
         let mut taken = vec![take("a").expect("a turn")];
         assert!(take("a").is_none());
@@ -76,6 +76,6 @@ mod tests {
         assert!(take("e").is_none());
         taken.clear();
         assert!(take("f").is_some());
-        assert_eq!(turns.topics.lock().expect("a lock").len(), 1);
+        assert_eq!(turns.topics.lock().len(), 1);
     }
 }

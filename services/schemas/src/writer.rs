@@ -18,33 +18,33 @@ use storage::producers::AppendOrigin;
 use tokio::time::{timeout, timeout_at};
 use tracing::warn;
 
-use super::{Call, NOT_PERMITTED, Registry, Response, Snapshot, decide, forwarder, unavailable};
+use super::{RegistryCall, NOT_PERMITTED, SchemaRegistry, Response, RegistrySnapshot, decide, forwarder, unavailable};
 
-/// One timeout for finding the leader and for the commit.
+/// The timeout for finding the leader and for the commit together.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A decision, and the state that it rests on.
-type SnapshotDecision = (Arc<Snapshot>, Decision);
+type SnapshotDecision = (Arc<RegistrySnapshot>, Decision);
 
-/// Why an attempt to write has no result.
-pub(super) enum Failure {
+/// The reason why an attempt to write has no response.
+pub(super) enum RegistryWriteError {
     /// Nothing was appended.
     NotAppended(ErrorCode),
     /// The records may be committed, now or later.
     Uncertain(rest::Error),
 }
 
-impl From<ErrorCode> for Failure {
+impl From<ErrorCode> for RegistryWriteError {
     fn from(code: ErrorCode) -> Self {
         Self::NotAppended(code)
     }
 }
 
-impl Registry {
+impl SchemaRegistry {
     /// Runs a request on the leader, and retries after a change of leader.
     pub(super) async fn write(
         &self,
-        call: &Arc<Call>,
+        call: &Arc<RegistryCall>,
         decided: SnapshotDecision,
     ) -> Result<Response, rest::Error> {
         if !self.host.fixed_config().registry.is_on {
@@ -52,10 +52,10 @@ impl Registry {
             return Err(rest::Error::new(NOT_PERMITTED, why));
         }
         let deadline = (Instant::now() + WRITE_TIMEOUT).into();
-        let is_retriable = |failure: &Failure| match failure {
-            Failure::NotAppended(code) => code.is_retriable(),
-            // A second deletion would be refused, and would hide the first one's success. Other requests find their change made.
-            Failure::Uncertain(_) => call.http.method() != Method::DELETE,
+        let is_retriable = |failure: &RegistryWriteError| match failure {
+            RegistryWriteError::NotAppended(code) => code.is_retriable(),
+            // A second deletion would be refused, and would hide the first one's success. Other requests find their change already made.
+            RegistryWriteError::Uncertain(_) => call.http.method() != Method::DELETE,
         };
         let mut decided = Some(decided);
         let attempt = || {
@@ -64,13 +64,13 @@ impl Registry {
         };
         let written = self.host.router().retry(WRITE_TIMEOUT, is_retriable, attempt);
         written.await.map_err(|failure| match failure {
-            Failure::NotAppended(code) => forwarder::refused(&self.host, code),
-            Failure::Uncertain(err) => err,
+            RegistryWriteError::NotAppended(code) => forwarder::refused(&self.host, code),
+            RegistryWriteError::Uncertain(err) => err,
         })
     }
 
     /// Carries out a request that another broker has forwarded. After an error nothing was appended.
-    pub async fn write_forwarded(&self, call: Call) -> Result<Response, ErrorCode> {
+    pub async fn write_forwarded(&self, call: RegistryCall) -> Result<Response, ErrorCode> {
         let config = &self.host.fixed_config().registry;
         if !config.is_on {
             // This broker lets clients produce to the topic, and one of them may be another registry.
@@ -81,20 +81,20 @@ impl Registry {
         let led = timeout(WRITE_TIMEOUT, self.lead(&leader, &call, None));
         match led.await.unwrap_or_else(|_| Err(self.timed_out())) {
             Ok(response) => Ok(response),
-            Err(Failure::NotAppended(code)) => Err(code),
-            Err(Failure::Uncertain(err)) => Ok(err.response()),
+            Err(RegistryWriteError::NotAppended(code)) => Err(code),
+            Err(RegistryWriteError::Uncertain(err)) => Ok(err.response()),
         }
     }
 
-    fn timed_out(&self) -> Failure {
-        Failure::Uncertain(unavailable(&self.host, ErrorCode::RequestTimedOut))
+    fn timed_out(&self) -> RegistryWriteError {
+        RegistryWriteError::Uncertain(unavailable(&self.host, ErrorCode::RequestTimedOut))
     }
 
     async fn attempt(
         &self,
-        call: &Arc<Call>,
+        call: &Arc<RegistryCall>,
         decided: Option<SnapshotDecision>,
-    ) -> Result<Response, Failure> {
+    ) -> Result<Response, RegistryWriteError> {
         let leader = self.host.leader(&self.host.fixed_config().registry.topic, 0)?;
         if leader.is_local() {
             return self.lead(&leader, call, decided).await;
@@ -108,9 +108,9 @@ impl Registry {
     async fn lead(
         &self,
         leader: &Leader<'_>,
-        call: &Arc<Call>,
+        call: &Arc<RegistryCall>,
         decided: Option<SnapshotDecision>,
-    ) -> Result<Response, Failure> {
+    ) -> Result<Response, RegistryWriteError> {
         let partition = leader.local()?;
         let partition = partition.ok_or(ErrorCode::NotLeaderOrFollower)?;
         let _turn = self.writing.acquire().await;
@@ -158,7 +158,7 @@ impl Registry {
         let appended = appended.map_err(code_of)?;
         let committed = partition.wait_for_commit(&appended, true, Instant::now() + WRITE_TIMEOUT);
         let on_disk = partition.flush(appended.end_offset);
-        let uncertain = |err| Failure::Uncertain(unavailable(&self.host, code_of(err)));
+        let uncertain = |err| RegistryWriteError::Uncertain(unavailable(&self.host, code_of(err)));
         committed.await.and(on_disk.await).map_err(uncertain)?;
         // The records are committed. If this read fails, a later one makes up for it.
         let _ = self.read_from(leader).await;
@@ -166,8 +166,8 @@ impl Registry {
     }
 }
 
-/// Why the topic's configuration could let an id be reused, if it could. The topic may have been created unchecked, while the registry was
-/// off.
+/// Returns the reason why the topic's configuration could let an id be reused, if there is one. The topic may have been created unchecked,
+/// while the registry was off.
 fn unsafe_topic(host: &Host, partition: &Partition) -> Option<String> {
     let topic = &partition.name().topic;
     if 1 < host.image().topic(topic)?.partitions.len() {

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use client::{Refusal, undelete::Decisions};
 use controller::decisions::undelete::plan::{Choice, Deletion, OpenTransaction, TransactionEnding};
 use coordinator::{
-    Producer,
-    transaction::outcomes::{Outcome, Search},
+    ProducerIdAndEpoch,
+    transaction::outcomes::{TxnOutcome, TxnOutcomeSearch},
 };
 use coordinators::outcomes;
 use host::Host;
@@ -33,8 +33,8 @@ pub(super) async fn endings(
     // A copy that lacks records may lack some of the transaction, and the markers of later ones.
     let whole = open.iter().filter(|(choice, _)| choice.loss.is_none());
     let wanted =
-        whole.map(|(choice, it)| (choice.index, Producer::new(it.producer_id, it.producer_epoch)));
-    let mut search = Search::new(&deletion.topic, deletion.timestamp, wanted);
+        whole.map(|(choice, it)| (choice.index, ProducerIdAndEpoch::new(it.producer_id, it.producer_epoch)));
+    let mut search = TxnOutcomeSearch::new(&deletion.topic, deletion.timestamp, wanted);
     let unreadable = outcomes::read(host, &mut search).await.err();
 
     let mut endings = Vec::new();
@@ -42,12 +42,12 @@ pub(super) async fn endings(
     for (Choice { index, .. }, transaction) in open {
         let id = transaction.producer_id;
         let is_committed = match search.outcome(*index, id).filter(|_| unreadable.is_none()) {
-            Some(Outcome::Ongoing(name)) => {
+            Some(TxnOutcome::Ongoing(name)) => {
                 return Err(invalid(format!(
                     "The transaction of {name:?} in partition {index} is still ongoing. Repeat the command when it has ended or timed out."
                 )));
             }
-            Some(outcome) => outcome == Outcome::Committed,
+            Some(outcome) => outcome == TxnOutcome::Committed,
             None if decisions.commit.contains(&id) != decisions.abort.contains(&id) => {
                 decisions.commit.contains(&id)
             }

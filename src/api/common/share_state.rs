@@ -5,12 +5,12 @@
 use std::sync::Arc;
 
 use coordinator::share::{
-    Key,
-    request::{Request, Response},
+    SharePartitionKey,
+    request::{ShareRequest, ShareResponse},
 };
 use host::request::Context;
 use protocol::error::ErrorCode;
-use security::acl::{Operation, access::Forbidden};
+use security::acl::{Operation, access::NotAuthorized};
 use uuid::Uuid;
 
 use crate::broker::Broker;
@@ -18,7 +18,7 @@ use crate::broker::Broker;
 /// The states of one group, if the sender is authorized for them.
 pub(crate) struct ShareStates<'a> {
     broker: &'a Broker,
-    allowed: Result<(), Forbidden>,
+    allowed: Result<(), NotAuthorized>,
     group_id: Arc<str>,
 }
 
@@ -31,12 +31,12 @@ impl<'a> ShareStates<'a> {
         }
     }
 
-    pub(crate) fn key(&self, topic_id: Uuid, partition: i32) -> Key {
-        Key::new(&self.group_id, topic_id, partition)
+    pub(crate) fn key(&self, topic_id: Uuid, partition: i32) -> SharePartitionKey {
+        SharePartitionKey::new(&self.group_id, topic_id, partition)
     }
 
     /// Calls the coordinator about the state of one partition.
-    pub(crate) async fn call(&self, request: Request) -> Result<Response, ErrorCode> {
+    pub(crate) async fn call(&self, request: ShareRequest) -> Result<ShareResponse, ErrorCode> {
         self.allowed?;
         let text = request.key().text();
         let coordinator = self.broker.shares().coordinator();
@@ -44,7 +44,7 @@ impl<'a> ShareStates<'a> {
     }
 
     /// Calls the coordinator for a change, and returns only the error code, which is 0 for a success.
-    pub(crate) async fn change(&self, request: Request) -> i16 {
+    pub(crate) async fn change(&self, request: ShareRequest) -> i16 {
         self.call(request).await.err().map_or(0, |code| code.code())
     }
 }

@@ -11,7 +11,7 @@ use registry::{
     framing::{SchemaId, prefix},
     schema::{Format, Schema},
 };
-use schemas::{Readable, Unreadable};
+use schemas::{ReadableSchemas, UnreadableSchema};
 use security::acl::Operation;
 use tokio::time::timeout;
 
@@ -47,27 +47,27 @@ async fn with_registry<R: Send + 'static>(
     broker: &Arc<Broker>,
     ctx: &Context,
     topic: &str,
-    work: impl FnOnce(&Readable) -> R + Send + 'static,
+    work: impl FnOnce(&ReadableSchemas) -> R + Send + 'static,
 ) -> Result<R, Refusal> {
     let allowed = ctx.access.topic(Operation::WRITE, topic);
     allowed.map_err(|_| Refusal::Forbidden(format!("WRITE on the topic {topic}")))?;
     // If the registry is not available, the schemas that this broker knows are still right.
     let _ = timeout(WAIT_MAX, broker.services.registry.catch_up()).await;
     blocking(broker, ctx, move |broker, access| {
-        work(&Readable::new(&broker.services.registry, access))
+        work(&ReadableSchemas::new(&broker.services.registry, access))
     })
     .await
 }
 
-fn encode(registry: &Readable, query: &Encode) -> Result<EncodedPayload, String> {
+fn encode(registry: &ReadableSchemas, query: &Encode) -> Result<EncodedPayload, String> {
     let Encode { topic, part, schema: name, message, json } = query;
     let id = name.parse().map(SchemaId::Id).or_else(|_| name.parse().map(SchemaId::Guid));
     let id = id.map_err(|_| format!("\"{name}\" is neither the id nor the GUID of a schema."))?;
     let schema = registry.schema(&format!("{topic}-{part}"), id).map_err(|err| match err {
-        Unreadable::Unknown | Unreadable::Forbidden => {
+        UnreadableSchema::Unknown | UnreadableSchema::Forbidden => {
             format!("There is no schema {id} that you may read.")
         }
-        Unreadable::Invalid(why) => format!("The schema {id} cannot be used: {why}."),
+        UnreadableSchema::Invalid(why) => format!("The schema {id} cannot be used: {why}."),
     })?;
     let indexes = indexes(&schema, message)
         .ok_or_else(|| format!("The schema {id} has no message {message}."))?;

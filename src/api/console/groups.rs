@@ -11,7 +11,7 @@ use std::{
 
 use activity::{
     lag,
-    lag::{Ends, Remote},
+    lag::{LogExtents, ExtentFetcher},
 };
 use console::reports::{
     Refusal,
@@ -23,11 +23,11 @@ use console::reports::{
     },
 };
 use coordinator::group::{
-    rebalance::Cause,
-    stats::{self, GroupView, MemberView, View},
+    rebalance::RebalanceCause,
+    stats::{self, GroupView, MemberView, CoordinatorView},
 };
-use host::{process::lock, request::Context};
-use security::acl::{Operation, access::Access};
+use host::request::Context;
+use security::acl::{Operation, access::RequestAccess};
 
 use super::blocking;
 use crate::broker::Broker;
@@ -55,8 +55,8 @@ pub(super) async fn list(
 /// Blocks until the leaders have told their offsets.
 pub(super) fn list_of(
     broker: &Arc<Broker>,
-    access: &Access,
-    mut view: View,
+    access: &RequestAccess,
+    mut view: CoordinatorView,
     query: &Groups,
 ) -> List {
     let image = broker.image();
@@ -74,12 +74,12 @@ pub(super) fn list_of(
         });
         is_queue || query.topic.is_none() || !group.topics.is_empty()
     });
-    let ends = Ends::of(&view, &broker.host, &Remote::for_console());
+    let ends = LogExtents::of(&view, &broker.host, &ExtentFetcher::for_console());
     let mut groups: Vec<_> = view.groups.iter().map(|it| (summary(it, &ends), it)).collect();
     let total = |it: &Summary| it.topics.iter().map(|it| i128::from(it.1)).sum::<i128>();
     groups.sort_by_cached_key(|(summary, _)| Reverse(total(summary)));
 
-    let (progress, mut room) = (lock(&broker.services.history.progress), LAGGING_MAX);
+    let (progress, mut room) = (broker.services.history.progress.lock(), LAGGING_MAX);
     let groups = groups.into_iter().map(|(mut summary, group)| {
         if 0 < summary.lagging_count && 0 < room {
             summary.lagging = lagging(group, &ends, room.min(LAGGING_OF_GROUP_MAX));
@@ -119,9 +119,9 @@ pub(super) async fn detail(
 /// Leaves out what the user may not see.
 pub(super) fn detail_of(
     broker: &Broker,
-    access: &Access,
+    access: &RequestAccess,
     id: &str,
-    group: stats::Detail,
+    group: stats::DetailedGroupView,
 ) -> Detail {
     let image = broker.image();
     let commits = group.commits.iter().filter(|it| 0 <= it.offset);
@@ -140,7 +140,7 @@ pub(super) fn detail_of(
         members: group.members.into_iter().map(|it| member(it, access)).collect(),
         ..Detail::default()
     };
-    if let Some(progress) = lock(&broker.services.history.progress).get(id) {
+    if let Some(progress) = broker.services.history.progress.lock().get(id) {
         progress.complete(&mut detail);
     }
     // Rates and lines are sums over all of the group's topics.
@@ -179,7 +179,7 @@ pub(super) async fn examine(
             let mut detail = detail_of(broker, access, &id, group);
             detail.lines.clear();
             subscribed.retain(|topic| access.sees_topic(topic));
-            let skips = lock(&broker.services.history.progress)
+            let skips = broker.services.history.progress.lock()
                 .get(&*id)
                 .map(|it| it.skips(&detail.commits));
             let mut skips = skips.unwrap_or_default();
@@ -203,7 +203,7 @@ pub(super) async fn examine(
 }
 
 /// By group, newest first. They are events, which need DESCRIBE on the cluster.
-fn rebalances(broker: &Broker, access: &Access) -> HashMap<String, Vec<Rebalance>> {
+fn rebalances(broker: &Broker, access: &RequestAccess) -> HashMap<String, Vec<Rebalance>> {
     let mut by_group: HashMap<_, Vec<_>> = HashMap::new();
     if !access.has_cluster(Operation::DESCRIBE) {
         return by_group;
@@ -211,10 +211,10 @@ fn rebalances(broker: &Broker, access: &Access) -> HashMap<String, Vec<Rebalance
     let events =
         broker.services.events.newest(|it| matches!(it, Kind::Rebalance { .. }), EVENTS_MAX);
     for (group, mut rebalance) in events.into_iter().filter_map(Rebalance::of) {
-        rebalance.departure = Cause::of(&rebalance.cause).and_then(|cause| match cause {
-            Cause::Join | Cause::Rejoin | Cause::Replacement => None,
-            Cause::Leave => Some(Departure::Left),
-            Cause::PollTimeout | Cause::SessionTimeout | Cause::SyncTimeout | Cause::Removal => {
+        rebalance.departure = RebalanceCause::of(&rebalance.cause).and_then(|cause| match cause {
+            RebalanceCause::Join | RebalanceCause::Rejoin | RebalanceCause::Replacement => None,
+            RebalanceCause::Leave => Some(Departure::Left),
+            RebalanceCause::PollTimeout | RebalanceCause::SessionTimeout | RebalanceCause::SyncTimeout | RebalanceCause::Removal => {
                 Some(Departure::TimedOut)
             }
         });
@@ -223,8 +223,8 @@ fn rebalances(broker: &Broker, access: &Access) -> HashMap<String, Vec<Rebalance
     by_group
 }
 
-fn restarts_of(broker: &Broker, access: &Access, id: &str) -> Vec<Restart> {
-    let (image, starts) = (broker.image(), lock(&broker.services.events.starts).repeated(id));
+fn restarts_of(broker: &Broker, access: &RequestAccess, id: &str) -> Vec<Restart> {
+    let (image, starts) = (broker.image(), broker.services.events.starts.lock().repeated(id));
     let restarts = starts.into_iter().filter_map(|((topic_id, index), start)| {
         let topic = image.topic_by_id(topic_id).filter(|it| access.sees_topic(&it.name))?;
         let [since_ms, .., last_ms] = start.times_ms;
@@ -294,7 +294,7 @@ pub(super) async fn queues(
                 && access.sees_topic(topic)
         };
         let partitions =
-            lag::queues(&broker.host, broker.shares(), &Remote::for_console(), is_wanted)
+            lag::share_lags(&broker.host, broker.shares(), &ExtentFetcher::for_console(), is_wanted)
                 .into_iter();
         let partitions = partitions.take(ROWS_MAX).map(|it| QueuePartition {
             group: it.group.to_string(),
@@ -322,7 +322,7 @@ pub(super) async fn queues(
     .await
 }
 
-fn summary(group: &GroupView, ends: &Ends) -> Summary {
+fn summary(group: &GroupView, ends: &LogExtents) -> Summary {
     let mut summary = Summary {
         id: group.id.to_string(),
         kind: group.kind.to_owned(),
@@ -347,7 +347,7 @@ fn summary(group: &GroupView, ends: &Ends) -> Summary {
 }
 
 /// The `count` partitions with the largest lag.
-fn lagging(group: &GroupView, ends: &Ends, count: usize) -> Vec<Position> {
+fn lagging(group: &GroupView, ends: &LogExtents, count: usize) -> Vec<Position> {
     let mut lagging = Vec::new();
     for topic in &group.topics {
         for &(index, offset) in &topic.offsets {
@@ -361,7 +361,7 @@ fn lagging(group: &GroupView, ends: &Ends, count: usize) -> Vec<Position> {
     largest.collect()
 }
 
-fn member(mut member: MemberView, access: &Access) -> Member {
+fn member(mut member: MemberView, access: &RequestAccess) -> Member {
     member.assignment.retain(|(topic, indexes)| !indexes.is_empty() && access.sees_topic(topic));
     Member {
         id: member.id.to_string(),

@@ -31,8 +31,8 @@ use host::{
 };
 use network::{clock, task};
 use replication::partition::{self, FetchIsolation, Partition, ReadSource};
-use schemas::{Readable, Unreadable};
-use security::acl::{Operation, access::Access};
+use schemas::{ReadableSchemas, UnreadableSchema};
+use security::acl::{Operation, access::RequestAccess};
 use storage::{aborted::AbortedTxn, error::Error as StorageError};
 use tiering::{RemoteRead, RemoteRecords, offset_for_timestamp};
 use tokio::time::{sleep, timeout};
@@ -59,7 +59,7 @@ struct SearchStep {
     broker: Arc<Broker>,
     /// The leader, unless this broker is.
     kafka: Option<Kafka>,
-    access: Access,
+    access: RequestAccess,
     query: Scan,
     filter: Filter,
     decoders: Decoders,
@@ -348,19 +348,19 @@ impl SearchStep {
     ) -> Option<ScanResult> {
         // A slow read or a wait for the registry must not leave each step a single record.
         let deadline = self.deadline.max(Instant::now() + STEP / 4);
-        let readable = Readable::new(&self.broker.services.registry, &self.access);
+        let readable = ReadableSchemas::new(&self.broker.services.registry, &self.access);
         let is_stale = Cell::new(false);
         let look_up = |part, id| {
             let schema = readable.schema(&format!("{}-{part}", self.query.topic), id);
             schema.map_err(|err| match (err, freshness) {
-                (Unreadable::Invalid(why), _) => why.to_string(),
-                (Unreadable::Forbidden, _) => {
+                (UnreadableSchema::Invalid(why), _) => why.to_string(),
+                (UnreadableSchema::Forbidden, _) => {
                     "reading it needs DESCRIBE on the topic of its subject".to_owned()
                 }
-                (Unreadable::Unknown, Freshness::Current) => {
+                (UnreadableSchema::Unknown, Freshness::Current) => {
                     "the registry does not have it".to_owned()
                 }
-                (Unreadable::Unknown, _) => {
+                (UnreadableSchema::Unknown, _) => {
                     is_stale.set(freshness == Freshness::Unknown);
                     "the registry is not available".to_owned()
                 }

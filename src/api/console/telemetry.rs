@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-use activity::telemetry::instances::Push;
+use activity::telemetry::instances::TelemetryPush;
 use console::reports::{
     Refusal,
     telemetry::{
@@ -79,7 +79,7 @@ fn note_time(report: &mut TelemetryReport, host: IpAddr, request_ms: f64) {
     *slowest = slowest.max(request_ms);
 }
 
-fn instance(push: &Push, is_wanted: fn(&str) -> bool) -> Instance {
+fn instance(push: &TelemetryPush, is_wanted: fn(&str) -> bool) -> Instance {
     let values =
         push.points.iter().filter(|it| it.labels().next().is_none() && is_wanted(it.name()));
     let latencies =

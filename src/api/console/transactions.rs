@@ -6,10 +6,10 @@ use console::reports::{
     Refusal,
     transactions::{Failure, Failures, Hold, Transaction, TransactionReport, Transactions},
 };
-use coordinator::transaction::state::{State, Status};
+use coordinator::transaction::state::{TxnState, TxnStatus};
 use host::request::Context;
 use network::clock;
-use security::acl::{Operation, ResourceType, access::Access};
+use security::acl::{Operation, ResourceType, access::RequestAccess};
 
 use super::blocking;
 use crate::broker::Broker;
@@ -32,7 +32,7 @@ pub(super) async fn handle(
     query: Transactions,
 ) -> Result<TransactionReport, Refusal> {
     blocking(broker, ctx, move |broker, access| {
-        let is_wanted = |id: &str, state: &State| match &query.id {
+        let is_wanted = |id: &str, state: &TxnState| match &query.id {
             Some(wanted) => wanted == id,
             None => is_open(state),
         };
@@ -87,11 +87,11 @@ pub(super) async fn failures(
     .await
 }
 
-fn is_open(state: &State) -> bool {
-    matches!(state.status, Status::Ongoing | Status::PrepareCommit | Status::PrepareAbort)
+fn is_open(state: &TxnState) -> bool {
+    matches!(state.status, TxnStatus::Ongoing | TxnStatus::PrepareCommit | TxnStatus::PrepareAbort)
 }
 
-fn transaction(id: &str, state: &State, access: &Access) -> Transaction {
+fn transaction(id: &str, state: &TxnState, access: &RequestAccess) -> Transaction {
     let topics = state.partitions.iter().filter(|(topic, _)| access.sees_topic(topic));
     let topics =
         topics.map(|(topic, indexes)| (topic.to_string(), indexes.iter().copied().collect()));
@@ -109,7 +109,7 @@ fn transaction(id: &str, state: &State, access: &Access) -> Transaction {
 }
 
 /// Skips a log whose producer state has not been loaded since it was opened, because that log holds back no consumer.
-fn holds(broker: &Broker, access: &Access) -> Vec<Hold> {
+fn holds(broker: &Broker, access: &RequestAccess) -> Vec<Hold> {
     let led = broker.partitions().all().into_iter();
     let led = led.filter(|it| it.leadership().leader == broker.node_id() && !it.is_suspended());
     let held = led.filter_map(|it| Some((it.log().oldest_transaction()?.last_timestamp, it)));

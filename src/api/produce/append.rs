@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use activity::connection::Activity;
+use activity::connection::ConnectionActivity;
 use host::{
     metrics::Counts,
     request::{Error, Software},
@@ -19,7 +19,7 @@ use crate::broker::Broker;
 /// Appends the batches of one request.
 struct Appender<'a> {
     broker: &'a Broker,
-    activity: Option<&'a Activity>,
+    activity: Option<&'a ConnectionActivity>,
     client_id: Option<&'a str>,
     software: Software,
     acks: Acks,
@@ -30,7 +30,7 @@ struct Appender<'a> {
 
 impl ResolvedRequest {
     /// Appends to all partitions before it waits for any, so that the waits overlap.
-    pub(super) fn append(self, broker: &Broker, activity: Option<&Activity>) -> ProduceStage {
+    pub(super) fn append(self, broker: &Broker, activity: Option<&ConnectionActivity>) -> ProduceStage {
         let mut appender = Appender {
             broker,
             activity,

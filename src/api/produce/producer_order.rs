@@ -14,7 +14,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use activity::connection::Activity;
+use activity::connection::ConnectionActivity;
 use host::request::{Error, Software};
 use network::clock;
 use protocol::{batch::BatchHeader, error::ErrorCode};
@@ -50,7 +50,7 @@ const NEW_LEADER_MS: i64 = 600_000;
 /// Keeps one batch in its producer's order.
 pub(super) struct ProducerOrder<'a> {
     broker: &'a Broker,
-    activity: Option<&'a Activity>,
+    activity: Option<&'a ConnectionActivity>,
     software: Software,
     /// The value of [`RefusedBatch::retries`] if this batch is refused too. It is 0 unless [`Self::take_refused`] finds an earlier refusal.
     retries: u8,
@@ -59,7 +59,7 @@ pub(super) struct ProducerOrder<'a> {
 impl<'a> ProducerOrder<'a> {
     pub(super) fn new(
         broker: &'a Broker,
-        activity: Option<&'a Activity>,
+        activity: Option<&'a ConnectionActivity>,
         software: Software,
     ) -> Self {
         Self { broker, activity, software, retries: 0 }

@@ -24,7 +24,7 @@ use replication::{
     admission::{self, AdmittedBatch, BatchRefusal, DecompressionBudget},
     partition::{Error as PartitionError, Partition},
 };
-use schemas::{Snapshot, is_contract};
+use schemas::{RegistrySnapshot, is_contract};
 use tokio::sync::Semaphore;
 
 use super::ResolvedRequest;
@@ -57,7 +57,7 @@ pub(super) enum RegistryView {
     /// The broker's state lacks the schema of a record.
     Behind,
     /// The broker has caught up with the registry's log for this request.
-    CaughtUp(Arc<Snapshot>),
+    CaughtUp(Arc<RegistrySnapshot>),
     /// Catching up has failed.
     Unavailable(ErrorCode),
 }

@@ -9,10 +9,10 @@ use std::{
     sync::Arc,
 };
 
-use coordinator::{Producer, transaction::state::Partitions};
+use coordinator::{ProducerIdAndEpoch, transaction::state::TxnPartitions};
 use coordinators::{
     verification,
-    verification::{Client, Verification},
+    verification::{TxnSupport, TxnVerification},
 };
 use host::request::Error;
 use protocol::{batch::BatchHeader, error::ErrorCode};
@@ -34,14 +34,14 @@ impl ResolvedRequest {
         &mut self,
         broker: &Broker,
         transactional_id: &str,
-    ) -> Option<Verification> {
+    ) -> Option<TxnVerification> {
         let client =
-            Client::of(self.version, TRANSACTION_ABORTABLE_VERSION, ADDS_PARTITIONS_VERSION);
+            TxnSupport::of(self.version, TRANSACTION_ABORTABLE_VERSION, ADDS_PARTITIONS_VERSION);
         let bumps_epoch = client.bumps();
         let must_be_verified =
             bumps_epoch || broker.config().transactions.partition_verification_enable;
         let mut producers = HashSet::new();
-        let mut unverified: Partitions = BTreeMap::new();
+        let mut unverified: TxnPartitions = BTreeMap::new();
         for topic in self.topics.iter_mut().filter(|topic| topic.partitions.is_ok()) {
             for batch in &mut topic.batches {
                 // A batch without a producer id is not transactional, whatever its attributes say.
@@ -49,7 +49,7 @@ impl ResolvedRequest {
                     Ok(header) if header.is_transactional() && header.has_producer() => header,
                     _ => continue,
                 };
-                producers.insert(Producer::new(header.producer_id, header.producer_epoch));
+                producers.insert(ProducerIdAndEpoch::new(header.producer_id, header.producer_epoch));
                 let Ok((partition, origin)) = &mut batch.target else {
                     continue;
                 };
@@ -77,7 +77,7 @@ impl ResolvedRequest {
             return None;
         }
         let producer = producers.into_iter().next()?;
-        (!unverified.is_empty()).then(|| Verification {
+        (!unverified.is_empty()).then(|| TxnVerification {
             client,
             transactional_id: Arc::from(transactional_id),
             producer,
@@ -86,7 +86,7 @@ impl ResolvedRequest {
     }
 
     /// Calls the coordinator, and fails the batches that it rejects.
-    pub(super) async fn verify(&mut self, broker: &Broker, verification: Verification) {
+    pub(super) async fn verify(&mut self, broker: &Broker, verification: TxnVerification) {
         let producer = verification.producer;
         let bumps_epoch = verification.client.bumps();
         let refresh = || self.refresh_guards(producer, bumps_epoch);
@@ -109,7 +109,7 @@ impl ResolvedRequest {
     }
 
     /// Takes new guards for the partitions under verification. Returns whether a guard has changed.
-    fn refresh_guards(&mut self, producer: Producer, bumps_epoch: bool) -> bool {
+    fn refresh_guards(&mut self, producer: ProducerIdAndEpoch, bumps_epoch: bool) -> bool {
         let now_ms = self.now_ms;
         let mut has_changed = false;
         for batch in self.batches_mut() {

@@ -9,12 +9,12 @@ use std::{
     io,
     net::{IpAddr, SocketAddr, ToSocketAddrs},
     os::fd::AsRawFd,
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
-use activity::connection::Activity;
+use activity::connection::ConnectionActivity;
 use arc_swap::ArcSwap;
-use host::process::lock;
+use parking_lot::Mutex;
 use tokio::{sync::Notify, task::AbortHandle};
 
 use super::watched_socket::WatchedSocket;
@@ -73,7 +73,7 @@ struct PermitTable {
     /// The listener and the task of each connection, by permit id. `None` until the task is registered.
     tasks: HashMap<u64, Option<(Arc<str>, AbortHandle)>>,
     /// The connections that the console lists, by the ids of their permits.
-    activities: HashMap<u64, Arc<Activity>>,
+    activities: HashMap<u64, Arc<ConnectionActivity>>,
     sockets: HashMap<u64, Arc<WatchedSocket>>,
     /// The map is ordered, so that a simulation closes the connections in the same order on each run.
     accounts: BTreeMap<u64, RequiredAccount>,
@@ -135,7 +135,7 @@ impl Connections {
     }
 
     pub(crate) fn count(&self) -> usize {
-        lock(&self.permits).tasks.len()
+        self.permits.lock().tasks.len()
     }
 
     /// Waits until no connection is left.
@@ -150,7 +150,7 @@ impl Connections {
     }
 
     pub(crate) fn has_seen_node_at(&self, ip: IpAddr) -> bool {
-        lock(&self.permits).node_addresses.contains(&ip)
+        self.permits.lock().node_addresses.contains(&ip)
     }
 
     /// Admits a client's connection. Returns `None` if a limit is reached.
@@ -181,7 +181,7 @@ impl Connections {
         listener: &Arc<str>,
         limits: ConnectionLimits,
     ) -> Option<ConnectionPermit> {
-        let mut permits = lock(&self.permits);
+        let mut permits = self.permits.lock();
         if self.max <= permits.tasks.len() || !permits.counts(kind)?.add(ip, listener, limits) {
             return None;
         }
@@ -199,18 +199,18 @@ impl Connections {
 
     /// Registers the `task` that serves the connection, which may have ended by now.
     pub(crate) fn register_task(&self, id: u64, listener: Arc<str>, task: AbortHandle) {
-        if let Some(known) = lock(&self.permits).tasks.get_mut(&id) {
+        if let Some(known) = self.permits.lock().tasks.get_mut(&id) {
             *known = Some((listener, task));
         }
     }
 
-    pub(crate) fn activities(&self) -> Vec<Arc<Activity>> {
-        lock(&self.permits).activities.values().cloned().collect()
+    pub(crate) fn activities(&self) -> Vec<Arc<ConnectionActivity>> {
+        self.permits.lock().activities.values().cloned().collect()
     }
 
     /// Aborts every connection, even one that is waiting.
     pub(crate) fn abort_all(&self) {
-        for (_, task) in lock(&self.permits).tasks.values().flatten() {
+        for (_, task) in self.permits.lock().tasks.values().flatten() {
             task.abort();
         }
     }
@@ -218,14 +218,14 @@ impl Connections {
     /// Closes the connections whose tasks have been blocked since the last call, so that their clients need not wait for a timeout. Such a
     /// task cannot be aborted.
     pub(crate) fn close_blocked(&self) {
-        for socket in lock(&self.permits).sockets.values() {
+        for socket in self.permits.lock().sockets.values() {
             socket.close_if_blocked();
         }
     }
 
     /// Aborts the connections whose accounts are removed, and returns their number.
     pub(crate) fn abort_accounts(&self, is_removed: impl Fn(&RequiredAccount) -> bool) -> usize {
-        let permits = lock(&self.permits);
+        let permits = self.permits.lock();
         let mut count = 0;
         for (id, _) in permits.accounts.iter().filter(|(_, account)| is_removed(account)) {
             if let Some(Some((_, task))) = permits.tasks.get(id) {
@@ -238,7 +238,7 @@ impl Connections {
 
     /// Aborts the connections of one listener.
     pub(crate) fn abort_listener(&self, listener: &str) {
-        for (own, task) in lock(&self.permits).tasks.values().flatten() {
+        for (own, task) in self.permits.lock().tasks.values().flatten() {
             if **own == *listener {
                 task.abort();
             }
@@ -290,7 +290,7 @@ impl ConnectionPermit {
     /// Stops counting the connection against the limits, because it is a node's.
     pub(crate) fn exempt(&mut self) {
         let kind = std::mem::replace(&mut self.kind, ConnectionKind::Node);
-        let mut permits = lock(&self.connections.permits);
+        let mut permits = self.connections.permits.lock();
         if let Some(counts) = permits.counts(kind) {
             counts.remove(self.ip, &self.listener);
         }
@@ -303,26 +303,26 @@ impl ConnectionPermit {
     /// Lets [`Connections::close_blocked`] close the socket, until the permit is dropped.
     pub(crate) fn watch(&self, socket: &impl AsRawFd, peer: SocketAddr) -> Arc<WatchedSocket> {
         let socket = Arc::new(WatchedSocket::new(socket, peer));
-        let mut permits = lock(&self.connections.permits);
+        let mut permits = self.connections.permits.lock();
         permits.sockets.insert(self.id, Arc::clone(&socket));
         socket
     }
 
     /// Lets [`Connections::abort_accounts`] close the connection when this account is removed.
     pub(crate) fn require(&self, account: RequiredAccount) {
-        lock(&self.connections.permits).accounts.insert(self.id, account);
+        self.connections.permits.lock().accounts.insert(self.id, account);
     }
 
     /// Lists the connection for the console, until the permit is dropped.
-    pub(crate) fn list(&self, activity: &Arc<Activity>) {
-        let mut permits = lock(&self.connections.permits);
+    pub(crate) fn list(&self, activity: &Arc<ConnectionActivity>) {
+        let mut permits = self.connections.permits.lock();
         permits.activities.insert(self.id, Arc::clone(activity));
     }
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut permits = lock(&self.connections.permits);
+        let mut permits = self.connections.permits.lock();
         if let Some(counts) = permits.counts(self.kind) {
             counts.remove(self.ip, &self.listener);
         }

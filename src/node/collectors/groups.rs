@@ -6,15 +6,12 @@
 use std::sync::Arc;
 
 use activity::{
-    history::History,
+    history::MetricHistory,
     lag,
-    lag::{Ends, Remote},
+    lag::{LogExtents, ExtentFetcher},
 };
-use coordinator::group::stats::{GroupView, View};
-use host::{
-    metrics::{Metric, Scrape, list},
-    process::lock,
-};
+use coordinator::group::stats::{GroupView, CoordinatorView};
+use host::metrics::{Metric, Scrape, list};
 use tokio::runtime::Handle;
 
 use super::label::shortened;
@@ -52,7 +49,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
     view.groups
         .sort_unstable_by(|a, b| (a.member_count == 0, &a.id).cmp(&(b.member_count == 0, &b.id)));
 
-    let ends = Ends::of(&view, &broker.host, &Remote::for_scrape(runtime));
+    let ends = LogExtents::of(&view, &broker.host, &ExtentFetcher::for_scrape(runtime));
     let mut is_cut = vec![false; view.groups.len()];
     // Skips are found between samples, which a node without a console takes only on demand.
     let history = &broker.services.history;
@@ -74,7 +71,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
     to.gauge(&list::GROUPS_LEFT_OUT, &[], left_out as f64);
 }
 
-fn scrape_counts(view: &View, to: &mut Scrape<'_>) {
+fn scrape_counts(view: &CoordinatorView, to: &mut Scrape<'_>) {
     let count = |protocol, state| view.counts.get(&(protocol, state)).copied().unwrap_or(0);
     for (state, metric) in CLASSIC_STATES {
         let count = count("classic", state) as f64;
@@ -118,7 +115,7 @@ fn scrape_stats(broker: &Broker, to: &mut Scrape<'_>) {
     }
 }
 
-fn scrape_sums(group: &GroupView, ends: &Ends, to: &mut Scrape<'_>) {
+fn scrape_sums(group: &GroupView, ends: &LogExtents, to: &mut Scrape<'_>) {
     let id = shortened(&group.id);
     let id = ("consumergroup", &*id);
     to.gauge(&list::GROUP_MEMBERS, &[id], group.member_count as f64);
@@ -136,8 +133,8 @@ fn scrape_sums(group: &GroupView, ends: &Ends, to: &mut Scrape<'_>) {
 }
 
 /// A 0 is written too, because `increase` does not see the first value of a series.
-fn scrape_skips(group: &GroupView, history: &History, to: &mut Scrape<'_>) {
-    let (id, all) = (shortened(&group.id), lock(&history.progress));
+fn scrape_skips(group: &GroupView, history: &MetricHistory, to: &mut Scrape<'_>) {
+    let (id, all) = (shortened(&group.id), history.progress.lock());
     let progress = all.get(&group.id);
     for read in &group.topics {
         let labels = [("consumergroup", &*id), ("topic", &*read.name)];
@@ -146,7 +143,7 @@ fn scrape_skips(group: &GroupView, history: &History, to: &mut Scrape<'_>) {
     }
 }
 
-fn scrape_partitions(group: &GroupView, ends: &Ends, to: &mut Scrape<'_>) {
+fn scrape_partitions(group: &GroupView, ends: &LogExtents, to: &mut Scrape<'_>) {
     let id = shortened(&group.id);
     for read in &group.topics {
         for &(index, offset) in &read.offsets {

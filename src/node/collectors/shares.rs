@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use activity::{lag, lag::Remote};
+use activity::{lag, lag::ExtentFetcher};
 use coordinators::share::stats;
 use host::metrics::{Scrape, list};
 use tokio::runtime::Handle;
@@ -52,7 +52,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
 fn lags(broker: &Arc<Broker>, runtime: &Handle) -> BTreeMap<stats::GroupTopic, i64> {
     let mut lags = BTreeMap::new();
     for queued in
-        lag::queues(&broker.host, broker.shares(), &Remote::for_scrape(runtime), |_, _| true)
+        lag::share_lags(&broker.host, broker.shares(), &ExtentFetcher::for_scrape(runtime), |_, _| true)
     {
         if let Some(lag) = queued.lag {
             *lags.entry((queued.group, queued.topic)).or_default() += lag;

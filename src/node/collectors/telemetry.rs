@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, sync::atomic::Ordering::Relaxed};
 
-use activity::telemetry::instances::Push;
+use activity::telemetry::instances::TelemetryPush;
 use host::metrics::{Scrape, list};
 use storage::properties::encode_uuid;
 
@@ -32,7 +32,7 @@ pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     }
 }
 
-fn labels(push: &Push) -> [(&'static str, Cow<'_, str>); 3] {
+fn labels(push: &TelemetryPush) -> [(&'static str, Cow<'_, str>); 3] {
     let user = push.principal.strip_prefix("User:");
     [
         ("client_id", shortened(&push.client_id)),

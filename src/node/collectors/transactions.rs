@@ -1,18 +1,18 @@
 //! Transactional ids, by the state of their transactions. A transaction that stays in `PrepareCommit` or `PrepareAbort` has a
 //! partition to which its marker cannot be written.
 
-use coordinator::transaction::state::Status;
+use coordinator::transaction::state::TxnStatus;
 use host::metrics::{Scrape, list};
 
 use crate::broker::Broker;
 
-const STATUSES: [(&str, Status); 6] = [
-    ("Empty", Status::Empty),
-    ("Ongoing", Status::Ongoing),
-    ("PrepareCommit", Status::PrepareCommit),
-    ("PrepareAbort", Status::PrepareAbort),
-    ("CompleteCommit", Status::CompleteCommit),
-    ("CompleteAbort", Status::CompleteAbort),
+const STATUSES: [(&str, TxnStatus); 6] = [
+    ("Empty", TxnStatus::Empty),
+    ("Ongoing", TxnStatus::Ongoing),
+    ("PrepareCommit", TxnStatus::PrepareCommit),
+    ("PrepareAbort", TxnStatus::PrepareAbort),
+    ("CompleteCommit", TxnStatus::CompleteCommit),
+    ("CompleteAbort", TxnStatus::CompleteAbort),
 ];
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {

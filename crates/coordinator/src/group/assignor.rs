@@ -16,26 +16,26 @@ use std::{
 
 use uuid::Uuid;
 
-/// Partitions by topic. Invariant: no topic without partitions.
-pub(crate) type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
+/// Partition indexes by topic id. Invariant: every topic has at least one partition.
+pub(crate) type PartitionSet = BTreeMap<Uuid, BTreeSet<i32>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Assignor {
     /// Assigns as evenly as the subscriptions allow, and keeps as much of the previous assignment as possible.
     Uniform,
-    /// A range of each topic's partitions for each member, so that members get partitions of the same numbers.
+    /// Gives each member a range of each topic, so that a member gets the same partition numbers in all topics.
     Range,
 }
 
 /// An assignor's input for one member.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Subscriber<'a> {
+pub(super) struct MemberSubscription<'a> {
     pub(super) id: &'a str,
     pub(super) instance_id: Option<&'a str>,
-    /// Topics that exist.
+    /// The subscribed topics that exist.
     pub(super) topics: &'a BTreeSet<Uuid>,
     /// The member's previous assignment.
-    pub(super) before: &'a Partitions,
+    pub(super) before: &'a PartitionSet,
 }
 
 impl Assignor {
@@ -50,15 +50,15 @@ impl Assignor {
         }
     }
 
-    /// The assignment of each of `members`, in their order; an unchanged one is borrowed. `partition_count` must know
-    /// every subscribed topic.
+    /// Returns the assignment of each of `members`, in their order. An unchanged one may be borrowed. `partition_count` must know every
+    /// subscribed topic.
     pub(super) fn assign<'a>(
         self,
-        members: &[Subscriber<'a>],
+        members: &[MemberSubscription<'a>],
         partition_count: impl Fn(Uuid) -> i32,
-    ) -> Vec<Cow<'a, Partitions>> {
+    ) -> Vec<Cow<'a, PartitionSet>> {
         let topics: BTreeSet<Uuid> = match members {
-            [first, ..] if read_the_same(members) => first.topics.clone(),
+            [first, ..] if have_same_topics(members) => first.topics.clone(),
             _ => members.iter().flat_map(|member| member.topics.iter().copied()).collect(),
         };
         let counts = topics.into_iter().map(|topic| (topic, partition_count(topic))).collect();
@@ -72,7 +72,7 @@ impl Assignor {
     }
 }
 
-fn read_the_same(members: &[Subscriber<'_>]) -> bool {
+fn have_same_topics(members: &[MemberSubscription<'_>]) -> bool {
     let mut pairs = members.iter().zip(members.iter().skip(1));
     pairs.all(|(a, b)| std::ptr::eq(a.topics, b.topics) || a.topics == b.topics)
 }
@@ -89,7 +89,7 @@ pub(super) mod tests {
 
     /// A group as a test writes it down: a member a line, `id[@instance] topics [: topic-partition,...]`.
     pub(super) struct Group {
-        pub(super) members: Vec<(String, Option<String>, BTreeSet<Uuid>, Partitions)>,
+        pub(super) members: Vec<(String, Option<String>, BTreeSet<Uuid>, PartitionSet)>,
     }
 
     impl Group {
@@ -105,7 +105,7 @@ pub(super) mod tests {
                 };
                 let number = |text: &str| text.parse::<u128>().expect("a number");
                 let topics = words.map(|word| topic(number(word))).collect();
-                let mut partitions = Partitions::new();
+                let mut partitions = PartitionSet::new();
                 for word in before.split_whitespace() {
                     let (of, index) = word.split_once('-').expect("topic-partition");
                     let index = index.parse().expect("a partition");
@@ -116,10 +116,10 @@ pub(super) mod tests {
             Self { members: members.collect() }
         }
 
-        pub(super) fn subscribers(&self) -> Vec<Subscriber<'_>> {
+        pub(super) fn subscribers(&self) -> Vec<MemberSubscription<'_>> {
             let members = self.members.iter();
             members
-                .map(|(id, instance_id, topics, before)| Subscriber {
+                .map(|(id, instance_id, topics, before)| MemberSubscription {
                     id,
                     instance_id: instance_id.as_deref(),
                     topics,
@@ -167,7 +167,7 @@ pub(super) mod tests {
             let mut group = Group { members: Vec::new() };
             for (index, topics) in topics.iter().enumerate() {
                 let topics = topics.iter().map(|number| topic(*number)).collect();
-                group.members.push((format!("m{index}"), None, topics, Partitions::new()));
+                group.members.push((format!("m{index}"), None, topics, PartitionSet::new()));
             }
             for (member, of, index) in before {
                 let taken = group.members.iter().any(|it| {
@@ -194,8 +194,8 @@ pub(super) mod tests {
             }
             // A balanced assignment is stable, and no member has two more than another that could take one of them.
             let given = Assignor::Uniform.assign(&group.subscribers(), count);
-            let given: Vec<Partitions> = given.into_iter().map(Cow::into_owned).collect();
-            let size = |it: &Partitions| it.values().map(BTreeSet::len).sum::<usize>();
+            let given: Vec<PartitionSet> = given.into_iter().map(Cow::into_owned).collect();
+            let size = |it: &PartitionSet| it.values().map(BTreeSet::len).sum::<usize>();
             for (member, more) in group.members.iter().zip(&given) {
                 for (other, fewer) in group.members.iter().zip(&given) {
                     let could = more.keys().any(|topic| other.2.contains(topic));
@@ -207,8 +207,8 @@ pub(super) mod tests {
             }
             let again = Assignor::Uniform.assign(&group.subscribers(), count);
             let is_copied = again.iter().any(|it| matches!(it, Cow::Owned(_)));
-            prop_assert!(!is_copied || !read_the_same(&group.subscribers()));
-            let again: Vec<Partitions> = again.into_iter().map(Cow::into_owned).collect();
+            prop_assert!(!is_copied || !have_same_topics(&group.subscribers()));
+            let again: Vec<PartitionSet> = again.into_iter().map(Cow::into_owned).collect();
             prop_assert_eq!(again, given);
         }
     }

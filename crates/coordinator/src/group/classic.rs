@@ -4,7 +4,7 @@
 //!   the leader has sent the assignment, and a group is loaded from that record.
 //! - Pending joins and session deadlines exist only in this broker's memory. After a leader change or a restart the
 //!   last written generation applies, without the members that have gone since: see [`departures`].
-//! - Member metadata and assignments are opaque to the broker. Only [`super::embedded`] reads any of it.
+//! - Member metadata and assignments are opaque to the broker. Only [`super::embedded`] decodes them.
 //!
 //! The requests are [`join`], [`sync`] (with heartbeats) and [`leave`]. They build on [`member`], [`state`] and
 //! [`rebalance`]. [`show`] lists and describes groups.
@@ -34,57 +34,56 @@ use protocol::{
 };
 use uuid::Uuid;
 
-use self::{member::Member, rebalance::InitialDelay, state::State};
+use self::{member::ClassicMember, rebalance::InitialDelay, state::ClassicState};
 use super::{
-    Committer, Effects, Group, GroupCoordinator, RetentionBase, protocols::CONSUMER,
-    request::Response,
+    OffsetCommitter, Effects, Group, GroupCoordinator, RetentionBase, protocols::CONSUMER,
+    request::GroupResponse,
 };
-use crate::{Env, Outcome, Ticket, timers::Timers};
+use crate::{Env, RequestResult, Ticket, timers::Timers};
 
 #[derive(Debug)]
 pub struct ClassicGroup {
-    state: State,
-    /// When it came into its state (ms); records of long ago do not say.
+    state: ClassicState,
+    /// The time at which the group entered its state (ms). Old record versions do not have it.
     since: Option<i64>,
     protocol_type: Option<Arc<str>>,
-    /// The protocol that its members have voted for.
+    /// The protocol that the members have voted for.
     protocol: Option<Arc<str>>,
     generation: i32,
     leader: Option<Arc<str>>,
-    /// By id. Invariant: all have the group's protocol type, and there is a protocol that all have.
-    members: BTreeMap<Arc<str>, Box<Member>>,
-    /// Instance ids of static members, and the member ids they go by.
+    /// The members by id. Invariant: all have the group's protocol type, and at least one protocol in common.
+    members: BTreeMap<Arc<str>, Box<ClassicMember>>,
+    /// The member id of each static member, by instance id.
     static_members: BTreeMap<Arc<str>, Arc<str>>,
     /// Member ids that were issued and have not been used to join yet.
     pending_join: BTreeSet<Arc<str>>,
     /// Members of this generation that have not sent SyncGroup yet.
     pending_sync: BTreeSet<Arc<str>>,
-    /// In the first rebalance after being empty.
+    /// The initial delay, which is set during the first rebalance of an empty group.
     initial: Option<InitialDelay>,
-    /// The topics that its members read, if they are consumers and say it in a way that can be read.
+    /// The sorted topics that the members subscribe to. `None` unless the members are consumers whose subscriptions can be decoded.
     subscribed: Option<Box<[Box<str>]>>,
-    /// A member that a record names which is about to be appended: it comes with that record.
-    staged: Option<(Arc<str>, Box<Member>)>,
+    /// A static member's replacement whose record is about to be appended. It joins the group when that record is replayed.
+    staged: Option<(Arc<str>, Box<ClassicMember>)>,
     /// The last written generation, from which the next coordinator would load the group. `None` if it has no members.
     written: Option<Box<GroupMetadataValue>>,
 }
 
-/// The events that a group waits for, each with a deadline.
+/// The deadlines of a classic group.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) enum Timer {
-    /// The members that have not joined.
+pub(crate) enum ClassicTimer {
+    /// The members must have sent JoinGroup.
     Join,
-    /// The members that have not sent SyncGroup.
+    /// The members must have sent SyncGroup.
     Sync,
-    /// A sign of life from this member.
+    /// The member's session expires.
     Session(Arc<str>),
 }
 
 impl ClassicGroup {
-    /// A group without members.
     fn empty(now: i64) -> Self {
         Self {
-            state: State::Empty,
+            state: ClassicState::Empty,
             since: Some(now),
             protocol_type: None,
             protocol: None,
@@ -101,7 +100,7 @@ impl ClassicGroup {
         }
     }
 
-    /// A group that has offsets and nothing else. It is in no record.
+    /// Creates a group that exists only for its offsets. It has no record of its own.
     pub(super) fn simple() -> Self {
         Self { since: None, ..Self::empty(0) }
     }
@@ -114,8 +113,8 @@ impl ClassicGroup {
         self.members.len()
     }
 
-    pub(super) fn check_commit(&self, commit: &Committer<'_>) -> Result<(), ErrorCode> {
-        if commit.epoch < 0 && self.state == State::Empty {
+    pub(super) fn check_commit(&self, commit: &OffsetCommitter<'_>) -> Result<(), ErrorCode> {
+        if commit.epoch < 0 && self.state == ClassicState::Empty {
             return Ok(());
         }
         let is_member =
@@ -125,20 +124,19 @@ impl ClassicGroup {
             if commit.epoch != self.generation {
                 return Err(ErrorCode::IllegalGeneration);
             }
-        } else if !commit.transactional && self.state != State::Empty {
+        } else if !commit.transactional && self.state != ClassicState::Empty {
             return Err(ErrorCode::UnknownMemberId);
         }
-        // A client that knows this generation and commits before it has its assignment. Transactions are not held up
-        // by the group's state.
-        if !commit.transactional && self.state == State::CompletingRebalance {
+        // The member knows this generation, but has no assignment yet. The group's state does not hold up transactions.
+        if !commit.transactional && self.state == ClassicState::CompletingRebalance {
             return Err(ErrorCode::RebalanceInProgress);
         }
         Ok(())
     }
 
-    /// May offsets of the group be deleted? Those of topics that it reads are then still kept.
+    /// Checks that the group allows OffsetDelete. The offsets of subscribed topics are kept in any case.
     pub(super) fn check_delete_offsets(&self) -> Result<(), ErrorCode> {
-        if self.state == State::Empty || self.is_of_consumers() {
+        if self.state == ClassicState::Empty || self.is_of_consumers() {
             Ok(())
         } else {
             Err(ErrorCode::NonEmptyGroup)
@@ -153,7 +151,7 @@ impl ClassicGroup {
         self.subscribed.iter().flatten().map(|topic| &**topic)
     }
 
-    /// Consumers whose subscription cannot be read may read any topic.
+    /// A consumer whose subscription cannot be decoded counts as subscribed to every topic.
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.subscribed {
             Some(topics) => topics.binary_search_by(|known| (**known).cmp(topic)).is_ok(),
@@ -164,22 +162,22 @@ impl ClassicGroup {
     pub(super) fn retention_base(&self) -> Option<RetentionBase> {
         match self.state {
             _ if self.protocol_type.is_none() => Some(RetentionBase::Commit),
-            State::Empty => Some(self.since.map_or(RetentionBase::Commit, RetentionBase::Empty)),
-            State::Stable if self.subscribed.is_some() => Some(RetentionBase::Commit),
+            ClassicState::Empty => Some(self.since.map_or(RetentionBase::Commit, RetentionBase::Empty)),
+            ClassicState::Stable if self.subscribed.is_some() => Some(RetentionBase::Commit),
             _ => None,
         }
     }
 
-    /// The group has no members, and no member is joining.
+    /// Returns whether the group has no members, and no member is joining.
     pub(super) fn is_empty(&self) -> bool {
-        self.state == State::Empty
+        self.state == ClassicState::Empty
     }
 
     pub(super) fn is_of_consumers(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
-    /// Is this one of the members, and the one that goes by this instance id?
+    /// Checks that the member exists, and that it owns the instance id if one is given.
     fn check_member(&self, member_id: &str, instance_id: Option<&str>) -> Result<(), ErrorCode> {
         if let Some(instance_id) = instance_id {
             match self.static_members.get(instance_id) {
@@ -195,28 +193,28 @@ impl ClassicGroup {
         self.leader.as_deref() == Some(member_id)
     }
 
-    /// The longest that any of its members wants to be waited for.
+    /// Returns the longest rebalance timeout of any member.
     fn rebalance_timeout_ms(&self) -> i32 {
         let timeouts = self.members.values();
         let timeouts = timeouts.map(|member| member.rebalance_timeout_ms);
         timeouts.max().unwrap_or(0).max(0)
     }
 
-    fn enter(&mut self, state: State, now: i64) {
+    fn enter(&mut self, state: ClassicState, now: i64) {
         self.state = state;
         self.since = Some(now);
     }
 
-    /// The record of this generation, with each member's assignment taken from `assignment`.
+    /// Builds the record of this generation, with each member's assignment taken from `assignment`.
     fn record(
         &self,
         group_id: &str,
-        assignment: impl Fn(&str, &Member) -> bytes::Bytes,
+        assignment: impl Fn(&str, &ClassicMember) -> bytes::Bytes,
     ) -> GroupRecord {
         GroupRecord::GroupMetadata { key: key(group_id), value: Some(self.value(assignment)) }
     }
 
-    fn value(&self, assignment: impl Fn(&str, &Member) -> bytes::Bytes) -> GroupMetadataValue {
+    fn value(&self, assignment: impl Fn(&str, &ClassicMember) -> bytes::Bytes) -> GroupMetadataValue {
         let text = |text: &Option<Arc<str>>| text.as_deref().map(str::to_owned);
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let members = self
@@ -237,7 +235,7 @@ impl ClassicGroup {
     /// the record completes a rebalance.
     fn replay(&mut self, value: &GroupMetadataValue) -> bool {
         if self.written.as_deref() == Some(value) {
-            // The record only notes departures, and the rebalance that they have begun goes on.
+            // The record only notes departures. The rebalance that they have caused continues.
             return false;
         }
         let staged = self.staged.take();
@@ -255,12 +253,12 @@ impl ClassicGroup {
         for metadata in &value.members {
             let (id, member) = match known.remove_entry(&*metadata.member_id) {
                 Some((id, mut member)) => {
-                    member.follow(metadata, protocol);
+                    member.apply_record(metadata, protocol);
                     (id, member)
                 }
                 None => {
                     let id = Arc::from(&*metadata.member_id);
-                    (id, Box::new(Member::loaded(metadata, protocol)))
+                    (id, Box::new(ClassicMember::loaded(metadata, protocol)))
                 }
             };
             if let Some(instance_id) = &member.instance_id {
@@ -276,8 +274,8 @@ impl ClassicGroup {
         let written = || Box::new(self.value(|_, member| member.assignment.clone()));
         self.written = (!self.members.is_empty()).then(written);
         let before = self.state;
-        self.state = if self.members.is_empty() { State::Empty } else { State::Stable };
-        before == State::CompletingRebalance && self.state == State::Stable
+        self.state = if self.members.is_empty() { ClassicState::Empty } else { ClassicState::Stable };
+        before == ClassicState::CompletingRebalance && self.state == ClassicState::Stable
     }
 
     /// Recomputes the subscribed topics from the members' metadata.
@@ -302,8 +300,7 @@ fn key(group_id: &str) -> GroupMetadataKey {
     GroupMetadataKey { group: group_id.to_owned() }
 }
 
-/// A member is shown with its id, and behind it `*` if it leads, `+` while its JoinGroup waits, `~` while its
-/// SyncGroup does.
+/// Shows each member's id with marks: `*` for the leader, `+` while its JoinGroup waits, and `~` while its SyncGroup waits.
 impl fmt::Display for ClassicGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.state, self.generation)?;
@@ -324,19 +321,19 @@ impl fmt::Display for ClassicGroup {
     }
 }
 
-/// One decision: its inputs and its effects.
-struct Turn<'a> {
+/// The context of one decision about a classic group: its inputs, and the effects collected so far.
+struct ClassicContext<'a> {
     group_id: Arc<str>,
     now: i64,
     steady_now: i64,
     config: &'a Groups,
     new_id: &'a mut dyn FnMut() -> Uuid,
-    timers: &'a mut Timers<super::Timer>,
+    timers: &'a mut Timers<super::GroupTimer>,
     effects: Effects,
 }
 
-impl<'a> Turn<'a> {
-    fn new(group_id: Arc<str>, env: &'a mut Env<'_>, timers: &'a mut Timers<super::Timer>) -> Self {
+impl<'a> ClassicContext<'a> {
+    fn new(group_id: Arc<str>, env: &'a mut Env<'_>, timers: &'a mut Timers<super::GroupTimer>) -> Self {
         Self {
             group_id,
             now: env.now,
@@ -348,22 +345,22 @@ impl<'a> Turn<'a> {
         }
     }
 
-    fn wake(&mut self, timer: Timer, delay_ms: i32) {
-        let timer = super::Timer::Classic(Arc::clone(&self.group_id), timer);
+    fn set_timer(&mut self, timer: ClassicTimer, delay_ms: i32) {
+        let timer = super::GroupTimer::Classic(Arc::clone(&self.group_id), timer);
         self.timers.set(timer, self.steady_now + i64::from(delay_ms));
     }
 
-    fn cancel(&mut self, timer: Timer) {
-        let timer = super::Timer::Classic(Arc::clone(&self.group_id), timer);
+    fn cancel_timer(&mut self, timer: ClassicTimer) {
+        let timer = super::GroupTimer::Classic(Arc::clone(&self.group_id), timer);
         self.timers.cancel(&timer);
     }
 
-    /// The member's session lasts this long from now.
-    fn expect(&mut self, member_id: &Arc<str>, timeout_ms: i32) {
-        self.wake(Timer::Session(Arc::clone(member_id)), timeout_ms);
+    /// Lets the member's session expire `timeout_ms` from now.
+    fn renew_session(&mut self, member_id: &Arc<str>, timeout_ms: i32) {
+        self.set_timer(ClassicTimer::Session(Arc::clone(member_id)), timeout_ms);
     }
 
-    fn respond(&mut self, ticket: Ticket, response: Response) {
+    fn respond(&mut self, ticket: Ticket, response: GroupResponse) {
         self.effects.responses.push((ticket, Ok(response)));
     }
 
@@ -373,27 +370,27 @@ impl<'a> Turn<'a> {
 }
 
 impl GroupCoordinator {
-    /// The classic group with this id, and the context of its decision.
-    fn classic<'a>(
+    /// Returns the classic group with this id, and a context for a decision about it.
+    fn classic_group<'a>(
         &'a mut self,
         group_id: &str,
         env: &'a mut Env<'_>,
-    ) -> Option<(&'a mut ClassicGroup, Turn<'a>)> {
+    ) -> Option<(&'a mut ClassicGroup, ClassicContext<'a>)> {
         let group_id = Arc::clone(self.groups.get_key_value(group_id)?.0);
         match self.groups.get_mut(&group_id)? {
-            Group::Classic(group) => Some((group, Turn::new(group_id, env, &mut self.timers))),
+            Group::Classic(group) => Some((group, ClassicContext::new(group_id, env, &mut self.timers))),
             _ => None,
         }
     }
 
-    /// A member of a classic group committed, which shows that it lives, as a heartbeat does.
+    /// Renews the session of a member that has committed offsets, as a heartbeat does.
     pub(super) fn classic_committed(&mut self, group_id: &str, member_id: &str, env: &mut Env<'_>) {
-        let Some((group, mut turn)) = self.classic(group_id, env) else {
+        let Some((group, mut ctx)) = self.classic_group(group_id, env) else {
             return;
         };
-        let is_waited_for = matches!(group.state, State::Stable | State::PreparingRebalance);
+        let is_waited_for = matches!(group.state, ClassicState::Stable | ClassicState::PreparingRebalance);
         if is_waited_for && let Some((id, member)) = group.members.get_key_value(member_id) {
-            turn.expect(id, member.session_timeout_ms);
+            ctx.renew_session(id, member.session_timeout_ms);
         }
     }
 
@@ -430,17 +427,17 @@ impl GroupCoordinator {
         }
     }
 
-    /// Cancels the timers of a removed group. Its waiting requests move to `called_off` until they get a response.
+    /// Cancels the timers of a removed group. Its waiting requests move to `orphaned_tickets` until they get a response.
     fn classic_removed(&mut self, group_id: &Arc<str>, group: ClassicGroup) {
         let sessions = group.members.keys().chain(&group.pending_join);
-        let sessions = sessions.map(|id| Timer::Session(Arc::clone(id)));
-        for timer in sessions.chain([Timer::Join, Timer::Sync]) {
-            let timer = super::Timer::Classic(Arc::clone(group_id), timer);
+        let sessions = sessions.map(|id| ClassicTimer::Session(Arc::clone(id)));
+        for timer in sessions.chain([ClassicTimer::Join, ClassicTimer::Sync]) {
+            let timer = super::GroupTimer::Classic(Arc::clone(group_id), timer);
             self.timers.cancel(&timer);
         }
         let members = group.members.into_values();
         let waiting = members.flat_map(|member| [member.joining, member.syncing]);
-        self.called_off.extend(waiting.flatten());
+        self.orphaned_tickets.extend(waiting.flatten());
     }
 
     pub(super) fn classic_loaded(&mut self, env: &mut Env<'_>) {
@@ -448,33 +445,33 @@ impl GroupCoordinator {
             let Group::Classic(group) = group else {
                 continue;
             };
-            let mut turn = Turn::new(Arc::clone(group_id), env, &mut self.timers);
+            let mut ctx = ClassicContext::new(Arc::clone(group_id), env, &mut self.timers);
             for (id, member) in &group.members {
-                turn.expect(id, member.session_timeout_ms);
+                ctx.renew_session(id, member.session_timeout_ms);
             }
-            if group.members.len() > turn.config.max_size {
+            if group.members.len() > ctx.config.max_size {
                 // No request is waiting yet, so this produces no response and no record.
-                group.prepare_rebalance(&mut turn, None, "it has more members than it may have");
+                group.prepare_rebalance(&mut ctx, None, "it has more members than it may have");
             }
         }
     }
 
-    pub(super) fn classic_due(
+    pub(super) fn on_classic_timer(
         &mut self,
         group_id: &Arc<str>,
-        timer: Timer,
+        timer: ClassicTimer,
         env: &mut Env<'_>,
     ) -> Effects {
-        let Some((group, mut turn)) = self.classic(group_id, env) else {
+        let Some((group, mut ctx)) = self.classic_group(group_id, env) else {
             return Effects::default();
         };
         match timer {
-            Timer::Join => group.joining_is_due(&mut turn),
-            Timer::Sync => group.syncing_is_due(&mut turn),
-            Timer::Session(member_id) => group.session_is_over(&mut turn, &member_id),
+            ClassicTimer::Join => group.on_join_timeout(&mut ctx),
+            ClassicTimer::Sync => group.on_sync_timeout(&mut ctx),
+            ClassicTimer::Session(member_id) => group.on_session_timeout(&mut ctx, &member_id),
         }
-        group.write_departures(&mut turn);
-        turn.effects
+        group.write_departures(&mut ctx);
+        ctx.effects
     }
 
     pub(super) fn classic_append_failed(
@@ -482,15 +479,15 @@ impl GroupCoordinator {
         records: &[GroupRecord],
         code: ErrorCode,
         env: &mut Env<'_>,
-    ) -> Vec<(Ticket, Outcome<GroupCoordinator>)> {
+    ) -> Vec<(Ticket, RequestResult<GroupCoordinator>)> {
         let mut responses = Vec::new();
         for record in records {
             let GroupRecord::GroupMetadata { key, value: Some(value) } = record else {
                 continue;
             };
-            if let Some((group, mut turn)) = self.classic(&key.group, env) {
-                group.not_written(&mut turn, value, code);
-                responses.extend(turn.effects.responses);
+            if let Some((group, mut ctx)) = self.classic_group(&key.group, env) {
+                group.on_append_failed(&mut ctx, value, code);
+                responses.extend(ctx.effects.responses);
             }
         }
         responses
@@ -499,7 +496,7 @@ impl GroupCoordinator {
 
 /// Counters over all classic groups of a partition.
 #[derive(Debug, Default)]
-pub(crate) struct Stats {
+pub(crate) struct ClassicStats {
     /// Rebalances that ended with an assignment.
     pub(crate) rebalances_completed: u64,
 }

@@ -9,9 +9,9 @@
 //! - All of this is in records and changed only by [`ConsumerGroup::replay`]; a heartbeat only decides which records to
 //!   write. Session and revocation deadlines are timers. A member's timers are cancelled when its removal is replayed,
 //!   and the effects of a heartbeat's records apply once the records are in the log.
-//! - Members of the classic protocol can live in such a group ([`classic_members`]), and groups pass from one
-//!   protocol to the other ([`migration`]).
-//! - Epochs begin at 1 and are not written down before the first change: a group whose members read nothing stays in 1.
+//! - Members of the classic protocol can live in such a group ([`classic_members`]), and groups migrate between the protocols
+//!   ([`migration`]).
+//! - Epochs begin at 1, which is not written to the log. A group whose members subscribe to nothing stays in epoch 1.
 //! - A change of topics is noticed at a member's next heartbeat, by a hash of the subscribed topics. The hash is Apache Kafka's own, so
 //!   a group keeps its assignment when it moves to another broker.
 //!
@@ -41,24 +41,24 @@ use protocol::{
     error::ErrorCode,
     records::group::{ConsumerGroupMetadataValue, GroupRecord, TargetAssignmentMetadataValue},
 };
-use security::acl::access::Access;
+use security::acl::access::RequestAccess;
 use uuid::Uuid;
 
 pub use self::resolution::ResolveExpressions;
 pub(super) use self::{
-    member::State as MemberState, regex::check as check_regex, resolution::Resolution,
+    member::MemberState, regex::check as check_regex, resolution::RegexResolution,
     subscription::hash,
 };
 use self::{
-    member::{About, Current, Member},
+    member::{ConsumerMetadata, CurrentAssignment, ConsumerMember},
     regex::ResolvedRegex,
-    subscription::{Subscriptions, TopicsHash},
+    subscription::{SubscriptionCounts, TopicsHash},
 };
 use super::{
-    Committer,
-    assignor::Partitions,
+    OffsetCommitter,
+    assignor::PartitionSet,
     members::{
-        self, AwaitedMember, Timer, group_key, member_key, overrides, partitions_of, target_of,
+        self, AwaitedMember, MemberTimer, group_key, member_key, overrides, partitions_of, target_of,
     },
 };
 use crate::Env;
@@ -66,44 +66,45 @@ use crate::Env;
 #[derive(Debug, Clone)]
 pub struct ConsumerGroup {
     epoch: i32,
-    /// When the record with the group's epoch was written (ms).
+    /// The time at which the record with the group's epoch was written (ms).
     pub(super) epoch_timestamp: i64,
-    /// The hash of the topics that its members read.
+    /// The hash of the subscribed topics.
     metadata_hash: i64,
-    members: BTreeMap<Arc<str>, Member>,
-    subscriptions: Subscriptions,
-    /// Instance ids of static members, and the member ids they go by.
+    members: BTreeMap<Arc<str>, ConsumerMember>,
+    subscriptions: SubscriptionCounts,
+    /// The member id of each static member, by instance id.
     static_members: BTreeMap<Arc<str>, Arc<str>>,
     /// The epoch that the target assignment is for, and when it was computed (ms).
     target_epoch: i32,
     target_timestamp: i64,
-    targets: BTreeMap<Arc<str>, Arc<Partitions>>,
-    /// The epoch of each owned partition's owner, until the owner has revoked it.
+    targets: BTreeMap<Arc<str>, Arc<PartitionSet>>,
+    /// The member epoch of each partition's owner. A partition stays here until its owner has revoked it.
     owners: BTreeMap<Uuid, BTreeMap<i32, i32>>,
     /// The topics that the members' regular expressions resolved to.
     regexes: BTreeMap<Arc<str>, ResolvedRegex>,
-    looked: MetadataRefresh,
+    refresh: MetadataRefresh,
 }
 
-/// When the group last looked at the cluster. Not in the log: after a restart it looks again.
+/// The state of the group's checks for changed topics. It is not in the log, so a new coordinator checks again.
 #[derive(Debug, Clone)]
 struct MetadataRefresh {
     /// The last hash that was computed.
     hashed: Option<Arc<TopicsHash>>,
-    /// Offset of the metadata in which expressions were resolved, and when that was, by the steady clock as all that
-    /// follows (ms).
-    regexes: i64,
+    /// The metadata offset at which all regular expressions were last resolved, and the time of that. Times here are ms of the steady
+    /// clock.
+    regexes_offset: i64,
     regexes_at: i64,
-    /// Expressions are being resolved, a few at a time: in the metadata of which offset, and up to which one.
+    /// The pass over all expressions that is under way: the metadata offset at which it began, and the last expression that it has
+    /// resolved.
     pass: Option<(i64, Arc<str>)>,
-    /// A resolution could not be written, and is not retried before this time (ms).
-    regexes_rest_until: i64,
-    /// So many are resolved at a time, and written down together.
-    regexes_at_once: usize,
-    /// Expressions that match more topics than can be written, each with the time of its next attempt (ms).
+    /// The earliest time of the next attempt, after a resolution could not be written.
+    regexes_retry_at: i64,
+    /// The number of expressions that one task resolves, and that are written in one batch.
+    regexes_per_task: usize,
+    /// The expressions that match more topics than a batch can hold, each with the time of its next attempt.
     regexes_too_large: BTreeMap<Arc<str>, i64>,
-    /// The permissions of the last member with an expression to be heard. As in Apache Kafka, they hold for all expressions of the group.
-    access: Access,
+    /// The permissions of the member with an expression that sent the latest heartbeat. As in Apache Kafka, they apply to all expressions.
+    access: RequestAccess,
 }
 
 impl Default for ConsumerGroup {
@@ -113,22 +114,22 @@ impl Default for ConsumerGroup {
             epoch_timestamp: 0,
             metadata_hash: 0,
             members: BTreeMap::new(),
-            subscriptions: Subscriptions::default(),
+            subscriptions: SubscriptionCounts::default(),
             static_members: BTreeMap::new(),
             target_epoch: 1,
             target_timestamp: 0,
             targets: BTreeMap::new(),
             owners: BTreeMap::new(),
             regexes: BTreeMap::new(),
-            looked: MetadataRefresh {
+            refresh: MetadataRefresh {
                 hashed: None,
-                regexes: i64::MIN,
+                regexes_offset: i64::MIN,
                 regexes_at: i64::MIN,
                 pass: None,
-                regexes_rest_until: 0,
-                regexes_at_once: resolution::AT_ONCE,
+                regexes_retry_at: 0,
+                regexes_per_task: resolution::REGEXES_PER_TASK,
                 regexes_too_large: BTreeMap::new(),
-                access: Access::default(),
+                access: RequestAccess::default(),
             },
         }
     }
@@ -136,7 +137,7 @@ impl Default for ConsumerGroup {
 
 impl ConsumerGroup {
     /// Members may commit in their epoch, and in an older one for partitions that they have owned since (KIP-1251).
-    pub(super) fn check_commit(&self, commit: &Committer<'_>) -> Result<(), ErrorCode> {
+    pub(super) fn check_commit(&self, commit: &OffsetCommitter<'_>) -> Result<(), ErrorCode> {
         if commit.needs_no_member(self.is_empty()) {
             return Ok(());
         }
@@ -169,21 +170,21 @@ impl ConsumerGroup {
 
     pub(super) fn tombstones(&self, group_id: &str) -> Vec<GroupRecord> {
         let members = self.members.keys().map(|member_id| member::tombstones(group_id, member_id));
-        // Of all members the same at a time, the newest kind of record first.
+        // The tombstones are grouped by record type, in Apache Kafka's order: all current assignments, then targets, then metadata.
         let mut kinds = [Vec::new(), Vec::new(), Vec::new()];
         for tombstones in members {
             for (kind, tombstone) in kinds.iter_mut().zip(tombstones) {
                 kind.push(tombstone);
             }
         }
-        let [current, targets, about] = kinds;
+        let [current, targets, metadata] = kinds;
         let key = || group_key(group_id);
         let regexes = self.regexes.keys();
         let mut tombstones = current;
         tombstones.extend(targets);
         tombstones
             .push(GroupRecord::ConsumerGroupTargetAssignmentMetadata { key: key(), value: None });
-        tombstones.extend(about);
+        tombstones.extend(metadata);
         tombstones.extend(regexes.map(|pattern| regex::tombstone(group_id, pattern)));
         // Kafka before 4.1 wrote such a record.
         tombstones.push(GroupRecord::ConsumerGroupPartitionMetadata { key: key(), value: None });
@@ -217,19 +218,19 @@ impl ConsumerGroup {
         owners.is_none_or(|owners| !owners.contains_key(&index))
     }
 
-    /// The members' deadlines after the group has been loaded.
-    pub(super) fn deadlines(&self, group_id: &str, env: &Env<'_>) -> Vec<(Timer, i32)> {
+    /// Returns the members' timers with their timeouts, for a group that has just been loaded.
+    pub(super) fn deadlines(&self, group_id: &str, env: &Env<'_>) -> Vec<(MemberTimer, i32)> {
         let session_timeout_ms = config(group_id, env).session_timeout_ms;
         let mut deadlines = Vec::new();
         for (id, member) in &self.members {
-            let classic = member.about.classic.as_ref();
+            let classic = member.metadata.classic.as_ref();
             let timeout_ms = classic.map_or(session_timeout_ms, |it| it.session_timeout_ms);
-            deadlines.push((Timer::Session(Arc::clone(id)), timeout_ms));
-            let is_waited_for = member.current.state == member::State::Unrevoked
+            deadlines.push((MemberTimer::Session(Arc::clone(id)), timeout_ms));
+            let is_waited_for = member.current.state == member::MemberState::Unrevoked
                 && member.current.epoch != member::AWAY;
             if is_waited_for && !member.is_classic() {
-                let timer = Timer::Rebalance(Arc::clone(id));
-                deadlines.push((timer, member.about.rebalance_timeout_ms));
+                let timer = MemberTimer::Rebalance(Arc::clone(id));
+                deadlines.push((timer, member.metadata.rebalance_timeout_ms));
             }
         }
         deadlines
@@ -238,9 +239,9 @@ impl ConsumerGroup {
     pub(super) fn awaited(&self, member_id: &str) -> Option<AwaitedMember<'_>> {
         let member = self.members.get(member_id)?;
         Some(AwaitedMember {
-            client_id: &member.about.client_id,
-            client_host: &member.about.client_host,
-            is_revoking: member.current.state == member::State::Unrevoked,
+            client_id: &member.metadata.client_id,
+            client_host: &member.metadata.client_host,
+            is_revoking: member.current.state == member::MemberState::Unrevoked,
         })
     }
 
@@ -255,7 +256,7 @@ impl ConsumerGroup {
                 self.metadata_hash = value.metadata_hash;
             }
             R::ConsumerGroupMemberMetadata { key, value } => match value {
-                Some(value) => self.set_about(&key.member_id, About::of_record(value)),
+                Some(value) => self.set_metadata(&key.member_id, ConsumerMetadata::of_record(value)),
                 None => self.remove(&key.member_id),
             },
             R::ConsumerGroupTargetAssignmentMetadata { value, .. } => {
@@ -272,13 +273,13 @@ impl ConsumerGroup {
                 }
             },
             R::ConsumerGroupCurrentMemberAssignment { key, value } => match value {
-                Some(value) => self.set_current(&key.member_id, Current::of_record(value)),
+                Some(value) => self.set_current(&key.member_id, CurrentAssignment::of_record(value)),
                 None => {
                     if self.members.contains_key(&*key.member_id) {
-                        let nothing = Current {
+                        let nothing = CurrentAssignment {
                             epoch: member::LEFT,
                             previous_epoch: member::LEFT,
-                            ..Current::default()
+                            ..CurrentAssignment::default()
                         };
                         self.set_current(&key.member_id, nothing);
                     }
@@ -297,28 +298,28 @@ impl ConsumerGroup {
         }
     }
 
-    /// The id as it is kept already, if it is.
+    /// Returns the shared copy of a known member's id, or a new copy if the member is unknown.
     fn member_id(&self, member_id: &str) -> Arc<str> {
         let known = self.members.get_key_value(member_id);
         known.map_or_else(|| Arc::from(member_id), |(id, _)| Arc::clone(id))
     }
 
-    fn set_about(&mut self, member_id: &str, about: About) {
+    fn set_metadata(&mut self, member_id: &str, metadata: ConsumerMetadata) {
         let id = self.member_id(member_id);
-        let before = self.members.get(&id).map(|member| Arc::clone(&member.about));
-        if let Some(before) = before.filter(|before| before.instance_id != about.instance_id) {
+        let before = self.members.get(&id).map(|member| Arc::clone(&member.metadata));
+        if let Some(before) = before.filter(|before| before.instance_id != metadata.instance_id) {
             self.release_instance(&before, &id);
         }
-        if let Some(instance_id) = &about.instance_id {
+        if let Some(instance_id) = &metadata.instance_id {
             self.static_members.insert(Arc::clone(instance_id), Arc::clone(&id));
         }
-        self.subscriptions.add(&about);
-        let about = Arc::new(about);
-        let before = std::mem::replace(&mut self.members.entry(id).or_default().about, about);
+        self.subscriptions.add(&metadata);
+        let metadata = Arc::new(metadata);
+        let before = std::mem::replace(&mut self.members.entry(id).or_default().metadata, metadata);
         self.subscriptions.remove(&before);
     }
 
-    fn set_current(&mut self, member_id: &str, current: Current) {
+    fn set_current(&mut self, member_id: &str, current: CurrentAssignment) {
         let id = self.member_id(member_id);
         let member = self.members.entry(id).or_default();
         let before = std::mem::replace(&mut member.current, Arc::new(current));
@@ -337,13 +338,13 @@ impl ConsumerGroup {
             return;
         };
         self.release(&member.current);
-        self.subscriptions.remove(&member.about);
-        self.release_instance(&member.about, member_id);
+        self.subscriptions.remove(&member.metadata);
+        self.release_instance(&member.metadata, member_id);
     }
 
-    /// Its instance id is free, if it is not another's meanwhile.
-    fn release_instance(&mut self, about: &About, member_id: &str) {
-        if let Some(instance_id) = &about.instance_id
+    /// Frees the member's instance id, unless another member has taken it over.
+    fn release_instance(&mut self, metadata: &ConsumerMetadata, member_id: &str) {
+        if let Some(instance_id) = &metadata.instance_id
             && self.static_members.get(instance_id).is_some_and(|id| **id == *member_id)
         {
             self.static_members.remove(instance_id);
@@ -352,7 +353,7 @@ impl ConsumerGroup {
 
     /// Releases this member's partitions. A compacted log may show a partition's current owner before its previous
     /// owner, so a partition that another member owns by now stays with that member.
-    fn release(&mut self, current: &Current) {
+    fn release(&mut self, current: &CurrentAssignment) {
         for owned in [&current.assigned, &current.revoking] {
             for (topic, partitions) in owned {
                 let Some(owners) = self.owners.get_mut(topic) else {
@@ -371,12 +372,12 @@ impl ConsumerGroup {
     }
 }
 
-/// The error for a member that sends an epoch other than its own.
-fn stale(member: &Member) -> ErrorCode {
+/// Returns the error for a member that sends an epoch other than its own.
+fn stale(member: &ConsumerMember) -> ErrorCode {
     if member.is_classic() { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
 }
 
-fn target_record(group_id: &str, member_id: &str, target: &Partitions) -> GroupRecord {
+fn target_record(group_id: &str, member_id: &str, target: &PartitionSet) -> GroupRecord {
     GroupRecord::ConsumerGroupTargetAssignmentMember {
         key: member_key(group_id, member_id),
         value: Some(target_of(target)),
@@ -400,12 +401,12 @@ fn epoch_record(group_id: &str, epoch: i32, metadata_hash: i64) -> GroupRecord {
     }
 }
 
-/// The effective configuration of this group.
+/// Returns the effective configuration of this group.
 fn config(group_id: &str, env: &Env<'_>) -> ConsumerGroupConfig {
     env.config.consumer_group(overrides(group_id, env))
 }
 
-/// The topic's partition count in `image`; 0 if the topic does not exist.
+/// Returns the topic's partition count, or 0 if the topic does not exist.
 fn partition_count(image: &ClusterImage, topic: Uuid) -> i32 {
     let topic = image.topic_by_id(topic);
     topic.map_or(0, |topic| i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))

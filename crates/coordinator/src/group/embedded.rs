@@ -12,15 +12,15 @@ const NEWEST: i16 = 3;
 
 /// A member's ConsumerProtocolSubscription.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Subscription {
+pub(super) struct EmbeddedSubscription {
     pub(super) version: i16,
     pub(super) topics: Vec<String>,
     pub(super) owned: Vec<(String, Vec<i32>)>,
     pub(super) rack_id: Option<String>,
 }
 
-impl Subscription {
-    /// `None` if it is something else.
+impl EmbeddedSubscription {
+    /// Returns `None` if the bytes are malformed.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut rest = bytes;
         let version = version(&mut rest)?;
@@ -40,7 +40,7 @@ impl Subscription {
     }
 }
 
-/// Adds the topics of a subscription to `topics`, and reads nothing after them. `None` if the bytes are malformed.
+/// Adds the topics of a subscription to `topics`, and reads nothing after them. Returns `None` if the bytes are malformed.
 ///
 /// A classic group needs them for one reason: offsets of subscribed topics must neither expire nor be deleted.
 pub(super) fn add_topics(mut bytes: &[u8], topics: &mut BTreeSet<Box<str>>) -> Option<()> {
@@ -51,13 +51,13 @@ pub(super) fn add_topics(mut bytes: &[u8], topics: &mut BTreeSet<Box<str>>) -> O
 
 /// The ConsumerProtocolAssignment that the group's leader gave a member.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Assignment {
+pub(super) struct EmbeddedAssignment {
     pub(super) partitions: Vec<(String, Vec<i32>)>,
     pub(super) has_user_data: bool,
 }
 
-impl Assignment {
-    /// `None` if the bytes are malformed. A member without an assignment has no bytes, and so no partitions.
+impl EmbeddedAssignment {
+    /// Returns `None` if the bytes are malformed. A member without an assignment has no bytes, and so no partitions.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut rest = bytes;
         if rest.is_empty() {
@@ -82,7 +82,7 @@ pub(super) fn encode_assignment<'a>(
     out.put_i16(version.min(NEWEST));
     put_count(&mut out, partitions.len());
     for (topic, indexes) in partitions {
-        // Names of topics have at most 249 characters.
+        // A topic name has at most 249 characters.
         out.put_i16(i16::try_from(topic.len()).unwrap_or(i16::MAX));
         out.put_slice(topic.as_bytes());
         put_count(&mut out, indexes.len());
@@ -90,7 +90,7 @@ pub(super) fn encode_assignment<'a>(
             out.put_i32(index);
         }
     }
-    // Nothing of the client's own.
+    // The user data is null.
     out.put_i32(-1);
     out.freeze()
 }
@@ -107,8 +107,8 @@ fn topic_partitions(rest: &mut &[u8]) -> Option<Vec<(String, Vec<i32>)>> {
     })
 }
 
-/// Nothing is reserved for elements that have only been announced. To a request all this is one field of bytes, so its limit on
-/// elements has not seen them.
+/// Reads an array, without reserving memory for its announced length. The request's limit on elements has not seen this array, because to
+/// the request it is a field of bytes.
 fn array<T>(rest: &mut &[u8], mut element: impl FnMut(&mut &[u8]) -> Option<T>) -> Option<Vec<T>> {
     let count = usize::try_from(rest.try_get_i32().ok()?).ok();
     let mut elements = Vec::new();
@@ -118,7 +118,7 @@ fn array<T>(rest: &mut &[u8], mut element: impl FnMut(&mut &[u8]) -> Option<T>) 
     Some(elements)
 }
 
-/// A string, or that there is none.
+/// Reads a nullable string. The outer `None` means that the bytes are malformed.
 fn text(rest: &mut &[u8]) -> Option<Option<String>> {
     let size = rest.try_get_i16().ok()?;
     if size == -1 {
@@ -129,7 +129,7 @@ fn text(rest: &mut &[u8]) -> Option<Option<String>> {
     Some(Some(str::from_utf8(text).ok()?.to_owned()))
 }
 
-/// Null is read as empty.
+/// Reads the user data, and returns an empty slice for null.
 fn user_data<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     match rest.try_get_i32().ok()? {
         -1 => Some(&[]),
@@ -144,7 +144,7 @@ mod tests {
     #[test]
     fn subscriptions_of_every_version_are_read() {
         let read = |bytes: &[u8]| {
-            let it = Subscription::decode(bytes)?;
+            let it = EmbeddedSubscription::decode(bytes)?;
             Some((it.version, it.topics, it.owned, it.rack_id))
         };
         let topics = vec!["t".to_owned()];
@@ -171,16 +171,16 @@ mod tests {
             b"\0\0\0\0\0\x01\xff\xff\xff\xff\xff\xff",
             b"\0\x01\0\0\0\0\0\0\0\x09ab",
         ] {
-            assert_eq!(Subscription::decode(bytes), None, "{bytes:?}");
+            assert_eq!(EmbeddedSubscription::decode(bytes), None, "{bytes:?}");
         }
-        assert_eq!(Assignment::decode(b"zz"), None);
+        assert_eq!(EmbeddedAssignment::decode(b"zz"), None);
     }
 
     #[test]
     fn a_subscription_has_no_more_topics_than_a_request_has_elements() {
         let count = u32::try_from(ELEMENTS_MAX + 1).unwrap().to_be_bytes();
         let bytes = [&[0, 0], &count[..], &vec![0; 2 * (ELEMENTS_MAX + 1) + 4]].concat();
-        assert!(Subscription::decode(&bytes).is_none());
+        assert!(EmbeddedSubscription::decode(&bytes).is_none());
     }
 
     #[test]
@@ -191,9 +191,9 @@ mod tests {
             bytes,
             &b"\0\x01\0\0\0\x02\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x02\0\x01u\0\0\0\x01\0\0\0\x01\xff\xff\xff\xff"[..]
         );
-        let read = Assignment::decode(&bytes).unwrap().partitions;
+        let read = EmbeddedAssignment::decode(&bytes).unwrap().partitions;
         assert_eq!(read, [("t".to_owned(), vec![0, 2]), ("u".to_owned(), vec![1])]);
-        assert_eq!(Assignment::decode(b""), Some(Assignment::default()));
+        assert_eq!(EmbeddedAssignment::decode(b""), Some(EmbeddedAssignment::default()));
     }
 
     fn topics(metadata: &[u8]) -> Option<Vec<Box<str>>> {

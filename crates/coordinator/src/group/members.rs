@@ -12,38 +12,38 @@ use protocol::records::group::{
 };
 
 use super::{
-    Effects, Group, GroupCoordinator, Kind, assignor::Partitions, consumer::ConsumerGroup,
-    rebalance::Cause, share::ShareGroup,
+    Effects, Group, GroupCoordinator, GroupKind, assignor::PartitionSet, consumer::ConsumerGroup,
+    rebalance::RebalanceCause, share::ShareGroup,
 };
 use crate::Env;
 
-/// When a removal is tried again that could not be written down.
+/// The delay before a removal that could not be written is retried.
 const RETRY_MS: i32 = 1000;
 
-/// The events that a group waits for, each with a deadline.
+/// The deadlines of a consumer, share or streams group.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) enum Timer {
-    /// A sign of life from this member.
+pub(super) enum MemberTimer {
+    /// The member's session expires.
     Session(Arc<str>),
-    /// This member's revocation of partitions or tasks.
+    /// The member must have revoked its partitions or tasks.
     Rebalance(Arc<str>),
-    /// A member of the classic protocol, called to join again.
+    /// A classic member that was told to rejoin must have sent JoinGroup.
     Join(Arc<str>),
-    /// The SyncGroup of a member of the classic protocol.
+    /// A classic member must have sent SyncGroup.
     Sync(Arc<str>),
-    /// There are expressions of a consumer group to be resolved.
+    /// A consumer group resolves its regular expressions.
     Regexes,
-    /// The share coordinator's response about new states.
+    /// A share group repeats its request to initialize states, because the share coordinator has not confirmed them.
     States,
-    /// More members of a streams group, before the first of them get their tasks.
+    /// A streams group stops waiting for more members, and computes its first assignment.
     FirstMembers,
 }
 
-/// A member that is waited for.
+/// The details of a member that its timers and the reports of rebalances need.
 pub(super) struct AwaitedMember<'a> {
     pub(super) client_id: &'a str,
     pub(super) client_host: &'a str,
-    /// It has to give something back.
+    /// The member has partitions or tasks to revoke.
     pub(super) is_revoking: bool,
 }
 
@@ -55,8 +55,8 @@ pub(super) fn member_key(group_id: &str, member_id: &str) -> MemberKey {
     MemberKey { group_id: group_id.to_owned(), member_id: member_id.to_owned() }
 }
 
-/// Partitions as records have them.
-pub(super) fn topics_of(partitions: &Partitions) -> Vec<TopicPartitions> {
+/// Converts partitions to the form that records have.
+pub(super) fn topics_of(partitions: &PartitionSet) -> Vec<TopicPartitions> {
     let topics = partitions.iter().map(|(topic_id, indexes)| TopicPartitions {
         topic_id: *topic_id,
         partitions: indexes.iter().copied().collect(),
@@ -64,8 +64,8 @@ pub(super) fn topics_of(partitions: &Partitions) -> Vec<TopicPartitions> {
     topics.collect()
 }
 
-pub(super) fn partitions_of(topics: Vec<TopicPartitions>) -> Partitions {
-    let mut partitions = Partitions::new();
+pub(super) fn partitions_of(topics: Vec<TopicPartitions>) -> PartitionSet {
+    let mut partitions = PartitionSet::new();
     for topic in topics.into_iter().filter(|it| !it.partitions.is_empty()) {
         let indexes = partitions.entry(topic.topic_id).or_default();
         indexes.extend(topic.partitions);
@@ -73,23 +73,23 @@ pub(super) fn partitions_of(topics: Vec<TopicPartitions>) -> Partitions {
     partitions
 }
 
-pub(super) fn target_of(target: &Partitions) -> TargetAssignmentMemberValue {
+pub(super) fn target_of(target: &PartitionSet) -> TargetAssignmentMemberValue {
     TargetAssignmentMemberValue { topic_partitions: topics_of(target) }
 }
 
-/// The epoch and the timestamp of a target assignment. A tombstone restores those of a new group.
+/// Returns the epoch and the timestamp of a target assignment. For a tombstone, they are those of a new group.
 pub(super) fn target_epoch_of(value: Option<TargetAssignmentMetadataValue>) -> (i32, i64) {
     value.map_or((1, 0), |it| (it.assignment_epoch, it.assignment_timestamp))
 }
 
-/// The configuration overrides of this group.
+/// Returns the configuration overrides of this group.
 pub(super) fn overrides<'a>(group_id: &str, env: &Env<'a>) -> &'a BTreeMap<String, String> {
     static NOTHING: BTreeMap<String, String> = BTreeMap::new();
     let overrides = env.image.config(ResourceKind::Group, group_id);
     overrides.map_or(&NOTHING, |overrides| &**overrides)
 }
 
-/// The group that a record is of.
+/// Returns the id of the group that a record belongs to.
 fn group_of(record: &GroupRecord) -> &str {
     use GroupRecord as R;
     match record {
@@ -117,7 +117,7 @@ fn group_of(record: &GroupRecord) -> &str {
 
 impl GroupCoordinator {
     /// Applies a record of a group of this kind.
-    pub(super) fn replay_member(&mut self, record: GroupRecord, kind: Kind) {
+    pub(super) fn replay_member(&mut self, record: GroupRecord, kind: GroupKind) {
         use GroupRecord as R;
         let group_id = group_of(&record);
         let id = match self.groups.get_key_value(group_id) {
@@ -131,7 +131,7 @@ impl GroupCoordinator {
             R::ConsumerGroupMetadata { value: None, .. }
             | R::ShareGroupMetadata { value: None, .. }
             | R::StreamsGroupMetadata { value: None, .. } => {
-                for timer in [Timer::Regexes, Timer::States, Timer::FirstMembers] {
+                for timer in [MemberTimer::Regexes, MemberTimer::States, MemberTimer::FirstMembers] {
                     self.cancel_timer(&id, timer);
                 }
                 self.groups.remove(&id);
@@ -141,7 +141,7 @@ impl GroupCoordinator {
             | R::ShareGroupMemberMetadata { key, value: None }
             | R::StreamsGroupMemberMetadata { key, value: None } => {
                 let member_id: Arc<str> = Arc::from(&*key.member_id);
-                for timer in [Timer::Session, Timer::Rebalance, Timer::Join, Timer::Sync] {
+                for timer in [MemberTimer::Session, MemberTimer::Rebalance, MemberTimer::Join, MemberTimer::Sync] {
                     self.cancel_timer(&id, timer(Arc::clone(&member_id)));
                 }
             }
@@ -150,8 +150,8 @@ impl GroupCoordinator {
         if self.groups.get(&id).is_none_or(|group| group.kind() != kind) {
             // The previous group has been converted, or existed only for its offsets.
             let new = match kind {
-                Kind::Consumer => Group::Consumer(ConsumerGroup::default()),
-                Kind::Share => Group::Share(ShareGroup::default()),
+                GroupKind::Consumer => Group::Consumer(ConsumerGroup::default()),
+                GroupKind::Share => Group::Share(ShareGroup::default()),
                 _ => Group::Streams(Box::default()),
             };
             self.groups.insert(Arc::clone(&id), new);
@@ -183,20 +183,20 @@ impl GroupCoordinator {
         }
     }
 
-    pub(super) fn member_due(
+    pub(super) fn on_member_timer(
         &mut self,
         group_id: &Arc<str>,
-        timer: Timer,
+        timer: MemberTimer,
         env: &mut Env<'_>,
     ) -> Effects {
         let (member_id, reason) = match &timer {
-            Timer::Regexes => return self.resolve(group_id, env),
-            Timer::States => return self.initialize_again(group_id, env),
-            Timer::FirstMembers => return self.first_targets(group_id, env),
-            Timer::Session(id) => (id, "its session has timed out"),
-            Timer::Rebalance(id) => (id, "it has not given back in time what it has to"),
-            Timer::Join(id) => (id, "it has not joined again in time"),
-            Timer::Sync(id) => (id, "it has not requested its assignment in time"),
+            MemberTimer::Regexes => return self.resolve(group_id, env),
+            MemberTimer::States => return self.initialize_again(group_id, env),
+            MemberTimer::FirstMembers => return self.first_targets(group_id, env),
+            MemberTimer::Session(id) => (id, "its session has timed out"),
+            MemberTimer::Rebalance(id) => (id, "it has not given back in time what it has to"),
+            MemberTimer::Join(id) => (id, "it has not joined again in time"),
+            MemberTimer::Sync(id) => (id, "it has not requested its assignment in time"),
         };
         let Some(group) = self.groups.get(group_id) else {
             return Effects::default();
@@ -207,7 +207,7 @@ impl GroupCoordinator {
             Group::Share(group) => group.awaited(member_id),
             Group::Streams(group) => group.awaited(member_id),
         };
-        let is_about_revoking = matches!(timer, Timer::Rebalance(_));
+        let is_about_revoking = matches!(timer, MemberTimer::Rebalance(_));
         let Some(member) = awaited.filter(|it| it.is_revoking || !is_about_revoking) else {
             return Effects::default();
         };
@@ -218,28 +218,28 @@ impl GroupCoordinator {
             Group::Streams(group) => Effects::write(group.removal(group_id, member_id)),
             _ => self.remove_members(group_id, &[Arc::clone(member_id)], env),
         };
-        // It has no deadlines any more when it is written down that it has gone. Until then this one comes again.
+        // Replaying the removal cancels the member's timers. If the removal cannot be written, this timer fires again.
         self.set_timer(group_id, timer, RETRY_MS, env);
-        self.with_rebalance(removal, &format!("{}: {reason}", Cause::Removal.clause()))
+        self.with_rebalance(removal, &format!("{}: {reason}", RebalanceCause::Removal.clause()))
     }
 
     pub(super) fn set_timer(
         &mut self,
         group_id: &Arc<str>,
-        timer: Timer,
+        timer: MemberTimer,
         timeout_ms: i32,
         env: &Env<'_>,
     ) {
-        let timer = super::Timer::Member(Arc::clone(group_id), timer);
+        let timer = super::GroupTimer::Member(Arc::clone(group_id), timer);
         self.timers.set(timer, env.steady_now + i64::from(timeout_ms));
     }
 
-    pub(super) fn cancel_timer(&mut self, group_id: &Arc<str>, timer: Timer) {
-        self.timers.cancel(&super::Timer::Member(Arc::clone(group_id), timer));
+    pub(super) fn cancel_timer(&mut self, group_id: &Arc<str>, timer: MemberTimer) {
+        self.timers.cancel(&super::GroupTimer::Member(Arc::clone(group_id), timer));
     }
 
-    pub(super) fn has_timer(&self, group_id: &Arc<str>, timer: &Timer) -> bool {
-        let timer = super::Timer::Member(Arc::clone(group_id), timer.clone());
+    pub(super) fn has_timer(&self, group_id: &Arc<str>, timer: &MemberTimer) -> bool {
+        let timer = super::GroupTimer::Member(Arc::clone(group_id), timer.clone());
         self.timers.get(&timer).is_some()
     }
 }

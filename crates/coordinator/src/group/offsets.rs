@@ -30,10 +30,10 @@ use protocol::records::group::{LegacyOffsetCommitValue, OffsetCommitKey, OffsetC
 
 pub use self::expiry::LogStarts;
 pub use self::mirrored::{LocalOffset, MirroredOffset, MirroredOffsetKind};
-pub(crate) use self::table::Topics;
-use self::table::{CommittedOffset, Names, Table};
+pub(crate) use self::table::OffsetsByTopic;
+use self::table::{CommittedOffset, SharedTopicNames, OffsetTable};
 use super::{Group, GroupCoordinator, classic::ClassicGroup};
-use crate::{Origin, Producer, deleted_topics::DeletedTopics};
+use crate::{RecordOrigin, ProducerIdAndEpoch, deleted_topics::DeletedTopics};
 
 /// The size at which a batch that no client has sent takes no further record. By default a log takes batches of a million bytes.
 const BATCH_BYTES: usize = 256 << 10;
@@ -41,45 +41,44 @@ const BATCH_BYTES: usize = 256 << 10;
 /// The size of a commit in a batch without its strings, rounded up.
 const RECORD_BYTES: usize = 80;
 
-/// When the next batch of tombstones follows. Not at once: a log that cannot be written to must not keep us busy.
-const REST_MS: i64 = 100;
+/// The pause before the next batch of tombstones, so that a log that refuses appends does not keep the coordinator busy.
+const PAUSE_MS: i64 = 100;
 
 /// The delay before a failed write is retried.
 const AGAIN_MS: i64 = 1000;
 
 #[derive(Debug, Default)]
-pub(crate) struct Offsets {
-    committed: Table,
-    /// By producer id.
-    pending: HashMap<i64, Table>,
-    /// The producers that have something pending in a group. Invariant: each is in `pending`, with this group.
+pub(crate) struct OffsetStore {
+    committed: OffsetTable,
+    /// The offsets of open transactions, by producer id.
+    pending: HashMap<i64, OffsetTable>,
+    /// The producers with pending offsets, by group. Invariant: each producer has a table in `pending` that contains the group.
     open: HashMap<Arc<str>, BTreeSet<i64>>,
-    topics: Names,
-    /// The last image whose topics were compared with ours to drop the offsets of deleted topics.
+    topics: SharedTopicNames,
+    /// The last image that was checked for deleted topics.
     compared: Option<Arc<ClusterImage>>,
-    /// Groups that are still to be looked at for expired offsets, when it was too much for one turn.
+    /// The groups that this round of expiry has yet to search, because their tombstones did not fit in one batch.
     expiring: Vec<Arc<str>>,
     /// The groups whose expired offsets exceed the memory budget in this round of expiry.
     evicted: HashSet<Arc<str>>,
-    /// The result of the last lookup, for the partitions with expired offsets.
+    /// The start offsets of the partitions with expired offsets, from the last lookup.
     log_starts: LogStarts,
     /// The unfinished search for offsets of deleted topics.
-    dropping: Option<dropping::Round>,
+    dropping: Option<dropping::DeletedTopicSearch>,
     deleted_topics: DeletedTopics,
     /// The last image that was searched for added partitions.
     seen: Option<Arc<ClusterImage>>,
     /// The first offsets of added partitions that are not in the log yet.
-    unwritten: Table,
+    unwritten: OffsetTable,
 }
 
-impl Offsets {
-    /// A group's committed offsets.
+impl OffsetStore {
     #[cfg(test)]
-    pub(super) fn of(&self, group_id: &str) -> Option<&Topics> {
+    pub(super) fn of(&self, group_id: &str) -> Option<&OffsetsByTopic> {
         self.committed.group(group_id)
     }
 
-    /// A group's committed offsets by topic, without those of deleted topics.
+    /// Returns a group's committed offsets by topic, without those of deleted topics.
     pub(super) fn visible<'a>(
         &'a self,
         group_id: &str,
@@ -96,22 +95,22 @@ impl Offsets {
         })
     }
 
-    /// How many offsets all groups have committed.
+    /// Returns the number of committed offsets in all groups.
     pub(super) fn count(&self) -> usize {
         self.committed.len()
     }
 
-    /// Will a transaction that is not over yet change this offset?
+    /// Returns whether an open transaction has committed an offset for this partition.
     fn is_pending(&self, group_id: &str, topic: &str, partition: i32) -> bool {
         let pending = |id| {
-            let table: Option<&Table> = self.pending.get(id);
+            let table: Option<&OffsetTable> = self.pending.get(id);
             table.is_some_and(|table| table.get(group_id, topic, partition).is_some())
         };
         self.open.get(group_id).is_some_and(|ids| ids.iter().any(pending))
     }
 
-    /// A group's committed offsets, and then its pending ones for each open transaction.
-    fn known_in(&self, group_id: &str) -> impl Iterator<Item = &Topics> {
+    /// Returns a group's committed offsets, followed by its pending offsets in each open transaction.
+    fn known_in(&self, group_id: &str) -> impl Iterator<Item = &OffsetsByTopic> {
         let ids = self.open.get(group_id).into_iter().flatten();
         let pending = ids.filter_map(move |id| self.pending.get(id)?.group(group_id));
         self.committed.group(group_id).into_iter().chain(pending)
@@ -122,7 +121,7 @@ impl Offsets {
         group_id: &Arc<str>,
         key: &OffsetCommitKey,
         value: OffsetCommitValue,
-        origin: Origin,
+        origin: RecordOrigin,
     ) {
         let topic = self.topics.shared(&key.topic);
         let committed = CommittedOffset::new(key.partition, value, origin.offset);
@@ -160,7 +159,7 @@ impl Offsets {
         }
     }
 
-    pub(super) fn end_transaction(&mut self, producer: Producer, commit: bool) {
+    pub(super) fn end_transaction(&mut self, producer: ProducerIdAndEpoch, commit: bool) {
         let Some(table) = self.pending.remove(&producer.id) else {
             return;
         };
@@ -178,7 +177,7 @@ impl Offsets {
     }
 
     /// Commits pending offsets, unless a later record has already been committed.
-    fn settle(&mut self, group_id: &Arc<str>, topics: Topics) {
+    fn settle(&mut self, group_id: &Arc<str>, topics: OffsetsByTopic) {
         for (topic, partitions) in topics {
             for pending in partitions {
                 let known = self.committed.get(group_id, &topic, pending.partition);
@@ -195,7 +194,7 @@ impl GroupCoordinator {
         &mut self,
         key: OffsetCommitKey,
         value: Option<OffsetCommitValue>,
-        origin: Origin,
+        origin: RecordOrigin,
     ) {
         match value {
             Some(value) => {
@@ -206,12 +205,12 @@ impl GroupCoordinator {
         }
     }
 
-    /// The same from the time before groups: no broker writes this, but a log may hold it.
+    /// Replays an offset in the oldest record format. No broker writes that format any more, but a log may still hold it.
     pub(super) fn replay_legacy_offset(
         &mut self,
         key: OffsetCommitKey,
         value: Option<LegacyOffsetCommitValue>,
-        origin: Origin,
+        origin: RecordOrigin,
     ) {
         let value = value.map(|value| OffsetCommitValue {
             offset: value.offset,
@@ -222,7 +221,7 @@ impl GroupCoordinator {
         self.replay_offset(key, value, origin);
     }
 
-    /// Offsets always belong to a group. Creates one without members if the group does not exist.
+    /// Returns the shared copy of the group's id. Offsets always belong to a group, so this creates an empty one if there is none.
     fn group_with_offsets(&mut self, group_id: &str) -> Arc<str> {
         if let Some((known, _)) = self.groups.get_key_value(group_id) {
             return Arc::clone(known);

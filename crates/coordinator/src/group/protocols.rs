@@ -12,9 +12,9 @@ pub(super) const CONSUMER: &str = "consumer";
 /// From this version of JoinGroup on, a client is given its member id before it becomes a member.
 pub(super) const MEMBER_ID_REQUIRED: i16 = 4;
 
-/// The names that stand in all of these lists; `None` if there are no lists.
+/// Returns the names that occur in all of the lists, or `None` if there are no lists.
 ///
-/// The members of one application have the same list, which then is compared with the one before and no more.
+/// The members of one application have equal lists, so a list that equals the previous one is skipped.
 pub(super) fn common<'a, L>(lists: impl Iterator<Item = L>) -> Option<HashSet<&'a str>>
 where
     L: Iterator<Item = &'a str> + Clone,

@@ -7,34 +7,34 @@ use std::sync::Arc;
 
 use protocol::records::group::GroupRecord;
 
-use super::{Effects, Group, GroupCoordinator, Task};
+use super::{Effects, Group, GroupCoordinator, GroupTask};
 
 /// A rebalance that has begun.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rebalance {
     pub group_id: Arc<str>,
-    /// The member that caused it, if one did.
-    pub member: Option<Culprit>,
+    /// The client of the member that caused the rebalance, if a member did.
+    pub member: Option<RebalanceTrigger>,
     /// A clause such as `a member leaves`, followed by the client's own reason if it gave one.
     pub cause: String,
 }
 
 /// The client of a member that caused a rebalance.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Culprit {
+pub struct RebalanceTrigger {
     pub client_id: String,
-    /// The host, as DescribeGroups has it, with a leading slash.
+    /// The host with a leading slash, as DescribeGroups shows it.
     pub client_host: String,
 }
 
 /// The causes of a rebalance that change a group's members. Each has one clause, with which [`Rebalance::cause`] begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Cause {
+pub enum RebalanceCause {
     Join,
     Rejoin,
     Replacement,
     Leave,
-    /// The Java consumer has left because of `max.poll.interval.ms`. It says so only in its reason (KIP-800).
+    /// The Java consumer has left because of `max.poll.interval.ms`. Only the reason in its request tells that (KIP-800).
     PollTimeout,
     SessionTimeout,
     SyncTimeout,
@@ -42,10 +42,10 @@ pub enum Cause {
     Removal,
 }
 
-impl Cause {
-    /// Decodes a [`Rebalance::cause`]. `None` if no member has come or gone.
+impl RebalanceCause {
+    /// Decodes a [`Rebalance::cause`]. Returns `None` if no member has joined or left.
     pub fn of(cause: &str) -> Option<Self> {
-        use Cause::*;
+        use RebalanceCause::*;
         let all =
             [PollTimeout, Join, Rejoin, Replacement, Leave, SessionTimeout, SyncTimeout, Removal];
         all.into_iter().find(|it| {
@@ -68,30 +68,30 @@ impl Cause {
     }
 }
 
-impl Culprit {
+impl RebalanceTrigger {
     pub(super) fn new(client_id: &str, client_host: &str) -> Self {
         Self { client_id: client_id.to_owned(), client_host: client_host.to_owned() }
     }
 }
 
 impl GroupCoordinator {
-    /// Adds a [`Task::Report`] to effects that bump a group's epoch. `removal` is the cause if they remove a member.
+    /// Adds a [`GroupTask::Report`] to effects that bump a group's epoch. `removal` is the cause if they remove a member.
     pub(super) fn with_rebalance(&self, mut effects: Effects, removal: &str) -> Effects {
         let rebalance = self.rebalance_of(&effects.append, removal);
-        effects.tasks.extend(rebalance.map(Task::Report));
+        effects.tasks.extend(rebalance.map(GroupTask::Report));
         effects
     }
 
-    /// The records have not been replayed yet.
+    /// Finds the cause of the rebalance that these records begin. It must run before they are replayed.
     fn rebalance_of(&self, records: &[GroupRecord], removal: &str) -> Option<Rebalance> {
         let group_id = records.iter().find_map(bumped)?;
-        let known = |member_id: &str| self.groups.get(group_id)?.culprit(member_id);
+        let known = |member_id: &str| self.groups.get(group_id)?.trigger(member_id);
         let mut joined = None;
         let mut removed = None;
         let mut changed = None;
         for (member_id, written) in records.iter().filter_map(member) {
             match (known(member_id), written) {
-                (None, Some(new)) => joined = Some((new, Cause::Join.clause())),
+                (None, Some(new)) => joined = Some((new, RebalanceCause::Join.clause())),
                 (Some(old), None) => removed = Some((old, removal)),
                 (Some(_), Some(new)) => {
                     changed = Some((new, "a member changes its subscription or settings"));
@@ -106,18 +106,18 @@ impl GroupCoordinator {
 }
 
 impl Group {
-    fn culprit(&self, member_id: &str) -> Option<Culprit> {
+    fn trigger(&self, member_id: &str) -> Option<RebalanceTrigger> {
         let member = match self {
-            Self::Classic(group) => return group.culprit(member_id),
+            Self::Classic(group) => return group.trigger(member_id),
             Self::Consumer(group) => group.awaited(member_id),
             Self::Share(group) => group.awaited(member_id),
             Self::Streams(group) => group.awaited(member_id),
         };
-        member.map(|it| Culprit::new(it.client_id, it.client_host))
+        member.map(|it| RebalanceTrigger::new(it.client_id, it.client_host))
     }
 }
 
-/// The group to which this record gives an epoch.
+/// Returns the id of the group to which this record gives a new epoch.
 fn bumped(record: &GroupRecord) -> Option<&str> {
     use GroupRecord as R;
     match record {
@@ -132,8 +132,8 @@ fn bumped(record: &GroupRecord) -> Option<&str> {
     }
 }
 
-/// The id of the member whose metadata this record has, and its client. A tombstone has no client.
-fn member(record: &GroupRecord) -> Option<(&str, Option<Culprit>)> {
+/// Returns the member id and the client in a record of member metadata. A tombstone has no client.
+fn member(record: &GroupRecord) -> Option<(&str, Option<RebalanceTrigger>)> {
     use GroupRecord as R;
     let (key, client) = match record {
         R::ConsumerGroupMemberMetadata { key, value } => {
@@ -147,7 +147,7 @@ fn member(record: &GroupRecord) -> Option<(&str, Option<Culprit>)> {
         }
         _ => return None,
     };
-    Some((&key.member_id, client.map(|(id, host)| Culprit::new(id, host))))
+    Some((&key.member_id, client.map(|(id, host)| RebalanceTrigger::new(id, host))))
 }
 
 #[cfg(test)]
@@ -157,13 +157,13 @@ mod tests {
     #[test]
     fn a_clients_reason_does_not_change_the_cause() {
         for (text, cause) in [
-            ("a member joins again: in time", Some(Cause::Rejoin)),
-            ("a member leaves: realtime-1 is closed", Some(Cause::Leave)),
-            ("a member leaves: consumer poll timeout has expired.", Some(Cause::PollTimeout)),
-            ("a member is removed: its session has timed out", Some(Cause::Removal)),
+            ("a member joins again: in time", Some(RebalanceCause::Rejoin)),
+            ("a member leaves: realtime-1 is closed", Some(RebalanceCause::Leave)),
+            ("a member leaves: consumer poll timeout has expired.", Some(RebalanceCause::PollTimeout)),
+            ("a member is removed: its session has timed out", Some(RebalanceCause::Removal)),
             ("a member changes its subscription or settings", None),
         ] {
-            assert_eq!(Cause::of(text), cause, "{text}");
+            assert_eq!(RebalanceCause::of(text), cause, "{text}");
         }
     }
 }

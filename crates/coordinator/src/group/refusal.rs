@@ -1,29 +1,29 @@
-//! The refusals that consumer, share and streams groups have in common, in Kafka's words.
+//! The refusals that consumer, share and streams groups have in common, with Apache Kafka's messages.
 
 use std::{borrow::Borrow, cmp::Ordering, collections::BTreeMap, sync::Arc};
 
 use protocol::error::ErrorCode;
 
-use super::Kind;
+use super::GroupKind;
 
-/// Why a request is refused, as the response says it.
+/// The error code and the message with which a group refuses a request.
 #[derive(Debug, PartialEq)]
-pub(super) struct Refusal {
+pub(super) struct GroupRefusal {
     pub(super) code: ErrorCode,
     pub(super) message: String,
 }
 
-pub(super) fn refusal(code: ErrorCode, message: impl Into<String>) -> Refusal {
+pub(super) fn refusal(code: ErrorCode, message: impl Into<String>) -> GroupRefusal {
     let message = message.into();
-    Refusal { code, message }
+    GroupRefusal { code, message }
 }
 
-pub(super) fn invalid(message: impl Into<String>) -> Refusal {
+pub(super) fn invalid(message: impl Into<String>) -> GroupRefusal {
     refusal(ErrorCode::InvalidRequest, message)
 }
 
 /// Fails for the first field that is present and blank. Each comes with its name in the protocol.
-pub(super) fn check_not_blank(fields: &[(&str, Option<&str>)]) -> Result<(), Refusal> {
+pub(super) fn check_not_blank(fields: &[(&str, Option<&str>)]) -> Result<(), GroupRefusal> {
     for (name, text) in fields {
         if text.is_some_and(|text| text.trim().is_empty()) {
             return Err(invalid(format!("{name} can't be empty.")));
@@ -34,11 +34,11 @@ pub(super) fn check_not_blank(fields: &[(&str, Option<&str>)]) -> Result<(), Ref
 
 /// Fences a member whose `epoch` is not the `known` one, unless it is smaller and the request is a retry.
 pub(super) fn compare_epochs(
-    kind: Kind,
+    kind: GroupKind,
     epoch: i32,
     known: i32,
     is_retry: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), GroupRefusal> {
     let differs = match epoch.cmp(&known) {
         Ordering::Equal => return Ok(()),
         Ordering::Less if is_retry => return Ok(()),
@@ -53,14 +53,14 @@ pub(super) fn compare_epochs(
     Err(refusal(ErrorCode::FencedMemberEpoch, message))
 }
 
-/// The member of this id. If an instance id is given, it must be that member's.
+/// Returns the member with this id. If an instance id is given, the member must own it.
 pub(super) fn find_member<'a, M>(
     members: &'a BTreeMap<Arc<str>, M>,
     static_members: &BTreeMap<impl Borrow<str> + Ord, Arc<str>>,
     group_id: &str,
     member_id: &str,
     instance_id: Option<&str>,
-) -> Result<(&'a Arc<str>, &'a M), Refusal> {
+) -> Result<(&'a Arc<str>, &'a M), GroupRefusal> {
     if let Some(instance_id) = instance_id {
         let owner = static_members.get(instance_id);
         let owner = owner.ok_or_else(|| unknown_instance(instance_id))?;
@@ -70,12 +70,12 @@ pub(super) fn find_member<'a, M>(
     known.ok_or_else(|| unknown_member(group_id, member_id))
 }
 
-/// The instance id has to be this member's.
+/// Checks that the member is the `owner` of the instance id.
 pub(super) fn check_instance(
     owner: &str,
     member_id: &str,
     instance_id: &str,
-) -> Result<(), Refusal> {
+) -> Result<(), GroupRefusal> {
     if owner == member_id {
         return Ok(());
     }
@@ -85,7 +85,7 @@ pub(super) fn check_instance(
     Err(refusal(ErrorCode::FencedInstanceId, message))
 }
 
-pub(super) fn unreleased(member_id: &str, instance_id: &str, owner: &str) -> Refusal {
+pub(super) fn unreleased(member_id: &str, instance_id: &str, owner: &str) -> GroupRefusal {
     let message = format!(
         "Static member {member_id} with instance id {instance_id} cannot join the group because the instance id is owned by \
          {owner} member."
@@ -93,28 +93,28 @@ pub(super) fn unreleased(member_id: &str, instance_id: &str, owner: &str) -> Ref
     refusal(ErrorCode::UnreleasedInstanceId, message)
 }
 
-pub(super) fn unknown_instance(instance_id: &str) -> Refusal {
+pub(super) fn unknown_instance(instance_id: &str) -> GroupRefusal {
     let message = format!("Instance id {instance_id} is unknown.");
     refusal(ErrorCode::UnknownMemberId, message)
 }
 
-pub(super) fn unknown_member(group_id: &str, member_id: &str) -> Refusal {
+pub(super) fn unknown_member(group_id: &str, member_id: &str) -> GroupRefusal {
     let message = format!("Member {member_id} is not a member of group {group_id}.");
     refusal(ErrorCode::UnknownMemberId, message)
 }
 
 /// Apache Kafka names the type of the group in `subject` only for a heartbeat that neither joins nor leaves.
-pub(super) fn not_found(subject: &str, group_id: &str) -> Refusal {
+pub(super) fn not_found(subject: &str, group_id: &str) -> GroupRefusal {
     let message = format!("{subject} {group_id} not found.");
     refusal(ErrorCode::GroupIdNotFound, message)
 }
 
-pub(super) fn not_of_kind(kind: Kind, group_id: &str) -> Refusal {
+pub(super) fn not_of_kind(kind: GroupKind, group_id: &str) -> GroupRefusal {
     let message = format!("Group {group_id} is not a {} group.", kind.name());
     refusal(ErrorCode::GroupIdNotFound, message)
 }
 
-pub(super) fn is_full(kind: Kind, max_size: usize) -> Refusal {
+pub(super) fn is_full(kind: GroupKind, max_size: usize) -> GroupRefusal {
     let kind = kind.name();
     let message =
         format!("The {kind} group has reached its maximum capacity of {max_size} members.");

@@ -1,6 +1,6 @@
 //! The requests and responses of the group coordinator.
 //!
-//! Bodies are Kafka's messages as received; [`Client`] adds the details of the connection. A request goes to the
+//! Bodies are Kafka's messages as received; [`GroupClient`] adds the details of the connection. A request goes to the
 //! partition that holds its group. The caller splits a request that names several groups.
 
 use std::{collections::HashSet, net::IpAddr, sync::Arc};
@@ -16,43 +16,43 @@ use kafka_protocol::messages::{
     offset_fetch_request::OffsetFetchRequestGroup, offset_fetch_response::OffsetFetchResponseGroup,
     share_group_describe_response, streams_group_describe_response,
 };
-use security::acl::access::Access;
+use security::acl::access::RequestAccess;
 
 use super::{
     GroupCoordinator, LogStarts,
-    assignor::Partitions,
-    consumer::{Resolution, check_regex},
-    share::{InitializedPartitions, KnownStates, ShareGroupDeletion, StatesChanged, StatesOf},
-    streams::Heartbeat,
+    assignor::PartitionSet,
+    consumer::{RegexResolution, check_regex},
+    share::{InitializedPartitions, KnownStates, ShareGroupDeletion, StatesChanged, ShareStatesQuery},
+    streams::StreamsHeartbeatResult,
 };
-use crate::Machine;
+use crate::StateMachine;
 
 /// A request's body and its sender.
 #[derive(Debug, Clone)]
 pub struct ClientRequest<T> {
-    pub client: Client,
+    pub client: GroupClient,
     pub body: T,
 }
 
 #[derive(Debug, Clone)]
-pub struct Client {
-    /// Version of the request.
+pub struct GroupClient {
+    /// The API version of the request.
     pub version: i16,
-    /// Empty if it did not say.
+    /// The client id, or an empty string if the request has none.
     pub id: Arc<str>,
     pub address: IpAddr,
-    /// Which topics it may know of.
-    pub access: Access,
+    /// The client's permissions, which decide the topics that it may see.
+    pub access: RequestAccess,
 }
 
-impl Client {
-    /// The host as Kafka notes it down: Java prints an address behind a slash.
+impl GroupClient {
+    /// Returns the host as Apache Kafka stores it, with the leading slash that Java prints.
     pub fn host(&self) -> String {
         format!("/{}", self.address)
     }
 }
 
-/// A member of the consumer protocol speaks.
+/// A ConsumerGroupHeartbeat whose regular expression has been checked.
 #[derive(Debug, Clone)]
 pub struct ConsumerHeartbeat {
     pub sent: ClientRequest<ConsumerGroupHeartbeatRequest>,
@@ -73,18 +73,18 @@ impl ConsumerHeartbeat {
 #[derive(Debug, Clone)]
 pub struct FetchOffsets {
     pub group: OffsetFetchRequestGroup,
-    /// Offsets that a transaction is about to change are refused instead of shown.
+    /// Whether an offset that an open transaction is about to change gets UNSTABLE_OFFSET_COMMIT.
     pub require_stable: bool,
 }
 
-/// The filter of ListGroups. Shared, because it is sent to every partition of groups.
+/// The filter of ListGroups. Its sets are shared, because it is sent to every partition of the coordinator.
 #[derive(Debug, Clone, Default)]
-pub struct ListFilter {
+pub struct GroupFilter {
     states: Arc<HashSet<String>>,
     types: Arc<HashSet<String>>,
 }
 
-impl ListFilter {
+impl GroupFilter {
     /// An empty list matches everything.
     pub fn new<'a>(
         states: impl Iterator<Item = &'a str>,
@@ -105,23 +105,23 @@ impl ListFilter {
 macro_rules! requests {
     ($($(#[$meta:meta])* $variant:ident($body:ty) -> $outcome:ty,)*) => {
         #[derive(Debug)]
-        pub enum Request {
+        pub enum GroupRequest {
             $($(#[$meta])* $variant($body),)*
         }
 
         #[derive(Debug, PartialEq)]
-        pub enum Response {
+        pub enum GroupResponse {
             $($variant($outcome),)*
         }
 
         $(impl TypedRequest for $body {
             type Response = $outcome;
-            fn request(self) -> Request {
-                Request::$variant(self)
+            fn request(self) -> GroupRequest {
+                GroupRequest::$variant(self)
             }
-            fn response(response: Response) -> Option<$outcome> {
+            fn response(response: GroupResponse) -> Option<$outcome> {
                 match response {
-                    Response::$variant(outcome) => Some(outcome),
+                    GroupResponse::$variant(outcome) => Some(outcome),
                     _ => None,
                 }
             }
@@ -132,9 +132,9 @@ macro_rules! requests {
 /// A request whose response has a known type.
 pub trait TypedRequest {
     type Response;
-    fn request(self) -> <GroupCoordinator as Machine>::Request;
-    /// `None` for the response to another kind of request.
-    fn response(response: <GroupCoordinator as Machine>::Response) -> Option<Self::Response>;
+    fn request(self) -> <GroupCoordinator as StateMachine>::Request;
+    /// Returns `None` for the response to another kind of request.
+    fn response(response: <GroupCoordinator as StateMachine>::Response) -> Option<Self::Response>;
 }
 
 requests! {
@@ -146,32 +146,32 @@ requests! {
     CommitInTransaction(ClientRequest<TxnOffsetCommitRequest>) -> TxnOffsetCommitResponse,
     FetchOffsets(FetchOffsets) -> OffsetFetchResponseGroup,
     DeleteOffsets(OffsetDeleteRequest) -> OffsetDeleteResponse,
-    /// Groups to delete, with their offsets.
+    /// Deletes groups with their offsets.
     Delete(DeleteGroups) -> Vec<DeletableGroupResult>,
-    List(ListFilter) -> Vec<ListedGroup>,
+    List(GroupFilter) -> Vec<ListedGroup>,
     /// Describes groups as DescribeGroups shows them.
     Describe(DescribeGroups) -> Vec<describe_groups_response::DescribedGroup>,
     ConsumerHeartbeat(ConsumerHeartbeat) -> ConsumerGroupHeartbeatResponse,
-    /// The topics that the members' regular expressions resolved to.
-    Resolved(Resolution) -> (),
+    /// Delivers the topics that the members' regular expressions resolved to.
+    Resolved(RegexResolution) -> (),
     /// Describes groups as ConsumerGroupDescribe shows them.
     ConsumerDescribe(DescribeConsumerGroups) -> Vec<consumer_group_describe_response::DescribedGroup>,
     ShareHeartbeat(ClientRequest<ShareGroupHeartbeatRequest>) -> ShareGroupHeartbeatResponse,
     /// Describes groups as ShareGroupDescribe shows them.
     ShareDescribe(DescribeShareGroups) -> Vec<share_group_describe_response::DescribedGroup>,
-    StreamsHeartbeat(ClientRequest<StreamsGroupHeartbeatRequest>) -> Heartbeat,
+    StreamsHeartbeat(ClientRequest<StreamsGroupHeartbeatRequest>) -> StreamsHeartbeatResult,
     /// Describes groups as StreamsGroupDescribe shows them.
     StreamsDescribe(DescribeStreamsGroups) -> Vec<streams_group_describe_response::DescribedGroup>,
-    /// The share coordinator has begun states of a group.
+    /// Reports that the share coordinator has initialized states of a group.
     ShareInitialized(InitializedPartitions) -> (),
-    /// The states that go with a group.
-    ShareDeleting(ShareGroupDeletion) -> Partitions,
-    ShareStates(StatesOf) -> KnownStates,
+    /// Marks a group's states as being deleted, and returns their partitions.
+    ShareDeleting(ShareGroupDeletion) -> PartitionSet,
+    ShareStates(ShareStatesQuery) -> KnownStates,
     ShareStatesChanged(StatesChanged) -> (),
     LogStarts(LogStarts) -> (),
 }
 
-/// Ids of groups of one partition.
+/// The ids of the groups to delete, which all belong to one partition.
 #[derive(Debug, Clone)]
 pub struct DeleteGroups(pub Vec<Arc<str>>);
 

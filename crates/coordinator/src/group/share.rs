@@ -28,12 +28,12 @@ use uuid::Uuid;
 
 pub use self::state::{
     InitializeStates, InitializedPartitions, KnownStates, ShareGroupDeletion, StatesChanged,
-    StatesOf,
+    ShareStatesQuery,
 };
 use super::{
-    assignor::Partitions,
+    assignor::PartitionSet,
     members::{
-        self, AwaitedMember, Timer, group_key, member_key, overrides, partitions_of, target_of,
+        self, AwaitedMember, MemberTimer, group_key, member_key, overrides, partitions_of, target_of,
         topics_of,
     },
 };
@@ -45,44 +45,44 @@ const STABLE: i8 = 0;
 #[derive(Debug, Clone)]
 pub struct ShareGroup {
     epoch: i32,
-    /// The hash of the topics that its members read.
+    /// The hash of the subscribed topics.
     metadata_hash: i64,
-    members: BTreeMap<Arc<str>, Member>,
+    members: BTreeMap<Arc<str>, ShareMember>,
     /// The epoch that the target assignment is for, and when it was computed (ms).
     target_epoch: i32,
     target_timestamp: i64,
-    targets: BTreeMap<Arc<str>, Partitions>,
-    /// The group's states at the share coordinator.
-    states: States,
-    /// The metadata offset at which a heartbeat found no work for any member, if nothing has changed since. Not in the
+    targets: BTreeMap<Arc<str>, PartitionSet>,
+    /// The partitions for which the group has a state at the share coordinator.
+    states: StatePartitions,
+    /// The metadata offset at which a heartbeat last found no work for any member, unless the group has changed since. It is not in the
     /// log.
     settled_in: Option<i64>,
-    /// The deleted topics that `states` still has. Not in the log.
+    /// The deleted topics that `states` still has. They are not in the log.
     deleted_topics: DeletedTopics,
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
-struct Member {
-    about: About,
+struct ShareMember {
+    metadata: ShareMetadata,
     epoch: i32,
     previous_epoch: i32,
-    assigned: Partitions,
+    assigned: PartitionSet,
 }
 
 /// The metadata that a member sends.
 #[derive(Debug, Clone, Default, PartialEq)]
-struct About {
+struct ShareMetadata {
     rack_id: Option<String>,
     client_id: String,
     client_host: String,
     topic_names: BTreeSet<Arc<str>>,
 }
 
-/// Partitions by how far the share coordinator is with their state.
+/// A group's partitions, divided by the progress of their state at the share coordinator.
 #[derive(Debug, Clone, Default, PartialEq)]
-struct States {
-    initializing: Partitions,
-    initialized: Partitions,
+struct StatePartitions {
+    initializing: PartitionSet,
+    initialized: PartitionSet,
     deleting: BTreeSet<Uuid>,
     /// The topic names, which the records contain.
     names: BTreeMap<Uuid, String>,
@@ -97,7 +97,7 @@ impl Default for ShareGroup {
             target_epoch: 1,
             target_timestamp: 0,
             targets: BTreeMap::new(),
-            states: States::default(),
+            states: StatePartitions::default(),
             settled_in: None,
             deleted_topics: DeletedTopics::default(),
         }
@@ -120,7 +120,7 @@ impl ShareGroup {
 
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
         let mut members = self.members.values();
-        members.any(|member| member.about.topic_names.contains(topic))
+        members.any(|member| member.metadata.topic_names.contains(topic))
     }
 
     pub(super) fn state(&self) -> &'static str {
@@ -135,20 +135,20 @@ impl ShareGroup {
         self.members.is_empty()
     }
 
-    /// The deadlines for the members and the share coordinator after the group has been loaded.
-    pub(super) fn deadlines(&self, group_id: &str, env: &Env<'_>) -> Vec<(Timer, i32)> {
+    /// Returns the timers with their timeouts, for a group that has just been loaded.
+    pub(super) fn deadlines(&self, group_id: &str, env: &Env<'_>) -> Vec<(MemberTimer, i32)> {
         let session_timeout_ms = config(group_id, env).session_timeout_ms;
         let members = self.members.keys();
-        let sessions = members.map(|id| (Timer::Session(Arc::clone(id)), session_timeout_ms));
+        let sessions = members.map(|id| (MemberTimer::Session(Arc::clone(id)), session_timeout_ms));
         let begins = !self.states.initializing.is_empty();
-        sessions.chain(begins.then_some((Timer::States, 0))).collect()
+        sessions.chain(begins.then_some((MemberTimer::States, 0))).collect()
     }
 
     pub(super) fn awaited(&self, member_id: &str) -> Option<AwaitedMember<'_>> {
         let member = self.members.get(member_id)?;
         Some(AwaitedMember {
-            client_id: &member.about.client_id,
-            client_host: &member.about.client_host,
+            client_id: &member.metadata.client_id,
+            client_host: &member.metadata.client_host,
             is_revoking: false,
         })
     }
@@ -167,7 +167,7 @@ impl ShareGroup {
                 self.metadata_hash = value.metadata_hash;
             }
             R::ShareGroupMemberMetadata { key, value } => match value {
-                Some(value) => self.member(key).about = About::of_record(value),
+                Some(value) => self.member(key).metadata = ShareMetadata::of_record(value),
                 None => {
                     self.members.remove(&*key.member_id);
                 }
@@ -193,23 +193,23 @@ impl ShareGroup {
                 }
                 None => {
                     if let Some(member) = self.members.get_mut(&*key.member_id) {
-                        member.assigned = Partitions::new();
+                        member.assigned = PartitionSet::new();
                     }
                 }
             },
             R::ShareGroupStatePartitionMetadata { value, .. } => {
-                self.states = value.map(States::of_record).unwrap_or_default();
+                self.states = value.map(StatePartitions::of_record).unwrap_or_default();
             }
             _ => (),
         }
     }
 
-    fn member(&mut self, key: MemberKey) -> &mut Member {
+    fn member(&mut self, key: MemberKey) -> &mut ShareMember {
         self.members.entry(Arc::from(key.member_id)).or_default()
     }
 }
 
-impl About {
+impl ShareMetadata {
     fn of_record(value: ShareGroupMemberMetadataValue) -> Self {
         let names = value.subscribed_topic_names.into_iter();
         Self {
@@ -234,7 +234,7 @@ impl About {
     }
 }
 
-impl Member {
+impl ShareMember {
     fn record(&self, group_id: &str, member_id: &str) -> GroupRecord {
         GroupRecord::ShareGroupCurrentMemberAssignment {
             key: member_key(group_id, member_id),
@@ -248,7 +248,7 @@ impl Member {
     }
 }
 
-impl States {
+impl StatePartitions {
     fn of_record(value: ShareGroupStatePartitionMetadataValue) -> Self {
         let mut states = Self::default();
         for (topics, to) in [
@@ -269,7 +269,7 @@ impl States {
 
     fn record(&self, group_id: &str) -> GroupRecord {
         let name = |id: &Uuid| self.names.get(id).cloned().unwrap_or_default();
-        let topics = |partitions: &Partitions| {
+        let topics = |partitions: &PartitionSet| {
             let topics = partitions.iter().map(|(id, indexes)| TopicPartitionsInfo {
                 topic_id: *id,
                 topic_name: name(id),
@@ -293,7 +293,7 @@ impl States {
     }
 }
 
-/// In the order in which Apache Kafka writes them.
+/// Returns a member's tombstones, in the order in which Apache Kafka writes them.
 fn member_tombstones(group_id: &str, member_id: &str) -> [GroupRecord; 3] {
     let key = || member_key(group_id, member_id);
     [
@@ -320,14 +320,14 @@ fn target_epoch_record(group_id: &str, epoch: i32, timestamp: i64) -> GroupRecor
     }
 }
 
-fn target_record(group_id: &str, member_id: &str, target: &Partitions) -> GroupRecord {
+fn target_record(group_id: &str, member_id: &str, target: &PartitionSet) -> GroupRecord {
     GroupRecord::ShareGroupTargetAssignmentMember {
         key: member_key(group_id, member_id),
         value: Some(target_of(target)),
     }
 }
 
-/// The effective configuration of this group.
+/// Returns the effective configuration of this group.
 fn config(group_id: &str, env: &Env<'_>) -> ShareGroupConfig {
     env.config.share_group(overrides(group_id, env))
 }

@@ -16,20 +16,20 @@ use super::{Group, GroupCoordinator};
 /// Counters over all partitions of a broker since its start. Records replayed while a partition loads are not counted,
 /// because they are past events.
 #[derive(Debug, Default)]
-pub struct Stats {
-    pub offset_commits: Count,
-    pub offset_expirations: Count,
-    pub offset_deletions: Count,
+pub struct GroupStats {
+    pub offset_commits: EventCounter,
+    pub offset_expirations: EventCounter,
+    pub offset_deletions: EventCounter,
     /// The rebalances of classic groups that ended with an assignment.
-    pub completed_rebalances: Count,
+    pub completed_rebalances: EventCounter,
     /// The rebalances of groups of the consumer protocol. Each new epoch counts as one.
-    pub consumer_rebalances: Count,
+    pub consumer_rebalances: EventCounter,
 }
 
 #[derive(Debug, Default)]
-pub struct Count(AtomicU64);
+pub struct EventCounter(AtomicU64);
 
-impl Count {
+impl EventCounter {
     pub fn add(&self, times: usize) {
         self.0.fetch_add(times as u64, Relaxed);
     }
@@ -39,22 +39,21 @@ impl Count {
     }
 }
 
-/// Groups as they were at one moment. It is made while requests wait, and is therefore a copy of the least there is
-/// to compute the rest from.
+/// A snapshot of many groups. Requests wait while it is taken, so it copies only the data from which the rest can be computed.
 #[derive(Debug, Default)]
-pub struct View {
-    /// Groups by protocol and state.
+pub struct CoordinatorView {
+    /// The number of groups of each type and state.
     pub counts: BTreeMap<(&'static str, &'static str), usize>,
     pub offset_count: usize,
     pub groups: Vec<GroupView>,
-    /// There are more, for which there was no room.
+    /// The number of groups that did not fit in the snapshot.
     pub left_out: usize,
 }
 
 #[derive(Debug)]
 pub struct GroupView {
     pub id: Arc<str>,
-    /// `classic`, `consumer`, `share` or `streams`.
+    /// The group's type: `classic`, `consumer`, `share` or `streams`.
     pub kind: &'static str,
     /// The state, as ListGroups names it.
     pub state: &'static str,
@@ -65,19 +64,19 @@ pub struct GroupView {
 #[derive(Debug)]
 pub struct TopicView {
     pub name: Arc<str>,
-    /// Partitions and their committed offsets.
+    /// The partition indexes, each with its committed offset.
     pub offsets: Vec<(i32, i64)>,
 }
 
-/// One group in full.
+/// A snapshot of one group, with its members and commits.
 #[derive(Debug)]
-pub struct Detail {
-    /// This has the same meaning as in [`GroupView`].
+pub struct DetailedGroupView {
+    /// The group's type, as in [`GroupView`].
     pub kind: &'static str,
     pub state: &'static str,
     pub members: Vec<MemberView>,
-    /// In the order of topics and partitions.
-    pub commits: Vec<Commit>,
+    /// The commits, sorted by topic and partition.
+    pub commits: Vec<CommitView>,
 }
 
 #[derive(Debug)]
@@ -85,9 +84,9 @@ pub struct MemberView {
     pub id: Arc<str>,
     pub instance_id: Option<String>,
     pub client_id: String,
-    /// The host, as DescribeGroups has it, with a leading slash.
+    /// The host with a leading slash, as DescribeGroups shows it.
     pub client_host: String,
-    /// By topic. Empty in a classic group whose members are not consumers.
+    /// The member's partitions by topic name. The list is empty in a classic group whose members are not consumers.
     pub assignment: Vec<(String, Vec<i32>)>,
     /// A rebalance cannot end before this member rejoins, assigns or revokes.
     pub is_awaited: bool,
@@ -95,15 +94,15 @@ pub struct MemberView {
 
 /// A partition's last commit.
 #[derive(Debug)]
-pub struct Commit {
+pub struct CommitView {
     pub topic: Arc<str>,
     pub partition: i32,
     pub offset: i64,
-    /// Milliseconds since the Unix epoch.
+    /// The time of the commit, in milliseconds since the Unix epoch.
     pub timestamp: i64,
 }
 
-/// A topic's partitions under its name. `None` if the topic has been deleted.
+/// Returns the topic's name with these partitions, or `None` if the topic has been deleted.
 pub(super) fn named<'a>(
     topic_id: Uuid,
     indexes: impl IntoIterator<Item = &'a i32>,
@@ -114,19 +113,19 @@ pub(super) fn named<'a>(
 }
 
 impl GroupCoordinator {
-    /// `None` if this partition does not have the group.
-    pub fn detail(&self, group_id: &str, image: &ClusterImage) -> Option<Detail> {
+    /// Returns a snapshot of the group, or `None` if this partition does not have it.
+    pub fn detail(&self, group_id: &str, image: &ClusterImage) -> Option<DetailedGroupView> {
         let group = self.groups.get(group_id)?;
         let topics = self.offsets.visible(group_id, image);
         let commits = topics.flat_map(|(topic, partitions)| {
-            partitions.map(move |it| Commit {
+            partitions.map(move |it| CommitView {
                 topic: Arc::clone(topic),
                 partition: it.partition,
                 offset: it.offset,
                 timestamp: it.commit_timestamp,
             })
         });
-        Some(Detail {
+        Some(DetailedGroupView {
             kind: group.kind().name(),
             state: group.state(),
             members: match group {
@@ -139,7 +138,7 @@ impl GroupCoordinator {
         })
     }
 
-    /// The topics to which the members of a classic group subscribe. Empty for other groups, and if a subscription cannot be read.
+    /// Returns the topics that a classic group subscribes to. The list is empty for other types, and if a subscription cannot be decoded.
     pub fn classic_subscription(&self, group_id: &str) -> Vec<String> {
         match self.groups.get(group_id) {
             Some(Group::Classic(group)) => group.subscribed_topics().map(str::to_owned).collect(),
@@ -147,11 +146,11 @@ impl GroupCoordinator {
         }
     }
 
-    /// Adds this partition's groups. A room is the number of groups, topics and partitions that still fit. The groups with members have
-    /// one of their own, so that abandoned groups never displace one that is in use.
-    pub fn show_apart(
+    /// Adds this partition's groups to a snapshot. The two budgets count the groups, topics and partitions that still fit. Groups with
+    /// members have their own budget, so that abandoned groups never displace one that is in use.
+    pub fn add_to_view(
         &self,
-        to: &mut View,
+        to: &mut CoordinatorView,
         [with_members, empty]: &mut [usize; 2],
         image: &ClusterImage,
     ) {
@@ -162,7 +161,7 @@ impl GroupCoordinator {
 
     fn show_where(
         &self,
-        to: &mut View,
+        to: &mut CoordinatorView,
         room: &mut usize,
         image: &ClusterImage,
         is_shown: fn(&Group) -> bool,

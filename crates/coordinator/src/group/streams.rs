@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   topology        the application's sources and state stores; the first member brings it
-//!   -> layout       how many tasks that makes, and which internal topics are missing, by the topics that there are
+//!   -> layout       the task counts and the missing internal topics, given the topics that exist
 //!   -> target       the tasks that each member should have, computed for an epoch of the group
 //!   -> members      each moves to its target: it revokes first, then gets the free tasks
 //! ```
@@ -11,9 +11,9 @@
 //! - Durable state is in records and changed only by [`StreamsGroup::replay`]. Members' reports of their state on disk,
 //!   and shutdown requests, are not durable.
 //!
-//! [`heartbeat`] handles requests, [`refusal`] validates them, [`topology`] computes the layout, [`assignor`] the
-//! target, and [`reconciliation`] the step from one assignment to the next. [`endpoints`] tells where to query which
-//! state, and [`show`] describes groups.
+//! [`heartbeat`] handles requests, [`refusal`] validates them, [`topology`] computes the layout, [`assignor`] the target, and
+//! [`reconciliation`] the step from one assignment to the next. [`endpoints`] lists the endpoints for queries of state, and [`show`]
+//! describes groups.
 
 mod assignor;
 mod endpoints;
@@ -43,66 +43,66 @@ use protocol::{
 };
 
 pub use self::{
-    heartbeat::Heartbeat,
+    heartbeat::StreamsHeartbeatResult,
     topology::{topics, topology_record},
 };
 use self::{
-    member::{Current, Member},
-    tasks::{Holders, Positions, Roles},
-    topology::Layout,
+    member::{CurrentTasks, StreamsMember},
+    tasks::{TaskHolders, TaskPositions, TasksByRole},
+    topology::TopologyLayout,
 };
 use super::{
-    Committer,
+    OffsetCommitter,
     consumer::MemberState,
-    members::{self, AwaitedMember, Timer, group_key, member_key, overrides},
+    members::{self, AwaitedMember, MemberTimer, group_key, member_key, overrides},
 };
 use crate::Env;
 
 /// The status of a member whose application waits for topics that the broker creates.
-pub const MISSING_INTERNAL_TOPICS: i8 = topology::Status::MissingInternalTopics as i8;
+pub const MISSING_INTERNAL_TOPICS: i8 = topology::StreamsStatus::MissingInternalTopics as i8;
 
 /// The heartbeat interval of a member that waits for tasks (ms). Other members revoke them within milliseconds, and
 /// Apache Kafka lets the member wait a whole `streams.heartbeat.interval.ms`.
-pub const SOON_MS: i32 = 200;
+pub const WAITING_INTERVAL_MS: i32 = 200;
 
-/// How many topics a message names.
-const NAMED: usize = 3;
+/// The most topics that a message names.
+const NAMED_TOPICS_MAX: usize = 3;
 
 #[derive(Debug, Clone)]
 pub struct StreamsGroup {
     metadata: StreamsGroupMetadataValue,
-    /// When the record with the group's epoch was written (ms).
+    /// The time at which the record with the group's epoch was written (ms).
     pub(super) epoch_timestamp: i64,
     topology: Option<Arc<StreamsGroupTopologyValue>>,
-    members: BTreeMap<Arc<str>, Member>,
-    /// Instance ids of static members, and the member ids they go by.
+    members: BTreeMap<Arc<str>, StreamsMember>,
+    /// The member id of each static member, by instance id.
     static_members: BTreeMap<String, Arc<str>>,
     /// The holders of each task, according to the members' current assignments.
-    holders: Holders,
+    holders: TaskHolders,
     /// The epoch that the target assignment is for, and when it was computed (ms).
     target_epoch: i32,
     target_timestamp: i64,
-    targets: BTreeMap<Arc<str>, Roles>,
-    known: TransientState,
+    targets: BTreeMap<Arc<str>, TasksByRole>,
+    transient: TransientState,
 }
 
 /// State that is not in the log. After a restart it is rebuilt from heartbeats.
 #[derive(Debug, Clone, Default)]
 struct TransientState {
-    layout: Option<Arc<Layout>>,
-    /// How far each member's copies of state are, and how far they could be.
+    layout: Option<Arc<TopologyLayout>>,
+    /// The offsets and end offsets that each member has reported for its copies of state.
     positions: BTreeMap<Arc<str>, ReportedOffsets>,
     /// The member that requested the shutdown of all members.
     shutdown: Option<Arc<str>>,
-    /// Counts changes to the tasks of members that have an endpoint.
+    /// A counter of the changes to members that have an endpoint, and to their tasks.
     endpoint_epoch: i32,
 }
 
 /// A member's last report on its copies of state.
 #[derive(Debug, Clone, Default)]
 struct ReportedOffsets {
-    offsets: Positions,
-    end_offsets: Positions,
+    offsets: TaskPositions,
+    end_offsets: TaskPositions,
 }
 
 impl Default for StreamsGroup {
@@ -116,18 +116,18 @@ impl Default for StreamsGroup {
             topology: None,
             members: BTreeMap::new(),
             static_members: BTreeMap::new(),
-            holders: Holders::default(),
+            holders: TaskHolders::default(),
             target_epoch: 1,
             target_timestamp: 0,
             targets: BTreeMap::new(),
-            known: TransientState::default(),
+            transient: TransientState::default(),
         }
     }
 }
 
 impl StreamsGroup {
     /// Members may commit in their epoch, and in an older one for the tasks that they have had since (KAFKA-19779).
-    pub(super) fn check_commit(&self, commit: &Committer<'_>) -> Result<(), ErrorCode> {
+    pub(super) fn check_commit(&self, commit: &OffsetCommitter<'_>) -> Result<(), ErrorCode> {
         if commit.needs_no_member(self.is_empty()) {
             return Ok(());
         }
@@ -137,7 +137,7 @@ impl StreamsGroup {
             return Err(ErrorCode::UnsupportedVersion);
         }
         let current = &member.current;
-        let layout = self.known.layout.as_ref();
+        let layout = self.transient.layout.as_ref();
         let since = |topic, index| current.since(layout?.reader_of(topic)?, index);
         if commit.is_current(current.epoch, since) {
             Ok(())
@@ -182,7 +182,7 @@ impl StreamsGroup {
 
     pub(super) fn state(&self) -> &'static str {
         let mut members = self.members.values();
-        let is_reconciled = |member: &Member| {
+        let is_reconciled = |member: &StreamsMember| {
             member.current.state == MemberState::Stable && member.current.epoch == self.target_epoch
         };
         if self.is_empty() {
@@ -198,7 +198,7 @@ impl StreamsGroup {
         }
     }
 
-    /// Did all topics exist at the last check?
+    /// Returns whether all topics of the topology existed at the last check.
     fn is_ready(&self) -> bool {
         let epoch = self.topology.as_ref().map(|topology| topology.epoch);
         epoch == Some(self.metadata.validated_topology_epoch)
@@ -212,18 +212,18 @@ impl StreamsGroup {
         self.members.is_empty()
     }
 
-    /// The members' deadlines after the group has been loaded.
-    pub(super) fn deadlines(&mut self, group_id: &str, env: &Env<'_>) -> Vec<(Timer, i32)> {
-        // Members may commit before one of them has said anything.
+    /// Returns the members' timers with their timeouts, for a group that has just been loaded.
+    pub(super) fn deadlines(&mut self, group_id: &str, env: &Env<'_>) -> Vec<(MemberTimer, i32)> {
+        // A member may commit before the first heartbeat has computed the layout.
         let topology = self.topology.as_ref();
-        self.known.layout = topology.map(|it| Arc::new(Layout::new(it, env.image)));
+        self.transient.layout = topology.map(|it| Arc::new(TopologyLayout::new(it, env.image)));
         let session_timeout_ms = config(group_id, env).session_timeout_ms;
         let mut deadlines = Vec::new();
         for (id, member) in &self.members {
-            deadlines.push((Timer::Session(Arc::clone(id)), session_timeout_ms));
+            deadlines.push((MemberTimer::Session(Arc::clone(id)), session_timeout_ms));
             if member.current.is_waited_for() {
-                let timer = Timer::Rebalance(Arc::clone(id));
-                deadlines.push((timer, member.about.rebalance_timeout_ms));
+                let timer = MemberTimer::Rebalance(Arc::clone(id));
+                deadlines.push((timer, member.metadata.rebalance_timeout_ms));
             }
         }
         deadlines
@@ -232,8 +232,8 @@ impl StreamsGroup {
     pub(super) fn awaited(&self, member_id: &str) -> Option<AwaitedMember<'_>> {
         let member = self.members.get(member_id)?;
         Some(AwaitedMember {
-            client_id: &member.about.client_id,
-            client_host: &member.about.client_host,
+            client_id: &member.metadata.client_id,
+            client_host: &member.metadata.client_host,
             is_revoking: member.current.is_waited_for(),
         })
     }
@@ -248,10 +248,10 @@ impl StreamsGroup {
             }
             R::StreamsGroupTopology { value, .. } => {
                 self.topology = value.map(|value| Arc::new(in_order(value)));
-                self.known.layout = None;
+                self.transient.layout = None;
             }
             R::StreamsGroupMemberMetadata { key, value } => match value {
-                Some(value) => self.set_about(&key.member_id, value),
+                Some(value) => self.set_metadata(&key.member_id, value),
                 None => self.remove(&key.member_id),
             },
             R::StreamsGroupTargetAssignmentMetadata { value, .. } => {
@@ -260,7 +260,7 @@ impl StreamsGroup {
             R::StreamsGroupTargetAssignmentMember { key, value } => match value {
                 Some(value) => {
                     let id = self.member_id(&key.member_id);
-                    let roles = Roles::of_records(
+                    let roles = TasksByRole::of_records(
                         &value.active_tasks,
                         &value.standby_tasks,
                         &value.warmup_tasks,
@@ -275,7 +275,7 @@ impl StreamsGroup {
                 let is_known = self.members.contains_key(&*key.member_id);
                 // A member's assignment may precede its metadata: a compacted log has the last record of each.
                 if is_known || value.is_some() {
-                    let current = value.map(Current::of_record).unwrap_or_default();
+                    let current = value.map(CurrentTasks::of_record).unwrap_or_default();
                     self.set_current(&key.member_id, current);
                 }
             }
@@ -283,24 +283,24 @@ impl StreamsGroup {
         }
     }
 
-    /// The id as it is kept already, if it is.
+    /// Returns the shared copy of a known member's id, or a new copy if the member is unknown.
     fn member_id(&self, member_id: &str) -> Arc<str> {
         let known = self.members.get_key_value(member_id);
         known.map_or_else(|| Arc::from(member_id), |(id, _)| Arc::clone(id))
     }
 
-    fn set_about(&mut self, member_id: &str, about: StreamsGroupMemberMetadataValue) {
+    fn set_metadata(&mut self, member_id: &str, metadata: StreamsGroupMemberMetadataValue) {
         let id = self.member_id(member_id);
         let member = self.members.entry(Arc::clone(&id)).or_default();
-        let before = std::mem::replace(&mut member.about, Arc::new(about));
-        let instance_id = member.about.instance_id.clone();
+        let before = std::mem::replace(&mut member.metadata, Arc::new(metadata));
+        let instance_id = member.metadata.instance_id.clone();
         self.release_instance(&before, member_id);
         if let Some(instance_id) = instance_id {
             self.static_members.insert(instance_id, id);
         }
     }
 
-    fn set_current(&mut self, member_id: &str, current: Current) {
+    fn set_current(&mut self, member_id: &str, current: CurrentTasks) {
         let id = self.member_id(member_id);
         let member = self.members.entry(Arc::clone(&id)).or_default();
         let before = std::mem::replace(&mut member.current, Arc::new(current));
@@ -310,9 +310,9 @@ impl StreamsGroup {
         holders.add(&id, [&now.assigned, &now.revoking]);
     }
 
-    /// Its instance id is free, if it is not another's meanwhile.
-    fn release_instance(&mut self, about: &StreamsGroupMemberMetadataValue, member_id: &str) {
-        if let Some(instance_id) = &about.instance_id
+    /// Frees the member's instance id, unless another member has taken it over.
+    fn release_instance(&mut self, metadata: &StreamsGroupMemberMetadataValue, member_id: &str) {
+        if let Some(instance_id) = &metadata.instance_id
             && self.static_members.get(instance_id).map(|id| &**id) == Some(member_id)
         {
             self.static_members.remove(instance_id);
@@ -323,16 +323,16 @@ impl StreamsGroup {
         let Some(member) = self.members.remove(member_id) else {
             return;
         };
-        let Current { assigned, revoking, .. } = &*member.current;
+        let CurrentTasks { assigned, revoking, .. } = &*member.current;
         self.holders.remove(member_id, [assigned, revoking]);
-        self.release_instance(&member.about, member_id);
-        self.known.positions.remove(member_id);
+        self.release_instance(&member.metadata, member_id);
+        self.transient.positions.remove(member_id);
         if self.members.is_empty() {
-            self.known.shutdown = None;
+            self.transient.shutdown = None;
         }
     }
 
-    /// The records that remove a member from the group.
+    /// Returns the records that remove a member from the group.
     pub(super) fn removal(&self, group_id: &str, member_id: &str) -> Vec<GroupRecord> {
         let mut records = Vec::from(member_tombstones(group_id, member_id));
         let epoch = self.metadata.epoch + 1;
@@ -355,7 +355,7 @@ fn in_order(mut topology: StreamsGroupTopologyValue) -> StreamsGroupTopologyValu
     topology
 }
 
-/// In the order in which Apache Kafka writes them.
+/// Returns a member's tombstones, in the order in which Apache Kafka writes them.
 fn member_tombstones(group_id: &str, member_id: &str) -> [GroupRecord; 3] {
     let key = || member_key(group_id, member_id);
     [
@@ -379,7 +379,7 @@ fn target_epoch_record(group_id: &str, epoch: i32, timestamp: i64) -> GroupRecor
     }
 }
 
-fn target_record(group_id: &str, member_id: &str, target: &Roles) -> GroupRecord {
+fn target_record(group_id: &str, member_id: &str, target: &TasksByRole) -> GroupRecord {
     GroupRecord::StreamsGroupTargetAssignmentMember {
         key: member_key(group_id, member_id),
         value: Some(StreamsGroupTargetAssignmentMemberValue {
@@ -390,17 +390,17 @@ fn target_record(group_id: &str, member_id: &str, target: &Roles) -> GroupRecord
     }
 }
 
-/// The effective configuration of this group.
+/// Returns the effective configuration of this group.
 fn config(group_id: &str, env: &Env<'_>) -> StreamsGroupConfig {
     env.config.streams_group(overrides(group_id, env))
 }
 
-/// Names, as a message lists them: not more than three.
+/// Lists the first three names for a message, followed by the number of the others.
 fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let names: BTreeSet<&str> = names.into_iter().collect();
-    let shown: Vec<&str> = names.iter().copied().take(NAMED).collect();
+    let shown: Vec<&str> = names.iter().copied().take(NAMED_TOPICS_MAX).collect();
     let shown = shown.join(", ");
-    match names.len().checked_sub(NAMED) {
+    match names.len().checked_sub(NAMED_TOPICS_MAX) {
         None | Some(0) => shown,
         Some(more) => format!("{shown} and {more} additional topics"),
     }

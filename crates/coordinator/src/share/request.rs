@@ -8,18 +8,18 @@ use uuid::Uuid;
 
 /// The key of a state: a group and a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Key {
+pub struct SharePartitionKey {
     pub group_id: Arc<str>,
     pub topic_id: Uuid,
     pub partition: i32,
 }
 
-impl Key {
+impl SharePartitionKey {
     pub fn new(group_id: &Arc<str>, topic_id: Uuid, partition: i32) -> Self {
         Self { group_id: Arc::clone(group_id), topic_id, partition }
     }
 
-    /// The key as FindCoordinator has it. Its hash says which partition of `__share_group_state` keeps the state.
+    /// Returns the key as FindCoordinator has it. Its hash selects the partition of `__share_group_state` that stores the state.
     pub fn text(&self) -> String {
         let topic_id = encode_uuid(self.topic_id);
         format!("{}:{topic_id}:{}", self.group_id, self.partition)
@@ -39,17 +39,17 @@ impl Key {
 }
 
 #[derive(Debug, Clone)]
-pub enum Request {
-    Initialize(Key, Initial),
-    /// A broker has become the leader of the partition, in this epoch.
-    Read(Key, i32),
-    Write(Key, Write),
-    Delete(Key),
-    Summarize(Key),
+pub enum ShareRequest {
+    Initialize(SharePartitionKey, ShareStart),
+    /// Reads the state for the partition's leader in this epoch, and fences earlier leaders.
+    Read(SharePartitionKey, i32),
+    Write(SharePartitionKey, StateUpdate),
+    Delete(SharePartitionKey),
+    Summarize(SharePartitionKey),
 }
 
-impl Request {
-    pub fn key(&self) -> &Key {
+impl ShareRequest {
+    pub fn key(&self) -> &SharePartitionKey {
         match self {
             Self::Initialize(key, _)
             | Self::Read(key, _)
@@ -60,52 +60,52 @@ impl Request {
     }
 }
 
-/// Where a group begins.
+/// The point at which a group begins in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Initial {
+pub struct ShareStart {
     /// The group epoch. A leader with the state of an earlier epoch can no longer write.
     pub state_epoch: i32,
-    /// -1 if the group's `share.auto.offset.reset` is to say it.
+    /// The start offset, or -1 to let the group's `share.auto.offset.reset` choose it.
     pub start_offset: i64,
 }
 
 /// An update of the delivery state of records.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Write {
+pub struct StateUpdate {
     pub state_epoch: i32,
     pub leader_epoch: i32,
     pub start_offset: i64,
-    /// -1 if the leader does not say it.
+    /// The number of records after the start offset that have a final outcome, or -1 if the leader does not send it.
     pub delivery_complete_count: i32,
     pub batches: Vec<StateBatch>,
 }
 
 #[derive(Debug, PartialEq)]
-pub enum Response {
+pub enum ShareResponse {
     Done,
-    State(State),
-    Summary(Summary),
+    State(DeliveryState),
+    Summary(StateSummary),
 }
 
-/// All that a leader needs.
+/// The stored state that a partition's leader needs to deliver records to a group.
 #[derive(Debug, Clone, PartialEq)]
-pub struct State {
+pub struct DeliveryState {
     pub state_epoch: i32,
     pub start_offset: i64,
     pub batches: Vec<StateBatch>,
 }
 
-/// How far a group has come.
+/// The position of a group in a partition, without the states of single records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Summary {
+pub struct StateSummary {
     pub state_epoch: i32,
     pub leader_epoch: i32,
     pub start_offset: i64,
     pub delivery_complete_count: i32,
 }
 
-impl Default for Summary {
-    /// The summary of a state that was never initialized.
+impl Default for StateSummary {
+    /// Returns the summary of a state that was never initialized.
     fn default() -> Self {
         Self { state_epoch: 0, leader_epoch: 0, start_offset: -1, delivery_complete_count: -1 }
     }

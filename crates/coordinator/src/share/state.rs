@@ -4,35 +4,35 @@ use std::{cmp::Ordering, collections::BTreeMap};
 
 use protocol::records::share::{ShareSnapshotValue, ShareUpdateValue, StateBatch};
 
-use super::request::{Initial, State, Summary, Write};
+use super::request::{ShareStart, DeliveryState, StateSummary, StateUpdate};
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct ShareState {
     /// The last snapshot, without its batches.
     snapshot: ShareSnapshotValue,
-    /// By first offset. They do not overlap.
-    batches: BTreeMap<i64, Batch>,
-    /// Updates since the snapshot.
+    /// The batches by first offset. They do not overlap.
+    batches: BTreeMap<i64, DeliveryBatch>,
+    /// The number of updates since the snapshot.
     update_count: i32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Batch {
+struct DeliveryBatch {
     last: i64,
-    outcome: Outcome,
+    outcome: DeliveryOutcome,
 }
 
-/// The greater of two outcomes is the newer one: a record that comes back is delivered again, and then has a higher count.
+/// The delivery count and state of records. The greater of two outcomes is the newer one, because each redelivery raises the count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Outcome {
+struct DeliveryOutcome {
     delivery_count: i16,
     delivery_state: i8,
 }
 
-/// The first snapshot of a group that begins, or begins anew. The start offset refers to the log as it is in `leader_epoch`.
+/// Returns the first snapshot of a state that is initialized or reset. The start offset refers to the log as it is in `leader_epoch`.
 pub(super) fn initial(
     before: Option<&ShareState>,
-    initial: Initial,
+    initial: ShareStart,
     leader_epoch: i32,
     now: i64,
 ) -> ShareSnapshotValue {
@@ -71,7 +71,7 @@ impl ShareState {
         self.update_count
     }
 
-    /// Everything as one record.
+    /// Returns the whole state as the next snapshot record.
     pub(super) fn snapshot(&self, now: i64) -> ShareSnapshotValue {
         ShareSnapshotValue {
             snapshot_epoch: self.snapshot.snapshot_epoch.wrapping_add(1).max(0),
@@ -81,16 +81,16 @@ impl ShareState {
         }
     }
 
-    pub(super) fn read(&self) -> State {
-        State {
+    pub(super) fn read(&self) -> DeliveryState {
+        DeliveryState {
             state_epoch: self.snapshot.state_epoch,
             start_offset: self.snapshot.start_offset,
             batches: self.stored(),
         }
     }
 
-    pub(super) fn summary(&self) -> Summary {
-        Summary {
+    pub(super) fn summary(&self) -> StateSummary {
+        StateSummary {
             state_epoch: self.snapshot.state_epoch,
             leader_epoch: self.snapshot.leader_epoch,
             start_offset: self.snapshot.start_offset,
@@ -98,8 +98,8 @@ impl ShareState {
         }
     }
 
-    /// The update that makes another broker the leader.
-    pub(super) fn led(&self, leader_epoch: i32) -> ShareUpdateValue {
+    /// Returns the update that stores a new leader epoch.
+    pub(super) fn update_for_leader(&self, leader_epoch: i32) -> ShareUpdateValue {
         ShareUpdateValue {
             snapshot_epoch: self.snapshot.snapshot_epoch,
             leader_epoch,
@@ -109,7 +109,7 @@ impl ShareState {
         }
     }
 
-    pub(super) fn written(&self, write: &Write) -> ShareUpdateValue {
+    pub(super) fn update_for_write(&self, write: &StateUpdate) -> ShareUpdateValue {
         let before = &self.snapshot;
         let count = write.delivery_complete_count;
         // A write without any outcome proposes where a new group begins. The first proposal holds: a late one of the same leader
@@ -133,7 +133,7 @@ impl ShareState {
         }
     }
 
-    /// Applies an update of the log.
+    /// Applies an update record.
     pub(super) fn update(&mut self, update: ShareUpdateValue) {
         self.snapshot.leader_epoch = update.leader_epoch;
         self.snapshot.start_offset = update.start_offset;
@@ -145,7 +145,7 @@ impl ShareState {
     /// Adds batches. Where they overlap with others, the newer outcome wins. Offsets before the start offset are dropped.
     fn put(&mut self, batches: Vec<StateBatch>) {
         for batch in batches {
-            let outcome = Outcome {
+            let outcome = DeliveryOutcome {
                 delivery_count: batch.delivery_count,
                 delivery_state: batch.delivery_state,
             };
@@ -156,7 +156,7 @@ impl ShareState {
         self.batches = self.batches.split_off(&start);
     }
 
-    fn put_one(&mut self, first: i64, last: i64, outcome: Outcome) {
+    fn put_one(&mut self, first: i64, last: i64, outcome: DeliveryOutcome) {
         if last < first {
             return;
         }
@@ -175,7 +175,7 @@ impl ShareState {
             holes.push((at, last));
         }
         for (first, last) in holes {
-            self.batches.insert(first, Batch { last, outcome });
+            self.batches.insert(first, DeliveryBatch { last, outcome });
         }
         self.join(first, last);
     }
@@ -190,7 +190,7 @@ impl ShareState {
         }
     }
 
-    /// Makes one batch of neighbours with the same outcome, in this range and around it.
+    /// Merges adjacent batches with the same outcome, in this range and next to it.
     fn join(&mut self, first: i64, last: i64) {
         let before = self.batches.range(..first).next_back();
         let mut at = before.map_or(first, |(first, _)| *first);

@@ -14,10 +14,10 @@ use protocol::{
 use uuid::Uuid;
 
 use super::{
-    DeleteBefore, Effects, Key, ShareCoordinator,
-    request::{Initial, Request, Response, State, Summary, Write},
+    DeleteBefore, Effects, SharePartitionKey, ShareCoordinator,
+    request::{ShareStart, ShareRequest, ShareResponse, DeliveryState, StateSummary, StateUpdate},
 };
-use crate::{Env, Machine, Origin, Ticket};
+use crate::{Env, StateMachine, RecordOrigin, Ticket};
 
 const TOPIC: Uuid = Uuid::from_u128(7);
 
@@ -75,17 +75,17 @@ impl World {
         work(&mut self.machine, &mut env)
     }
 
-    fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
+    fn call(&mut self, request: ShareRequest) -> Result<ShareResponse, ErrorCode> {
         let effects = self.with(|machine, env| machine.handle(Ticket::new(0), request, env));
         self.carry_out(effects).expect("a response")
     }
 
-    fn carry_out(&mut self, effects: Effects) -> Option<Result<Response, ErrorCode>> {
+    fn carry_out(&mut self, effects: Effects) -> Option<Result<ShareResponse, ErrorCode>> {
         for record in effects.append {
             let (key, value) = ShareCoordinator::encoded(&record).expect("it can be written");
             let decoded = ShareCoordinator::decode(key, value).expect("a record");
             let offset = i64::try_from(self.log.len()).expect("few records");
-            let origin = Origin { offset, producer: None };
+            let origin = RecordOrigin { offset, producer: None };
             self.machine.replay(decoded.expect("a known one"), origin);
             self.log.push(record);
         }
@@ -100,9 +100,9 @@ impl World {
         }
     }
 
-    fn read(&mut self, leader_epoch: i32) -> Result<State, ErrorCode> {
-        match self.call(Request::Read(key(), leader_epoch))? {
-            Response::State(state) => Ok(state),
+    fn read(&mut self, leader_epoch: i32) -> Result<DeliveryState, ErrorCode> {
+        match self.call(ShareRequest::Read(key(), leader_epoch))? {
+            ShareResponse::State(state) => Ok(state),
             other => panic!("{other:?}"),
         }
     }
@@ -118,17 +118,17 @@ impl World {
     }
 }
 
-fn key() -> Key {
-    Key { group_id: Arc::from("g"), topic_id: TOPIC, partition: 0 }
+fn key() -> SharePartitionKey {
+    SharePartitionKey { group_id: Arc::from("g"), topic_id: TOPIC, partition: 0 }
 }
 
-fn initialize(state_epoch: i32, start_offset: i64) -> Request {
-    let initial = Initial { state_epoch, start_offset };
-    Request::Initialize(key(), initial)
+fn initialize(state_epoch: i32, start_offset: i64) -> ShareRequest {
+    let initial = ShareStart { state_epoch, start_offset };
+    ShareRequest::Initialize(key(), initial)
 }
 
 /// `first-last/state/count` in a row.
-fn write(leader_epoch: i32, start_offset: i64, batches: &str) -> Request {
+fn write(leader_epoch: i32, start_offset: i64, batches: &str) -> ShareRequest {
     let batches = batches.split_whitespace().map(|batch| {
         let mut numbers = batch.split(['-', '/']).map(|it| it.parse::<i64>().expect("a number"));
         let mut next = || numbers.next().expect("another number");
@@ -139,33 +139,33 @@ fn write(leader_epoch: i32, start_offset: i64, batches: &str) -> Request {
             delivery_count: i16::try_from(next()).expect("a count"),
         }
     });
-    let write = Write {
+    let write = StateUpdate {
         state_epoch: 5,
         leader_epoch,
         start_offset,
         delivery_complete_count: 2,
         batches: batches.collect(),
     };
-    Request::Write(key(), write)
+    ShareRequest::Write(key(), write)
 }
 
 #[test]
 fn a_state_begins_and_a_later_leader_fences_an_earlier_one() {
     let mut world = World::new();
     assert_eq!(world.read(1), Err(ErrorCode::InvalidRequest));
-    assert_eq!(world.call(initialize(5, -1)), Ok(Response::Done));
+    assert_eq!(world.call(initialize(5, -1)), Ok(ShareResponse::Done));
     let state = world.read(3).expect("a state");
     assert_eq!((state.state_epoch, state.start_offset), (5, -1));
     assert_eq!(world.call(write(2, 0, "0-1/2/1")), Err(ErrorCode::FencedLeaderEpoch));
-    assert_eq!(world.call(write(3, 0, "0-1/2/1")), Ok(Response::Done));
+    assert_eq!(world.call(write(3, 0, "0-1/2/1")), Ok(ShareResponse::Done));
     assert_eq!(world.read(2), Err(ErrorCode::FencedLeaderEpoch));
     assert_eq!(world.call(initialize(4, 0)), Err(ErrorCode::FencedStateEpoch));
-    assert_eq!(world.call(initialize(6, 0)), Ok(Response::Done));
+    assert_eq!(world.call(initialize(6, 0)), Ok(ShareResponse::Done));
     assert_eq!(world.call(write(3, 0, "2-3/2/1")), Err(ErrorCode::FencedStateEpoch));
     let summary =
-        Summary { state_epoch: 6, leader_epoch: 0, start_offset: 0, delivery_complete_count: 0 };
-    let summarized = world.call(Request::Summarize(key()));
-    assert_eq!(summarized, Ok(Response::Summary(summary)));
+        StateSummary { state_epoch: 6, leader_epoch: 0, start_offset: 0, delivery_complete_count: 0 };
+    let summarized = world.call(ShareRequest::Summarize(key()));
+    assert_eq!(summarized, Ok(ShareResponse::Summary(summary)));
 }
 
 #[test]
@@ -173,14 +173,14 @@ fn a_late_proposal_of_a_start_offset_skips_no_records() {
     let mut world = World::new();
     world.call(initialize(5, -1)).expect("a state");
     for start_offset in [2, 7] {
-        let write = Write {
+        let write = StateUpdate {
             state_epoch: 5,
             leader_epoch: 0,
             start_offset,
             delivery_complete_count: 0,
             batches: Vec::new(),
         };
-        world.call(Request::Write(key(), write)).expect("it is stored");
+        world.call(ShareRequest::Write(key(), write)).expect("it is stored");
         assert_eq!(world.read(0).expect("a state").start_offset, 2);
     }
 }
@@ -207,7 +207,7 @@ fn the_newer_outcome_of_a_record_holds_and_snapshots_have_all_of_them() {
     let before = world.machine.states[&key()].state.clone();
     let mut loaded = ShareCoordinator::default();
     for (offset, record) in (0..).zip(world.log) {
-        let origin = Origin { offset, producer: None };
+        let origin = RecordOrigin { offset, producer: None };
         loaded.replay(record, origin);
     }
     assert_eq!(loaded.states[&key()].state, before);
@@ -237,7 +237,7 @@ fn the_log_is_pruned_at_the_configured_interval() {
     world.carry_out(effects);
     for round in 0..2 {
         for _ in 0..2 {
-            world.call(Request::Delete(key())).expect("no state");
+            world.call(ShareRequest::Delete(key())).expect("no state");
             world.call(initialize(5, 0)).expect("a state");
         }
         world.pass(499);
@@ -251,8 +251,8 @@ fn the_log_is_pruned_at_the_configured_interval() {
 fn the_states_of_a_deleted_topic_go_when_it_can_no_longer_be_undeleted() {
     let mut world = World::new();
     world.call(initialize(5, 0)).expect("a state");
-    assert_eq!(world.call(Request::Delete(key())), Ok(Response::Done));
-    assert_eq!(world.call(Request::Delete(key())), Ok(Response::Done), "it is gone");
+    assert_eq!(world.call(ShareRequest::Delete(key())), Ok(ShareResponse::Done));
+    assert_eq!(world.call(ShareRequest::Delete(key())), Ok(ShareResponse::Done), "it is gone");
     world.call(initialize(5, 0)).expect("a state");
     let topic_id = TOPIC;
     world.change(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
@@ -269,6 +269,6 @@ fn a_state_of_a_deleted_topic_is_deleted_with_its_group() {
     let mut world = World::new();
     world.call(initialize(5, 0)).expect("a state");
     world.change(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: TOPIC }));
-    assert_eq!(world.call(Request::Delete(key())), Ok(Response::Done));
+    assert_eq!(world.call(ShareRequest::Delete(key())), Ok(ShareResponse::Done));
     assert!(world.machine.states.is_empty());
 }

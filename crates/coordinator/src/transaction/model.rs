@@ -24,11 +24,11 @@ use storage::{
 use uuid::Uuid;
 
 use super::{
-    request::{Request, Response},
-    state::{BUMPING, Partitions},
+    request::{TxnRequest, TxnResponse},
+    state::{BUMPING, TxnPartitions},
     *,
 };
-use crate::{Producer, Ticket};
+use crate::{ProducerIdAndEpoch, Ticket};
 
 const SEEDS: u64 = 300;
 const STEPS: usize = 400;
@@ -140,7 +140,7 @@ struct ModelTransaction {
 
 #[derive(Debug, Clone)]
 enum Call {
-    Init { expected: Option<Producer> },
+    Init { expected: Option<ProducerIdAndEpoch> },
     Add { index: usize },
     Produce { index: usize, sequence: i32, label: Label },
     End { commit: bool },
@@ -152,7 +152,7 @@ struct Client {
     number: usize,
     id: usize,
     bumps: bool,
-    producer: Option<Producer>,
+    producer: Option<ProducerIdAndEpoch>,
     transaction: Option<usize>,
     sequences: BTreeMap<usize, i32>,
     added: BTreeSet<usize>,
@@ -259,7 +259,7 @@ impl World<'_> {
     }
 
     fn use_up_epochs(&mut self, id: usize) {
-        let mut state = State::fresh(self.next_id, TIMEOUT_MS, self.now);
+        let mut state = TxnState::fresh(self.next_id, TIMEOUT_MS, self.now);
         self.next_id += 1;
         state.producer.epoch = i16::MAX - 8;
         let row = record::row(&format!("id-{id}"), &state);
@@ -443,30 +443,30 @@ impl World<'_> {
         &mut self,
         number: usize,
         request: &Call,
-        response: Result<Response, ErrorCode>,
+        response: Result<TxnResponse, ErrorCode>,
     ) -> Result<(), String> {
         let Some(client) = self.clients.iter_mut().find(|it| it.number == number) else {
             return Ok(());
         };
         client.waits = false;
         let transaction = client.transaction;
-        if let Ok(Response::Producer(Producer { epoch: i16::MAX, .. })) = response {
+        if let Ok(TxnResponse::Producer(ProducerIdAndEpoch { epoch: i16::MAX, .. })) = response {
             return Err(format!("{client:?} is given the epoch that is for fencing it"));
         }
         match (request, response) {
             (_, Err(ErrorCode::ConcurrentTransactions)) => return Ok(()),
-            (Call::Init { .. }, Ok(Response::Producer(producer))) => {
+            (Call::Init { .. }, Ok(TxnResponse::Producer(producer))) => {
                 client.producer = Some(producer);
                 client.transaction = None;
                 client.sequences.clear();
                 client.added.clear();
                 client.is_out_of_count = false;
             }
-            (Call::Add { index }, Ok(Response::Done)) => drop(client.added.insert(*index)),
+            (Call::Add { index }, Ok(TxnResponse::Done)) => drop(client.added.insert(*index)),
             (Call::Produce { index, .. }, Ok(_)) => {
                 *client.sequences.entry(*index).or_default() += 1;
             }
-            (Call::End { commit }, Ok(Response::Producer(producer))) => {
+            (Call::End { commit }, Ok(TxnResponse::Producer(producer))) => {
                 if let Some(transaction) = transaction.filter(|_| *commit) {
                     self.known[transaction].is_committed = true;
                 }
@@ -524,26 +524,26 @@ impl World<'_> {
     }
 
     /// The coordinator's response. Producer ids come from the controller on the way, as in the API's handlers.
-    fn coordinate(&mut self, client: &Client, call: &Call) -> Result<Response, ErrorCode> {
+    fn coordinate(&mut self, client: &Client, call: &Call) -> Result<TxnResponse, ErrorCode> {
         let transactional_id: Arc<str> = Arc::from(format!("id-{}", client.id));
         let producer = self.claimed(client);
         let mut new_id = None;
         loop {
             let transactional_id = Arc::clone(&transactional_id);
             let request = match call {
-                Call::Init { expected } => Request::Init {
+                Call::Init { expected } => TxnRequest::Init {
                     transactional_id,
                     expected: *expected,
                     timeout_ms: TIMEOUT_MS,
                     new_id,
                 },
-                Call::Add { index } | Call::Produce { index, .. } => Request::Add {
+                Call::Add { index } | Call::Produce { index, .. } => TxnRequest::Add {
                     transactional_id,
                     producer,
                     partitions: partitions_of(*index),
                     client_version: if client.bumps { BUMPING } else { 0 },
                 },
-                Call::End { commit } => Request::End {
+                Call::End { commit } => TxnRequest::End {
                     transactional_id,
                     producer,
                     commit: *commit,
@@ -552,7 +552,7 @@ impl World<'_> {
                 },
             };
             let response = self.call(request)?;
-            if response != Response::NeedsId {
+            if response != TxnResponse::NeedsId {
                 return Ok(response);
             }
             new_id = Some(self.next_id);
@@ -561,8 +561,8 @@ impl World<'_> {
     }
 
     /// The producer id and epoch that the client claims.
-    fn claimed(&self, client: &Client) -> Producer {
-        let no_producer = Producer { id: -1, epoch: -1 };
+    fn claimed(&self, client: &Client) -> ProducerIdAndEpoch {
+        let no_producer = ProducerIdAndEpoch { id: -1, epoch: -1 };
         let claimed = client.producer.unwrap_or(no_producer);
         let id = format!("id-{}", client.id);
         match self.machine.transactions.get(&*id) {
@@ -571,7 +571,7 @@ impl World<'_> {
         }
     }
 
-    fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
+    fn call(&mut self, request: TxnRequest) -> Result<TxnResponse, ErrorCode> {
         let effects = self.with_env(|machine, env| machine.handle(Ticket::new(0), request, env));
         self.carry_out(effects).expect("a response")
     }
@@ -593,7 +593,7 @@ impl World<'_> {
         )
     }
 
-    fn carry_out(&mut self, effects: Effects) -> Option<Result<Response, ErrorCode>> {
+    fn carry_out(&mut self, effects: Effects) -> Option<Result<TxnResponse, ErrorCode>> {
         let Effects { append, mut responses, tasks, .. } = effects;
         // Now and then it cannot be written.
         if !append.is_empty() && !self.is_resting && self.random.one_in(30) {
@@ -636,7 +636,7 @@ impl World<'_> {
             let done = self.telling.swap_remove(at);
             // Markers of a previous coordinator epoch are not reported.
             if done.coordinator_epoch == self.coordinator_epoch {
-                let told = |new_id| Request::MarkersWritten {
+                let told = |new_id| TxnRequest::MarkersWritten {
                     transactional_id: Arc::clone(&done.task.transactional_id),
                     producer: done.task.producer,
                     new_id,
@@ -644,7 +644,7 @@ impl World<'_> {
                 let request = told(None);
                 match self.call(request) {
                     Err(ErrorCode::ConcurrentTransactions) => self.telling.push(done),
-                    Ok(Response::NeedsId) => {
+                    Ok(TxnResponse::NeedsId) => {
                         let new_id = Some(self.next_id);
                         self.next_id += 1;
                         let request = told(new_id);
@@ -702,7 +702,7 @@ impl World<'_> {
                     return Ok(());
                 }
                 let request = Call::Produce { index, sequence, label };
-                self.hear(number, &request, done.map(|_| Response::Done))
+                self.hear(number, &request, done.map(|_| TxnResponse::Done))
             }
         }
     }
@@ -724,13 +724,13 @@ impl World<'_> {
                     let call = Call::Add { index: writing.index };
                     self.coordinate(client, &call)?;
                 } else {
-                    let request = Request::Verify {
+                    let request = TxnRequest::Verify {
                         transactional_id: Arc::from(format!("id-{}", client.id)),
                         producer,
                         partitions: partitions_of(writing.index),
                     };
                     match self.call(request)? {
-                        Response::Missing(missing) if missing.is_empty() => (),
+                        TxnResponse::Missing(missing) if missing.is_empty() => (),
                         _ => return Err(ErrorCode::InvalidTxnState),
                     }
                 }
@@ -755,7 +755,7 @@ impl World<'_> {
         if self.is(InjectedFault::TimeNeverEnds) {
             return;
         }
-        while let Some(effects) = self.with_env(Machine::tick) {
+        while let Some(effects) = self.with_env(StateMachine::tick) {
             self.carry_out(effects);
         }
     }
@@ -805,7 +805,7 @@ impl World<'_> {
             let record = TransactionCoordinator::decode(key, value).expect("a record");
             self.machine.replay(record.expect("a known record"), NOWHERE);
         }
-        let mut effects = self.with_env(Machine::loaded);
+        let mut effects = self.with_env(StateMachine::loaded);
         if self.is(InjectedFault::MarkersAreForgotten) {
             effects.tasks.clear();
         }
@@ -868,17 +868,17 @@ impl World<'_> {
     }
 }
 
-const NOWHERE: Origin = Origin { offset: 0, producer: None };
+const NOWHERE: RecordOrigin = RecordOrigin { offset: 0, producer: None };
 
-fn partitions_of(index: usize) -> Partitions {
+fn partitions_of(index: usize) -> TxnPartitions {
     let index = i32::try_from(index).expect("few");
-    Partitions::from([(Arc::from(TOPIC), BTreeSet::from([index]))])
+    TxnPartitions::from([(Arc::from(TOPIC), BTreeSet::from([index]))])
 }
 
 impl Log {
     fn verification_guard(
         &self,
-        producer: Producer,
+        producer: ProducerIdAndEpoch,
         bumps: bool,
     ) -> Result<VerificationGuard, ErrorCode> {
         match self.producers.get(producer.id) {
@@ -891,7 +891,7 @@ impl Log {
 
     fn append(
         &mut self,
-        producer: Producer,
+        producer: ProducerIdAndEpoch,
         bumps: bool,
         standing: VerificationGuard,
         sequence: i32,

@@ -2,7 +2,8 @@
 //!
 //! A deleted topic gets no marker, but each `Prepare` record names its partitions, and stays until compaction. In transaction version 2 a
 //! producer's epoch identifies the transaction. In version 1 it is the producer's last one with that partition, unless a new topic has
-//! taken the name. Then only the clocks of two nodes tell, so all transactions that began near the deletion must agree.
+//! taken the name. Then only the clocks of two nodes can tell them apart, so all transactions that began near the deletion must have the
+//! same outcome.
 
 use std::collections::HashMap;
 
@@ -10,63 +11,63 @@ use protocol::records::transaction::TransactionRecord;
 
 use super::{
     record,
-    state::{BUMPING, State, Status},
+    state::{BUMPING, TxnState, TxnStatus},
 };
-use crate::Producer;
+use crate::ProducerIdAndEpoch;
 
-/// By how much the clocks of the controller and a coordinator may differ (ms).
+/// The largest assumed difference between the clocks of the controller and a coordinator.
 const CLOCK_SKEW_MS: i64 = 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
+pub enum TxnOutcome {
     Committed,
     Aborted,
-    /// With its transactional id.
+    /// The transaction of this transactional id has not ended yet.
     Ongoing(String),
 }
 
 #[derive(Debug)]
-pub struct Search {
+pub struct TxnOutcomeSearch {
     topic: String,
     deleted_at: i64,
-    /// By producer id.
-    wanted: HashMap<i64, Vec<OutcomeSearch>>,
+    /// The transactions whose outcome is wanted, by producer id.
+    wanted: HashMap<i64, Vec<WantedTransaction>>,
 }
 
-/// An open transaction of one partition, and the producer's transactions that may be it.
+/// A transaction that is open in one partition, with the producer's transactions in the log that may be the same one.
 #[derive(Debug, Default)]
-struct OutcomeSearch {
+struct WantedTransaction {
     index: i32,
     epoch: i16,
-    /// With its start.
-    last: Option<(i64, Outcome)>,
+    /// The start time and the outcome of the last transaction that names the partition.
+    last: Option<(i64, TxnOutcome)>,
     is_only_one_of_epoch: bool,
-    /// The last one that began well before the deletion.
-    earlier: Option<Outcome>,
-    /// The different outcomes of those that began near it.
-    near: Vec<Outcome>,
+    /// The outcome of the last transaction that began well before the deletion.
+    earlier: Option<TxnOutcome>,
+    /// The distinct outcomes of the transactions that began near the deletion.
+    near: Vec<TxnOutcome>,
     has_near_one_before: bool,
 }
 
-impl Search {
+impl TxnOutcomeSearch {
     /// `open` has each transaction's partition, and its producer as the log has it. `deleted_at` is in ms since the epoch.
     pub fn new(
         topic: &str,
         deleted_at: i64,
-        open: impl IntoIterator<Item = (i32, Producer)>,
+        open: impl IntoIterator<Item = (i32, ProducerIdAndEpoch)>,
     ) -> Self {
-        let mut wanted: HashMap<i64, Vec<OutcomeSearch>> = HashMap::new();
-        for (index, Producer { id, epoch }) in open {
-            wanted.entry(id).or_default().push(OutcomeSearch {
+        let mut wanted: HashMap<i64, Vec<WantedTransaction>> = HashMap::new();
+        for (index, ProducerIdAndEpoch { id, epoch }) in open {
+            wanted.entry(id).or_default().push(WantedTransaction {
                 index,
                 epoch,
-                ..OutcomeSearch::default()
+                ..WantedTransaction::default()
             });
         }
         Self { topic: topic.to_owned(), deleted_at, wanted }
     }
 
-    /// The records of one partition of `__transaction_state` must come in their order.
+    /// Applies a record. The records of one partition of `__transaction_state` must come in the log's order.
     pub fn apply(&mut self, record: TransactionRecord) {
         if let TransactionRecord::TransactionLog { key, value: Some(value) } = record
             && let Some(all) = self.wanted.get_mut(&value.producer_id)
@@ -80,8 +81,8 @@ impl Search {
         }
     }
 
-    /// `None` if the records do not show it.
-    pub fn outcome(&self, index: i32, producer_id: i64) -> Option<Outcome> {
+    /// Returns the outcome of the producer's open transaction in a partition, or `None` if the records do not show it.
+    pub fn outcome(&self, index: i32, producer_id: i64) -> Option<TxnOutcome> {
         let wanted = self.wanted.get(&producer_id)?.iter().find(|it| it.index == index)?;
         let Some((start, last)) = &wanted.last else {
             return wanted.earlier.clone();
@@ -96,15 +97,15 @@ impl Search {
     }
 }
 
-impl OutcomeSearch {
-    fn apply(&mut self, transactional_id: &str, state: &State, is_named: bool, deleted_at: i64) {
+impl WantedTransaction {
+    fn apply(&mut self, transactional_id: &str, state: &TxnState, is_named: bool, deleted_at: i64) {
         let outcome = match state.status {
-            Status::Empty => return,
-            Status::Ongoing => Outcome::Ongoing(transactional_id.to_owned()),
-            Status::PrepareCommit | Status::CompleteCommit => Outcome::Committed,
-            Status::PrepareAbort | Status::CompleteAbort => Outcome::Aborted,
+            TxnStatus::Empty => return,
+            TxnStatus::Ongoing => TxnOutcome::Ongoing(transactional_id.to_owned()),
+            TxnStatus::PrepareCommit | TxnStatus::CompleteCommit => TxnOutcome::Committed,
+            TxnStatus::PrepareAbort | TxnStatus::CompleteAbort => TxnOutcome::Aborted,
         };
-        let is_ongoing = state.status == Status::Ongoing;
+        let is_ongoing = state.status == TxnStatus::Ongoing;
         let bumps = state.client_version == BUMPING;
         if i32::from(state.producer.epoch) - i32::from(bumps && !is_ongoing)
             != i32::from(self.epoch)
@@ -116,7 +117,7 @@ impl OutcomeSearch {
         if !is_named {
             // Compaction has left only the last record, which names no partition.
             let is_complete =
-                matches!(state.status, Status::CompleteCommit | Status::CompleteAbort);
+                matches!(state.status, TxnStatus::CompleteCommit | TxnStatus::CompleteAbort);
             if is_complete && is_earlier && self.last.is_none() {
                 self.earlier = Some(outcome);
             }
@@ -137,23 +138,23 @@ impl OutcomeSearch {
 
 #[cfg(test)]
 mod tests {
-    use Outcome::{Aborted, Committed};
-    use Status::{CompleteAbort, CompleteCommit, PrepareAbort, PrepareCommit};
+    use TxnOutcome::{Aborted, Committed};
+    use TxnStatus::{CompleteAbort, CompleteCommit, PrepareAbort, PrepareCommit};
 
     use super::*;
 
     const DELETED_AT: i64 = 10_000;
 
     /// A record: its status, its epoch, its transaction version and its transaction's start. The log has the epoch 5.
-    type Row = (Status, i16, i16, i64);
+    type Row = (TxnStatus, i16, i16, i64);
 
     #[track_caller]
-    fn check(rows: &[Row], expected: Option<Outcome>) {
-        let mut search = Search::new("t", DELETED_AT, [(0, Producer::new(7, 5))]);
+    fn check(rows: &[Row], expected: Option<TxnOutcome>) {
+        let mut search = TxnOutcomeSearch::new("t", DELETED_AT, [(0, ProducerIdAndEpoch::new(7, 5))]);
         for &(status, epoch, client_version, start_timestamp) in rows {
             let is_complete = matches!(status, CompleteCommit | CompleteAbort);
-            let state = State {
-                producer: Producer::new(7, epoch),
+            let state = TxnState {
+                producer: ProducerIdAndEpoch::new(7, epoch),
                 status,
                 partitions: [("t".into(), [0].into())]
                     .into_iter()
@@ -161,7 +162,7 @@ mod tests {
                     .collect(),
                 start_timestamp,
                 client_version,
-                ..State::fresh(7, 1000, 0)
+                ..TxnState::fresh(7, 1000, 0)
             };
             search.apply(record::row("id", &state));
         }
@@ -172,13 +173,13 @@ mod tests {
     fn in_version_2_the_epoch_decides_whatever_the_clocks_say() {
         let rows = [
             (PrepareAbort, 5, 2, 9_000),
-            (Status::Ongoing, 5, 2, 20_000),
+            (TxnStatus::Ongoing, 5, 2, 20_000),
             (PrepareCommit, 6, 2, 20_000),
-            (Status::Ongoing, 6, 2, 20_001),
+            (TxnStatus::Ongoing, 6, 2, 20_001),
             (PrepareAbort, 7, 2, 20_001),
         ];
         check(&rows, Some(Committed));
-        check(&rows[..2], Some(Outcome::Ongoing("id".to_owned())));
+        check(&rows[..2], Some(TxnOutcome::Ongoing("id".to_owned())));
         check(&rows[..1], None);
     }
 

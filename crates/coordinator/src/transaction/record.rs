@@ -6,11 +6,11 @@ use protocol::records::transaction::{
     PartitionsSchema, TransactionLogKey, TransactionLogValue, TransactionRecord,
 };
 
-use super::state::{State, Status};
-use crate::Producer;
+use super::state::{TxnState, TxnStatus};
+use crate::ProducerIdAndEpoch;
 
-/// The row of a transactional id.
-pub(super) fn row(transactional_id: &str, state: &State) -> TransactionRecord {
+/// Builds the record that stores the whole state of a transactional id.
+pub(super) fn row(transactional_id: &str, state: &TxnState) -> TransactionRecord {
     let topics = state.partitions.iter().map(|(topic, indexes)| PartitionsSchema {
         topic: topic.to_string(),
         partition_ids: indexes.iter().copied().collect(),
@@ -20,9 +20,9 @@ pub(super) fn row(transactional_id: &str, state: &State) -> TransactionRecord {
         producer_epoch: state.producer.epoch,
         transaction_timeout_ms: state.timeout_ms,
         transaction_status: number(state.status),
-        // A real broker leaves the list out while nothing has been begun, and only then.
+        // Apache Kafka writes null for the partitions in this status only.
         transaction_partitions: match state.status {
-            Status::Empty => None,
+            TxnStatus::Empty => None,
             _ => Some(topics.collect()),
         },
         transaction_last_update_timestamp_ms: state.last_update_timestamp,
@@ -35,7 +35,6 @@ pub(super) fn row(transactional_id: &str, state: &State) -> TransactionRecord {
     TransactionRecord::TransactionLog { key: key(transactional_id), value: Some(value) }
 }
 
-/// The transactional id is forgotten.
 pub(super) fn tombstone(transactional_id: &str) -> TransactionRecord {
     TransactionRecord::TransactionLog { key: key(transactional_id), value: None }
 }
@@ -44,15 +43,15 @@ fn key(transactional_id: &str) -> TransactionLogKey {
     TransactionLogKey { transactional_id: transactional_id.to_owned() }
 }
 
-/// `None` for a state that is never written.
-pub(super) fn state(value: TransactionLogValue) -> Option<State> {
+/// Decodes a record's value. Returns `None` for a status that is never written.
+pub(super) fn state(value: TransactionLogValue) -> Option<TxnState> {
     let topics = value.transaction_partitions.unwrap_or_default();
     let partitions = topics.into_iter().map(|topic| {
         let indexes: BTreeSet<i32> = topic.partition_ids.into_iter().collect();
         (Arc::from(topic.topic), indexes)
     });
-    Some(State {
-        producer: Producer::new(value.producer_id, value.producer_epoch),
+    Some(TxnState {
+        producer: ProducerIdAndEpoch::new(value.producer_id, value.producer_epoch),
         previous_producer_id: value.previous_producer_id,
         next_producer_id: value.next_producer_id,
         timeout_ms: value.transaction_timeout_ms,
@@ -64,25 +63,25 @@ pub(super) fn state(value: TransactionLogValue) -> Option<State> {
     })
 }
 
-fn number(status: Status) -> i8 {
+fn number(status: TxnStatus) -> i8 {
     match status {
-        Status::Empty => 0,
-        Status::Ongoing => 1,
-        Status::PrepareCommit => 2,
-        Status::PrepareAbort => 3,
-        Status::CompleteCommit => 4,
-        Status::CompleteAbort => 5,
+        TxnStatus::Empty => 0,
+        TxnStatus::Ongoing => 1,
+        TxnStatus::PrepareCommit => 2,
+        TxnStatus::PrepareAbort => 3,
+        TxnStatus::CompleteCommit => 4,
+        TxnStatus::CompleteAbort => 5,
     }
 }
 
-fn status(number: i8) -> Option<Status> {
+fn status(number: i8) -> Option<TxnStatus> {
     Some(match number {
-        0 => Status::Empty,
-        1 => Status::Ongoing,
-        2 => Status::PrepareCommit,
-        3 => Status::PrepareAbort,
-        4 => Status::CompleteCommit,
-        5 => Status::CompleteAbort,
+        0 => TxnStatus::Empty,
+        1 => TxnStatus::Ongoing,
+        2 => TxnStatus::PrepareCommit,
+        3 => TxnStatus::PrepareAbort,
+        4 => TxnStatus::CompleteCommit,
+        5 => TxnStatus::CompleteAbort,
         _ => return None,
     })
 }

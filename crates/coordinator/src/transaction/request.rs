@@ -8,56 +8,56 @@ use kafka_protocol::messages::{
 };
 use regex::Regex;
 
-use super::state::{Partitions, Status};
-use crate::Producer;
+use super::state::{TxnPartitions, TxnStatus};
+use crate::ProducerIdAndEpoch;
 
 #[derive(Debug, Clone)]
-pub enum Request {
+pub enum TxnRequest {
     Init {
         transactional_id: Arc<str>,
         /// The producer's previous id and epoch, if it resumes after an error.
-        expected: Option<Producer>,
+        expected: Option<ProducerIdAndEpoch>,
         timeout_ms: i32,
         new_id: Option<i64>,
     },
     Add {
         transactional_id: Arc<str>,
-        producer: Producer,
-        partitions: Partitions,
+        producer: ProducerIdAndEpoch,
+        partitions: TxnPartitions,
         client_version: i16,
     },
     Verify {
         transactional_id: Arc<str>,
-        producer: Producer,
-        partitions: Partitions,
+        producer: ProducerIdAndEpoch,
+        partitions: TxnPartitions,
     },
     End {
         transactional_id: Arc<str>,
-        producer: Producer,
+        producer: ProducerIdAndEpoch,
         commit: bool,
-        /// Does the producer expect to have another epoch afterwards?
+        /// Whether the producer expects a new epoch after the transaction (transaction version 2).
         bumps: bool,
         new_id: Option<i64>,
     },
-    /// Every partition of the transaction has its marker, or is gone.
+    /// Reports that every partition of the transaction has its marker, or no longer exists.
     MarkersWritten {
         transactional_id: Arc<str>,
-        producer: Producer,
+        producer: ProducerIdAndEpoch,
         new_id: Option<i64>,
     },
     Describe(Arc<str>),
-    List(ListFilter),
+    List(TxnFilter),
 }
 
 #[derive(Debug, PartialEq)]
-pub enum Response {
+pub enum TxnResponse {
     Done,
     /// The producer's id and epoch from now on.
-    Producer(Producer),
+    Producer(ProducerIdAndEpoch),
     /// The caller must repeat the request with `new_id`.
     NeedsId,
     /// The requested partitions that are not part of the transaction.
-    Missing(Partitions),
+    Missing(TxnPartitions),
     Described(Box<Described>),
     Listed(Vec<Listed>),
 }
@@ -65,12 +65,12 @@ pub enum Response {
 /// The filter of ListTransactions, which is sent to every partition of the coordinator. An empty or absent field
 /// matches all ids.
 #[derive(Debug, Clone, Default)]
-pub struct ListFilter {
-    /// `None` matches every status.
-    pub statuses: Option<HashSet<Status>>,
+pub struct TxnFilter {
+    /// The wanted statuses, or `None` for all.
+    pub statuses: Option<HashSet<TxnStatus>>,
     pub producer_ids: Arc<HashSet<i64>>,
-    /// Those that have been going on for longer (ms).
+    /// Selects the transactions that began more than this long ago (ms).
     pub longer_than_ms: Option<i64>,
-    /// Has to match the whole of an id.
+    /// A pattern that must match the whole transactional id.
     pub pattern: Option<Regex>,
 }

@@ -24,26 +24,24 @@ use std::{
 
 use protocol::error::ErrorCode;
 
-use crate::Producer;
+use crate::ProducerIdAndEpoch;
 
-/// The partitions of a transaction: topic to indexes.
-pub type Partitions = BTreeMap<Arc<str>, BTreeSet<i32>>;
+/// The partitions of a transaction, as indexes by topic name.
+pub type TxnPartitions = BTreeMap<Arc<str>, BTreeSet<i32>>;
 
 /// The transaction version written for a client that bumps its epoch with every transaction, and for aborts that the
 /// coordinator decides on. Other transactions have 0.
 pub const BUMPING: i16 = 2;
 
-/// No producer.
 pub(crate) const NO_ID: i64 = -1;
 
-/// No epoch.
 const NO_EPOCH: i16 = -1;
 
-/// A transaction has not begun.
+/// The start timestamp while no transaction has begun.
 pub(crate) const NO_TIME: i64 = -1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Status {
+pub enum TxnStatus {
     Empty,
     Ongoing,
     PrepareCommit,
@@ -52,110 +50,110 @@ pub enum Status {
     CompleteAbort,
 }
 
-impl Status {
-    /// Is the outcome decided, while markers are still to be written?
+impl TxnStatus {
+    /// Returns whether the outcome is decided, and the markers are still to be written.
     pub(crate) fn is_prepared(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 }
 
-/// A row of `__transaction_state`: everything, so that replaying one twice changes nothing.
+/// The state of a transactional id. Each record of `__transaction_state` has all of it, so replaying a record twice changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct State {
-    pub producer: Producer,
-    /// The producer id that this transactional id had before this row.
+pub struct TxnState {
+    pub producer: ProducerIdAndEpoch,
+    /// The producer id that this transactional id had before this record.
     pub(crate) previous_producer_id: i64,
-    /// The producer id that it gets when the markers are written, because the epochs of the current one are used up.
+    /// The producer id that takes over when the markers are written, because the current one has used up its epochs. Otherwise [`NO_ID`].
     pub next_producer_id: i64,
     pub timeout_ms: i32,
-    pub status: Status,
-    /// Invariant: empty unless the status is `Ongoing` or a `Prepare`.
-    pub partitions: Partitions,
-    /// Since when the transaction is going on; [`NO_TIME`] before the first.
+    pub status: TxnStatus,
+    /// Invariant: the map is empty unless the status is `Ongoing` or a `Prepare`.
+    pub partitions: TxnPartitions,
+    /// The time at which the transaction began, or [`NO_TIME`] before the producer's first one.
     pub start_timestamp: i64,
     pub last_update_timestamp: i64,
-    /// [`BUMPING`], or 0.
+    /// The transaction version of the client: [`BUMPING`], or 0.
     pub client_version: i16,
 }
 
 #[derive(Debug)]
 pub struct Transaction {
-    state: State,
+    state: TxnState,
     /// The producer's previous epoch, if it may still use it: the response with the current epoch may have been lost.
     last_epoch: i16,
     /// The producer that got a new epoch from a request that named its previous epoch, and that previous epoch.
-    resumed: Option<(Producer, i16)>,
-    pub(super) aborts: Aborts,
+    resumed: Option<(ProducerIdAndEpoch, i16)>,
+    pub(super) aborts: RecentAborts,
 }
 
 /// The aborts since the id's last commit, as far as this coordinator has seen them. No decision depends on them.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Aborts {
+pub struct RecentAborts {
     pub count: u32,
-    /// When the last one was decided (ms since the epoch).
+    /// The time at which the last abort was decided (ms since the epoch).
     pub last_ms: i64,
-    /// When a transaction last timed out (ms since the epoch), or 0.
+    /// The time at which a transaction last timed out (ms since the epoch), or 0.
     pub timed_out_ms: i64,
 }
 
 /// The outcome of a request that is not refused.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Next {
-    /// It is so already.
+pub enum TxnTransition {
+    /// The state already is what the request wants.
     Unchanged,
-    Write(State),
-    /// The same request has to be made again, with the id of a new producer.
+    Write(TxnState),
+    /// The caller must repeat the request with a new producer id.
     NeedsId,
 }
 
-/// Is there no epoch left that a producer may be given? The last one is kept for fencing it.
+/// Returns whether the producer id has no further epoch for a producer. The highest epoch is reserved for fencing.
 fn is_exhausted(epoch: i16) -> bool {
     i16::MAX - 1 <= epoch
 }
 
-impl State {
-    /// The state of a new transactional id.
+impl TxnState {
+    /// Returns the state of a new transactional id.
     pub(crate) fn fresh(producer_id: i64, timeout_ms: i32, now: i64) -> Self {
         Self {
-            producer: Producer::new(producer_id, 0),
+            producer: ProducerIdAndEpoch::new(producer_id, 0),
             previous_producer_id: producer_id,
             next_producer_id: NO_ID,
             timeout_ms,
-            status: Status::Empty,
-            partitions: Partitions::new(),
+            status: TxnStatus::Empty,
+            partitions: TxnPartitions::new(),
             start_timestamp: NO_TIME,
             last_update_timestamp: now,
             client_version: 0,
         }
     }
 
-    /// The producer's id and epoch as soon as the markers are written.
-    pub(crate) fn producer_afterwards(&self) -> Producer {
+    /// Returns the id and epoch that the producer has once the markers are written.
+    pub(crate) fn producer_afterwards(&self) -> ProducerIdAndEpoch {
         match self.next_producer_id {
             NO_ID => self.producer,
-            id => Producer { id, epoch: 0 },
+            id => ProducerIdAndEpoch { id, epoch: 0 },
         }
     }
 
-    /// Was the highest epoch used to fence the producer, with no next producer id yet? No producer may receive that
+    /// Returns whether the highest epoch has fenced the producer, and no next producer id is chosen yet. No producer may receive that
     /// epoch, because nothing could fence its holder.
     pub(crate) fn needs_successor(&self) -> bool {
         self.producer.epoch == i16::MAX && self.next_producer_id == NO_ID
     }
 
-    /// Asserts that the coordinator may decide on `next`. Replay is not checked, because compaction removes the rows in between.
+    /// Asserts that the coordinator may decide on `next`. Replay is not checked, because compaction removes the records in between.
     #[track_caller]
     pub(super) fn assert_transition(&self, next: &Self) {
         if !cfg!(debug_assertions) {
             return;
         }
-        let is_ongoing = self.status == Status::Ongoing;
+        let is_ongoing = self.status == TxnStatus::Ongoing;
         let is_allowed = match next.status {
-            Status::Empty => !is_ongoing && !self.status.is_prepared(),
-            Status::Ongoing | Status::PrepareAbort => !self.status.is_prepared(),
-            Status::PrepareCommit => is_ongoing,
-            Status::CompleteCommit => self.status == Status::PrepareCommit,
-            Status::CompleteAbort => self.status == Status::PrepareAbort,
+            TxnStatus::Empty => !is_ongoing && !self.status.is_prepared(),
+            TxnStatus::Ongoing | TxnStatus::PrepareAbort => !self.status.is_prepared(),
+            TxnStatus::PrepareCommit => is_ongoing,
+            TxnStatus::CompleteCommit => self.status == TxnStatus::PrepareCommit,
+            TxnStatus::CompleteAbort => self.status == TxnStatus::PrepareAbort,
         };
         debug_assert!(is_allowed, "an invalid transition: {self:?} to {next:?}");
         let before = self.producer;
@@ -170,7 +168,7 @@ impl State {
                 "the producer epoch falls or skips: {self:?} to {next:?}"
             );
         }
-        if next.status == Status::Ongoing || next.status.is_prepared() {
+        if next.status == TxnStatus::Ongoing || next.status.is_prepared() {
             debug_assert!(
                 self.partitions.len() <= next.partitions.len(),
                 "a topic is dropped before its markers: {self:?} to {next:?}"
@@ -187,15 +185,16 @@ impl State {
         }
     }
 
-    /// Every partition has its marker. `successor` is the id of a new producer, if there has to be one.
+    /// Returns the state after all markers are written, or `None` unless the outcome is decided. `successor` is a new producer id, if one
+    /// is needed.
     pub fn completed(&self, successor: Option<i64>, now: i64) -> Option<Self> {
         let status = match self.status {
-            Status::PrepareCommit => Status::CompleteCommit,
-            Status::PrepareAbort => Status::CompleteAbort,
+            TxnStatus::PrepareCommit => TxnStatus::CompleteCommit,
+            TxnStatus::PrepareAbort => TxnStatus::CompleteAbort,
             _ => return None,
         };
         let producer = match successor {
-            Some(id) if self.needs_successor() => Producer { id, epoch: 0 },
+            Some(id) if self.needs_successor() => ProducerIdAndEpoch { id, epoch: 0 },
             _ => self.producer_afterwards(),
         };
         Some(Self {
@@ -203,7 +202,7 @@ impl State {
             previous_producer_id: self.producer.id,
             next_producer_id: NO_ID,
             status,
-            partitions: Partitions::new(),
+            partitions: TxnPartitions::new(),
             last_update_timestamp: now,
             ..self.clone()
         })
@@ -211,38 +210,37 @@ impl State {
 }
 
 impl Transaction {
-    pub fn new(state: State) -> Self {
-        Self { state, last_epoch: NO_EPOCH, resumed: None, aborts: Aborts::default() }
+    pub fn new(state: TxnState) -> Self {
+        Self { state, last_epoch: NO_EPOCH, resumed: None, aborts: RecentAborts::default() }
     }
 
-    pub fn state(&self) -> &State {
+    pub fn state(&self) -> &TxnState {
         &self.state
     }
 
-    /// InitProducerId: the id and epoch for a producer that begins anew, or for one that goes on after an error
-    /// (`expected`). A transaction that is going on is aborted, and the producer comes again.
+    /// Decides InitProducerId, for a new producer or for one that resumes after an error (`expected`). An ongoing transaction is aborted
+    /// first, and the producer must then retry.
     pub fn init(
         &self,
-        expected: Option<Producer>,
+        expected: Option<ProducerIdAndEpoch>,
         timeout_ms: i32,
         new_id: Option<i64>,
         now: i64,
-    ) -> Result<Next, ErrorCode> {
+    ) -> Result<TxnTransition, ErrorCode> {
         let state = &self.state;
         if expected.is_some_and(|expected| !self.may_be(expected)) {
             return Err(ErrorCode::ProducerFenced);
         }
         match state.status {
-            Status::PrepareCommit | Status::PrepareAbort => {
+            TxnStatus::PrepareCommit | TxnStatus::PrepareAbort => {
                 return Err(ErrorCode::ConcurrentTransactions);
             }
-            Status::Ongoing => return Ok(Next::Write(self.fenced(now))),
-            Status::Empty | Status::CompleteCommit | Status::CompleteAbort => (),
+            TxnStatus::Ongoing => return Ok(TxnTransition::Write(self.fenced(now))),
+            TxnStatus::Empty | TxnStatus::CompleteCommit | TxnStatus::CompleteAbort => (),
         }
         let current = state.producer;
         let producer = match expected {
-            // A retry of a call that went well. No other producer has come since, or the epoch before would have
-            // been forgotten.
+            // This is the retry of a request that succeeded. If another producer had come since, the previous epoch would be forgotten.
             Some(expected) if expected.epoch != current.epoch => {
                 if expected.epoch != self.last_epoch {
                     return Err(ErrorCode::ProducerFenced);
@@ -250,17 +248,17 @@ impl Transaction {
                 current
             }
             _ if is_exhausted(current.epoch) => match new_id {
-                Some(id) => Producer { id, epoch: 0 },
-                None => return Ok(Next::NeedsId),
+                Some(id) => ProducerIdAndEpoch { id, epoch: 0 },
+                None => return Ok(TxnTransition::NeedsId),
             },
-            _ => Producer { epoch: current.epoch + 1, ..current },
+            _ => ProducerIdAndEpoch { epoch: current.epoch + 1, ..current },
         };
-        Ok(Next::Write(State {
+        Ok(TxnTransition::Write(TxnState {
             producer,
             previous_producer_id: current.id,
             timeout_ms,
-            status: Status::Empty,
-            partitions: Partitions::new(),
+            status: TxnStatus::Empty,
+            partitions: TxnPartitions::new(),
             start_timestamp: NO_TIME,
             last_update_timestamp: now,
             ..state.clone()
@@ -269,33 +267,33 @@ impl Transaction {
 
     /// Notes that the client with epoch `before` is about to receive `producer`. If the response is lost, the client
     /// retries with `before`.
-    pub(crate) fn remember(&mut self, producer: Producer, before: i16) {
+    pub(crate) fn remember(&mut self, producer: ProducerIdAndEpoch, before: i16) {
         self.resumed = Some((producer, before));
     }
 
-    /// AddPartitionsToTxn, and any other request that adds partitions to the transaction.
+    /// Decides AddPartitionsToTxn, and any other request that adds partitions to the transaction.
     pub fn add(
         &self,
-        from: Producer,
-        added: &Partitions,
+        from: ProducerIdAndEpoch,
+        added: &TxnPartitions,
         client_version: i16,
         now: i64,
-    ) -> Result<Next, ErrorCode> {
+    ) -> Result<TxnTransition, ErrorCode> {
         let state = &self.state;
         self.check_complete()?;
         self.check_current(from)?;
         let start_timestamp = match state.status {
-            Status::Ongoing if self.contains_all(added) => return Ok(Next::Unchanged),
-            Status::Ongoing => state.start_timestamp,
+            TxnStatus::Ongoing if self.contains_all(added) => return Ok(TxnTransition::Unchanged),
+            TxnStatus::Ongoing => state.start_timestamp,
             _ => now,
         };
         let mut partitions = state.partitions.clone();
         for (topic, indexes) in added {
             partitions.entry(Arc::clone(topic)).or_default().extend(indexes);
         }
-        Ok(Next::Write(State {
+        Ok(TxnTransition::Write(TxnState {
             previous_producer_id: state.producer.id,
-            status: Status::Ongoing,
+            status: TxnStatus::Ongoing,
             partitions,
             start_timestamp,
             last_update_timestamp: now,
@@ -304,8 +302,8 @@ impl Transaction {
         }))
     }
 
-    /// May `from` write to partitions that it has added? Which those are is for [`Transaction::contains`] to say.
-    pub fn verify(&self, from: Producer) -> Result<(), ErrorCode> {
+    /// Checks that `from` may write to the partitions that it has added. [`Transaction::contains`] tells which those are.
+    pub fn verify(&self, from: ProducerIdAndEpoch) -> Result<(), ErrorCode> {
         self.check_current(from)?;
         if self.state.status.is_prepared() {
             return Err(ErrorCode::ConcurrentTransactions);
@@ -318,34 +316,34 @@ impl Transaction {
         indexes.is_some_and(|indexes| indexes.contains(&index))
     }
 
-    /// EndTxn before version 5: the producer keeps its epoch.
-    pub fn end(&self, from: Producer, commit: bool, now: i64) -> Result<Next, ErrorCode> {
+    /// Decides EndTxn before version 5, in which the producer keeps its epoch.
+    pub fn end(&self, from: ProducerIdAndEpoch, commit: bool, now: i64) -> Result<TxnTransition, ErrorCode> {
         self.check_current(from)?;
         match (self.state.status, commit) {
-            (Status::Ongoing, _) => {
-                Ok(Next::Write(State { client_version: 0, ..self.prepared(commit, now) }))
+            (TxnStatus::Ongoing, _) => {
+                Ok(TxnTransition::Write(TxnState { client_version: 0, ..self.prepared(commit, now) }))
             }
-            (Status::PrepareCommit, true) | (Status::PrepareAbort, false) => {
+            (TxnStatus::PrepareCommit, true) | (TxnStatus::PrepareAbort, false) => {
                 Err(ErrorCode::ConcurrentTransactions)
             }
-            // A retry by a client that did not receive the response.
-            (Status::CompleteCommit, true) | (Status::CompleteAbort, false) => Ok(Next::Unchanged),
+            // The client retries, because it did not receive the response.
+            (TxnStatus::CompleteCommit, true) | (TxnStatus::CompleteAbort, false) => Ok(TxnTransition::Unchanged),
             _ => Err(ErrorCode::InvalidTxnState),
         }
     }
 
-    /// EndTxn since version 5: the producer goes on with the next epoch, or, when there is none, with another id.
+    /// Decides EndTxn from version 5 on. The producer continues with the next epoch, or with a new id if its epochs are used up.
     pub(crate) fn end_and_bump(
         &self,
-        from: Producer,
+        from: ProducerIdAndEpoch,
         commit: bool,
         new_id: Option<i64>,
         now: i64,
-    ) -> Result<Next, ErrorCode> {
+    ) -> Result<TxnTransition, ErrorCode> {
         self.check_complete()?;
         let state = &self.state;
         let current = state.producer;
-        // The same request once more: the first time it bumped the epoch, or changed the id.
+        // A retry still has the producer from before the first attempt, which bumped the epoch or changed the id.
         let was_bumped =
             from.id == current.id && i32::from(from.epoch) + 1 == i32::from(current.epoch);
         let was_replaced = from.id == state.previous_producer_id
@@ -358,27 +356,27 @@ impl Transaction {
         }
         let is_current = from == current;
         let may_be = match state.status {
-            Status::Empty | Status::Ongoing => is_current,
+            TxnStatus::Empty | TxnStatus::Ongoing => is_current,
             _ => is_current || is_retry,
         };
         if !may_be {
             return Err(ErrorCode::ProducerFenced);
         }
         match (state.status, commit) {
-            (Status::Ongoing, _) => (),
-            (Status::CompleteCommit, true) | (Status::CompleteAbort, false) if is_retry => {
-                return Ok(Next::Unchanged);
+            (TxnStatus::Ongoing, _) => (),
+            (TxnStatus::CompleteCommit, true) | (TxnStatus::CompleteAbort, false) if is_retry => {
+                return Ok(TxnTransition::Unchanged);
             }
-            (Status::Empty | Status::CompleteCommit | Status::CompleteAbort, false)
+            (TxnStatus::Empty | TxnStatus::CompleteCommit | TxnStatus::CompleteAbort, false)
                 if !is_retry => {}
             _ => return Err(ErrorCode::InvalidTxnState),
         }
         let next_producer_id = match new_id {
             _ if !is_exhausted(current.epoch) => NO_ID,
             Some(id) => id,
-            None => return Ok(Next::NeedsId),
+            None => return Ok(TxnTransition::NeedsId),
         };
-        Ok(Next::Write(State {
+        Ok(TxnTransition::Write(TxnState {
             producer: next_epoch(current),
             next_producer_id,
             client_version: BUMPING,
@@ -386,25 +384,24 @@ impl Transaction {
         }))
     }
 
-    /// The coordinator itself aborts the transaction: it has timed out, or another producer wants to begin. The current
-    /// producer is fenced.
-    pub fn fenced(&self, now: i64) -> State {
-        State {
+    /// Returns the state in which the coordinator aborts the transaction and fences its producer, after a timeout or for a new producer.
+    pub fn fenced(&self, now: i64) -> TxnState {
+        TxnState {
             producer: next_epoch(self.state.producer),
             client_version: BUMPING,
             ..self.prepared(false, now)
         }
     }
 
-    fn prepared(&self, commit: bool, now: i64) -> State {
+    fn prepared(&self, commit: bool, now: i64) -> TxnState {
         let state = &self.state;
-        let status = if commit { Status::PrepareCommit } else { Status::PrepareAbort };
-        State {
+        let status = if commit { TxnStatus::PrepareCommit } else { TxnStatus::PrepareAbort };
+        TxnState {
             previous_producer_id: state.producer.id,
             status,
-            // An abort of nothing has begun when it ended.
+            // An abort without an ongoing transaction begins and ends at the same time.
             start_timestamp: match state.status {
-                Status::Ongoing => state.start_timestamp,
+                TxnStatus::Ongoing => state.start_timestamp,
                 _ => now,
             },
             last_update_timestamp: now,
@@ -412,25 +409,25 @@ impl Transaction {
         }
     }
 
-    pub fn replay(&mut self, state: State) {
+    pub fn replay(&mut self, state: TxnState) {
         let before = self.state.producer;
         let after = state.producer;
         match state.status {
-            Status::Empty if before == after => (),
-            Status::Empty => {
+            TxnStatus::Empty if before == after => (),
+            TxnStatus::Empty => {
                 let resumed = self.resumed.take();
                 self.last_epoch = resumed
                     .filter(|(producer, _)| *producer == after)
                     .map_or(NO_EPOCH, |(_, before)| before);
             }
-            Status::PrepareCommit | Status::PrepareAbort if before.epoch < after.epoch => {
+            TxnStatus::PrepareCommit | TxnStatus::PrepareAbort if before.epoch < after.epoch => {
                 self.last_epoch = before.epoch;
             }
             _ => (),
         }
         match state.status {
-            Status::PrepareCommit => self.aborts = Aborts::default(),
-            Status::PrepareAbort => {
+            TxnStatus::PrepareCommit => self.aborts = RecentAborts::default(),
+            TxnStatus::PrepareAbort => {
                 self.aborts.count = self.aborts.count.saturating_add(1);
                 self.aborts.last_ms = state.last_update_timestamp;
             }
@@ -439,14 +436,14 @@ impl Transaction {
         self.state = state;
     }
 
-    /// Can `expected` be the current producer, or the one just before it?
-    fn may_be(&self, expected: Producer) -> bool {
+    /// Returns whether `expected` can be the current producer, or the one just before it.
+    fn may_be(&self, expected: ProducerIdAndEpoch) -> bool {
         expected.id == self.state.producer.id
             || (expected.id == self.state.previous_producer_id && is_exhausted(expected.epoch))
     }
 
-    /// Are the markers of the last transaction written? Until then the sender is not checked: the producer may have
-    /// begun the next transaction with the epoch, or the id, that it was given for it.
+    /// Fails until the markers of the last transaction are written. This check comes before that of the sender, which may already use the
+    /// epoch or the id that it was given for its next transaction.
     fn check_complete(&self) -> Result<(), ErrorCode> {
         if self.state.status.is_prepared() {
             Err(ErrorCode::ConcurrentTransactions)
@@ -455,7 +452,7 @@ impl Transaction {
         }
     }
 
-    fn check_current(&self, from: Producer) -> Result<(), ErrorCode> {
+    fn check_current(&self, from: ProducerIdAndEpoch) -> Result<(), ErrorCode> {
         if from.id != self.state.producer.id {
             return Err(ErrorCode::InvalidProducerIdMapping);
         }
@@ -465,7 +462,7 @@ impl Transaction {
         Ok(())
     }
 
-    fn contains_all(&self, added: &Partitions) -> bool {
+    fn contains_all(&self, added: &TxnPartitions) -> bool {
         added.iter().all(|(topic, indexes)| {
             let known = self.state.partitions.get(topic);
             known.is_some_and(|known| indexes.is_subset(known))
@@ -473,15 +470,15 @@ impl Transaction {
     }
 }
 
-/// The highest epoch is reserved for fencing the holder of the one before it. No producer receives it.
-fn next_epoch(producer: Producer) -> Producer {
-    Producer { epoch: producer.epoch.saturating_add(1), ..producer }
+/// Bumps the epoch. The highest epoch is reserved for fencing the holder of the one before it. No producer receives it.
+fn next_epoch(producer: ProducerIdAndEpoch) -> ProducerIdAndEpoch {
+    ProducerIdAndEpoch { epoch: producer.epoch.saturating_add(1), ..producer }
 }
 
 impl fmt::Display for Transaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = &self.state;
-        let Producer { id, epoch } = state.producer;
+        let ProducerIdAndEpoch { id, epoch } = state.producer;
         write!(f, "{:?} {id}/{epoch}", state.status)?;
         if state.next_producer_id != NO_ID {
             write!(f, " next {}", state.next_producer_id)?;

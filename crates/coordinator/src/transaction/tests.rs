@@ -9,11 +9,11 @@ use protocol::records::transaction::TransactionRecord;
 use uuid::Uuid;
 
 use super::{
-    request::{Request, Response},
-    state::{BUMPING, Partitions},
+    request::{TxnRequest, TxnResponse},
+    state::{BUMPING, TxnPartitions},
     *,
 };
-use crate::{Producer, Ticket};
+use crate::{ProducerIdAndEpoch, Ticket};
 
 #[test]
 fn a_producer_is_given_another_epoch_each_time() {
@@ -396,7 +396,7 @@ fn check(script: &str) {
 fn told(task: &WriteMarkers) -> String {
     assert_eq!(&*task.transactional_id, ID);
     let end = if task.commit { "commit" } else { "abort" };
-    let Producer { id, epoch } = task.producer;
+    let ProducerIdAndEpoch { id, epoch } = task.producer;
     let mut text = format!("tell {end} {id}/{epoch} v{}", task.transaction_version);
     for name in names(&task.partitions) {
         text += &format!(" {name}");
@@ -404,7 +404,7 @@ fn told(task: &WriteMarkers) -> String {
     text
 }
 
-fn names(partitions: &Partitions) -> Vec<String> {
+fn names(partitions: &TxnPartitions) -> Vec<String> {
     let each = |(topic, indexes): (&Arc<str>, &BTreeSet<i32>)| -> Vec<String> {
         indexes.iter().map(|index| format!("{topic}-{index}")).collect()
     };
@@ -434,14 +434,14 @@ impl World {
         self.machine = TransactionCoordinator::default();
         for (key, value) in self.log.clone() {
             let record = TransactionCoordinator::decode(key, value).expect("a record");
-            let origin = Origin { offset: 0, producer: None };
+            let origin = RecordOrigin { offset: 0, producer: None };
             self.machine.replay(record.expect("a known record"), origin);
         }
-        let effects = self.with_env(Machine::loaded);
+        let effects = self.with_env(StateMachine::loaded);
         self.carry_out(effects);
     }
 
-    fn carry_out(&mut self, effects: Effects) -> Option<Result<Response, ErrorCode>> {
+    fn carry_out(&mut self, effects: Effects) -> Option<Result<TxnResponse, ErrorCode>> {
         let Effects { append, producer, mut responses, then, tasks } = effects;
         assert!(producer.is_none());
         if !append.is_empty() && std::mem::take(&mut self.fails) {
@@ -457,7 +457,7 @@ impl World {
         for record in append {
             let encoded = TransactionCoordinator::encoded(&record);
             self.log.push(encoded.expect("a record encodes"));
-            let origin = Origin { offset: 0, producer: None };
+            let origin = RecordOrigin { offset: 0, producer: None };
             self.machine.replay(record, origin);
         }
         if let Some(then) = then {
@@ -483,7 +483,7 @@ impl World {
             "init" => {
                 let timeout = rest.iter().find_map(|word| word.strip_prefix("timeout="));
                 let expected = rest.iter().skip_while(|word| **word != "from").nth(1);
-                let request = |new_id| Request::Init {
+                let request = |new_id| TxnRequest::Init {
                     transactional_id: Arc::clone(&transactional_id),
                     expected: expected.map(|text| producer(text)),
                     timeout_ms: timeout.map_or(60_000, |ms| ms.parse().expect("a number")),
@@ -491,32 +491,32 @@ impl World {
                 };
                 self.call_with_id(request)
             }
-            "add" => self.call(Request::Add {
+            "add" => self.call(TxnRequest::Add {
                 transactional_id,
                 producer: producer(rest[0]),
                 partitions: partitions(&rest[1..]),
                 client_version: if bumps { BUMPING } else { 0 },
             }),
-            "verify" => self.call(Request::Verify {
+            "verify" => self.call(TxnRequest::Verify {
                 transactional_id,
                 producer: producer(rest[0]),
                 partitions: partitions(&rest[1..]),
             }),
-            "commit" | "abort" => self.call_with_id(|new_id| Request::End {
+            "commit" | "abort" => self.call_with_id(|new_id| TxnRequest::End {
                 transactional_id: Arc::clone(&transactional_id),
                 producer: producer(rest[0]),
                 commit: *verb == "commit",
                 bumps,
                 new_id,
             }),
-            "told" => self.call_with_id(|new_id| Request::MarkersWritten {
+            "told" => self.call_with_id(|new_id| TxnRequest::MarkersWritten {
                 transactional_id: Arc::clone(&transactional_id),
                 producer: producer(rest[0]),
                 new_id,
             }),
             "wait" => {
                 self.now += rest[0].parse::<i64>().expect("a number");
-                while let Some(effects) = self.with_env(Machine::tick) {
+                while let Some(effects) = self.with_env(StateMachine::tick) {
                     self.carry_out(effects);
                 }
                 String::new()
@@ -531,7 +531,7 @@ impl World {
             }
             // As after very many transactions.
             "epoch" => {
-                let mut state = State::fresh(100, 60_000, self.now);
+                let mut state = TxnState::fresh(100, 60_000, self.now);
                 state.producer.epoch = rest[0].parse().expect("a number");
                 self.next_id = 101;
                 let effects =
@@ -543,7 +543,7 @@ impl World {
         }
     }
 
-    fn call_with_id(&mut self, request: impl Fn(Option<i64>) -> Request) -> String {
+    fn call_with_id(&mut self, request: impl Fn(Option<i64>) -> TxnRequest) -> String {
         let response = self.call(request(None));
         if response != "NeedsId" {
             return response;
@@ -553,25 +553,25 @@ impl World {
         self.call(request(Some(id)))
     }
 
-    fn call(&mut self, request: Request) -> String {
+    fn call(&mut self, request: TxnRequest) -> String {
         let effects = self.with_env(|machine, env| machine.handle(Ticket::new(0), request, env));
         match self.carry_out(effects).expect("a response") {
-            Ok(Response::Producer(Producer { id, epoch })) => format!("{id}/{epoch}"),
-            Ok(Response::Missing(missing)) if missing.is_empty() => "all".to_owned(),
-            Ok(Response::Missing(missing)) => format!("not {}", names(&missing).join(" ")),
+            Ok(TxnResponse::Producer(ProducerIdAndEpoch { id, epoch })) => format!("{id}/{epoch}"),
+            Ok(TxnResponse::Missing(missing)) if missing.is_empty() => "all".to_owned(),
+            Ok(TxnResponse::Missing(missing)) => format!("not {}", names(&missing).join(" ")),
             Ok(other) => format!("{other:?}"),
             Err(code) => format!("{code:?}"),
         }
     }
 }
 
-fn producer(text: &str) -> Producer {
+fn producer(text: &str) -> ProducerIdAndEpoch {
     let (id, epoch) = text.split_once('/').expect("id/epoch");
-    Producer { id: id.parse().expect("an id"), epoch: epoch.parse().expect("an epoch") }
+    ProducerIdAndEpoch { id: id.parse().expect("an id"), epoch: epoch.parse().expect("an epoch") }
 }
 
-fn partitions(names: &[&str]) -> Partitions {
-    let mut partitions = Partitions::new();
+fn partitions(names: &[&str]) -> TxnPartitions {
+    let mut partitions = TxnPartitions::new();
     for name in names {
         let (topic, index) = name.rsplit_once('-').expect("topic-index");
         let index = index.parse().expect("an index");

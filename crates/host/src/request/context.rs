@@ -7,10 +7,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use coordinator::group::request::{Client, ClientRequest};
+use coordinator::group::request::{GroupClient, ClientRequest};
 use kafka_protocol::{messages::ApiVersionsRequest, protocol::StrBytes};
 use protocol::api::{ApiKey, versions};
-use security::{acl::access::Access, principal::Principal};
+use security::{acl::access::RequestAccess, principal::Principal};
 
 use super::{Error, NodeClient, quotas::QuotaUsage};
 
@@ -25,12 +25,12 @@ pub struct Context {
     pub version: i16,
     pub client_id: Option<StrBytes>,
     pub software: Software,
-    /// The part of another node that has sent the request, if that node is authorized. `None` for a client.
+    /// The part of another node that has sent the request, if that node is authorized. It is `None` for a client.
     pub node: Option<NodeClient>,
     /// The client's identity.
     pub principal: Principal,
     /// The client's permissions.
-    pub access: Access,
+    pub access: RequestAccess,
     /// Whether the client authenticated with a delegation token.
     pub by_token: bool,
     /// The client's IP address.
@@ -39,11 +39,11 @@ pub struct Context {
     pub port: u16,
     /// The name of the listener at which the request arrived. Responses advertise this listener's addresses.
     pub listener: Arc<str>,
-    /// The quota usage that the request is charged to. `None` if the request is exempt, or no quota is set.
+    /// The quota usage that the request is charged to. It is `None` if the request is exempt, or no quota is set.
     pub usage: Option<Arc<QuotaUsage>>,
     /// The node's role on that listener.
     pub role: Role,
-    /// The web console has sent the request. It knows brokers by the addresses with which they are registered.
+    /// Whether the web console has sent the request. The console knows brokers by the addresses with which they are registered.
     pub is_relayed: bool,
 }
 
@@ -93,7 +93,7 @@ impl Role {
 impl Context {
     /// Adds to a request's body the facts about its client that the group coordinator needs.
     pub fn sent<T>(&self, body: T) -> ClientRequest<T> {
-        let client = Client {
+        let client = GroupClient {
             version: self.version,
             id: Arc::from(self.client_id.as_deref().unwrap_or_default()),
             address: self.peer,

@@ -8,12 +8,12 @@ use protocol::{api::ApiKey, error::ErrorCode, frame::FrameTooLarge};
 use replication::{admission::BatchRefusal, partition};
 use security::acl::{
     access::{AccessDenial, DenialObserver},
-    authorizer::Rule,
+    authorizer::DecidingRule,
 };
 
-use super::Activity;
+use super::ConnectionActivity;
 
-impl Activity {
+impl ConnectionActivity {
     /// Records why a batch was refused. The response has only the code, and with `acks=0` there is none.
     pub fn record_refusal(&self, (topic, partition): (&str, i32), err: &Error, now: i64) {
         let code = err.code();
@@ -30,8 +30,8 @@ impl Activity {
         });
     }
 
-    /// Records that the client cannot use a topic, or with a `partition` that is not negative one of its partitions. Such a client may
-    /// never get further than Metadata. Other codes than those of a missing topic or leader are ignored.
+    /// Records that the client cannot use a topic, or one of its partitions if `partition` is not negative. Such a client may never get
+    /// further than Metadata. Only the codes of a missing topic or leader are recorded.
     pub fn record_unavailable(&self, (topic, partition): (&str, i32), code: ErrorCode) {
         let message = match code {
             _ if self.is_node() => return,
@@ -49,7 +49,7 @@ impl Activity {
         });
     }
 
-    /// `arrived` is the beginning of the frame, with its size.
+    /// Records a frame that exceeds the size limit. `arrived` is the beginning of the frame, including its size.
     pub fn record_oversized(&self, err: FrameTooLarge, arrived: &[u8]) {
         // Other protocols also look like huge frames, but have no such API key after the size.
         if arrived.get(4..6) != Some(&(ApiKey::Produce as i16).to_be_bytes()[..]) {
@@ -84,7 +84,7 @@ impl Activity {
     }
 }
 
-impl DenialObserver for Activity {
+impl DenialObserver for ConnectionActivity {
     fn denied(&self, denial: &AccessDenial<'_>) {
         let key = ("denial", denial.operation, denial.resource_type, denial.name);
         self.record(key, |client| Kind::Denial {
@@ -94,7 +94,7 @@ impl DenialObserver for Activity {
             resource_type: denial.resource_type.to_string(),
             resource_name: denial.name.to_owned(),
             rule: match denial.rule {
-                Rule::Matching(acl) => Some(Box::new(acl.into())),
+                DecidingRule::Matching(acl) => Some(Box::new(acl.into())),
                 _ => None,
             },
         });

@@ -9,20 +9,20 @@ use cluster::{ClusterImage, NO_LEADER, Topic};
 use console::reports::events::{Kind, Partitions};
 use host::Host;
 
-use super::Events;
+use super::RecentEvents;
 
 /// The most partitions that an event names.
 const NAMED_MAX: usize = 20;
 
 #[derive(Default)]
-struct Changes {
-    /// By the old and the new leader.
+struct PartitionChanges {
+    /// The partitions with a new leader, by the old and the new leader.
     leaders: BTreeMap<(i32, i32), Partitions>,
-    /// By the removed and the added replicas.
+    /// The partitions with a new ISR, by the removed and the added replicas.
     isrs: BTreeMap<(Vec<i32>, Vec<i32>), Partitions>,
 }
 
-impl Events {
+impl RecentEvents {
     pub fn record_changes(&self, host: &Host, before: &ClusterImage, after: &ClusterImage) {
         // Until a starting broker sees its own registration, it replays changes of the past.
         let own = before.brokers.get(&host.node_id());
@@ -35,7 +35,7 @@ impl Events {
                 self.record(Kind::Fencing { node, is_fenced });
             }
         }
-        let mut changes = Changes::default();
+        let mut changes = PartitionChanges::default();
         for topic in after.topics_changed_since(before) {
             if let Some(old) = before.topic_by_id(topic.id) {
                 changes.add(host.node_id(), old, topic);
@@ -45,7 +45,7 @@ impl Events {
     }
 }
 
-impl Changes {
+impl PartitionChanges {
     fn add(&mut self, node_id: i32, before: &Topic, after: &Topic) {
         for (index, new) in &after.partitions {
             let old = before.partitions.get(index);

@@ -10,14 +10,13 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use console::reports::groups::{CONSUMED, Commit, Detail, LAG, Position, Rates, Skip, Summary};
 use coordinator::group::{GroupCoordinator, stats::GroupView};
-use coordinators::runtime::Runtime;
-use host::process::lock;
+use coordinators::runtime::CoordinatorRuntime;
 
-use super::Sample;
+use super::SubjectSample;
 use crate::{
-    history::History,
+    history::MetricHistory,
     lag,
-    lag::{Ends, Remote},
+    lag::{LogExtents, ExtentFetcher},
 };
 
 /// The factor by which each sample reduces the weight of earlier intervals in the rates. The weight halves in half a minute.
@@ -29,36 +28,37 @@ const USUAL_PAUSE_KEPT_MS: i64 = 600_000;
 /// A longer pause is a stall, and never counts as usual. This is the default of `max.poll.interval.ms`.
 const USUAL_PAUSE_MAX_MS: i64 = 300_000;
 
-/// Twice the commit interval of Kafka Streams. A group that trails for less may have read far beyond its committed offset.
+/// The time after which a group counts as behind: twice the commit interval of Kafka Streams. Until then it may have read far beyond its
+/// committed offset.
 const BEHIND_MS: i64 = 60_000;
 
-/// One group, as of the last sample.
+/// The progress of one group, as of the last sample.
 #[derive(Debug, Default)]
-pub struct Progress {
+pub struct GroupProgress {
     sampled_ms: i64,
     topic_count: usize,
-    /// `None` if the end of a partition was unknown.
-    totals: Option<Totals>,
-    /// Decaying sums: records produced, records consumed, and seconds.
+    /// The sums, or `None` if the end of a partition was unknown.
+    totals: Option<OffsetTotals>,
+    /// The decaying sums of the records produced, the records consumed, and the seconds.
     recent: [f64; 3],
     /// The longest recent pause that ended with a commit, and when it ended.
     usual_pause: (i64, i64),
     is_stable: bool,
-    /// The partitions with a lag. Sorted by topic and index.
+    /// The partitions with a lag, sorted by topic and index.
     lagging: Vec<LaggingPartition>,
-    /// By topic and index, for as long as the group has offsets in the topic.
+    /// The skips by topic and index. They are kept while the group has offsets in the topic.
     skips: BTreeMap<(Arc<str>, i32), Skip>,
 }
 
-/// Sums over a group's partitions.
+/// The sums over a group's partitions.
 #[derive(Debug, Clone, Copy, Default)]
-struct Totals {
+struct OffsetTotals {
     count: usize,
     offsets: i64,
     ends: i64,
 }
 
-/// Its times count only while the group is stable.
+/// One sample of a partition in which a group has a lag. Its times advance only while the group is stable.
 #[derive(Debug, Clone)]
 struct LaggingPartition {
     topic: Arc<str>,
@@ -66,7 +66,7 @@ struct LaggingPartition {
     offset: i64,
     start: i64,
     end: i64,
-    /// How far the offset has moved between two samples, when it last did.
+    /// The size of the offset's last move between two samples.
     step: i64,
     /// A sample has found the group without members, and this offset unchanged.
     is_stopped: bool,
@@ -77,10 +77,10 @@ struct LaggingPartition {
 }
 
 /// Samples the groups that this broker coordinates. Blocks until other brokers respond.
-pub(super) fn sample(history: &History, groups: &Runtime<GroupCoordinator>, now: i64) {
+pub(super) fn sample(history: &MetricHistory, groups: &CoordinatorRuntime<GroupCoordinator>, now: i64) {
     let (view, _) = lag::view(groups);
-    let ends = Ends::of(&view, groups.host(), &Remote::for_console());
-    let mut known = lock(&history.progress);
+    let ends = LogExtents::of(&view, groups.host(), &ExtentFetcher::for_console());
+    let mut known = history.progress.lock();
     let groups = view.groups.iter().filter(|it| !it.topics.is_empty());
     let mut samples = Vec::new();
     for group in groups {
@@ -92,8 +92,8 @@ pub(super) fn sample(history: &History, groups: &Runtime<GroupCoordinator>, now:
     history.groups.record(now, samples);
 }
 
-impl Progress {
-    /// `None` before the second sample.
+impl GroupProgress {
+    /// Returns the rates, or `None` before the second sample.
     fn rates(&self) -> Option<Rates> {
         let [produced, consumed, seconds] = self.recent;
         (0.0 < seconds)
@@ -124,7 +124,7 @@ impl Progress {
         }
     }
 
-    /// The skips that samples have found, and those of `commits` that the next sample will find.
+    /// Returns the skips that samples have found, and those of `commits` that the next sample will find.
     pub fn skips(&self, commits: &[Commit]) -> Vec<Skip> {
         let recent = commits.iter().filter_map(|Commit { position: at, time_ms, .. }| {
             let sampled = self.find(&at.topic, at.partition)?;
@@ -134,7 +134,7 @@ impl Progress {
         self.skips.values().cloned().chain(recent).collect()
     }
 
-    /// The number of deleted offsets that the group has skipped in a topic.
+    /// Returns the number of deleted offsets that the group has skipped in a topic.
     pub fn skipped(&self, topic: &Arc<str>) -> i64 {
         let partitions = (Arc::clone(topic), 0)..=(Arc::clone(topic), i32::MAX);
         let counts = self.skips.range(partitions).map(|(_, it)| it.count);
@@ -152,12 +152,12 @@ impl Progress {
         group: &GroupView,
         extent_of: impl Fn(&str, i32) -> Option<Range<i64>>,
         now: i64,
-    ) -> Sample<2> {
+    ) -> SubjectSample<2> {
         if USUAL_PAUSE_KEPT_MS < now - self.usual_pause.1 {
             // Half of the value is still below a regular pause, which then restores it.
             self.usual_pause = (self.usual_pause.0 / 2, now);
         }
-        let mut totals = Totals::default();
+        let mut totals = OffsetTotals::default();
         let mut is_complete = true;
         let mut lagging = Vec::new();
         let is_stable = group.state == "Stable";
@@ -198,7 +198,7 @@ impl Progress {
 
         let lag = totals.map_or(f64::NAN, |it| (it.ends - it.offsets) as f64);
         let rates = self.rates().map_or(0.0, |it| it.produced + it.consumed);
-        Sample {
+        SubjectSample {
             name: Arc::clone(&group.id),
             // A group that is behind gets a chart even if nothing moves.
             weight: rates + if 0.0 < lag { 0.01 } else { 0.0 },
@@ -206,7 +206,7 @@ impl Progress {
         }
     }
 
-    /// Completes the sample of a partition from the one before.
+    /// Completes a partition's sample by comparing it with the previous one.
     fn compare(&mut self, sampled: &mut LaggingPartition, is_stable: bool, now: i64) {
         let Some(before) = self.find(&sampled.topic, sampled.index).cloned() else {
             return;
@@ -237,7 +237,7 @@ impl Progress {
 
     /// Adds the last interval to the rates, and returns its consumed records per second. An interval in which the group's partition count
     /// changed, or its offsets moved backwards, does not count.
-    fn count(&mut self, totals: Option<Totals>, now: i64) -> Option<f64> {
+    fn count(&mut self, totals: Option<OffsetTotals>, now: i64) -> Option<f64> {
         let (before, after) = self.totals.zip(totals)?;
         let produced = after.ends.saturating_sub(before.ends);
         let consumed = after.offsets.saturating_sub(before.offsets);
@@ -260,8 +260,8 @@ impl Progress {
 }
 
 impl LaggingPartition {
-    /// The deleted records that the group has skipped, if its offset has moved from this sample's to `offset` and the log now begins at
-    /// `start`. `now` is the time of this sample.
+    /// Returns the deleted records that the group has skipped, if its offset has moved from this sample's to `offset` and the log now
+    /// begins at `start`. `now` is the time of this sample.
     fn skip(&self, offset: i64, start: i64, now: i64) -> Option<Skip> {
         // Some applications delete the records that they have committed. Kafka Streams does, and has mostly committed more since.
         let may_be_purged = offset <= start || self.topic.ends_with("-repartition");
@@ -288,7 +288,7 @@ impl LaggingPartition {
     }
 }
 
-impl Totals {
+impl OffsetTotals {
     fn add(&mut self, offset: i64, end: i64) {
         self.count += 1;
         self.offsets = self.offsets.saturating_add(offset.min(end));
@@ -304,7 +304,7 @@ mod tests {
 
     /// The detail of a group with one partition, after samples of its offset and its end 10 s apart.
     fn after(state: &'static str, samples: &[(i64, i64)]) -> Detail {
-        let mut progress = Progress::default();
+        let mut progress = GroupProgress::default();
         let mut commit = Commit::default();
         for (step, &(offset, end)) in (1..).zip(samples) {
             let group = GroupView {
@@ -344,7 +344,7 @@ mod tests {
 
     /// The skipped records and the consumed rate after samples of the member count, the offset and the start of a log that ends at 9,000.
     fn skipped(topic: &str, samples: &[(usize, i64, i64)]) -> (i64, f64) {
-        let mut progress = Progress::default();
+        let mut progress = GroupProgress::default();
         let name = Arc::<str>::from(topic);
         for (step, &(member_count, offset, start)) in (1..).zip(samples) {
             let group = GroupView {

@@ -9,13 +9,12 @@ use console::reports::history::{
 use host::{
     Host,
     metrics::{Totals, Traffic, Usage, Window},
-    process::lock,
 };
 
-use super::{History, Sample};
+use super::{MetricHistory, SubjectSample};
 
 /// The counters at the last sample. They begin at 0, so the first sample has rates.
-pub(super) struct Sampler {
+pub(super) struct MetricSampler {
     at: Instant,
     totals: Totals,
     usage: Option<Usage>,
@@ -25,7 +24,7 @@ pub(super) struct Sampler {
     is_first: bool,
 }
 
-impl Sampler {
+impl MetricSampler {
     pub(super) fn new() -> Self {
         Self {
             at: Instant::now(),
@@ -37,11 +36,11 @@ impl Sampler {
         }
     }
 
-    /// Blocks on the file system.
+    /// Takes one sample of the node and of its topics. It blocks on the file system.
     pub(super) fn sample(
         &mut self,
         host: &Host,
-        history: &History,
+        history: &MetricHistory,
         connection_count: usize,
         now: i64,
     ) {
@@ -57,7 +56,7 @@ impl Sampler {
     fn sample_node(
         &mut self,
         host: &Host,
-        history: &History,
+        history: &MetricHistory,
         now: i64,
         seconds: f64,
         (connection_count, size): (usize, u64),
@@ -88,7 +87,7 @@ impl Sampler {
             Some((metric, space.total.saturating_sub(space.usable)))
         });
 
-        let mut rings = lock(&history.node);
+        let mut rings = history.node.lock();
         rings.advance(now);
         for (metric, value) in values {
             rings.set(metric, value);
@@ -101,7 +100,7 @@ impl Sampler {
     fn sample_topics(
         &mut self,
         host: &Host,
-        history: &History,
+        history: &MetricHistory,
         now: i64,
         seconds: f64,
         sizes: HashMap<Arc<str>, u64>,
@@ -122,7 +121,7 @@ impl Sampler {
             let bytes_out = rate(|it| it.bytes_out);
             // A follower has no traffic, but its disk fills. The logs that exist at startup do not count as growth.
             let growth = if self.is_first { 0.0 } else { per_second(size_before, size, seconds) };
-            Sample {
+            SubjectSample {
                 name,
                 weight: bytes_in.max(growth) + bytes_out,
                 values: [

@@ -19,13 +19,13 @@ const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The timeout for leaders in a query of the console, which itself waits 2 s for this broker.
 const CONSOLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Lets a blocking thread send requests to the leaders of partitions.
-pub struct Remote {
+/// A handle with which a blocking thread requests offsets from the leaders of partitions.
+pub struct ExtentFetcher {
     runtime: Handle,
     timeout: Duration,
 }
 
-impl Remote {
+impl ExtentFetcher {
     pub fn for_scrape(runtime: &Handle) -> Self {
         Self { runtime: runtime.clone(), timeout: lag::REQUEST_TIMEOUT }
     }

@@ -1,4 +1,4 @@
-//! Where each response has its error codes (pure).
+//! The fields in which each response has its error codes (pure).
 //!
 //! The server cannot send a response that has no row here. The rows name every error field, unlike the lists for the request
 //! metrics, which leave out what Apache Kafka does not count.
@@ -18,7 +18,7 @@ use protocol::{
 use uuid::Uuid;
 
 pub trait ErrorFields: Any {
-    /// Calls `each` with every error code that is not 0, and with what that part of the response is about.
+    /// Calls `each` with every error code that is not 0, and with the resource that its part of the response names.
     fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, NamedResource<'a>));
 }
 
@@ -31,8 +31,8 @@ pub enum NamedResource<'a> {
     TransactionalId(&'a str),
 }
 
-/// Implements [`ErrorFields`]. In braces stand the error fields, and the lists with the fields of their items. After a list,
-/// `(function: fields)` makes the [`NamedResource`] of an item.
+/// Implements [`ErrorFields`]. Braces enclose the error fields, and the lists with the fields of their items. After a list's name,
+/// `(function: fields)` builds the [`NamedResource`] of an item.
 macro_rules! table {
     ($($($response:ident),+ => $fields:tt)*) => {$($(
         impl ErrorFields for $response {
@@ -135,7 +135,7 @@ table! {
     AssignReplicasToDirsResponse => { error_code, directories { topics(by_id: topic_id) { partitions { error_code } } } }
 }
 
-/// The refusal of a request that only nodes may send to a controller.
+/// A controller refuses a request that only nodes may send with one of these responses.
 impl ErrorFields for ResponseKind {
     fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, NamedResource<'a>)) {
         macro_rules! of {
@@ -153,7 +153,8 @@ impl ErrorFields for ResponseKind {
     }
 }
 
-/// Decodes another node's response to a request that this broker or its console has passed on. `frame` begins with its size. `None` if it is malformed.
+/// Decodes another node's response to a request that this broker or its console has forwarded. `frame` begins with its size. Returns `None`
+/// if the response is malformed.
 pub fn of_forwarded(header: &RequestHeader, mut frame: Bytes) -> Option<Box<dyn ErrorFields>> {
     let version = header.version;
     frame.try_get_i32().ok()?;

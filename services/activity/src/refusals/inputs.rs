@@ -21,9 +21,9 @@ const VALUE_MAX: usize = 256;
 /// The first version of AddPartitionsToTxn that only brokers send.
 const VERIFICATION: i16 = 4;
 
-/// The texts are slices of the request's frame, so this must not outlive the request.
+/// The fields of a request that explain a refusal. The texts are slices of its frame, so this must not outlive the request.
 #[derive(Debug, Default)]
-pub struct Inputs {
+pub struct RequestInputs {
     group_id: Option<StrBytes>,
     transactional_id: Option<StrBytes>,
     instance_id: Option<StrBytes>,
@@ -33,7 +33,7 @@ pub struct Inputs {
     is_from_node: bool,
 }
 
-impl Inputs {
+impl RequestInputs {
     pub fn of(header: &RequestHeader, body: &RequestBody) -> Self {
         let group = |id: &StrBytes| Self { group_id: Some(id.clone()), ..Self::default() };
         let member = |id: &StrBytes, instance_id: &Option<StrBytes>| Self {
@@ -97,7 +97,7 @@ impl Inputs {
         (self.group_id.as_deref().map(NamedResource::Group)).or(transactional_id)
     }
 
-    /// The names and values of the settings that have led to `code`. The client's come first.
+    /// Returns the names and values of the settings that have led to `code`. The client's come first.
     pub(super) fn settings(
         &self,
         api_key: ApiKey,
@@ -157,7 +157,7 @@ fn is_between_nodes(api_key: ApiKey) -> bool {
         || versions::BETWEEN_BROKERS.contains(&api_key)
         || matches!(
             api_key,
-            // Of the metadata log. Other fetches bypass the dispatch table.
+            // This is a fetch of the metadata log. Other fetches bypass the dispatch table.
             ApiKey::Fetch
                 | ApiKey::AddPartitionsToTxn
                 | ApiKey::WriteTxnMarkers

@@ -18,7 +18,7 @@ pub(super) fn of_kafka(api_key: ApiKey, code: ErrorCode, is_from_node: bool) -> 
             E::UnsupportedVersion,
         )
         | (A::DescribeAcls, E::SecurityDisabled)
-        // The state of a partition, in a description that has succeeded.
+        // These codes describe a partition's state in a response that has succeeded.
         | (
             A::Metadata | A::DescribeTopicPartitions,
             E::LeaderNotAvailable | E::ListenerNotFound | E::ReplicaNotAvailable,
@@ -64,7 +64,7 @@ pub(super) fn of_kafka(api_key: ApiKey, code: ErrorCode, is_from_node: bool) -> 
     }
 }
 
-/// `code` is Confluent's `error_code`.
+/// Returns the severity of a registry error. `code` is Confluent's `error_code`.
 pub(super) fn of_registry(code: u32, is_read: bool) -> Severity {
     const NO_CONFIG: u32 = 40408;
     const NO_MODE: u32 = 40409;

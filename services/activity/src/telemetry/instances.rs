@@ -1,60 +1,60 @@
 //! The last push of each client instance (pure).
 //!
-//! Clients choose their ids. So an id holds only among the instances of one principal, and when memory is full, the principal that has
-//! the most of it gives way to the others.
+//! Clients choose their ids. An id is therefore unique only within one principal. When memory is full, the principal that uses the most
+//! loses instances first.
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use protocol::{error::ErrorCode, memory};
 use uuid::Uuid;
 
-use super::points::Points;
+use super::points::MetricPoints;
 
-/// The bytes of all instances.
+/// The size limit of all instances together.
 const SIZE_MAX: usize = 64 << 20;
 
-/// An instance counts for at least these bytes, which allows the 16,384 instances of Apache Kafka.
+/// The least size that an instance counts for. It limits the instances to 16,384, as in Apache Kafka.
 const INSTANCE_SIZE_MIN: usize = 4 << 10;
 
 /// An instance is forgotten after three intervals without a push, but no sooner than this.
 const KEPT_MIN_MS: i64 = 60_000;
 
 #[derive(Debug, Default)]
-pub struct Instances {
-    /// By principal. None is empty.
-    owners: BTreeMap<Arc<str>, Owner>,
+pub struct ClientInstances {
+    /// The instances by principal. Invariant: every principal has at least one.
+    owners: BTreeMap<Arc<str>, PrincipalInstances>,
     size: usize,
 }
 
 #[derive(Debug, Default)]
-struct Owner {
-    instances: BTreeMap<Uuid, Instance>,
+struct PrincipalInstances {
+    instances: BTreeMap<Uuid, ClientInstance>,
     size: usize,
 }
 
 #[derive(Debug)]
-struct Instance {
-    push: Arc<Push>,
-    /// Clients send the first push after subscribing at a random time, which may be early.
+struct ClientInstance {
+    push: Arc<TelemetryPush>,
+    /// The client has fetched its subscription since its last push. Its next push comes at a random time, which may be early.
     has_subscribed_again: bool,
 }
 
 #[derive(Debug)]
-pub struct Push {
+pub struct TelemetryPush {
     pub principal: Arc<str>,
     pub instance_id: Uuid,
     pub client_id: String,
     pub host: IpAddr,
-    /// In milliseconds since the epoch.
+    /// The time of arrival, in milliseconds since the epoch.
     pub received_ms: i64,
     pub interval_ms: i32,
     pub is_terminating: bool,
-    pub points: Points,
+    pub points: MetricPoints,
 }
 
-impl Instances {
-    /// # Errors
-    /// INVALID_REQUEST after a terminating push, and THROTTLING_QUOTA_EXCEEDED before the interval is over.
+impl ClientInstances {
+    /// Checks that an instance may push. Fails with INVALID_REQUEST after a terminating push, and with THROTTLING_QUOTA_EXCEEDED before the
+    /// interval is over.
     pub fn check(
         &self,
         (principal, id): (&str, Uuid),
@@ -62,7 +62,7 @@ impl Instances {
         now: i64,
     ) -> Result<(), ErrorCode> {
         let owner = self.owners.get(principal);
-        let Some(Instance { push, has_subscribed_again }) =
+        let Some(ClientInstance { push, has_subscribed_again }) =
             owner.and_then(|it| it.instances.get(&id))
         else {
             return Ok(());
@@ -87,7 +87,7 @@ impl Instances {
     }
 
     /// Replaces the instance's last push. Returns how many pushes were dropped for lack of memory, which may include this one.
-    pub fn insert(&mut self, push: Push) -> usize {
+    pub fn insert(&mut self, push: TelemetryPush) -> usize {
         let is_known = self.remove(&push.principal, push.instance_id);
         let size = push.size();
         let mut dropped = 0;
@@ -106,7 +106,7 @@ impl Instances {
         let owner = self.owners.entry(Arc::clone(&push.principal)).or_default();
         owner.size += size;
         self.size += size;
-        let instance = Instance { push: Arc::new(push), has_subscribed_again: false };
+        let instance = ClientInstance { push: Arc::new(push), has_subscribed_again: false };
         owner.instances.insert(instance.push.instance_id, instance);
         dropped
     }
@@ -117,21 +117,21 @@ impl Instances {
         }
     }
 
-    /// By principal and instance id.
-    pub fn pushes(&self) -> Vec<Arc<Push>> {
+    /// Returns the last pushes, sorted by principal and instance id.
+    pub fn pushes(&self) -> Vec<Arc<TelemetryPush>> {
         let instances = self.owners.values().flat_map(|it| it.instances.values());
         instances.map(|it| Arc::clone(&it.push)).collect()
     }
 
-    /// The first of each principal, then the second of each, and so on.
-    pub fn pushes_in_turns(&self) -> Vec<Arc<Push>> {
+    /// Returns the first push of each principal, then the second of each, and so on.
+    pub fn pushes_in_turns(&self) -> Vec<Arc<TelemetryPush>> {
         let owners = self.owners.values();
         let mut turns = Vec::from_iter(owners.flat_map(|it| it.instances.values().enumerate()));
         turns.sort_by_key(|(turn, _)| *turn);
         turns.iter().map(|(_, it)| Arc::clone(&it.push)).collect()
     }
 
-    /// Returns whether the instance was there.
+    /// Removes an instance, and returns whether it existed.
     fn remove(&mut self, principal: &str, id: Uuid) -> bool {
         let Some(owner) = self.owners.get_mut(principal) else {
             return false;
@@ -146,7 +146,7 @@ impl Instances {
     }
 }
 
-impl Push {
+impl TelemetryPush {
     fn size(&self) -> usize {
         let names = self.principal.len() + self.client_id.len();
         INSTANCE_SIZE_MIN.max(size_of::<Self>() + names + self.points.size())
@@ -168,8 +168,8 @@ mod tests {
 
     const ID: Uuid = Uuid::from_u128(7);
 
-    fn push(principal: &str, id: u128) -> Push {
-        Push {
+    fn push(principal: &str, id: u128) -> TelemetryPush {
+        TelemetryPush {
             principal: principal.into(),
             instance_id: Uuid::from_u128(id),
             client_id: String::new(),
@@ -177,13 +177,13 @@ mod tests {
             received_ms: 0,
             interval_ms: 30_000,
             is_terminating: false,
-            points: Points::default(),
+            points: MetricPoints::default(),
         }
     }
 
     #[test]
     fn only_a_first_or_a_terminating_push_may_be_early() {
-        let mut instances = Instances::default();
+        let mut instances = ClientInstances::default();
         instances.insert(push("alice", 7));
         let alice = ("alice", ID);
         assert_eq!(instances.check(alice, false, 29_999), Err(ErrorCode::ThrottlingQuotaExceeded));
@@ -196,9 +196,9 @@ mod tests {
 
     #[test]
     fn a_principal_cannot_terminate_or_replace_the_instance_of_another() {
-        let mut instances = Instances::default();
+        let mut instances = ClientInstances::default();
         instances.insert(push("alice", 7));
-        instances.insert(Push { is_terminating: true, ..push("mallory", 7) });
+        instances.insert(TelemetryPush { is_terminating: true, ..push("mallory", 7) });
         assert_eq!(instances.check(("alice", ID), false, 30_000), Ok(()));
         assert_eq!(instances.check(("mallory", ID), false, 30_000), Err(ErrorCode::InvalidRequest));
         for (now, count) in [(60_000, 2), (60_001, 1), (90_001, 0)] {
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn made_up_ids_displace_no_instance() {
-        let mut instances = Instances::default();
+        let mut instances = ClientInstances::default();
         instances.insert(push("alice", 0));
         let dropped: usize = (0..20_000).map(|id| instances.insert(push("mallory", id))).sum();
         assert_eq!((instances.pushes().len(), dropped), (16_384, 20_001 - 16_384));
@@ -219,7 +219,7 @@ mod tests {
         let pushes = instances.pushes();
         assert_eq!([&*pushes[0].principal, &*pushes[1].principal], ["alice", "bob"]);
 
-        let grown = Push { client_id: "x".repeat(INSTANCE_SIZE_MIN), ..push("mallory", 5) };
+        let grown = TelemetryPush { client_id: "x".repeat(INSTANCE_SIZE_MIN), ..push("mallory", 5) };
         assert_eq!(instances.insert(grown), 1);
         assert!(instances.owners["mallory"].instances.contains_key(&Uuid::from_u128(5)));
         instances.insert(push("zoe", 0));

@@ -28,18 +28,18 @@ const VALUE: i32 = 2;
 const STRING_VALUE: i32 = 1;
 const INT_VALUE: i32 = 3;
 
-pub(super) struct Point<'a> {
-    /// The name of its metric.
+pub(super) struct OtlpPoint<'a> {
+    /// The name of the point's metric.
     pub(super) name: &'a [u8],
-    /// NaN if it has none.
+    /// The value, or NaN if the point has none.
     pub(super) value: f64,
     encoded: &'a [u8],
 }
 
-/// Calls `visit` with each point. Histograms, and sums that are deltas, are passed over.
+/// Calls `visit` with each point. Histograms, and sums that are deltas, are skipped.
 pub(super) fn walk<'a>(
     metrics_data: &'a [u8],
-    visit: &mut dyn FnMut(Point<'a>) -> Result<(), Malformed>,
+    visit: &mut dyn FnMut(OtlpPoint<'a>) -> Result<(), Malformed>,
 ) -> Result<(), Malformed> {
     each(metrics_data, &TO_METRIC, &mut |metric| {
         let [name, gauge, sum] = last(metric, [NAME, GAUGE, SUM])?;
@@ -57,12 +57,12 @@ pub(super) fn walk<'a>(
                 [None, Some(int)] => int.bits.cast_signed() as f64,
                 [None, None] => f64::NAN,
             };
-            visit(Point { name, value, encoded })
+            visit(OtlpPoint { name, value, encoded })
         })
     })
 }
 
-impl Point<'_> {
+impl OtlpPoint<'_> {
     /// Calls `visit` with the key and the value of each attribute that is a string or an integer.
     pub(super) fn attributes(&self, mut visit: impl FnMut(&[u8], &[u8])) -> Result<(), Malformed> {
         each(self.encoded, &[ATTRIBUTES], &mut |attribute| {
@@ -99,7 +99,7 @@ fn each<'a>(
     Ok(())
 }
 
-/// The fields with these numbers. Of one that occurs several times, the last counts.
+/// Returns the fields with these numbers. If a field occurs several times, the last one counts.
 fn last<const N: usize>(
     mut message: &[u8],
     wanted: [i32; N],

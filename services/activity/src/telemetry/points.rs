@@ -1,6 +1,6 @@
 //! The points of one push, with names and labels that Prometheus takes (pure).
 //!
-//! A client chooses all names. Each series of a push is distinct all the same, and has none of the labels that the broker adds.
+//! A client chooses all names. Even so, the series of a push are distinct, and have none of the labels that the broker adds.
 
 use std::ops::Range;
 
@@ -12,7 +12,7 @@ use super::otlp;
 const POINTS_MAX: usize = 2000;
 const TEXT_MAX: usize = 256 << 10;
 
-/// Further points are dropped unread. A few kilobytes can decompress to a million.
+/// The most points of a push that are read. Further ones are dropped, because a few kilobytes can decompress to a million.
 const READ_MAX: usize = 20_000;
 
 /// A point with more labels, or with more bytes in a name or a label's value, is dropped. Every topic's name fits.
@@ -23,29 +23,29 @@ const NAME_MAX: usize = 256;
 const RESERVED: [&[u8]; 7] =
     [b"client_id", b"client_instance_id", b"user", b"job", b"instance", b"le", b"quantile"];
 
-/// Between a point's name, and the names and values of its labels.
+/// The byte that separates a point's name, and the names and values of its labels.
 const SEPARATOR: u8 = 0;
 
 #[derive(Debug, Default)]
-pub struct Points {
+pub struct MetricPoints {
     /// The series of all points, one after the other.
     text: String,
-    /// Those of single partitions come last. Both parts are sorted by series.
+    /// Each point's range in `text`, and its value. The points with a `partition` label come last, and both parts are sorted by series.
     values: Vec<(Range<usize>, f64)>,
-    /// The index of the first point of a single partition.
+    /// The index of the first point with a `partition` label.
     partitions_from: usize,
-    /// How many points a limit has dropped.
+    /// The number of points that a limit has dropped.
     pub dropped: usize,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Point<'a> {
+pub struct MetricPoint<'a> {
     series: &'a str,
-    /// Finite.
+    /// The value, which is finite.
     pub value: f64,
 }
 
-/// Points in the order of their push, as many as the limits allow.
+/// The points in the order of their push, as many as the limits allow.
 #[derive(Default)]
 struct CollectedPoints {
     text: Vec<u8>,
@@ -55,20 +55,20 @@ struct CollectedPoints {
 
 /// The series of the point that is being read. Its buffers serve all points of a push.
 #[derive(Default)]
-struct Series {
+struct SeriesBuffer {
     text: Vec<u8>,
     /// The name and the value of each label, as ranges of `label_text`. They are sorted by name.
     labels: Vec<[Range<usize>; 2]>,
     label_text: Vec<u8>,
 }
 
-impl Points {
-    /// `metrics_data` is OpenTelemetry's message. Points of single partitions get the room that the others leave.
+impl MetricPoints {
+    /// Decodes OpenTelemetry's `MetricsData`. The points with a `partition` label get the room that the others leave.
     pub(super) fn decode(metrics_data: &[u8]) -> Result<Self, Malformed> {
         let mut all = CollectedPoints::default();
         let mut of_partitions = CollectedPoints::default();
         all.text.reserve(metrics_data.len().min(TEXT_MAX));
-        let mut series = Series::default();
+        let mut series = SeriesBuffer::default();
         let mut count = 0;
         otlp::walk(metrics_data, &mut |point| {
             // The Java client sends NaN for an average without samples.
@@ -101,32 +101,32 @@ impl Points {
         })
     }
 
-    /// The points that have the label `partition`, or those that lack it. Either are sorted by name.
-    pub fn of_partitions(&self, has_label: bool) -> impl Iterator<Item = Point<'_>> {
+    /// Returns the points that have the label `partition`, or those that lack it, sorted by name.
+    pub fn of_partitions(&self, has_label: bool) -> impl Iterator<Item = MetricPoint<'_>> {
         let (others, of_partitions) = self.values.split_at(self.partitions_from);
         let values = if has_label { of_partitions } else { others };
         values
             .iter()
-            .map(|(series, value)| Point { series: &self.text[series.clone()], value: *value })
+            .map(|(series, value)| MetricPoint { series: &self.text[series.clone()], value: *value })
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = Point<'_>> {
+    pub fn iter(&self) -> impl Iterator<Item = MetricPoint<'_>> {
         self.of_partitions(false).chain(self.of_partitions(true))
     }
 
-    /// Its bytes on the heap.
+    /// Returns the number of bytes on the heap.
     pub(super) fn size(&self) -> usize {
         self.text.len() + size_of_val(&self.values[..])
     }
 }
 
-impl<'a> Point<'a> {
-    /// Without `org.apache.kafka.`, and with underscores: `producer_record_error_total`.
+impl<'a> MetricPoint<'a> {
+    /// Returns the name without `org.apache.kafka.` and with underscores, such as `producer_record_error_total`.
     pub fn name(&self) -> &'a str {
         self.parts().next().unwrap_or_default()
     }
 
-    /// Names and values, by name.
+    /// Returns the name and the value of each label, sorted by name.
     pub fn labels(&self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
         let mut parts = self.parts().skip(1);
         std::iter::from_fn(move || parts.next().zip(parts.next()))
@@ -148,7 +148,7 @@ impl CollectedPoints {
         self.values.push((place, value));
     }
 
-    /// The first point of a series stays. The points are sorted afterwards.
+    /// Sorts the points by series, and keeps the first point of each.
     fn remove_duplicates(&mut self) {
         let Self { text, values, .. } = self;
         values.sort_by_key(|(series, _)| &text[series.clone()]);
@@ -156,9 +156,9 @@ impl CollectedPoints {
     }
 }
 
-impl Series {
+impl SeriesBuffer {
     /// Takes the name and the labels of a point. Returns `false` if they exceed a limit.
-    fn read(&mut self, point: &otlp::Point<'_>) -> Result<bool, Malformed> {
+    fn read(&mut self, point: &otlp::OtlpPoint<'_>) -> Result<bool, Malformed> {
         self.text.clear();
         self.labels.clear();
         self.label_text.clear();
@@ -183,7 +183,7 @@ impl Series {
         Ok(fits)
     }
 
-    /// Adds nothing if the name is not the client's to use, or the value is empty: Prometheus takes that for no label.
+    /// Adds a label, unless its name is invalid or reserved. An empty value is left out too, because Prometheus takes it for no label.
     fn add_label(&mut self, key: &[u8], value: &[u8]) {
         let name_start = self.label_text.len();
         push_identifier(&mut self.label_text, key);
@@ -204,7 +204,7 @@ impl Series {
         }
     }
 
-    /// The index of a label, or where it belongs.
+    /// Returns the index of a label, or the index at which it belongs.
     fn find(&self, name: &[u8]) -> Result<usize, usize> {
         let labels = &self.labels;
         labels.binary_search_by_key(&name, |[name, _]| &self.label_text[name.clone()])
@@ -215,7 +215,7 @@ fn push_identifier(text: &mut Vec<u8>, name: &[u8]) {
     text.extend(name.iter().map(|byte| if byte.is_ascii_alphanumeric() { *byte } else { b'_' }));
 }
 
-/// Control characters, and bytes that are not UTF-8, become U+FFFD.
+/// Appends a value, with U+FFFD in the place of control characters and of bytes that are not UTF-8.
 fn push_printable(text: &mut Vec<u8>, value: &[u8]) {
     if value.iter().all(u8::is_ascii_graphic) {
         return text.extend_from_slice(value);
@@ -260,7 +260,7 @@ mod tests {
     }
 
     fn decoded(metrics: &[Vec<u8>]) -> (Vec<String>, usize) {
-        let points = Points::decode(&metrics.concat()).unwrap();
+        let points = MetricPoints::decode(&metrics.concat()).unwrap();
         let lines = points.iter().map(|it| {
             let labels = it.labels().map(|(name, value)| format!(" {name}={value}"));
             format!("{}{} {}", it.name(), String::from_iter(labels), it.value)
@@ -330,7 +330,7 @@ mod tests {
             bytes.reverse();
             changes.into_iter().for_each(|(at, byte)| bytes[at] = byte);
             bytes.reverse();
-            for point in Points::decode(&bytes).iter().flat_map(Points::iter) {
+            for point in MetricPoints::decode(&bytes).iter().flat_map(MetricPoints::iter) {
                 for name in point.labels().map(|it| it.0).chain([point.name()]) {
                     let is_valid = name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_');
                     assert!(!name.is_empty() && is_valid);

@@ -10,10 +10,11 @@ const ALL: &str = "*";
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct ClientSubscription {
-    /// Sorted, and none begins with another: librdkafka repeats a metric that two prefixes match. Empty means nothing.
+    /// The prefixes of the metrics to push, sorted. None begins with another, because librdkafka repeats a metric that two prefixes match.
     pub prefixes: Vec<String>,
     pub interval_ms: i32,
-    /// Equal at all brokers, and 0 without prefixes. With any other id, librdkafka logs that it has got an instance id.
+    /// The subscription's id, which is the same on all brokers. It is 0 without prefixes, because with any other id librdkafka logs that it
+    /// has got an instance id.
     pub id: i32,
 }
 
@@ -40,8 +41,8 @@ impl ClientSubscription {
     }
 }
 
-/// librdkafka 2.5.0 aborts its process if no prefix matches one of its metrics. Some bindings append its version to their own, and
-/// Confluent's others have the same version as it.
+/// Returns whether the client is librdkafka 2.5.0, which aborts its process if no prefix matches one of its metrics. Some bindings append
+/// librdkafka's version to their own, and Confluent's other bindings share its version.
 fn may_abort(client: &Client<'_>) -> bool {
     let name = client.software_name;
     let version = client.software_version;

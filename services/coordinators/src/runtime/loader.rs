@@ -7,14 +7,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use coordinator::{Machine, batches::replay};
-use network::task;
+use coordinator::{StateMachine, batches::replay};
+use network::{backoff, task};
 use protocol::batch::{Batch, BatchHeader};
 use replication::partition::AppendedBatch;
 use storage::{error::Error, log::Log};
 use tracing::{error, info};
 
-use super::{Active, Runtime, Shard, State};
+use super::{ActiveShard, CoordinatorRuntime, Shard, ShardState};
 
 /// The size of one read while a log is loaded.
 const LOAD_BYTES: usize = 4 << 20;
@@ -38,13 +38,13 @@ enum LoadError {
     Record(Box<dyn std::error::Error>),
 }
 
-impl<M: Machine> Runtime<M> {
+impl<M: StateMachine> CoordinatorRuntime<M> {
     /// Loads the shard, and retries while its log cannot be read: nothing else would trigger another attempt.
     pub(super) fn start_loading(self: &Arc<Self>, shard: Arc<Shard<M>>) {
         let runtime = Arc::clone(self);
         task::spawn(async move {
-            let mut backoff = LOAD_BACKOFF;
-            loop {
+            for retries in 0.. {
+                let backoff = backoff::delay(LOAD_BACKOFF, LOAD_BACKOFF_MAX, retries);
                 let opened = {
                     let runtime = Arc::clone(&runtime);
                     let shard = Arc::clone(&shard);
@@ -66,7 +66,6 @@ impl<M: Machine> Runtime<M> {
                     }
                 }
                 tokio::time::sleep(backoff).await;
-                backoff = (backoff * 2).min(LOAD_BACKOFF_MAX);
             }
         });
     }
@@ -75,23 +74,23 @@ impl<M: Machine> Runtime<M> {
     ///
     /// # Errors
     ///
-    /// If the log could not be read. A record that cannot be decoded is not reported as an error, because a retry would not help.
+    /// Fails if the log cannot be read. A record that cannot be decoded is not reported as an error, because a retry would not help.
     fn open(self: &Arc<Self>, shard: &Shard<M>) -> Result<(), Error> {
         let started = Instant::now();
         let partition = shard.partition.name();
         let loaded = self.load(shard);
         let mut state = shard.state.lock();
-        if !matches!(*state, State::Loading) {
+        if !matches!(*state, ShardState::Loading) {
             return Ok(());
         }
         match loaded {
             Ok(LoadedMachine { machine, record_count, end }) => {
                 let mut active =
-                    Active { machine, next_ticket: 0, waiting: HashMap::new(), newest: Some(end) };
+                    ActiveShard { machine, next_ticket: 0, waiting: HashMap::new(), newest: Some(end) };
                 let effects = self.with_env(shard, |env| active.machine.loaded(env));
                 self.apply_effects(shard, &mut active, effects);
                 self.schedule_timer(&active);
-                *state = State::Active(active);
+                *state = ShardState::Active(active);
                 if record_count > 0 {
                     let took_ms = started.elapsed().as_millis();
                     info!(%partition, record_count, took_ms, "coordinator loaded");
@@ -102,7 +101,7 @@ impl<M: Machine> Runtime<M> {
                 error!(
                     %partition, %err, "cannot understand a coordinator's log; what it stores is not served"
                 );
-                *state = State::Unloaded;
+                *state = ShardState::Unloaded;
             }
         }
         Ok(())
@@ -163,7 +162,7 @@ impl<M: Machine> Runtime<M> {
 }
 
 /// Logs that damaged records are skipped, and returns the offset to continue at.
-fn skip_damage<M: Machine>(
+fn skip_damage<M: StateMachine>(
     shard: &Shard<M>,
     log: &Log,
     offset: i64,

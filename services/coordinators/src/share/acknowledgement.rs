@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::share_fetch_request::AcknowledgementBatch;
 
-use super::partition::{AcknowledgeType, Range};
+use super::partition::{AcknowledgeType, OffsetRange};
 
 /// The acknowledgement types that a request may contain.
 #[derive(Debug, Clone, Copy)]
@@ -13,7 +13,7 @@ pub struct AllowedAcknowledgements {
     pub has_renewals: bool,
 }
 
-/// The acknowledgements contradict each other, or have a type that the request must not contain.
+/// The error for acknowledgements that contradict each other, or have a type that the request must not contain.
 #[derive(Debug, PartialEq, Eq)]
 pub struct MalformedAcknowledgements;
 
@@ -21,8 +21,8 @@ pub struct MalformedAcknowledgements;
 pub fn read(
     batches: &[AcknowledgementBatch],
     allowed: AllowedAcknowledgements,
-) -> Result<Vec<(Range, AcknowledgeType)>, MalformedAcknowledgements> {
-    let mut acknowledgements: Vec<(Range, AcknowledgeType)> = Vec::with_capacity(batches.len());
+) -> Result<Vec<(OffsetRange, AcknowledgeType)>, MalformedAcknowledgements> {
+    let mut acknowledgements: Vec<(OffsetRange, AcknowledgeType)> = Vec::with_capacity(batches.len());
     let mut next = 0;
     for batch in batches {
         let first = batch.first_offset;
@@ -34,13 +34,13 @@ pub fn read(
         let types = &batch.acknowledge_types;
         match types[..] {
             [] => return Err(MalformedAcknowledgements),
-            [one] => push(&mut acknowledgements, Range { first, last }, ack_type(one, allowed)?),
+            [one] => push(&mut acknowledgements, OffsetRange { first, last }, ack_type(one, allowed)?),
             _ => {
                 if i64::try_from(types.len()) != Ok(last - first + 1) {
                     return Err(MalformedAcknowledgements);
                 }
                 for (at, one) in (first..).zip(types) {
-                    push(&mut acknowledgements, Range::one(at), ack_type(*one, allowed)?);
+                    push(&mut acknowledgements, OffsetRange::one(at), ack_type(*one, allowed)?);
                 }
             }
         }
@@ -63,8 +63,8 @@ fn ack_type(
 }
 
 fn push(
-    acknowledgements: &mut Vec<(Range, AcknowledgeType)>,
-    range: Range,
+    acknowledgements: &mut Vec<(OffsetRange, AcknowledgeType)>,
+    range: OffsetRange,
     ack_type: AcknowledgeType,
 ) {
     match acknowledgements.last_mut() {
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn one_type_is_for_all_offsets_and_many_are_for_one_each() {
         let acknowledgements = all(&[(0, 4, &[1]), (5, 8, &[1, 2, 2, 0])]);
-        let range = |first, last| Range { first, last };
+        let range = |first, last| OffsetRange { first, last };
         let expected = [
             (range(0, 5), AcknowledgeType::Accept),
             (range(6, 7), AcknowledgeType::Release),
@@ -119,7 +119,7 @@ mod tests {
 
     fn all(
         batches: &[(i64, i64, &[i8])],
-    ) -> Result<Vec<(Range, AcknowledgeType)>, MalformedAcknowledgements> {
+    ) -> Result<Vec<(OffsetRange, AcknowledgeType)>, MalformedAcknowledgements> {
         let batches = batches.iter();
         let batches: Vec<_> =
             batches.map(|(first, last, types)| batch(*first, *last, types)).collect();

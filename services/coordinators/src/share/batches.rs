@@ -12,25 +12,25 @@ use storage::{
     log::{Log, LogSlice},
 };
 
-use super::partition::Range;
+use super::partition::OffsetRange;
 
 /// The headers of batches below this size are read in chunks, which saves a system call for each batch.
 const CHUNK: usize = 4096;
 
-/// Consecutive batches.
+/// The bytes of consecutive batches, in memory or still in their file.
 #[derive(Debug)]
-pub enum Content {
+pub enum BatchContent {
     Copied(Bytes),
     InFile(LogSlice),
 }
 
-pub(super) struct Batches {
-    content: Content,
+pub(super) struct FetchedBatches {
+    content: BatchContent,
     /// The headers of the complete batches. The content may end with a partial batch.
     headers: Vec<BatchHeader>,
 }
 
-impl Batches {
+impl FetchedBatches {
     /// Leaves the slice in its file if it has at least `sordini.fetch.sendfile.min.bytes`, and is in the page cache.
     pub(super) async fn read(
         host: &Host,
@@ -64,11 +64,11 @@ impl Batches {
             at += header.size;
             headers.push(header);
         }
-        let content = Content::Copied(bytes);
+        let content = BatchContent::Copied(bytes);
         Self { content, headers }
     }
 
-    /// `None` if anything is wrong with the file. Reading the whole slice then finds the error.
+    /// Reads only the headers. Returns `None` if anything is wrong with the file, and a read of the whole slice then finds the error.
     fn in_file(slice: &LogSlice) -> Option<Self> {
         let slice = slice.clone().valid_prefix().ok()?;
         let mut headers: Vec<BatchHeader> = Vec::new();
@@ -91,22 +91,22 @@ impl Batches {
                 headers.push(header);
             }
         }
-        let content = Content::InFile(slice);
+        let content = BatchContent::InFile(slice);
         Some(Self { content, headers })
     }
 
-    /// The offsets of each batch. One that fills a gap has only its last offset, so that the others are passed in one step.
-    pub(super) fn ranges(&self) -> Vec<Range> {
+    /// Returns the offsets of each batch. A batch that fills a gap gets only its last offset, so that the others are skipped in one step.
+    pub(super) fn ranges(&self) -> Vec<OffsetRange> {
         let of = |it: &BatchHeader| match fills_gap(it) {
-            true => Range::new(it.last_offset(), it.last_offset()),
+            true => OffsetRange::new(it.last_offset(), it.last_offset()),
             false => range(it),
         };
         self.headers.iter().map(of).collect()
     }
 
-    /// The offsets of the batches that belong to these transactions, or that fill a gap. No member may get those: a client keeps state for
-    /// each offset that it has acquired, and a gap can have a billion.
-    pub(super) fn aborted(&self, transactions: &[AbortedTxn]) -> Vec<Range> {
+    /// Returns the offsets of the batches that belong to these transactions, or that fill a gap. No member may get those: a client keeps
+    /// state for each offset that it has acquired, and a gap can have a billion.
+    pub(super) fn aborted(&self, transactions: &[AbortedTxn]) -> Vec<OffsetRange> {
         let is_aborted = |header: &&BatchHeader| {
             let is_of = |one: &AbortedTxn| {
                 one.producer_id == header.producer_id
@@ -118,33 +118,33 @@ impl Batches {
         self.headers.iter().filter(|it| is_aborted(it) || fills_gap(it)).map(range).collect()
     }
 
-    /// The average number of bytes per offset.
+    /// Returns the average number of bytes per offset.
     pub(super) fn record_size(&self) -> Option<usize> {
         let offsets = self.headers.last()?.next_offset() - self.headers.first()?.base_offset;
         size(&self.headers).checked_div(usize::try_from(offsets).ok()?)
     }
 
     /// Keeps only the batches that contain the `needed` offsets.
-    pub(super) fn cut(self, needed: Range, log: &Log) -> Result<Content, Error> {
+    pub(super) fn cut(self, needed: OffsetRange, log: &Log) -> Result<BatchContent, Error> {
         let headers = &self.headers;
         let before = headers.partition_point(|it| it.last_offset() < needed.first);
         let through = headers.partition_point(|it| it.base_offset <= needed.last);
         let byte_range = size(&headers[..before])..size(&headers[..through]);
         let slice = match self.content {
-            Content::Copied(bytes) => return Ok(Content::Copied(bytes.slice(byte_range))),
-            Content::InFile(slice) if slice.size() == byte_range.len() => {
-                return Ok(Content::InFile(slice));
+            BatchContent::Copied(bytes) => return Ok(BatchContent::Copied(bytes.slice(byte_range))),
+            BatchContent::InFile(slice) if slice.size() == byte_range.len() => {
+                return Ok(BatchContent::InFile(slice));
             }
-            Content::InFile(slice) => slice,
+            BatchContent::InFile(slice) => slice,
         };
         let end = headers[..through].last().map_or(0, BatchHeader::next_offset);
         match log.read(needed.first, byte_range.len(), false, end) {
-            Ok(part) if part.size() == byte_range.len() => Ok(Content::InFile(part)),
+            Ok(part) if part.size() == byte_range.len() => Ok(BatchContent::InFile(part)),
             // Retention or compaction has changed the log meanwhile. The slice keeps its file.
             _ => {
                 let bytes = slice.read().map_err(partition::Error::Storage)?;
                 match byte_range.end <= bytes.len() {
-                    true => Ok(Content::Copied(bytes.slice(byte_range))),
+                    true => Ok(BatchContent::Copied(bytes.slice(byte_range))),
                     // Only a follower truncates its log. A member would take the missing records for gaps.
                     false => Err(Error::Share(ErrorCode::NotLeaderOrFollower)),
                 }
@@ -153,13 +153,13 @@ impl Batches {
     }
 }
 
-/// Whether the batch stands in for offsets that the source of a mirror had deleted.
+/// Returns whether the batch stands in for offsets that the source of a mirror had deleted.
 fn fills_gap(header: &BatchHeader) -> bool {
     header.is_control() && 0 < header.last_offset_delta
 }
 
-fn range(header: &BatchHeader) -> Range {
-    Range::new(header.base_offset, header.last_offset())
+fn range(header: &BatchHeader) -> OffsetRange {
+    OffsetRange::new(header.base_offset, header.last_offset())
 }
 
 fn size(headers: &[BatchHeader]) -> usize {
@@ -174,8 +174,8 @@ mod tests {
 
     #[test]
     fn the_gap_of_a_mirror_is_passed_in_one_step_and_never_delivered() {
-        let batches = Batches::copied(ProducerReset::Gap.batch(10, 989, 0).bytes().clone());
-        assert_eq!(batches.ranges(), [Range::new(999, 999)]);
-        assert_eq!(batches.aborted(&[]), [Range::new(10, 999)]);
+        let batches = FetchedBatches::copied(ProducerReset::Gap.batch(10, 989, 0).bytes().clone());
+        assert_eq!(batches.ranges(), [OffsetRange::new(999, 999)]);
+        assert_eq!(batches.aborted(&[]), [OffsetRange::new(10, 999)]);
     }
 }

@@ -17,15 +17,15 @@ use cluster::ResourceKind;
 use config::{ShareGroupConfig, TopicChange};
 use controller::decisions::topics::NewTopic;
 use host::{leader::Leader, request::Error};
-use network::{clock, task};
+use network::{backoff, clock, task};
 use protocol::{batch::Batch, error::ErrorCode};
 use replication::partition::{FetchIsolation, ReadSource};
 use tiering::RemoteRead;
 use tracing::{debug, warn};
 
-use self::letter::{Letters, Originals};
+use self::letter::{DeadLetterBuilder, OriginalRecords};
 use super::{
-    Share, Shares, batches::Content, partition::archive::Undeliverable, session::TopicIdPartition,
+    OpenShare, ShareService, batches::BatchContent, partition::archive::UndeliverableRange, session::TopicIdPartition,
     store,
 };
 
@@ -33,11 +33,11 @@ use super::{
 const BACKOFF: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
-/// A batch of the original topic that decompresses to more is not copied.
+/// The size limit of a decompressed batch of the original topic. The records of a larger one are not copied.
 const DECOMPRESSED_MAX: usize = 16 << 20;
 
-/// Why records could not be written.
-enum Problem {
+/// The reason why dead letters could not be written.
+enum DeadLetterError {
     Retriable(ErrorCode),
     /// The records wait until an operator has corrected the configuration.
     Misconfigured(String),
@@ -45,7 +45,7 @@ enum Problem {
     NoTopic,
 }
 
-impl From<ErrorCode> for Problem {
+impl From<ErrorCode> for DeadLetterError {
     fn from(code: ErrorCode) -> Self {
         if code.is_retriable() {
             Self::Retriable(code)
@@ -56,7 +56,7 @@ impl From<ErrorCode> for Problem {
 }
 
 /// Writes these records, which are stored as archiving, to the dead letter queue in the background.
-pub(super) fn spawn_write(shares: &Arc<Shares>, share: &Arc<Share>, records: Vec<Undeliverable>) {
+pub(super) fn spawn_write(shares: &Arc<ShareService>, share: &Arc<OpenShare>, records: Vec<UndeliverableRange>) {
     let shares = Arc::clone(shares);
     let share = Arc::clone(share);
     Arc::clone(&shares.host).spawn(async move {
@@ -71,30 +71,30 @@ pub(super) fn spawn_write(shares: &Arc<Shares>, share: &Arc<Share>, records: Vec
     });
 }
 
-async fn write(shares: &Arc<Shares>, share: &Share, undeliverable: &Undeliverable) {
+async fn write(shares: &Arc<ShareService>, share: &OpenShare, undeliverable: &UndeliverableRange) {
     let partition = share.partition.name();
     let group_id = &*share.key.group_id;
     let mut next = undeliverable.range.first;
     let last = undeliverable.range.last;
-    let mut backoff = BACKOFF;
+    let mut retries = 0;
     while next <= last && share.is_current() {
         match write_some(shares, share, undeliverable, next).await {
             Ok(end) => {
                 share.count(|it| it.dead_lettered(end - next));
                 next = end;
-                backoff = BACKOFF;
+                retries = 0;
             }
-            Err(Problem::Retriable(code)) => {
+            Err(DeadLetterError::Retriable(code)) => {
                 debug!(%partition, ?code, "dead letters have to wait");
-                backoff = wait(shares, share, backoff).await;
+                wait(shares, share, &mut retries).await;
             }
-            Err(Problem::Misconfigured(why)) => {
+            Err(DeadLetterError::Misconfigured(why)) => {
                 if shares.log_throttle.should_log(&format!("{group_id} {why}")) {
                     warn!(%partition, group_id, "dead letters wait for their topic: {why}");
                 }
-                backoff = wait(shares, share, backoff).await;
+                wait(shares, share, &mut retries).await;
             }
-            Err(Problem::NoTopic) => {
+            Err(DeadLetterError::NoTopic) => {
                 share.count(|it| it.lost(last - next + 1));
                 warn!(
                     %partition, group_id, next, last, "records are not in the dead letter queue: the group has none any more"
@@ -105,8 +105,10 @@ async fn write(shares: &Arc<Shares>, share: &Share, undeliverable: &Undeliverabl
     }
 }
 
-/// Sleeps, and returns the next backoff. After a long wait it fails the share if the group was deleted or its offsets were reset.
-async fn wait(shares: &Arc<Shares>, share: &Share, backoff: Duration) -> Duration {
+/// Sleeps before a retry, and counts it. After a long wait it fails the share if the group was deleted or its offsets were reset.
+async fn wait(shares: &Arc<ShareService>, share: &OpenShare, retries: &mut usize) {
+    let backoff = backoff::delay(BACKOFF, BACKOFF_MAX, *retries);
+    *retries += 1;
     // Thousands of writers may wait for one partition.
     let check = if backoff == BACKOFF_MAX { share.stale_check.try_lock().ok() } else { None };
     tokio::time::sleep(backoff).await;
@@ -114,21 +116,20 @@ async fn wait(shares: &Arc<Shares>, share: &Share, backoff: Duration) -> Duratio
         let place = TopicIdPartition { topic_id: share.key.topic_id, index: share.key.partition };
         shares.drop_stale(&share.key.group_id, &[place]).await;
     }
-    (2 * backoff).min(BACKOFF_MAX)
 }
 
 /// Writes as many records as one batch takes. Returns the offset after them.
 async fn write_some(
-    shares: &Arc<Shares>,
-    share: &Share,
-    undeliverable: &Undeliverable,
+    shares: &Arc<ShareService>,
+    share: &OpenShare,
+    undeliverable: &UndeliverableRange,
     next: i64,
-) -> Result<i64, Problem> {
+) -> Result<i64, DeadLetterError> {
     let config = share.config(shares);
     let (leader, max_message_bytes) = target(shares, share, &config).await?;
     let originals = if config.copies_dead_letters { read(shares, share, next).await } else { None };
     let source = share.partition.name();
-    let letters = Letters {
+    let letters = DeadLetterBuilder {
         topic: &source.topic,
         partition: source.index,
         group_id: &share.key.group_id,
@@ -138,11 +139,12 @@ async fn write_some(
     let (batch, end) = letters.batch(next, &originals, max_message_bytes, clock::now());
     match leader.produce(&batch).await {
         Ok(()) => Ok(end),
-        // A copy refuses records until its leader has learned of the stop. After a failover, that can come later than the queue's own stop.
+        // A mirrored topic refuses records until its leader has learned that the mirror has stopped. After a failover, that can take a
+        // moment.
         Err(code @ ErrorCode::InvalidRequest)
             if shares.host.image().mirrored_topic(leader.topic_id).is_some() =>
         {
-            Err(Problem::Retriable(code))
+            Err(DeadLetterError::Retriable(code))
         }
         Err(code) => Err(code.into()),
     }
@@ -150,13 +152,13 @@ async fn write_some(
 
 /// Finds the leader of the queue's partition and its `max.message.bytes`. Creates the topic if that is allowed.
 async fn target<'a>(
-    shares: &'a Shares,
-    share: &Share,
+    shares: &'a ShareService,
+    share: &OpenShare,
     config: &ShareGroupConfig,
-) -> Result<(Leader<'a>, usize), Problem> {
-    let misconfigured = |why: &str| Err(Problem::Misconfigured(why.to_owned()));
+) -> Result<(Leader<'a>, usize), DeadLetterError> {
+    let misconfigured = |why: &str| Err(DeadLetterError::Misconfigured(why.to_owned()));
     let Some(name) = &config.dead_letter_topic else {
-        return Err(Problem::NoTopic);
+        return Err(DeadLetterError::NoTopic);
     };
     let broker_config = shares.host.config();
     let rules = &broker_config.share;
@@ -191,7 +193,7 @@ async fn target<'a>(
 }
 
 /// Creates the topic. Returns why records cannot be written yet.
-async fn create(shares: &Shares, name: &str) -> Problem {
+async fn create(shares: &ShareService, name: &str) -> DeadLetterError {
     let own = |(key, value): (&str, &str)| (key.to_owned(), Some(value.to_owned()));
     let configs = [
         ("errors.deadletterqueue.group.enable", "true"),
@@ -206,32 +208,32 @@ async fn create(shares: &Shares, name: &str) -> Problem {
         configs: configs.map(own).into(),
     };
     match shares.host.create_topic(topic).await {
-        Ok(()) => Problem::Retriable(ErrorCode::UnknownTopicOrPartition),
-        Err(refusal) => Problem::Misconfigured(format!("the topic cannot be created: {refusal}")),
+        Ok(()) => DeadLetterError::Retriable(ErrorCode::UnknownTopicOrPartition),
+        Err(refusal) => DeadLetterError::Misconfigured(format!("the topic cannot be created: {refusal}")),
     }
 }
 
-/// Reads the batch that has the record at this offset, or the next one. `None` if there is none, or if it cannot be read.
-async fn read(shares: &Arc<Shares>, share: &Share, offset: i64) -> Option<Originals> {
+/// Reads the batch that has the record at this offset, or the next one. Returns `None` if there is none, or if it cannot be read.
+async fn read(shares: &Arc<ShareService>, share: &OpenShare, offset: i64) -> Option<OriginalRecords> {
     let isolation = FetchIsolation::ReadUncommitted;
     let read = share.partition.read(offset, 1, true, (isolation, ReadSource::Leader), clock::now());
     let content = match read.map_err(Error::from) {
         Err(err) if err.is_not_local() => {
             let wanted = RemoteRead { offset, max_bytes: 1, isolation };
-            Content::Copied(
+            BatchContent::Copied(
                 shares.tiering.as_ref()?.read(&share.partition, wanted).await.ok()?.bytes,
             )
         }
-        read => Content::InFile(read.ok()?.slice?),
+        read => BatchContent::InFile(read.ok()?.slice?),
     };
     let reading = task::spawn_blocking(move || {
         let bytes = match content {
-            Content::Copied(bytes) => bytes,
-            Content::InFile(slice) => slice.read().ok()?,
+            BatchContent::Copied(bytes) => bytes,
+            BatchContent::InFile(slice) => slice.read().ok()?,
         };
         let batch = Batch::whole(bytes).ok()?.into_iter().next()?;
         let records = batch.records(protocol::memory::scaled(DECOMPRESSED_MAX)).ok()?;
-        Some(Originals {
+        Some(OriginalRecords {
             records: records.collect::<Result<_, _>>().ok()?,
             last: batch.header().last_offset(),
         })
@@ -240,13 +242,13 @@ async fn read(shares: &Arc<Shares>, share: &Share, offset: i64) -> Option<Origin
 }
 
 /// Stores at the share coordinator that the records are archived, with retries.
-async fn archive(shares: &Arc<Shares>, share: &Arc<Share>, records: &[Undeliverable]) {
-    let mut backoff = BACKOFF;
+async fn archive(shares: &Arc<ShareService>, share: &Arc<OpenShare>, records: &[UndeliverableRange]) {
+    let mut retries = 0;
     while let Some((state_epoch, write)) = share.change(|it| it.archive(records)) {
         if store(shares, share, state_epoch, write).await.is_ok() {
             return;
         }
-        tokio::time::sleep(backoff).await;
-        backoff = (2 * backoff).min(BACKOFF_MAX);
+        tokio::time::sleep(backoff::delay(BACKOFF, BACKOFF_MAX, retries)).await;
+        retries += 1;
     }
 }

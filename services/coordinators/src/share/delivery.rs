@@ -9,16 +9,17 @@ use storage::{aborted::AbortedTxn, error::Error as StorageError, log::LogSlice};
 use tiering::RemoteRead;
 
 use super::{
-    Phase, Share, Shares,
-    batches::{Batches, Content},
-    lock,
-    partition::{AcquiredRange, LogRead, Range, RecordLimits},
+    SharePhase,
+    OpenShare,
+    ShareService,
+    batches::{FetchedBatches, BatchContent},
+    partition::{AcquiredRange, LogRead, OffsetRange, RecordLimits},
     rules,
 };
 
 /// The limits of a member's fetch from one partition.
 #[derive(Debug, Clone, Copy)]
-pub struct Limits {
+pub struct DeliveryLimits {
     /// The fetch waits until this many bytes are available.
     pub min_bytes: usize,
     /// The first batch may be larger than this.
@@ -39,24 +40,24 @@ fn read_size(records_max: i64, record_size: usize, max_bytes: usize) -> usize {
     wanted.saturating_add(wanted / 4).max(READ_MIN).min(max_bytes)
 }
 
-/// The records that a member gets of one partition.
+/// The records that a member has acquired in one partition.
 #[derive(Debug)]
-pub struct Delivery {
-    /// Whole batches, with all acquired records in them.
-    pub records: Content,
+pub struct DeliveredRecords {
+    /// The whole batches that contain the acquired records.
+    pub records: BatchContent,
     pub acquired: Vec<AcquiredRange>,
     /// The response must have no other records.
     pub is_alone: bool,
 }
 
-impl Share {
+impl OpenShare {
     /// Acquires available records for the member. There are none if the state is still being read.
     pub async fn take(
         &self,
-        shares: &Arc<Shares>,
+        shares: &Arc<ShareService>,
         member: &Arc<str>,
-        limits: Limits,
-    ) -> Result<Option<Delivery>, Error> {
+        limits: DeliveryLimits,
+    ) -> Result<Option<DeliveredRecords>, Error> {
         let config = self.config(shares);
         let rules = rules(&config);
         let isolation = if config.is_read_committed {
@@ -66,10 +67,10 @@ impl Share {
         };
         // Members read one at a time, so that each starts after the records that the previous one has acquired.
         let _turn = self.turn.lock().await;
-        let from = match &*lock(&self.state) {
-            Phase::Loading => None,
-            Phase::Failed(code) => return Err(Error::Share(*code)),
-            Phase::Ready(ready) => ready.records.fetch_offset(&rules),
+        let from = match &*self.state.lock() {
+            SharePhase::Loading => None,
+            SharePhase::Failed(code) => return Err(Error::Share(*code)),
+            SharePhase::Ready(ready) => ready.records.fetch_offset(&rules),
         };
         let Some(from) = from else {
             return Ok(None);
@@ -97,9 +98,9 @@ impl Share {
         self.count(|it| it.delivered(&acquired));
         if let (Some(first), Some(last)) = (acquired.first(), acquired.last()) {
             shares.schedule_expiry(self, steady_now + rules.lock_duration_ms);
-            let needed = Range::new(first.range.first, last.range.last);
+            let needed = OffsetRange::new(first.range.first, last.range.last);
             let records = batches.cut(needed, &self.partition.log())?;
-            return Ok(Some(Delivery {
+            return Ok(Some(DeliveredRecords {
                 is_alone: rules.delivers_alone(first.delivery_count),
                 records,
                 acquired,
@@ -112,13 +113,14 @@ impl Share {
         Ok(None)
     }
 
-    /// The next batches, and the aborted transactions among them. `None` if there are too few, or remote ones are still being read.
+    /// Reads the next batches, and the aborted transactions among them. Returns `None` if they are too few or too large for `limits`, or if
+    /// remote ones are still being read.
     async fn read(
         &self,
-        shares: &Arc<Shares>,
+        shares: &Arc<ShareService>,
         wanted: RemoteRead,
-        limits: Limits,
-    ) -> Result<Option<(Batches, Vec<AbortedTxn>)>, Error> {
+        limits: DeliveryLimits,
+    ) -> Result<Option<(FetchedBatches, Vec<AbortedTxn>)>, Error> {
         let reader = (wanted.isolation, ReadSource::Leader);
         let read = self.partition.read(wanted.offset, wanted.max_bytes, true, reader, clock::now());
         let read = match read {
@@ -142,17 +144,17 @@ impl Share {
         let Some(slice) = read.slice.filter(enough).filter(fits) else {
             return Ok(None);
         };
-        let batches = Batches::read(&shares.host, &self.partition, slice).await;
+        let batches = FetchedBatches::read(&shares.host, &self.partition, slice).await;
         let batches = batches.map_err(|err| err.retriable_if_repairing(&self.partition))?;
         Ok(Some((batches, read.aborted.unwrap_or_default())))
     }
 
     fn read_remote(
         &self,
-        shares: &Arc<Shares>,
+        shares: &Arc<ShareService>,
         wanted: RemoteRead,
-        limits: Limits,
-    ) -> Result<Option<(Batches, Vec<AbortedTxn>)>, Error> {
+        limits: DeliveryLimits,
+    ) -> Result<Option<(FetchedBatches, Vec<AbortedTxn>)>, Error> {
         let tiering = shares.tiering.as_ref().ok_or(Error::RemoteUnavailable)?;
         let Some(mut records) = tiering.poll_read(&self.partition, wanted)? else {
             return Ok(None);
@@ -163,7 +165,7 @@ impl Share {
         }
         // A member may acquire only some of them, so the next offset is not known.
         tiering.claim(&self.partition, wanted, None);
-        Ok(Some((Batches::copied(records.bytes), records.aborted)))
+        Ok(Some((FetchedBatches::copied(records.bytes), records.aborted)))
     }
 }
 

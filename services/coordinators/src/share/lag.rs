@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use coordinator::share::request::Summary;
+use coordinator::share::request::StateSummary;
 use host::{
     Host,
     leader::{EARLIEST, LATEST},
@@ -28,8 +28,8 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The offsets that consumers can read, by partition.
 pub type Extents = HashMap<TopicIdPartition, Range<i64>>;
 
-/// How many of these records the group has not finished. `None` if the group has not begun.
-pub fn lag(position: Summary, extent: &Range<i64>) -> Option<i64> {
+/// Returns the number of records in `extent` that the group has not finished, or `None` if the group has not begun.
+pub fn lag(position: StateSummary, extent: &Range<i64>) -> Option<i64> {
     let count = i64::from(position.delivery_complete_count);
     let finished = position.start_offset.saturating_add(count);
     let is_known = 0 <= position.start_offset && 0 <= count;
@@ -37,12 +37,12 @@ pub fn lag(position: Summary, extent: &Range<i64>) -> Option<i64> {
     is_known.then(|| (extent.end - finished.max(extent.start)).max(0))
 }
 
-/// The readable offsets of this broker's replica.
+/// Returns the readable offsets of this broker's replica.
 pub fn extent(partition: &Partition) -> Range<i64> {
     partition.log().start_offset()..partition.high_watermark()
 }
 
-/// The readable offsets on the leaders. A partition whose leader does not respond within `wait` is left out.
+/// Returns the readable offsets on the leaders. A partition whose leader does not respond within `wait` is left out.
 pub async fn extents(
     host: &Arc<Host>,
     places: BTreeSet<TopicIdPartition>,

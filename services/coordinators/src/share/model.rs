@@ -22,10 +22,10 @@ use bytes::Bytes;
 use cluster::ClusterImage;
 use config::Config;
 use coordinator::{
-    Env, Machine, Origin, Ticket,
+    Env, StateMachine, RecordOrigin, Ticket,
     share::{
-        Effects, Key, ShareCoordinator,
-        request::{Initial, Request, Response, State},
+        Effects, SharePartitionKey, ShareCoordinator,
+        request::{ShareStart, ShareRequest, ShareResponse, DeliveryState},
     },
 };
 use protocol::{
@@ -39,8 +39,8 @@ use uuid::Uuid;
 
 use super::{
     partition::{
-        AcknowledgeType, LogRead, Range, RecordLimits, Rules, SharePartition, StoredRange, Write,
-        archive::Undeliverable,
+        AcknowledgeType, LogRead, OffsetRange, RecordLimits, DeliveryRules, SharePartition, StoredRange, OutcomeWrite,
+        archive::UndeliverableRange,
     },
     persister,
 };
@@ -185,21 +185,21 @@ struct Message {
 
 enum SentRequest {
     Read,
-    Start(State, i64),
+    Start(DeliveryState, i64),
     Outcomes {
         state_epoch: i32,
-        write: Write,
+        write: OutcomeWrite,
         /// A member's acknowledgements, with the delivery counts that it knows.
         acks: Vec<(i64, i16, AcknowledgeType)>,
         /// Records that were written to the dead letter queue.
-        dead_lettered: Vec<Undeliverable>,
+        dead_lettered: Vec<UndeliverableRange>,
     },
 }
 
 /// Records that are being written to the dead letter queue.
 struct DeadLetterWrite {
     share: usize,
-    letters: Vec<Undeliverable>,
+    letters: Vec<UndeliverableRange>,
     written: usize,
 }
 
@@ -208,12 +208,12 @@ struct World<'a> {
     injected: Option<Fault>,
     config: &'a Config,
     image: Arc<ClusterImage>,
-    rules: Rules,
+    rules: DeliveryRules,
     begins_late: bool,
     now: i64,
     machine: ShareCoordinator,
     rows: Vec<(Bytes, Option<Bytes>)>,
-    batches: Vec<Range>,
+    batches: Vec<OffsetRange>,
     log_end: i64,
     known: Vec<OffsetState>,
     /// The first record that a member has acquired. The guarantees do not cover earlier ones.
@@ -234,8 +234,8 @@ fn config() -> Config {
     Config::single_node(&[often]).expect("a configuration")
 }
 
-fn key() -> Key {
-    Key { group_id: Arc::from("g"), topic_id: TOPIC, partition: 0 }
+fn key() -> SharePartitionKey {
+    SharePartitionKey { group_id: Arc::from("g"), topic_id: TOPIC, partition: 0 }
 }
 
 /// Returns how many records were accepted, or the violation.
@@ -251,7 +251,7 @@ fn run(seed: u64, injected: Option<Fault>, config: &Config) -> Result<usize, Str
         image.replay(offset, &record).expect("it fits");
     }
     let mut random = Random(seed);
-    let rules = Rules {
+    let rules = DeliveryRules {
         delivery_count_limit: 3,
         record_locks_max: 12,
         lock_duration_ms: LOCK_MS,
@@ -282,9 +282,9 @@ fn run(seed: u64, injected: Option<Fault>, config: &Config) -> Result<usize, Str
         letters: BTreeSet::new(),
         is_draining: false,
     };
-    let initial = Initial { state_epoch: 1, start_offset: -1 };
-    let begun = world.call(Request::Initialize(key(), initial));
-    assert_eq!(begun, Ok(Response::Done));
+    let initial = ShareStart { state_epoch: 1, start_offset: -1 };
+    let begun = world.call(ShareRequest::Initialize(key(), initial));
+    assert_eq!(begun, Ok(ShareResponse::Done));
     for _ in 0..MEMBERS {
         world.join();
     }
@@ -332,7 +332,7 @@ impl World<'_> {
         // Compaction leaves holes.
         let first = self.log_end + self.random.offset_below(3) / 2;
         let last = first + self.random.offset_below(4);
-        self.batches.push(Range { first, last });
+        self.batches.push(OffsetRange { first, last });
         self.log_end = last + 1;
         for offset in self.known.len()..=usize::try_from(last).expect("an offset") {
             self.known.push(OffsetState {
@@ -356,7 +356,7 @@ impl World<'_> {
     }
 
     /// Changes the state on all brokers, and sends the resulting writes.
-    fn change(&mut self, change: impl Fn(&mut SharePartition) -> Option<Write>) {
+    fn change(&mut self, change: impl Fn(&mut SharePartition) -> Option<OutcomeWrite>) {
         for share in self.shares.iter_mut().filter(|it| it.is_open) {
             if let Phase::Ready(state_epoch, records) = &mut share.phase
                 && let Some(write) = change(records)
@@ -483,7 +483,7 @@ impl World<'_> {
             return Ok(());
         };
         let read = batches.into_iter().filter(|batch| from <= batch.last);
-        let read: Vec<Range> = read.take(count).collect();
+        let read: Vec<OffsetRange> = read.take(count).collect();
         let read = LogRead { from, batches: &read, aborted: &[] };
         let acquired = records.acquire(&id, &read, limits, &rules, now);
         let leader_epoch = *leader_epoch;
@@ -541,8 +541,8 @@ impl World<'_> {
             acks.iter().all(|it| it.0 != *offset || it.2 == AcknowledgeType::Renew)
         });
         let id = Arc::clone(&member.id);
-        let responses: Vec<(Range, AcknowledgeType)> =
-            acks.iter().map(|(offset, _, response)| (Range::one(*offset), *response)).collect();
+        let responses: Vec<(OffsetRange, AcknowledgeType)> =
+            acks.iter().map(|(offset, _, response)| (OffsetRange::one(*offset), *response)).collect();
         let responds_too_soon = self.is(Fault::RespondsTooSoon);
         let Some(share) = self.leading() else {
             return Ok(());
@@ -604,13 +604,13 @@ impl World<'_> {
         Ok(())
     }
 
-    fn handle_response(&mut self, message: Message, response: Result<Response, ErrorCode>) {
+    fn handle_response(&mut self, message: Message, response: Result<ShareResponse, ErrorCode>) {
         let Message { share: number, sent, .. } = message;
         let stores_start = !self.is(Fault::TheStartIsNotStored);
         let begins_late = self.begins_late;
         let share = self.shares.iter_mut().find(|it| it.number == number);
         match (sent, response) {
-            (SentRequest::Read, Ok(Response::State(state))) => {
+            (SentRequest::Read, Ok(ShareResponse::State(state))) => {
                 let Some(share) = share else { return };
                 let start = match state.start_offset {
                     0.. => state.start_offset,
@@ -660,7 +660,7 @@ impl World<'_> {
         }
     }
 
-    fn ready(&mut self, number: usize, state: &State, start: i64) {
+    fn ready(&mut self, number: usize, state: &DeliveryState, start: i64) {
         let Some(share) = self.shares.iter_mut().find(|it| it.number == number) else {
             return;
         };
@@ -689,7 +689,7 @@ impl World<'_> {
         if share.believes_it_leads
             && let Some(letter) = pending.letters.get(pending.written)
         {
-            let Range { first, last } = letter.range;
+            let OffsetRange { first, last } = letter.range;
             self.letters.extend(first..=last);
             pending.written += 1;
             return self.dead_letter_writes.push(pending);
@@ -707,7 +707,7 @@ impl World<'_> {
         }
     }
 
-    fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
+    fn call(&mut self, request: ShareRequest) -> Result<ShareResponse, ErrorCode> {
         let mut env = Env {
             now: self.now,
             steady_now: self.now,
@@ -778,16 +778,16 @@ impl Message {
         Self { share: share.number, leader_epoch: share.leader_epoch, attempts: 0, sent }
     }
 
-    fn request(&self, is_anonymous: bool) -> Request {
+    fn request(&self, is_anonymous: bool) -> ShareRequest {
         let epoch = if is_anonymous { 0 } else { self.leader_epoch };
         match &self.sent {
-            SentRequest::Read => Request::Read(key(), epoch),
+            SentRequest::Read => ShareRequest::Read(key(), epoch),
             SentRequest::Start(state, start) => {
                 let write = persister::start(*start, state.state_epoch, epoch);
-                Request::Write(key(), write)
+                ShareRequest::Write(key(), write)
             }
             SentRequest::Outcomes { state_epoch, write, .. } => {
-                Request::Write(key(), persister::write(write, *state_epoch, epoch))
+                ShareRequest::Write(key(), persister::write(write, *state_epoch, epoch))
             }
         }
     }
@@ -801,7 +801,7 @@ impl OffsetState {
         now: i64,
         leader_epoch: i32,
         count: i16,
-        rules: &Rules,
+        rules: &DeliveryRules,
     ) -> Result<(), &'static str> {
         if let Some((_, until, epoch)) = &self.holder
             && *epoch == leader_epoch
@@ -853,6 +853,6 @@ fn index(offset: i64) -> usize {
     usize::try_from(offset).expect("an offset")
 }
 
-fn at(offset: i64) -> Origin {
-    Origin { offset, producer: None }
+fn at(offset: i64) -> RecordOrigin {
+    RecordOrigin { offset, producer: None }
 }

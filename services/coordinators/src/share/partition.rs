@@ -6,22 +6,22 @@
 //!     | acknowledged | locked | available | locked |    | not delivered yet ...
 //! ```
 //!
-//! - Every offset from `start` to `end` lies in a [`Span`], whose offsets are all in the same state.
+//! - Every offset from `start` to `end` lies in a [`RecordSpan`], whose offsets are all in the same state.
 //! - The delivery count of a record rises when the record is acquired, and never falls. The limit is applied when the record
 //!   is released.
 //! - Rejected records, and those at the delivery limit, go to the group's dead letter queue first, if it has one ([`archive`]).
-//! - An outcome takes effect when the share coordinator has stored it. Until then the record stays locked ([`Write`]).
+//! - An outcome takes effect when the share coordinator has stored it. Until then the record stays locked ([`OutcomeWrite`]).
 //! - Locks are not stored. After a change of leader, records that were locked are available again.
 
 pub(crate) mod archive;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use self::archive::{Outcomes, Undeliverable, rejected, released};
+use self::archive::{CollectedOutcomes, UndeliverableRange, rejected, released};
 
 /// The outcome of records. The numbers are those in the share coordinator's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outcome {
+pub enum RecordOutcome {
     /// The records can be acquired again.
     Available = 0,
     Acknowledged = 2,
@@ -31,8 +31,8 @@ pub enum Outcome {
     Archived = 4,
 }
 
-impl Outcome {
-    /// `None` for a number that is not stored.
+impl RecordOutcome {
+    /// Returns `None` for a number that is never stored.
     pub(crate) fn of_number(number: i8) -> Option<Self> {
         let all = [Self::Available, Self::Acknowledged, Self::Archiving, Self::Archived];
         all.into_iter().find(|outcome| *outcome as i8 == number)
@@ -43,7 +43,7 @@ impl Outcome {
     }
 }
 
-/// How a member acknowledges records that it has acquired.
+/// The way in which a member acknowledges records that it has acquired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AcknowledgeType {
     /// There is no record at the offset: the log was compacted, or has a control record there.
@@ -57,12 +57,12 @@ pub enum AcknowledgeType {
 
 /// The offsets from `first` to `last`, inclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Range {
+pub struct OffsetRange {
     pub first: i64,
     pub last: i64,
 }
 
-impl Range {
+impl OffsetRange {
     pub fn new(first: i64, last: i64) -> Self {
         Self { first, last }
     }
@@ -79,53 +79,53 @@ impl Range {
 /// Records that a member has acquired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AcquiredRange {
-    pub range: Range,
+    pub range: OffsetRange,
     pub delivery_count: i16,
 }
 
 /// A state batch: records with one outcome and delivery count, as the share coordinator stores them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredRange {
-    pub range: Range,
-    pub outcome: Outcome,
+    pub range: OffsetRange,
+    pub outcome: RecordOutcome,
     pub delivery_count: i16,
 }
 
 /// Outcomes to send to the share coordinator. Pass the result of the write to [`SharePartition::finish`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Write {
+pub struct OutcomeWrite {
     pub start_offset: i64,
-    /// How many records after the start have a final outcome: the group's lag does not count them.
+    /// The number of records after the start offset that have a final outcome. The group's lag does not count them.
     pub delivery_complete_count: i32,
     pub batches: Vec<StoredRange>,
-    pub(crate) undeliverable: Vec<Undeliverable>,
+    pub(crate) undeliverable: Vec<UndeliverableRange>,
 }
 
-/// Why a request's acknowledgements for a partition are refused.
+/// The reason why a request's acknowledgements for a partition are refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Refusal {
+pub enum AcknowledgeError {
     /// These offsets were never delivered.
     NeverDelivered,
     /// The member does not hold the records, or has acknowledged them already.
     NotHeld,
 }
 
-/// The group's settings.
+/// The group's settings that govern delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Rules {
-    /// `share.delivery.count.limit`
+pub(crate) struct DeliveryRules {
+    /// The value of `share.delivery.count.limit`.
     pub(crate) delivery_count_limit: i16,
-    /// `share.partition.max.record.locks`
+    /// The value of `share.partition.max.record.locks`.
     pub(crate) record_locks_max: i64,
-    /// `share.record.lock.duration.ms`
+    /// The value of `share.record.lock.duration.ms`.
     pub(crate) lock_duration_ms: i64,
     /// The group has a dead letter queue.
     pub(crate) has_dead_letters: bool,
 }
 
-impl Rules {
-    /// Whether a record with this delivery count must be alone in its response, so that a poison record cannot waste the last delivery of a
-    /// good one.
+impl DeliveryRules {
+    /// Returns whether a record with this delivery count must be alone in its response, so that a poison record cannot waste the last
+    /// delivery of a good one.
     pub(crate) fn delivers_alone(&self, delivery_count: i16) -> bool {
         2 < self.delivery_count_limit && self.delivery_count_limit <= delivery_count
     }
@@ -137,12 +137,12 @@ pub(crate) struct LogRead<'a> {
     /// The requested offset.
     pub from: i64,
     /// The producers' batches, in order.
-    pub batches: &'a [Range],
+    pub batches: &'a [OffsetRange],
     /// The batches of aborted transactions, which must not be delivered.
-    pub aborted: &'a [Range],
+    pub aborted: &'a [OffsetRange],
 }
 
-/// How many records a member wants.
+/// The limits on the records that a member acquires in one fetch.
 #[derive(Debug, Clone, Copy)]
 pub struct RecordLimits {
     pub records_max: i64,
@@ -155,37 +155,37 @@ pub struct RecordLimits {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Span {
+struct RecordSpan {
     last: i64,
     delivery_count: i16,
-    /// How many offsets were first delivered together. Redeliveries use ever smaller parts of them, to isolate a poison record.
+    /// The number of offsets that were first delivered together. Redeliveries use ever smaller parts of them, to isolate a poison record.
     first_delivery_size: i64,
-    state: State,
+    state: SpanState,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum State {
+enum SpanState {
     Available,
     Locked {
         member: Arc<str>,
-        /// When the lock expires, in milliseconds of the caller's clock.
+        /// The time at which the lock expires, in milliseconds of the caller's clock.
         until: i64,
         /// The outcome that is being stored.
-        outcome: Option<Outcome>,
+        outcome: Option<RecordOutcome>,
     },
     Archiving {
         /// The dead letter queue has the records. The share coordinator has yet to store that they are archived.
         is_in_queue: bool,
     },
-    Final(Outcome),
+    Final(RecordOutcome),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SharePartition {
     start: i64,
     end: i64,
-    /// By first offset.
-    spans: BTreeMap<i64, Span>,
+    /// The spans by first offset.
+    spans: BTreeMap<i64, RecordSpan>,
 }
 
 impl SharePartition {
@@ -199,12 +199,12 @@ impl SharePartition {
                 continue;
             }
             if partition.end < first {
-                partition.append(first - 1, 0, State::Available);
+                partition.append(first - 1, 0, SpanState::Available);
             }
             let state = match stored.outcome {
-                Outcome::Available => State::Available,
-                Outcome::Archiving => State::Archiving { is_in_queue: false },
-                outcome => State::Final(outcome),
+                RecordOutcome::Available => SpanState::Available,
+                RecordOutcome::Archiving => SpanState::Archiving { is_in_queue: false },
+                outcome => SpanState::Final(outcome),
             };
             partition.append(stored.range.last, stored.delivery_count, state);
         }
@@ -212,20 +212,20 @@ impl SharePartition {
         partition
     }
 
-    /// The first offset whose record is not acknowledged or archived.
+    /// Returns the first offset whose record is neither acknowledged nor archived.
     pub(crate) fn start(&self) -> i64 {
         self.start
     }
 
-    /// The first offset that was never acquired.
+    /// Returns the first offset that was never acquired.
     pub(crate) fn end(&self) -> i64 {
         self.end
     }
 
-    /// The offset to read from next. `None` while no record is available and `share.partition.max.record.locks` is reached.
-    pub(crate) fn fetch_offset(&self, rules: &Rules) -> Option<i64> {
+    /// Returns the offset to read from next, or `None` while no record is available and `share.partition.max.record.locks` is reached.
+    pub(crate) fn fetch_offset(&self, rules: &DeliveryRules) -> Option<i64> {
         let mut spans = self.spans.iter();
-        let available = spans.find(|(_, span)| span.state == State::Available);
+        let available = spans.find(|(_, span)| span.state == SpanState::Available);
         match available {
             Some((first, _)) => Some(*first),
             None => (self.end - self.start < rules.record_locks_max).then_some(self.end),
@@ -238,7 +238,7 @@ impl SharePartition {
         member: &Arc<str>,
         read: &LogRead<'_>,
         limits: RecordLimits,
-        rules: &Rules,
+        rules: &DeliveryRules,
         now: i64,
     ) -> Vec<AcquiredRange> {
         let (Some(first), Some(last)) = (read.batches.first(), read.batches.last()) else {
@@ -246,7 +246,7 @@ impl SharePartition {
         };
         // Retention or compaction has removed these records.
         self.archive_available(read.from, first.first.min(self.end) - 1);
-        let lock = State::Locked {
+        let lock = SpanState::Locked {
             member: Arc::clone(member),
             until: now.saturating_add(rules.lock_duration_ms),
             outcome: None,
@@ -267,7 +267,7 @@ impl SharePartition {
                 break;
             };
             let span_last = span.last;
-            if span.state != State::Available {
+            if span.state != SpanState::Available {
                 at = span_last + 1;
                 continue;
             }
@@ -284,7 +284,7 @@ impl SharePartition {
             if let Some(span) = self.spans.get_mut(&at) {
                 span.delivery_count = span.delivery_count.saturating_add(1);
                 span.state = lock.clone();
-                let range = Range::new(at, to);
+                let range = OffsetRange::new(at, to);
                 left -= range.count();
                 push(&mut acquired, range, span.delivery_count);
             }
@@ -304,7 +304,7 @@ impl SharePartition {
         count: i64,
         read: &LogRead<'_>,
         limits: RecordLimits,
-        lock: &State,
+        lock: &SpanState,
     ) -> Vec<AcquiredRange> {
         let mut batches = read.batches.iter();
         let next = batches.find(|batch| at <= batch.last);
@@ -314,14 +314,14 @@ impl SharePartition {
             self.end = at;
         } else if self.end < at {
             // The log has no records there.
-            self.append(at - 1, 0, State::Final(Outcome::Archived));
+            self.append(at - 1, 0, SpanState::Final(RecordOutcome::Archived));
         }
         let to = limits.last_to_acquire(at, count, read.batches);
         let ends = read.batches.iter().map(|batch| batch.last);
         let mut acquired = Vec::new();
         for end in ends.filter(|end| at <= *end && *end < to).chain([to]) {
             if end == to || limits.batch_size <= end - self.end + 1 {
-                let range = Range::new(self.end, end);
+                let range = OffsetRange::new(self.end, end);
                 self.append(end, 1, lock.clone());
                 acquired.push(AcquiredRange { range, delivery_count: 1 });
             }
@@ -330,7 +330,7 @@ impl SharePartition {
     }
 
     /// Archives records of aborted transactions that were just acquired, and removes them from `acquired`.
-    fn archive_aborted(&mut self, aborted: &[Range], acquired: &mut Vec<AcquiredRange>) {
+    fn archive_aborted(&mut self, aborted: &[OffsetRange], acquired: &mut Vec<AcquiredRange>) {
         for aborted_range in aborted {
             let mut rest = Vec::with_capacity(acquired.len());
             for one in acquired.drain(..) {
@@ -343,10 +343,10 @@ impl SharePartition {
                 self.split(first);
                 self.split(last + 1);
                 for (_, span) in self.spans.range_mut(first..=last) {
-                    span.state = State::Final(Outcome::Archived);
+                    span.state = SpanState::Final(RecordOutcome::Archived);
                 }
                 let parts =
-                    [Range::new(one.range.first, first - 1), Range::new(last + 1, one.range.last)];
+                    [OffsetRange::new(one.range.first, first - 1), OffsetRange::new(last + 1, one.range.last)];
                 let parts = parts.into_iter().filter(|part| part.first <= part.last);
                 rest.extend(parts.map(|range| AcquiredRange { range, ..one }));
             }
@@ -360,19 +360,19 @@ impl SharePartition {
     pub(crate) fn acknowledge(
         &mut self,
         member: &str,
-        acknowledgements: &[(Range, AcknowledgeType)],
-        rules: &Rules,
+        acknowledgements: &[(OffsetRange, AcknowledgeType)],
+        rules: &DeliveryRules,
         now: i64,
-    ) -> Result<Option<Write>, Refusal> {
+    ) -> Result<Option<OutcomeWrite>, AcknowledgeError> {
         for (range, _) in acknowledgements {
             self.check_held(member, *range)?;
         }
-        let mut all = Outcomes::default();
+        let mut all = CollectedOutcomes::default();
         for (range, ack_type) in acknowledgements {
             self.split(range.first);
             self.split(range.last + 1);
             for (first, span) in self.spans.range_mut(range.first..=range.last) {
-                let State::Locked { until, outcome, .. } = &mut span.state else {
+                let SpanState::Locked { until, outcome, .. } = &mut span.state else {
                     continue;
                 };
                 let decided = match ack_type {
@@ -380,77 +380,77 @@ impl SharePartition {
                         *until = now.saturating_add(rules.lock_duration_ms);
                         continue;
                     }
-                    AcknowledgeType::Accept => (Outcome::Acknowledged, None),
-                    AcknowledgeType::Gap => (Outcome::Archived, None),
+                    AcknowledgeType::Accept => (RecordOutcome::Acknowledged, None),
+                    AcknowledgeType::Gap => (RecordOutcome::Archived, None),
                     AcknowledgeType::Reject => rejected(rules),
                     AcknowledgeType::Release => released(span.delivery_count, rules),
                 };
                 *outcome = Some(decided.0);
-                let range = Range::new(*first, span.last);
+                let range = OffsetRange::new(*first, span.last);
                 all.add(range, span.delivery_count, decided);
             }
         }
         Ok(self.write(all))
     }
 
-    fn check_held(&self, member: &str, range: Range) -> Result<(), Refusal> {
+    fn check_held(&self, member: &str, range: OffsetRange) -> Result<(), AcknowledgeError> {
         if self.end <= range.last {
-            return Err(Refusal::NeverDelivered);
+            return Err(AcknowledgeError::NeverDelivered);
         }
         let mut at = range.first.max(self.start);
         while at <= range.last {
             let Some((_, span)) = self.spans.range(..=at).next_back() else {
-                return Err(Refusal::NotHeld);
+                return Err(AcknowledgeError::NotHeld);
             };
             match &span.state {
-                State::Locked { member: holder, outcome: None, .. } if **holder == *member => {
+                SpanState::Locked { member: holder, outcome: None, .. } if **holder == *member => {
                     at = span.last + 1
                 }
-                _ => return Err(Refusal::NotHeld),
+                _ => return Err(AcknowledgeError::NotHeld),
             }
         }
         Ok(())
     }
 
     /// Releases all records that a member has locked.
-    pub(crate) fn release(&mut self, member: &str, rules: &Rules) -> Option<Write> {
+    pub(crate) fn release(&mut self, member: &str, rules: &DeliveryRules) -> Option<OutcomeWrite> {
         self.release_where(rules, |holder, _| *holder == *member)
     }
 
     /// Releases records whose locks have expired.
-    pub(crate) fn expire(&mut self, rules: &Rules, now: i64) -> Option<Write> {
+    pub(crate) fn expire(&mut self, rules: &DeliveryRules, now: i64) -> Option<OutcomeWrite> {
         self.release_where(rules, |_, until| until <= now)
     }
 
     fn release_where(
         &mut self,
-        rules: &Rules,
+        rules: &DeliveryRules,
         should_release: impl Fn(&str, i64) -> bool,
-    ) -> Option<Write> {
-        let mut all = Outcomes::default();
+    ) -> Option<OutcomeWrite> {
+        let mut all = CollectedOutcomes::default();
         for (first, span) in &mut self.spans {
-            if let State::Locked { member, until, outcome: outcome @ None } = &mut span.state
+            if let SpanState::Locked { member, until, outcome: outcome @ None } = &mut span.state
                 && should_release(member, *until)
             {
                 let decided = released(span.delivery_count, rules);
                 *outcome = Some(decided.0);
-                let range = Range::new(*first, span.last);
+                let range = OffsetRange::new(*first, span.last);
                 all.add(range, span.delivery_count, decided);
             }
         }
         self.write(all)
     }
 
-    fn write(&self, decided: Outcomes) -> Option<Write> {
-        let Outcomes { batches, undeliverable } = decided;
+    fn write(&self, decided: CollectedOutcomes) -> Option<OutcomeWrite> {
+        let CollectedOutcomes { batches, undeliverable } = decided;
         let complete = self.spans.iter().filter(|(_, span)| match &span.state {
-            State::Final(_) => true,
-            State::Locked { outcome, .. } => outcome.is_some_and(Outcome::is_final),
-            State::Archiving { is_in_queue } => *is_in_queue,
-            State::Available => false,
+            SpanState::Final(_) => true,
+            SpanState::Locked { outcome, .. } => outcome.is_some_and(RecordOutcome::is_final),
+            SpanState::Archiving { is_in_queue } => *is_in_queue,
+            SpanState::Available => false,
         });
         let count: i64 = complete.map(|(first, span)| span.last - first + 1).sum();
-        (!batches.is_empty()).then_some(Write {
+        (!batches.is_empty()).then_some(OutcomeWrite {
             start_offset: self.start,
             delivery_complete_count: i32::try_from(count).unwrap_or(i32::MAX),
             batches,
@@ -459,21 +459,21 @@ impl SharePartition {
     }
 
     /// Applies the result of a write to the share coordinator. After a failure the records stay locked until their locks expire.
-    pub(crate) fn finish(&mut self, write: &Write, is_stored: bool) {
+    pub(crate) fn finish(&mut self, write: &OutcomeWrite, is_stored: bool) {
         for stored in &write.batches {
-            let Range { first, last } = stored.range;
+            let OffsetRange { first, last } = stored.range;
             for (_, span) in self.spans.range_mut(first..=last) {
                 let decided = match &mut span.state {
-                    State::Locked { outcome, .. } => outcome.take(),
-                    State::Archiving { is_in_queue: true } => Some(Outcome::Archived),
+                    SpanState::Locked { outcome, .. } => outcome.take(),
+                    SpanState::Archiving { is_in_queue: true } => Some(RecordOutcome::Archived),
                     _ => None,
                 };
                 match decided.filter(|_| is_stored) {
-                    Some(Outcome::Available) => span.state = State::Available,
-                    Some(Outcome::Archiving) => {
-                        span.state = State::Archiving { is_in_queue: false }
+                    Some(RecordOutcome::Available) => span.state = SpanState::Available,
+                    Some(RecordOutcome::Archiving) => {
+                        span.state = SpanState::Archiving { is_in_queue: false }
                     }
-                    Some(outcome) => span.state = State::Final(outcome),
+                    Some(outcome) => span.state = SpanState::Final(outcome),
                     None => (),
                 }
             }
@@ -482,17 +482,17 @@ impl SharePartition {
         self.advance();
     }
 
-    /// How many records members hold and have not acknowledged.
+    /// Returns the number of records that members hold and have not acknowledged.
     pub(crate) fn acquired_count(&self) -> i64 {
-        let is_acquired = |span: &Span| matches!(span.state, State::Locked { outcome: None, .. });
+        let is_acquired = |span: &RecordSpan| matches!(span.state, SpanState::Locked { outcome: None, .. });
         let acquired = self.spans.iter().filter(|(_, span)| is_acquired(span));
         acquired.map(|(first, span)| span.last - first + 1).sum()
     }
 
-    /// When the next lock expires.
+    /// Returns the time at which the next lock expires.
     pub(crate) fn next_deadline(&self) -> Option<i64> {
         let locks = self.spans.values().filter_map(|span| match &span.state {
-            State::Locked { until, outcome: None, .. } => Some(*until),
+            SpanState::Locked { until, outcome: None, .. } => Some(*until),
             _ => None,
         });
         locks.min()
@@ -519,16 +519,16 @@ impl SharePartition {
         self.split(first);
         self.split(last + 1);
         for (_, span) in self.spans.range_mut(first..=last) {
-            if span.state == State::Available {
-                span.state = State::Final(Outcome::Archived);
+            if span.state == SpanState::Available {
+                span.state = SpanState::Final(RecordOutcome::Archived);
             }
         }
         self.advance();
     }
 
     /// Adds a span from the end offset to `last`.
-    fn append(&mut self, last: i64, delivery_count: i16, state: State) {
-        let span = Span { last, delivery_count, first_delivery_size: last - self.end + 1, state };
+    fn append(&mut self, last: i64, delivery_count: i16, state: SpanState) {
+        let span = RecordSpan { last, delivery_count, first_delivery_size: last - self.end + 1, state };
         self.spans.insert(self.end, span);
         self.end = last + 1;
     }
@@ -548,7 +548,7 @@ impl SharePartition {
     /// Moves the start offset past records with a final outcome.
     fn advance(&mut self) {
         while let Some(first) = self.spans.first_entry()
-            && matches!(first.get().state, State::Final(_))
+            && matches!(first.get().state, SpanState::Final(_))
         {
             self.start = first.get().last + 1;
             first.remove();
@@ -559,7 +559,7 @@ impl SharePartition {
     }
 
     /// Merges adjacent spans with a final outcome, in and next to this range. Their differences no longer matter.
-    fn merge_final(&mut self, range: Range) {
+    fn merge_final(&mut self, range: OffsetRange) {
         let before = self.spans.range(..range.first).next_back();
         let mut at = before.map_or(range.first, |(first, _)| *first);
         while at <= range.last {
@@ -568,7 +568,7 @@ impl SharePartition {
             };
             let is_final = |at| {
                 let span = self.spans.get(&at);
-                span.is_some_and(|span| matches!(span.state, State::Final(_)))
+                span.is_some_and(|span| matches!(span.state, SpanState::Final(_)))
             };
             if !is_final(at) || !is_final(last + 1) {
                 at = last + 1;
@@ -583,8 +583,8 @@ impl SharePartition {
 }
 
 impl RecordLimits {
-    /// The last offset to acquire for a request of `count` records from `at`.
-    fn last_to_acquire(&self, at: i64, count: i64, batches: &[Range]) -> i64 {
+    /// Returns the last offset to acquire for a request of `count` records from `at`.
+    fn last_to_acquire(&self, at: i64, count: i64, batches: &[OffsetRange]) -> i64 {
         let last = batches.last().map_or(at, |batch| batch.last);
         let wanted = at.saturating_add(count - 1).min(last);
         let mut batches = batches.iter();
@@ -597,7 +597,7 @@ impl RecordLimits {
 
 /// Limits the size of a redelivery once a span has been released so often that it probably holds a poison record. The limit is half of the
 /// offsets that were first delivered together, then a quarter, and so on.
-fn redelivery_limit(span: &Span, limit: i16) -> Option<i64> {
+fn redelivery_limit(span: &RecordSpan, limit: i16) -> Option<i64> {
     let suspicious = 2.max((limit + 1) / 2);
     if span.delivery_count < suspicious {
         return None;
@@ -607,7 +607,7 @@ fn redelivery_limit(span: &Span, limit: i16) -> Option<i64> {
 }
 
 /// Adds acquired records. They extend the previous range if it is adjacent and has the same delivery count.
-fn push(acquired: &mut Vec<AcquiredRange>, range: Range, delivery_count: i16) {
+fn push(acquired: &mut Vec<AcquiredRange>, range: OffsetRange, delivery_count: i16) {
     match acquired.last_mut() {
         Some(before)
             if before.range.last + 1 == range.first && before.delivery_count == delivery_count =>

@@ -8,12 +8,12 @@ use std::{
 
 use coordinator::{
     group::{
-        GroupCoordinator, Task,
+        GroupCoordinator, GroupTask,
         share::{InitializedPartitions, ShareGroupDeletion},
     },
     share::{
-        Key,
-        request::{self, Request, Response, State, Summary},
+        SharePartitionKey,
+        request::{self, ShareRequest, ShareResponse, DeliveryState, StateSummary},
     },
 };
 use host::{leader::Leader, request::audit, router::only};
@@ -32,16 +32,16 @@ use tracing::warn;
 use uuid::Uuid;
 
 use super::{
-    Shares,
-    partition::{Outcome, Range, StoredRange, Write},
+    ShareService,
+    partition::{RecordOutcome, OffsetRange, StoredRange, OutcomeWrite},
 };
-use crate::runtime::{Job, Runtime};
+use crate::runtime::{CoordinatorJob, CoordinatorRuntime};
 
-/// How long a request is retried. It outlasts the default session of a frozen coordinator that has no witnesses.
+/// The time for which a request is retried. It outlasts the default session of a frozen coordinator that has no witnesses.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Calls the share coordinator, and retries while it is unavailable. The error is then COORDINATOR_NOT_AVAILABLE, whatever the cause.
-pub async fn call_with_retries(shares: &Shares, request: Request) -> Result<Response, ErrorCode> {
+pub async fn call_with_retries(shares: &ShareService, request: ShareRequest) -> Result<ShareResponse, ErrorCode> {
     let is_unavailable = |code: &ErrorCode| {
         matches!(
             code,
@@ -60,7 +60,7 @@ pub async fn call_with_retries(shares: &Shares, request: Request) -> Result<Resp
     }
 }
 
-async fn call(shares: &Shares, request: &Request) -> Result<Response, ErrorCode> {
+async fn call(shares: &ShareService, request: &ShareRequest) -> Result<ShareResponse, ErrorCode> {
     let host = &shares.host;
     let coordinator = shares.coordinator();
     match coordinator.leader_of(&request.key().text()) {
@@ -80,11 +80,11 @@ async fn call(shares: &Shares, request: &Request) -> Result<Response, ErrorCode>
     }
 }
 
-async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response, ErrorCode> {
+async fn call_remote(leader: &Leader<'_>, request: &ShareRequest) -> Result<ShareResponse, ErrorCode> {
     let key = request.key();
     let group_id = StrBytes::from_string(key.group_id.to_string());
     match request {
-        Request::Initialize(_, initial) => {
+        ShareRequest::Initialize(_, initial) => {
             use initialize_share_group_state_request::{InitializeStateData, PartitionData};
             let partition = PartitionData::default()
                 .with_partition(key.partition)
@@ -98,9 +98,9 @@ async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response,
                 .with_topics(vec![topic]);
             let response = leader.call(&request).await?;
             let results = response.results.iter().flat_map(|topic| &topic.partitions);
-            only(results, |it| it.error_code).map(|_| Response::Done)
+            only(results, |it| it.error_code).map(|_| ShareResponse::Done)
         }
-        Request::Read(_, leader_epoch) => {
+        ShareRequest::Read(_, leader_epoch) => {
             use read_share_group_state_request::{PartitionData, ReadStateData};
             let partition = PartitionData::default()
                 .with_partition(key.partition)
@@ -120,13 +120,13 @@ async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response,
                 delivery_state: batch.delivery_state,
                 delivery_count: batch.delivery_count,
             });
-            Ok(Response::State(State {
+            Ok(ShareResponse::State(DeliveryState {
                 state_epoch: result.state_epoch,
                 start_offset: result.start_offset,
                 batches: batches.collect(),
             }))
         }
-        Request::Write(_, write) => {
+        ShareRequest::Write(_, write) => {
             use write_share_group_state_request::{PartitionData, StateBatch, WriteStateData};
             let batches = write.batches.iter().map(|batch| {
                 StateBatch::default()
@@ -150,9 +150,9 @@ async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response,
                 .with_topics(vec![topic]);
             let response = leader.call(&request).await?;
             let results = response.results.iter().flat_map(|topic| &topic.partitions);
-            only(results, |it| it.error_code).map(|_| Response::Done)
+            only(results, |it| it.error_code).map(|_| ShareResponse::Done)
         }
-        Request::Delete(_) => {
+        ShareRequest::Delete(_) => {
             use delete_share_group_state_request::{DeleteStateData, PartitionData};
             let partition = PartitionData::default().with_partition(key.partition);
             let topic = DeleteStateData::default()
@@ -163,9 +163,9 @@ async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response,
                 .with_topics(vec![topic]);
             let response = leader.call(&request).await?;
             let results = response.results.iter().flat_map(|topic| &topic.partitions);
-            only(results, |it| it.error_code).map(|_| Response::Done)
+            only(results, |it| it.error_code).map(|_| ShareResponse::Done)
         }
-        Request::Summarize(_) => {
+        ShareRequest::Summarize(_) => {
             use read_share_group_state_summary_request::{PartitionData, ReadStateSummaryData};
             let partition = PartitionData::default().with_partition(key.partition);
             let topic = ReadStateSummaryData::default()
@@ -177,7 +177,7 @@ async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response,
             let response = leader.call(&request).await?;
             let results = response.results.iter().flat_map(|topic| &topic.partitions);
             let result = only(results, |it| it.error_code)?;
-            Ok(Response::Summary(Summary {
+            Ok(ShareResponse::Summary(StateSummary {
                 state_epoch: result.state_epoch,
                 leader_epoch: result.leader_epoch,
                 start_offset: result.start_offset,
@@ -188,8 +188,8 @@ async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response,
 }
 
 /// Initializes the states that a group has requested, and reports to the group.
-pub(crate) async fn initialize(shares: Arc<Shares>, job: Job<GroupCoordinator>) {
-    let Task::Initialize(states) = &job.task else {
+pub(crate) async fn initialize(shares: Arc<ShareService>, job: CoordinatorJob<GroupCoordinator>) {
+    let GroupTask::Initialize(states) = &job.task else {
         return;
     };
     let timeout = shares.host.config().groups.offsets_commit_timeout;
@@ -199,14 +199,14 @@ pub(crate) async fn initialize(shares: Arc<Shares>, job: Job<GroupCoordinator>) 
     let mut begun: BTreeMap<Uuid, BTreeSet<i32>> = BTreeMap::new();
     for (topic_id, indexes, start_offset) in &states.topics {
         for index in indexes {
-            let key = Key::new(&states.group_id, *topic_id, *index);
+            let key = SharePartitionKey::new(&states.group_id, *topic_id, *index);
             let initial =
-                request::Initial { state_epoch: states.epoch, start_offset: *start_offset };
-            match call_with_retries(&shares, Request::Initialize(key, initial)).await {
+                request::ShareStart { state_epoch: states.epoch, start_offset: *start_offset };
+            match call_with_retries(&shares, ShareRequest::Initialize(key, initial)).await {
                 Ok(_) => {
                     begun.entry(*topic_id).or_default().insert(*index);
                 }
-                // The group retries.
+                // The group coordinator repeats the task for the partitions that are not reported.
                 Err(code) => {
                     let group_id = &*states.group_id;
                     warn!(
@@ -227,8 +227,8 @@ pub(crate) async fn initialize(shares: Arc<Shares>, job: Job<GroupCoordinator>) 
 /// Deletes the share coordinator's states of a group that is about to be deleted. `index` is the group's partition of
 /// `__consumer_offsets`. A group of another kind has no such states.
 pub async fn forget(
-    shares: &Shares,
-    groups: &Arc<Runtime<GroupCoordinator>>,
+    shares: &ShareService,
+    groups: &Arc<CoordinatorRuntime<GroupCoordinator>>,
     index: i32,
     group_id: &Arc<str>,
 ) -> Result<(), ErrorCode> {
@@ -236,8 +236,8 @@ pub async fn forget(
     let states = groups.call_groups(index, deleting).await?;
     for (topic_id, indexes) in states {
         for partition in indexes {
-            let key = Key::new(group_id, topic_id, partition);
-            match call_with_retries(shares, Request::Delete(key)).await {
+            let key = SharePartitionKey::new(group_id, topic_id, partition);
+            match call_with_retries(shares, ShareRequest::Delete(key)).await {
                 // The topic is gone, and its states with it.
                 Ok(_) | Err(ErrorCode::UnknownTopicOrPartition) => (),
                 Err(code) => return Err(code),
@@ -248,14 +248,14 @@ pub async fn forget(
 }
 
 /// Converts outcomes into a write request for the share coordinator.
-pub(super) fn write(write: &Write, state_epoch: i32, leader_epoch: i32) -> request::Write {
+pub(super) fn write(write: &OutcomeWrite, state_epoch: i32, leader_epoch: i32) -> request::StateUpdate {
     let batches = write.batches.iter().map(|stored| StateBatch {
         first_offset: stored.range.first,
         last_offset: stored.range.last,
         delivery_state: stored.outcome as i8,
         delivery_count: stored.delivery_count,
     });
-    request::Write {
+    request::StateUpdate {
         state_epoch,
         leader_epoch,
         start_offset: write.start_offset,
@@ -264,9 +264,9 @@ pub(super) fn write(write: &Write, state_epoch: i32, leader_epoch: i32) -> reque
     }
 }
 
-/// The write that stores the start offset of a group that has none yet.
-pub(super) fn start(start_offset: i64, state_epoch: i32, leader_epoch: i32) -> request::Write {
-    request::Write {
+/// Builds the write that stores the start offset of a group that has none yet.
+pub(super) fn start(start_offset: i64, state_epoch: i32, leader_epoch: i32) -> request::StateUpdate {
+    request::StateUpdate {
         state_epoch,
         leader_epoch,
         start_offset,
@@ -275,11 +275,11 @@ pub(super) fn start(start_offset: i64, state_epoch: i32, leader_epoch: i32) -> r
     }
 }
 
-/// Converts a batch that the share coordinator has stored. `None` for an unknown delivery state.
+/// Converts a batch that the share coordinator has stored. Returns `None` for an unknown delivery state.
 pub(super) fn stored(batch: &StateBatch) -> Option<StoredRange> {
     Some(StoredRange {
-        range: Range::new(batch.first_offset, batch.last_offset),
-        outcome: Outcome::of_number(batch.delivery_state)?,
+        range: OffsetRange::new(batch.first_offset, batch.last_offset),
+        outcome: RecordOutcome::of_number(batch.delivery_state)?,
         delivery_count: batch.delivery_count,
     })
 }

@@ -3,21 +3,21 @@
 //! New records take the offsets of the lost ones, and the group would skip them. The stored state names the leader epoch that wrote it.
 //! If it reaches beyond the end of that epoch, the group begins anew there, or at its first unfinished record if that is earlier.
 
-use coordinator::share::request::{Initial, Request, Response};
+use coordinator::share::request::{ShareStart, ShareRequest, ShareResponse};
 use protocol::error::ErrorCode;
 use storage::log::ShutdownKind;
 use tracing::warn;
 
 use super::{
-    Share, Shares,
+    OpenShare, ShareService,
     partition::{SharePartition, StoredRange},
     persister::{self, call_with_retries},
 };
 
 /// Call this before the leader's own read of the state, which replaces the stored leader epoch.
-pub(super) async fn rewind_if_truncated(shares: &Shares, share: &Share) -> Result<(), ErrorCode> {
+pub(super) async fn rewind_if_truncated(shares: &ShareService, share: &OpenShare) -> Result<(), ErrorCode> {
     let key = || share.key.clone();
-    let Response::Summary(summary) = call_with_retries(shares, Request::Summarize(key())).await?
+    let ShareResponse::Summary(summary) = call_with_retries(shares, ShareRequest::Summarize(key())).await?
     else {
         return Err(ErrorCode::UnknownServerError);
     };
@@ -25,8 +25,8 @@ pub(super) async fn rewind_if_truncated(shares: &Shares, share: &Share) -> Resul
     if summary.start_offset < 0 || share.leader_epoch <= stored_epoch {
         return Ok(());
     }
-    let Response::State(state) =
-        call_with_retries(shares, Request::Read(key(), stored_epoch)).await?
+    let ShareResponse::State(state) =
+        call_with_retries(shares, ShareRequest::Read(key(), stored_epoch)).await?
     else {
         return Err(ErrorCode::UnknownServerError);
     };
@@ -45,8 +45,8 @@ pub(super) async fn rewind_if_truncated(shares: &Shares, share: &Share) -> Resul
         return Ok(());
     }
     let start_offset = records.start().min(end);
-    let initial = Initial { state_epoch: state.state_epoch, start_offset };
-    call_with_retries(shares, Request::Initialize(key(), initial)).await?;
+    let initial = ShareStart { state_epoch: state.state_epoch, start_offset };
+    call_with_retries(shares, ShareRequest::Initialize(key(), initial)).await?;
     warn!(
         partition = %share.partition.name(),
         group_id = &*share.key.group_id,

@@ -24,13 +24,13 @@ pub struct TopicIdPartition {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Member {
+pub struct SessionMember {
     pub group_id: Arc<str>,
     pub id: Arc<str>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Refusal {
+pub enum ShareSessionError {
     NotFound,
     InvalidEpoch,
     /// The limit on sessions, or on their total number of partitions, is reached.
@@ -40,7 +40,7 @@ pub enum Refusal {
 }
 
 #[derive(Debug)]
-struct Session {
+struct ShareSession {
     /// The client address of the connection that opened the session.
     from: SocketAddr,
     next_epoch: i32,
@@ -52,19 +52,19 @@ struct Session {
 }
 
 #[derive(Debug)]
-pub struct Sessions {
+pub struct ShareSessions {
     max: usize,
     partitions_max: usize,
-    /// By group and member.
-    groups: HashMap<Arc<str>, HashMap<Arc<str>, Session>>,
+    /// The sessions by group id and member id.
+    groups: HashMap<Arc<str>, HashMap<Arc<str>, ShareSession>>,
     count: usize,
-    /// The total of all sessions. It needs a limit, because members may name partitions that do not exist.
+    /// The number of partitions in all sessions. It needs a limit, because members may name partitions that do not exist.
     partition_count: usize,
 }
 
 /// The partitions of a request, merged with those of its session.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Plan {
+pub struct ShareFetchPlan {
     /// The partitions in the order in which to serve them. The order rotates, so that none starves.
     pub partitions: Vec<TopicIdPartition>,
     /// The partitions that the session did not have before, in ascending order.
@@ -73,22 +73,22 @@ pub struct Plan {
     pub is_last: bool,
 }
 
-impl Sessions {
-    /// `partitions_max` is for all sessions together.
+impl ShareSessions {
+    /// `partitions_max` limits the partitions of all sessions together.
     pub fn new(max: usize, partitions_max: usize) -> Self {
         Self { max, partitions_max, groups: HashMap::new(), count: 0, partition_count: 0 }
     }
 
-    /// Whether a member of the group has a session on this broker.
+    /// Returns whether a member of the group has a session on this broker.
     pub(crate) fn has_group(&self, group_id: &str) -> bool {
         self.groups.contains_key(group_id)
     }
 
-    /// The members whose sessions were opened on this connection.
-    pub(crate) fn opened_from(&self, peer: SocketAddr) -> Vec<Member> {
+    /// Returns the members whose sessions were opened on this connection.
+    pub(crate) fn opened_from(&self, peer: SocketAddr) -> Vec<SessionMember> {
         let members = self.groups.iter().flat_map(|(group_id, sessions)| {
             let opened = sessions.iter().filter(|(_, session)| session.from == peer);
-            opened.map(|(id, _)| Member { group_id: Arc::clone(group_id), id: Arc::clone(id) })
+            opened.map(|(id, _)| SessionMember { group_id: Arc::clone(group_id), id: Arc::clone(id) })
         });
         members.collect()
     }
@@ -96,27 +96,27 @@ impl Sessions {
     /// Opens or updates the session for a ShareFetch. `acknowledges` says whether the request has acknowledgements.
     pub fn fetch(
         &mut self,
-        member: &Member,
+        member: &SessionMember,
         from: SocketAddr,
         epoch: i32,
         added: impl Iterator<Item = TopicIdPartition>,
         forgotten: impl Iterator<Item = TopicIdPartition>,
         acknowledges: bool,
-    ) -> Result<Plan, Refusal> {
+    ) -> Result<ShareFetchPlan, ShareSessionError> {
         let mut added: BTreeSet<TopicIdPartition> = added.collect();
         if epoch == INITIAL_EPOCH {
             if acknowledges {
-                return Err(Refusal::AcknowledgesFirst);
+                return Err(ShareSessionError::AcknowledgesFirst);
             }
             let before = self.get(member).map(|it| it.partitions.len());
             let sessions = self.count + usize::from(before.is_none());
             let partitions = self.partition_count - before.unwrap_or(0) + added.len();
             if self.max < sessions || self.partitions_max < partitions {
-                return Err(Refusal::Full);
+                return Err(ShareSessionError::Full);
             }
             self.count = sessions;
             self.partition_count = partitions;
-            let session = Session {
+            let session = ShareSession {
                 from,
                 next_epoch: 1,
                 partitions: added.clone(),
@@ -130,10 +130,10 @@ impl Sessions {
         }
         let partition_count = self.partition_count;
         let partitions_max = self.partitions_max;
-        let session = self.get_mut(member).ok_or(Refusal::NotFound)?;
+        let session = self.get_mut(member).ok_or(ShareSessionError::NotFound)?;
         added.retain(|place| !session.partitions.contains(place));
         if partitions_max < partition_count + added.len() {
-            return Err(Refusal::Full);
+            return Err(ShareSessionError::Full);
         }
         session.advance(epoch)?;
         let before = session.partitions.len();
@@ -149,25 +149,25 @@ impl Sessions {
     }
 
     /// Advances the session for a ShareAcknowledge. Returns whether the request closes the session.
-    pub fn acknowledge(&mut self, member: &Member, epoch: i32) -> Result<bool, Refusal> {
+    pub fn acknowledge(&mut self, member: &SessionMember, epoch: i32) -> Result<bool, ShareSessionError> {
         if epoch == INITIAL_EPOCH {
-            return Err(Refusal::InvalidEpoch);
+            return Err(ShareSessionError::InvalidEpoch);
         }
-        let session = self.get_mut(member).ok_or(Refusal::NotFound)?;
+        let session = self.get_mut(member).ok_or(ShareSessionError::NotFound)?;
         session.advance(epoch)?;
         Ok(epoch == FINAL_EPOCH)
     }
 
-    fn get(&self, member: &Member) -> Option<&Session> {
+    fn get(&self, member: &SessionMember) -> Option<&ShareSession> {
         self.groups.get(&member.group_id)?.get(&member.id)
     }
 
-    fn get_mut(&mut self, member: &Member) -> Option<&mut Session> {
+    fn get_mut(&mut self, member: &SessionMember) -> Option<&mut ShareSession> {
         self.groups.get_mut(&member.group_id)?.get_mut(&member.id)
     }
 
     /// Records the first partition that has records in a response. The next fetch reads it last.
-    pub fn served_first(&mut self, member: &Member, place: TopicIdPartition) {
+    pub fn served_first(&mut self, member: &SessionMember, place: TopicIdPartition) {
         if let Some(session) = self.get_mut(member) {
             session.served_first = Some(place);
         }
@@ -175,7 +175,7 @@ impl Sessions {
 
     /// Records whether a partition has an error in the response. Returns whether the response must include the partition even without
     /// records.
-    pub fn note(&mut self, member: &Member, place: TopicIdPartition, is_error: bool) -> bool {
+    pub fn note(&mut self, member: &SessionMember, place: TopicIdPartition, is_error: bool) -> bool {
         let Some(session) = self.get_mut(member) else {
             return is_error;
         };
@@ -189,7 +189,7 @@ impl Sessions {
 
     /// Removes the session of a member that has left or disconnected, and returns whether there was one. A disconnect does not remove a
     /// session that the member has since opened on another connection.
-    pub fn end(&mut self, member: &Member, disconnected: Option<SocketAddr>) -> bool {
+    pub fn end(&mut self, member: &SessionMember, disconnected: Option<SocketAddr>) -> bool {
         let session = self.get(member);
         if session.is_none_or(|it| disconnected.is_some_and(|from| from != it.from)) {
             return false;
@@ -205,29 +205,29 @@ impl Sessions {
         true
     }
 
-    /// Whether the last response had an error for this partition.
-    pub fn has_failed(&self, member: &Member, place: TopicIdPartition) -> bool {
+    /// Returns whether the last response had an error for this partition.
+    pub fn has_failed(&self, member: &SessionMember, place: TopicIdPartition) -> bool {
         let session = self.get(member);
         session.is_some_and(|session| session.failed.contains(&place))
     }
 }
 
-impl Session {
-    fn advance(&mut self, epoch: i32) -> Result<(), Refusal> {
+impl ShareSession {
+    fn advance(&mut self, epoch: i32) -> Result<(), ShareSessionError> {
         if epoch != FINAL_EPOCH {
             if epoch != self.next_epoch {
-                return Err(Refusal::InvalidEpoch);
+                return Err(ShareSessionError::InvalidEpoch);
             }
             self.next_epoch = epoch.checked_add(1).unwrap_or(1);
         }
         Ok(())
     }
 
-    fn plan(&self, epoch: i32, added: &BTreeSet<TopicIdPartition>) -> Plan {
+    fn plan(&self, epoch: i32, added: &BTreeSet<TopicIdPartition>) -> ShareFetchPlan {
         let mut partitions: Vec<TopicIdPartition> = self.partitions.iter().copied().collect();
         let first = partitions.partition_point(|it| Some(*it) <= self.served_first);
         partitions.rotate_left(first);
-        Plan {
+        ShareFetchPlan {
             partitions,
             added: added.intersection(&self.partitions).copied().collect(),
             is_last: epoch == FINAL_EPOCH,
@@ -245,7 +245,7 @@ mod tests {
 
     #[test]
     fn a_session_remembers_the_partitions_of_its_member() {
-        let mut sessions = Sessions::new(2, 100);
+        let mut sessions = ShareSessions::new(2, 100);
         let a = member("a");
         let none = || std::iter::empty();
         let plan = sessions.fetch(&a, HERE, 0, places(&[0, 1, 2]), none(), false);
@@ -265,23 +265,23 @@ mod tests {
 
     #[test]
     fn epochs_are_counted() {
-        let mut sessions = Sessions::new(1, 100);
+        let mut sessions = ShareSessions::new(1, 100);
         let none = || std::iter::empty();
         let a = member("a");
         let b = member("b");
-        let mut fetch = |member: &Member, epoch, acknowledges| {
+        let mut fetch = |member: &SessionMember, epoch, acknowledges| {
             let plan = sessions.fetch(member, HERE, epoch, none(), none(), acknowledges);
             plan.err()
         };
-        assert_eq!(fetch(&a, 1, false), Some(Refusal::NotFound));
-        assert_eq!(fetch(&a, -1, false), Some(Refusal::NotFound));
-        assert_eq!(fetch(&a, 0, true), Some(Refusal::AcknowledgesFirst));
+        assert_eq!(fetch(&a, 1, false), Some(ShareSessionError::NotFound));
+        assert_eq!(fetch(&a, -1, false), Some(ShareSessionError::NotFound));
+        assert_eq!(fetch(&a, 0, true), Some(ShareSessionError::AcknowledgesFirst));
         assert_eq!(fetch(&a, 0, false), None);
-        assert_eq!(fetch(&a, 2, false), Some(Refusal::InvalidEpoch));
+        assert_eq!(fetch(&a, 2, false), Some(ShareSessionError::InvalidEpoch));
         assert_eq!(fetch(&a, 1, false), None);
         assert_eq!(fetch(&a, 0, false), None, "it begins anew");
-        assert_eq!(fetch(&b, 0, false), Some(Refusal::Full));
-        assert_eq!(sessions.acknowledge(&a, 0), Err(Refusal::InvalidEpoch));
+        assert_eq!(fetch(&b, 0, false), Some(ShareSessionError::Full));
+        assert_eq!(sessions.acknowledge(&a, 0), Err(ShareSessionError::InvalidEpoch));
         sessions.get_mut(&a).expect("it is there").next_epoch = i32::MAX;
         assert_eq!(sessions.acknowledge(&a, i32::MAX), Ok(false));
         assert_eq!(sessions.acknowledge(&a, 1), Ok(false));
@@ -289,20 +289,20 @@ mod tests {
 
     #[test]
     fn all_sessions_together_have_only_so_many_partitions() {
-        let mut sessions = Sessions::new(9, 5);
+        let mut sessions = ShareSessions::new(9, 5);
         let a = member("a");
         let b = member("b");
         let none = || std::iter::empty();
-        let mut fetch = |member: &Member, epoch, added: &[i32], forgotten: &[i32]| {
+        let mut fetch = |member: &SessionMember, epoch, added: &[i32], forgotten: &[i32]| {
             let added = places(added);
             let forgotten = places(forgotten);
             let plan = sessions.fetch(member, HERE, epoch, added, forgotten, false);
             plan.map(|plan| plan.partitions.len())
         };
         assert_eq!(fetch(&a, 0, &[0, 1, 2], &[]), Ok(3));
-        assert_eq!(fetch(&b, 0, &[0, 1, 2], &[]), Err(Refusal::Full));
+        assert_eq!(fetch(&b, 0, &[0, 1, 2], &[]), Err(ShareSessionError::Full));
         assert_eq!(fetch(&b, 0, &[0], &[]), Ok(1));
-        assert_eq!(fetch(&a, 1, &[0, 3, 4], &[]), Err(Refusal::Full));
+        assert_eq!(fetch(&a, 1, &[0, 3, 4], &[]), Err(ShareSessionError::Full));
         assert_eq!(fetch(&a, 1, &[0, 1, 2, 3], &[0, 1]), Ok(2));
         assert_eq!(fetch(&a, 2, &[4, 5], &[]), Ok(4));
         assert_eq!(fetch(&a, 0, &[6], &[]), Ok(1), "it begins anew");
@@ -314,7 +314,7 @@ mod tests {
 
     #[test]
     fn a_response_shows_that_an_error_has_cleared() {
-        let mut sessions = Sessions::new(1, 100);
+        let mut sessions = ShareSessions::new(1, 100);
         let a = member("a");
         let none = || std::iter::empty();
         sessions.fetch(&a, HERE, 0, places(&[0]), none(), false).expect("a session");
@@ -323,8 +323,8 @@ mod tests {
         assert_eq!(included, [false, true, true, true, false]);
     }
 
-    fn member(id: &str) -> Member {
-        Member { group_id: Arc::from("g"), id: Arc::from(id) }
+    fn member(id: &str) -> SessionMember {
+        SessionMember { group_id: Arc::from("g"), id: Arc::from(id) }
     }
 
     fn places(indexes: &[i32]) -> impl Iterator<Item = TopicIdPartition> {
@@ -332,7 +332,7 @@ mod tests {
         indexes.iter().map(move |&index| TopicIdPartition { topic_id, index })
     }
 
-    fn indexes(plan: Result<Plan, Refusal>) -> Vec<i32> {
+    fn indexes(plan: Result<ShareFetchPlan, ShareSessionError>) -> Vec<i32> {
         let plan = plan.expect("a plan");
         plan.partitions.iter().map(|place| place.index).collect()
     }

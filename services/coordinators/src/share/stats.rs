@@ -11,17 +11,17 @@ use std::{
     },
 };
 
-use super::partition::{AcknowledgeType, AcquiredRange, Range};
+use super::partition::{AcknowledgeType, AcquiredRange, OffsetRange};
 
-/// How long counters are kept after their last share partition has closed.
+/// The time for which counters are kept after their last share partition has closed.
 const KEPT_MS: i64 = 3_600_000;
 
 /// The least number of new entries between two searches for expired ones.
 const NEW_ENTRIES_MIN: usize = 1000;
 
-/// The outcomes of a topic's records in a group.
+/// The numbers of a topic's records that have had each outcome in a group.
 #[derive(Debug, Default)]
-pub struct Counts {
+pub struct ShareCounters {
     pub accepted: AtomicU64,
     pub released: AtomicU64,
     pub rejected: AtomicU64,
@@ -36,13 +36,13 @@ pub struct Counts {
     pub lost: AtomicU64,
 }
 
-impl Counts {
+impl ShareCounters {
     pub(super) fn delivered(&self, acquired: &[AcquiredRange]) {
         let again = acquired.iter().filter(|one| 1 < one.delivery_count);
         add(&self.redelivered, again.map(|one| one.range.count()).sum());
     }
 
-    pub(super) fn acknowledged(&self, acknowledgements: &[(Range, AcknowledgeType)]) {
+    pub(super) fn acknowledged(&self, acknowledgements: &[(OffsetRange, AcknowledgeType)]) {
         for (range, ack_type) in acknowledgements {
             let count = match ack_type {
                 AcknowledgeType::Accept => &self.accepted,
@@ -77,22 +77,22 @@ fn add(count: &AtomicU64, more: i64) {
 pub type GroupTopic = (Arc<str>, Arc<str>);
 
 #[derive(Debug, Default)]
-pub(super) struct Stats {
-    entries: HashMap<GroupTopic, Entry>,
-    /// How many entries may be added before the next search for expired ones.
+pub(super) struct ShareStats {
+    entries: HashMap<GroupTopic, CountersEntry>,
+    /// The number of entries that may be added before the next search for expired ones.
     new_entries_left: usize,
 }
 
 #[derive(Debug, Default)]
-struct Entry {
-    counts: Arc<Counts>,
-    /// When the counters were first found unused, in milliseconds of the steady clock.
+struct CountersEntry {
+    counts: Arc<ShareCounters>,
+    /// The time at which the counters were first found unused, in milliseconds of the steady clock.
     idle_since: Option<i64>,
 }
 
-impl Stats {
-    /// The counters that a group's partitions of this topic share.
-    pub(super) fn of(&mut self, group_id: &Arc<str>, topic: &Arc<str>, now: i64) -> Arc<Counts> {
+impl ShareStats {
+    /// Returns the counters that a group's partitions of this topic share.
+    pub(super) fn of(&mut self, group_id: &Arc<str>, topic: &Arc<str>, now: i64) -> Arc<ShareCounters> {
         let key = (Arc::clone(group_id), Arc::clone(topic));
         if !self.entries.contains_key(&key) {
             match self.new_entries_left.checked_sub(1) {
@@ -106,7 +106,7 @@ impl Stats {
         Arc::clone(&self.entries.entry(key).or_default().counts)
     }
 
-    pub(super) fn all(&mut self, now: i64) -> impl Iterator<Item = (&GroupTopic, &Arc<Counts>)> {
+    pub(super) fn all(&mut self, now: i64) -> impl Iterator<Item = (&GroupTopic, &Arc<ShareCounters>)> {
         self.drop_expired(now);
         self.entries.iter().map(|(key, it)| (key, &it.counts))
     }
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn counts_are_kept_for_an_hour_after_their_last_use() {
-        let mut stats = Stats::default();
+        let mut stats = ShareStats::default();
         let group = Arc::from("g");
         let topic = Arc::from("t");
         let used = stats.of(&group, &topic, 0);

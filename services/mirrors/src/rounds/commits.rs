@@ -8,11 +8,11 @@ use client::Refusal;
 use coordinator::{
     group::{
         LocalOffset, MirroredOffset,
-        share::{StatesChanged, StatesOf},
+        share::{StatesChanged, ShareStatesQuery},
     },
     share::{
-        Key,
-        request::{Initial, Request, Response},
+        SharePartitionKey,
+        request::{ShareStart, ShareRequest, ShareResponse},
     },
 };
 use coordinators::share::persister;
@@ -132,7 +132,7 @@ async fn commit_in_shard(
 async fn commit_share_group(mirrors: &Mirrors, commit: &GroupCommit) -> Result<(), ErrorCode> {
     let (groups, shares) = (&mirrors.rounds.groups, &mirrors.rounds.shares);
     let group_id: Arc<str> = Arc::from(commit.group_id.as_str());
-    let known = match groups.call_group(&group_id, StatesOf(Arc::clone(&group_id))).await {
+    let known = match groups.call_group(&group_id, ShareStatesQuery(Arc::clone(&group_id))).await {
         Ok(known) if known.is_empty => known,
         // The group has members here, or it is of another type.
         Ok(_) | Err(ErrorCode::GroupIdNotFound) => return Ok(()),
@@ -145,9 +145,9 @@ async fn commit_share_group(mirrors: &Mirrors, commit: &GroupCommit) -> Result<(
     };
     for new in &commit.offsets {
         let (topic_id, index) = new.partition;
-        let key = Key::new(&group_id, topic_id, index);
-        let Response::Summary(ours) =
-            persister::call_with_retries(shares, Request::Summarize(key.clone())).await?
+        let key = SharePartitionKey::new(&group_id, topic_id, index);
+        let ShareResponse::Summary(ours) =
+            persister::call_with_retries(shares, ShareRequest::Summarize(key.clone())).await?
         else {
             return Err(ErrorCode::UnknownServerError);
         };
@@ -157,8 +157,8 @@ async fn commit_share_group(mirrors: &Mirrors, commit: &GroupCommit) -> Result<(
         let is_from_client = NEW_SHARE_GROUP_EPOCH < known.epoch;
         let ours = LocalOffset { offset: ours.start_offset, metadata: "", is_from_client };
         if mirrored(&group_id, new).replaces(Some(ours)) {
-            let initial = Initial { state_epoch: known.epoch, start_offset: new.offset };
-            persister::call_with_retries(shares, Request::Initialize(key, initial)).await?;
+            let initial = ShareStart { state_epoch: known.epoch, start_offset: new.offset };
+            persister::call_with_retries(shares, ShareRequest::Initialize(key, initial)).await?;
         }
         // The group's first member would otherwise begin the state once more.
         if !known.initialized.get(&topic_id).is_some_and(|it| it.contains(&index)) {

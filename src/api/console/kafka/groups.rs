@@ -10,7 +10,7 @@ use console::reports::{
     Refusal,
     groups::{self, EXAMINED_MAX, Evidence, Examine, Group, Groups, List, Offsets, Reader},
 };
-use coordinator::group::stats::{Commit, Detail, GroupView, MemberView, TopicView, View};
+use coordinator::group::stats::{CommitView, DetailedGroupView, GroupView, MemberView, TopicView, CoordinatorView};
 use host::request::Context;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest,
@@ -40,7 +40,7 @@ const STATES: [&str; 8] = [
 ];
 
 /// By id.
-type GroupDetails = BTreeMap<GroupId, Detail>;
+type GroupDetails = BTreeMap<GroupId, DetailedGroupView>;
 
 pub(in crate::api::console) async fn list(
     kafka: &Kafka,
@@ -61,7 +61,7 @@ pub(in crate::api::console) async fn list(
             topics: topics.collect(),
         }
     });
-    let view = View { groups: groups.collect(), left_out: is_partial.into(), ..View::default() };
+    let view = CoordinatorView { groups: groups.collect(), left_out: is_partial.into(), ..CoordinatorView::default() };
     blocking(&kafka.broker, ctx, move |broker, access| list_of(broker, access, view, &query)).await
 }
 
@@ -107,7 +107,7 @@ pub(in crate::api::console) async fn offsets(
     query: Offsets,
 ) -> Result<Vec<Reader>, Refusal> {
     let (described, _) = kafka.groups(|id| ctx.access.sees_group(id)).await?;
-    let is_wanted = |it: &&Commit| {
+    let is_wanted = |it: &&CommitView| {
         query
             .partitions
             .iter()
@@ -145,7 +145,7 @@ impl Kafka {
             let commits = Vec::new();
             KINDS[..2]
                 .contains(&kind)
-                .then(|| (it.group_id.clone(), Detail { kind, state, members, commits }))
+                .then(|| (it.group_id.clone(), DetailedGroupView { kind, state, members, commits }))
         });
         let mut described: GroupDetails = groups.take(GROUPS_MAX).collect();
         if !described.is_empty() {
@@ -213,7 +213,7 @@ impl Kafka {
             let commits = group.topics.iter().flat_map(|topic| {
                 let name: Arc<str> = topic.name.as_str().into();
                 let committed = topic.partitions.iter().filter(|it| 0 <= it.committed_offset);
-                committed.map(move |it| Commit {
+                committed.map(move |it| CommitView {
                     topic: Arc::clone(&name),
                     partition: it.partition_index,
                     offset: it.committed_offset,

@@ -7,26 +7,26 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-use super::{Partitions, Subscriber};
+use super::{PartitionSet, MemberSubscription};
 
-/// The unassigned rest of a topic while ranges are cut from it.
-struct Rest {
+/// The partitions of a topic that no member has been given yet.
+struct UnassignedRange {
     next: i32,
     /// How many partitions each remaining member gets, and how many members get one more.
     quota: i32,
     larger: i32,
 }
 
-pub(super) fn assign(members: &[Subscriber<'_>], counts: &BTreeMap<Uuid, i32>) -> Vec<Partitions> {
+pub(super) fn assign(members: &[MemberSubscription<'_>], counts: &BTreeMap<Uuid, i32>) -> Vec<PartitionSet> {
     let mut subscribed: BTreeMap<Uuid, i32> = BTreeMap::new();
     for topic in members.iter().flat_map(|member| member.topics) {
         *subscribed.entry(*topic).or_default() += 1;
     }
-    let mut rests: BTreeMap<Uuid, Rest> = subscribed
+    let mut rests: BTreeMap<Uuid, UnassignedRange> = subscribed
         .into_iter()
         .map(|(topic, subscribers)| {
             let count = counts.get(&topic).copied().unwrap_or(0);
-            let rest = Rest { next: 0, quota: count / subscribers, larger: count % subscribers };
+            let rest = UnassignedRange { next: 0, quota: count / subscribers, larger: count % subscribers };
             (topic, rest)
         })
         .collect();
@@ -36,7 +36,7 @@ pub(super) fn assign(members: &[Subscriber<'_>], counts: &BTreeMap<Uuid, i32>) -
         let member = &members[index];
         (member.instance_id.is_none(), member.instance_id, member.id)
     });
-    let mut assigned = vec![Partitions::new(); members.len()];
+    let mut assigned = vec![PartitionSet::new(); members.len()];
     for index in order {
         for topic in members[index].topics {
             let Some(rest) = rests.get_mut(topic) else {

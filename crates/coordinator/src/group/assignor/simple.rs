@@ -11,14 +11,14 @@ use std::{
 
 use uuid::Uuid;
 
-use super::{Partitions, Subscriber};
+use super::{PartitionSet, MemberSubscription};
 
-/// The partitions of `available` that each of `members` gets, in the members' order.
+/// Returns the partitions of `available` that each of `members` gets, in the members' order.
 pub(in crate::group) fn assign(
-    members: &[Subscriber<'_>],
-    available: &Partitions,
-) -> Vec<Partitions> {
-    let mut assigned = vec![Partitions::new(); members.len()];
+    members: &[MemberSubscription<'_>],
+    available: &PartitionSet,
+) -> Vec<PartitionSet> {
+    let mut assigned = vec![PartitionSet::new(); members.len()];
     let mut by_subscription: BTreeMap<&BTreeSet<Uuid>, Vec<usize>> = BTreeMap::new();
     for (index, member) in members.iter().enumerate() {
         by_subscription.entry(member.topics).or_default().push(index);
@@ -43,12 +43,12 @@ fn list<'a>(topics: impl Iterator<Item = (&'a Uuid, &'a BTreeSet<i32>)>) -> Vec<
     partitions.collect()
 }
 
-/// Gives `partitions` to those of `members` that are `readers` of them.
+/// Distributes `partitions` among `readers`, which are indexes into `members`.
 fn share_out(
-    members: &[Subscriber<'_>],
+    members: &[MemberSubscription<'_>],
     readers: &[usize],
     partitions: &[(Uuid, i32)],
-    assigned: &mut [Partitions],
+    assigned: &mut [PartitionSet],
 ) {
     if readers.is_empty() || partitions.is_empty() {
         return;
@@ -110,12 +110,12 @@ fn share_out(
     }
 }
 
-fn has(assigned: &Partitions, (topic, index): (Uuid, i32)) -> bool {
+fn has(assigned: &PartitionSet, (topic, index): (Uuid, i32)) -> bool {
     let indexes = assigned.get(&topic);
     indexes.is_some_and(|indexes| indexes.contains(&index))
 }
 
-fn give(assigned: &mut Partitions, (topic, index): (Uuid, i32)) {
+fn give(assigned: &mut PartitionSet, (topic, index): (Uuid, i32)) {
     assigned.entry(topic).or_default().insert(index);
 }
 
@@ -129,7 +129,7 @@ mod tests {
         Uuid::from_u128(number)
     }
 
-    fn partitions(counts: &[i32]) -> Partitions {
+    fn partitions(counts: &[i32]) -> PartitionSet {
         let topics = (1..).map(topic).zip(counts.iter().map(|count| (0..*count).collect()));
         topics.collect()
     }
@@ -137,14 +137,14 @@ mod tests {
     /// Assigns anew until nothing changes, which is at once.
     fn check(
         subscriptions: &[BTreeSet<Uuid>],
-        available: &Partitions,
-        before: &[Partitions],
-    ) -> Vec<Partitions> {
-        let once = |before: &[Partitions]| {
-            let members: Vec<Subscriber<'_>> = subscriptions
+        available: &PartitionSet,
+        before: &[PartitionSet],
+    ) -> Vec<PartitionSet> {
+        let once = |before: &[PartitionSet]| {
+            let members: Vec<MemberSubscription<'_>> = subscriptions
                 .iter()
                 .zip(before)
-                .map(|(topics, before)| Subscriber { id: "", instance_id: None, topics, before })
+                .map(|(topics, before)| MemberSubscription { id: "", instance_id: None, topics, before })
                 .collect();
             assign(&members, available)
         };
@@ -162,7 +162,7 @@ mod tests {
         ) {
             let available = partitions(&counts);
             let all: BTreeSet<Uuid> = available.keys().copied().collect();
-            let nothing = vec![Partitions::new(); members];
+            let nothing = vec![PartitionSet::new(); members];
             let mut assigned = check(&vec![all.clone(); members], &available, &nothing);
             for round in 0..2 {
                 let total: usize = counts.iter().map(|count| *count as usize).sum();
@@ -179,7 +179,7 @@ mod tests {
                 let most = sizes.iter().max().unwrap();
                 prop_assert!(1 <= *least && *most <= *least + 1, "{:?}", sizes);
                 if round == 0 {
-                    assigned.extend(vec![Partitions::new(); more]);
+                    assigned.extend(vec![PartitionSet::new(); more]);
                     let count = assigned.len();
                     assigned = check(&vec![all.clone(); count], &available, &assigned);
                 }
@@ -191,11 +191,11 @@ mod tests {
     fn members_of_different_subscriptions_share_topic_by_topic() {
         let available = partitions(&[2, 1]);
         let subscriptions = [BTreeSet::from([topic(1)]), BTreeSet::from([topic(1), topic(2)])];
-        let nothing = vec![Partitions::new(); 2];
+        let nothing = vec![PartitionSet::new(); 2];
         let assigned = check(&subscriptions, &available, &nothing);
         let expected = [
-            Partitions::from([(topic(1), BTreeSet::from([0]))]),
-            Partitions::from([(topic(1), BTreeSet::from([1])), (topic(2), BTreeSet::from([0]))]),
+            PartitionSet::from([(topic(1), BTreeSet::from([0]))]),
+            PartitionSet::from([(topic(1), BTreeSet::from([1])), (topic(2), BTreeSet::from([0]))]),
         ];
         assert_eq!(assigned, expected);
     }

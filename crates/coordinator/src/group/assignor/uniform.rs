@@ -14,7 +14,7 @@ use std::{
 
 use uuid::Uuid;
 
-use super::{Partitions, Subscriber, read_the_same};
+use super::{PartitionSet, MemberSubscription, have_same_topics};
 
 /// The limit on balancing steps: a few tenths of a second, during which no other request of the group's partition is
 /// served, and members can trigger it every second. Realistic groups finish much earlier. The result at the limit is
@@ -22,14 +22,14 @@ use super::{Partitions, Subscriber, read_the_same};
 const STEPS_MAX: usize = 1_000_000;
 
 pub(super) fn assign<'a>(
-    members: &[Subscriber<'a>],
+    members: &[MemberSubscription<'a>],
     counts: &BTreeMap<Uuid, i32>,
-) -> Vec<Cow<'a, Partitions>> {
+) -> Vec<Cow<'a, PartitionSet>> {
     if members.is_empty() {
         return Vec::new();
     }
     let (kept, free) = keep(members, counts);
-    if read_the_same(members) {
+    if have_same_topics(members) {
         same_topics(members, kept, free)
     } else {
         let shares = different_topics(members, kept, &free, STEPS_MAX);
@@ -37,11 +37,11 @@ pub(super) fn assign<'a>(
     }
 }
 
-/// The partitions that each member had and may keep, and the unassigned partitions.
+/// Returns the partitions that each member may keep, and the unassigned partitions.
 fn keep<'a>(
-    members: &[Subscriber<'a>],
+    members: &[MemberSubscription<'a>],
     counts: &BTreeMap<Uuid, i32>,
-) -> (Vec<Cow<'a, Partitions>>, Vec<(Uuid, i32)>) {
+) -> (Vec<Cow<'a, PartitionSet>>, Vec<(Uuid, i32)>) {
     let mut free: BTreeMap<Uuid, Vec<bool>> = counts
         .iter()
         .map(|(topic, count)| (*topic, vec![true; usize::try_from(*count).unwrap_or(0)]))
@@ -71,7 +71,7 @@ fn keep<'a>(
     (kept, free.collect())
 }
 
-fn take(given: &mut Partitions, topic: &Uuid, index: &i32) {
+fn take(given: &mut PartitionSet, topic: &Uuid, index: &i32) {
     if let Some(indexes) = given.get_mut(topic) {
         indexes.remove(index);
         if indexes.is_empty() {
@@ -81,10 +81,10 @@ fn take(given: &mut Partitions, topic: &Uuid, index: &i32) {
 }
 
 fn same_topics<'a>(
-    members: &[Subscriber<'a>],
-    mut kept: Vec<Cow<'a, Partitions>>,
+    members: &[MemberSubscription<'a>],
+    mut kept: Vec<Cow<'a, PartitionSet>>,
     mut free: Vec<(Uuid, i32)>,
-) -> Vec<Cow<'a, Partitions>> {
+) -> Vec<Cow<'a, PartitionSet>> {
     let sizes: Vec<usize> = kept.iter().map(|it| size(it)).collect();
     let total = sizes.iter().sum::<usize>() + free.len();
     let share = total / members.len();
@@ -107,7 +107,7 @@ fn same_topics<'a>(
             take_beyond(given.to_mut(), *quota, &mut free);
         }
     }
-    // In topic order, so that the partitions given up are not all of one topic.
+    // Sorting hands the free partitions out topic by topic.
     free.sort_unstable();
     let mut free = free.into_iter();
     for (given, quota) in kept.iter_mut().zip(&quotas) {
@@ -119,8 +119,8 @@ fn same_topics<'a>(
     kept
 }
 
-/// Leaves `quota` partitions, the first ones.
-fn take_beyond(given: &mut Partitions, mut quota: usize, free: &mut Vec<(Uuid, i32)>) {
+/// Keeps the member's first `quota` partitions, and moves the others to `free`.
+fn take_beyond(given: &mut PartitionSet, mut quota: usize, free: &mut Vec<(Uuid, i32)>) {
     given.retain(|topic, indexes| {
         if quota < indexes.len() {
             let beyond: Vec<i32> = indexes.iter().skip(quota).copied().collect();
@@ -134,17 +134,17 @@ fn take_beyond(given: &mut Partitions, mut quota: usize, free: &mut Vec<(Uuid, i
     });
 }
 
-fn size(given: &Partitions) -> usize {
+fn size(given: &PartitionSet) -> usize {
     given.values().map(BTreeSet::len).sum()
 }
 
 fn different_topics(
-    members: &[Subscriber<'_>],
-    kept: Vec<Cow<'_, Partitions>>,
+    members: &[MemberSubscription<'_>],
+    kept: Vec<Cow<'_, PartitionSet>>,
     free: &[(Uuid, i32)],
     steps_max: usize,
-) -> Shares {
-    let given: Vec<Partitions> = kept.into_iter().map(Cow::into_owned).collect();
+) -> AssignmentBalancer {
+    let given: Vec<PartitionSet> = kept.into_iter().map(Cow::into_owned).collect();
     let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
     for (index, member) in members.iter().enumerate() {
         for topic in member.topics {
@@ -152,25 +152,25 @@ fn different_topics(
         }
     }
     let mut shares =
-        Shares { sizes: given.iter().map(size).collect(), given, subscribers, steps: 0, steps_max };
+        AssignmentBalancer { sizes: given.iter().map(size).collect(), given, subscribers, steps: 0, steps_max };
     shares.hand_out(free);
-    while shares.even_out() && !shares.is_enough() {}
+    while shares.even_out() && !shares.is_out_of_steps() {}
     shares.even_out_along_chains();
     shares
 }
 
-struct Shares {
-    given: Vec<Partitions>,
+struct AssignmentBalancer {
+    given: Vec<PartitionSet>,
     sizes: Vec<usize>,
     /// The subscribers of each topic.
     subscribers: BTreeMap<Uuid, Vec<usize>>,
-    /// How often a reader of a topic has been looked at, or a partition moved, to make shares more even.
+    /// The work done so far. A step is one look at a subscriber, or one move of a partition.
     steps: usize,
     steps_max: usize,
 }
 
-impl Shares {
-    fn is_enough(&self) -> bool {
+impl AssignmentBalancer {
+    fn is_out_of_steps(&self) -> bool {
         self.steps_max < self.steps
     }
 
@@ -199,10 +199,10 @@ impl Shares {
     fn even_out(&mut self) -> bool {
         let mut has_moved = false;
         for (topic, readers) in &self.subscribers {
-            if self.is_enough() {
+            if self.is_out_of_steps() {
                 break;
             }
-            let of_topic = |given: &Partitions| given.contains_key(topic);
+            let of_topic = |given: &PartitionSet| given.contains_key(topic);
             self.steps += readers.len();
             let mut takers: BTreeSet<(usize, usize)> =
                 readers.iter().map(|&index| (self.sizes[index], index)).collect();
@@ -250,13 +250,14 @@ impl Shares {
                 }
                 self.sizes[from] += 1;
             }
-            if self.is_enough() {
+            if self.is_out_of_steps() {
                 return;
             }
         }
     }
 
-    /// The shortest chain from `start` to a member with at least two partitions fewer, as (topic, receiving member).
+    /// Returns the shortest chain from `start` to a member with at least two partitions fewer. A link is a topic and the member that takes
+    /// it.
     fn chain(&mut self, start: usize, settled: &mut SettledSizes) -> Option<Vec<(Uuid, usize)>> {
         let most = self.sizes[start];
         let mut came_by: BTreeMap<usize, (Uuid, usize)> = BTreeMap::new();
@@ -287,7 +288,7 @@ impl Shares {
                     queue.push_back(to);
                 }
             }
-            if self.is_enough() {
+            if self.is_out_of_steps() {
                 return None;
             }
         }
@@ -296,12 +297,12 @@ impl Shares {
     }
 }
 
-/// Holds for each topic, a size from which a search found no member with two partitions fewer. A search from a member of at
-/// most that size can skip the topic until a partition moves.
+/// For each topic, the member size from which a search found no member with two partitions fewer. A search from a member of at most that
+/// size can skip the topic until a partition moves.
 type SettledSizes = BTreeMap<Uuid, usize>;
 
-/// The last partition of `topic` that `from` has goes to `to`.
-fn move_one(given: &mut [Partitions], topic: Uuid, from: usize, to: usize) {
+/// Moves the last partition of `topic` from the member `from` to the member `to`.
+fn move_one(given: &mut [PartitionSet], topic: Uuid, from: usize, to: usize) {
     let Some(indexes) = given[from].get_mut(&topic) else {
         return;
     };

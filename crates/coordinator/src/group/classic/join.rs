@@ -16,16 +16,16 @@ use protocol::{
 };
 
 use super::{
-    ClassicGroup, Member, State, Timer, Turn,
+    ClassicGroup, ClassicMember, ClassicState, ClassicTimer, ClassicContext,
     rebalance::{refused, select_protocol, shown_to_leader},
 };
 use crate::{
-    Env, Then, Ticket,
+    Env, AfterAppend, Ticket,
     group::{
         Effects, Group, GroupCoordinator,
         protocols::{self, MEMBER_ID_REQUIRED},
-        rebalance::Cause,
-        request::{ClientRequest, Response},
+        rebalance::RebalanceCause,
+        request::{ClientRequest, GroupResponse},
     },
 };
 
@@ -33,17 +33,16 @@ use crate::{
 /// while its request waits.
 const NEW_MEMBER_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 
-/// From this version on a leader can be told that there is nothing to assign (KIP-814).
+/// The first version in which a leader can be told to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT: i16 = 9;
 
-/// A request, and the client that has sent it.
-type Join = ClientRequest<JoinGroupRequest>;
+type ClientJoin = ClientRequest<JoinGroupRequest>;
 
 impl GroupCoordinator {
     pub(in crate::group) fn join(
         &mut self,
         ticket: Ticket,
-        mut join: Join,
+        mut join: ClientJoin,
         env: &mut Env<'_>,
     ) -> Effects {
         let groups = &env.config.groups;
@@ -58,7 +57,7 @@ impl GroupCoordinator {
         match self.groups.get(group_id) {
             Some(Group::Consumer(_)) => self.join_consumer_group(ticket, join, env),
             Some(Group::Classic(_)) => self.join_classic(ticket, &join, env),
-            // An application goes back to the classic protocol. The offsets stay.
+            // The application returns to the classic protocol, and keeps its offsets.
             Some(Group::Streams(group)) if group.is_empty() => {
                 let mut append = group.tombstones(group_id);
                 let effects = Self::join_first(ticket, join, env);
@@ -75,23 +74,23 @@ impl GroupCoordinator {
         }
     }
 
-    /// A group of another type refuses a classic member. As in Apache Kafka, the response does not repeat the member id.
+    /// Refuses a classic member on behalf of a group of another type. As in Apache Kafka, the response does not repeat the member id.
     pub(in crate::group) fn refuse_join(ticket: Ticket, code: ErrorCode) -> Effects {
         let response = JoinGroupResponse::default().with_error_code(code.code());
-        Effects::respond(ticket, Ok(Response::Join(response)))
+        Effects::respond(ticket, Ok(GroupResponse::Join(response)))
     }
 
-    fn join_classic(&mut self, ticket: Ticket, join: &Join, env: &mut Env<'_>) -> Effects {
-        let Some((group, mut turn)) = self.classic(&join.body.group_id.0, env) else {
+    fn join_classic(&mut self, ticket: Ticket, join: &ClientJoin, env: &mut Env<'_>) -> Effects {
+        let Some((group, mut ctx)) = self.classic_group(&join.body.group_id.0, env) else {
             return Effects::respond(ticket, Err(ErrorCode::UnknownMemberId));
         };
-        group.join(&mut turn, ticket, join);
-        turn.effects
+        group.join(&mut ctx, ticket, join);
+        ctx.effects
     }
 
     /// Handles a join for which no classic group exists. The group's record is written first, even if the join then
     /// fails, and the member joins afterwards.
-    pub(in crate::group) fn join_first(ticket: Ticket, join: Join, env: &Env<'_>) -> Effects {
+    pub(in crate::group) fn join_first(ticket: Ticket, join: ClientJoin, env: &Env<'_>) -> Effects {
         let group = ClassicGroup::empty(env.now);
         let record = group.record(&join.body.group_id, |_, _| bytes::Bytes::new());
         let then = move |machine: &mut Self, written: Result<(), ErrorCode>, env: &mut Env<'_>| {
@@ -103,22 +102,22 @@ impl GroupCoordinator {
             debug_assert!(joined.append.is_empty());
             joined.responses
         };
-        Effects { append: vec![record], then: Some(Then::new(then)), ..Effects::default() }
+        Effects { append: vec![record], then: Some(AfterAppend::new(then)), ..Effects::default() }
     }
 }
 
 impl ClassicGroup {
-    fn join(&mut self, turn: &mut Turn<'_>, ticket: Ticket, join: &Join) {
-        if !self.has_room_for(&join.body.member_id, turn.config.max_size) {
-            self.remove(turn, &join.body.member_id);
+    fn join(&mut self, ctx: &mut ClassicContext<'_>, ticket: Ticket, join: &ClientJoin) {
+        if !self.has_room_for(&join.body.member_id, ctx.config.max_size) {
+            self.remove(ctx, &join.body.member_id);
             let refused = refused("", ErrorCode::GroupMaxSizeReached);
-            turn.respond(ticket, Response::Join(refused));
-        } else if !self.suits(&join.body) {
-            turn.refuse(ticket, ErrorCode::InconsistentGroupProtocol);
+            ctx.respond(ticket, GroupResponse::Join(refused));
+        } else if !self.supports_protocols(&join.body) {
+            ctx.refuse(ticket, ErrorCode::InconsistentGroupProtocol);
         } else if join.body.member_id.is_empty() {
-            self.join_anew(turn, ticket, join);
+            self.join_new_member(ctx, ticket, join);
         } else {
-            self.join_again(turn, ticket, join);
+            self.rejoin(ctx, ticket, join);
         }
     }
 
@@ -127,21 +126,21 @@ impl ClassicGroup {
     fn has_room_for(&self, member_id: &str, max: usize) -> bool {
         let member = self.members.get(member_id);
         match self.state {
-            State::Empty => true,
-            State::PreparingRebalance => {
+            ClassicState::Empty => true,
+            ClassicState::PreparingRebalance => {
                 let waiting = self.members.values();
                 let waiting = waiting.filter(|member| member.joining.is_some());
                 member.is_some_and(|member| member.joining.is_some()) || waiting.count() < max
             }
-            State::CompletingRebalance | State::Stable => {
+            ClassicState::CompletingRebalance | ClassicState::Stable => {
                 member.is_some() || self.members.len() < max
             }
         }
     }
 
-    /// Is there a protocol that this member and all the others have?
-    fn suits(&self, join: &JoinGroupRequest) -> bool {
-        if self.state == State::Empty {
+    /// Returns whether the joining member has the group's protocol type, and a protocol that all other members support.
+    fn supports_protocols(&self, join: &JoinGroupRequest) -> bool {
+        if self.state == ClassicState::Empty {
             return !join.protocol_type.is_empty() && !join.protocols.is_empty();
         }
         if self.protocol_type.as_deref() != Some(&*join.protocol_type) {
@@ -153,62 +152,62 @@ impl ClassicGroup {
         own.any(|protocol| common.as_ref().is_none_or(|it| it.contains(&*protocol.name)))
     }
 
-    fn join_anew(&mut self, turn: &mut Turn<'_>, ticket: Ticket, join: &Join) {
+    fn join_new_member(&mut self, ctx: &mut ClassicContext<'_>, ticket: Ticket, join: &ClientJoin) {
         let instance_id = join.body.group_instance_id.as_deref();
         let prefix = instance_id.unwrap_or(&join.client.id);
-        let id: Arc<str> = Arc::from(format!("{prefix}-{}", (turn.new_id)()));
+        let id: Arc<str> = Arc::from(format!("{prefix}-{}", (ctx.new_id)()));
         let known = instance_id.and_then(|instance_id| self.static_members.get(instance_id));
         if let Some(old_id) = known.cloned() {
-            self.replace(turn, ticket, join, &old_id, &id);
+            self.replace(ctx, ticket, join, &old_id, &id);
         } else if instance_id.is_none() && MEMBER_ID_REQUIRED <= join.client.version {
             let response = refused(&id, ErrorCode::MemberIdRequired);
-            turn.expect(&id, join.body.session_timeout_ms);
+            ctx.renew_session(&id, join.body.session_timeout_ms);
             self.pending_join.insert(id);
-            turn.respond(ticket, Response::Join(response));
+            ctx.respond(ticket, GroupResponse::Join(response));
         } else {
-            self.add(turn, ticket, join, id);
+            self.add(ctx, ticket, join, id);
         }
     }
 
-    fn join_again(&mut self, turn: &mut Turn<'_>, ticket: Ticket, join: &Join) {
+    fn rejoin(&mut self, ctx: &mut ClassicContext<'_>, ticket: Ticket, join: &ClientJoin) {
         if let Some(id) = self.pending_join.get(&*join.body.member_id).cloned() {
             return match join.body.group_instance_id {
-                None => self.add(turn, ticket, join, id),
-                // Static members are never given an id in advance. A real broker stumbles over one that has got one.
+                None => self.add(ctx, ticket, join, id),
+                // Static members never get an id in advance. Apache Kafka fails with this code if one has got one.
                 Some(_) => {
                     let refused = refused("", ErrorCode::UnknownServerError);
-                    turn.respond(ticket, Response::Join(refused));
+                    ctx.respond(ticket, GroupResponse::Join(refused));
                 }
             };
         }
         let instance_id = join.body.group_instance_id.as_deref();
         if let Err(code) = self.check_member(&join.body.member_id, instance_id) {
-            return turn.refuse(ticket, code);
+            return ctx.refuse(ticket, code);
         }
         let Some((id, member)) = self.members.get_key_value(&*join.body.member_id) else {
-            return turn.refuse(ticket, ErrorCode::UnknownMemberId);
+            return ctx.refuse(ticket, ErrorCode::UnknownMemberId);
         };
         let id = Arc::clone(id);
-        let tells_news = match self.state {
-            State::PreparingRebalance => true,
-            State::CompletingRebalance => !member.matches(&join.body),
-            // The leader may have seen something in the topics that calls for another assignment.
-            State::Stable => self.is_leader(&id) || !member.matches(&join.body),
-            State::Empty => return turn.refuse(ticket, ErrorCode::UnknownMemberId),
+        let needs_rebalance = match self.state {
+            ClassicState::PreparingRebalance => true,
+            ClassicState::CompletingRebalance => !member.matches(&join.body),
+            // The leader may have seen a change of the topics that needs a new assignment.
+            ClassicState::Stable => self.is_leader(&id) || !member.matches(&join.body),
+            ClassicState::Empty => return ctx.refuse(ticket, ErrorCode::UnknownMemberId),
         };
-        if tells_news {
-            self.update(turn, ticket, &join.body, &id);
-            let why = reason(Cause::Rejoin, join.body.reason.as_deref());
-            self.rebalance_or_complete(turn, self.culprit(&id), &why);
+        if needs_rebalance {
+            self.update(ctx, ticket, &join.body, &id);
+            let why = reason(RebalanceCause::Rejoin, join.body.reason.as_deref());
+            self.rebalance_or_complete(ctx, self.trigger(&id), &why);
         } else {
-            // The response to its first request may have been lost.
+            // The response to the member's first request may have been lost.
             let response = self.joined(&id);
-            turn.respond(ticket, Response::Join(response));
+            ctx.respond(ticket, GroupResponse::Join(response));
         }
     }
 
-    fn add(&mut self, turn: &mut Turn<'_>, ticket: Ticket, join: &Join, id: Arc<str>) {
-        let mut member = Member::new(&join.client, &join.body);
+    fn add(&mut self, ctx: &mut ClassicContext<'_>, ticket: Ticket, join: &ClientJoin, id: Arc<str>) {
+        let mut member = ClassicMember::new(&join.client, &join.body);
         member.joining = Some(ticket);
         if let Some(initial) = &mut self.initial {
             initial.has_grown = true;
@@ -224,49 +223,49 @@ impl ClassicGroup {
             self.leader = Some(Arc::clone(&id));
         }
         self.pending_join.remove(&id);
-        turn.expect(&id, NEW_MEMBER_TIMEOUT_MS);
+        ctx.renew_session(&id, NEW_MEMBER_TIMEOUT_MS);
         self.members.insert(Arc::clone(&id), Box::new(member));
-        let why = reason(Cause::Join, join.body.reason.as_deref());
-        self.rebalance_or_complete(turn, self.culprit(&id), &why);
+        let why = reason(RebalanceCause::Join, join.body.reason.as_deref());
+        self.rebalance_or_complete(ctx, self.trigger(&id), &why);
     }
 
-    /// A member waits for the next generation.
-    fn update(&mut self, turn: &mut Turn<'_>, ticket: Ticket, join: &JoinGroupRequest, id: &str) {
+    /// Updates a member from its JoinGroup, which then waits for the next generation.
+    fn update(&mut self, ctx: &mut ClassicContext<'_>, ticket: Ticket, join: &JoinGroupRequest, id: &str) {
         if let Some(member) = self.members.get_mut(id) {
             member.update(join);
             if let Some(earlier) = member.joining.replace(ticket) {
                 // The member sent a second request, so it no longer waits for the response to the first.
-                turn.refuse(earlier, ErrorCode::RebalanceInProgress);
+                ctx.refuse(earlier, ErrorCode::RebalanceInProgress);
             }
         }
     }
 
-    /// A static member takes the place of the one that had its instance id.
+    /// Replaces the previous holder of an instance id with a new static member.
     fn replace(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut ClassicContext<'_>,
         ticket: Ticket,
-        join: &Join,
+        join: &ClientJoin,
         old_id: &Arc<str>,
         id: &Arc<str>,
     ) {
         let Some(old) = self.members.get(old_id) else {
-            return turn.refuse(ticket, ErrorCode::UnknownMemberId);
+            return ctx.refuse(ticket, ErrorCode::UnknownMemberId);
         };
         let member = old.replaced_by(&join.body);
-        turn.expect(id, old.session_timeout_ms);
-        if self.state == State::Stable && self.stays_chosen(old_id, &member) {
-            return self.replace_quietly(turn, ticket, join.client.version, old_id, id, member);
+        ctx.renew_session(id, old.session_timeout_ms);
+        if self.state == ClassicState::Stable && self.keeps_protocol(old_id, &member) {
+            return self.replace_without_rebalance(ctx, ticket, join.client.version, old_id, id, member);
         }
 
         if let Some(mut old) = self.members.remove(old_id) {
-            turn.cancel(Timer::Session(Arc::clone(old_id)));
+            ctx.cancel_timer(ClassicTimer::Session(Arc::clone(old_id)));
             if let Some(ticket) = old.joining.take() {
                 let refused = refused(old_id, ErrorCode::FencedInstanceId);
-                turn.respond(ticket, Response::Join(refused));
+                ctx.respond(ticket, GroupResponse::Join(refused));
             }
             if let Some(ticket) = old.syncing.take() {
-                turn.refuse(ticket, ErrorCode::FencedInstanceId);
+                ctx.refuse(ticket, ErrorCode::FencedInstanceId);
             }
         }
         if let Some(instance_id) = &member.instance_id {
@@ -277,28 +276,27 @@ impl ClassicGroup {
             self.leader = Some(Arc::clone(id));
         }
         self.members.insert(Arc::clone(id), Box::new(member));
-        self.update(turn, ticket, &join.body, id);
-        let why = reason(Cause::Replacement, join.body.reason.as_deref());
-        self.rebalance_or_complete(turn, self.culprit(id), &why);
+        self.update(ctx, ticket, &join.body, id);
+        let why = reason(RebalanceCause::Replacement, join.body.reason.as_deref());
+        self.rebalance_or_complete(ctx, self.trigger(id), &why);
     }
 
-    /// Would the group choose the protocol that it has, with `member` in the place of the one with this id?
-    fn stays_chosen(&self, old_id: &Arc<str>, member: &Member) -> bool {
+    /// Returns whether the group would choose its current protocol again, with `member` in the place of `old_id`.
+    fn keeps_protocol(&self, old_id: &Arc<str>, member: &ClassicMember) -> bool {
         let members = self.members.iter();
         let members = members.map(|(id, known)| if id == old_id { member } else { &**known });
         select_protocol(members) == self.protocol.as_deref()
     }
 
-    /// Nothing changes for the others, and the new member gets the assignment of the old one. It is a member when
-    /// that has been written down.
-    fn replace_quietly(
+    /// Gives the new member the assignment of the old one, without disturbing the others. It becomes a member when the record is replayed.
+    fn replace_without_rebalance(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut ClassicContext<'_>,
         ticket: Ticket,
         version: i16,
         old_id: &Arc<str>,
         id: &Arc<str>,
-        member: Member,
+        member: ClassicMember,
     ) {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let mut response =
@@ -315,7 +313,7 @@ impl ClassicGroup {
         // In older versions the response names the replaced leader. The member then does not take itself for the leader
         // and computes no assignment, which no other member would receive.
 
-        let mut record = self.record(&turn.group_id, |_, member| member.assignment.clone());
+        let mut record = self.record(&ctx.group_id, |_, member| member.assignment.clone());
         if let GroupRecord::GroupMetadata { value: Some(value), .. } = &mut record {
             let GroupMetadataValue { members, leader, .. } = value;
             members.retain(|known| *known.member_id != **old_id);
@@ -325,22 +323,22 @@ impl ClassicGroup {
             }
         }
         self.staged = Some((Arc::clone(id), Box::new(member)));
-        turn.effects.append.push(record);
-        turn.respond(ticket, Response::Join(response));
+        ctx.effects.append.push(record);
+        ctx.respond(ticket, GroupResponse::Join(response));
     }
 }
 
-/// A client's reason for something, as much of it as clients of Kafka send.
-pub(super) fn cut(reason: &str) -> &str {
+/// Truncates a client's reason to 255 characters, as Kafka's clients do.
+pub(super) fn truncated(reason: &str) -> &str {
     let end = reason.char_indices().nth(255).map_or(reason.len(), |(at, _)| at);
     &reason[..end]
 }
 
-/// The event, and the reason that the client gives (KIP-800).
-pub(super) fn reason(cause: Cause, clients_reason: Option<&str>) -> String {
+/// Returns the text of a rebalance's cause, followed by the client's own reason if it gave one (KIP-800).
+pub(super) fn reason(cause: RebalanceCause, clients_reason: Option<&str>) -> String {
     let what = cause.clause();
     match clients_reason {
         None | Some("") => what.to_owned(),
-        Some(reason) => format!("{what}: {}", cut(reason)),
+        Some(reason) => format!("{what}: {}", truncated(reason)),
     }
 }

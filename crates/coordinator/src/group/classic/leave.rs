@@ -11,15 +11,15 @@ use protocol::error::ErrorCode;
 use tracing::info;
 
 use super::{
-    ClassicGroup, State, Timer, Turn,
-    join::{cut, reason},
+    ClassicGroup, ClassicState, ClassicTimer, ClassicContext,
+    join::{truncated, reason},
 };
 use crate::{
     Env, Ticket,
     group::{
         Effects, Group, GroupCoordinator,
-        rebalance::{Cause, Culprit},
-        request::{ClientRequest, Response},
+        rebalance::{RebalanceCause, RebalanceTrigger},
+        request::{ClientRequest, GroupResponse},
     },
 };
 
@@ -35,16 +35,16 @@ impl GroupCoordinator {
             return self.leave_consumer_group(ticket, leave, env);
         }
         let members = &leave.body.members;
-        let Some((group, mut turn)) = self.classic(group_id, env) else {
+        let Some((group, mut ctx)) = self.classic_group(group_id, env) else {
             return refuse_all(ticket, &leave.body);
         };
-        let left = group.leave(&mut turn, members);
-        group.write_departures(&mut turn);
-        let effects = turn.effects;
+        let left = group.leave(&mut ctx, members);
+        group.write_departures(&mut ctx);
+        let effects = ctx.effects;
         let members = members.iter().zip(left);
         let members = members.map(|(member, left)| member_response(member, left));
         let response = LeaveGroupResponse::default().with_members(members.collect());
-        effects.with_response(ticket, Response::Leave(response))
+        effects.with_response(ticket, GroupResponse::Leave(response))
     }
 }
 
@@ -53,7 +53,7 @@ pub(super) fn refuse_all(ticket: Ticket, leave: &LeaveGroupRequest) -> Effects {
     let unknown = |member| member_response(member, Err(ErrorCode::UnknownMemberId));
     let members = leave.members.iter().map(unknown).collect();
     let response = LeaveGroupResponse::default().with_members(members);
-    Effects::respond(ticket, Ok(Response::Leave(response)))
+    Effects::respond(ticket, Ok(GroupResponse::Leave(response)))
 }
 
 fn member_response(member: &MemberIdentity, left: Result<(), ErrorCode>) -> MemberResponse {
@@ -66,29 +66,29 @@ fn member_response(member: &MemberIdentity, left: Result<(), ErrorCode>) -> Memb
 impl ClassicGroup {
     fn leave(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut ClassicContext<'_>,
         members: &[MemberIdentity],
     ) -> Vec<Result<(), ErrorCode>> {
         let mut first = None;
         let left = members.iter().map(|member| {
-            let culprit = self.leave_one(turn, member)?;
-            first.get_or_insert((culprit, member.reason.as_deref()));
+            let trigger = self.leave_one(ctx, member)?;
+            first.get_or_insert((trigger, member.reason.as_deref()));
             Ok(())
         });
         let left = left.collect();
-        if let Some((culprit, clients_reason)) = first
-            && self.state != State::Empty
+        if let Some((trigger, clients_reason)) = first
+            && self.state != ClassicState::Empty
         {
-            self.rebalance_or_complete(turn, culprit, &reason(Cause::Leave, clients_reason));
+            self.rebalance_or_complete(ctx, trigger, &reason(RebalanceCause::Leave, clients_reason));
         }
         left
     }
 
     fn leave_one(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut ClassicContext<'_>,
         member: &MemberIdentity,
-    ) -> Result<Option<Culprit>, ErrorCode> {
+    ) -> Result<Option<RebalanceTrigger>, ErrorCode> {
         let instance_id = member.group_instance_id.as_deref();
         let member_id: Arc<str> = if member.member_id.is_empty() {
             let known = instance_id.and_then(|instance_id| self.static_members.get(instance_id));
@@ -100,14 +100,14 @@ impl ClassicGroup {
             }
             Arc::from(&*member.member_id)
         };
-        let reason = cut(member.reason.as_deref().unwrap_or("not provided"));
+        let reason = truncated(member.reason.as_deref().unwrap_or("not provided"));
         let client_id = self.client_id(&member_id);
         info!(
-            group_id = ?turn.group_id, ?member_id, client_id, reason, "a member leaves"
+            group_id = ?ctx.group_id, ?member_id, client_id, reason, "a member leaves"
         );
-        let culprit = self.culprit(&member_id);
-        self.remove(turn, &member_id);
-        turn.cancel(Timer::Session(member_id));
-        Ok(culprit)
+        let trigger = self.trigger(&member_id);
+        self.remove(ctx, &member_id);
+        ctx.cancel_timer(ClassicTimer::Session(member_id));
+        Ok(trigger)
     }
 }

@@ -9,35 +9,35 @@ use bytes::Bytes;
 use kafka_protocol::messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use protocol::records::group::MemberMetadata;
 
-use super::super::request::Client;
+use super::super::request::GroupClient;
 use crate::Ticket;
 
 #[derive(Debug)]
-pub(super) struct Member {
+pub(super) struct ClassicMember {
     pub(super) instance_id: Option<Arc<str>>,
     client_id: Arc<str>,
     client_host: Box<str>,
     pub(super) rebalance_timeout_ms: i32,
     pub(super) session_timeout_ms: i32,
-    /// The assignment protocols that it supports, in order of preference.
-    protocols: Box<[Protocol]>,
+    /// The assignment protocols that the member supports, in order of preference.
+    protocols: Box<[SupportedProtocol]>,
     pub(super) assignment: Bytes,
-    /// It has joined, and in no generation yet: it cannot send heartbeats.
+    /// The member has joined but is in no generation yet, so it cannot send heartbeats.
     pub(super) is_new: bool,
-    /// Its JoinGroup, which gets a response when the generation begins.
+    /// The member's waiting JoinGroup, which gets its response when the generation begins.
     pub(super) joining: Option<Ticket>,
-    /// Its SyncGroup, which gets a response when there is an assignment.
+    /// The member's waiting SyncGroup, which gets its response when the leader has sent the assignment.
     pub(super) syncing: Option<Ticket>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Protocol {
+struct SupportedProtocol {
     name: Box<str>,
     metadata: Bytes,
 }
 
-impl Member {
-    pub(super) fn new(client: &Client, join: &JoinGroupRequest) -> Self {
+impl ClassicMember {
+    pub(super) fn new(client: &GroupClient, join: &JoinGroupRequest) -> Self {
         let mut member = Self {
             instance_id: join.group_instance_id.as_ref().map(|id| Arc::from(&**id)),
             client_id: Arc::clone(&client.id),
@@ -54,7 +54,7 @@ impl Member {
         member
     }
 
-    /// Builds the member as a record has it, in a group that has chosen `protocol`.
+    /// Builds a member from its record, in a group that has chosen `protocol`.
     pub(super) fn loaded(metadata: &MemberMetadata, protocol: &str) -> Self {
         let mut member = Self {
             instance_id: None,
@@ -68,13 +68,13 @@ impl Member {
             joining: None,
             syncing: None,
         };
-        member.follow(metadata, protocol);
+        member.apply_record(metadata, protocol);
         member
     }
 
-    /// Applies the member's record. Its other protocols and waiting requests, which are not in the record, stay: a
-    /// record just made from this member changes only the assignment, and of two loaded records the later one wins.
-    pub(super) fn follow(&mut self, metadata: &MemberMetadata, protocol: &str) {
+    /// Applies the member's record. The member keeps its waiting requests, and its other protocols unless the record has another
+    /// subscription. A record that was just built from this member therefore changes only the assignment.
+    pub(super) fn apply_record(&mut self, metadata: &MemberMetadata, protocol: &str) {
         self.instance_id = metadata.group_instance_id.as_deref().map(Arc::from);
         if *self.client_id != *metadata.client_id {
             self.client_id = Arc::from(&*metadata.client_id);
@@ -89,7 +89,7 @@ impl Member {
             timeout => timeout,
         };
         if self.metadata(protocol) != Some(&metadata.subscription) {
-            self.protocols = Box::new([Protocol {
+            self.protocols = Box::new([SupportedProtocol {
                 name: protocol.into(),
                 metadata: copied(&metadata.subscription),
             }]);
@@ -102,7 +102,7 @@ impl Member {
         self.rebalance_timeout_ms = join.rebalance_timeout_ms;
         self.session_timeout_ms = join.session_timeout_ms;
         if !self.matches(join) {
-            let protocols = join.protocols.iter().map(|protocol| Protocol {
+            let protocols = join.protocols.iter().map(|protocol| SupportedProtocol {
                 name: (&*protocol.name).into(),
                 metadata: copied(&protocol.metadata),
             });
@@ -110,7 +110,7 @@ impl Member {
         }
     }
 
-    /// The replacement of this static member: it has the metadata of `join` and keeps the assignment.
+    /// Returns the replacement of this static member, which has the metadata of `join` and keeps the assignment.
     pub(super) fn replaced_by(&self, join: &JoinGroupRequest) -> Self {
         let mut member = Self {
             instance_id: self.instance_id.clone(),
@@ -128,27 +128,25 @@ impl Member {
         member
     }
 
-    /// Has it said the same before?
+    /// Returns whether `join` has the protocols and the metadata that the member already has.
     pub(super) fn matches(&self, join: &JoinGroupRequest) -> bool {
-        let same = |(own, sent): (&Protocol, &JoinGroupRequestProtocol)| {
+        let same = |(own, sent): (&SupportedProtocol, &JoinGroupRequestProtocol)| {
             *own.name == *sent.name && own.metadata == sent.metadata
         };
         self.protocols.len() == join.protocols.len()
             && self.protocols.iter().zip(&join.protocols).all(same)
     }
 
-    /// The names of its protocols, the one it likes best first.
+    /// Returns the names of the member's protocols, in order of preference.
     pub(super) fn protocols(&self) -> impl Iterator<Item = &str> + Clone {
         self.protocols.iter().map(|protocol| &*protocol.name)
     }
 
-    /// The member's protocols, each with its metadata.
-    pub(super) fn offers(&self) -> impl Iterator<Item = (&str, &Bytes)> {
+    pub(super) fn protocols_with_metadata(&self) -> impl Iterator<Item = (&str, &Bytes)> {
         let protocols = self.protocols.iter();
         protocols.map(|protocol| (&*protocol.name, &protocol.metadata))
     }
 
-    /// The member's metadata for this protocol.
     pub(super) fn metadata(&self, protocol: &str) -> Option<&Bytes> {
         let mut found = self.protocols.iter();
         let found = found.find(|own| *own.name == *protocol)?;

@@ -7,17 +7,17 @@ use bytes::Bytes;
 use super::ClassicGroup;
 use crate::{Env, group::GroupCoordinator};
 
-/// A view of a member for conversion to another group type.
-pub(in crate::group) struct Portrait<'a, P> {
+/// A classic member, as the conversion to the consumer protocol reads it.
+pub(in crate::group) struct MigratingMember<'a, P> {
     pub(in crate::group) id: &'a Arc<str>,
     pub(in crate::group) instance_id: Option<&'a str>,
     pub(in crate::group) client_id: &'a str,
     pub(in crate::group) client_host: &'a str,
     pub(in crate::group) rebalance_timeout_ms: i32,
     pub(in crate::group) session_timeout_ms: i32,
-    /// Name and metadata, the one it likes best first.
+    /// The name and the metadata of each protocol, in order of preference.
     pub(in crate::group) protocols: P,
-    /// Its metadata for the group's protocol, or for its preferred protocol if the group has none yet.
+    /// The member's metadata for the group's protocol, or for its preferred protocol if the group has none yet.
     pub(in crate::group) metadata: &'a Bytes,
     pub(in crate::group) assignment: &'a Bytes,
 }
@@ -27,22 +27,22 @@ impl ClassicGroup {
         self.generation
     }
 
-    pub(in crate::group) fn portraits(
+    pub(in crate::group) fn migrating_members(
         &self,
-    ) -> impl Iterator<Item = Portrait<'_, impl Iterator<Item = (&str, &Bytes)>>> {
+    ) -> impl Iterator<Item = MigratingMember<'_, impl Iterator<Item = (&str, &Bytes)>>> {
         static NOTHING: Bytes = Bytes::new();
         self.members.iter().map(|(id, member)| {
             let chosen = self.protocol.as_deref();
             let chosen = chosen.and_then(|protocol| member.metadata(protocol));
-            let first = || member.offers().next().map(|(_, metadata)| metadata);
-            Portrait {
+            let first = || member.protocols_with_metadata().next().map(|(_, metadata)| metadata);
+            MigratingMember {
                 id,
                 instance_id: member.instance_id.as_deref(),
                 client_id: member.client_id(),
                 client_host: member.client_host(),
                 rebalance_timeout_ms: member.rebalance_timeout_ms,
                 session_timeout_ms: member.session_timeout_ms,
-                protocols: member.offers(),
+                protocols: member.protocols_with_metadata(),
                 metadata: chosen.or_else(first).unwrap_or(&NOTHING),
                 assignment: &member.assignment,
             }
@@ -51,23 +51,22 @@ impl ClassicGroup {
 }
 
 impl GroupCoordinator {
-    /// A group has come from the consumer protocol. Its members are minded from now on, and called if it has to be
-    /// assigned anew.
-    pub(in crate::group) fn classic_adopted(
+    /// Starts the sessions in a group that was just downgraded from the consumer protocol. With `rebalance`, the members must rejoin.
+    pub(in crate::group) fn on_downgraded(
         &mut self,
         group_id: &str,
         rebalance: bool,
         env: &mut Env<'_>,
     ) {
-        let Some((group, mut turn)) = self.classic(group_id, env) else {
+        let Some((group, mut ctx)) = self.classic_group(group_id, env) else {
             return;
         };
         for (id, member) in &group.members {
-            turn.expect(id, member.session_timeout_ms);
+            ctx.renew_session(id, member.session_timeout_ms);
         }
         if rebalance {
             // No request is waiting yet, so this produces no response and no record.
-            group.prepare_rebalance(&mut turn, None, "it has come from the consumer protocol");
+            group.prepare_rebalance(&mut ctx, None, "it has come from the consumer protocol");
         }
     }
 }

@@ -14,11 +14,11 @@ use kafka_protocol::messages::{JoinGroupResponse, join_group_response::JoinGroup
 use protocol::{error::ErrorCode, records::group::GroupMetadataValue};
 use tracing::info;
 
-use super::{ClassicGroup, Member, State, Timer, Turn};
+use super::{ClassicGroup, ClassicMember, ClassicState, ClassicTimer, ClassicContext};
 use crate::group::{
-    Task, protocols,
-    rebalance::{Cause, Culprit, Rebalance},
-    request::Response,
+    GroupTask, protocols,
+    rebalance::{RebalanceCause, RebalanceTrigger, Rebalance},
+    request::GroupResponse,
 };
 
 /// The minimum wait for static members when none has rejoined (ms). A client may set its timeout to 0, and a timer that
@@ -27,9 +27,9 @@ const WAIT_AGAIN_MIN_MS: i32 = 1000;
 
 /// The wait for clients that were just given a member id, which rejoin at once (ms). A first generation without them
 /// would end before any member reads, and a thousand members that start together would cause several of those.
-const COMING_MS: i32 = 5;
+const PENDING_JOIN_WAIT_MS: i32 = 5;
 
-/// How the first members of an empty group wait for others.
+/// The delay for which the first members of an empty group wait for more.
 #[derive(Debug)]
 pub(super) struct InitialDelay {
     /// The current delay, and the total delay still allowed after it (ms).
@@ -40,70 +40,70 @@ pub(super) struct InitialDelay {
 }
 
 impl ClassicGroup {
-    /// Begins a rebalance, or ends the one that has begun if this was all it waited for.
+    /// Begins a rebalance. If one is already under way, completes it if all members have now joined.
     pub(super) fn rebalance_or_complete(
         &mut self,
-        turn: &mut Turn<'_>,
-        member: Option<Culprit>,
+        ctx: &mut ClassicContext<'_>,
+        member: Option<RebalanceTrigger>,
         reason: &str,
     ) {
-        if self.state == State::PreparingRebalance {
-            self.complete_if_all_joined(turn);
+        if self.state == ClassicState::PreparingRebalance {
+            self.complete_if_all_joined(ctx);
         } else {
-            self.prepare_rebalance(turn, member, reason);
+            self.prepare_rebalance(ctx, member, reason);
         }
     }
 
     pub(super) fn prepare_rebalance(
         &mut self,
-        turn: &mut Turn<'_>,
-        member: Option<Culprit>,
+        ctx: &mut ClassicContext<'_>,
+        member: Option<RebalanceTrigger>,
         reason: &str,
     ) {
-        let group_id = &turn.group_id;
+        let group_id = &ctx.group_id;
         let state = self.state;
         let generation = self.generation;
         info!(?group_id, %state, generation, reason, "preparing to rebalance");
-        turn.effects.tasks.push(Task::Report(Rebalance {
+        ctx.effects.tasks.push(GroupTask::Report(Rebalance {
             group_id: Arc::clone(group_id),
             member,
             cause: reason.to_owned(),
         }));
-        if self.state == State::CompletingRebalance {
-            self.call_off(turn, ErrorCode::RebalanceInProgress);
+        if self.state == ClassicState::CompletingRebalance {
+            self.abandon_assignment(ctx, ErrorCode::RebalanceInProgress);
         }
         self.pending_sync.clear();
-        turn.cancel(Timer::Sync);
+        ctx.cancel_timer(ClassicTimer::Sync);
 
-        let was_empty = self.state == State::Empty;
-        self.enter(State::PreparingRebalance, turn.now);
+        let was_empty = self.state == ClassicState::Empty;
+        self.enter(ClassicState::PreparingRebalance, ctx.now);
         if was_empty {
-            let delay_ms = self.initial_delay_ms(turn);
+            let delay_ms = self.initial_delay_ms(ctx);
             self.initial = Some(InitialDelay {
                 delay_ms,
                 remaining_ms: self.rebalance_timeout_ms().saturating_sub(delay_ms).max(0),
                 has_grown: false,
             });
-            turn.wake(Timer::Join, delay_ms);
+            ctx.set_timer(ClassicTimer::Join, delay_ms);
         } else if self.have_all_joined() {
-            self.begin_generation(turn);
+            self.begin_generation(ctx);
         } else {
-            turn.wake(Timer::Join, self.rebalance_timeout_ms());
+            ctx.set_timer(ClassicTimer::Join, self.rebalance_timeout_ms());
         }
     }
 
-    pub(super) fn complete_if_all_joined(&mut self, turn: &mut Turn<'_>) {
-        let is_waiting = self.state == State::PreparingRebalance && self.initial.is_none();
+    pub(super) fn complete_if_all_joined(&mut self, ctx: &mut ClassicContext<'_>) {
+        let is_waiting = self.state == ClassicState::PreparingRebalance && self.initial.is_none();
         if is_waiting && self.have_all_joined() {
-            self.begin_generation(turn);
+            self.begin_generation(ctx);
         }
     }
 
-    pub(super) fn joining_is_due(&mut self, turn: &mut Turn<'_>) {
-        if self.state != State::PreparingRebalance {
+    pub(super) fn on_join_timeout(&mut self, ctx: &mut ClassicContext<'_>) {
+        if self.state != ClassicState::PreparingRebalance {
             return;
         }
-        let delay_ms = self.initial_delay_ms(turn);
+        let delay_ms = self.initial_delay_ms(ctx);
         match &mut self.initial {
             Some(initial) if initial.has_grown && initial.remaining_ms != 0 => {
                 let delay_ms = delay_ms.min(initial.remaining_ms);
@@ -112,35 +112,35 @@ impl ClassicGroup {
                     remaining_ms: (initial.remaining_ms - initial.delay_ms).max(0),
                     has_grown: false,
                 };
-                turn.wake(Timer::Join, delay_ms);
+                ctx.set_timer(ClassicTimer::Join, delay_ms);
             }
-            _ => self.begin_generation(turn),
+            _ => self.begin_generation(ctx),
         }
     }
 
-    fn initial_delay_ms(&self, turn: &Turn<'_>) -> i32 {
-        let delay_ms = turn.config.initial_rebalance_delay_ms;
-        if self.pending_join.is_empty() { delay_ms } else { delay_ms.max(COMING_MS) }
+    fn initial_delay_ms(&self, ctx: &ClassicContext<'_>) -> i32 {
+        let delay_ms = ctx.config.initial_rebalance_delay_ms;
+        if self.pending_join.is_empty() { delay_ms } else { delay_ms.max(PENDING_JOIN_WAIT_MS) }
     }
 
     /// Begins the next generation with the members that have joined.
-    fn begin_generation(&mut self, turn: &mut Turn<'_>) {
-        turn.cancel(Timer::Join);
+    fn begin_generation(&mut self, ctx: &mut ClassicContext<'_>) {
+        ctx.cancel_timer(ClassicTimer::Join);
         let late = self.members.iter();
         let late = late.filter(|(_, it)| it.joining.is_none() && it.instance_id.is_none());
         let late: Vec<Arc<str>> = late.map(|(id, _)| Arc::clone(id)).collect();
         for member_id in late {
             let client_id = self.client_id(&member_id);
             info!(
-                group_id = ?turn.group_id, ?member_id, client_id, "a member did not join in time"
+                group_id = ?ctx.group_id, ?member_id, client_id, "a member did not join in time"
             );
-            self.remove(turn, &member_id);
-            turn.cancel(Timer::Session(member_id));
+            self.remove(ctx, &member_id);
+            ctx.cancel_timer(ClassicTimer::Session(member_id));
         }
         if !self.elect_leader() && !self.members.is_empty() {
-            // Static members, and none of them has come: until their sessions end.
+            // Only static members are left, and none has rejoined. The group waits until one does, or until their sessions expire.
             let timeout_ms = self.rebalance_timeout_ms().max(WAIT_AGAIN_MIN_MS);
-            turn.wake(Timer::Join, timeout_ms);
+            ctx.set_timer(ClassicTimer::Join, timeout_ms);
             return;
         }
         self.initial = None;
@@ -150,34 +150,34 @@ impl ClassicGroup {
         self.protocol = protocol.map(Arc::from);
         self.note_subscriptions();
 
-        let group_id = &turn.group_id;
+        let group_id = &ctx.group_id;
         let generation = self.generation;
         let member_count = self.members.len();
         info!(?group_id, generation, member_count, "a generation begins");
         if self.members.is_empty() {
-            self.enter(State::Empty, turn.now);
+            self.enter(ClassicState::Empty, ctx.now);
             let record = self.record(group_id, |_, member| member.assignment.clone());
-            turn.effects.append.push(record);
+            ctx.effects.append.push(record);
             return;
         }
-        self.enter(State::CompletingRebalance, turn.now);
+        self.enter(ClassicState::CompletingRebalance, ctx.now);
         let ids: Vec<Arc<str>> = self.members.keys().cloned().collect();
         for id in ids {
             let Some(member) = self.members.get_mut(&id) else {
                 continue;
             };
             member.is_new = false;
-            turn.expect(&id, member.session_timeout_ms);
+            ctx.renew_session(&id, member.session_timeout_ms);
             if let Some(ticket) = member.joining.take() {
                 let response = self.joined(&id);
-                turn.respond(ticket, Response::Join(response));
+                ctx.respond(ticket, GroupResponse::Join(response));
             }
             self.pending_sync.insert(id);
         }
-        turn.wake(Timer::Sync, self.rebalance_timeout_ms());
+        ctx.set_timer(ClassicTimer::Sync, self.rebalance_timeout_ms());
     }
 
-    /// The leader stays if it has joined; otherwise another that has is elected. `false` if there is none.
+    /// Keeps the leader if it has joined, and otherwise elects a member that has. Returns `false` if no member has joined.
     fn elect_leader(&mut self) -> bool {
         let has_joined = |id: &str| {
             let member = self.members.get(id);
@@ -196,7 +196,7 @@ impl ClassicGroup {
         }
     }
 
-    /// This member's JoinGroup response for the current generation. The leader's lists all members.
+    /// Returns the member's JoinGroup response for the current generation. The leader's response lists all members.
     pub(super) fn joined(&self, member_id: &Arc<str>) -> JoinGroupResponse {
         let text = |text: &Option<Arc<str>>| text.as_deref().map(|it| it.to_owned().into());
         let response = JoinGroupResponse::default()
@@ -225,38 +225,38 @@ impl ClassicGroup {
     }
 
     /// Abandons this generation's assignment: waiting SyncGroup requests fail with `code`.
-    fn call_off(&mut self, turn: &mut Turn<'_>, code: ErrorCode) {
+    fn abandon_assignment(&mut self, ctx: &mut ClassicContext<'_>, code: ErrorCode) {
         for (id, member) in &mut self.members {
             member.assignment.clear();
             if let Some(ticket) = member.syncing.take() {
-                turn.refuse(ticket, code);
-                turn.expect(id, member.session_timeout_ms);
+                ctx.refuse(ticket, code);
+                ctx.renew_session(id, member.session_timeout_ms);
             }
         }
     }
 
     /// Removes the members that have not sent SyncGroup in time.
-    pub(super) fn syncing_is_due(&mut self, turn: &mut Turn<'_>) {
-        if !matches!(self.state, State::CompletingRebalance | State::Stable) {
+    pub(super) fn on_sync_timeout(&mut self, ctx: &mut ClassicContext<'_>) {
+        if !matches!(self.state, ClassicState::CompletingRebalance | ClassicState::Stable) {
             return;
         }
         let late = std::mem::take(&mut self.pending_sync);
         if late.is_empty() {
             return;
         }
-        let culprit = late.first().and_then(|id| self.culprit(id));
+        let trigger = late.first().and_then(|id| self.trigger(id));
         for member_id in late {
             let client_id = self.client_id(&member_id);
             info!(
-                group_id = ?turn.group_id, ?member_id, client_id, "a member did not sync in time"
+                group_id = ?ctx.group_id, ?member_id, client_id, "a member did not sync in time"
             );
-            self.remove(turn, &member_id);
-            turn.cancel(Timer::Session(member_id));
+            self.remove(ctx, &member_id);
+            ctx.cancel_timer(ClassicTimer::Session(member_id));
         }
-        self.prepare_rebalance(turn, culprit, Cause::SyncTimeout.clause());
+        self.prepare_rebalance(ctx, trigger, RebalanceCause::SyncTimeout.clause());
     }
 
-    pub(super) fn session_is_over(&mut self, turn: &mut Turn<'_>, member_id: &Arc<str>) {
+    pub(super) fn on_session_timeout(&mut self, ctx: &mut ClassicContext<'_>, member_id: &Arc<str>) {
         let is_gone = match self.members.get(member_id) {
             Some(member) => !member.is_alive_without_heartbeats(),
             None => self.pending_join.contains(member_id),
@@ -266,44 +266,44 @@ impl ClassicGroup {
         }
         let client_id = self.client_id(member_id);
         info!(
-            group_id = ?turn.group_id, ?member_id, client_id, "a member's session has timed out"
+            group_id = ?ctx.group_id, ?member_id, client_id, "a member's session has timed out"
         );
-        let culprit = self.culprit(member_id);
-        self.remove(turn, member_id);
+        let trigger = self.trigger(member_id);
+        self.remove(ctx, member_id);
         match self.state {
-            // A real broker does not care here whether an empty group still waits for its first members.
-            State::PreparingRebalance if self.have_all_joined() => self.begin_generation(turn),
-            State::Stable | State::CompletingRebalance if culprit.is_some() => {
-                self.prepare_rebalance(turn, culprit, Cause::SessionTimeout.clause());
+            // As in Apache Kafka, this also ends the initial delay.
+            ClassicState::PreparingRebalance if self.have_all_joined() => self.begin_generation(ctx),
+            ClassicState::Stable | ClassicState::CompletingRebalance if trigger.is_some() => {
+                self.prepare_rebalance(ctx, trigger, RebalanceCause::SessionTimeout.clause());
             }
             _ => (),
         }
     }
 
-    /// Returns the client id for the log, or `None` for a member that has only been given an id.
+    /// Returns the member's client id, or `None` if the member id is still pending.
     pub(super) fn client_id(&self, member_id: &str) -> Option<&str> {
         let member = self.members.get(member_id)?;
         Some(member.client_id())
     }
 
-    /// `None` of a member that has only been given an id.
-    pub(in crate::group) fn culprit(&self, member_id: &str) -> Option<Culprit> {
+    /// Returns the member's client, or `None` if the member id is still pending.
+    pub(in crate::group) fn trigger(&self, member_id: &str) -> Option<RebalanceTrigger> {
         let member = self.members.get(member_id)?;
-        Some(Culprit::new(member.client_id(), member.client_host()))
+        Some(RebalanceTrigger::new(member.client_id(), member.client_host()))
     }
 
     /// Removes a member or a pending member id. The member's waiting requests fail with UNKNOWN_MEMBER_ID.
-    pub(super) fn remove(&mut self, turn: &mut Turn<'_>, member_id: &str) {
+    pub(super) fn remove(&mut self, ctx: &mut ClassicContext<'_>, member_id: &str) {
         if let Some(member) = self.members.remove(member_id) {
             if let Some(instance_id) = &member.instance_id {
                 self.static_members.remove(instance_id);
             }
             if let Some(ticket) = member.joining {
                 let refused = refused("", ErrorCode::UnknownMemberId);
-                turn.respond(ticket, Response::Join(refused));
+                ctx.respond(ticket, GroupResponse::Join(refused));
             }
             if let Some(ticket) = member.syncing {
-                turn.refuse(ticket, ErrorCode::UnknownMemberId);
+                ctx.refuse(ticket, ErrorCode::UnknownMemberId);
             }
         }
         if self.is_leader(member_id) {
@@ -313,26 +313,26 @@ impl ClassicGroup {
         self.pending_sync.remove(member_id);
     }
 
-    /// A record of this group could not be appended, and the requests that depended on it have already failed. An
-    /// unwritten empty generation is no loss, because it has no members.
-    pub(super) fn not_written(
+    /// Runs after a record of this group could not be appended. The requests that depended on it have already failed. Only a lost
+    /// assignment needs another rebalance, because an empty generation has no members to tell.
+    pub(super) fn on_append_failed(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut ClassicContext<'_>,
         value: &GroupMetadataValue,
         code: ErrorCode,
     ) {
         self.staged = None;
-        let is_assignment = !value.members.is_empty() && self.state == State::CompletingRebalance;
+        let is_assignment = !value.members.is_empty() && self.state == ClassicState::CompletingRebalance;
         if is_assignment && value.generation == self.generation {
-            self.call_off(turn, code);
-            self.prepare_rebalance(turn, None, "the assignment could not be written");
+            self.abandon_assignment(ctx, code);
+            self.prepare_rebalance(ctx, None, "the assignment could not be written");
         }
     }
 }
 
 pub(super) fn shown_to_leader(
     id: &str,
-    member: &Member,
+    member: &ClassicMember,
     protocol: &str,
 ) -> JoinGroupResponseMember {
     let instance_id = member.instance_id.as_deref();
@@ -342,20 +342,20 @@ pub(super) fn shown_to_leader(
         .with_metadata(member.metadata(protocol).cloned().unwrap_or_default())
 }
 
-/// A refusal for a member with this id, which need not be the one in the request.
+/// Builds a JoinGroup error response. Its member id may differ from the one in the request.
 pub(super) fn refused(member_id: &str, code: ErrorCode) -> JoinGroupResponse {
     JoinGroupResponse::default()
         .with_member_id(member_id.to_owned().into())
         .with_error_code(code.code())
 }
 
-/// The protocol that most members like best among those that all have.
+/// Returns the protocol that most members prefer, among those that all members support.
 pub(super) fn select_protocol<'a>(
-    members: impl Iterator<Item = &'a Member> + Clone,
+    members: impl Iterator<Item = &'a ClassicMember> + Clone,
 ) -> Option<&'a str> {
     let first = members.clone().next()?;
-    let common = protocols::common(members.clone().map(Member::protocols))?;
-    // By name: how many like it best, and how many the first member likes better.
+    let common = protocols::common(members.clone().map(ClassicMember::protocols))?;
+    // Each protocol has its number of votes, and its rank in the first member's list.
     let mut votes: HashMap<&str, (usize, Reverse<usize>)> = HashMap::with_capacity(common.len());
     for (rank, protocol) in first.protocols().enumerate() {
         if common.contains(protocol) {
@@ -368,7 +368,7 @@ pub(super) fn select_protocol<'a>(
             *count += 1;
         }
     }
-    // Between equals it is as the first member likes it.
+    // The first member's preference breaks a tie.
     let most = votes.into_iter().max_by_key(|(_, votes)| *votes);
     most.map(|(protocol, _)| protocol)
 }

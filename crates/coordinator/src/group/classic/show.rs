@@ -11,29 +11,29 @@ use protocol::error::ErrorCode;
 
 use super::{
     ClassicGroup,
-    state::{DEAD, State},
+    state::{DEAD, ClassicState},
 };
 use crate::{
     Ticket,
     group::{
         Effects, Group, GroupCoordinator,
-        embedded::Assignment,
-        request::{DescribeGroups, ListFilter, Response},
+        embedded::EmbeddedAssignment,
+        request::{DescribeGroups, GroupFilter, GroupResponse},
         stats::MemberView,
     },
 };
 
-/// From this version on DescribeGroups says of a group that is not there that it is not (KIP-1043).
+/// The first version of DescribeGroups that returns an error for a missing group (KIP-1043).
 const NOT_FOUND_IS_AN_ERROR: i16 = 6;
 
 impl GroupCoordinator {
-    /// Groups of every kind.
-    pub(in crate::group) fn list(&mut self, ticket: Ticket, filter: &ListFilter) -> Effects {
+    /// Lists the groups of all types.
+    pub(in crate::group) fn list(&mut self, ticket: Ticket, filter: &GroupFilter) -> Effects {
         let listed = self.groups.iter();
         let listed = listed.map(|(group_id, group)| group.listed(group_id));
         let is_wanted = |listed: &ListedGroup| filter.has(&listed.group_state, &listed.group_type);
         let listed = listed.filter(is_wanted).collect();
-        Effects::respond(ticket, Ok(Response::List(listed)))
+        Effects::respond(ticket, Ok(GroupResponse::List(listed)))
     }
 
     pub(in crate::group) fn describe(
@@ -60,7 +60,7 @@ impl GroupCoordinator {
                 described
             }
         });
-        Effects::respond(ticket, Ok(Response::Describe(described.collect())))
+        Effects::respond(ticket, Ok(GroupResponse::Describe(described.collect())))
     }
 }
 
@@ -81,7 +81,7 @@ impl Group {
 impl ClassicGroup {
     pub(in crate::group) fn member_views(&self) -> Vec<MemberView> {
         let members = self.members.iter().map(|(id, member)| {
-            let assignment = self.is_of_consumers().then(|| Assignment::decode(&member.assignment));
+            let assignment = self.is_of_consumers().then(|| EmbeddedAssignment::decode(&member.assignment));
             MemberView {
                 id: Arc::clone(id),
                 instance_id: member.instance_id.as_deref().map(str::to_owned),
@@ -89,19 +89,19 @@ impl ClassicGroup {
                 client_host: member.client_host().to_owned(),
                 assignment: assignment.flatten().unwrap_or_default().partitions,
                 is_awaited: match self.state {
-                    State::PreparingRebalance => member.joining.is_none(),
-                    State::CompletingRebalance => self.is_leader(id),
-                    State::Empty | State::Stable => false,
+                    ClassicState::PreparingRebalance => member.joining.is_none(),
+                    ClassicState::CompletingRebalance => self.is_leader(id),
+                    ClassicState::Empty | ClassicState::Stable => false,
                 },
             }
         });
         members.collect()
     }
 
-    /// Metadata are shown when there is an assignment that they have led to.
+    /// The protocol and the members' metadata are shown only while the group is stable.
     fn described(&self, group_id: &str) -> DescribedGroup {
         let text = |text: Option<&str>| text.unwrap_or_default().to_owned().into();
-        let protocol = self.protocol.as_deref().filter(|_| self.state == State::Stable);
+        let protocol = self.protocol.as_deref().filter(|_| self.state == ClassicState::Stable);
         let members = self.members.iter().map(|(id, member)| {
             let instance_id = member.instance_id.as_deref();
             let metadata = protocol.and_then(|protocol| member.metadata(protocol));

@@ -12,10 +12,10 @@
 use std::fmt;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum ClassicState {
     /// The group has no members. Its committed offsets are kept.
     Empty,
-    /// Its members are called to join again.
+    /// The group waits for its members to rejoin.
     PreparingRebalance,
     /// A generation has begun, and its members wait for the leader's assignment.
     CompletingRebalance,
@@ -23,11 +23,10 @@ pub(super) enum State {
     Stable,
 }
 
-/// A group that is not there, as tools are shown it. None of ours is ever in this state: with its group goes its
-/// place in the map.
+/// The state that DescribeGroups shows for a missing group. No group is ever in it, because a deleted group is removed from the map.
 pub(super) const DEAD: &str = "Dead";
 
-impl State {
+impl ClassicState {
     /// Returns the name, as Kafka's tools print it.
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -39,7 +38,7 @@ impl State {
     }
 }
 
-impl fmt::Display for State {
+impl fmt::Display for ClassicState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }

@@ -8,12 +8,12 @@ use kafka_protocol::messages::{
 };
 use protocol::error::ErrorCode;
 
-use super::{ClassicGroup, State, Timer, Turn};
+use super::{ClassicGroup, ClassicState, ClassicTimer, ClassicContext};
 use crate::{
     Env, Ticket,
     group::{
         Effects, Group, GroupCoordinator,
-        request::{ClientRequest, Response},
+        request::{ClientRequest, GroupResponse},
     },
 };
 
@@ -27,13 +27,13 @@ impl GroupCoordinator {
         let group_id = &*sync.body.group_id.0;
         if let Some(Group::Consumer(_)) = self.groups.get(group_id) {
             let outcome = self.sync_consumer_group(sync.body, env);
-            return Effects::respond(ticket, outcome.map(Response::Sync));
+            return Effects::respond(ticket, outcome.map(GroupResponse::Sync));
         }
-        let Some((group, mut turn)) = self.classic(group_id, env) else {
+        let Some((group, mut ctx)) = self.classic_group(group_id, env) else {
             return Effects::respond(ticket, Err(ErrorCode::UnknownMemberId));
         };
-        group.sync(&mut turn, ticket, &sync.body);
-        turn.effects
+        group.sync(&mut ctx, ticket, &sync.body);
+        ctx.effects
     }
 
     pub(in crate::group) fn heartbeat(
@@ -45,41 +45,41 @@ impl GroupCoordinator {
         let group_id = &*heartbeat.body.group_id.0;
         let outcome = if let Some(Group::Consumer(_)) = self.groups.get(group_id) {
             self.heartbeat_consumer_group(&heartbeat.body, env)
-        } else if let Some((group, mut turn)) = self.classic(group_id, env) {
-            group.heartbeat(&mut turn, &heartbeat.body)
+        } else if let Some((group, mut ctx)) = self.classic_group(group_id, env) {
+            group.heartbeat(&mut ctx, &heartbeat.body)
         } else {
             Err(ErrorCode::UnknownMemberId)
         };
-        let alive = || Response::Heartbeat(HeartbeatResponse::default());
+        let alive = || GroupResponse::Heartbeat(HeartbeatResponse::default());
         Effects::respond(ticket, outcome.map(|()| alive()))
     }
 }
 
 impl ClassicGroup {
-    fn sync(&mut self, turn: &mut Turn<'_>, ticket: Ticket, sync: &SyncGroupRequest) {
+    fn sync(&mut self, ctx: &mut ClassicContext<'_>, ticket: Ticket, sync: &SyncGroupRequest) {
         if let Err(code) = self.check_sync(sync) {
-            return turn.refuse(ticket, code);
+            return ctx.refuse(ticket, code);
         }
         let member_id = &*sync.member_id;
         self.pending_sync.remove(member_id);
         if self.pending_sync.is_empty() {
-            turn.cancel(Timer::Sync);
+            ctx.cancel_timer(ClassicTimer::Sync);
         }
         let is_leader = self.is_leader(member_id);
         let Some(member) = self.members.get_mut(member_id) else {
-            return turn.refuse(ticket, ErrorCode::UnknownMemberId);
+            return ctx.refuse(ticket, ErrorCode::UnknownMemberId);
         };
-        if self.state == State::Stable {
+        if self.state == ClassicState::Stable {
             let assignment = member.assignment.clone();
             let response = self.synced(assignment);
-            return turn.respond(ticket, Response::Sync(response));
+            return ctx.respond(ticket, GroupResponse::Sync(response));
         }
         if let Some(earlier) = member.syncing.replace(ticket) {
             // The member sent a second request, so it no longer waits for the response to the first.
-            turn.refuse(earlier, ErrorCode::RebalanceInProgress);
+            ctx.refuse(earlier, ErrorCode::RebalanceInProgress);
         }
         if is_leader {
-            self.assign(turn, sync);
+            self.assign(ctx, sync);
         }
     }
 
@@ -94,7 +94,7 @@ impl ClassicGroup {
             || differs(sync.protocol_name.as_deref(), &self.protocol)
         {
             Err(ErrorCode::InconsistentGroupProtocol)
-        } else if self.state == State::PreparingRebalance {
+        } else if self.state == ClassicState::PreparingRebalance {
             Err(ErrorCode::RebalanceInProgress)
         } else {
             Ok(())
@@ -103,13 +103,13 @@ impl ClassicGroup {
 
     /// Handles the leader's assignment. Waiting members get their parts once it is written. A member that it omits gets
     /// an empty part.
-    fn assign(&mut self, turn: &mut Turn<'_>, sync: &SyncGroupRequest) {
+    fn assign(&mut self, ctx: &mut ClassicContext<'_>, sync: &SyncGroupRequest) {
         let given = sync.assignments.iter();
         let given: HashMap<&str, &Bytes> =
             given.map(|given| (&*given.member_id, &given.assignment)).collect();
         let part = |id: &str| given.get(id).copied().cloned().unwrap_or_default();
-        let record = self.record(&turn.group_id, |id, _| part(id));
-        turn.effects.append.push(record);
+        let record = self.record(&ctx.group_id, |id, _| part(id));
+        ctx.effects.append.push(record);
 
         let ids: Vec<Arc<str>> = self.members.keys().cloned().collect();
         for id in ids {
@@ -117,9 +117,9 @@ impl ClassicGroup {
                 continue;
             };
             if let Some(ticket) = member.syncing.take() {
-                turn.expect(&id, member.session_timeout_ms);
+                ctx.renew_session(&id, member.session_timeout_ms);
                 let response = self.synced(part(&id));
-                turn.respond(ticket, Response::Sync(response));
+                ctx.respond(ticket, GroupResponse::Sync(response));
             }
         }
     }
@@ -134,7 +134,7 @@ impl ClassicGroup {
 
     fn heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut ClassicContext<'_>,
         heartbeat: &HeartbeatRequest,
     ) -> Result<(), ErrorCode> {
         let member_id = &*heartbeat.member_id;
@@ -143,13 +143,13 @@ impl ClassicGroup {
             return Err(ErrorCode::IllegalGeneration);
         }
         if let Some((id, member)) = self.members.get_key_value(member_id) {
-            turn.expect(id, member.session_timeout_ms);
+            ctx.renew_session(id, member.session_timeout_ms);
         }
         match self.state {
-            State::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
-            // Consumers begin with heartbeats as soon as they have joined.
-            State::CompletingRebalance | State::Stable => Ok(()),
-            State::Empty => Err(ErrorCode::UnknownMemberId),
+            ClassicState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
+            // Consumers send heartbeats as soon as they have joined, before they have an assignment.
+            ClassicState::CompletingRebalance | ClassicState::Stable => Ok(()),
+            ClassicState::Empty => Err(ErrorCode::UnknownMemberId),
         }
     }
 }

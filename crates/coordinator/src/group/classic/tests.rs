@@ -12,10 +12,10 @@ use protocol::error::ErrorCode;
 use uuid::Uuid;
 
 use crate::{
-    Effects, Env, Machine, Origin, Outcome, Ticket,
+    Effects, Env, StateMachine, RecordOrigin, RequestResult, Ticket,
     group::{
         GroupCoordinator,
-        request::{Client, ClientRequest, Request},
+        request::{GroupClient, ClientRequest, GroupRequest},
     },
 };
 
@@ -33,7 +33,7 @@ struct Bench {
     /// The next append fails with this.
     failure: Option<ErrorCode>,
     /// The responses that the test has not read yet, by ticket.
-    completed: Vec<(u64, Outcome<GroupCoordinator>)>,
+    completed: Vec<(u64, RequestResult<GroupCoordinator>)>,
 }
 
 impl Bench {
@@ -58,13 +58,13 @@ impl Bench {
         self.waiting.clear();
         for (offset, (key, value)) in (0..).zip(self.log.clone()) {
             let record = GroupCoordinator::decode(key, value).expect("a record");
-            let origin = Origin { offset, producer: None };
+            let origin = RecordOrigin { offset, producer: None };
             self.machine.replay(record.expect("a known one"), origin);
         }
         self.with_env(|machine, env| machine.classic_loaded(env));
     }
 
-    fn call(&mut self, request: Request) -> u64 {
+    fn call(&mut self, request: GroupRequest) -> u64 {
         self.tickets += 1;
         let number = self.tickets;
         self.waiting.insert(number);
@@ -80,7 +80,7 @@ impl Bench {
         while let Some(at) = self.machine.next_deadline().filter(|at| *at <= until) {
             self.now = self.now.max(at);
             let mut count = 0;
-            while let Some(effects) = self.with_env(Machine::tick) {
+            while let Some(effects) = self.with_env(StateMachine::tick) {
                 self.carry_out(effects);
                 count += 1;
                 assert!(count < 1000, "something is due again and again");
@@ -120,7 +120,7 @@ impl Bench {
             let (key, value) = GroupCoordinator::encoded(&record).unwrap();
             self.log.push((key.clone(), value.clone()));
             let record = GroupCoordinator::decode(key, value).expect("what was encoded");
-            let origin = Origin { offset: 0, producer: None };
+            let origin = RecordOrigin { offset: 0, producer: None };
             self.machine.replay(record.expect("a known one"), origin);
         }
         for (ticket, response) in responses {
@@ -134,7 +134,7 @@ impl Bench {
         }
     }
 
-    fn give(&mut self, ticket: &Ticket, response: Outcome<GroupCoordinator>) {
+    fn give(&mut self, ticket: &Ticket, response: RequestResult<GroupCoordinator>) {
         let number = ticket.number();
         // Every ticket gets exactly one response.
         assert!(self.waiting.remove(&number), "{response:?} was not waited for");
@@ -151,7 +151,7 @@ impl Bench {
 }
 
 fn from<T>(client_id: &str, version: i16, body: T) -> ClientRequest<T> {
-    let client = Client {
+    let client = GroupClient {
         version,
         id: Arc::from(client_id),
         address: [127, 0, 0, 1].into(),

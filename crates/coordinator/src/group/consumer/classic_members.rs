@@ -21,19 +21,19 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 
 use super::{
-    ConsumerGroup, Timer,
-    heartbeat::{Speaker, new_member_id, same_or_new},
-    member::{About, Classic, Member, State, sorted},
+    ConsumerGroup, MemberTimer,
+    heartbeat::{SendingMember, new_member_id, same_or_new},
+    member::{ConsumerMetadata, ClassicDetails, ConsumerMember, MemberState, sorted},
     migration::{assignment, by_id},
 };
 use crate::{
     Env, Ticket,
     group::{
         Effects, Group, GroupCoordinator,
-        embedded::Subscription,
+        embedded::EmbeddedSubscription,
         protocols::{self, CONSUMER, MEMBER_ID_REQUIRED},
-        refusal::{Refusal, check_instance, find_member, refusal, unknown_instance},
-        request::{Client, ClientRequest, Response},
+        refusal::{GroupRefusal, check_instance, find_member, refusal, unknown_instance},
+        request::{GroupClient, ClientRequest, GroupResponse},
     },
 };
 
@@ -56,7 +56,7 @@ impl GroupCoordinator {
             return Effects { append: [tombstones, effects.append].concat(), ..effects };
         }
         match self.join_step(&group_id, &join, env) {
-            Ok((response, effects)) => effects.with_response(ticket, Response::Join(response)),
+            Ok((response, effects)) => effects.with_response(ticket, GroupResponse::Join(response)),
             Err(refusal) => Self::refuse_join(ticket, refusal.code),
         }
     }
@@ -66,7 +66,7 @@ impl GroupCoordinator {
         group_id: &Arc<str>,
         join: &ClientRequest<JoinGroupRequest>,
         env: &mut Env<'_>,
-    ) -> Result<(JoinGroupResponse, Effects), Refusal> {
+    ) -> Result<(JoinGroupResponse, Effects), GroupRefusal> {
         let ClientRequest { client, body: join } = join;
         let Some(Group::Consumer(group)) = self.groups.get(group_id) else {
             return Err(refusal(ErrorCode::UnknownMemberId, ""));
@@ -76,10 +76,10 @@ impl GroupCoordinator {
             if has_id { group.member_id(&join.member_id) } else { Arc::from(new_member_id(env)) };
         group.check_size(&member_id, env.config.groups.consumer_max_size)?;
         let inconsistent = || refusal(ErrorCode::InconsistentGroupProtocol, "");
-        let (Some(first), true) = (join.protocols.first(), group.suits(join)) else {
+        let (Some(first), true) = (join.protocols.first(), group.supports_protocols(join)) else {
             return Err(inconsistent());
         };
-        let subscription = Subscription::decode(&first.metadata).ok_or_else(inconsistent)?;
+        let subscription = EmbeddedSubscription::decode(&first.metadata).ok_or_else(inconsistent)?;
         if !has_id && join.group_instance_id.is_none() && MEMBER_ID_REQUIRED <= client.version {
             let response = JoinGroupResponse::default()
                 .with_member_id((*member_id).to_owned().into())
@@ -87,12 +87,12 @@ impl GroupCoordinator {
             return Ok((response, Effects::default()));
         }
 
-        let speaker = group.joining(join, &member_id)?;
-        let is_itself = speaker.is_itself();
-        let replaces_other_kind = speaker.replaces.is_some() && !speaker.member.is_classic();
+        let sender = group.joining(join, &member_id)?;
+        let is_itself = sender.is_itself();
+        let replaces_other_kind = sender.replaces.is_some() && !sender.member.is_classic();
         let owned = by_id(&subscription.owned, env.image);
-        let about = about(&speaker.member.about, client, join, &subscription);
-        let step = group.step(group_id, &member_id, speaker, about, Some(&owned), env)?;
+        let metadata = updated_metadata(&sender.member.metadata, client, join, &subscription);
+        let step = group.step(group_id, &member_id, sender, metadata, Some(&owned), env)?;
         let mut records = step.records;
 
         // The last member of the consumer protocol may just have returned as a classic one. No member has left, so
@@ -114,11 +114,11 @@ impl GroupCoordinator {
             .with_protocol_type(Some(CONSUMER.into()))
             .with_protocol_name(Some(first.name.clone()));
 
-        let timer = |timer: fn(Arc<str>) -> Timer| timer(Arc::clone(&member_id));
-        let session = timer(Timer::Session);
-        let join_timer = timer(Timer::Join);
-        let sync_timer = timer(Timer::Sync);
-        let rebalance_timer = timer(Timer::Rebalance);
+        let timer = |timer: fn(Arc<str>) -> MemberTimer| timer(Arc::clone(&member_id));
+        let session = timer(MemberTimer::Session);
+        let join_timer = timer(MemberTimer::Join);
+        let sync_timer = timer(MemberTimer::Sync);
+        let rebalance_timer = timer(MemberTimer::Rebalance);
         let session_timeout_ms = join.session_timeout_ms;
         let rebalance_timeout_ms = join.rebalance_timeout_ms;
         if is_itself {
@@ -126,13 +126,13 @@ impl GroupCoordinator {
             self.set_timer(group_id, session.clone(), session_timeout_ms, env);
         }
         let group_id = Arc::clone(group_id);
-        let follow = step.follow;
+        let update = step.update;
         let then = move |machine: &mut Self, env: &mut Env<'_>| {
             if is_downgraded {
-                machine.classic_adopted(&group_id, false, env);
+                machine.on_downgraded(&group_id, false, env);
                 return Vec::new();
             }
-            machine.follow_step(&group_id, &follow, env);
+            machine.apply_update(&group_id, &update, env);
             // The join and sync timeouts limit a classic member's steps.
             machine.cancel_timer(&group_id, rebalance_timer);
             machine.cancel_timer(&group_id, join_timer);
@@ -154,7 +154,7 @@ impl GroupCoordinator {
             sync.group_instance_id.as_deref(),
             sync.generation_id,
         )?;
-        let classic = member.about.classic.as_deref();
+        let classic = member.metadata.classic.as_deref();
         let (session_timeout_ms, name) = classic.map_or((0, ""), |classic| {
             let first = classic.protocols.first();
             (classic.session_timeout_ms, first.map_or("", |(name, _)| &**name))
@@ -166,12 +166,12 @@ impl GroupCoordinator {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         // A member that must first revoke partitions has already rejoined.
-        if member.current.epoch < target_epoch && member.current.state != State::Unrevoked {
-            self.call_to_join(&group_id, &member_id, &member, env);
+        if member.current.epoch < target_epoch && member.current.state != MemberState::Unrevoked {
+            self.request_rejoin(&group_id, &member_id, &member, env);
             return Err(ErrorCode::RebalanceInProgress);
         }
-        self.cancel_timer(&group_id, Timer::Sync(Arc::clone(&member_id)));
-        self.set_timer(&group_id, Timer::Session(member_id), session_timeout_ms, env);
+        self.cancel_timer(&group_id, MemberTimer::Sync(Arc::clone(&member_id)));
+        self.set_timer(&group_id, MemberTimer::Session(member_id), session_timeout_ms, env);
         Ok(SyncGroupResponse::default()
             .with_protocol_type(sync.protocol_type)
             .with_protocol_name(sync.protocol_name)
@@ -190,46 +190,46 @@ impl GroupCoordinator {
             heartbeat.generation_id,
         )?;
         let session_timeout_ms =
-            member.about.classic.as_ref().map_or(0, |it| it.session_timeout_ms);
-        let timer = Timer::Session(Arc::clone(&member_id));
+            member.metadata.classic.as_ref().map_or(0, |it| it.session_timeout_ms);
+        let timer = MemberTimer::Session(Arc::clone(&member_id));
         self.set_timer(&group_id, timer, session_timeout_ms, env);
         let has_a_step = match member.current.state {
             _ if member.current.epoch < target_epoch => true,
-            State::Unrevoked => true,
-            State::Unreleased => match self.groups.get(&group_id) {
+            MemberState::Unrevoked => true,
+            MemberState::Unreleased => match self.groups.get(&group_id) {
                 Some(Group::Consumer(group)) => !group.waits_for_others(&member_id, &member),
                 _ => false,
             },
-            State::Stable | State::Unknown => false,
+            MemberState::Stable | MemberState::Unknown => false,
         };
-        if has_a_step || self.has_to_compute(&group_id, env) {
-            self.call_to_join(&group_id, &member_id, &member, env);
+        if has_a_step || self.needs_rejoin_to_assign(&group_id, env) {
+            self.request_rejoin(&group_id, &member_id, &member, env);
             return Err(ErrorCode::RebalanceInProgress);
         }
         Ok(())
     }
 
-    /// Must a classic member rejoin so that the target assignment is computed? If there are members of the consumer
-    /// protocol, one of their heartbeats computes it. Apache Kafka makes no member rejoin: in a group that may not be
-    /// downgraded, the partitions of the last such member stay unread there until a member joins.
-    fn has_to_compute(&mut self, group_id: &Arc<str>, env: &Env<'_>) -> bool {
+    /// Returns whether a classic member must rejoin so that the target assignment is computed. That is needed only if no member uses the
+    /// consumer protocol, whose heartbeats compute it. Apache Kafka makes no member rejoin. If its group may not be downgraded, the
+    /// partitions of the last such member stay unread until a member joins.
+    fn needs_rejoin_to_assign(&mut self, group_id: &Arc<str>, env: &Env<'_>) -> bool {
         let Some(Group::Consumer(group)) = self.groups.get_mut(group_id) else {
             return false;
         };
-        if group.is_computed(env.image) || !group.members.values().all(Member::is_classic) {
+        if group.is_computed(env.image) || !group.members.values().all(ConsumerMember::is_classic) {
             return false;
         }
-        if !group.has_looked_at(env.image) {
+        if !group.is_hash_current(env.image) {
             let hashed = group.hash_after(&BTreeMap::new(), env.image);
             if hashed.hash == group.metadata_hash {
                 // The group's subscribed topics have not changed, and the next heartbeat need not check again.
-                group.looked.hashed = Some(hashed);
+                group.refresh.hashed = Some(hashed);
             }
         }
         !group.is_computed(env.image) && group.may_compute(group_id, env)
     }
 
-    /// Members of both protocols can be taken out in this way, and by their instance id alone.
+    /// Handles LeaveGroup, which can remove members of both protocols, and can name a member by its instance id alone.
     pub(in crate::group) fn leave_consumer_group(
         &mut self,
         ticket: Ticket,
@@ -257,7 +257,7 @@ impl GroupCoordinator {
                 .with_member_id(identity.member_id)
                 .with_group_instance_id(identity.group_instance_id);
             match named {
-                // It may be named twice, which is no fault here.
+                // A request may name a member twice.
                 Ok(member_id) => {
                     leaving.insert(Arc::clone(member_id));
                 }
@@ -271,7 +271,7 @@ impl GroupCoordinator {
         } else {
             self.remove_members(&group_id, &leaving.into_iter().collect::<Vec<_>>(), env)
         };
-        effects.with_response(ticket, Response::Leave(response))
+        effects.with_response(ticket, GroupResponse::Leave(response))
     }
 
     pub(super) fn consumer_group(&self, group_id: &str) -> Option<(Arc<str>, &ConsumerGroup)> {
@@ -281,14 +281,14 @@ impl GroupCoordinator {
         }
     }
 
-    /// A member that has joined, with its group and the epoch that the group has been assigned for.
+    /// Looks up a classic member and checks its generation. Returns the group id, the member id, the member and the group's target epoch.
     fn classic_member(
         &self,
         group_id: &str,
         member_id: &str,
         instance_id: Option<&str>,
         generation: i32,
-    ) -> Result<(Arc<str>, Arc<str>, Member, i32), ErrorCode> {
+    ) -> Result<(Arc<str>, Arc<str>, ConsumerMember, i32), ErrorCode> {
         let found = self.consumer_group(group_id);
         let (group_id, group) = found.ok_or(ErrorCode::UnknownMemberId)?;
         let member_id = group.named(&group_id, member_id, instance_id);
@@ -303,55 +303,55 @@ impl GroupCoordinator {
     }
 
     /// Starts the rebalance timeout within which the member must rejoin. It runs from the first time the member is told.
-    fn call_to_join(
+    fn request_rejoin(
         &mut self,
         group_id: &Arc<str>,
         member_id: &Arc<str>,
-        member: &Member,
+        member: &ConsumerMember,
         env: &Env<'_>,
     ) {
-        let timer = Timer::Join(Arc::clone(member_id));
+        let timer = MemberTimer::Join(Arc::clone(member_id));
         if !self.has_timer(group_id, &timer) {
-            self.set_timer(group_id, timer, member.about.rebalance_timeout_ms, env);
+            self.set_timer(group_id, timer, member.metadata.rebalance_timeout_ms, env);
         }
     }
 }
 
 impl ConsumerGroup {
-    /// The member of this id, which is also the one of this instance id.
+    /// Returns the shared copy of the member's id. Fails if the member is unknown, or does not own `instance_id`.
     fn named(
         &self,
         group_id: &str,
         member_id: &str,
         instance_id: Option<&str>,
-    ) -> Result<&Arc<str>, Refusal> {
+    ) -> Result<&Arc<str>, GroupRefusal> {
         let members = &self.members;
         let instances = &self.static_members;
         Ok(find_member(members, instances, group_id, member_id, instance_id)?.0)
     }
 
-    /// Is this a consumer, and has it a protocol that all the classic members have?
-    fn suits(&self, join: &JoinGroupRequest) -> bool {
+    /// Returns whether the joining member is a consumer, and has a protocol that all classic members support.
+    fn supports_protocols(&self, join: &JoinGroupRequest) -> bool {
         let members = self.members.values();
-        let classic = members.filter_map(|member| member.about.classic.as_ref());
+        let classic = members.filter_map(|member| member.metadata.classic.as_ref());
         let names = classic.map(|classic| classic.protocols.iter().map(|(name, _)| &**name));
         let common = protocols::common(names);
         let is_common = |name: &str| common.as_ref().is_none_or(|common| common.contains(name));
         *join.protocol_type == *CONSUMER && join.protocols.iter().any(|it| is_common(&it.name))
     }
 
-    fn joining(&self, join: &JoinGroupRequest, member_id: &Arc<str>) -> Result<Speaker, Refusal> {
-        let known = || self.members.get(member_id).map_or_else(Speaker::new, Speaker::known);
+    fn joining(&self, join: &JoinGroupRequest, member_id: &Arc<str>) -> Result<SendingMember, GroupRefusal> {
+        let known = || self.members.get(member_id).map_or_else(SendingMember::new, SendingMember::known);
         let Some(instance_id) = join.group_instance_id.as_deref() else {
             return Ok(known());
         };
         match self.static_members.get_key_value(instance_id) {
             None if join.member_id.is_empty() => Ok(known()),
             None => Err(unknown_instance(instance_id)),
-            // It has started again, and has no id any more.
+            // The static member has restarted, and so has lost its member id.
             Some((_, owner)) if join.member_id.is_empty() => {
                 let member = self.members.get(owner);
-                Ok(member.map_or_else(Speaker::new, |member| Speaker::replacing(owner, member)))
+                Ok(member.map_or_else(SendingMember::new, |member| SendingMember::replacing(owner, member)))
             }
             Some((_, owner)) => {
                 check_instance(owner, member_id, instance_id)?;
@@ -360,13 +360,13 @@ impl ConsumerGroup {
         }
     }
 
-    /// Is the target assignment that of the group's latest epoch, and is that epoch based on the current topics?
+    /// Returns whether the target assignment is that of the group's epoch, and that epoch reflects the current topics.
     fn is_computed(&self, image: &ClusterImage) -> bool {
-        self.epoch <= self.target_epoch && self.has_looked_at(image)
+        self.epoch <= self.target_epoch && self.is_hash_current(image)
     }
 
-    /// Does another member still own a partition that this member waits for?
-    fn waits_for_others(&self, member_id: &str, member: &Member) -> bool {
+    /// Returns whether another member still owns a partition of this member's target.
+    fn waits_for_others(&self, member_id: &str, member: &ConsumerMember) -> bool {
         let Some(target) = self.targets.get(member_id) else {
             return false;
         };
@@ -379,21 +379,21 @@ impl ConsumerGroup {
     }
 }
 
-/// The member's metadata, taken from its subscription.
-fn about(
-    before: &About,
-    client: &Client,
+/// Returns the member's metadata after this JoinGroup, mostly taken from its subscription.
+fn updated_metadata(
+    before: &ConsumerMetadata,
+    client: &GroupClient,
     join: &JoinGroupRequest,
-    subscription: &Subscription,
-) -> About {
+    subscription: &EmbeddedSubscription,
+) -> ConsumerMetadata {
     let protocols = join.protocols.iter().map(|protocol| {
         let name: Arc<str> = Arc::from(&*protocol.name);
-        // A copy: a slice would keep the whole request with it.
+        // The bytes are copied, because a slice would keep the whole request alive.
         (name, Bytes::copy_from_slice(&protocol.metadata))
     });
     let instance_id = join.group_instance_id.as_deref().map(Arc::from);
     let rack_id = subscription.rack_id.as_deref().map(Arc::from);
-    About {
+    ConsumerMetadata {
         instance_id: instance_id.or_else(|| before.instance_id.clone()),
         rack_id: rack_id.or_else(|| before.rack_id.clone()),
         client_id: Arc::clone(&client.id),
@@ -402,7 +402,7 @@ fn about(
         topic_regex: Arc::from(""),
         rebalance_timeout_ms: join.rebalance_timeout_ms,
         assignor: before.assignor.clone(),
-        classic: Some(Box::new(Classic {
+        classic: Some(Box::new(ClassicDetails {
             session_timeout_ms: join.session_timeout_ms,
             protocols: protocols.collect(),
         })),

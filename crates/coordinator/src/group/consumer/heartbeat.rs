@@ -19,9 +19,9 @@ use storage::properties::encode_uuid;
 use uuid::Uuid;
 
 use super::{
-    ConsumerGroup, Timer, config, epoch_record,
-    member::{self, AWAY, About, Current, Member, OwnedPartitions, State, sorted},
-    reconciliation::{Goal, UnknownState},
+    ConsumerGroup, MemberTimer, config, epoch_record,
+    member::{self, AWAY, ConsumerMetadata, CurrentAssignment, ConsumerMember, OwnedPartitions, MemberState, sorted},
+    reconciliation::{ReconciliationGoal, UnknownState},
     refusal::{check_epoch, validate},
     regex,
     subscription::TopicsHash,
@@ -30,13 +30,13 @@ use super::{
 use crate::{
     Env, Ticket,
     group::{
-        Effects, Group, GroupCoordinator, Kind,
-        assignor::Partitions,
+        Effects, Group, GroupCoordinator, GroupKind,
+        assignor::PartitionSet,
         refusal::{
-            Refusal, check_instance, is_full, not_found, refusal, unknown_instance, unknown_member,
+            GroupRefusal, check_instance, is_full, not_found, refusal, unknown_instance, unknown_member,
             unreleased,
         },
-        request::{Client, ClientRequest, ConsumerHeartbeat, Response},
+        request::{GroupClient, ClientRequest, ConsumerHeartbeat, GroupResponse},
     },
 };
 
@@ -44,8 +44,8 @@ use crate::{
 pub(super) const UNCHANGED: i32 = -1;
 
 /// The member that a join or a heartbeat comes from.
-pub(super) struct Speaker {
-    pub(super) member: Member,
+pub(super) struct SendingMember {
+    pub(super) member: ConsumerMember,
     /// The group did not know this member.
     pub(super) is_new: bool,
     /// The static member with the same instance id that this member replaces.
@@ -53,15 +53,15 @@ pub(super) struct Speaker {
 }
 
 /// The outcome of a member's request, in either protocol.
-pub(super) struct Step {
+pub(super) struct ConsumerStep {
     pub(super) records: Vec<GroupRecord>,
-    pub(super) current: Arc<Current>,
-    pub(super) follow: Follow,
+    pub(super) current: Arc<CurrentAssignment>,
+    pub(super) update: TransientUpdate,
 }
 
 /// The effects of a step on state outside the log.
-pub(super) struct Follow {
-    /// There are expressions to resolve.
+pub(super) struct TransientUpdate {
+    /// The group has regular expressions to resolve.
     resolve: bool,
     /// The hash of the group's subscribed topics, if it was computed.
     hashed: Option<Arc<TopicsHash>>,
@@ -86,50 +86,50 @@ impl GroupCoordinator {
                 self.heartbeat_step(&client, &body, regex, env)
             }
         });
-        let (response, effects) = outcome.unwrap_or_else(|Refusal { code, message }| {
+        let (response, effects) = outcome.unwrap_or_else(|GroupRefusal { code, message }| {
             let response = ConsumerGroupHeartbeatResponse::default()
                 .with_error_code(code.code())
                 .with_error_message(Some(message.into()));
             (response, Effects::default())
         });
-        effects.with_response(ticket, Response::ConsumerHeartbeat(response))
+        effects.with_response(ticket, GroupResponse::ConsumerHeartbeat(response))
     }
 
     fn heartbeat_step(
         &mut self,
-        client: &Client,
+        client: &GroupClient,
         request: &ConsumerGroupHeartbeatRequest,
         regex: Result<(), String>,
         env: &mut Env<'_>,
-    ) -> Result<(ConsumerGroupHeartbeatResponse, Effects), Refusal> {
+    ) -> Result<(ConsumerGroupHeartbeatResponse, Effects), GroupRefusal> {
         let group_id: Arc<str> = match self.groups.get_key_value(&*request.group_id.0) {
             Some((id, _)) => Arc::clone(id),
             None => Arc::from(&*request.group_id.0),
         };
         let joins = request.member_epoch == 0;
-        let arrival = self.arrive(&group_id, joins, env)?;
-        let group = match (&arrival.group, self.groups.get(&group_id)) {
+        let conversion = self.convert_for_join(&group_id, joins, env)?;
+        let group = match (&conversion.group, self.groups.get(&group_id)) {
             (Some(group), _) | (None, Some(Group::Consumer(group))) => group,
             _ => return Err(not_found("Group", &group_id)),
         };
 
         let owned = request.topic_partitions.as_ref().map(|topics| {
-            let mut owned = Partitions::new();
+            let mut owned = PartitionSet::new();
             for topic in topics {
                 owned.entry(topic.topic_id).or_default().extend(&topic.partitions);
             }
             owned
         });
         let member_id: Arc<str> = group.member_id(&request.member_id);
-        let speaker = group.speaker(&group_id, &member_id, request, owned.as_ref(), env)?;
-        let about = about(&speaker.member.about, client, request);
-        let access = (!about.topic_regex.is_empty()).then(|| client.access.detached());
-        let was_classic = speaker.member.is_classic();
-        let is_itself = speaker.is_itself();
-        let watched = speaker.watched();
-        let before = Arc::clone(&speaker.member.current);
-        group.check_regex(&speaker.member.about, &about, regex)?;
-        let step = group.step(&group_id, &member_id, speaker, about, owned.as_ref(), env)?;
+        let sender = group.sender(&group_id, &member_id, request, owned.as_ref(), env)?;
+        let metadata = updated_metadata(&sender.member.metadata, client, request);
+        let access = (!metadata.topic_regex.is_empty()).then(|| client.access.detached());
+        let was_classic = sender.member.is_classic();
+        let is_itself = sender.is_itself();
+        let watched = sender.watched();
+        let before = Arc::clone(&sender.member.current);
+        group.check_regex(&sender.member.metadata, &metadata, regex)?;
+        let step = group.step(&group_id, &member_id, sender, metadata, owned.as_ref(), env)?;
 
         let config = config(&group_id, env);
         let names_topics =
@@ -144,28 +144,28 @@ impl GroupCoordinator {
             response.assignment = Some(assignment(&step.current.assigned));
         }
 
-        let session = Timer::Session(Arc::clone(&member_id));
+        let session = MemberTimer::Session(Arc::clone(&member_id));
         if is_itself {
             // The member is alive, even if its records cannot be written.
             self.set_timer(&group_id, session.clone(), config.session_timeout_ms, env);
         }
-        let upgrades = arrival.upgrades;
-        let mut records = arrival.records;
-        let follow = step.follow;
+        let upgrades = conversion.upgrades;
+        let mut records = conversion.records;
+        let update = step.update;
         records.extend(step.records);
         let then = move |machine: &mut Self, env: &mut Env<'_>| {
             let responses = if upgrades { machine.upgraded(&group_id, env) } else { Vec::new() };
             if let Some(access) = access
                 && let Some(Group::Consumer(group)) = machine.groups.get_mut(&group_id)
             {
-                group.looked.access = access;
+                group.refresh.access = access;
             }
-            machine.follow_step(&group_id, &follow, env);
-            machine.watch(&group_id, &member_id, watched.as_ref(), env);
+            machine.apply_update(&group_id, &update, env);
+            machine.set_revocation_deadline(&group_id, &member_id, watched.as_ref(), env);
             machine.set_timer(&group_id, session, config.session_timeout_ms, env);
             if was_classic {
-                machine.cancel_timer(&group_id, Timer::Join(Arc::clone(&member_id)));
-                machine.cancel_timer(&group_id, Timer::Sync(member_id));
+                machine.cancel_timer(&group_id, MemberTimer::Join(Arc::clone(&member_id)));
+                machine.cancel_timer(&group_id, MemberTimer::Sync(member_id));
             }
             responses
         };
@@ -173,23 +173,23 @@ impl GroupCoordinator {
     }
 
     /// Applies a step's effects outside the log, once its records are in the log.
-    pub(super) fn follow_step(&mut self, group_id: &Arc<str>, follow: &Follow, env: &Env<'_>) {
+    pub(super) fn apply_update(&mut self, group_id: &Arc<str>, update: &TransientUpdate, env: &Env<'_>) {
         if let Some(Group::Consumer(group)) = self.groups.get_mut(group_id)
-            && follow.hashed.is_some()
+            && update.hashed.is_some()
         {
-            group.looked.hashed.clone_from(&follow.hashed);
+            group.refresh.hashed.clone_from(&update.hashed);
         }
-        if follow.resolve && !self.has_timer(group_id, &Timer::Regexes) {
-            self.set_timer(group_id, Timer::Regexes, 0, env);
+        if update.resolve && !self.has_timer(group_id, &MemberTimer::Regexes) {
+            self.set_timer(group_id, MemberTimer::Regexes, 0, env);
         }
     }
 
     /// Sets the deadline by which the member must revoke partitions. `watched` is the state that already has a deadline.
-    fn watch(
+    fn set_revocation_deadline(
         &mut self,
         group_id: &Arc<str>,
         member_id: &Arc<str>,
-        watched: Option<&Arc<Current>>,
+        watched: Option<&Arc<CurrentAssignment>>,
         env: &Env<'_>,
     ) {
         let Some(Group::Consumer(group)) = self.groups.get(group_id) else {
@@ -199,9 +199,9 @@ impl GroupCoordinator {
         let Some(member) = member.filter(|member| watched != Some(&member.current)) else {
             return;
         };
-        let timer = Timer::Rebalance(Arc::clone(member_id));
-        if member.current.state == State::Unrevoked {
-            let timeout_ms = member.about.rebalance_timeout_ms;
+        let timer = MemberTimer::Rebalance(Arc::clone(member_id));
+        if member.current.state == MemberState::Unrevoked {
+            let timeout_ms = member.metadata.rebalance_timeout_ms;
             self.set_timer(group_id, timer, timeout_ms, env);
         } else {
             self.cancel_timer(group_id, timer);
@@ -211,14 +211,14 @@ impl GroupCoordinator {
 
 impl ConsumerGroup {
     /// Identifies the sender of a heartbeat, or refuses it.
-    fn speaker(
+    fn sender(
         &self,
         group_id: &str,
         member_id: &Arc<str>,
         request: &ConsumerGroupHeartbeatRequest,
-        owned: Option<&Partitions>,
+        owned: Option<&PartitionSet>,
         env: &Env<'_>,
-    ) -> Result<Speaker, Refusal> {
+    ) -> Result<SendingMember, GroupRefusal> {
         let epoch = request.member_epoch;
         let known = self.members.get(member_id);
         self.check_size(member_id, env.config.groups.consumer_max_size)?;
@@ -226,46 +226,46 @@ impl ConsumerGroup {
             return match known {
                 Some(member) => {
                     check_epoch(&member.current, epoch, owned)?;
-                    Ok(Speaker::known(member))
+                    Ok(SendingMember::known(member))
                 }
-                None if epoch == 0 => Ok(Speaker::new()),
+                None if epoch == 0 => Ok(SendingMember::new()),
                 None => Err(unknown_member(group_id, member_id)),
             };
         };
         let owner = self.static_members.get(instance_id);
         let owner = owner.and_then(|id| Some((id, self.members.get(id)?)));
         match owner {
-            None if epoch == 0 => Ok(known.map_or_else(Speaker::new, Speaker::known)),
+            None if epoch == 0 => Ok(known.map_or_else(SendingMember::new, SendingMember::known)),
             None => Err(unknown_instance(instance_id)),
             Some((id, member)) if epoch == 0 => {
                 if !member.is_classic() && member.current.epoch != AWAY {
                     return Err(unreleased(member_id, instance_id, id));
                 }
-                Ok(Speaker::replacing(id, member))
+                Ok(SendingMember::replacing(id, member))
             }
             Some((id, member)) => {
                 check_instance(id, member_id, instance_id)?;
                 check_epoch(&member.current, epoch, owned)?;
-                Ok(Speaker::known(member))
+                Ok(SendingMember::known(member))
             }
         }
     }
 
-    pub(super) fn check_size(&self, member_id: &str, max_size: usize) -> Result<(), Refusal> {
+    pub(super) fn check_size(&self, member_id: &str, max_size: usize) -> Result<(), GroupRefusal> {
         if max_size <= self.members.len() && !self.members.contains_key(member_id) {
-            return Err(is_full(Kind::Consumer, max_size));
+            return Err(is_full(GroupKind::Consumer, max_size));
         }
         Ok(())
     }
 
-    /// An expression that the group does not know has to be one; `found` says whether it is.
+    /// Refuses an invalid regular expression that is new to the group. `found` is the result of its earlier check.
     fn check_regex(
         &self,
-        before: &About,
-        about: &About,
+        before: &ConsumerMetadata,
+        metadata: &ConsumerMetadata,
         found: Result<(), String>,
-    ) -> Result<(), Refusal> {
-        let pattern = &about.topic_regex;
+    ) -> Result<(), GroupRefusal> {
+        let pattern = &metadata.topic_regex;
         if *pattern == before.topic_regex || 0 < self.regex_subscribers(pattern) {
             return Ok(());
         }
@@ -277,50 +277,50 @@ impl ConsumerGroup {
         })
     }
 
-    /// Has the assignment interval passed since the target assignment was computed? The timestamp in the log may be
-    /// ahead of a clock that was set back.
+    /// Returns whether the assignment interval has passed since the last target assignment. The timestamp in the log may be ahead of a
+    /// clock that was set back.
     pub(super) fn may_compute(&self, group_id: &str, env: &Env<'_>) -> bool {
         let interval_ms = i64::from(config(group_id, env).assignment_interval_ms);
         let since_ms = env.now - self.target_timestamp;
         since_ms < 0 || interval_ms <= since_ms
     }
 
-    /// Decides the step of a member that sends the metadata `about`.
+    /// Decides the next step of a member whose request has given it this `metadata`.
     pub(super) fn step(
         &self,
         group_id: &str,
         member_id: &Arc<str>,
-        speaker: Speaker,
-        about: About,
-        owned: Option<&Partitions>,
+        sender: SendingMember,
+        metadata: ConsumerMetadata,
+        owned: Option<&PartitionSet>,
         env: &Env<'_>,
-    ) -> Result<Step, Refusal> {
-        let Speaker { member, is_new, replaces } = speaker;
+    ) -> Result<ConsumerStep, GroupRefusal> {
+        let SendingMember { member, is_new, replaces } = sender;
         let mut records = Vec::new();
         let mut current = Arc::clone(&member.current);
         if let Some(replaced) = &replaces {
             records.extend(member::tombstones(group_id, replaced));
-            records.push(member.about.record(group_id, member_id));
-            let nothing = Partitions::new();
+            records.push(member.metadata.record(group_id, member_id));
+            let nothing = PartitionSet::new();
             let target = self.targets.get(replaced).map_or(&nothing, |target| &**target);
             records.push(target_record(group_id, member_id, target));
             current = Arc::new(current.returning());
             records.push(current.record(group_id, member_id));
         }
 
-        if is_new || about != *member.about {
-            records.push(about.record(group_id, member_id));
+        if is_new || metadata != *member.metadata {
+            records.push(metadata.record(group_id, member_id));
         }
-        let names_changed = about.topic_names != member.about.topic_names;
-        let regex_changed = about.topic_regex != member.about.topic_regex;
-        let mut bump = names_changed || about.assignor != member.about.assignor;
+        let names_changed = metadata.topic_names != member.metadata.topic_names;
+        let regex_changed = metadata.topic_regex != member.metadata.topic_regex;
+        let mut bump = names_changed || metadata.assignor != member.metadata.assignor;
         let mut resolve = false;
         if regex_changed {
-            let before = &member.about.topic_regex;
+            let before = &member.metadata.topic_regex;
             if !before.is_empty() && self.regex_subscribers(before) <= 1 {
                 records.push(regex::tombstone(group_id, before));
             }
-            let pattern = &about.topic_regex;
+            let pattern = &metadata.topic_regex;
             if pattern.is_empty() || self.regexes.contains_key(pattern) {
                 bump = true;
             } else {
@@ -330,9 +330,9 @@ impl ConsumerGroup {
         resolve |= self.is_refresh_due(env);
 
         let mut epoch = self.epoch;
-        let mut looked = None;
-        if bump || !self.has_looked_at(env.image) {
-            let mut changed = BTreeMap::from([(&**member_id, Some(&about))]);
+        let mut new_hash = None;
+        if bump || !self.is_hash_current(env.image) {
+            let mut changed = BTreeMap::from([(&**member_id, Some(&metadata))]);
             if let Some(replaced) = replaces.as_deref().filter(|it| **it != **member_id) {
                 changed.insert(replaced, None);
             }
@@ -342,14 +342,14 @@ impl ConsumerGroup {
                 epoch += 1;
                 records.push(epoch_record(group_id, epoch, hashed.hash));
             }
-            looked = Some(hashed);
+            new_hash = Some(hashed);
         }
 
         let former = replaces.as_ref().unwrap_or(member_id);
         let mut target = self.targets.get(former).cloned().unwrap_or_default();
         let mut target_epoch = self.target_epoch;
         if target_epoch < epoch && self.may_compute(group_id, env) {
-            let targets = self.assign(member_id, &about, replaces.as_ref(), env);
+            let targets = self.assign(member_id, &metadata, replaces.as_ref(), env);
             target_epoch = epoch;
             target = Arc::default();
             for it in targets {
@@ -364,11 +364,11 @@ impl ConsumerGroup {
         }
 
         let subscription_changed = names_changed || regex_changed;
-        if subscription_changed || current.state != State::Stable || current.epoch != target_epoch {
-            let goal = Goal {
+        if subscription_changed || current.state != MemberState::Stable || current.epoch != target_epoch {
+            let goal = ReconciliationGoal {
                 epoch: target_epoch,
                 target: &target,
-                subscribed: &self.topic_ids(&about, env.image),
+                subscribed: &self.topic_ids(&metadata, env.image),
                 subscription_changed,
                 owned,
             };
@@ -385,37 +385,37 @@ impl ConsumerGroup {
                 current = Arc::new(next);
             }
         }
-        Ok(Step { records, current, follow: Follow { resolve, hashed: looked } })
+        Ok(ConsumerStep { records, current, update: TransientUpdate { resolve, hashed: new_hash } })
     }
 }
 
-impl Speaker {
+impl SendingMember {
     pub(super) fn new() -> Self {
-        Self { member: Member::default(), is_new: true, replaces: None }
+        Self { member: ConsumerMember::default(), is_new: true, replaces: None }
     }
 
-    pub(super) fn known(member: &Member) -> Self {
+    pub(super) fn known(member: &ConsumerMember) -> Self {
         Self { member: member.clone(), is_new: false, replaces: None }
     }
 
-    /// Is it a member that speaks for itself?
+    /// Returns whether the sender is a known member, and neither a new one nor a replacement.
     pub(super) fn is_itself(&self) -> bool {
         !self.is_new && self.replaces.is_none()
     }
 
-    /// The state that the member's rebalance timeout applies to, if it may have one. Classic members have other timers.
-    pub(super) fn watched(&self) -> Option<Arc<Current>> {
+    /// Returns the assignment that the member's rebalance timeout may already apply to. Classic members have other timers.
+    pub(super) fn watched(&self) -> Option<Arc<CurrentAssignment>> {
         let is_watched = self.is_itself() && !self.member.is_classic();
         is_watched.then(|| Arc::clone(&self.member.current))
     }
 
-    pub(super) fn replacing(id: &Arc<str>, member: &Member) -> Self {
+    pub(super) fn replacing(id: &Arc<str>, member: &ConsumerMember) -> Self {
         Self { member: member.clone(), is_new: false, replaces: Some(Arc::clone(id)) }
     }
 }
 
-/// The member's metadata after this request. Omitted fields keep their values.
-fn about(before: &About, client: &Client, request: &ConsumerGroupHeartbeatRequest) -> About {
+/// Returns the member's metadata after this request. Omitted fields keep their values.
+fn updated_metadata(before: &ConsumerMetadata, client: &GroupClient, request: &ConsumerGroupHeartbeatRequest) -> ConsumerMetadata {
     let or = |said: Option<&StrBytes>, before: &Option<Arc<str>>| match (said, before) {
         (Some(said), Some(before)) if **said == **before => Some(Arc::clone(before)),
         (Some(said), _) => Some(Arc::from(&**said)),
@@ -424,7 +424,7 @@ fn about(before: &About, client: &Client, request: &ConsumerGroupHeartbeatReques
     let topic_names = request.subscribed_topic_names.as_ref();
     let topic_names = topic_names.map(|names| sorted(names.iter().map(|name| &***name)));
     let regex = request.subscribed_topic_regex.as_deref();
-    About {
+    ConsumerMetadata {
         instance_id: or(request.instance_id.as_ref(), &before.instance_id),
         rack_id: or(request.rack_id.as_ref(), &before.rack_id),
         client_id: Arc::clone(&client.id),
@@ -464,7 +464,7 @@ fn assignment(assigned: &OwnedPartitions) -> Assignment {
     Assignment::default().with_topic_partitions(topics.collect())
 }
 
-/// An id as Kafka makes them: a random UUID in base 64 as it stands in URLs, and never a dash in front.
+/// Generates an id as Apache Kafka does: a random UUID in URL-safe Base64 that does not begin with a dash.
 pub(super) fn new_member_id(env: &mut Env<'_>) -> String {
     loop {
         let id = encode_uuid((env.new_id)());

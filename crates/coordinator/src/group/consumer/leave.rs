@@ -9,28 +9,28 @@ use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 use protocol::records::group::GroupRecord;
 
 use super::{
-    ConsumerGroup, Timer, epoch_record,
+    ConsumerGroup, MemberTimer, epoch_record,
     member::{self, AWAY},
     regex, target_epoch_record,
 };
 use crate::{
     Env,
     group::{
-        Effects, Group, GroupCoordinator, Kind,
-        refusal::{Refusal, find_member, not_found, not_of_kind},
+        Effects, Group, GroupCoordinator, GroupKind,
+        refusal::{GroupRefusal, find_member, not_found, not_of_kind},
     },
 };
 
 impl GroupCoordinator {
-    /// A heartbeat that says that its member goes.
+    /// Handles a heartbeat with which a member leaves, for good or temporarily.
     pub(super) fn heartbeat_leave(
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,
         env: &mut Env<'_>,
-    ) -> Result<(ConsumerGroupHeartbeatResponse, Effects), Refusal> {
+    ) -> Result<(ConsumerGroupHeartbeatResponse, Effects), GroupRefusal> {
         let (group_id, group) = match self.groups.get_key_value(&*request.group_id.0) {
             Some((id, Group::Consumer(group))) => (Arc::clone(id), group),
-            Some(_) => return Err(not_of_kind(Kind::Consumer, &request.group_id)),
+            Some(_) => return Err(not_of_kind(GroupKind::Consumer, &request.group_id)),
             None => return Err(not_found("Group", &request.group_id)),
         };
         let member_id = &*request.member_id;
@@ -46,16 +46,16 @@ impl GroupCoordinator {
             let effects = self.remove_members(&group_id, &[id], env);
             return Ok((response, effects));
         }
-        // Its session goes on, and is all that it has to be back by.
+        // The member's session keeps running, and is the only deadline for its return.
         let append = vec![member.current.away().record(&group_id, member_id)];
         let then = move |machine: &mut Self, _: &mut Env<'_>| {
-            machine.cancel_timer(&group_id, Timer::Rebalance(id));
+            machine.cancel_timer(&group_id, MemberTimer::Rebalance(id));
             Vec::new()
         };
         Ok((response, Effects::write_then(append, then)))
     }
 
-    /// The effects that remove these members. The removal may downgrade the group to the classic protocol.
+    /// Returns the effects that remove these members. The removal may downgrade the group to the classic protocol.
     pub(in crate::group) fn remove_members(
         &self,
         group_id: &Arc<str>,
@@ -71,7 +71,7 @@ impl GroupCoordinator {
         };
         let group_id = Arc::clone(group_id);
         let then = move |machine: &mut Self, env: &mut Env<'_>| {
-            machine.classic_adopted(&group_id, true, env);
+            machine.on_downgraded(&group_id, true, env);
             Vec::new()
         };
         Effects::write_then(append, then)
@@ -91,7 +91,7 @@ impl ConsumerGroup {
         }
         let mut unused: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
         let going = removed.iter().filter_map(|id| self.members.get(*id));
-        for pattern in going.map(|member| &member.about.topic_regex) {
+        for pattern in going.map(|member| &member.metadata.topic_regex) {
             *unused.entry(pattern).or_default() += 1;
         }
         unused.retain(|pattern, count| *count == self.regex_subscribers(pattern));

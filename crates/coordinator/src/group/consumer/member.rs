@@ -1,6 +1,6 @@
 //! A member of a group of the consumer protocol, and its two records.
 //!
-//! The member's metadata ([`About`]) and its current assignment ([`Current`]) change independently, and each has its
+//! The member's metadata ([`ConsumerMetadata`]) and its current assignment ([`CurrentAssignment`]) change independently, and each has its
 //! own record.
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -12,74 +12,73 @@ use protocol::records::group::{
 };
 use uuid::Uuid;
 
-use super::super::{assignor::Partitions, members::member_key};
+use super::super::{assignor::PartitionSet, members::member_key};
 
-/// In requests and records: it has gone.
+/// The member epoch of a member that has left.
 pub(in crate::group) const LEFT: i32 = -1;
 
-/// It has gone for a while: a static member, whose place is kept.
+/// The member epoch of a static member that has left temporarily, and whose place is kept.
 pub(in crate::group) const AWAY: i32 = -2;
 
-/// Partitions by topic, each with the epoch in which the member was given it. Invariant: no topic without
-/// partitions.
+/// Partitions by topic, each with the epoch in which the member was given it. Invariant: every topic has a partition.
 pub(in crate::group) type OwnedPartitions = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(in crate::group) struct Member {
-    pub(in crate::group) about: Arc<About>,
-    pub(in crate::group) current: Arc<Current>,
+pub(in crate::group) struct ConsumerMember {
+    pub(in crate::group) metadata: Arc<ConsumerMetadata>,
+    pub(in crate::group) current: Arc<CurrentAssignment>,
 }
 
 /// The metadata that a member sends.
 #[derive(Debug, Clone, PartialEq)]
-pub(in crate::group) struct About {
+pub(in crate::group) struct ConsumerMetadata {
     pub(in crate::group) instance_id: Option<Arc<str>>,
     pub(in crate::group) rack_id: Option<Arc<str>>,
     pub(in crate::group) client_id: Arc<str>,
     pub(in crate::group) client_host: Arc<str>,
-    /// In order, each once.
+    /// The subscribed topic names, sorted and without duplicates.
     pub(in crate::group) topic_names: Box<[Arc<str>]>,
-    /// Empty for none.
+    /// The subscribed regular expression, or an empty string if there is none.
     pub(in crate::group) topic_regex: Arc<str>,
     pub(in crate::group) rebalance_timeout_ms: i32,
     pub(in crate::group) assignor: Option<Arc<str>>,
-    /// The details of a member that speaks the classic protocol.
-    pub(in crate::group) classic: Option<Box<Classic>>,
+    /// The details of a member that uses the classic protocol.
+    pub(in crate::group) classic: Option<Box<ClassicDetails>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(in crate::group) struct Classic {
+pub(in crate::group) struct ClassicDetails {
     pub(in crate::group) session_timeout_ms: i32,
-    /// Name and metadata, the one it likes best first. Invariant: there is one.
+    /// The name and the metadata of each protocol, in order of preference. Invariant: there is at least one.
     pub(in crate::group) protocols: Box<[(Arc<str>, Bytes)]>,
 }
 
 /// A member's current assignment and reconciliation state.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(in crate::group) struct Current {
+pub(in crate::group) struct CurrentAssignment {
     pub(in crate::group) epoch: i32,
     pub(in crate::group) previous_epoch: i32,
-    pub(in crate::group) state: State,
+    pub(in crate::group) state: MemberState,
     pub(in crate::group) assigned: OwnedPartitions,
-    /// The partitions that it must revoke and has not yet reported as revoked.
+    /// The partitions that the member must revoke, and has not yet reported as revoked.
     pub(in crate::group) revoking: OwnedPartitions,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(in crate::group) enum State {
-    /// It has all that it is to have in its epoch.
+pub(in crate::group) enum MemberState {
+    /// The member has its whole assignment for its epoch.
     #[default]
     Stable = 0,
-    /// It has to give back partitions before it comes into the next epoch.
+    /// The member must revoke partitions before it moves to the next epoch.
     Unrevoked = 1,
-    /// It waits for partitions that others have not given back yet.
+    /// The member waits for partitions that other members have not revoked yet.
     Unreleased = 2,
     /// A state that a later version of Kafka has written.
     Unknown = 127,
 }
 
-impl State {
-    /// Converts the code that records have.
+impl MemberState {
+    /// Decodes the state's number in a record.
     pub(in crate::group) fn of(code: i8) -> Self {
         match code {
             0 => Self::Stable,
@@ -90,7 +89,7 @@ impl State {
     }
 }
 
-impl Default for About {
+impl Default for ConsumerMetadata {
     fn default() -> Self {
         let nothing: Arc<str> = Arc::from("");
         Self {
@@ -107,18 +106,18 @@ impl Default for About {
     }
 }
 
-impl Member {
+impl ConsumerMember {
     pub(in crate::group) fn is_classic(&self) -> bool {
-        self.about.classic.is_some()
+        self.metadata.classic.is_some()
     }
 
-    /// Has it all that it is to have in this epoch?
+    /// Returns whether the member has its whole assignment for `target_epoch`.
     pub(in crate::group) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
-        self.current.state == State::Stable && self.current.epoch == target_epoch
+        self.current.state == MemberState::Stable && self.current.epoch == target_epoch
     }
 }
 
-impl About {
+impl ConsumerMetadata {
     pub(in crate::group) fn record(&self, group_id: &str, member_id: &str) -> GroupRecord {
         let text = |text: &Option<Arc<str>>| text.as_deref().map(str::to_owned);
         let classic = self.classic.as_ref().map(|classic| ClassicMemberMetadata {
@@ -168,10 +167,10 @@ impl About {
             classic: classic.map(|classic| {
                 let protocols = classic.supported_protocols.iter().map(|protocol| {
                     let name = Arc::from(&*protocol.name);
-                    // A copy: a slice would keep all that was read from the log with it.
+                    // The bytes are copied, because a slice would keep the log's whole read buffer alive.
                     (name, Bytes::copy_from_slice(&protocol.metadata))
                 });
-                Box::new(Classic {
+                Box::new(ClassicDetails {
                     session_timeout_ms: classic.session_timeout_ms,
                     protocols: protocols.collect(),
                 })
@@ -180,7 +179,7 @@ impl About {
     }
 }
 
-impl Current {
+impl CurrentAssignment {
     pub(in crate::group) fn record(&self, group_id: &str, member_id: &str) -> GroupRecord {
         let partitions = |owned: &OwnedPartitions| {
             let topics = owned.iter().map(|(topic_id, partitions)| AssignedPartitions {
@@ -219,14 +218,13 @@ impl Current {
         Self {
             epoch,
             previous_epoch: value.previous_member_epoch,
-            state: State::of(value.state),
+            state: MemberState::of(value.state),
             assigned: owned(value.assigned_partitions),
             revoking: owned(value.partitions_pending_revocation),
         }
     }
 
-    /// The state of a static member that has left temporarily. Its partitions are kept for its instance id without
-    /// their assignment epochs, which a real broker forgets too.
+    /// Returns the state of a static member that has left temporarily. As in Apache Kafka, it keeps its partitions but not their epochs.
     pub(in crate::group) fn away(&self) -> Self {
         let mut current = Self { epoch: AWAY, revoking: OwnedPartitions::new(), ..self.clone() };
         for epoch in current.assigned.values_mut().flat_map(BTreeMap::values_mut) {
@@ -235,13 +233,13 @@ impl Current {
         current
     }
 
-    /// The state of the member that returns with that instance id.
+    /// Returns the state of the member that comes back with this member's instance id.
     pub(in crate::group) fn returning(&self) -> Self {
         Self { epoch: 0, previous_epoch: 0, ..self.clone() }
     }
 }
 
-/// The tombstones of a member, in the order in which Kafka writes them.
+/// Returns a member's tombstones, in the order in which Apache Kafka writes them.
 pub(in crate::group) fn tombstones(group_id: &str, member_id: &str) -> [GroupRecord; 3] {
     let key = || member_key(group_id, member_id);
     [
@@ -251,7 +249,7 @@ pub(in crate::group) fn tombstones(group_id: &str, member_id: &str) -> [GroupRec
     ]
 }
 
-/// In order, each once.
+/// Sorts the names, and removes duplicates.
 pub(in crate::group) fn sorted<'a>(names: impl Iterator<Item = &'a str>) -> Box<[Arc<str>]> {
     let mut names: Vec<&str> = names.collect();
     names.sort_unstable();
@@ -259,8 +257,8 @@ pub(in crate::group) fn sorted<'a>(names: impl Iterator<Item = &'a str>) -> Box<
     names.into_iter().map(Arc::from).collect()
 }
 
-/// Is every one of `partitions` among those owned?
-pub(in crate::group) fn owns_all(owned: &OwnedPartitions, partitions: &Partitions) -> bool {
+/// Returns whether `owned` contains all of `partitions`.
+pub(in crate::group) fn owns_all(owned: &OwnedPartitions, partitions: &PartitionSet) -> bool {
     partitions.iter().all(|(topic, indexes)| {
         let owned = owned.get(topic);
         let owns = |index: &i32| owned.is_some_and(|owned| owned.contains_key(index));

@@ -4,7 +4,7 @@
 //! - A classic group is upgraded when the first member of the consumer protocol joins, and downgraded when the last one
 //!   leaves, if `group.consumer.migration.policy` allows it and all classic members are consumers whose metadata can be
 //!   decoded. No member has to stop. The generation continues as the epoch, and the epoch as the generation.
-//! - A classic group stays classic while an assignment has user data, as custom assignors write it. The conversion would lose them.
+//! - A classic group stays classic while an assignment has user data, as custom assignors write it. The conversion would lose that data.
 //! - A conversion is one batch: the tombstones of the old type and the records of the new one.
 
 use std::{
@@ -21,26 +21,26 @@ use protocol::{
 };
 
 use super::{
-    ConsumerGroup, Timer, epoch_record,
-    member::{About, Classic, Current, Member, OwnedPartitions, State, sorted},
+    ConsumerGroup, MemberTimer, epoch_record,
+    member::{ConsumerMetadata, ClassicDetails, CurrentAssignment, ConsumerMember, OwnedPartitions, MemberState, sorted},
     target_epoch_record, target_record,
 };
 use crate::{
-    Env, Outcome, Ticket,
+    Env, RequestResult, Ticket,
     group::{
-        Group, GroupCoordinator, Kind,
-        assignor::Partitions,
+        Group, GroupCoordinator, GroupKind,
+        assignor::PartitionSet,
         classic::ClassicGroup,
-        embedded::{Assignment, Subscription, encode_assignment},
+        embedded::{EmbeddedAssignment, EmbeddedSubscription, encode_assignment},
         protocols::{self, CONSUMER},
-        refusal::{Refusal, not_found, not_of_kind, refusal},
+        refusal::{GroupRefusal, not_found, not_of_kind, refusal},
     },
 };
 
-/// The group that a member of the consumer protocol finds.
+/// The changes that turn the existing group, or none, into the consumer group that a member joins. All are empty if it already is one.
 #[derive(Default)]
-pub(super) struct Arrival {
-    /// The converted group, if it does not use the consumer protocol yet.
+pub(super) struct GroupConversion {
+    /// The new or converted group, which the coordinator does not have until the records are replayed.
     pub(super) group: Option<ConsumerGroup>,
     /// The records that convert the group.
     pub(super) records: Vec<GroupRecord>,
@@ -49,22 +49,22 @@ pub(super) struct Arrival {
 }
 
 impl GroupCoordinator {
-    pub(super) fn arrive(
+    pub(super) fn convert_for_join(
         &self,
         group_id: &Arc<str>,
         joins: bool,
         env: &Env<'_>,
-    ) -> Result<Arrival, Refusal> {
+    ) -> Result<GroupConversion, GroupRefusal> {
         let group = match self.groups.get(group_id) {
-            Some(Group::Consumer(_)) => return Ok(Arrival::default()),
+            Some(Group::Consumer(_)) => return Ok(GroupConversion::default()),
             None if joins => {
-                return Ok(Arrival { group: Some(ConsumerGroup::default()), ..Arrival::default() });
+                return Ok(GroupConversion { group: Some(ConsumerGroup::default()), ..GroupConversion::default() });
             }
             None => return Err(not_found("Consumer group", group_id)),
             Some(Group::Share(_) | Group::Streams(_)) => {
-                return Err(not_of_kind(Kind::Consumer, group_id));
+                return Err(not_of_kind(GroupKind::Consumer, group_id));
             }
-            Some(Group::Classic(_)) if !joins => return Err(not_of_kind(Kind::Consumer, group_id)),
+            Some(Group::Classic(_)) if !joins => return Err(not_of_kind(GroupKind::Consumer, group_id)),
             Some(Group::Classic(group)) => group,
         };
         let mut append = group.tombstones(group_id);
@@ -77,7 +77,7 @@ impl GroupCoordinator {
             }
             append.extend(records);
         }
-        Ok(Arrival { group: Some(upgraded), records: append, upgrades })
+        Ok(GroupConversion { group: Some(upgraded), records: append, upgrades })
     }
 
     /// Starts the sessions of the classic members of a group that has just been upgraded. Members that had a request
@@ -86,30 +86,30 @@ impl GroupCoordinator {
         &mut self,
         group_id: &Arc<str>,
         env: &Env<'_>,
-    ) -> Vec<(Ticket, Outcome<Self>)> {
+    ) -> Vec<(Ticket, RequestResult<Self>)> {
         let members = match self.groups.get(group_id) {
             Some(Group::Consumer(group)) => group.members.iter(),
             _ => return Vec::new(),
         };
         let sessions = members.filter_map(|(id, member)| {
-            let classic = member.about.classic.as_ref()?;
+            let classic = member.metadata.classic.as_ref()?;
             Some((Arc::clone(id), classic.session_timeout_ms))
         });
         for (member_id, timeout_ms) in sessions.collect::<Vec<_>>() {
-            self.set_timer(group_id, Timer::Session(member_id), timeout_ms, env);
+            self.set_timer(group_id, MemberTimer::Session(member_id), timeout_ms, env);
         }
-        let waiting = mem::take(&mut self.called_off).into_iter();
+        let waiting = mem::take(&mut self.orphaned_tickets).into_iter();
         let waiting = waiting.map(|ticket| (ticket, Err(ErrorCode::RebalanceInProgress)));
         waiting.collect()
     }
 }
 
-/// The records of the group of the consumer protocol that this one becomes.
+/// Returns the records of the consumer group that this classic group becomes.
 fn upgrade(
     group: &ClassicGroup,
     group_id: &str,
     env: &Env<'_>,
-) -> Result<Vec<GroupRecord>, Refusal> {
+) -> Result<Vec<GroupRecord>, GroupRefusal> {
     let refused = |reason: &str| {
         refusal(
             ErrorCode::GroupIdNotFound,
@@ -129,10 +129,10 @@ fn upgrade(
     let epoch = group.generation();
     let mut upgraded = ConsumerGroup { epoch, target_epoch: epoch, ..ConsumerGroup::default() };
     let mut targets = BTreeMap::new();
-    for portrait in group.portraits() {
+    for migrating in group.migrating_members() {
         let malformed = || refused("the embedded consumer protocol is malformed");
-        let subscription = Subscription::decode(portrait.metadata).ok_or_else(malformed)?;
-        let assigned = Assignment::decode(portrait.assignment).ok_or_else(malformed)?;
+        let subscription = EmbeddedSubscription::decode(migrating.metadata).ok_or_else(malformed)?;
+        let assigned = EmbeddedAssignment::decode(migrating.assignment).ok_or_else(malformed)?;
         if assigned.has_user_data {
             return Err(refused(
                 "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default assignor \
@@ -144,39 +144,39 @@ fn upgrade(
             let indexes = indexes.iter().map(|index| (*index, epoch)).collect();
             (*topic, indexes)
         });
-        let about = About {
-            instance_id: portrait.instance_id.map(Arc::from),
+        let metadata = ConsumerMetadata {
+            instance_id: migrating.instance_id.map(Arc::from),
             rack_id: subscription.rack_id.map(Arc::from),
-            client_id: Arc::from(portrait.client_id),
-            client_host: Arc::from(portrait.client_host),
+            client_id: Arc::from(migrating.client_id),
+            client_host: Arc::from(migrating.client_host),
             topic_names: sorted(subscription.topics.iter().map(|name| &**name)),
-            rebalance_timeout_ms: portrait.rebalance_timeout_ms,
-            classic: Some(Box::new(Classic {
-                session_timeout_ms: portrait.session_timeout_ms,
-                protocols: portrait
+            rebalance_timeout_ms: migrating.rebalance_timeout_ms,
+            classic: Some(Box::new(ClassicDetails {
+                session_timeout_ms: migrating.session_timeout_ms,
+                protocols: migrating
                     .protocols
                     .map(|(name, metadata)| (Arc::from(name), metadata.clone()))
                     .collect(),
             })),
-            ..About::default()
+            ..ConsumerMetadata::default()
         };
-        let current = Current {
+        let current = CurrentAssignment {
             epoch,
             previous_epoch: epoch,
-            state: State::Stable,
+            state: MemberState::Stable,
             assigned: owned.collect::<OwnedPartitions>(),
             revoking: OwnedPartitions::new(),
         };
-        let member = Member { about: Arc::new(about), current: Arc::new(current) };
-        targets.insert(Arc::clone(portrait.id), target);
-        upgraded.subscriptions.add(&member.about);
-        upgraded.members.insert(Arc::clone(portrait.id), member);
+        let member = ConsumerMember { metadata: Arc::new(metadata), current: Arc::new(current) };
+        targets.insert(Arc::clone(migrating.id), target);
+        upgraded.subscriptions.add(&member.metadata);
+        upgraded.members.insert(Arc::clone(migrating.id), member);
     }
 
     let hash = upgraded.hash(&BTreeMap::new(), &BTreeMap::new(), env.image);
     let members = || upgraded.members.iter();
     let mut records: Vec<GroupRecord> =
-        members().map(|(id, member)| member.about.record(group_id, id)).collect();
+        members().map(|(id, member)| member.metadata.record(group_id, id)).collect();
     records.push(epoch_record(group_id, epoch, hash));
     let targets = targets.iter();
     records.extend(targets.map(|(id, target)| target_record(group_id, id, target)));
@@ -186,7 +186,7 @@ fn upgrade(
 }
 
 impl ConsumerGroup {
-    /// If the group has only classic members when these have gone, the records that make it a classic one.
+    /// Returns the records that downgrade the group, if only classic members are left without `removed` and the configuration allows it.
     pub(super) fn downgraded_without(
         &self,
         group_id: &str,
@@ -209,18 +209,18 @@ impl ConsumerGroup {
     }
 }
 
-/// The record of a classic group of these members, each with the part of its target that it owns.
+/// Builds the record of a classic group with these members. Each keeps its current assignment.
 fn downgrade<'a>(
     group_id: &str,
     generation: i32,
-    members: impl Iterator<Item = (&'a Arc<str>, &'a Member)> + Clone,
+    members: impl Iterator<Item = (&'a Arc<str>, &'a ConsumerMember)> + Clone,
     env: &Env<'_>,
 ) -> GroupRecord {
-    let protocols = |member: &'a Member| {
-        let classic = member.about.classic.as_ref();
+    let protocols = |member: &'a ConsumerMember| {
+        let classic = member.metadata.classic.as_ref();
         classic.into_iter().flat_map(|classic| &*classic.protocols)
     };
-    let metadata = |member: &'a Member, protocol: &str| {
+    let metadata = |member: &'a ConsumerMember, protocol: &str| {
         let mut protocols = protocols(member);
         protocols.find(|(name, _)| **name == *protocol).map(|(_, metadata)| metadata)
     };
@@ -231,13 +231,13 @@ fn downgrade<'a>(
     let protocol = common.and_then(|common| candidates.find(|name| common.contains(name)));
     let protocol = protocol.unwrap_or_default();
     let written = members.clone().map(|(id, member)| {
-        let classic = member.about.classic.as_deref();
+        let classic = member.metadata.classic.as_deref();
         MemberMetadata {
             member_id: (**id).to_owned(),
-            group_instance_id: member.about.instance_id.as_deref().map(str::to_owned),
-            client_id: (*member.about.client_id).to_owned(),
-            client_host: (*member.about.client_host).to_owned(),
-            rebalance_timeout: member.about.rebalance_timeout_ms,
+            group_instance_id: member.metadata.instance_id.as_deref().map(str::to_owned),
+            client_id: (*member.metadata.client_id).to_owned(),
+            client_host: (*member.metadata.client_host).to_owned(),
+            rebalance_timeout: member.metadata.rebalance_timeout_ms,
             session_timeout: classic.map_or(0, |classic| classic.session_timeout_ms),
             subscription: metadata(member, protocol).cloned().unwrap_or_default(),
             assignment: assignment(member, env.image),
@@ -257,11 +257,11 @@ fn downgrade<'a>(
     }
 }
 
-/// A classic member's assignment, encoded in the version of its subscription.
-pub(super) fn assignment(member: &Member, image: &ClusterImage) -> Bytes {
-    let metadata = member.about.classic.as_ref();
+/// Encodes a classic member's assignment in the version of its subscription.
+pub(super) fn assignment(member: &ConsumerMember, image: &ClusterImage) -> Bytes {
+    let metadata = member.metadata.classic.as_ref();
     let metadata = metadata.and_then(|classic| classic.protocols.first());
-    let version = metadata.and_then(|(_, metadata)| Subscription::decode(metadata));
+    let version = metadata.and_then(|(_, metadata)| EmbeddedSubscription::decode(metadata));
     let version = version.map_or(0, |subscription| subscription.version);
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, indexes) in &member.current.assigned {
@@ -272,9 +272,9 @@ pub(super) fn assignment(member: &Member, image: &ClusterImage) -> Bytes {
     encode_assignment(version, topics.into_iter())
 }
 
-/// The same by topic id; topics that do not exist are left out.
-pub(super) fn by_id(partitions: &[(String, Vec<i32>)], image: &ClusterImage) -> Partitions {
-    let mut by_id = Partitions::new();
+/// Replaces topic names with topic ids, and leaves out topics that do not exist.
+pub(super) fn by_id(partitions: &[(String, Vec<i32>)], image: &ClusterImage) -> PartitionSet {
+    let mut by_id = PartitionSet::new();
     for (name, indexes) in partitions {
         if let Some(topic) = image.topic(name)
             && !indexes.is_empty()

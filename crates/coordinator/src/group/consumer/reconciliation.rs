@@ -1,12 +1,12 @@
 //! Reconciliation: the steps from a member's current assignment to its target (pure).
 //!
 //! ```text
-//!                      has to give something back
+//!                      must revoke partitions
 //!   Stable, Unreleased --------------------------> Unrevoked
 //!      ^        ^                                     |
-//!      |        |  has given back, others have not    |
+//!      |        |  has revoked, others have not       |
 //!      |        +-------------------------------------+
-//!      |           has given back, all is free        |
+//!      |           has revoked, all are free          |
 //!      +----------------------------------------------+
 //! ```
 //!
@@ -21,60 +21,59 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 use super::{
-    super::assignor::Partitions,
-    member::{Current, OwnedPartitions, State},
+    super::assignor::PartitionSet,
+    member::{CurrentAssignment, OwnedPartitions, MemberState},
 };
 
 /// The target of a member's reconciliation.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::group) struct Goal<'a> {
+pub(in crate::group) struct ReconciliationGoal<'a> {
     pub(in crate::group) epoch: i32,
-    pub(in crate::group) target: &'a Partitions,
-    /// The topics that it subscribes to now. The target may be older than its latest subscription; it revokes the
-    /// partitions of unsubscribed topics at once.
+    pub(in crate::group) target: &'a PartitionSet,
+    /// The topics that the member subscribes to now. The target may be older, but the member revokes unsubscribed topics at once.
     pub(in crate::group) subscribed: &'a BTreeSet<Uuid>,
     pub(in crate::group) subscription_changed: bool,
     /// The partitions that the member reports as owned; `None` if the request omits them.
-    pub(in crate::group) owned: Option<&'a Partitions>,
+    pub(in crate::group) owned: Option<&'a PartitionSet>,
 }
 
-/// The member's state is one that this version does not know: it has to start again from nothing.
+/// The error for a member state that this version does not know. The member must give up its assignment and rejoin.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::group) struct UnknownState;
 
-impl Current {
-    /// The next step, or `None` if there is none to take. `is_free` tells whether a partition has no owner.
+impl CurrentAssignment {
+    /// Returns the next step, or `None` if there is none to take. `is_free` tells whether a partition has no owner.
     pub(in crate::group) fn reconcile(
         &self,
-        goal: Goal<'_>,
+        goal: ReconciliationGoal<'_>,
         is_free: impl Fn(Uuid, i32) -> bool,
     ) -> Result<Option<Self>, UnknownState> {
         let next = match self.state {
-            State::Stable if self.epoch == goal.epoch => {
+            MemberState::Stable if self.epoch == goal.epoch => {
                 goal.subscription_changed.then(|| self.unsubscribe(goal))
             }
-            State::Stable | State::Unreleased => Some(self.advance(goal, self.epoch, is_free)),
-            State::Unrevoked if may_own(goal.owned, &self.revoking) => {
+            MemberState::Stable | MemberState::Unreleased => Some(self.advance(goal, self.epoch, is_free)),
+            MemberState::Unrevoked if may_own(goal.owned, &self.revoking) => {
                 goal.subscription_changed.then(|| self.unsubscribe(goal))
             }
-            // The member has its whole target of the epoch after its own, if there is one: it may only have revoked
-            // unsubscribed topics. The target may have advanced since.
-            State::Unrevoked => {
+            // The member has completed the revocation for the epoch after its own, but the target may have advanced further since. If the
+            // target is still in the member's epoch, the member has only revoked unsubscribed topics.
+            MemberState::Unrevoked => {
                 let epoch = goal.epoch.min(self.epoch + 1);
                 Some(self.advance(goal, epoch, is_free))
             }
-            State::Unknown if goal.owned.is_some_and(BTreeMap::is_empty) => {
+            MemberState::Unknown if goal.owned.is_some_and(BTreeMap::is_empty) => {
                 Some(self.advance(goal, goal.epoch, is_free))
             }
-            State::Unknown => return Err(UnknownState),
+            MemberState::Unknown => return Err(UnknownState),
         };
-        // Waiting for the same is no step.
+        // A result that differs only in the previous epoch is no step, and needs no record.
         let previous_epoch = self.previous_epoch;
         let is_step = |next: &Self| Self { previous_epoch, ..next.clone() } != *self;
         Ok(next.filter(is_step))
     }
 
-    fn advance(&self, goal: Goal<'_>, epoch: i32, is_free: impl Fn(Uuid, i32) -> bool) -> Self {
+    fn advance(&self, goal: ReconciliationGoal<'_>, epoch: i32, is_free: impl Fn(Uuid, i32) -> bool) -> Self {
         let target = |topic: &Uuid| {
             let target = goal.target.get(topic);
             target.filter(|_| goal.subscribed.contains(topic))
@@ -93,12 +92,12 @@ impl Current {
             return Self {
                 epoch,
                 previous_epoch: self.epoch,
-                state: State::Unrevoked,
+                state: MemberState::Unrevoked,
                 assigned,
                 revoking,
             };
         }
-        let mut state = State::Stable;
+        let mut state = MemberState::Stable;
         for topic in goal.target.keys() {
             for &index in target(topic).into_iter().flatten() {
                 let has = self.assigned.get(topic);
@@ -109,7 +108,7 @@ impl Current {
                     let partitions = assigned.entry(*topic).or_default();
                     partitions.insert(index, goal.epoch);
                 } else {
-                    state = State::Unreleased;
+                    state = MemberState::Unreleased;
                 }
             }
         }
@@ -123,7 +122,7 @@ impl Current {
     }
 
     /// Revokes the partitions of unsubscribed topics, and nothing else.
-    fn unsubscribe(&self, goal: Goal<'_>) -> Self {
+    fn unsubscribe(&self, goal: ReconciliationGoal<'_>) -> Self {
         let mut assigned = self.assigned.clone();
         let mut revoking = self.revoking.clone();
         let unread: Vec<Uuid> =
@@ -136,7 +135,7 @@ impl Current {
             revoking.entry(topic).or_default().extend(partitions);
         }
         let state = if may_own(goal.owned, &revoking) {
-            State::Unrevoked
+            MemberState::Unrevoked
         } else {
             revoking = self.revoking.clone();
             self.state
@@ -145,8 +144,8 @@ impl Current {
     }
 }
 
-/// Does the member report any of these partitions as still owned? If it reports nothing, it may own them.
-fn may_own(owned: Option<&Partitions>, revoking: &OwnedPartitions) -> bool {
+/// Returns whether the member may still own one of the `revoking` partitions. A member that reports nothing may own them all.
+fn may_own(owned: Option<&PartitionSet>, revoking: &OwnedPartitions) -> bool {
     let Some(owned) = owned else { return true };
     owned.iter().any(|(topic, indexes)| {
         let revoking = revoking.get(topic);

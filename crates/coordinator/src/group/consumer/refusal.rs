@@ -6,20 +6,20 @@ use protocol::error::ErrorCode;
 
 use super::{
     heartbeat::UNCHANGED,
-    member::{AWAY, Current, LEFT, owns_all},
+    member::{AWAY, CurrentAssignment, LEFT, owns_all},
 };
 use crate::group::{
-    Kind,
-    assignor::{Assignor, Partitions},
-    refusal::{Refusal, check_not_blank, compare_epochs, refusal},
+    GroupKind,
+    assignor::{Assignor, PartitionSet},
+    refusal::{GroupRefusal, check_not_blank, compare_epochs, refusal},
 };
 
-/// The checks that need only the request, not the group.
+/// Runs the checks that need only the request, and not the group.
 pub(super) fn validate(
     request: &ConsumerGroupHeartbeatRequest,
     version: i16,
     config: &Groups,
-) -> Result<(), Refusal> {
+) -> Result<(), GroupRefusal> {
     let invalid = |message: &str| Err(refusal(ErrorCode::InvalidRequest, message));
     check_not_blank(&[
         ("GroupId", Some(&request.group_id)),
@@ -65,15 +65,15 @@ pub(super) fn validate(
     Ok(())
 }
 
-/// A response may have been lost: a member that sends its previous epoch and owns only partitions assigned to it is
-/// accepted. So is a member that rejoins under its id.
+/// Checks the epoch of a heartbeat. A response may have been lost, so the previous epoch is accepted if the member owns only partitions
+/// that are assigned to it. A member may also rejoin under its id, with epoch 0.
 pub(super) fn check_epoch(
-    current: &Current,
+    current: &CurrentAssignment,
     epoch: i32,
-    owned: Option<&Partitions>,
-) -> Result<(), Refusal> {
+    owned: Option<&PartitionSet>,
+) -> Result<(), GroupRefusal> {
     let is_retry = epoch == 0
         || (epoch == current.previous_epoch
             && owned.is_some_and(|owned| owns_all(&current.assigned, owned)));
-    compare_epochs(Kind::Consumer, epoch, current.epoch, is_retry)
+    compare_epochs(GroupKind::Consumer, epoch, current.epoch, is_retry)
 }

@@ -1,8 +1,8 @@
 //! Subscriptions by regular expression, which the broker resolves.
 //!
-//! - The syntax is RE2's, and an expression has to match a topic's whole name. Matching takes time linear in the name,
-//!   whatever the expression, and one that would take much memory or time to compile is refused.
-//! - Every topic counts, internal ones too, as at a real broker: it is the clients that leave those out.
+//! - The syntax is RE2's, and an expression has to match a topic's whole name. Matching takes time linear in the name, whatever the
+//!   expression, and an expression that would take much memory or time to compile is refused.
+//! - As in Apache Kafka, internal topics match too. It is up to the clients to leave them out.
 //! - An expression is resolved ([`super::resolution`]) when a member brings one that is new to the group, when the
 //!   topics change, and every ten minutes. The result is a record, and the group epoch advances if it differs from the
 //!   previous result.
@@ -18,7 +18,7 @@ use regex::{Regex, RegexBuilder};
 /// The size limit of a compiled expression, and of its cache.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
-/// How deep brackets may be nested.
+/// The deepest nesting of brackets that an expression may have.
 const NESTING_MAX: u32 = 100;
 
 /// How many character classes, and characters that no topic name has, an expression may contain. With `(?i)` each may
@@ -26,17 +26,17 @@ const NESTING_MAX: u32 = 100;
 /// Ten thousand of them took seconds.
 const CLASSES_MAX: usize = 500;
 
-/// Longer expressions are refused unread.
+/// A longer expression is refused without being parsed.
 const LENGTH_MAX: usize = i16::MAX as usize;
 
 /// The topics that an expression matched when it was resolved.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct ResolvedRegex {
-    /// In their order, each once.
+    /// The topic names, sorted and without duplicates.
     pub(super) topics: Arc<[Arc<str>]>,
-    /// Offset of the newest metadata record that was known then.
+    /// The offset of the cluster image that the expression was matched against.
     pub(super) version: i64,
-    /// When that was (ms).
+    /// The time of the resolution (ms).
     pub(super) timestamp: i64,
 }
 
@@ -45,12 +45,12 @@ pub(in crate::group) fn check(pattern: &str) -> Result<(), String> {
     if LENGTH_MAX < pattern.len() {
         return Err("expression too long".to_owned());
     }
-    // The pattern must be valid by itself: one that closes more brackets than it opens must not profit from ours.
+    // The pattern must be valid by itself. Otherwise a stray closing bracket could pair with the one that `whole` adds.
     build(&unquoted(pattern))?;
     whole(pattern).map(|_| ())
 }
 
-/// An expression that has been checked, as it is held against names.
+/// Compiles a checked expression so that it matches only whole names.
 fn whole(pattern: &str) -> Result<Regex, String> {
     let pattern = unquoted(pattern);
     build(&format!("\\A(?:{pattern})\\z"))
@@ -70,7 +70,7 @@ fn class_count(pattern: &str) -> usize {
     count
 }
 
-/// Text between `\Q` and `\E` is literal, in RE2 as in Java, whose clients quote topic names this way.
+/// Escapes the text between `\Q` and `\E`, which is literal in RE2 and in Java. Java clients quote topic names this way.
 fn unquoted(pattern: &str) -> String {
     let mut out = String::with_capacity(pattern.len());
     let mut rest = pattern;
@@ -82,7 +82,7 @@ fn unquoted(pattern: &str) -> String {
             out.push_str(&regex::escape(quoted));
             rest = after;
         } else {
-            // The next character belongs to the backslash, also if it is one.
+            // The next character belongs to the backslash, even if it is another backslash.
             let next = after.chars().nth(1).map_or(0, char::len_utf8);
             let (escape, after) = after.split_at(1 + next);
             out.push_str(escape);
@@ -105,7 +105,7 @@ fn build(pattern: &str) -> Result<Regex, String> {
     regex.map_err(|err| match err {
         regex::Error::CompiledTooBig(_) => too_large(),
         err => {
-            // The reason stands last, below a picture of where.
+            // The last line has the reason. The lines above it show the position.
             let text = err.to_string();
             let reason = text.lines().last().unwrap_or_default();
             reason.trim_start_matches("error: ").to_owned()
@@ -115,7 +115,7 @@ fn build(pattern: &str) -> Result<Regex, String> {
 
 impl ResolvedRegex {
     pub(super) fn new(pattern: &str, image: &ClusterImage, now: i64) -> Self {
-        // It was checked when it came. A later version of this broker may be stricter: then it matches nothing.
+        // The expression was checked when it arrived. If a later version of this broker is stricter, the expression matches nothing.
         let regex = whole(pattern).ok();
         let is_match = |name: &str| regex.as_ref().is_some_and(|regex| regex.is_match(name));
         let topics: BTreeSet<Arc<str>> = image
@@ -143,7 +143,7 @@ impl ResolvedRegex {
     }
 
     pub(super) fn of_record(value: ConsumerGroupRegularExpressionValue) -> Self {
-        // Other brokers write them in any order.
+        // Apache Kafka writes the topics in any order.
         let topics: BTreeSet<Arc<str>> = value.topics.into_iter().map(Arc::from).collect();
         Self {
             topics: topics.into_iter().collect(),

@@ -11,84 +11,83 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use cluster::ClusterImage;
 use protocol::error::ErrorCode;
-use security::acl::access::Access;
+use security::acl::access::RequestAccess;
 use tracing::warn;
 
-use super::{ConsumerGroup, Timer, epoch_record, regex::ResolvedRegex};
+use super::{ConsumerGroup, MemberTimer, epoch_record, regex::ResolvedRegex};
 use crate::{
-    Env, Then, Ticket,
-    group::{Effects, Group, GroupCoordinator, Task, request::Response},
+    Env, AfterAppend, Ticket,
+    group::{Effects, Group, GroupCoordinator, GroupTask, request::GroupResponse},
 };
 
-/// Expressions are resolved again when topics have changed, at most this often, and in any case after so long (ms).
+/// Expressions are resolved again at most every `REFRESH_MIN_MS` if the metadata changes, and at least every `REFRESH_MAX_MS`.
 const REFRESH_MIN_MS: i64 = 10_000;
 const REFRESH_MAX_MS: i64 = 600_000;
 
-/// The longest wait for a task, in milliseconds.
-const TASK_MS: i32 = 60_000;
+/// The time after which a task that has not reported back is started again.
+const TASK_TIMEOUT_MS: i32 = 60_000;
 
-/// Members can bring as many expressions as they are: so many are resolved at a time, and then others have their turn
-/// for so long (ms).
-pub(super) const AT_ONCE: usize = 8;
-const REST_MS: i32 = 50;
+/// Every member may bring its own expression. One task therefore resolves only a few, and a pause lets other groups have their turn.
+pub(super) const REGEXES_PER_TASK: usize = 8;
+const PAUSE_MS: i32 = 50;
 
 /// The coordinator's error for records that do not fit in a batch.
 const TOO_LARGE: ErrorCode = ErrorCode::UnknownServerError;
 
-/// Expressions of a group, and the topics to hold them against.
+/// The task that matches some of a group's regular expressions against the topics of an image.
 #[derive(Debug)]
 pub struct ResolveExpressions {
     group_id: Arc<str>,
     patterns: Vec<Arc<str>>,
     image: Arc<ClusterImage>,
-    access: Access,
+    access: RequestAccess,
     now: i64,
-    round: Round,
+    round: RefreshProgress,
 }
 
 /// The result of a [`ResolveExpressions`] task.
 #[derive(Debug)]
-pub struct Resolution {
+pub struct RegexResolution {
     group_id: Arc<str>,
     found: Vec<(Arc<str>, ResolvedRegex)>,
-    round: Round,
+    round: RefreshProgress,
 }
 
 /// The progress over a group's expressions once this task has finished.
 #[derive(Debug)]
-struct Round {
+struct RefreshProgress {
     /// See [`super::MetadataRefresh::pass`].
     pass: Option<(i64, Arc<str>)>,
-    /// All of them have been resolved in the metadata of this offset.
+    /// The metadata offset at which the pass began, if this task completes it.
     completes: Option<i64>,
 }
 
 impl ResolveExpressions {
-    /// Compiles and matches. Takes time.
-    pub fn run(self) -> Resolution {
+    /// Compiles and matches the expressions, which takes milliseconds for each.
+    pub fn run(self) -> RegexResolution {
         let found = self.patterns.into_iter().map(|pattern| {
             let mut resolved = ResolvedRegex::new(&pattern, &self.image, self.now);
-            if self.access.is_guarded() {
+            if self.access.has_authorizer() {
                 let topics = resolved.topics.iter();
                 let seen = topics.filter(|topic| self.access.sees_topic(topic));
                 resolved.topics = seen.cloned().collect();
             }
             (pattern, resolved)
         });
-        Resolution { found: found.collect(), group_id: self.group_id, round: self.round }
+        RegexResolution { found: found.collect(), group_id: self.group_id, round: self.round }
     }
 }
 
 impl GroupCoordinator {
-    /// Has the expressions of a group resolved that are new, or all of them if that was long ago.
+    /// Starts a task that resolves the group's new expressions. Without new ones, it continues or begins a refresh that is due.
     pub(in crate::group) fn resolve(&mut self, group_id: &Arc<str>, env: &Env<'_>) -> Effects {
         let Some(Group::Consumer(group)) = self.groups.get(group_id) else {
             return Effects::default();
         };
-        // New expressions are resolved separately, so that a member that keeps changing its own cannot make the broker
-        // resolve all the others as often. (A real broker makes them wait until the ten seconds are over.)
+        // New expressions are resolved separately, so that a member that keeps changing its own cannot make the broker resolve all the
+        // others as often. Apache Kafka delays them until the next refresh.
         let mut patterns: Vec<&Arc<str>> = group.new_patterns(env.steady_now).collect();
-        let mut pass = group.looked.pass.clone();
+        let mut pass = group.refresh.pass.clone();
         let begun_in = pass.as_ref().map_or(env.image.offset, |(begun, _)| *begun);
         let goes_on = patterns.is_empty() && (pass.is_some() || group.are_regexes_old(env));
         if goes_on {
@@ -96,7 +95,7 @@ impl GroupCoordinator {
             let rest = group.patterns().filter(|it| resolved < Some(*it));
             patterns = rest.filter(|it| !group.is_too_large(it, env.steady_now)).collect();
         }
-        let at_once = group.looked.regexes_at_once;
+        let at_once = group.refresh.regexes_per_task;
         let is_all = patterns.len() <= at_once;
         patterns.truncate(at_once);
         if goes_on {
@@ -107,23 +106,23 @@ impl GroupCoordinator {
             group_id: Arc::clone(group_id),
             patterns: patterns.into_iter().cloned().collect(),
             image: Arc::clone(env.image),
-            access: group.looked.access.detached(),
+            access: group.refresh.access.detached(),
             now: env.now,
-            round: Round { pass, completes: (goes_on && is_all).then_some(begun_in) },
+            round: RefreshProgress { pass, completes: (goes_on && is_all).then_some(begun_in) },
         };
-        self.set_timer(group_id, Timer::Regexes, TASK_MS, env);
-        Effects { tasks: vec![Task::Resolve(task)], ..Effects::default() }
+        self.set_timer(group_id, MemberTimer::Regexes, TASK_TIMEOUT_MS, env);
+        Effects { tasks: vec![GroupTask::Resolve(task)], ..Effects::default() }
     }
 
     /// Writes the resolved topics of the expressions whose result has changed.
     pub(in crate::group) fn resolved(
         &mut self,
         ticket: Ticket,
-        resolution: Resolution,
+        resolution: RegexResolution,
         env: &Env<'_>,
     ) -> Effects {
-        let Resolution { group_id, found, round } = resolution;
-        let response = Effects::respond(ticket, Ok(Response::Resolved(())));
+        let RegexResolution { group_id, found, round } = resolution;
+        let response = Effects::respond(ticket, Ok(GroupResponse::Resolved(())));
         let Some(Group::Consumer(group)) = self.groups.get(&group_id) else {
             return response;
         };
@@ -136,7 +135,7 @@ impl GroupCoordinator {
         };
         for (pattern, resolved) in found {
             let before = regexes.get(&pattern);
-            // Its members may have left meanwhile, and another task may have been faster.
+            // The expression's members may have left meanwhile, or another task may have been faster.
             let is_late = before.is_some_and(|before| resolved.version < before.version);
             if is_late || group.regex_subscribers(&pattern) == 0 {
                 continue;
@@ -162,8 +161,8 @@ impl GroupCoordinator {
             let mut goes_on = true;
             let is_too_large = written == Err(TOO_LARGE);
             if is_too_large {
-                // From now on each by itself, so that one does not keep the others from being written down.
-                group.looked.regexes_at_once = 1;
+                // Each expression now gets its own batch, so that a large one does not keep the others from being written.
+                group.refresh.regexes_per_task = 1;
                 if let Some((pattern, topic_count)) = &alone {
                     warn!(
                         ?group_id,
@@ -172,40 +171,40 @@ impl GroupCoordinator {
                         "a regular expression matches more topics than fit into a batch of __consumer_offsets, so its \
                          members get none of them; see max.message.bytes",
                     );
-                    group.rest(pattern, now + REFRESH_MAX_MS);
+                    group.postpone(pattern, now + REFRESH_MAX_MS);
                 }
             }
             if written.is_ok() || is_too_large && alone.is_some() {
-                let looked = &mut group.looked;
-                looked.pass = round.pass;
+                let refresh = &mut group.refresh;
+                refresh.pass = round.pass;
                 if let Some(begun_in) = round.completes {
-                    looked.regexes = begun_in;
-                    looked.regexes_at = now;
+                    refresh.regexes_offset = begun_in;
+                    refresh.regexes_at = now;
                 }
-                goes_on = looked.pass.is_some() || group.new_patterns(now).next().is_some();
+                goes_on = refresh.pass.is_some() || group.new_patterns(now).next().is_some();
             } else if !is_too_large {
-                group.looked.regexes_rest_until = now + REFRESH_MIN_MS;
+                group.refresh.regexes_retry_at = now + REFRESH_MIN_MS;
                 goes_on = false;
             }
             if goes_on {
-                machine.set_timer(&group_id, Timer::Regexes, REST_MS, env)
+                machine.set_timer(&group_id, MemberTimer::Regexes, PAUSE_MS, env)
             } else {
-                machine.cancel_timer(&group_id, Timer::Regexes)
+                machine.cancel_timer(&group_id, MemberTimer::Regexes)
             }
             Vec::new()
         };
-        Effects { append, then: Some(Then::new(then)), ..response }
+        Effects { append, then: Some(AfterAppend::new(then)), ..response }
     }
 }
 
 impl ConsumerGroup {
-    /// Is there an expression that is new, or may match something else now?
+    /// Returns whether an expression is new, or may match other topics by now.
     pub(super) fn is_refresh_due(&self, env: &Env<'_>) -> bool {
-        self.looked.regexes_rest_until <= env.steady_now
+        self.refresh.regexes_retry_at <= env.steady_now
             && (self.new_patterns(env.steady_now).next().is_some() || self.are_regexes_old(env))
     }
 
-    /// The unresolved expressions that may be resolved now.
+    /// Returns the unresolved expressions that may be resolved now.
     fn new_patterns(&self, now: i64) -> impl Iterator<Item = &Arc<str>> {
         let is_known = |pattern: &Arc<str>| self.regexes.contains_key(pattern);
         self.patterns()
@@ -213,15 +212,15 @@ impl ConsumerGroup {
     }
 
     /// Postpones an expression that matches more topics than can be written.
-    fn rest(&mut self, pattern: &Arc<str>, until: i64) {
-        let mut resting = std::mem::take(&mut self.looked.regexes_too_large);
+    fn postpone(&mut self, pattern: &Arc<str>, until: i64) {
+        let mut resting = std::mem::take(&mut self.refresh.regexes_too_large);
         resting.retain(|pattern, _| 0 < self.regex_subscribers(pattern));
         resting.insert(Arc::clone(pattern), until);
-        self.looked.regexes_too_large = resting;
+        self.refresh.regexes_too_large = resting;
     }
 
     fn is_too_large(&self, pattern: &Arc<str>, now: i64) -> bool {
-        let until = self.looked.regexes_too_large.get(pattern);
+        let until = self.refresh.regexes_too_large.get(pattern);
         until.is_some_and(|until| now < *until)
     }
 
@@ -229,8 +228,8 @@ impl ConsumerGroup {
         let Some(oldest) = self.regexes.values().map(|it| it.timestamp).min() else {
             return false;
         };
-        let other_topics = self.looked.regexes != env.image.offset;
-        (other_topics && self.looked.regexes_at + REFRESH_MIN_MS <= env.steady_now)
+        let other_topics = self.refresh.regexes_offset != env.image.offset;
+        (other_topics && self.refresh.regexes_at + REFRESH_MIN_MS <= env.steady_now)
             || oldest + REFRESH_MAX_MS <= env.now
     }
 }

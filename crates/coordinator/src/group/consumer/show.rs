@@ -16,14 +16,14 @@ use super::{ConsumerGroup, MemberState};
 use crate::{
     Env, Ticket,
     group::{
-        Effects, Group, GroupCoordinator, Kind,
+        Effects, Group, GroupCoordinator, GroupKind,
         refusal::{not_found, not_of_kind},
-        request::{DescribeConsumerGroups, Response},
+        request::{DescribeConsumerGroups, GroupResponse},
         stats::{self, MemberView},
     },
 };
 
-/// Which protocol a member speaks.
+/// The member types in the response, which name a member's protocol.
 const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
 
@@ -37,7 +37,7 @@ impl GroupCoordinator {
         let described = groups.0.iter().map(|group_id| {
             let refusal = match self.groups.get(group_id) {
                 Some(Group::Consumer(group)) => return group.described(group_id, env),
-                Some(_) => not_of_kind(Kind::Consumer, group_id),
+                Some(_) => not_of_kind(GroupKind::Consumer, group_id),
                 None => not_found("Group", group_id),
             };
             DescribedGroup::default()
@@ -46,22 +46,22 @@ impl GroupCoordinator {
                 .with_error_message(Some(refusal.message.into()))
         });
         let described = described.collect();
-        Effects::respond(ticket, Ok(Response::ConsumerDescribe(described)))
+        Effects::respond(ticket, Ok(GroupResponse::ConsumerDescribe(described)))
     }
 }
 
 impl ConsumerGroup {
     pub(in crate::group) fn member_views(&self, image: &ClusterImage) -> Vec<MemberView> {
         let members = self.members.iter().map(|(id, member)| {
-            let about = &member.about;
+            let metadata = &member.metadata;
             let current = &member.current;
             let owned = current.assigned.iter().chain(&current.revoking);
             let owned = owned.filter_map(|(topic, it)| stats::named(*topic, it.keys(), image));
             MemberView {
                 id: Arc::clone(id),
-                instance_id: about.instance_id.as_deref().map(str::to_owned),
-                client_id: about.client_id.to_string(),
-                client_host: about.client_host.to_string(),
+                instance_id: metadata.instance_id.as_deref().map(str::to_owned),
+                client_id: metadata.client_id.to_string(),
+                client_host: metadata.client_host.to_string(),
                 assignment: owned.collect(),
                 is_awaited: current.state == MemberState::Unrevoked
                     || current.epoch < self.target_epoch,
@@ -73,9 +73,9 @@ impl ConsumerGroup {
     fn described(&self, group_id: &str, env: &Env<'_>) -> DescribedGroup {
         let text = |text: Option<&str>| text.map(|text| text.to_owned().into());
         let members = self.members.iter().map(|(id, member)| {
-            let about = &member.about;
+            let metadata = &member.metadata;
             let current = &member.current;
-            let names = about.topic_names.iter();
+            let names = metadata.topic_names.iter();
             let names =
                 names.map(|name| kafka_protocol::messages::TopicName((**name).to_owned().into()));
             let assigned = current.assigned.iter();
@@ -87,13 +87,13 @@ impl ConsumerGroup {
             });
             Member::default()
                 .with_member_id((**id).to_owned().into())
-                .with_instance_id(text(about.instance_id.as_deref()))
-                .with_rack_id(text(about.rack_id.as_deref()))
+                .with_instance_id(text(metadata.instance_id.as_deref()))
+                .with_rack_id(text(metadata.rack_id.as_deref()))
                 .with_member_epoch(current.epoch)
-                .with_client_id((*about.client_id).to_owned().into())
-                .with_client_host((*about.client_host).to_owned().into())
+                .with_client_id((*metadata.client_id).to_owned().into())
+                .with_client_host((*metadata.client_host).to_owned().into())
                 .with_subscribed_topic_names(names.collect())
-                .with_subscribed_topic_regex(text(Some(&*about.topic_regex)))
+                .with_subscribed_topic_regex(text(Some(&*metadata.topic_regex)))
                 .with_assignment(assignment(assigned, env.image))
                 .with_target_assignment(assignment(target, env.image))
                 .with_member_type(if member.is_classic() { CLASSIC } else { CONSUMER })
@@ -108,7 +108,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Topics that do not exist any more have no name, and are left out.
+/// Converts partitions for the response. Deleted topics have no name, and are left out.
 fn assignment(
     partitions: impl Iterator<Item = (Uuid, Vec<i32>)>,
     image: &ClusterImage,

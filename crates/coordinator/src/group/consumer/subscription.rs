@@ -9,33 +9,33 @@ use cluster::{ClusterImage, Topic};
 use twox_hash::XxHash3_64;
 use uuid::Uuid;
 
-use super::{ConsumerGroup, member::About, regex::ResolvedRegex};
+use super::{ConsumerGroup, member::ConsumerMetadata, regex::ResolvedRegex};
 
-/// Version of the layout of the hash input.
+/// The version of the hash input's layout.
 const TOPIC_HASH_VERSION: u8 = 0;
 
 type Regexes = BTreeMap<Arc<str>, ResolvedRegex>;
 
-/// The topic names of this subscription, including those that its expression has been resolved to.
-fn names<'a>(about: &'a About, regexes: &'a Regexes) -> impl Iterator<Item = &'a Arc<str>> {
-    let resolved = regexes.get(&about.topic_regex);
+/// Returns the topics that a member subscribes to by name, and those that its regular expression has been resolved to.
+fn names<'a>(metadata: &'a ConsumerMetadata, regexes: &'a Regexes) -> impl Iterator<Item = &'a Arc<str>> {
+    let resolved = regexes.get(&metadata.topic_regex);
     let matched = resolved.into_iter().flat_map(|resolved| &*resolved.topics);
-    about.topic_names.iter().chain(matched)
+    metadata.topic_names.iter().chain(matched)
 }
 
 /// The group's subscriptions with their member counts, so that a member can join or leave without a scan of all the
 /// others.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Subscriptions {
+pub(super) struct SubscriptionCounts {
     topics: BTreeMap<Arc<str>, usize>,
     patterns: BTreeMap<Arc<str>, usize>,
 }
 
-/// The hash of topics, as metadata of some offset has them.
+/// The hash of some topics, as the cluster image at `offset` describes them.
 #[derive(Debug)]
 pub(super) struct TopicsHash {
     offset: i64,
-    /// Their names, in order.
+    /// The sorted names of the topics.
     topics: Vec<Arc<str>>,
     pub(super) hash: i64,
 }
@@ -46,21 +46,21 @@ impl TopicsHash {
     }
 }
 
-impl Subscriptions {
-    pub(super) fn add(&mut self, about: &About) {
-        for name in &about.topic_names {
+impl SubscriptionCounts {
+    pub(super) fn add(&mut self, metadata: &ConsumerMetadata) {
+        for name in &metadata.topic_names {
             count(&mut self.topics, name);
         }
-        if !about.topic_regex.is_empty() {
-            count(&mut self.patterns, &about.topic_regex);
+        if !metadata.topic_regex.is_empty() {
+            count(&mut self.patterns, &metadata.topic_regex);
         }
     }
 
-    pub(super) fn remove(&mut self, about: &About) {
-        for name in &about.topic_names {
+    pub(super) fn remove(&mut self, metadata: &ConsumerMetadata) {
+        for name in &metadata.topic_names {
             discount(&mut self.topics, name);
         }
-        discount(&mut self.patterns, &about.topic_regex);
+        discount(&mut self.patterns, &metadata.topic_regex);
     }
 }
 
@@ -84,32 +84,32 @@ fn discount(counts: &mut BTreeMap<Arc<str>, usize>, name: &Arc<str>) {
 }
 
 impl ConsumerGroup {
-    /// The topics that exist of those that a member with this subscription reads.
-    pub(super) fn topic_ids(&self, about: &About, image: &ClusterImage) -> BTreeSet<Uuid> {
-        let topics = names(about, &self.regexes).filter_map(|name| image.topic(name));
+    /// Returns the ids of the existing topics that a member with this metadata subscribes to.
+    pub(super) fn topic_ids(&self, metadata: &ConsumerMetadata, image: &ClusterImage) -> BTreeSet<Uuid> {
+        let topics = names(metadata, &self.regexes).filter_map(|name| image.topic(name));
         topics.map(|topic| topic.id).collect()
     }
 
-    /// The hash of the group's subscribed topics once the members in `changed` have this metadata; `None` for one that
-    /// leaves.
+    /// Returns the hash of the group's subscribed topics after `changed` is applied. It has new metadata by member id, or `None` for a
+    /// member that leaves.
     pub(super) fn hash(
         &self,
-        changed: &BTreeMap<&str, Option<&About>>,
+        changed: &BTreeMap<&str, Option<&ConsumerMetadata>>,
         regexes: &Regexes,
         image: &ClusterImage,
     ) -> i64 {
         hash(&self.read(changed, regexes), image)
     }
 
-    /// Like [`Self::hash`], with the current expressions. Hashing a large topic is expensive, so the last hash is
-    /// reused when many members join in a row with topics that the group already subscribes to.
+    /// Works like [`Self::hash`], with the current expressions. Hashing a large topic is expensive, so the last hash is reused when many
+    /// members join in a row with topics that the group already subscribes to.
     pub(super) fn hash_after(
         &self,
-        changed: &BTreeMap<&str, Option<&About>>,
+        changed: &BTreeMap<&str, Option<&ConsumerMetadata>>,
         image: &ClusterImage,
     ) -> Arc<TopicsHash> {
         let read = self.read(changed, &self.regexes);
-        let known = self.looked.hashed.as_ref();
+        let known = self.refresh.hashed.as_ref();
         let known = known.filter(|known| known.is_of(&read, image));
         known.map_or_else(
             || {
@@ -123,27 +123,27 @@ impl ConsumerGroup {
         )
     }
 
-    /// Is the group's hash that of the topics as this image has them?
-    pub(super) fn has_looked_at(&self, image: &ClusterImage) -> bool {
-        let hashed = self.looked.hashed.as_ref();
+    /// Returns whether the group's hash is known to match the topics of this image.
+    pub(super) fn is_hash_current(&self, image: &ClusterImage) -> bool {
+        let hashed = self.refresh.hashed.as_ref();
         hashed.is_some_and(|it| it.offset == image.offset && it.hash == self.metadata_hash)
     }
 
-    /// The names of all topics that the group reads after that.
+    /// Returns the names of all subscribed topics after `changed` is applied, as in [`Self::hash`].
     fn read<'a>(
         &'a self,
-        changed: &BTreeMap<&str, Option<&'a About>>,
+        changed: &BTreeMap<&str, Option<&'a ConsumerMetadata>>,
         regexes: &'a Regexes,
     ) -> BTreeSet<&'a Arc<str>> {
-        // How many current subscribers of each topic and expression change or leave.
+        // These count the current subscribers of each topic and expression that change or leave.
         let mut gone: BTreeMap<&str, usize> = BTreeMap::new();
         let mut gone_patterns: BTreeMap<&str, usize> = BTreeMap::new();
         let known = changed.keys().filter_map(|id| self.members.get(*id));
-        for about in known.map(|member| &member.about) {
-            for name in &about.topic_names {
+        for metadata in known.map(|member| &member.metadata) {
+            for name in &metadata.topic_names {
                 *gone.entry(name).or_default() += 1;
             }
-            *gone_patterns.entry(&about.topic_regex).or_default() += 1;
+            *gone_patterns.entry(&metadata.topic_regex).or_default() += 1;
         }
         let topics = self.subscriptions.topics.iter();
         let topics = topics.filter(|(name, count)| gone.get(&***name) != Some(count));
@@ -152,19 +152,19 @@ impl ConsumerGroup {
         let patterns = patterns.filter(|(name, count)| gone_patterns.get(&***name) != Some(count));
         let resolved = patterns.filter_map(|(pattern, _)| regexes.get(pattern));
         read.extend(resolved.flat_map(|resolved| &*resolved.topics));
-        for about in changed.values().flatten() {
-            read.extend(names(about, regexes));
+        for metadata in changed.values().flatten() {
+            read.extend(names(metadata, regexes));
         }
         read
     }
 
-    /// The topics that members are subscribed to by name.
+    /// Returns the topics that members subscribe to by name.
     #[cfg(test)]
     pub(super) fn topic_names(&self) -> impl Iterator<Item = &Arc<str>> {
         self.subscriptions.topics.keys()
     }
 
-    /// The expressions that members are subscribed to.
+    /// Returns the regular expressions that members subscribe to.
     pub(super) fn patterns(&self) -> impl Iterator<Item = &Arc<str>> {
         self.subscriptions.patterns.keys()
     }
@@ -178,22 +178,21 @@ impl ConsumerGroup {
         self.subscriptions.topics.contains_key(topic) || self.patterns().any(matches)
     }
 
-    /// Like [`Self::is_subscribed_to`], but an unresolved expression matches nothing.
+    /// Works like [`Self::is_subscribed_to`], but an unresolved expression matches nothing.
     pub(in crate::group) fn is_known_to_read(&self, topic: &str) -> bool {
         let matches = |pattern| self.regexes.get(pattern).is_some_and(|it| it.has(topic));
         self.subscriptions.topics.contains_key(topic) || self.patterns().any(matches)
     }
 
-    /// How many members are subscribed to this expression.
+    /// Returns the number of members that subscribe to this expression.
     pub(super) fn regex_subscribers(&self, regex: &str) -> usize {
         let count = self.subscriptions.patterns.get(regex);
         count.copied().unwrap_or(0)
     }
 }
 
-/// The metadata hash of these topics, in the order of their names: a different hash means a new assignment. It is used
-/// only in records. The algorithm is Kafka's, so that neither broker reassigns a group that it takes over from the
-/// other.
+/// Returns the metadata hash of these topics. A different hash causes a new assignment. The hash appears only in records. Its algorithm is
+/// Apache Kafka's, so that neither broker reassigns a group that it takes over from the other.
 pub(in crate::group) fn hash(topics: &BTreeSet<&Arc<str>>, image: &ClusterImage) -> i64 {
     let mut input = Vec::new();
     for topic in topics.iter().filter_map(|name| image.topic(name)) {
@@ -225,7 +224,7 @@ fn topic_hash(topic: &Topic, image: &ClusterImage) -> u64 {
     XxHash3_64::oneshot(&input)
 }
 
-/// Appends the text as Java's characters, two bytes each, and their count.
+/// Appends the text in UTF-16, as Java stores it, followed by its length in code units.
 fn put_text(input: &mut Vec<u8>, text: &str) {
     let mut count = 0;
     for unit in text.encode_utf16() {

@@ -40,14 +40,14 @@ use uuid::Uuid;
 
 use super::{
     ConsumerGroup, ResolveExpressions,
-    member::{OwnedPartitions, State},
+    member::{OwnedPartitions, MemberState},
 };
 use crate::{
-    Env, Machine, Origin, Outcome, Ticket,
+    Env, StateMachine, RecordOrigin, RequestResult, Ticket,
     group::{
-        Committer, Effects, Group, GroupCoordinator, Task, compacted,
+        OffsetCommitter, Effects, Group, GroupCoordinator, GroupTask, compacted,
         embedded::{self, encode_assignment},
-        request::{Client, ClientRequest, ConsumerHeartbeat, Request, Response},
+        request::{GroupClient, ClientRequest, ConsumerHeartbeat, GroupRequest, GroupResponse},
     },
 };
 
@@ -67,7 +67,7 @@ struct World {
     next_ticket: u64,
     next_id: u128,
     /// The responses that the test has not read yet.
-    responses: BTreeMap<u64, Result<Response, ErrorCode>>,
+    responses: BTreeMap<u64, Result<GroupResponse, ErrorCode>>,
     /// The next append fails.
     fails: bool,
     /// Appends of resolved expressions fail.
@@ -177,9 +177,9 @@ impl World {
         }
         self.check_disjoint();
         self.tasks.extend(effects.tasks.into_iter().filter_map(|task| match task {
-            Task::Resolve(task) => Some(task),
-            Task::Report(_) | Task::FindLogStarts(_) => None,
-            Task::Initialize(_) => panic!("{task:?}"),
+            GroupTask::Resolve(task) => Some(task),
+            GroupTask::Report(_) | GroupTask::FindLogStarts(_) => None,
+            GroupTask::Initialize(_) => panic!("{task:?}"),
         }));
         if !self.holds_tasks {
             self.do_tasks();
@@ -189,30 +189,30 @@ impl World {
     /// Runs the machine's tasks and sends it the results.
     fn do_tasks(&mut self) {
         for task in std::mem::take(&mut self.tasks) {
-            let ticket = self.send(Request::Resolved(task.run()));
+            let ticket = self.send(GroupRequest::Resolved(task.run()));
             assert!(self.responses.remove(&ticket).is_some());
         }
     }
 
-    fn give(&mut self, responses: Vec<(Ticket, Outcome<GroupCoordinator>)>) {
+    fn give(&mut self, responses: Vec<(Ticket, RequestResult<GroupCoordinator>)>) {
         for (ticket, response) in responses {
             // Every ticket gets exactly one response.
             assert!(self.responses.insert(ticket.number(), response).is_none());
         }
     }
 
-    fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
+    fn call(&mut self, request: GroupRequest) -> Result<GroupResponse, ErrorCode> {
         self.call_and_wait(request).expect("a response")
     }
 
     /// `None` if the response is deferred.
-    fn call_and_wait(&mut self, request: Request) -> Option<Result<Response, ErrorCode>> {
+    fn call_and_wait(&mut self, request: GroupRequest) -> Option<Result<GroupResponse, ErrorCode>> {
         let ticket = self.send(request);
         self.pass(0);
         self.responses.remove(&ticket)
     }
 
-    fn send(&mut self, request: Request) -> u64 {
+    fn send(&mut self, request: GroupRequest) -> u64 {
         let number = self.next_ticket;
         self.next_ticket += 1;
         let effects = self.with(|machine, env| machine.handle(Ticket::new(number), request, env));
@@ -325,7 +325,7 @@ impl World {
         for (id, member) in &group.members {
             let mark = if member.is_classic() { "*" } else { "" };
             shown += &format!(" {id}{mark}@{}", member.current.epoch);
-            if member.current.state == State::Unreleased {
+            if member.current.state == MemberState::Unreleased {
                 shown += "?";
             }
             let assigned = self.show_owned(&member.current.assigned);
@@ -358,9 +358,9 @@ impl World {
         }
         let mut topics = BTreeSet::new();
         let mut patterns = BTreeSet::new();
-        for about in group.members.values().map(|member| &member.about) {
-            topics.extend(&about.topic_names);
-            patterns.extend(Some(&about.topic_regex).filter(|it| !it.is_empty()));
+        for metadata in group.members.values().map(|member| &member.metadata) {
+            topics.extend(&metadata.topic_names);
+            patterns.extend(Some(&metadata.topic_regex).filter(|it| !it.is_empty()));
         }
         assert!(group.patterns().eq(patterns), "{:?}", group.subscriptions);
         assert!(group.topic_names().eq(topics), "{:?}", group.subscriptions);
@@ -369,7 +369,7 @@ impl World {
     }
 }
 
-const ORIGIN: Origin = Origin { offset: 0, producer: None };
+const ORIGIN: RecordOrigin = RecordOrigin { offset: 0, producer: None };
 
 fn loaded(log: &[GroupRecord], timestamp: i64) -> GroupCoordinator {
     let mut machine = GroupCoordinator::default();
@@ -384,8 +384,8 @@ fn text(text: &str) -> StrBytes {
     text.to_owned().into()
 }
 
-fn client(version: i16) -> Client {
-    Client {
+fn client(version: i16) -> GroupClient {
+    GroupClient {
         version,
         id: Arc::from("client"),
         address: IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -436,7 +436,7 @@ fn check_loaded(world: &World, log: &[GroupRecord]) {
         (world.consumer_group(), again.groups.get(GROUP))
     {
         let mut again = again.clone();
-        again.looked = group.looked.clone();
+        again.refresh = group.refresh.clone();
         assert_eq!(format!("{group:?}"), format!("{again:?}"), "loaded again");
     } else {
         assert_eq!(
@@ -545,7 +545,7 @@ fn commit(
         }
     };
     let member_id = if member_id == "-" { "" } else { member_id };
-    outcome(world.group().expect("a group").check_commit(&Committer {
+    outcome(world.group().expect("a group").check_commit(&OffsetCommitter {
         member_id,
         group_instance_id: None,
         epoch: epoch.parse().expect("an epoch"),
@@ -573,7 +573,7 @@ fn keep(world: &mut World, member_id: &str, epoch: &str, words: &[&str]) -> Stri
         .with_generation_id_or_member_epoch(epoch.parse().expect("an epoch"))
         .with_topics(topics.collect());
     let client = client(9);
-    let response = world.call(Request::Commit(ClientRequest { client, body }));
+    let response = world.call(GroupRequest::Commit(ClientRequest { client, body }));
     outcome(response.map(|_| ()))
 }
 
@@ -622,8 +622,8 @@ fn heartbeat(world: &mut World, member_id: &str, words: &[&str]) -> String {
         topics.collect()
     });
     let request = ClientRequest { client: client(1), body: request };
-    let response = match world.call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(request))) {
-        Ok(Response::ConsumerHeartbeat(response)) => response,
+    let response = match world.call(GroupRequest::ConsumerHeartbeat(ConsumerHeartbeat::new(request))) {
+        Ok(GroupResponse::ConsumerHeartbeat(response)) => response,
         Ok(other) => panic!("not the response to a heartbeat: {other:?}"),
         Err(code) => return format!("{code:?}"),
     };
@@ -648,23 +648,23 @@ fn heartbeat(world: &mut World, member_id: &str, words: &[&str]) -> String {
 fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
     let group_id = GroupId(text(GROUP));
     let member_id = if member_id == "-" { "" } else { member_id };
-    let shown = |response: Result<Response, ErrorCode>| match response {
+    let shown = |response: Result<GroupResponse, ErrorCode>| match response {
         Err(code) => format!("{code:?}"),
-        Ok(Response::Join(it)) if it.error_code != 0 => {
+        Ok(GroupResponse::Join(it)) if it.error_code != 0 => {
             let code = ErrorCode::try_from_code(it.error_code).unwrap();
             format!("{code:?} {}", &*it.member_id).trim_end().to_owned()
         }
-        Ok(Response::Join(it)) => format!("{} {}", &*it.member_id, it.generation_id),
-        Ok(Response::Sync(it)) => {
+        Ok(GroupResponse::Join(it)) => format!("{} {}", &*it.member_id, it.generation_id),
+        Ok(GroupResponse::Sync(it)) => {
             let mut given = Vec::new();
-            let assignment = embedded::Assignment::decode(&it.assignment).expect("an assignment");
+            let assignment = embedded::EmbeddedAssignment::decode(&it.assignment).expect("an assignment");
             for (topic, indexes) in assignment.partitions {
                 given.extend(indexes.iter().map(|index| format!("{topic}{index}")));
             }
             format!("[{}]", given.join(" "))
         }
-        Ok(Response::Heartbeat(_)) => "ok".to_owned(),
-        Ok(Response::Leave(it)) => {
+        Ok(GroupResponse::Heartbeat(_)) => "ok".to_owned(),
+        Ok(GroupResponse::Leave(it)) => {
             let codes = it.members.iter().map(|it| ErrorCode::try_from_code(it.error_code));
             codes.map(|code| code.map_or("ok".to_owned(), |code| format!("{code:?}"))).collect()
         }
@@ -713,7 +713,7 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
                     .with_metadata(Bytes::from(metadata)),
             ];
             let body = ClientRequest { client: client(9), body: join };
-            let response = world.call_and_wait(Request::Join(body));
+            let response = world.call_and_wait(GroupRequest::Join(body));
             response.map_or("waits".to_owned(), shown)
         }
         ["sync", generation, ref given @ ..] => {
@@ -732,20 +732,20 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
                 .with_protocol_type(Some(text("consumer")))
                 .with_protocol_name(Some(text("range")))
                 .with_assignments(assignments.collect());
-            shown(world.call(Request::Sync(ClientRequest { client: client(5), body })))
+            shown(world.call(GroupRequest::Sync(ClientRequest { client: client(5), body })))
         }
         ["beat", generation] => {
             let body = HeartbeatRequest::default()
                 .with_group_id(group_id)
                 .with_generation_id(generation.parse().expect("a generation"))
                 .with_member_id(text(member_id));
-            shown(world.call(Request::Heartbeat(ClientRequest { client: client(4), body })))
+            shown(world.call(GroupRequest::Heartbeat(ClientRequest { client: client(4), body })))
         }
         ["leave"] => {
             let member = MemberIdentity::default().with_member_id(text(member_id));
             let body =
                 LeaveGroupRequest::default().with_group_id(group_id).with_members(vec![member]);
-            shown(world.call(Request::Leave(ClientRequest { client: client(5), body })))
+            shown(world.call(GroupRequest::Leave(ClientRequest { client: client(5), body })))
         }
         _ => panic!("unknown command: {words:?}"),
     }
@@ -1475,7 +1475,7 @@ fn offsets_are_deleted_in_no_time_however_much_expressions_match() {
             .with_group_id(GroupId(text(GROUP)))
             .with_topics(vec![topic; count]);
         let began = Instant::now();
-        let Ok(Response::DeleteOffsets(response)) = world.call(Request::DeleteOffsets(delete))
+        let Ok(GroupResponse::DeleteOffsets(response)) = world.call(GroupRequest::DeleteOffsets(delete))
         else {
             panic!("offsets may be deleted while the group lives");
         };
@@ -1764,8 +1764,8 @@ fn beat(world: &mut World, consumers: &mut [Consumer], at: usize) {
         consumer.to_say = false;
     }
     let request = ClientRequest { client: client(1), body: request };
-    let Ok(Response::ConsumerHeartbeat(response)) =
-        world.call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(request)))
+    let Ok(GroupResponse::ConsumerHeartbeat(response)) =
+        world.call(GroupRequest::ConsumerHeartbeat(ConsumerHeartbeat::new(request)))
     else {
         panic!("not the response to a heartbeat");
     };
@@ -1845,7 +1845,7 @@ proptest! {
                         .with_member_epoch(-1);
                     consumers[at] = Consumer { subscription: at % 3, ..Consumer::default() };
                     let leave = ClientRequest { client: client(1), body: leave };
-                    let _ = world.call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(leave)));
+                    let _ = world.call(GroupRequest::ConsumerHeartbeat(ConsumerHeartbeat::new(leave)));
                 }
                 13 => world.reload(),
                 14 if grown < 9 => {

@@ -20,25 +20,25 @@ use protocol::{
 use uuid::Uuid;
 
 use super::super::{
-    Committer, Effects, Group, GroupCoordinator,
-    request::{ClientRequest, Response},
+    OffsetCommitter, Effects, Group, GroupCoordinator,
+    request::{ClientRequest, GroupResponse},
 };
-use crate::{Env, Producer, Ticket};
+use crate::{Env, ProducerIdAndEpoch, Ticket};
 
-/// First versions that tell a member that its group is not there, and not that its generation is an old one.
+/// The first versions that return GROUP_ID_NOT_FOUND for a missing group. Older ones get ILLEGAL_GENERATION.
 const GROUP_ID_NOT_FOUND: i16 = 9;
 const GROUP_ID_NOT_FOUND_IN_TRANSACTION: i16 = 6;
 
-/// The client leaves it to the broker when an offset goes.
+/// The retention time with which a client leaves the expiry to the broker.
 const DEFAULT_RETENTION: i64 = -1;
 
-/// The offset goes by the broker's rules.
+/// The expiry timestamp of an offset that expires by the broker's rules.
 const NO_EXPIRY: i64 = -1;
 
 /// The size of a record's key and value without their strings, in any version.
 const RECORD_BYTES_MIN: usize = 34;
 
-/// One offset to be committed, whichever request brought it.
+/// One offset of an OffsetCommit or a TxnOffsetCommit.
 struct NewOffset<'a> {
     topic: &'a StrBytes,
     topic_id: Uuid,
@@ -53,7 +53,7 @@ struct AcceptedOffsets<'a, 'env> {
     group_id: StrBytes,
     expire_timestamp: i64,
     records: Vec<GroupRecord>,
-    /// The minimum size of `records`.
+    /// A lower bound for the encoded size of `records`.
     bytes: usize,
     env: &'a Env<'env>,
 }
@@ -74,7 +74,7 @@ impl GroupCoordinator {
                 }
             }
         };
-        let committer = Committer {
+        let committer = OffsetCommitter {
             member_id: &body.member_id,
             group_instance_id: body.group_instance_id.as_deref(),
             epoch: body.generation_id_or_member_epoch,
@@ -119,10 +119,10 @@ impl GroupCoordinator {
         let response = OffsetCommitResponse::default().with_topics(topics.collect());
         let records = accepted.records;
         self.stats.offset_commits.add(records.len());
-        Effects::append(records, ticket, Response::Commit(response))
+        Effects::append(records, ticket, GroupResponse::Commit(response))
     }
 
-    /// These offsets take effect when the producer's transaction commits.
+    /// Handles TxnOffsetCommit. Its offsets take effect when the producer's transaction commits.
     pub(in crate::group) fn commit_in_transaction(
         &mut self,
         ticket: Ticket,
@@ -138,7 +138,7 @@ impl GroupCoordinator {
                 }
             }
         };
-        let committer = Committer {
+        let committer = OffsetCommitter {
             member_id: &body.member_id,
             group_instance_id: body.group_instance_id.as_deref(),
             epoch: body.generation_id_or_member_epoch,
@@ -182,12 +182,12 @@ impl GroupCoordinator {
         let records = accepted.records;
         self.stats.offset_commits.add(records.len());
         Effects {
-            producer: Some(Producer::new(body.producer_id.0, body.producer_epoch)),
-            ..Effects::append(records, ticket, Response::CommitInTransaction(response))
+            producer: Some(ProducerIdAndEpoch::new(body.producer_id.0, body.producer_epoch)),
+            ..Effects::append(records, ticket, GroupResponse::CommitInTransaction(response))
         }
     }
 
-    fn check_commit(&self, group_id: &str, committer: &Committer<'_>) -> Result<(), ErrorCode> {
+    fn check_commit(&self, group_id: &str, committer: &OffsetCommitter<'_>) -> Result<(), ErrorCode> {
         let is_old = if committer.transactional {
             committer.version < GROUP_ID_NOT_FOUND_IN_TRANSACTION
         } else {
@@ -195,13 +195,13 @@ impl GroupCoordinator {
         };
         match self.groups.get(group_id) {
             Some(group) => group.check_commit(committer).map_err(|code| match code {
-                // Those versions of TxnOffsetCommit know generations only.
+                // Old versions of TxnOffsetCommit know only generations, and not member epochs.
                 ErrorCode::StaleMemberEpoch if is_old && committer.transactional => {
                     ErrorCode::IllegalGeneration
                 }
                 code => code,
             }),
-            // An admin tool, or a consumer that assigns its own partitions. Replaying the record creates the group.
+            // The sender is an admin tool, or a consumer that assigns its own partitions. Replaying the record creates the group.
             None if committer.epoch < 0 => Ok(()),
             None if is_old => Err(ErrorCode::IllegalGeneration),
             None => Err(ErrorCode::GroupIdNotFound),
@@ -213,13 +213,13 @@ impl AcceptedOffsets<'_, '_> {
     /// Returns the partition's error code: 0 if the offset will be committed.
     fn add(&mut self, new: NewOffset<'_>) -> i16 {
         let metadata = new.metadata.unwrap_or_default();
-        // Java counts a string in units of UTF-16, of which there are never more than bytes.
+        // Java measures a string in UTF-16 code units, and there are never more of those than bytes.
         let max = self.env.config.groups.offset_metadata_max_bytes;
         if metadata.len() > max && metadata.encode_utf16().count() > max {
             return ErrorCode::OffsetMetadataTooLarge.code();
         }
-        // When it is more than can be appended nothing of the request will be, and the rest need not be built: there
-        // may be millions, since a partition counts as often as it is named.
+        // The append will fail as a whole, so the remaining records need not be built. There may be millions, because a request may repeat
+        // a partition.
         if self.env.records_bytes_max < self.bytes {
             return 0;
         }

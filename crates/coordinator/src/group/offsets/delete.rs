@@ -1,8 +1,8 @@
 //! Deletion on request: OffsetDelete deletes offsets of a group, and DeleteGroups deletes groups with their offsets.
 //!
 //! - Pending offsets are deleted too, however their transaction ends.
-//! - A group that has more offsets than can be deleted at once is deleted in parts, and itself with the last of them.
-//!   Apache Kafka cannot delete it.
+//! - A group whose tombstones do not fit in one batch is deleted in parts, and its own records go with the last. Apache Kafka cannot delete
+//!   such a group.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -24,12 +24,11 @@ use protocol::{
 
 use super::super::{
     Effects, Group, GroupCoordinator,
-    request::{DeleteGroups, Response},
+    request::{DeleteGroups, GroupResponse},
 };
 use crate::{Env, Ticket};
 
-/// The most that the tombstones of one append take, if a batch may be larger than twice that: a log takes batches of
-/// 1 MiB unless told otherwise.
+/// The size limit for the tombstones of one append. It is half of the default batch limit of 1 MiB.
 const BATCH_BYTES: usize = 512 << 10;
 
 /// The maximum size of a tombstone without its group id and topic name.
@@ -50,7 +49,7 @@ impl GroupCoordinator {
             return Effects::respond(ticket, Err(code));
         }
         let mut records = Vec::new();
-        // Everything is looked for and written down once, however often it is named.
+        // Each topic is checked once and each tombstone is written once, however often the request names them.
         let mut subscribed_to: HashMap<&str, bool> = HashMap::new();
         let mut deleted: HashSet<(&str, i32)> = HashSet::new();
         let mut topics = Vec::with_capacity(delete.topics.len());
@@ -80,7 +79,7 @@ impl GroupCoordinator {
         }
         self.stats.offset_deletions.add(records.len());
         let response = OffsetDeleteResponse::default().with_topics(topics);
-        Effects::append(records, ticket, Response::DeleteOffsets(response))
+        Effects::append(records, ticket, GroupResponse::DeleteOffsets(response))
     }
 
     /// Each group gets its own result. A group without a result is not fully deleted, and the caller must request it
@@ -91,7 +90,7 @@ impl GroupCoordinator {
         groups: DeleteGroups,
         env: &mut Env<'_>,
     ) -> Effects {
-        let mut gone = Tombstones::at_most(BATCH_BYTES, env);
+        let mut gone = TombstoneBatch::at_most(BATCH_BYTES, env);
         let mut results = Vec::with_capacity(groups.0.len());
         let mut has_room = true;
         for group_id in groups.0 {
@@ -112,12 +111,12 @@ impl GroupCoordinator {
             );
         }
         self.stats.offset_deletions.add(gone.offset_count);
-        Effects::append(gone.records, ticket, Response::Delete(results))
+        Effects::append(gone.records, ticket, GroupResponse::Delete(results))
     }
 
     /// Adds the tombstones of the group, or of its first offsets if not all fit. Returns `false` if any are left.
-    fn delete_group(&self, group_id: &str, group: &Group, gone: &mut Tombstones) -> bool {
-        // No more than are too many.
+    fn delete_group(&self, group_id: &str, group: &Group, gone: &mut TombstoneBatch) -> bool {
+        // One offset more than a batch can hold is enough to tell that the group does not fit.
         let known = self.known_offsets(group_id, 1 + gone.bytes_max / TOMBSTONE_BYTES);
         let sizes = known.iter().map(|(topic, _)| size_of(group_id, topic));
         let size = gone.size + sizes.sum::<usize>();
@@ -135,7 +134,7 @@ impl GroupCoordinator {
         true
     }
 
-    /// Each partition of which anything is known, up to so many.
+    /// Returns up to `count_max` partitions in which the group has a committed or a pending offset.
     fn known_offsets(&self, group_id: &str, count_max: usize) -> BTreeSet<(&Arc<str>, i32)> {
         let mut keys = BTreeSet::new();
         for (topic, partitions) in self.offsets.known_in(group_id).flatten() {
@@ -153,17 +152,17 @@ impl GroupCoordinator {
     }
 }
 
-/// Tombstones as they are collected for one append.
-pub(super) struct Tombstones {
-    /// The tombstones of offsets, and of groups.
+/// The tombstones that are collected for one append.
+pub(super) struct TombstoneBatch {
+    /// The tombstones of offsets and of groups.
     pub(super) records: Vec<GroupRecord>,
     pub(super) offset_count: usize,
     size: usize,
     bytes_max: usize,
 }
 
-impl Tombstones {
-    /// At least one has room.
+impl TombstoneBatch {
+    /// Creates an empty batch for about `bytes`, or less if the log's limit is small. It always has room for one tombstone.
     pub(super) fn at_most(bytes: usize, env: &Env<'_>) -> Self {
         Self {
             records: Vec::new(),
@@ -190,12 +189,11 @@ impl Tombstones {
     }
 }
 
-/// The maximum size of a tombstone.
+/// Returns an upper bound for the size of a tombstone.
 fn size_of(group_id: &str, topic: &str) -> usize {
     TOMBSTONE_BYTES + group_id.len() + topic.len()
 }
 
-/// Says that an offset is gone.
 fn tombstone(group_id: &str, topic: &str, partition: i32) -> GroupRecord {
     GroupRecord::OffsetCommit {
         key: OffsetCommitKey {

@@ -2,7 +2,7 @@
 //!
 //! - The offsets stay until the topic can no longer be undeleted, so that they return with it.
 //! - An offset without a topic id goes at once, because a new topic of the same name would inherit it.
-//! - Each turn deletes at most one batch; the rest follows shortly.
+//! - Each step writes at most one batch, and the next follows after a short pause.
 
 use std::{collections::BTreeSet, mem, sync::Arc};
 
@@ -10,18 +10,18 @@ use cluster::ClusterImage;
 use protocol::records::group::GroupRecord;
 
 use super::{
-    super::{Effects, GroupCoordinator, Timer},
-    AGAIN_MS, BATCH_BYTES, REST_MS,
-    delete::Tombstones,
+    super::{Effects, GroupCoordinator, GroupTimer},
+    AGAIN_MS, BATCH_BYTES, PAUSE_MS,
+    delete::TombstoneBatch,
 };
 use crate::Env;
 
-/// One search of all groups.
+/// One search of all groups for the offsets of deleted topics.
 #[derive(Debug)]
-pub(super) struct Round {
-    /// The round begins again if the metadata changes.
+pub(super) struct DeletedTopicSearch {
+    /// The offset of the image that the search uses. The search begins again if the image changes.
     image_offset: i64,
-    /// Milliseconds since the Unix epoch.
+    /// The start of the search, in milliseconds since the Unix epoch.
     began_at: i64,
     /// The groups that are still to be searched.
     rest: Vec<Arc<str>>,
@@ -41,7 +41,7 @@ impl GroupCoordinator {
             return Effects::default();
         }
         let begun = self.offsets.dropping.take().filter(|it| it.image_offset == env.image.offset);
-        let mut round = begun.unwrap_or_else(|| Round {
+        let mut round = begun.unwrap_or_else(|| DeletedTopicSearch {
             image_offset: env.image.offset,
             began_at: env.now,
             rest: self.groups.keys().map(Arc::clone).collect(),
@@ -50,7 +50,7 @@ impl GroupCoordinator {
         self.stats.offset_deletions.add(gone.offset_count);
         if !round.rest.is_empty() {
             self.offsets.dropping = Some(round);
-            self.timers.set(Timer::DropDeletedTopics, env.steady_now + REST_MS);
+            self.timers.set(GroupTimer::DropDeletedTopics, env.steady_now + PAUSE_MS);
             return Effects::write(gone.records);
         }
         self.offsets.compared = Some(Arc::clone(env.image));
@@ -72,17 +72,17 @@ impl GroupCoordinator {
             |record: &GroupRecord| matches!(record, GroupRecord::OffsetCommit { value: None, .. });
         if records.iter().any(is_tombstone) {
             self.offsets.compared = None;
-            // Some of the groups that have been looked at have to be looked at again.
+            // The groups whose tombstones were lost must be searched again.
             self.offsets.dropping = None;
             self.offsets.expiring.clear();
             let at = env.steady_now + AGAIN_MS;
-            self.timers.set(Timer::DropDeletedTopics, at);
+            self.timers.set(GroupTimer::DropDeletedTopics, at);
         }
     }
 
     /// Collects one batch of tombstones, and removes the groups that it has finished from `rest`.
-    fn collect_deleted(&mut self, rest: &mut Vec<Arc<str>>, env: &Env<'_>) -> Tombstones {
-        let mut gone = Tombstones::at_most(BATCH_BYTES, env);
+    fn collect_deleted(&mut self, rest: &mut Vec<Arc<str>>, env: &Env<'_>) -> TombstoneBatch {
+        let mut gone = TombstoneBatch::at_most(BATCH_BYTES, env);
         let mut deleted = mem::take(&mut self.offsets.deleted_topics);
         while let Some(group_id) = rest.last() {
             // A partition may have both a committed and a pending offset.
@@ -114,11 +114,11 @@ impl GroupCoordinator {
 
     fn await_final_deletion(&mut self, env: &Env<'_>) {
         if let Some(at) = self.offsets.deleted_topics.next_deadline(env) {
-            self.timers.set(Timer::DropDeletedTopics, at);
+            self.timers.set(GroupTimer::DropDeletedTopics, at);
         }
     }
 
-    /// Has a topic with committed offsets been deleted between these images?
+    /// Returns whether a topic with committed offsets was deleted between these images.
     fn lost_a_topic(&self, before: &ClusterImage, now: &ClusterImage) -> bool {
         now.topics_gone_since(before).any(|topic| self.offsets.topics.contains(&topic.name))
     }

@@ -7,7 +7,7 @@
 //!   expired first lose such offsets.
 //! - The offsets of a mirror's topic stay while it is copied, however long the source is away. Their retention counts from its stop.
 //! - A group that is left without members and offsets is deleted too.
-//! - Each round deletes at most one batch; the rest follows shortly.
+//! - Each step writes at most one batch, and the next follows after a short pause.
 
 use std::{
     cmp::Reverse,
@@ -21,9 +21,9 @@ use protocol::topic_name;
 use uuid::Uuid;
 
 use super::{
-    super::{Effects, Group, GroupCoordinator, RetentionBase, Task, Timer, request::Response},
-    BATCH_BYTES, REST_MS,
-    delete::Tombstones,
+    super::{Effects, Group, GroupCoordinator, RetentionBase, GroupTask, GroupTimer, request::GroupResponse},
+    BATCH_BYTES, PAUSE_MS,
+    delete::TombstoneBatch,
     table::CommittedOffset,
 };
 use crate::{Env, Ticket};
@@ -38,9 +38,9 @@ const UNIT_BYTES: usize = 64;
 pub struct LogStarts(pub HashMap<(Uuid, i32), i64>);
 
 impl GroupCoordinator {
-    /// Once in every `offsets.retention.check.interval.ms`.
+    /// Deletes one batch of expired offsets. A new round begins every `offsets.retention.check.interval.ms`.
     pub(in crate::group) fn expire_offsets(&mut self, env: &mut Env<'_>) -> Effects {
-        let mut gone = Tombstones::at_most(BATCH_BYTES, env);
+        let mut gone = TombstoneBatch::at_most(BATCH_BYTES, env);
         let mut tasks = Vec::new();
         let mut rest = mem::take(&mut self.offsets.expiring);
         if rest.is_empty() {
@@ -52,7 +52,7 @@ impl GroupCoordinator {
                 rest.pop();
                 continue;
             };
-            let is_left_without = Expiry::new(self, group_id, group, env).collect(&mut gone);
+            let is_left_without = ExpirySearch::new(self, group_id, group, env).collect(&mut gone);
             if gone.is_full() {
                 break;
             }
@@ -66,11 +66,11 @@ impl GroupCoordinator {
             self.offsets.topics.drop_unused();
             env.config.groups.offsets_retention_check_interval_ms
         } else {
-            REST_MS
+            PAUSE_MS
         };
         self.offsets.expiring = rest;
         let at = env.steady_now.saturating_add(next);
-        self.timers.set(Timer::ExpireOffsets, at);
+        self.timers.set(GroupTimer::ExpireOffsets, at);
         Effects { tasks, ..Effects::write(gone.records) }
     }
 
@@ -80,18 +80,18 @@ impl GroupCoordinator {
         starts: LogStarts,
     ) -> Effects {
         self.offsets.log_starts = starts;
-        Effects::respond(ticket, Ok(Response::LogStarts(())))
+        Effects::respond(ticket, Ok(GroupResponse::LogStarts(())))
     }
 
     /// Chooses the groups whose expired offsets exceed the budget. Returns the lookup of the start offsets for the next round.
-    fn begin_expiry_round(&mut self, env: &Env<'_>) -> Option<Task> {
+    fn begin_expiry_round(&mut self, env: &Env<'_>) -> Option<GroupTask> {
         if !keeps_readable_offsets(env) {
             return None;
         }
         let mut partitions = BTreeSet::new();
         let mut kept = Vec::new();
         for (group_id, group) in &self.groups {
-            let expiry = Expiry::new(self, group_id, group, env);
+            let expiry = ExpirySearch::new(self, group_id, group, env);
             let mut newest = None;
             let mut units = GROUP_UNITS + group_id.len() / UNIT_BYTES;
             for (topic, committed, since) in expiry.expired() {
@@ -119,17 +119,17 @@ impl GroupCoordinator {
             self.offsets.log_starts = LogStarts::default();
             return None;
         }
-        Some(Task::FindLogStarts(partitions))
+        Some(GroupTask::FindLogStarts(partitions))
     }
 }
 
-/// A retention that the user has set applies to every offset.
+/// Returns whether an expired offset stays while the log has its position. It does unless the user has set the retention.
 fn keeps_readable_offsets(env: &Env<'_>) -> bool {
     !env.config.is_set("offsets.retention.minutes")
 }
 
 /// The search for expired offsets in one group.
-struct Expiry<'a> {
+struct ExpirySearch<'a> {
     coordinator: &'a GroupCoordinator,
     image: &'a ClusterImage,
     group_id: &'a str,
@@ -139,7 +139,7 @@ struct Expiry<'a> {
     keeps_readable: bool,
 }
 
-impl<'a> Expiry<'a> {
+impl<'a> ExpirySearch<'a> {
     fn new(
         coordinator: &'a GroupCoordinator,
         group_id: &'a str,
@@ -158,7 +158,7 @@ impl<'a> Expiry<'a> {
     }
 
     /// Adds the tombstones of expired offsets. Returns whether the group then has no offsets.
-    fn collect(&self, gone: &mut Tombstones) -> bool {
+    fn collect(&self, gone: &mut TombstoneBatch) -> bool {
         let offsets = &self.coordinator.offsets;
         let topics = offsets.committed.group(self.group_id).into_iter().flatten();
         let mut left: usize = topics.map(|(_, partitions)| partitions.len()).sum();
@@ -175,7 +175,7 @@ impl<'a> Expiry<'a> {
         left == 0 && !offsets.open.contains_key(self.group_id)
     }
 
-    /// The offsets whose retention is over, each with its topic and the time at which the retention began.
+    /// Returns the offsets whose retention is over, each with its topic and the time at which the retention began.
     fn expired(&self) -> impl Iterator<Item = (&str, &CommittedOffset, i64)> {
         let offsets = &self.coordinator.offsets;
         let base = self.group.retention_base();
@@ -195,7 +195,7 @@ impl<'a> Expiry<'a> {
         })
     }
 
-    /// Whether the log may still have the offset's position. A retention that the client has sent with the commit always applies.
+    /// Returns whether the log may still have the offset's position. A retention that the client has sent with the commit always applies.
     fn may_be_readable(&self, topic: &str, committed: &CommittedOffset) -> bool {
         let starts = &self.coordinator.offsets.log_starts.0;
         let start = self.partition(topic, committed).and_then(|it| starts.get(&it));
@@ -203,7 +203,7 @@ impl<'a> Expiry<'a> {
             && start.is_none_or(|start| *start <= committed.offset)
     }
 
-    /// `None` if the offset's topic is deleted.
+    /// Returns the offset's topic id and partition, or `None` if its topic is deleted.
     fn partition(&self, topic: &str, committed: &CommittedOffset) -> Option<(Uuid, i32)> {
         let topic = self.image.topic(topic).filter(|it| !committed.is_of_another(it.id))?;
         Some((topic.id, committed.partition))

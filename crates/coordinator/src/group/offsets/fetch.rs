@@ -21,9 +21,9 @@ use uuid::Uuid;
 use super::{
     super::{
         Effects, GroupCoordinator,
-        request::{FetchOffsets, Response},
+        request::{FetchOffsets, GroupResponse},
     },
-    Topics,
+    OffsetsByTopic,
     table::{self, CommittedOffset},
 };
 use crate::{Env, Ticket};
@@ -48,7 +48,7 @@ impl GroupCoordinator {
                 }
             }
         };
-        let view = View {
+        let view = OffsetFetchView {
             coordinator: self,
             image: env.image,
             group_id: &requested.group_id,
@@ -64,24 +64,24 @@ impl GroupCoordinator {
         let response = OffsetFetchResponseGroup::default()
             .with_group_id(requested.group_id)
             .with_topics(topics);
-        Effects::respond(ticket, Ok(Response::FetchOffsets(response)))
+        Effects::respond(ticket, Ok(GroupResponse::FetchOffsets(response)))
     }
 }
 
 /// A group's offsets as one request sees them.
-struct View<'a> {
+struct OffsetFetchView<'a> {
     coordinator: &'a GroupCoordinator,
     image: &'a ClusterImage,
     group_id: &'a str,
     require_stable: bool,
 }
 
-impl View<'_> {
-    /// The requested partitions, in the request's order.
+impl OffsetFetchView<'_> {
+    /// Returns the offsets of the requested partitions, in the request's order.
     fn requested(
         &self,
         topic: &OffsetFetchRequestTopics,
-        known: Option<&Topics>,
+        known: Option<&OffsetsByTopic>,
     ) -> OffsetFetchResponseTopics {
         let committed = known.and_then(|topics| topics.get::<str>(&topic.name));
         let partitions = topic.partition_indexes.iter().map(|&index| {
@@ -99,7 +99,7 @@ impl View<'_> {
             .with_partitions(partitions.collect())
     }
 
-    /// All offsets of the group, except those left over from deleted topics.
+    /// Returns all offsets of the group, except those of deleted topics.
     fn all(&self) -> Vec<OffsetFetchResponseTopics> {
         let visible = self.coordinator.offsets.visible(self.group_id, self.image);
         let topics = visible.map(|(name, partitions)| {

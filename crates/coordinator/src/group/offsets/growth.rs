@@ -12,7 +12,7 @@ use protocol::records::group::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
 use uuid::Uuid;
 
 use super::{
-    super::{Effects, Group, GroupCoordinator, Timer},
+    super::{Effects, Group, GroupCoordinator, GroupTimer},
     AGAIN_MS, BATCH_BYTES, RECORD_BYTES,
     table::{self, CommittedOffset},
 };
@@ -78,15 +78,15 @@ impl GroupCoordinator {
             records.push(GroupRecord::OffsetCommit { key, value });
         }
         let is_full = bytes_max < bytes;
-        self.timers.set(Timer::CommitFirstOffsets, env.steady_now + AGAIN_MS);
+        self.timers.set(GroupTimer::CommitFirstOffsets, env.steady_now + AGAIN_MS);
         Effects::write_then(records, move |coordinator, env| {
             for (group_id, topic, partition) in handled {
                 coordinator.offsets.unwritten.remove(&group_id, &topic, partition);
             }
             if coordinator.offsets.unwritten.is_empty() {
-                coordinator.timers.cancel(&Timer::CommitFirstOffsets);
+                coordinator.timers.cancel(&GroupTimer::CommitFirstOffsets);
             } else if is_full {
-                coordinator.timers.set(Timer::CommitFirstOffsets, env.steady_now);
+                coordinator.timers.set(GroupTimer::CommitFirstOffsets, env.steady_now);
             }
             Vec::new()
         })
@@ -103,7 +103,7 @@ impl GroupCoordinator {
             }
         }
         if !readers.is_empty() {
-            self.timers.set(Timer::CommitFirstOffsets, env.steady_now);
+            self.timers.set(GroupTimer::CommitFirstOffsets, env.steady_now);
         }
     }
 

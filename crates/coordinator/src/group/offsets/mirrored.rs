@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{
-    super::{Effects, Group, GroupCoordinator, request::Response},
+    super::{Effects, Group, GroupCoordinator, request::GroupResponse},
     BATCH_BYTES, RECORD_BYTES,
 };
 use crate::{Env, Ticket};
@@ -32,9 +32,10 @@ pub struct MirroredOffset<'a> {
 pub enum MirroredOffsetKind {
     /// The start of the log, for a group whose offset at the source cannot be copied now. It lowers no offset.
     LowerBound,
-    /// The source's offset, which may be old. It does not rewind a group that has moved to this cluster.
+    /// The source's offset, unchanged since the previous round. It may be old, so it does not rewind a group that has moved to this
+    /// cluster.
     Unchanged,
-    /// The group has committed it at the source since the previous round.
+    /// An offset that the group has committed at the source since the previous round.
     Changed,
     /// The source has deleted the offset since the previous round, or it has expired there.
     Deleted,
@@ -45,7 +46,7 @@ pub enum MirroredOffsetKind {
 pub struct LocalOffset<'a> {
     pub offset: i64,
     pub metadata: &'a str,
-    /// A client has committed it here since the copy began.
+    /// A client has committed the offset in this cluster since the copy began.
     pub is_from_client: bool,
 }
 
@@ -86,7 +87,7 @@ impl GroupCoordinator {
             }
         }
         self.stats.offset_commits.add(records.len());
-        Effects::append(records, ticket, Response::Commit(OffsetCommitResponse::default()))
+        Effects::append(records, ticket, GroupResponse::Commit(OffsetCommitResponse::default()))
     }
 
     fn mirrored_record(

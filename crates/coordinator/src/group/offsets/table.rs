@@ -1,7 +1,7 @@
-//! Committed offsets by group, topic and partition (pure): a broker keeps a million of them in memory.
+//! The committed offsets by group, topic and partition (pure). The layout is compact, because a broker may keep a million in memory.
 //!
-//! An offset takes 56 bytes if nothing was written beside it. Ids and names are shared; partitions of a topic are in
-//! one sorted vector, since most groups read few partitions of few topics.
+//! An offset without metadata or an expiry time takes 56 bytes. Group ids and topic names are shared. The offsets of a topic are in one
+//! sorted vector, because most groups read few partitions of few topics.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -12,27 +12,27 @@ use cluster::ClusterImage;
 use protocol::records::group::OffsetCommitValue;
 use uuid::Uuid;
 
-/// An offset does not say when it goes.
+/// The expiry timestamp of an offset that expires by the broker's rules.
 const NO_EXPIRY: i64 = -1;
 
-/// Up to where a group has read a partition.
+/// The position up to which a group has read a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CommittedOffset {
     pub(crate) offset: i64,
     pub(crate) commit_timestamp: i64,
-    /// The position of the record in the log. The later of two wins, in whichever order their transactions end.
+    /// The offset of the commit's own record in the log. The later of two commits wins, in whichever order their transactions end.
     pub(super) record_offset: i64,
-    beside: Option<Box<Beside>>,
-    /// Nil if the record did not say.
+    rare: Option<Box<RareFields>>,
+    /// The topic's id, or nil if the record has none.
     pub(super) topic_id: Uuid,
-    /// -1 if the client did not say.
+    /// The leader epoch, or -1 if the client sent none.
     pub(super) leader_epoch: i32,
     pub(crate) partition: i32,
 }
 
 /// The fields that most clients leave empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Beside {
+struct RareFields {
     metadata: Box<str>,
     expire_timestamp: i64,
 }
@@ -40,8 +40,8 @@ struct Beside {
 impl CommittedOffset {
     pub(super) fn new(partition: i32, value: OffsetCommitValue, record_offset: i64) -> Self {
         let is_plain = value.metadata.is_empty() && value.expire_timestamp == NO_EXPIRY;
-        let beside = (!is_plain).then(|| {
-            Box::new(Beside {
+        let rare = (!is_plain).then(|| {
+            Box::new(RareFields {
                 metadata: value.metadata.as_str().into(),
                 expire_timestamp: value.expire_timestamp,
             })
@@ -50,7 +50,7 @@ impl CommittedOffset {
             offset: value.offset,
             commit_timestamp: value.commit_timestamp,
             record_offset,
-            beside,
+            rare,
             topic_id: value.topic_id,
             leader_epoch: value.leader_epoch,
             partition,
@@ -58,51 +58,51 @@ impl CommittedOffset {
     }
 
     pub(super) fn metadata(&self) -> &str {
-        self.beside.as_ref().map_or("", |beside| &beside.metadata)
+        self.rare.as_ref().map_or("", |rare| &rare.metadata)
     }
 
-    /// When it goes (ms), if the client said so.
+    /// Returns the time at which the offset expires (ms), if the client sent a retention time.
     pub(super) fn expire_timestamp(&self) -> Option<i64> {
-        let timestamp = self.beside.as_ref()?.expire_timestamp;
+        let timestamp = self.rare.as_ref()?.expire_timestamp;
         (timestamp != NO_EXPIRY).then_some(timestamp)
     }
 
-    /// Was it committed for another topic than this, one that had the same name?
+    /// Returns whether the offset belongs to another topic that had the same name. A nil id on either side matches.
     pub(super) fn is_of_another(&self, topic_id: Uuid) -> bool {
         !self.topic_id.is_nil() && !topic_id.is_nil() && self.topic_id != topic_id
     }
 
-    /// Whether it was committed for a topic id that the image does not have.
+    /// Returns whether the offset's topic id is missing from the image.
     pub(super) fn is_of_deleted_topic(&self, image: &ClusterImage) -> bool {
         !self.topic_id.is_nil() && image.topic_by_id(self.topic_id).is_none()
     }
 }
 
-/// A group's offsets. Invariant: a topic's are in the order of partitions, and there is one at least.
-pub(crate) type Topics = BTreeMap<Arc<str>, Vec<CommittedOffset>>;
+/// A group's offsets by topic name. Invariant: each topic has at least one offset, and they are sorted by partition.
+pub(crate) type OffsetsByTopic = BTreeMap<Arc<str>, Vec<CommittedOffset>>;
 
-/// Invariant: a group that is in here has an offset at least.
+/// The offsets of many groups. Invariant: each group has at least one offset.
 #[derive(Debug, Default)]
-pub(super) struct Table {
-    groups: HashMap<Arc<str>, Topics>,
+pub(super) struct OffsetTable {
+    groups: HashMap<Arc<str>, OffsetsByTopic>,
     /// The number of offsets of all groups.
     len: usize,
 }
 
-impl Table {
+impl OffsetTable {
     pub(super) fn len(&self) -> usize {
         self.len
     }
 
-    pub(super) fn group(&self, group_id: &str) -> Option<&Topics> {
+    pub(super) fn group(&self, group_id: &str) -> Option<&OffsetsByTopic> {
         self.groups.get(group_id)
     }
 
-    pub(super) fn groups(&self) -> impl Iterator<Item = (&Arc<str>, &Topics)> {
+    pub(super) fn groups(&self) -> impl Iterator<Item = (&Arc<str>, &OffsetsByTopic)> {
         self.groups.iter()
     }
 
-    pub(super) fn into_groups(self) -> impl Iterator<Item = (Arc<str>, Topics)> {
+    pub(super) fn into_groups(self) -> impl Iterator<Item = (Arc<str>, OffsetsByTopic)> {
         self.groups.into_iter()
     }
 
@@ -164,21 +164,21 @@ impl Table {
     }
 }
 
-/// The offset of a partition, if one is committed.
+/// Returns the offset of a partition among the sorted offsets of its topic.
 pub(super) fn find(partitions: &[CommittedOffset], partition: i32) -> Option<&CommittedOffset> {
     let place = partitions.binary_search_by_key(&partition, |known| known.partition).ok()?;
     Some(&partitions[place])
 }
 
-/// Every topic's name once, however many groups read it.
+/// The topic names, each stored once however many groups read the topic.
 #[derive(Debug, Default)]
-pub(super) struct Names {
+pub(super) struct SharedTopicNames {
     all: HashSet<Arc<str>>,
     /// The name that was looked up last: a commit has many partitions of few topics.
     last: Option<Arc<str>>,
 }
 
-impl Names {
+impl SharedTopicNames {
     pub(super) fn shared(&mut self, name: &str) -> Arc<str> {
         if let Some(last) = self.last.as_ref().filter(|last| &***last == name) {
             return Arc::clone(last);
@@ -217,7 +217,7 @@ mod tests {
 
     #[test]
     fn partitions_stay_in_order_and_empty_entries_are_removed() {
-        let mut table = Table::default();
+        let mut table = OffsetTable::default();
         let group = Arc::from("g");
         let topic = Arc::from("t");
         for partition in [2, 0, 1, 2] {

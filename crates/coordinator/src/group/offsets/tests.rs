@@ -36,18 +36,18 @@ use protocol::{
 use uuid::Uuid;
 
 use crate::{
-    Effects, Env, Machine, Origin, Producer, Ticket,
+    Effects, Env, StateMachine, RecordOrigin, ProducerIdAndEpoch, Ticket,
     group::{
         GroupCoordinator, LogStarts,
-        request::{Client, ClientRequest, DeleteGroups, FetchOffsets, Request, Response},
+        request::{GroupClient, ClientRequest, DeleteGroups, FetchOffsets, GroupRequest, GroupResponse},
     },
 };
 
 /// An entry of the log: a record, or the marker that ends a transaction.
 #[derive(Clone)]
 enum Entry {
-    Record(Bytes, Option<Bytes>, Option<Producer>),
-    End(Producer, bool),
+    Record(Bytes, Option<Bytes>, Option<ProducerIdAndEpoch>),
+    End(ProducerIdAndEpoch, bool),
 }
 
 /// A coordinator, and the world around it.
@@ -113,7 +113,7 @@ impl World {
         };
         world.set_topic("t", 3);
         world.set_topic("u", 1);
-        let effects = world.with_env(Machine::loaded);
+        let effects = world.with_env(StateMachine::loaded);
         world.carry_out(effects);
         world.wait(0);
         world
@@ -133,10 +133,10 @@ impl World {
         )
     }
 
-    fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
+    fn call(&mut self, request: GroupRequest) -> Result<GroupResponse, ErrorCode> {
         let effects = self.with_env(|machine, env| machine.handle(Ticket::new(0), request, env));
         let mut response = self.carry_out(effects);
-        while let Some(effects) = self.with_env(Machine::tick) {
+        while let Some(effects) = self.with_env(StateMachine::tick) {
             response = response.or(self.carry_out(effects));
         }
         response.expect("a response")
@@ -146,7 +146,7 @@ impl World {
     fn carry_out(
         &mut self,
         effects: Effects<GroupCoordinator>,
-    ) -> Option<Result<Response, ErrorCode>> {
+    ) -> Option<Result<GroupResponse, ErrorCode>> {
         let Effects { append, producer, responses, then, tasks: _ } = effects;
         let fails = !append.is_empty() && std::mem::take(&mut self.fails);
         let written = if fails { Err(ErrorCode::NotCoordinator) } else { Ok(()) };
@@ -177,7 +177,7 @@ impl World {
         for (offset, entry) in (1..).zip(self.log.clone()) {
             replay(&mut self.machine, entry, offset);
         }
-        let effects = self.with_env(Machine::loaded);
+        let effects = self.with_env(StateMachine::loaded);
         self.carry_out(effects);
     }
 
@@ -185,7 +185,7 @@ impl World {
         let until = self.now + ms;
         while let Some(at) = self.machine.next_deadline().filter(|at| *at <= until) {
             self.now = self.now.max(at);
-            if let Some(effects) = self.with_env(Machine::tick) {
+            if let Some(effects) = self.with_env(StateMachine::tick) {
                 self.carry_out(effects);
             }
         }
@@ -224,7 +224,7 @@ impl World {
             image.replay(offset, &record).expect("a record that fits");
         }
         self.image = Arc::new(image);
-        self.with_env(Machine::image_changed);
+        self.with_env(StateMachine::image_changed);
     }
 
     fn command(&mut self, command: &str) -> String {
@@ -252,7 +252,7 @@ impl World {
                 let topic = self.image.topic(name).expect("a topic");
                 let start: i64 = start.parse().expect("an offset");
                 let starts = topic.partitions.keys().map(|index| ((topic.id, *index), start));
-                let request = Request::LogStarts(LogStarts(starts.collect()));
+                let request = GroupRequest::LogStarts(LogStarts(starts.collect()));
                 self.call(request).expect("a response");
                 String::new()
             }
@@ -289,7 +289,7 @@ impl World {
                     .with_retention_time_ms(number("keep", -1))
                     .with_topics(self.commits(offsets));
                 let version = i16::try_from(number("v", 9)).expect("a version");
-                shown(self.call(Request::Commit(from(version, body))))
+                shown(self.call(GroupRequest::Commit(from(version, body))))
             }
             ("txn", [producer, group_id, offsets @ ..]) => {
                 let body = TxnOffsetCommitRequest::default()
@@ -301,7 +301,7 @@ impl World {
                     .with_member_id(option("as").unwrap_or_default().to_owned().into())
                     .with_topics(self.commits_in_transaction(offsets));
                 let version = i16::try_from(number("v", 5)).expect("a version");
-                shown(self.call(Request::CommitInTransaction(from(version, body))))
+                shown(self.call(GroupRequest::CommitInTransaction(from(version, body))))
             }
             ("end", [producer, outcome]) => {
                 let producer = parsed(producer);
@@ -327,7 +327,7 @@ impl World {
                     .with_group_id(GroupId((*group_id).to_owned().into()))
                     .with_member_epoch(-1)
                     .with_topics((!topics.is_empty()).then_some(topics));
-                shown(self.call(Request::FetchOffsets(FetchOffsets { group, require_stable })))
+                shown(self.call(GroupRequest::FetchOffsets(FetchOffsets { group, require_stable })))
             }
             ("delete-offsets", [group_id, requested @ ..]) => {
                 let topics = requested.iter().map(|word| {
@@ -340,11 +340,11 @@ impl World {
                 let body = OffsetDeleteRequest::default()
                     .with_group_id(GroupId((*group_id).to_owned().into()))
                     .with_topics(topics.collect());
-                shown(self.call(Request::DeleteOffsets(body)))
+                shown(self.call(GroupRequest::DeleteOffsets(body)))
             }
             ("delete", group_ids) => {
                 let group_ids = group_ids.iter().map(|id| Arc::from(*id)).collect();
-                shown(self.call(Request::Delete(DeleteGroups(group_ids))))
+                shown(self.call(GroupRequest::Delete(DeleteGroups(group_ids))))
             }
             ("groups", []) => {
                 let groups = &self.machine.groups;
@@ -360,7 +360,7 @@ impl World {
                 let body = LeaveGroupRequest::default()
                     .with_group_id(GroupId((*group_id).to_owned().into()))
                     .with_members(vec![member]);
-                shown(self.call(Request::Leave(from(3, body))))
+                shown(self.call(GroupRequest::Leave(from(3, body))))
             }
             _ => panic!("unknown command: {command}"),
         }
@@ -379,7 +379,7 @@ impl World {
             .with_rebalance_timeout_ms(1_800_000)
             .with_protocol_type("consumer".into())
             .with_protocols(vec![protocol]);
-        let Ok(Response::Join(joined)) = self.call(Request::Join(from(3, join))) else {
+        let Ok(GroupResponse::Join(joined)) = self.call(GroupRequest::Join(from(3, join))) else {
             panic!("no member joined");
         };
         self.member_id = joined.member_id.to_string();
@@ -392,7 +392,7 @@ impl World {
             .with_member_id(joined.member_id)
             .with_generation_id(joined.generation_id)
             .with_assignments(vec![assignment]);
-        shown(self.call(Request::Sync(from(3, sync))))
+        shown(self.call(GroupRequest::Sync(from(3, sync))))
     }
 
     /// `t-0=5:meta` and so on, each topic as often as it is named.
@@ -463,14 +463,14 @@ fn replay(machine: &mut GroupCoordinator, entry: Entry, offset: i64) {
     match entry {
         Entry::Record(key, value, producer) => {
             let record = GroupCoordinator::decode(key, value).expect("a record");
-            machine.replay(record.expect("a known one"), Origin { offset, producer });
+            machine.replay(record.expect("a known one"), RecordOrigin { offset, producer });
         }
         Entry::End(producer, commit) => machine.end_transaction(producer, commit),
     }
 }
 
 fn from<T>(version: i16, body: T) -> ClientRequest<T> {
-    let client = Client {
+    let client = GroupClient {
         version,
         id: Arc::from("client"),
         address: [127, 0, 0, 1].into(),
@@ -483,8 +483,8 @@ fn name(topic: &str) -> TopicName {
     TopicName(topic.to_owned().into())
 }
 
-fn parsed(producer: &str) -> Producer {
-    Producer { id: producer.parse().expect("a producer id"), epoch: 0 }
+fn parsed(producer: &str) -> ProducerIdAndEpoch {
+    ProducerIdAndEpoch { id: producer.parse().expect("a producer id"), epoch: 0 }
 }
 
 fn note(written: &mut String, record: &GroupRecord) {
@@ -509,7 +509,7 @@ fn code(code: i16) -> String {
     ErrorCode::try_from_code(code).map_or_else(String::new, |code| format!("{code:?}"))
 }
 
-fn shown(outcome: Result<Response, ErrorCode>) -> String {
+fn shown(outcome: Result<GroupResponse, ErrorCode>) -> String {
     let response = match outcome {
         Err(code) => return format!("{code:?}"),
         Ok(response) => response,
@@ -521,28 +521,28 @@ fn shown(outcome: Result<Response, ErrorCode>) -> String {
         }
     };
     match response {
-        Response::Commit(outcome) => {
+        GroupResponse::Commit(outcome) => {
             for topic in &outcome.topics {
                 for it in &topic.partitions {
                     part(&topic.name, it.partition_index, it.error_code);
                 }
             }
         }
-        Response::CommitInTransaction(outcome) => {
+        GroupResponse::CommitInTransaction(outcome) => {
             for topic in &outcome.topics {
                 for it in &topic.partitions {
                     part(&topic.name, it.partition_index, it.error_code);
                 }
             }
         }
-        Response::DeleteOffsets(outcome) => {
+        GroupResponse::DeleteOffsets(outcome) => {
             for topic in &outcome.topics {
                 for it in &topic.partitions {
                     part(&topic.name, it.partition_index, it.error_code);
                 }
             }
         }
-        Response::FetchOffsets(outcome) => {
+        GroupResponse::FetchOffsets(outcome) => {
             for topic in &outcome.topics {
                 for it in &topic.partitions {
                     let mut text = format!("{}-{}=", *topic.name, it.partition_index);
@@ -562,12 +562,12 @@ fn shown(outcome: Result<Response, ErrorCode>) -> String {
                 parts => parts.join(" "),
             };
         }
-        Response::Delete(results) => {
+        GroupResponse::Delete(results) => {
             let refused = results.iter().filter(|result| result.error_code != 0);
             parts.extend(refused.map(|it| format!("{}:{}", &**it.group_id, code(it.error_code))));
         }
-        Response::Sync(outcome) => parts.push(code(outcome.error_code)),
-        Response::Leave(outcome) => parts.push(code(outcome.error_code)),
+        GroupResponse::Sync(outcome) => parts.push(code(outcome.error_code)),
+        GroupResponse::Leave(outcome) => parts.push(code(outcome.error_code)),
         other => panic!("{other:?} is not shown"),
     }
     match &parts[..] {

@@ -14,20 +14,20 @@ use protocol::{error::ErrorCode, records::group::GroupRecord};
 use uuid::Uuid;
 
 use super::{
-    About, Member, ShareGroup, Timer, config, epoch_record, member_tombstones, target_epoch_record,
+    ShareMetadata, ShareMember, ShareGroup, MemberTimer, config, epoch_record, member_tombstones, target_epoch_record,
     target_record,
 };
 use crate::{
     Env, Ticket,
     group::{
-        Effects, Group, GroupCoordinator, Kind, Task,
-        assignor::{Partitions, Subscriber, simple},
+        Effects, Group, GroupCoordinator, GroupKind, GroupTask,
+        assignor::{PartitionSet, MemberSubscription, simple},
         consumer::hash,
         refusal::{
-            Refusal, check_not_blank, invalid, is_full, not_found, not_of_kind, refusal,
+            GroupRefusal, check_not_blank, invalid, is_full, not_found, not_of_kind, refusal,
             unknown_member,
         },
-        request::{Client, ClientRequest, Response},
+        request::{GroupClient, ClientRequest, GroupResponse},
     },
 };
 
@@ -47,24 +47,24 @@ impl GroupCoordinator {
             LEAVES => self.share_leave(&body, env),
             _ => self.share_step(&client, &body, env),
         });
-        let (response, effects) = outcome.unwrap_or_else(|Refusal { code, message }| {
+        let (response, effects) = outcome.unwrap_or_else(|GroupRefusal { code, message }| {
             let response = ShareGroupHeartbeatResponse::default()
                 .with_error_code(code.code())
                 .with_error_message(Some(message.into()));
             (response, Effects::default())
         });
-        effects.with_response(ticket, Response::ShareHeartbeat(response))
+        effects.with_response(ticket, GroupResponse::ShareHeartbeat(response))
     }
 
     fn share_leave(
         &mut self,
         request: &ShareGroupHeartbeatRequest,
         env: &Env<'_>,
-    ) -> Result<(ShareGroupHeartbeatResponse, Effects), Refusal> {
+    ) -> Result<(ShareGroupHeartbeatResponse, Effects), GroupRefusal> {
         let group_id = &*request.group_id.0;
         let group = match self.groups.get(group_id) {
             Some(Group::Share(group)) => group,
-            Some(_) => return Err(not_of_kind(Kind::Share, group_id)),
+            Some(_) => return Err(not_of_kind(GroupKind::Share, group_id)),
             None => return Err(not_found("Group", group_id)),
         };
         let member_id = &*request.member_id;
@@ -80,25 +80,25 @@ impl GroupCoordinator {
 
     fn share_step(
         &mut self,
-        client: &Client,
+        client: &GroupClient,
         request: &ShareGroupHeartbeatRequest,
         env: &Env<'_>,
-    ) -> Result<(ShareGroupHeartbeatResponse, Effects), Refusal> {
+    ) -> Result<(ShareGroupHeartbeatResponse, Effects), GroupRefusal> {
         let joins = request.member_epoch == JOINS;
         let new = ShareGroup::default();
         let (group_id, group) = match self.groups.get_key_value(&*request.group_id.0) {
             Some((id, Group::Share(group))) => (Arc::clone(id), group),
             None if joins => (Arc::from(&*request.group_id.0), &new),
-            Some(_) => return Err(not_of_kind(Kind::Share, &request.group_id)),
+            Some(_) => return Err(not_of_kind(GroupKind::Share, &request.group_id)),
             None => return Err(not_found("Share group", &request.group_id)),
         };
         let member_id: Arc<str> = Arc::from(&*request.member_id);
         let known = group.members.get(&member_id);
         check_member(group, &group_id, &member_id, request.member_epoch, env)?;
 
-        let about = about(known, client, request);
+        let metadata = updated_metadata(known, client, request);
         let config = config(&group_id, env);
-        let step = group.step(&group_id, &member_id, about, config.assignment_interval_ms, env);
+        let step = group.step(&group_id, &member_id, metadata, config.assignment_interval_ms, env);
 
         let mut response = ShareGroupHeartbeatResponse::default()
             .with_member_id(Some(request.member_id.clone()))
@@ -108,7 +108,7 @@ impl GroupCoordinator {
         if joins || request.subscribed_topic_names.is_some() || is_other {
             response.assignment = Some(assignment(&step.member.assigned));
         }
-        let session = Timer::Session(Arc::clone(&member_id));
+        let session = MemberTimer::Session(Arc::clone(&member_id));
         if known.is_some() {
             // The member is alive, even if its records cannot be written.
             self.set_timer(&group_id, session.clone(), config.session_timeout_ms, env);
@@ -133,11 +133,11 @@ impl GroupCoordinator {
 }
 
 /// The outcome of a member's heartbeat.
-struct Step {
+struct ShareStep {
     records: Vec<GroupRecord>,
-    member: Member,
-    tasks: Vec<Task>,
-    /// Nothing is to be done for other members either.
+    member: ShareMember,
+    tasks: Vec<GroupTask>,
+    /// The heartbeat has found no work for any member.
     is_settled: bool,
 }
 
@@ -146,29 +146,29 @@ impl ShareGroup {
         &self,
         group_id: &Arc<str>,
         member_id: &Arc<str>,
-        about: About,
+        metadata: ShareMetadata,
         assignment_interval_ms: i32,
         env: &Env<'_>,
-    ) -> Step {
+    ) -> ShareStep {
         let known = self.members.get(member_id);
         let mut records = Vec::new();
-        let is_other = known.is_none_or(|known| known.about != about);
+        let is_other = known.is_none_or(|known| known.metadata != metadata);
         if is_other {
-            records.push(about.record(group_id, member_id));
+            records.push(metadata.record(group_id, member_id));
         }
         let mut epoch = self.epoch;
         let mut target_epoch = self.target_epoch;
         let mut target = self.targets.get(member_id).cloned().unwrap_or_default();
         // The subscriptions of all members are scanned only if something has changed.
         let looks = is_other || self.settled_in != Some(env.image.offset);
-        let mut abouts: BTreeMap<&Arc<str>, &About> = BTreeMap::new();
+        let mut all_metadata: BTreeMap<&Arc<str>, &ShareMetadata> = BTreeMap::new();
         if looks {
-            abouts.extend(self.members.iter().map(|(id, it)| (id, &it.about)));
-            abouts.insert(member_id, &about);
-            let hash = hash_of(abouts.values().copied(), env.image);
+            all_metadata.extend(self.members.iter().map(|(id, it)| (id, &it.metadata)));
+            all_metadata.insert(member_id, &metadata);
+            let hash = hash_of(all_metadata.values().copied(), env.image);
             let reads_others =
-                known.is_none_or(|known| known.about.topic_names != about.topic_names);
-            if reads_others || hash != self.metadata_hash || self.has_new_states(&abouts, env.image)
+                known.is_none_or(|known| known.metadata.topic_names != metadata.topic_names);
+            if reads_others || hash != self.metadata_hash || self.has_new_states(&all_metadata, env.image)
             {
                 epoch += 1;
                 records.push(epoch_record(group_id, epoch, hash));
@@ -178,12 +178,12 @@ impl ShareGroup {
         // The timestamp in the log may be ahead of a clock that was set back.
         let since_ms = env.now - self.target_timestamp;
         let rests = (0..i64::from(assignment_interval_ms)).contains(&since_ms);
-        // A member does not wait for its first partitions: its next heartbeat may be seconds away. Until they are initialized it
-        // does wait, because an assignment without them would cost one more epoch.
-        let gets_first_partitions = || target.is_empty() && self.can_assign_to(&about, env.image);
+        // The assignment interval does not delay a member's first partitions, because its next heartbeat may be seconds away. It does apply
+        // until they are initialized, because an assignment without them would cost one more epoch.
+        let gets_first_partitions = || target.is_empty() && self.can_assign_to(&metadata, env.image);
         if target_epoch < epoch && (!rests || gets_first_partitions()) {
             target_epoch = epoch;
-            for (id, assigned) in self.assign(&abouts, env.image) {
+            for (id, assigned) in self.assign(&all_metadata, env.image) {
                 if self.targets.get(id) != Some(&assigned) {
                     records.push(target_record(group_id, id, &assigned));
                 }
@@ -201,35 +201,35 @@ impl ShareGroup {
             member.assigned = target;
             records.push(member.record(group_id, member_id));
         }
-        member.about = about.clone();
+        member.metadata = metadata.clone();
 
-        let (states, tasks) = self.begin_states(group_id, &abouts, epoch, env);
+        let (states, tasks) = self.begin_states(group_id, &all_metadata, epoch, env);
         let is_settled = !is_other && epoch == self.target_epoch && states.is_none();
         records.extend(states);
-        Step { records, member, tasks, is_settled }
+        ShareStep { records, member, tasks, is_settled }
     }
 
-    /// Whether a topic of this member's subscription has initialized partitions.
-    fn can_assign_to(&self, about: &About, image: &ClusterImage) -> bool {
-        let mut subscribed = topics(std::iter::once(about), image).into_iter();
+    /// Returns whether one of the member's subscribed topics has initialized partitions.
+    fn can_assign_to(&self, metadata: &ShareMetadata, image: &ClusterImage) -> bool {
+        let mut subscribed = topics(std::iter::once(metadata), image).into_iter();
         subscribed.any(|topic| self.states.initialized.contains_key(&topic))
     }
 
-    /// Does the share coordinator have states of partitions that are not assigned yet?
-    fn has_new_states(&self, abouts: &BTreeMap<&Arc<str>, &About>, image: &ClusterImage) -> bool {
+    /// Returns whether the assignable partitions differ from those in the target assignment.
+    fn has_new_states(&self, all_metadata: &BTreeMap<&Arc<str>, &ShareMetadata>, image: &ClusterImage) -> bool {
         if self.target_epoch < self.epoch {
             return false;
         }
-        let mut assigned = Partitions::new();
+        let mut assigned = PartitionSet::new();
         for (topic, indexes) in self.targets.values().flatten() {
             assigned.entry(*topic).or_default().extend(indexes);
         }
-        self.readable(abouts, image) != assigned
+        self.readable(all_metadata, image) != assigned
     }
 
-    /// The assignable partitions: those of subscribed topics whose state the share coordinator has.
-    fn readable(&self, abouts: &BTreeMap<&Arc<str>, &About>, image: &ClusterImage) -> Partitions {
-        let read = topics(abouts.values().copied(), image);
+    /// Returns the assignable partitions: those of subscribed topics whose state the share coordinator has.
+    fn readable(&self, all_metadata: &BTreeMap<&Arc<str>, &ShareMetadata>, image: &ClusterImage) -> PartitionSet {
+        let read = topics(all_metadata.values().copied(), image);
         let mut readable = self.states.initialized.clone();
         readable.retain(|topic, _| read.contains(topic));
         readable
@@ -237,27 +237,27 @@ impl ShareGroup {
 
     fn assign<'a>(
         &self,
-        abouts: &BTreeMap<&'a Arc<str>, &About>,
+        all_metadata: &BTreeMap<&'a Arc<str>, &ShareMetadata>,
         image: &ClusterImage,
-    ) -> Vec<(&'a Arc<str>, Partitions)> {
-        let nothing = Partitions::new();
-        let subscriptions = abouts.values();
+    ) -> Vec<(&'a Arc<str>, PartitionSet)> {
+        let nothing = PartitionSet::new();
+        let subscriptions = all_metadata.values();
         let subscriptions: Vec<BTreeSet<Uuid>> =
-            subscriptions.map(|about| topics(std::iter::once(*about), image)).collect();
-        let members = abouts.keys().zip(&subscriptions);
-        let members: Vec<Subscriber<'_>> = members
-            .map(|(id, topics)| Subscriber {
+            subscriptions.map(|metadata| topics(std::iter::once(*metadata), image)).collect();
+        let members = all_metadata.keys().zip(&subscriptions);
+        let members: Vec<MemberSubscription<'_>> = members
+            .map(|(id, topics)| MemberSubscription {
                 id,
                 instance_id: None,
                 topics,
                 before: self.targets.get(*id).unwrap_or(&nothing),
             })
             .collect();
-        let assigned = simple::assign(&members, &self.readable(abouts, image));
-        abouts.keys().copied().zip(assigned).collect()
+        let assigned = simple::assign(&members, &self.readable(all_metadata, image));
+        all_metadata.keys().copied().zip(assigned).collect()
     }
 
-    /// The records that remove a member from the group.
+    /// Returns the records that remove a member from the group.
     pub(in crate::group) fn removal(
         &self,
         group_id: &str,
@@ -266,7 +266,7 @@ impl ShareGroup {
     ) -> Vec<GroupRecord> {
         let mut records = Vec::from(member_tombstones(group_id, member_id));
         let others = self.members.iter().filter(|(id, _)| ***id != *member_id);
-        let hash = hash_of(others.map(|(_, member)| &member.about), env.image);
+        let hash = hash_of(others.map(|(_, member)| &member.metadata), env.image);
         let epoch = self.epoch + 1;
         records.push(epoch_record(group_id, epoch, hash));
         if self.members.len() == 1 {
@@ -277,7 +277,7 @@ impl ShareGroup {
     }
 }
 
-fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> {
+fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), GroupRefusal> {
     check_not_blank(&[
         ("GroupId", Some(&request.group_id)),
         ("RackId", request.rack_id.as_deref()),
@@ -298,10 +298,10 @@ fn check_member(
     member_id: &str,
     epoch: i32,
     env: &Env<'_>,
-) -> Result<(), Refusal> {
+) -> Result<(), GroupRefusal> {
     let Some(member) = group.members.get(member_id) else {
         if env.config.share.max_size <= group.members.len() {
-            return Err(is_full(Kind::Share, env.config.share.max_size));
+            return Err(is_full(GroupKind::Share, env.config.share.max_size));
         }
         return match epoch {
             JOINS => Ok(()),
@@ -331,36 +331,36 @@ fn check_member(
     Err(refusal(ErrorCode::FencedMemberEpoch, message))
 }
 
-/// The member's known metadata, updated from this request.
-fn about(known: Option<&Member>, client: &Client, request: &ShareGroupHeartbeatRequest) -> About {
-    let mut about = known.map_or_else(About::default, |known| known.about.clone());
-    about.client_id = client.id.to_string();
-    about.client_host = client.host();
+/// Returns the member's metadata after this request. Omitted fields keep their values.
+fn updated_metadata(known: Option<&ShareMember>, client: &GroupClient, request: &ShareGroupHeartbeatRequest) -> ShareMetadata {
+    let mut metadata = known.map_or_else(ShareMetadata::default, |known| known.metadata.clone());
+    metadata.client_id = client.id.to_string();
+    metadata.client_host = client.host();
     if let Some(rack_id) = &request.rack_id {
-        about.rack_id = Some(rack_id.to_string());
+        metadata.rack_id = Some(rack_id.to_string());
     }
     if let Some(names) = &request.subscribed_topic_names {
-        about.topic_names = names.iter().map(|name| Arc::from(&***name)).collect();
+        metadata.topic_names = names.iter().map(|name| Arc::from(&***name)).collect();
     }
-    about
+    metadata
 }
 
-/// The topics that exist of those that members read.
+/// Returns the ids of the existing topics that these members subscribe to.
 pub(super) fn topics<'a>(
-    abouts: impl Iterator<Item = &'a About>,
+    all_metadata: impl Iterator<Item = &'a ShareMetadata>,
     image: &ClusterImage,
 ) -> BTreeSet<Uuid> {
-    let names = abouts.flat_map(|about| &about.topic_names);
+    let names = all_metadata.flat_map(|metadata| &metadata.topic_names);
     let topics = names.filter_map(|name| image.topic(name));
     topics.map(|topic| topic.id).collect()
 }
 
-fn hash_of<'a>(abouts: impl Iterator<Item = &'a About>, image: &ClusterImage) -> i64 {
-    let names: BTreeSet<&Arc<str>> = abouts.flat_map(|about| &about.topic_names).collect();
+fn hash_of<'a>(all_metadata: impl Iterator<Item = &'a ShareMetadata>, image: &ClusterImage) -> i64 {
+    let names: BTreeSet<&Arc<str>> = all_metadata.flat_map(|metadata| &metadata.topic_names).collect();
     hash(&names, image)
 }
 
-fn assignment(partitions: &Partitions) -> Assignment {
+fn assignment(partitions: &PartitionSet) -> Assignment {
     let topics = partitions.iter().map(|(topic, indexes)| {
         TopicPartitions::default()
             .with_topic_id(*topic)

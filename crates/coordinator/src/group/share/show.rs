@@ -12,15 +12,15 @@ use super::ShareGroup;
 use crate::{
     Env, Ticket,
     group::{
-        Effects, Group, GroupCoordinator, Kind,
-        assignor::Partitions,
+        Effects, Group, GroupCoordinator, GroupKind,
+        assignor::PartitionSet,
         refusal::{not_found, not_of_kind},
-        request::{DescribeShareGroups, Response},
+        request::{DescribeShareGroups, GroupResponse},
         stats::{self, MemberView},
     },
 };
 
-/// The only assignor there is.
+/// The name of the only assignor.
 const ASSIGNOR: &str = "simple";
 
 impl GroupCoordinator {
@@ -33,7 +33,7 @@ impl GroupCoordinator {
         let described = groups.0.iter().map(|group_id| {
             let refusal = match self.groups.get(group_id) {
                 Some(Group::Share(group)) => return group.described(group_id, env),
-                Some(_) => not_of_kind(Kind::Share, group_id),
+                Some(_) => not_of_kind(GroupKind::Share, group_id),
                 None => not_found("Group", group_id),
             };
             DescribedGroup::default()
@@ -42,7 +42,7 @@ impl GroupCoordinator {
                 .with_error_message(Some(refusal.message.into()))
         });
         let described = described.collect();
-        Effects::respond(ticket, Ok(Response::ShareDescribe(described)))
+        Effects::respond(ticket, Ok(GroupResponse::ShareDescribe(described)))
     }
 }
 
@@ -54,8 +54,8 @@ impl ShareGroup {
             MemberView {
                 id: Arc::clone(id),
                 instance_id: None,
-                client_id: member.about.client_id.clone(),
-                client_host: member.about.client_host.clone(),
+                client_id: member.metadata.client_id.clone(),
+                client_host: member.metadata.client_host.clone(),
                 assignment: assigned.collect(),
                 is_awaited: false,
             }
@@ -65,15 +65,15 @@ impl ShareGroup {
 
     fn described(&self, group_id: &str, env: &Env<'_>) -> DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
-            let about = &member.about;
-            let names = about.topic_names.iter();
+            let metadata = &member.metadata;
+            let names = metadata.topic_names.iter();
             let names = names.map(|name| TopicName((**name).to_owned().into()));
             Member::default()
                 .with_member_id((**id).to_owned().into())
-                .with_rack_id(about.rack_id.clone().map(Into::into))
+                .with_rack_id(metadata.rack_id.clone().map(Into::into))
                 .with_member_epoch(member.epoch)
-                .with_client_id(about.client_id.clone().into())
-                .with_client_host(about.client_host.clone().into())
+                .with_client_id(metadata.client_id.clone().into())
+                .with_client_host(metadata.client_host.clone().into())
                 .with_subscribed_topic_names(names.collect())
                 .with_assignment(assignment(&member.assigned, env))
         });
@@ -87,8 +87,8 @@ impl ShareGroup {
     }
 }
 
-/// Topics that do not exist any more have no name, and are left out.
-fn assignment(partitions: &Partitions, env: &Env<'_>) -> Assignment {
+/// Converts partitions for the response. Deleted topics have no name, and are left out.
+fn assignment(partitions: &PartitionSet, env: &Env<'_>) -> Assignment {
     let named = partitions.iter().filter_map(|(id, indexes)| {
         let topic = env.image.topic_by_id(*id)?;
         Some((Arc::clone(&topic.name), (id, indexes)))

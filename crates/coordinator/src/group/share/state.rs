@@ -9,24 +9,24 @@ use std::{
 use protocol::{error::ErrorCode, records::group::GroupRecord};
 use uuid::Uuid;
 
-use super::{About, ShareGroup, States, Timer, heartbeat::topics};
+use super::{ShareMetadata, ShareGroup, StatePartitions, MemberTimer, heartbeat::topics};
 use crate::{
     Env, Ticket,
     deleted_topics::DeletedTopics,
-    group::{Effects, Group, GroupCoordinator, Task, assignor::Partitions, request::Response},
+    group::{Effects, Group, GroupCoordinator, GroupTask, assignor::PartitionSet, request::GroupResponse},
 };
 
-/// These states are to begin.
+/// The task that has the share coordinator initialize the states of these partitions.
 #[derive(Debug, Clone, PartialEq)]
 pub struct InitializeStates {
     pub group_id: Arc<str>,
     /// The group epoch. A partition leader with the state of an earlier epoch can no longer write.
     pub epoch: i32,
-    /// With the offset that each topic's partitions begin at; -1 if the group's configuration says it.
+    /// Each topic's id, partitions and start offset. An offset of -1 leaves the start to the group's configuration.
     pub topics: Vec<(Uuid, BTreeSet<i32>, i64)>,
 }
 
-/// The share coordinator has these states now.
+/// The partitions whose states the share coordinator has initialized.
 #[derive(Debug, Clone)]
 pub struct InitializedPartitions {
     pub group_id: Arc<str>,
@@ -35,19 +35,18 @@ pub struct InitializedPartitions {
 
 /// A query for a group's states. There are none if the group does not exist.
 #[derive(Debug, Clone)]
-pub struct StatesOf(pub Arc<str>);
+pub struct ShareStatesQuery(pub Arc<str>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KnownStates {
-    /// The group exists. If it does not, the other fields are those of a new group.
+    /// Whether the group exists. If it does not, the other fields are those of a new group.
     pub exists: bool,
-    /// The epoch of the group.
     pub epoch: i32,
     pub is_empty: bool,
     pub initialized: BTreeMap<Uuid, BTreeSet<i32>>,
 }
 
-/// A client has changed the states of a group without members. The group exists from now on.
+/// The report that a client has reset or deleted states of a group without members. It creates the group if there is none.
 #[derive(Debug, Clone)]
 pub struct StatesChanged {
     pub group_id: Arc<str>,
@@ -55,26 +54,26 @@ pub struct StatesChanged {
     pub forgotten: BTreeSet<Uuid>,
 }
 
-/// A share group is about to be deleted: its states go first.
+/// The notice that a share group is about to be deleted, so that its states are deleted first.
 #[derive(Debug, Clone)]
 pub struct ShareGroupDeletion(pub Arc<str>);
 
 impl ShareGroup {
-    /// Notes partitions that members read and of which there is no state yet.
+    /// Returns the record and the task that initialize the subscribed partitions that have no state yet.
     pub(super) fn begin_states(
         &self,
         group_id: &Arc<str>,
-        abouts: &BTreeMap<&Arc<str>, &About>,
+        all_metadata: &BTreeMap<&Arc<str>, &ShareMetadata>,
         epoch: i32,
         env: &Env<'_>,
-    ) -> (Option<GroupRecord>, Vec<Task>) {
+    ) -> (Option<GroupRecord>, Vec<GroupTask>) {
         let mut states = self.states.clone();
         let mut begun = Vec::new();
-        for topic_id in topics(abouts.values().copied(), env.image) {
+        for topic_id in topics(all_metadata.values().copied(), env.image) {
             let Some(topic) = env.image.topic_by_id(topic_id) else {
                 continue;
             };
-            let has = |known: &Partitions, index: &i32| {
+            let has = |known: &PartitionSet, index: &i32| {
                 let known = known.get(&topic_id);
                 known.is_some_and(|known| known.contains(index))
             };
@@ -96,11 +95,11 @@ impl ShareGroup {
             return (None, Vec::new());
         }
         let task = InitializeStates { group_id: Arc::clone(group_id), epoch, topics: begun };
-        (Some(states.record(group_id)), vec![Task::Initialize(task)])
+        (Some(states.record(group_id)), vec![GroupTask::Initialize(task)])
     }
 }
 
-impl States {
+impl StatePartitions {
     /// Forgets deleted topics. An initialized topic stays while it can be undeleted, because a second initialization would replace its
     /// states.
     fn without_deleted(&mut self, deleted: &mut DeletedTopics, env: &Env<'_>) {
@@ -117,7 +116,7 @@ impl GroupCoordinator {
     /// Schedules a retry in case the share coordinator does not respond.
     pub(super) fn wait_for_states(&mut self, group_id: &Arc<str>, env: &Env<'_>) {
         let retry_ms = env.config.share.initialize_retry_interval_ms;
-        self.set_timer(group_id, Timer::States, retry_ms, env);
+        self.set_timer(group_id, MemberTimer::States, retry_ms, env);
     }
 
     pub(in crate::group) fn initialize_again(
@@ -139,7 +138,7 @@ impl GroupCoordinator {
         }
         let task = InitializeStates { group_id: Arc::clone(group_id), epoch: group.epoch, topics };
         self.wait_for_states(group_id, env);
-        Effects { tasks: vec![Task::Initialize(task)], ..Effects::default() }
+        Effects { tasks: vec![GroupTask::Initialize(task)], ..Effects::default() }
     }
 
     pub(in crate::group) fn share_initialized(
@@ -157,7 +156,7 @@ impl GroupCoordinator {
             let Some(waiting) = states.initializing.get_mut(topic) else {
                 continue;
             };
-            // A topic's first partitions begin together. The rest would otherwise count as added later, and be read from offset 0.
+            // A topic's first partitions count as initialized only together. The rest would otherwise count as added later, and begin at 0.
             if !states.initialized.contains_key(topic) && !waiting.is_subset(indexes) {
                 continue;
             }
@@ -168,10 +167,10 @@ impl GroupCoordinator {
         states.initializing.retain(|_, indexes| !indexes.is_empty());
         states.without_deleted(&mut group.deleted_topics, env);
         if states.initializing.is_empty() {
-            self.cancel_timer(group_id, Timer::States);
+            self.cancel_timer(group_id, MemberTimer::States);
         }
         let records = vec![states.record(group_id)];
-        Effects::append(records, ticket, Response::ShareInitialized(()))
+        Effects::append(records, ticket, GroupResponse::ShareInitialized(()))
     }
 
     pub(in crate::group) fn share_states(&mut self, ticket: Ticket, group_id: &str) -> Effects {
@@ -187,7 +186,7 @@ impl GroupCoordinator {
             is_empty: group.is_empty(),
             initialized: group.states.initialized.clone(),
         };
-        Effects::respond(ticket, Ok(Response::ShareStates(known)))
+        Effects::respond(ticket, Ok(GroupResponse::ShareStates(known)))
     }
 
     pub(in crate::group) fn share_states_changed(
@@ -198,7 +197,7 @@ impl GroupCoordinator {
     ) -> Effects {
         let mut states = match self.groups.get(&changed.group_id) {
             Some(Group::Share(group)) if group.is_empty() => group.states.clone(),
-            None => States::default(),
+            None => StatePartitions::default(),
             Some(Group::Share(_)) => {
                 return Effects::respond(ticket, Err(ErrorCode::NonEmptyGroup));
             }
@@ -218,10 +217,10 @@ impl GroupCoordinator {
             states.without_deleted(&mut group.deleted_topics, env);
         }
         let records = vec![states.record(&changed.group_id)];
-        Effects::append(records, ticket, Response::ShareStatesChanged(()))
+        Effects::append(records, ticket, GroupResponse::ShareStatesChanged(()))
     }
 
-    /// Notes that the states of a group go, and says which they are.
+    /// Marks the group's states as being deleted, and responds with their partitions.
     pub(in crate::group) fn share_deleting(
         &mut self,
         ticket: Ticket,
@@ -229,8 +228,8 @@ impl GroupCoordinator {
         env: &Env<'_>,
     ) -> Effects {
         let Some(Group::Share(group)) = self.groups.get(group_id) else {
-            // There are none.
-            return Effects::respond(ticket, Ok(Response::ShareDeleting(Partitions::new())));
+            // Only a share group has states.
+            return Effects::respond(ticket, Ok(GroupResponse::ShareDeleting(PartitionSet::new())));
         };
         if !group.is_empty() {
             return Effects::respond(ticket, Err(ErrorCode::NonEmptyGroup));
@@ -239,18 +238,18 @@ impl GroupCoordinator {
         for (topic, indexes) in &group.states.initializing {
             all.entry(*topic).or_default().extend(indexes);
         }
-        // An earlier attempt has failed. Its record names only the topics.
+        // These topics are left from an attempt that failed. Its record does not name their partitions.
         let left = group.states.deleting.iter();
         for topic in left.filter_map(|id| env.image.topic_by_id(*id)) {
             let indexes = topic.partitions.keys();
             all.entry(topic.id).or_default().extend(indexes);
         }
-        let states = States {
+        let states = StatePartitions {
             deleting: all.keys().copied().collect(),
             names: group.states.names.clone(),
-            ..States::default()
+            ..StatePartitions::default()
         };
         let records = if all.is_empty() { Vec::new() } else { vec![states.record(group_id)] };
-        Effects::append(records, ticket, Response::ShareDeleting(all))
+        Effects::append(records, ticket, GroupResponse::ShareDeleting(all))
     }
 }

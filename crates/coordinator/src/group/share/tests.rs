@@ -23,14 +23,14 @@ use uuid::Uuid;
 
 use super::{InitializedPartitions, ShareGroup};
 use crate::{
-    Env, Machine, Origin, Ticket,
+    Env, StateMachine, RecordOrigin, Ticket,
     group::{
-        Effects, Group, GroupCoordinator, Task, compacted,
-        request::{Client, ClientRequest, Request, Response},
+        Effects, Group, GroupCoordinator, GroupTask, compacted,
+        request::{GroupClient, ClientRequest, GroupRequest, GroupResponse},
     },
 };
 
-const ORIGIN: Origin = Origin { offset: 0, producer: None };
+const ORIGIN: RecordOrigin = RecordOrigin { offset: 0, producer: None };
 
 struct World {
     machine: GroupCoordinator,
@@ -68,13 +68,13 @@ impl World {
         work(&mut self.machine, &mut env)
     }
 
-    fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
+    fn call(&mut self, request: GroupRequest) -> Result<GroupResponse, ErrorCode> {
         let effects = self.with(|machine, env| machine.handle(Ticket::new(0), request, env));
         let response = self.carry_out(effects);
         response.expect("a response")
     }
 
-    fn carry_out(&mut self, effects: Effects) -> Option<Result<Response, ErrorCode>> {
+    fn carry_out(&mut self, effects: Effects) -> Option<Result<GroupResponse, ErrorCode>> {
         for record in effects.append {
             let (key, value) = GroupCoordinator::encoded(&record).expect("it can be written");
             let decoded = GroupCoordinator::decode(key, value).expect("a record");
@@ -86,9 +86,9 @@ impl World {
         }
         for task in effects.tasks {
             let states = match task {
-                Task::Initialize(states) => states,
-                Task::Report(_) => continue,
-                Task::Resolve(_) | Task::FindLogStarts(_) => panic!("{task:?}"),
+                GroupTask::Initialize(states) => states,
+                GroupTask::Report(_) => continue,
+                GroupTask::Resolve(_) | GroupTask::FindLogStarts(_) => panic!("{task:?}"),
             };
             if self.is_deaf {
                 continue;
@@ -99,7 +99,7 @@ impl World {
                 group_id: states.group_id,
                 partitions: partitions.collect(),
             };
-            assert!(self.call(Request::ShareInitialized(initialized)).is_ok());
+            assert!(self.call(GroupRequest::ShareInitialized(initialized)).is_ok());
         }
         effects.responses.into_iter().map(|(_, response)| response).next()
     }
@@ -152,14 +152,14 @@ impl World {
             .with_member_id(StrBytes::from_string(member.to_owned()))
             .with_member_epoch(epoch.and_then(|it| it.parse().ok()).expect("an epoch"))
             .with_subscribed_topic_names(names);
-        let client = Client {
+        let client = GroupClient {
             version: 1,
             id: Arc::from("client"),
             address: IpAddr::V4(Ipv4Addr::LOCALHOST),
             access: Default::default(),
         };
-        let response = self.call(Request::ShareHeartbeat(ClientRequest { client, body }));
-        let Ok(Response::ShareHeartbeat(response)) = response else {
+        let response = self.call(GroupRequest::ShareHeartbeat(ClientRequest { client, body }));
+        let Ok(GroupResponse::ShareHeartbeat(response)) = response else {
             panic!("{response:?}");
         };
         if let Some(code) = ErrorCode::try_from_code(response.error_code) {
@@ -352,11 +352,11 @@ fn a_group_is_deleted_after_its_states() {
     let mut world = World::new();
     world.topic("t", 1);
     world.say("a 0 t");
-    let deleting = || Request::ShareDeleting(ShareGroupDeletion(Arc::from("g")));
+    let deleting = || GroupRequest::ShareDeleting(ShareGroupDeletion(Arc::from("g")));
     assert_eq!(world.call(deleting()), Err(ErrorCode::NonEmptyGroup));
     world.say("a -1");
     for attempt in ["first", "after the share coordinator has failed"] {
-        let states = Response::ShareDeleting([(id("t"), [0].into())].into());
+        let states = GroupResponse::ShareDeleting([(id("t"), [0].into())].into());
         assert_eq!(world.call(deleting()), Ok(states), "{attempt}");
     }
     let tombstones = world.group().expect("a group").tombstones("g");
@@ -376,9 +376,9 @@ fn all_first_partitions_of_a_topic_begin_where_the_configuration_says() {
         group_id: Arc::clone(&group_id),
         partitions: [(id("t"), [0].into())].into(),
     };
-    assert!(world.call(Request::ShareInitialized(partly)).is_ok());
+    assert!(world.call(GroupRequest::ShareInitialized(partly)).is_ok());
     let again = world.with(|machine, env| machine.initialize_again(&group_id, env));
-    let [Task::Initialize(states)] = &again.tasks[..] else {
+    let [GroupTask::Initialize(states)] = &again.tasks[..] else {
         panic!("{:?}", again.tasks);
     };
     assert_eq!(states.topics, [(id("t"), [0, 1].into(), -1)]);

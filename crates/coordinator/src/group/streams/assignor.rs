@@ -11,42 +11,42 @@ use std::{
 };
 
 use super::{
-    tasks::{Positions, Roles, add, has, of},
-    topology::Subtopology,
+    tasks::{TaskPositions, TasksByRole, add, has, of},
+    topology::SubtopologyLayout,
 };
 
 /// The assignor's input for one member.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Candidate<'a> {
-    /// Threads of one process share its state on disk.
+pub(super) struct AssignorMember<'a> {
+    /// The member's process, whose threads share its state on disk.
     pub(super) process_id: &'a str,
     /// The member's previous target.
-    pub(super) before: &'a Roles,
-    /// How far the copies of state are that it has.
-    pub(super) positions: &'a Positions,
+    pub(super) before: &'a TasksByRole,
+    /// The offsets that the member's copies of state have reached.
+    pub(super) positions: &'a TaskPositions,
 }
 
-type Task<'a> = (&'a Arc<str>, i32);
+type TaskId<'a> = (&'a Arc<str>, i32);
 
-/// The tasks of each of `members`, in their order.
+/// Returns the tasks of each of `members`, in their order.
 pub(super) fn assign(
-    members: &[Candidate<'_>],
-    subtopologies: &BTreeMap<Arc<str>, Subtopology>,
+    members: &[AssignorMember<'_>],
+    subtopologies: &BTreeMap<Arc<str>, SubtopologyLayout>,
     standby_replicas: usize,
-) -> Vec<Roles> {
-    let mut work = Work::new(members);
+) -> Vec<TasksByRole> {
+    let mut work = AssignmentBuilder::new(members);
     if members.is_empty() {
         return work.given;
     }
-    let all = |is_wanted: fn(&Subtopology) -> bool| -> Vec<Task<'_>> {
+    let all = |is_wanted: fn(&SubtopologyLayout) -> bool| -> Vec<TaskId<'_>> {
         let wanted = subtopologies.iter().filter(|(_, it)| is_wanted(it));
         let tasks = wanted.flat_map(|(id, it)| (0..it.task_count).map(move |index| (id, index)));
         tasks.collect()
     };
-    let before = Before::new(members);
+    let before = PreviousHolders::new(members);
 
     let mut active = all(|_| true);
-    let mut share = Share::new(active.len(), members.len());
+    let mut share = TaskQuota::new(active.len(), members.len());
     // Partitions of the same number often belong together.
     active.sort_by_key(|(id, index)| (*index, *id));
     active.retain(|task| {
@@ -68,7 +68,7 @@ pub(super) fn assign(
     }
     let mut stateful = all(|subtopology| subtopology.is_stateful);
     let total = work.counts.iter().sum::<usize>() + stateful.len() * standby_replicas;
-    let mut share = Share::new(total, members.len());
+    let mut share = TaskQuota::new(total, members.len());
     stateful.sort_by_key(|(id, index)| Reverse((*index, *id)));
     let mut rest = Vec::new();
     for task in stateful {
@@ -102,20 +102,20 @@ pub(super) fn assign(
 }
 
 /// The previous holders of each task.
-struct Before<'a> {
+struct PreviousHolders<'a> {
     owners: HashMap<(&'a str, i32), usize>,
-    /// Members with state of a task, the best first.
+    /// The members that have state of each task, the best first.
     copies: HashMap<(&'a str, i32), Vec<usize>>,
 }
 
-/// A member with state of a task, in the order in which such members come: has it a copy that it was given to keep, and how far is
-/// that?
-type Place = (bool, Reverse<i64>, usize);
+/// The sort key of a member that has state of a task, the best first: whether the copy is only left over on its disk, the copy's offset,
+/// and the member's index.
+type CopyRank = (bool, Reverse<i64>, usize);
 
-impl<'a> Before<'a> {
-    fn new(members: &[Candidate<'a>]) -> Self {
+impl<'a> PreviousHolders<'a> {
+    fn new(members: &[AssignorMember<'a>]) -> Self {
         let mut owners = HashMap::new();
-        let mut ranked: HashMap<(&str, i32), Vec<Place>> = HashMap::new();
+        let mut ranked: HashMap<(&str, i32), Vec<CopyRank>> = HashMap::new();
         for (member, it) in members.iter().enumerate() {
             owners.extend(of(&it.before.active).map(|(id, index)| ((&**id, index), member)));
             let position = |id: &str, index: i32| {
@@ -146,19 +146,19 @@ impl<'a> Before<'a> {
     }
 }
 
-/// How many tasks a member may have. Members that are full leave the rest to the others.
-struct Share {
+/// The number of tasks that a member may have. It is computed again for the others whenever a member is full.
+struct TaskQuota {
     tasks: usize,
     members: usize,
     each: usize,
 }
 
-impl Share {
+impl TaskQuota {
     fn new(tasks: usize, members: usize) -> Self {
         Self { tasks, members, each: tasks.div_ceil(members.max(1)) }
     }
 
-    /// A member has so many now.
+    /// Notes that a member now has `count` tasks.
     fn took(&mut self, count: usize) {
         if count == self.each {
             let left = self.tasks.saturating_sub(count);
@@ -168,46 +168,46 @@ impl Share {
 }
 
 /// The assignment built so far.
-struct Work<'a> {
-    given: Vec<Roles>,
-    /// Tasks by member.
+struct AssignmentBuilder<'a> {
+    given: Vec<TasksByRole>,
+    /// The number of tasks of each member.
     counts: Vec<usize>,
-    /// Each member's process.
+    /// The index of each member's process.
     process_of: Vec<usize>,
-    processes: Vec<Process>,
-    /// Processes ordered by load.
+    processes: Vec<ProcessLoad>,
+    /// The load and the index of each process, the least loaded first.
     by_load: BTreeSet<(u64, usize)>,
     tasks: HashSet<(usize, &'a str, i32)>,
 }
 
 #[derive(Default)]
-struct Process {
+struct ProcessLoad {
     members: Vec<usize>,
     count: u64,
 }
 
-impl Process {
-    /// Tasks for each of its members, as a number that keeps fractions.
+impl ProcessLoad {
+    /// Returns the number of tasks per member, as a fixed-point number.
     fn load(&self) -> u64 {
         (self.count << 20) / self.members.len().max(1) as u64
     }
 }
 
-impl<'a> Work<'a> {
-    fn new(members: &[Candidate<'_>]) -> Self {
-        let mut processes: Vec<Process> = Vec::new();
+impl<'a> AssignmentBuilder<'a> {
+    fn new(members: &[AssignorMember<'_>]) -> Self {
+        let mut processes: Vec<ProcessLoad> = Vec::new();
         let mut by_id = HashMap::new();
         let mut process_of = Vec::with_capacity(members.len());
         for (member, it) in members.iter().enumerate() {
             let process = *by_id.entry(it.process_id).or_insert_with(|| {
-                processes.push(Process::default());
+                processes.push(ProcessLoad::default());
                 processes.len() - 1
             });
             processes[process].members.push(member);
             process_of.push(process);
         }
         Self {
-            given: vec![Roles::default(); members.len()],
+            given: vec![TasksByRole::default(); members.len()],
             counts: vec![0; members.len()],
             process_of,
             by_load: (0..processes.len()).map(|process| (0, process)).collect(),
@@ -216,13 +216,13 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Has the member's process this task?
-    fn has(&self, member: usize, (id, index): Task<'_>) -> bool {
+    /// Returns whether the member's process has this task in any role.
+    fn has(&self, member: usize, (id, index): TaskId<'_>) -> bool {
         self.tasks.contains(&(self.process_of[member], &**id, index))
     }
 
-    /// Returns how many tasks the member has then.
-    fn give(&mut self, member: usize, (id, index): Task<'a>, is_active: bool) -> usize {
+    /// Gives the member a task, and returns its new task count.
+    fn give(&mut self, member: usize, (id, index): TaskId<'a>, is_active: bool) -> usize {
         let roles = &mut self.given[member];
         let tasks = if is_active { &mut roles.active } else { &mut roles.standby };
         add(tasks, id, index);
@@ -236,8 +236,8 @@ impl<'a> Work<'a> {
         self.counts[member]
     }
 
-    /// `false` if there is no such member, or if it has its share.
-    fn give_active(&mut self, share: &mut Share, member: Option<usize>, task: Task<'a>) -> bool {
+    /// Gives the member an active task. Returns `false` if there is no member, or if it has reached its quota.
+    fn give_active(&mut self, share: &mut TaskQuota, member: Option<usize>, task: TaskId<'a>) -> bool {
         let Some(member) = member.filter(|member| self.counts[*member] < share.each) else {
             return false;
         };
@@ -245,8 +245,8 @@ impl<'a> Work<'a> {
         true
     }
 
-    /// `false` if every process has the task.
-    fn give_to_least_loaded(&mut self, task: Task<'a>, is_active: bool) -> bool {
+    /// Gives the task to the least loaded process that lacks it. Returns `false` if every process has it.
+    fn give_to_least_loaded(&mut self, task: TaskId<'a>, is_active: bool) -> bool {
         let mut processes = self.by_load.iter().map(|(_, process)| &self.processes[*process]);
         let process = processes.find(|process| !self.has(process.members[0], task));
         let members = process.map(|process| process.members.iter().copied());
@@ -254,11 +254,11 @@ impl<'a> Work<'a> {
         member.map(|member| self.give(member, task, is_active)).is_some()
     }
 
-    /// The first of those that have the least to do. With `without`, its process does not have that task.
+    /// Returns the first of the least loaded members. Members whose process has the task `without` are skipped.
     fn least_loaded(
         &self,
         members: impl Iterator<Item = usize>,
-        without: Option<Task<'_>>,
+        without: Option<TaskId<'_>>,
     ) -> Option<usize> {
         let members = members.filter(|member| without.is_none_or(|task| !self.has(*member, task)));
         members.min_by_key(|member| {
@@ -274,10 +274,10 @@ mod tests {
 
     use super::*;
 
-    fn subtopologies(text: &str) -> BTreeMap<Arc<str>, Subtopology> {
+    fn subtopologies(text: &str) -> BTreeMap<Arc<str>, SubtopologyLayout> {
         let all = text.split_whitespace().map(|word| {
             let (id, count) = word.split_once('=').expect("a count");
-            let subtopology = Subtopology {
+            let subtopology = SubtopologyLayout {
                 task_count: count.parse().expect("a number"),
                 is_stateful: id.starts_with('s'),
                 sources: Vec::new(),
@@ -287,7 +287,7 @@ mod tests {
         all.collect()
     }
 
-    fn shown(roles: &Roles) -> String {
+    fn shown(roles: &TasksByRole) -> String {
         let list = |tasks| {
             let tasks = of(tasks).map(|(id, index)| format!("{id}_{index}"));
             tasks.collect::<Vec<_>>().join(" ")
@@ -300,20 +300,20 @@ mod tests {
     /// Assigns to members given by process, each with its previous tasks. Returns the tasks of each.
     fn again(
         processes: &[&str],
-        before: &[Roles],
-        positions: &[Positions],
+        before: &[TasksByRole],
+        positions: &[TaskPositions],
         tasks: &str,
         standbys: usize,
-    ) -> Vec<Roles> {
-        let nothing = Roles::default();
-        let nowhere = Positions::new();
+    ) -> Vec<TasksByRole> {
+        let nothing = TasksByRole::default();
+        let nowhere = TaskPositions::new();
         let members = processes.iter().enumerate();
-        let members = members.map(|(member, process_id)| Candidate {
+        let members = members.map(|(member, process_id)| AssignorMember {
             process_id,
             before: before.get(member).unwrap_or(&nothing),
             positions: positions.get(member).unwrap_or(&nowhere),
         });
-        let members: Vec<Candidate<'_>> = members.collect();
+        let members: Vec<AssignorMember<'_>> = members.collect();
         assign(&members, &subtopologies(tasks), standbys)
     }
 
@@ -342,7 +342,7 @@ mod tests {
 
     #[test]
     fn state_on_disk_counts_after_a_restart() {
-        let position = |offset| Positions::from([(Arc::from("s"), BTreeMap::from([(1, offset)]))]);
+        let position = |offset| TaskPositions::from([(Arc::from("s"), BTreeMap::from([(1, offset)]))]);
         let given = again(&["p", "q"], &[], &[position(5), position(9)], "s=2", 0);
         assert_eq!(shown(&given[1]), "s_1");
     }

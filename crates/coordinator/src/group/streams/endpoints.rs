@@ -10,27 +10,27 @@ use protocol::records::group::StreamsGroupMemberMetadataValue;
 
 use super::{
     StreamsGroup,
-    heartbeat::Speaker,
-    member::Current,
-    tasks::Tasks,
-    topology::{Layout, Subtopology},
+    heartbeat::SendingMember,
+    member::CurrentTasks,
+    tasks::TaskSet,
+    topology::{TopologyLayout, SubtopologyLayout},
 };
 
 impl StreamsGroup {
-    /// The endpoint to query for each part of the application's state.
+    /// Returns each member's endpoint, with the partitions whose state can be queried there.
     pub(super) fn endpoints(
         &self,
-        speaker: &Speaker,
-        about: &StreamsGroupMemberMetadataValue,
-        current: &Current,
-        layout: &Layout,
+        sender: &SendingMember,
+        metadata: &StreamsGroupMemberMetadataValue,
+        current: &CurrentTasks,
+        layout: &TopologyLayout,
     ) -> Vec<EndpointToPartitions> {
-        let is_other = |id: &Arc<str>| *id != speaker.id && Some(id) != speaker.replaces.as_ref();
+        let is_other = |id: &Arc<str>| *id != sender.id && Some(id) != sender.replaces.as_ref();
         let others = self.members.iter().filter(|(id, _)| is_other(id));
-        let others = others.map(|(_, member)| (&*member.about, &*member.current));
-        let all = others.chain([(about, current)]);
-        let endpoints = all.filter_map(|(about, current)| {
-            let endpoint = about.user_endpoint.as_ref()?;
+        let others = others.map(|(_, member)| (&*member.metadata, &*member.current));
+        let all = others.chain([(metadata, current)]);
+        let endpoints = all.filter_map(|(metadata, current)| {
+            let endpoint = metadata.user_endpoint.as_ref()?;
             let endpoint = Endpoint::default()
                 .with_host(endpoint.host.clone().into())
                 .with_port(endpoint.port);
@@ -45,10 +45,10 @@ impl StreamsGroup {
     }
 }
 
-/// The partitions that these tasks read.
-fn partitions(tasks: &Tasks, layout: &Layout) -> Vec<TopicPartition> {
+/// Returns the partitions that these tasks read.
+fn partitions(tasks: &TaskSet, layout: &TopologyLayout) -> Vec<TopicPartition> {
     let read = tasks.iter().filter_map(|(id, indexes)| {
-        let Subtopology { sources, .. } = layout.subtopologies.get(id)?;
+        let SubtopologyLayout { sources, .. } = layout.subtopologies.get(id)?;
         Some(sources.iter().map(move |(topic, count)| {
             TopicPartition::default()
                 .with_topic(TopicName(topic.clone().into()))

@@ -19,48 +19,48 @@ use protocol::records::group::{
 };
 
 use super::{
-    MemberState, SOON_MS, StreamsGroup, Timer,
-    assignor::{Candidate, assign},
+    MemberState, WAITING_INTERVAL_MS, StreamsGroup, MemberTimer,
+    assignor::{AssignorMember, assign},
     config, group_key, in_order,
-    member::{AWAY, LEFT, Member, about, about_record, assigns_anew},
+    member::{AWAY, LEFT, StreamsMember, updated_metadata, member_record, needs_reassignment},
     member_tombstones, metadata_record,
-    reconciliation::{Intent, UnknownState},
+    reconciliation::{WantedRole, UnknownState},
     refusal::{check_epoch, other_topology, unknown_state, unknown_task, validate},
     target_epoch_record, target_record,
-    tasks::{Positions, Roles, Tasks, ids, of, positions},
-    topology::{Layout, Status, topology_record},
+    tasks::{TaskPositions, TasksByRole, TaskSet, ids, of, positions},
+    topology::{TopologyLayout, StreamsStatus, topology_record},
 };
 use crate::{
     Env, Ticket,
     group::{
-        Effects, Group, GroupCoordinator, Kind,
+        Effects, Group, GroupCoordinator, GroupKind,
         refusal::{
-            Refusal, check_instance, find_member, is_full, not_found, not_of_kind,
+            GroupRefusal, check_instance, find_member, is_full, not_found, not_of_kind,
             unknown_instance, unknown_member, unreleased,
         },
-        request::{Client, ClientRequest, Response},
+        request::{GroupClient, ClientRequest, GroupResponse},
     },
 };
 
-/// From this version on members are told of tags that they lack.
+/// The first version in which members are told of missing client tags.
 const MISSING_TAGS: i16 = 1;
 
-/// The assignment depends on these, beside members and topics.
+/// The configuration keys that the assignment depends on.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
 const RACK_TAGS: &str = "rack.aware.assignment.tags";
 
-/// The response to a member's heartbeat.
+/// The response to a StreamsGroupHeartbeat, and the topics that its handler must create.
 #[derive(Debug, PartialEq)]
-pub struct Heartbeat {
+pub struct StreamsHeartbeatResult {
     pub response: StreamsGroupHeartbeatResponse,
-    /// Topics that the application needs.
+    /// The internal topics that the application needs, and that do not exist yet.
     pub missing: Vec<NewTopic>,
 }
 
 /// The member that a heartbeat comes from.
-pub(super) struct Speaker {
+pub(super) struct SendingMember {
     pub(super) id: Arc<str>,
-    before: Member,
+    before: StreamsMember,
     /// The group did not know this member.
     is_new: bool,
     /// The static member with the same instance id that this member replaces.
@@ -79,23 +79,23 @@ impl GroupCoordinator {
             LEFT | AWAY => self.streams_leave(&body),
             _ => self.streams_step(&client, &body, env),
         });
-        let (heartbeat, effects) = outcome.unwrap_or_else(|Refusal { code, message }| {
+        let (heartbeat, effects) = outcome.unwrap_or_else(|GroupRefusal { code, message }| {
             let response = StreamsGroupHeartbeatResponse::default()
                 .with_error_code(code.code())
                 .with_error_message(Some(message.into()))
                 .with_status(Some(Vec::new()));
-            (Heartbeat::without_topics(response), Effects::default())
+            (StreamsHeartbeatResult::without_topics(response), Effects::default())
         });
-        effects.with_response(ticket, Response::StreamsHeartbeat(heartbeat))
+        effects.with_response(ticket, GroupResponse::StreamsHeartbeat(heartbeat))
     }
 
     fn streams_leave(
         &mut self,
         request: &StreamsGroupHeartbeatRequest,
-    ) -> Result<(Heartbeat, Effects), Refusal> {
+    ) -> Result<(StreamsHeartbeatResult, Effects), GroupRefusal> {
         let (group_id, group) = match self.groups.get_key_value(request.group_id.as_str()) {
             Some((id, Group::Streams(group))) => (Arc::clone(id), group),
-            Some(_) => return Err(not_of_kind(Kind::Streams, &request.group_id)),
+            Some(_) => return Err(not_of_kind(GroupKind::Streams, &request.group_id)),
             None => return Err(not_found("Group", &request.group_id)),
         };
         let member_id = &*request.member_id;
@@ -120,74 +120,74 @@ impl GroupCoordinator {
                 group.shut_down(&id);
             }
             // A member that leaves temporarily only has to return before its session expires.
-            machine.cancel_timer(&group_id, Timer::Rebalance(id));
+            machine.cancel_timer(&group_id, MemberTimer::Rebalance(id));
             Vec::new()
         };
         let effects = Effects::write_then(append, then);
-        Ok((Heartbeat::without_topics(response), effects))
+        Ok((StreamsHeartbeatResult::without_topics(response), effects))
     }
 
     fn streams_step(
         &mut self,
-        client: &Client,
+        client: &GroupClient,
         request: &StreamsGroupHeartbeatRequest,
         env: &mut Env<'_>,
-    ) -> Result<(Heartbeat, Effects), Refusal> {
+    ) -> Result<(StreamsHeartbeatResult, Effects), GroupRefusal> {
         let joins = request.member_epoch == 0;
         let new = StreamsGroup::default();
         let mut records = Vec::new();
         let (group_id, group) = match self.groups.get_key_value(request.group_id.as_str()) {
             Some((id, Group::Streams(group))) => (Arc::clone(id), &**group),
-            // Its offsets stay: an application comes with its place from the classic protocol.
+            // The application migrates from the classic protocol, and keeps its offsets.
             Some((id, Group::Classic(group))) if joins && group.is_empty() => {
                 records = group.tombstones(id);
                 (Arc::clone(id), &new)
             }
             None if joins => (Arc::from(request.group_id.as_str()), &new),
-            Some(_) => return Err(not_of_kind(Kind::Streams, &request.group_id)),
+            Some(_) => return Err(not_of_kind(GroupKind::Streams, &request.group_id)),
             None => return Err(not_found("Streams group", &request.group_id)),
         };
         let owned = request.active_tasks.as_ref().map(|active| {
             let standby = request.standby_tasks.as_deref().unwrap_or_default();
             let warmup = request.warmup_tasks.as_deref().unwrap_or_default();
-            Roles::of_request(active, standby, warmup)
+            TasksByRole::of_request(active, standby, warmup)
         });
-        let speaker = group.speaker(&group_id, request, owned.as_ref(), env)?;
+        let sender = group.sender(&group_id, request, owned.as_ref(), env)?;
         let config = config(&group_id, env);
-        let waits = self.has_timer(&group_id, &Timer::FirstMembers);
+        let waits = self.has_timer(&group_id, &MemberTimer::FirstMembers);
         let begins_to_wait = !waits && group.is_empty() && 0 < config.initial_rebalance_delay_ms;
-        let turn =
-            Turn { group_id: &group_id, config: &config, waits: waits || begins_to_wait, env };
-        let step = group.step(&turn, &speaker, client, request, owned.as_ref())?;
+        let ctx =
+            StepContext { group_id: &group_id, config: &config, waits: waits || begins_to_wait, env };
+        let step = group.step(&ctx, &sender, client, request, owned.as_ref())?;
         records.extend(step.records);
 
-        let Speaker { id, is_new, .. } = speaker;
-        let session = Timer::Session(Arc::clone(&id));
+        let SendingMember { id, is_new, .. } = sender;
+        let session = MemberTimer::Session(Arc::clone(&id));
         let session_timeout_ms = config.session_timeout_ms;
         if !is_new {
             // The member is alive, even if its records cannot be written.
             self.set_timer(&group_id, session.clone(), session_timeout_ms, env);
         }
-        let follow = step.follow;
-        let was_revoking = speaker.before.current.revoking.clone();
+        let update = step.update;
+        let was_revoking = sender.before.current.revoking.clone();
         let then = move |machine: &mut Self, env: &mut Env<'_>| {
             machine.set_timer(&group_id, session, session_timeout_ms, env);
             if begins_to_wait {
                 let delay_ms = config.initial_rebalance_delay_ms;
-                machine.set_timer(&group_id, Timer::FirstMembers, delay_ms, env);
+                machine.set_timer(&group_id, MemberTimer::FirstMembers, delay_ms, env);
             }
             let Some(Group::Streams(group)) = machine.groups.get_mut(&group_id) else {
                 return Vec::new();
             };
-            follow.apply(&id, group);
+            update.apply(&id, group);
             let Some(member) = group.members.get(&id).cloned() else {
                 return Vec::new();
             };
-            let timer = Timer::Rebalance(id);
+            let timer = MemberTimer::Rebalance(id);
             if member.current.state != MemberState::Unrevoked {
                 machine.cancel_timer(&group_id, timer);
             } else if member.current.revoking != was_revoking {
-                let timeout_ms = member.about.rebalance_timeout_ms;
+                let timeout_ms = member.metadata.rebalance_timeout_ms;
                 machine.set_timer(&group_id, timer, timeout_ms, env);
             }
             Vec::new()
@@ -197,7 +197,7 @@ impl GroupCoordinator {
 }
 
 impl GroupCoordinator {
-    /// The group has waited long enough for more members.
+    /// Computes the first assignment when the initial rebalance delay is over.
     pub(in crate::group) fn first_targets(&self, group_id: &str, env: &Env<'_>) -> Effects {
         let append = match self.groups.get(group_id) {
             Some(Group::Streams(group)) => group.first_targets(group_id, env),
@@ -208,34 +208,34 @@ impl GroupCoordinator {
 }
 
 /// The context of one step.
-struct Turn<'a, 'e> {
+struct StepContext<'a, 'e> {
     group_id: &'a str,
     config: &'a StreamsGroupConfig,
-    /// There may be more members soon.
+    /// The group is in its initial rebalance delay, and waits for more members.
     waits: bool,
     env: &'a Env<'e>,
 }
 
 /// The outcome of a member's heartbeat.
-struct Step {
+struct StreamsStep {
     records: Vec<GroupRecord>,
-    heartbeat: Heartbeat,
-    follow: Follow,
+    heartbeat: StreamsHeartbeatResult,
+    update: TransientUpdate,
 }
 
 /// The effects of a step on state outside the log.
-struct Follow {
-    layout: Arc<Layout>,
-    offsets: Option<Positions>,
-    end_offsets: Option<Positions>,
-    /// The epoch of the tasks of members that have an endpoint.
+struct TransientUpdate {
+    layout: Arc<TopologyLayout>,
+    offsets: Option<TaskPositions>,
+    end_offsets: Option<TaskPositions>,
+    /// The new value of the group's endpoint epoch.
     endpoint_epoch: i32,
     shuts_down: bool,
 }
 
-impl Follow {
+impl TransientUpdate {
     fn apply(self, id: &Arc<str>, group: &mut StreamsGroup) {
-        let known = &mut group.known;
+        let known = &mut group.transient;
         known.layout = Some(self.layout);
         known.endpoint_epoch = self.endpoint_epoch;
         if self.offsets.is_some() || self.end_offsets.is_some() {
@@ -252,17 +252,17 @@ impl Follow {
 
 impl StreamsGroup {
     /// Identifies the sender of a heartbeat, or refuses it.
-    fn speaker(
+    fn sender(
         &self,
         group_id: &str,
         request: &StreamsGroupHeartbeatRequest,
-        owned: Option<&Roles>,
+        owned: Option<&TasksByRole>,
         env: &Env<'_>,
-    ) -> Result<Speaker, Refusal> {
+    ) -> Result<SendingMember, GroupRefusal> {
         let epoch = request.member_epoch;
         let id = self.member_id(&request.member_id);
         let known = self.members.get(&id).cloned();
-        let speaker = |before: Option<Member>, replaces| Speaker {
+        let sender = |before: Option<StreamsMember>, replaces| SendingMember {
             id: Arc::clone(&id),
             is_new: before.is_none(),
             before: before.unwrap_or_default(),
@@ -272,24 +272,24 @@ impl StreamsGroup {
         let instance_id = request.instance_id.as_deref();
         let owner = instance_id.and_then(|id| self.static_members.get(id));
         if known.is_none() && owner.is_none() && epoch == 0 && max_size <= self.members.len() {
-            return Err(is_full(Kind::Streams, max_size));
+            return Err(is_full(GroupKind::Streams, max_size));
         }
         let Some(instance_id) = instance_id else {
             return match known {
                 Some(member) => {
                     check_epoch(&member.current, epoch, owned)?;
-                    Ok(speaker(Some(member), None))
+                    Ok(sender(Some(member), None))
                 }
-                None if epoch == 0 => Ok(speaker(None, None)),
+                None if epoch == 0 => Ok(sender(None, None)),
                 None => Err(unknown_member(group_id, &id)),
             };
         };
         let owner = owner.and_then(|id| Some((id, self.members.get(id)?)));
         match owner {
-            None if epoch == 0 => Ok(speaker(known, None)),
+            None if epoch == 0 => Ok(sender(known, None)),
             None => Err(unknown_instance(instance_id)),
             Some((owner, member)) if epoch == 0 && member.current.epoch == AWAY => {
-                Ok(speaker(Some(member.clone()), Some(Arc::clone(owner))))
+                Ok(sender(Some(member.clone()), Some(Arc::clone(owner))))
             }
             Some((owner, _)) if epoch == 0 && **owner != *id => {
                 Err(unreleased(&id, instance_id, owner))
@@ -297,35 +297,35 @@ impl StreamsGroup {
             Some((owner, member)) => {
                 check_instance(owner, &id, instance_id)?;
                 check_epoch(&member.current, epoch, owned)?;
-                Ok(speaker(Some(member.clone()), None))
+                Ok(sender(Some(member.clone()), None))
             }
         }
     }
 
     fn step(
         &self,
-        turn: &Turn<'_, '_>,
-        speaker: &Speaker,
-        client: &Client,
+        ctx: &StepContext<'_, '_>,
+        sender: &SendingMember,
+        client: &GroupClient,
         request: &StreamsGroupHeartbeatRequest,
-        owned: Option<&Roles>,
-    ) -> Result<Step, Refusal> {
-        let Turn { group_id, env, .. } = *turn;
-        let id = &speaker.id;
-        let before = &speaker.before;
+        owned: Option<&TasksByRole>,
+    ) -> Result<StreamsStep, GroupRefusal> {
+        let StepContext { group_id, env, .. } = *ctx;
+        let id = &sender.id;
+        let before = &sender.before;
         let joins = request.member_epoch == 0;
         let mut records = Vec::new();
         let mut current = Arc::clone(&before.current);
-        let former = speaker.replaces.as_ref().unwrap_or(id);
+        let former = sender.replaces.as_ref().unwrap_or(id);
         let mut target = self.targets.get(former).cloned().unwrap_or_default();
-        let about = about(&before.about, client, request);
-        if let Some(replaced) = &speaker.replaces {
+        let metadata = updated_metadata(&before.metadata, client, request);
+        if let Some(replaced) = &sender.replaces {
             records.extend(member_tombstones(group_id, replaced));
-            records.push(about_record(group_id, id, &about));
+            records.push(member_record(group_id, id, &metadata));
             records.push(target_record(group_id, id, &target));
             current = Arc::new(current.returning());
-        } else if speaker.is_new || about != *before.about {
-            records.push(about_record(group_id, id, &about));
+        } else if sender.is_new || metadata != *before.metadata {
+            records.push(member_record(group_id, id, &metadata));
         }
         let topology = self.topology_with(request.topology.as_ref())?;
         if self.topology.is_none() {
@@ -334,12 +334,12 @@ impl StreamsGroup {
                 value: Some((*topology).clone()),
             });
         }
-        let layout = match &self.known.layout {
+        let layout = match &self.transient.layout {
             Some(layout) if layout.is_of(env.image) => Arc::clone(layout),
-            _ => Arc::new(Layout::new(&topology, env.image)),
+            _ => Arc::new(TopologyLayout::new(&topology, env.image)),
         };
         if layout.problem.is_none() {
-            let owned = owned.into_iter().flat_map(Roles::each);
+            let owned = owned.into_iter().flat_map(TasksByRole::each);
             let mut owned = owned.flat_map(of);
             if let Some((id, index)) = owned.find(|(id, index)| !layout.has_task(id, *index)) {
                 let subtopology = layout.subtopologies.get(id);
@@ -347,40 +347,40 @@ impl StreamsGroup {
             }
         }
 
-        let mut metadata = self.metadata.clone();
-        metadata.metadata_hash = layout.hash;
-        metadata.validated_topology_epoch = match layout.problem {
+        let mut group_metadata = self.metadata.clone();
+        group_metadata.metadata_hash = layout.hash;
+        group_metadata.validated_topology_epoch = match layout.problem {
             None => topology.epoch,
             Some(_) => -1,
         };
-        metadata.last_assignment_configs = Some(assignment_configs(turn.config));
-        let bumps = speaker.is_new || assigns_anew(&before.about, &about);
-        if bumps || metadata != self.metadata {
-            metadata.epoch += 1;
-            records.push(metadata_record(group_id, metadata.clone()));
+        group_metadata.last_assignment_configs = Some(assignment_configs(ctx.config));
+        let bumps = sender.is_new || needs_reassignment(&before.metadata, &metadata);
+        if bumps || group_metadata != self.metadata {
+            group_metadata.epoch += 1;
+            records.push(metadata_record(group_id, group_metadata.clone()));
         }
 
         let mut status = Vec::new();
-        if about.topology_epoch < topology.epoch {
+        if metadata.topology_epoch < topology.epoch {
             status.push((
-                Status::StaleTopology,
+                StreamsStatus::StaleTopology,
                 format!(
                     "The member's topology epoch {} is behind the group's topology epoch {}.",
-                    about.topology_epoch, topology.epoch
+                    metadata.topology_epoch, topology.epoch
                 ),
             ));
         }
         let mut target_epoch = self.target_epoch;
-        if target_epoch < metadata.epoch {
-            if let Some(why) = self.why_later(turn) {
+        if target_epoch < group_metadata.epoch {
+            if let Some(why) = self.delay_reason(ctx) {
                 let detail = format!("Assignment delayed due to the configured {why}.");
-                status.push((Status::AssignmentDelayed, detail));
-                if turn.waits {
-                    target = Roles::default();
+                status.push((StreamsStatus::AssignmentDelayed, detail));
+                if ctx.waits {
+                    target = TasksByRole::default();
                 }
             } else {
-                target_epoch = metadata.epoch;
-                let targets = self.assign(Some((speaker, &about)), &layout, turn.config);
+                target_epoch = group_metadata.epoch;
+                let targets = self.assign(Some((sender, &metadata)), &layout, ctx.config);
                 for (member, assigned) in targets {
                     if self.targets.get(member) != Some(&assigned) {
                         records.push(target_record(group_id, member, &assigned));
@@ -394,10 +394,10 @@ impl StreamsGroup {
         }
 
         let next = current.reconcile(target_epoch, &target, owned, |task, index, intent| {
-            self.is_free(speaker, &about.process_id, (task, index), intent)
+            self.is_free(sender, &metadata.process_id, (task, index), intent)
         });
         let next = next.map_err(|UnknownState| unknown_state())?;
-        let is_step = next.is_some() || speaker.replaces.is_some();
+        let is_step = next.is_some() || sender.replaces.is_some();
         if let Some(next) = next {
             current = Arc::new(next);
         }
@@ -411,16 +411,16 @@ impl StreamsGroup {
             missing.clone_from(&problem.missing);
         }
         let shuts_down = request.shutdown_application;
-        if let Some(who) = self.known.shutdown.as_ref().or(shuts_down.then_some(id)) {
+        if let Some(who) = self.transient.shutdown.as_ref().or(shuts_down.then_some(id)) {
             let detail = format!(
                 "Streams group member {who} encountered a fatal error and requested a shutdown for the entire application."
             );
-            status.push((Status::ShutdownApplication, detail));
+            status.push((StreamsStatus::ShutdownApplication, detail));
         }
         if MISSING_TAGS <= client.version
-            && let Some(detail) = missing_tags(&about, turn.config)
+            && let Some(detail) = missing_tags(&metadata, ctx.config)
         {
-            status.push((Status::MissingClientTags, detail));
+            status.push((StreamsStatus::MissingClientTags, detail));
         }
 
         let has_other_tasks = before.current.assigned != current.assigned;
@@ -429,26 +429,26 @@ impl StreamsGroup {
         let has_missed_tasks = request.member_epoch == before.current.previous_epoch
             && owned.is_some_and(|owned| !owned.covers(&current.assigned));
         let is_given_others = joins || has_other_tasks || has_missed_tasks;
-        let has_new_endpoint = before.about.user_endpoint != about.user_endpoint;
+        let has_new_endpoint = before.metadata.user_endpoint != metadata.user_endpoint;
         let are_others_to_know =
-            has_new_endpoint || has_other_tasks && about.user_endpoint.is_some();
-        let endpoint_epoch = self.known.endpoint_epoch + i32::from(are_others_to_know);
-        let tasks = |tasks: &Tasks| is_given_others.then(|| ids(tasks));
+            has_new_endpoint || has_other_tasks && metadata.user_endpoint.is_some();
+        let endpoint_epoch = self.transient.endpoint_epoch + i32::from(are_others_to_know);
+        let tasks = |tasks: &TaskSet| is_given_others.then(|| ids(tasks));
         let status = status.into_iter().map(|(status, detail)| {
             streams_group_heartbeat_response::Status::default()
                 .with_status_code(status as i8)
                 .with_status_detail(detail.into())
         });
-        // Missing topics may be missing for long.
+        // A member that waits for tasks gets a short interval, unless topics are missing, which may last long.
         let waits = layout.problem.is_none()
-            && (current.epoch < metadata.epoch || current.state == MemberState::Unreleased);
-        let interval_ms = turn.config.heartbeat_interval_ms;
+            && (current.epoch < group_metadata.epoch || current.state == MemberState::Unreleased);
+        let interval_ms = ctx.config.heartbeat_interval_ms;
         let response = StreamsGroupHeartbeatResponse::default()
             .with_member_id(request.member_id.clone())
             .with_member_epoch(current.epoch)
-            .with_heartbeat_interval_ms(interval_ms.min(if waits { SOON_MS } else { i32::MAX }))
-            .with_task_offset_interval_ms(turn.config.task_offset_interval_ms)
-            .with_acceptable_recovery_lag(turn.config.acceptable_recovery_lag)
+            .with_heartbeat_interval_ms(interval_ms.min(if waits { WAITING_INTERVAL_MS } else { i32::MAX }))
+            .with_task_offset_interval_ms(ctx.config.task_offset_interval_ms)
+            .with_acceptable_recovery_lag(ctx.config.acceptable_recovery_lag)
             .with_status(Some(status.collect()))
             .with_active_tasks(tasks(&current.assigned.active))
             .with_standby_tasks(tasks(&current.assigned.standby))
@@ -456,7 +456,7 @@ impl StreamsGroup {
             .with_endpoint_information_epoch(endpoint_epoch)
             .with_partitions_by_user_endpoint(
                 (endpoint_epoch != request.endpoint_information_epoch)
-                    .then(|| self.endpoints(speaker, &about, &current, &layout)),
+                    .then(|| self.endpoints(sender, &metadata, &current, &layout)),
             );
         let said = |said: &Option<Vec<TaskOffset>>| {
             let said = said.as_ref();
@@ -464,18 +464,18 @@ impl StreamsGroup {
         };
         let offsets = said(&request.task_offsets);
         let end_offsets = said(&request.task_end_offsets);
-        Ok(Step {
+        Ok(StreamsStep {
             records,
-            heartbeat: Heartbeat { response, missing },
-            follow: Follow { layout, offsets, end_offsets, endpoint_epoch, shuts_down },
+            heartbeat: StreamsHeartbeatResult { response, missing },
+            update: TransientUpdate { layout, offsets, end_offsets, endpoint_epoch, shuts_down },
         })
     }
 
-    /// The group's topology, which is that of its first member.
+    /// Returns the group's topology, which is that of its first member. Fails if a member sends a different one that is not older.
     fn topology_with(
         &self,
         said: Option<&Topology>,
-    ) -> Result<Arc<StreamsGroupTopologyValue>, Refusal> {
+    ) -> Result<Arc<StreamsGroupTopologyValue>, GroupRefusal> {
         let said = said.map(|said| in_order(topology_record(said)));
         match (said, &self.topology) {
             (None, Some(known)) => Ok(Arc::clone(known)),
@@ -487,49 +487,49 @@ impl StreamsGroup {
         }
     }
 
-    /// The reason why the next assignment cannot be computed yet, if there is one.
-    fn why_later(&self, turn: &Turn<'_, '_>) -> Option<&'static str> {
-        if turn.waits {
+    /// Returns the reason why the next assignment cannot be computed yet, if there is one.
+    fn delay_reason(&self, ctx: &StepContext<'_, '_>) -> Option<&'static str> {
+        if ctx.waits {
             return Some("initial rebalance delay");
         }
-        let since_ms = turn.env.now - self.target_timestamp;
+        let since_ms = ctx.env.now - self.target_timestamp;
         // The timestamp in the log may be ahead of a clock that was set back.
-        let rests = 0 <= since_ms && since_ms < i64::from(turn.config.assignment_interval_ms);
+        let rests = 0 <= since_ms && since_ms < i64::from(ctx.config.assignment_interval_ms);
         rests.then_some("assignment interval")
     }
 
-    /// The target assignment of all members, including the sender of the heartbeat.
+    /// Computes the target assignment of all members, including the sender of the heartbeat.
     fn assign<'a>(
         &'a self,
-        speaker: Option<(&'a Speaker, &'a StreamsGroupMemberMetadataValue)>,
-        layout: &Layout,
+        sender: Option<(&'a SendingMember, &'a StreamsGroupMemberMetadataValue)>,
+        layout: &TopologyLayout,
         config: &StreamsGroupConfig,
-    ) -> Vec<(&'a Arc<str>, Roles)> {
-        let nothing = Roles::default();
-        let nowhere = Positions::new();
+    ) -> Vec<(&'a Arc<str>, TasksByRole)> {
+        let nothing = TasksByRole::default();
+        let nowhere = TaskPositions::new();
         let known = self.members.iter();
-        let known = known.map(|(id, member)| (id, (&*member.about.process_id, id)));
+        let known = known.map(|(id, member)| (id, (&*member.metadata.process_id, id)));
         let mut members: BTreeMap<&Arc<str>, (&str, &Arc<str>)> = known.collect();
-        if let Some((speaker, about)) = speaker {
-            let former = speaker.replaces.as_ref().unwrap_or(&speaker.id);
+        if let Some((sender, metadata)) = sender {
+            let former = sender.replaces.as_ref().unwrap_or(&sender.id);
             members.remove(former);
-            members.insert(&speaker.id, (&about.process_id, former));
+            members.insert(&sender.id, (&metadata.process_id, former));
         }
-        let candidates = members.values().map(|(process_id, former)| Candidate {
+        let candidates = members.values().map(|(process_id, former)| AssignorMember {
             process_id,
             before: self.targets.get(*former).unwrap_or(&nothing),
-            positions: match self.known.positions.get(*former) {
+            positions: match self.transient.positions.get(*former) {
                 Some(said) => &said.offsets,
                 None => &nowhere,
             },
         });
-        let candidates: Vec<Candidate<'_>> = candidates.collect();
+        let candidates: Vec<AssignorMember<'_>> = candidates.collect();
         let standbys = config.num_standby_replicas;
         let assigned = assign(&candidates, &layout.subtopologies, standbys);
         members.into_keys().zip(assigned).collect()
     }
 
-    /// The first assignment of a group that has waited for its members.
+    /// Returns the records of the first assignment, after the initial rebalance delay.
     fn first_targets(&self, group_id: &str, env: &Env<'_>) -> Vec<GroupRecord> {
         let epoch = self.metadata.epoch;
         let topology = self.topology.as_ref();
@@ -537,7 +537,7 @@ impl StreamsGroup {
         else {
             return Vec::new();
         };
-        let layout = Layout::new(topology, env.image);
+        let layout = TopologyLayout::new(topology, env.image);
         let targets = self.assign(None, &layout, &config(group_id, env));
         let changed = targets.into_iter();
         let changed = changed.filter(|(id, assigned)| self.targets.get(*id) != Some(assigned));
@@ -547,36 +547,36 @@ impl StreamsGroup {
         records
     }
 
-    /// May the member have the task, as far as other members are concerned?
+    /// Returns whether no other member keeps the sender from taking the task in this role.
     fn is_free(
         &self,
-        speaker: &Speaker,
+        sender: &SendingMember,
         process_id: &str,
         (id, index): (&str, i32),
-        intent: Intent,
+        intent: WantedRole,
     ) -> bool {
         let holders = self.holders.of(id, index);
         let mut others =
-            holders.filter(|it| **it != speaker.id && Some(*it) != speaker.replaces.as_ref());
+            holders.filter(|it| **it != sender.id && Some(*it) != sender.replaces.as_ref());
         others.all(|other| {
             let other = self.members.get(other);
             other.is_none_or(|other| {
-                let is_other_process = other.about.process_id != process_id;
-                is_other_process && (intent == Intent::Copy || !other.current.processes(id, index))
+                let is_other_process = other.metadata.process_id != process_id;
+                is_other_process && (intent == WantedRole::Copy || !other.current.processes(id, index))
             })
         })
     }
 
-    /// All members are to stop, because this one has failed.
+    /// Notes that all members must stop, because the member `who` has failed.
     fn shut_down(&mut self, who: &Arc<str>) {
         if !self.is_empty() {
-            let shutdown = &mut self.known.shutdown;
+            let shutdown = &mut self.transient.shutdown;
             shutdown.get_or_insert_with(|| Arc::clone(who));
         }
     }
 }
 
-/// Returns the configs as the group's record has them.
+/// Returns the configuration that affects the assignment, in the form of the group's record.
 fn assignment_configs(config: &StreamsGroupConfig) -> Vec<KeyValue> {
     let mut configs = vec![(STANDBY_REPLICAS, config.num_standby_replicas.to_string())];
     let tags = &config.rack_aware_assignment_tags;
@@ -588,10 +588,10 @@ fn assignment_configs(config: &StreamsGroupConfig) -> Vec<KeyValue> {
 }
 
 fn missing_tags(
-    about: &StreamsGroupMemberMetadataValue,
+    metadata: &StreamsGroupMemberMetadataValue,
     config: &StreamsGroupConfig,
 ) -> Option<String> {
-    let has = |tag: &&String| about.client_tags.iter().any(|it| it.key == **tag);
+    let has = |tag: &&String| metadata.client_tags.iter().any(|it| it.key == **tag);
     let wanted = config.rack_aware_assignment_tags.iter();
     let missing: Vec<&str> = wanted.filter(|tag| !has(tag)).map(|tag| &**tag).collect();
     let missing = (!missing.is_empty()).then(|| missing.join(", "))?;
@@ -601,7 +601,7 @@ fn missing_tags(
     ))
 }
 
-impl Heartbeat {
+impl StreamsHeartbeatResult {
     fn without_topics(response: StreamsGroupHeartbeatResponse) -> Self {
         Self { response, missing: Vec::new() }
     }

@@ -10,59 +10,59 @@ use protocol::records::group::{
 
 use super::{
     MemberState, member_key,
-    tasks::{Roles, Tasks, has, records},
+    tasks::{TasksByRole, TaskSet, has, records},
     topology::key_value_record,
 };
-use crate::group::request::Client;
+use crate::group::request::GroupClient;
 
-/// In requests and records: it has gone, or it has gone for a while.
+/// The member epochs of a member that has left, and of a static member that has left temporarily.
 pub(super) const LEFT: i32 = -1;
 pub(super) const AWAY: i32 = -2;
 
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct Member {
-    pub(super) about: Arc<StreamsGroupMemberMetadataValue>,
-    pub(super) current: Arc<Current>,
+pub(super) struct StreamsMember {
+    pub(super) metadata: Arc<StreamsGroupMemberMetadataValue>,
+    pub(super) current: Arc<CurrentTasks>,
 }
 
 /// A member's current assignment and reconciliation state.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct Current {
+pub(super) struct CurrentTasks {
     pub(super) epoch: i32,
     pub(super) previous_epoch: i32,
     pub(super) state: MemberState,
-    pub(super) assigned: Roles,
-    /// The tasks that it must revoke and has not yet reported as revoked.
-    pub(super) revoking: Roles,
-    /// In which epoch it was given each active task.
+    pub(super) assigned: TasksByRole,
+    /// The tasks that the member must revoke, and has not yet reported as revoked.
+    pub(super) revoking: TasksByRole,
+    /// The epoch in which the member was given each active task.
     pub(super) epochs: BTreeMap<Arc<str>, BTreeMap<i32, i32>>,
 }
 
-pub(super) fn about_record(
+pub(super) fn member_record(
     group_id: &str,
     member_id: &str,
-    about: &StreamsGroupMemberMetadataValue,
+    metadata: &StreamsGroupMemberMetadataValue,
 ) -> GroupRecord {
     GroupRecord::StreamsGroupMemberMetadata {
         key: member_key(group_id, member_id),
-        value: Some(about.clone()),
+        value: Some(metadata.clone()),
     }
 }
 
-impl Current {
-    /// In which epoch the member was given this task, if it processes it.
+impl CurrentTasks {
+    /// Returns the epoch in which the member was given this task, or `None` if it is not one of its active tasks.
     pub(super) fn since(&self, subtopology: &str, index: i32) -> Option<i32> {
         self.epochs.get(subtopology)?.get(&index).copied()
     }
 
-    /// Does the member process this task, or is it still to give it back?
+    /// Returns whether the member has this task as active, or has yet to revoke it.
     pub(super) fn processes(&self, subtopology: &str, index: i32) -> bool {
         let roles = [&self.assigned, &self.revoking];
         roles.iter().any(|it| has(&it.active, subtopology, index))
     }
 
     pub(super) fn record(&self, group_id: &str, member_id: &str) -> GroupRecord {
-        let active = |tasks: &Tasks| {
+        let active = |tasks: &TaskSet| {
             let ids = tasks.iter().map(|(id, partitions)| {
                 let epochs = partitions.iter();
                 let epochs = epochs.map(|index| self.since(id, *index).unwrap_or(self.epoch));
@@ -105,12 +105,12 @@ impl Current {
             epoch: value.member_epoch,
             previous_epoch: value.previous_member_epoch,
             state: MemberState::of(value.state),
-            assigned: Roles::of_records(
+            assigned: TasksByRole::of_records(
                 &value.active_tasks,
                 &value.standby_tasks,
                 &value.warmup_tasks,
             ),
-            revoking: Roles::of_records(
+            revoking: TasksByRole::of_records(
                 &value.active_tasks_pending_revocation,
                 &value.standby_tasks_pending_revocation,
                 &value.warmup_tasks_pending_revocation,
@@ -119,13 +119,13 @@ impl Current {
         }
     }
 
-    /// The state of a static member that leaves temporarily. It has nothing left to revoke, and its tasks are kept for
-    /// its instance id without their assignment epochs.
+    /// Returns the state of a static member that leaves temporarily. It has nothing left to revoke, and its tasks are kept for its instance
+    /// id without their assignment epochs.
     pub(super) fn away(&self) -> Self {
         let mut current = Self {
             epoch: AWAY,
             state: MemberState::Stable,
-            revoking: Roles::default(),
+            revoking: TasksByRole::default(),
             ..self.clone()
         };
         for since in current.epochs.values_mut().flat_map(BTreeMap::values_mut) {
@@ -134,64 +134,64 @@ impl Current {
         current
     }
 
-    /// Has the member to give something back in time?
+    /// Returns whether the member must revoke tasks within its rebalance timeout.
     pub(super) fn is_waited_for(&self) -> bool {
-        // Apache Kafka leaves the state as it was when a member goes for a while.
+        // Apache Kafka's records keep the old state of a member that has left temporarily.
         self.state == MemberState::Unrevoked && self.epoch != AWAY
     }
 
-    /// The state of the member that returns with that instance id.
+    /// Returns the state of the member that comes back with this member's instance id.
     pub(super) fn returning(&self) -> Self {
         Self { epoch: 0, previous_epoch: 0, ..self.clone() }
     }
 }
 
-/// The member's metadata after this request. Omitted fields keep their values.
-pub(super) fn about(
+/// Returns the member's metadata after this request. Omitted fields keep their values.
+pub(super) fn updated_metadata(
     before: &StreamsGroupMemberMetadataValue,
-    client: &Client,
+    client: &GroupClient,
     request: &StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupMemberMetadataValue {
-    let mut about = before.clone();
-    about.client_id = client.id.to_string();
-    about.client_host = client.host();
+    let mut metadata = before.clone();
+    metadata.client_id = client.id.to_string();
+    metadata.client_host = client.host();
     if let Some(instance_id) = &request.instance_id {
-        about.instance_id = Some(instance_id.to_string());
+        metadata.instance_id = Some(instance_id.to_string());
     }
     if let Some(rack_id) = &request.rack_id {
-        about.rack_id = Some(rack_id.to_string());
+        metadata.rack_id = Some(rack_id.to_string());
     }
     if request.rebalance_timeout_ms != -1 {
-        about.rebalance_timeout_ms = request.rebalance_timeout_ms;
+        metadata.rebalance_timeout_ms = request.rebalance_timeout_ms;
     }
     if let Some(topology) = &request.topology {
-        about.topology_epoch = topology.epoch;
+        metadata.topology_epoch = topology.epoch;
     }
     if let Some(process_id) = &request.process_id {
-        about.process_id = process_id.to_string();
+        metadata.process_id = process_id.to_string();
     }
     if request.user_endpoint.is_some() || request.member_epoch == 0 {
         let endpoint = request.user_endpoint.as_ref();
-        about.user_endpoint =
+        metadata.user_endpoint =
             endpoint.map(|it| Endpoint { host: it.host.to_string(), port: it.port });
     }
     if let Some(tags) = &request.client_tags {
-        about.client_tags = tags.iter().map(key_value_record).collect();
-        about.client_tags.sort_by(|a, b| a.key.cmp(&b.key));
+        metadata.client_tags = tags.iter().map(key_value_record).collect();
+        metadata.client_tags.sort_by(|a, b| a.key.cmp(&b.key));
     }
-    about
+    metadata
 }
 
-/// Do tasks have to be assigned anew because a member says this of itself? A static member comes back from another address.
-pub(super) fn assigns_anew(
+/// Returns whether this change of a member's metadata needs a new assignment. A static member may return from another address without one.
+pub(super) fn needs_reassignment(
     before: &StreamsGroupMemberMetadataValue,
-    about: &StreamsGroupMemberMetadataValue,
+    metadata: &StreamsGroupMemberMetadataValue,
 ) -> bool {
-    if about.instance_id.is_none() {
-        return before != about;
+    if metadata.instance_id.is_none() {
+        return before != metadata;
     }
-    before.topology_epoch != about.topology_epoch
-        || before.rack_id != about.rack_id
-        || before.process_id != about.process_id
-        || before.client_tags != about.client_tags
+    before.topology_epoch != metadata.topology_epoch
+        || before.rack_id != metadata.rack_id
+        || before.process_id != metadata.process_id
+        || before.client_tags != metadata.client_tags
 }

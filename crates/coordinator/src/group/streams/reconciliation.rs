@@ -2,38 +2,38 @@
 //! member revokes first and then gets the free tasks, heartbeat by heartbeat.
 //!
 //! - One member processes a task at a time.
-//! - One process has a task once: its threads share a directory, and a copy beside the original would be the same files.
-//! - A member that changes its role in a task keeps the task's state meanwhile. A copy stays a copy until the member may process the
-//!   task, and a task that it processed becomes a copy at once.
+//! - A process holds a task in at most one role, because its threads share a directory and would use the same files.
+//! - A member that changes its role in a task keeps the task's state meanwhile. A standby stays a standby until the member may process the
+//!   task, and an active task becomes a standby at once.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     MemberState,
-    member::Current,
-    tasks::{Roles, Tasks, add, has, of, remove},
+    member::CurrentTasks,
+    tasks::{TasksByRole, TaskSet, add, has, of, remove},
 };
 
 /// The role that a member wants in a task that another member may hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Intent {
+pub(super) enum WantedRole {
     Process,
     Copy,
 }
 
-/// The member's state is one that this version does not know: it has to start again from nothing.
+/// The error for a member state that this version does not know. The member must give up its assignment and rejoin.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct UnknownState;
 
-impl Current {
-    /// The next step, or `None` if there is none to take. `owned` holds the tasks that the member reports, if it
-    /// reports any. `is_free` tells whether no other member blocks the task.
+impl CurrentTasks {
+    /// Returns the next step, or `None` if there is none to take. `owned` holds the tasks that the member reports, if it reports any.
+    /// `is_free` tells whether no other member blocks the task.
     pub(super) fn reconcile(
         &self,
         epoch: i32,
-        target: &Roles,
-        owned: Option<&Roles>,
-        is_free: impl Fn(&str, i32, Intent) -> bool,
+        target: &TasksByRole,
+        owned: Option<&TasksByRole>,
+        is_free: impl Fn(&str, i32, WantedRole) -> bool,
     ) -> Result<Option<Self>, UnknownState> {
         let next = match self.state {
             MemberState::Stable if self.epoch == epoch => return Ok(None),
@@ -43,17 +43,17 @@ impl Current {
             MemberState::Unrevoked if owned.is_none_or(|owned| owned.overlaps(&self.revoking)) => {
                 return Ok(None);
             }
-            // It has all that it is to have in the epoch after its own. The target may have gone on since.
+            // The member has completed the revocation for the epoch after its own. The target may have advanced further since.
             MemberState::Unrevoked => {
                 let reached = epoch.min(self.epoch + 1);
                 self.advance(reached, epoch, target, owned, is_free)
             }
-            MemberState::Unknown if owned.is_some_and(Roles::is_empty) => {
+            MemberState::Unknown if owned.is_some_and(TasksByRole::is_empty) => {
                 self.advance(epoch, epoch, target, owned, is_free)
             }
             MemberState::Unknown => return Err(UnknownState),
         };
-        // Waiting for the same is no step.
+        // A result that differs only in the previous epoch is no step, and needs no record.
         let is_step = Self { previous_epoch: self.previous_epoch, ..next.clone() } != *self;
         Ok(is_step.then_some(next))
     }
@@ -62,32 +62,32 @@ impl Current {
         &self,
         reached: i32,
         epoch: i32,
-        target: &Roles,
-        owned: Option<&Roles>,
-        is_free: impl Fn(&str, i32, Intent) -> bool,
+        target: &TasksByRole,
+        owned: Option<&TasksByRole>,
+        is_free: impl Fn(&str, i32, WantedRole) -> bool,
     ) -> Self {
         let is_to_process = |id: &str, index| has(&target.active, id, index);
-        let copies = |had: &Tasks, wanted: &Tasks| {
+        let copies = |had: &TaskSet, wanted: &TaskSet| {
             split(had, |id, index| has(wanted, id, index) || is_to_process(id, index))
         };
         let (active, active_goes) = split(&self.assigned.active, is_to_process);
         let (standby, standby_goes) = copies(&self.assigned.standby, &target.standby);
         let (warmup, warmup_goes) = copies(&self.assigned.warmup, &target.warmup);
-        let mut assigned = Roles { active, standby, warmup };
-        let revoking = Roles { active: active_goes, standby: standby_goes, warmup: warmup_goes };
+        let mut assigned = TasksByRole { active, standby, warmup };
+        let revoking = TasksByRole { active: active_goes, standby: standby_goes, warmup: warmup_goes };
         let mut state = MemberState::Stable;
         for (id, index) in of(&target.standby) {
             if has(&assigned.standby, id, index) {
                 continue;
             }
-            if is_free(id, index, Intent::Copy) {
+            if is_free(id, index, WantedRole::Copy) {
                 add(&mut assigned.standby, id, index);
             } else {
                 state = MemberState::Unreleased;
             }
         }
         if !revoking.is_empty() && owned.is_none_or(|owned| owned.overlaps(&revoking)) {
-            // Its only new standbys for now are tasks that it had as active.
+            // Until the revocation is complete, the only new standbys are tasks that the member had as active.
             let had = &self.assigned;
             assigned.standby = split(&assigned.standby, |id, index| {
                 has(&had.standby, id, index) || has(&revoking.active, id, index)
@@ -106,7 +106,7 @@ impl Current {
             if has(&assigned.active, id, index) {
                 continue;
             }
-            if is_free(id, index, Intent::Process) {
+            if is_free(id, index, WantedRole::Process) {
                 remove(&mut assigned.standby, id, index);
                 remove(&mut assigned.warmup, id, index);
                 add(&mut assigned.active, id, index);
@@ -120,15 +120,15 @@ impl Current {
             state,
             epochs: self.epochs_of(&assigned, None, epoch),
             assigned,
-            revoking: Roles::default(),
+            revoking: TasksByRole::default(),
         }
     }
 
-    /// Since when the member has its active tasks: those that are new to it since `epoch`.
+    /// Returns the epoch in which the member got each active task. New tasks get `epoch`.
     fn epochs_of(
         &self,
-        assigned: &Roles,
-        revoking: Option<&Roles>,
+        assigned: &TasksByRole,
+        revoking: Option<&TasksByRole>,
         epoch: i32,
     ) -> BTreeMap<Arc<str>, BTreeMap<i32, i32>> {
         let mut epochs: BTreeMap<Arc<str>, BTreeMap<i32, i32>> = BTreeMap::new();
@@ -143,8 +143,8 @@ impl Current {
 }
 
 /// Splits `tasks` into those that stay and those that go.
-fn split(tasks: &Tasks, stays: impl Fn(&str, i32) -> bool) -> (Tasks, Tasks) {
-    let mut parts = (Tasks::new(), Tasks::new());
+fn split(tasks: &TaskSet, stays: impl Fn(&str, i32) -> bool) -> (TaskSet, TaskSet) {
+    let mut parts = (TaskSet::new(), TaskSet::new());
     for (id, index) in of(tasks) {
         let to = if stays(id, index) { &mut parts.0 } else { &mut parts.1 };
         add(to, id, index);

@@ -9,16 +9,16 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 
 use super::{
-    member::{AWAY, Current},
-    tasks::Roles,
+    member::{AWAY, CurrentTasks},
+    tasks::TasksByRole,
 };
 use crate::group::{
-    Kind,
-    refusal::{Refusal, check_not_blank, compare_epochs, invalid, refusal},
+    GroupKind,
+    refusal::{GroupRefusal, check_not_blank, compare_epochs, invalid, refusal},
 };
 
-/// The checks that need only the request, not the group.
-pub(super) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
+/// Runs the checks that need only the request, and not the group.
+pub(super) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupRefusal> {
     let subtopologies = request.topology.iter().flat_map(|it| &it.subtopologies);
     let mut expressions = subtopologies.flat_map(|it| &it.source_topic_regex);
     if expressions.next().is_some() {
@@ -72,7 +72,7 @@ pub(super) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Ref
     Ok(())
 }
 
-fn check_topology(topology: &Topology) -> Result<(), Refusal> {
+fn check_topology(topology: &Topology) -> Result<(), GroupRefusal> {
     let wrong = |message: String| Err(refusal(ErrorCode::StreamsInvalidTopology, message));
     let mut ids = BTreeSet::new();
     for subtopology in &topology.subtopologies {
@@ -106,7 +106,7 @@ fn check_topology(topology: &Topology) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn check_offsets(offsets: &[TaskOffset]) -> Result<(), Refusal> {
+fn check_offsets(offsets: &[TaskOffset]) -> Result<(), GroupRefusal> {
     let mut tasks = BTreeSet::new();
     let mut offsets = offsets.iter();
     let again = offsets.find(|it| !tasks.insert((&*it.subtopology_id, it.partition)));
@@ -119,27 +119,27 @@ fn check_offsets(offsets: &[TaskOffset]) -> Result<(), Refusal> {
     })
 }
 
-/// A response may have been lost: a member that sends its previous epoch and owns only tasks assigned to it is
-/// accepted. So is a member that rejoins under its id.
+/// Checks the epoch of a heartbeat. A response may have been lost, so the previous epoch is accepted if the member owns only tasks that are
+/// assigned to it. A member may also rejoin under its id, with epoch 0.
 pub(super) fn check_epoch(
-    current: &Current,
+    current: &CurrentTasks,
     epoch: i32,
-    owned: Option<&Roles>,
-) -> Result<(), Refusal> {
+    owned: Option<&TasksByRole>,
+) -> Result<(), GroupRefusal> {
     if epoch == 0 {
         return Ok(());
     }
     let is_retry = epoch == current.previous_epoch
         && owned.is_some_and(|owned| current.assigned.covers(owned));
-    compare_epochs(Kind::Streams, epoch, current.epoch, is_retry)
+    compare_epochs(GroupKind::Streams, epoch, current.epoch, is_retry)
 }
 
-pub(super) fn other_topology() -> Refusal {
+pub(super) fn other_topology() -> GroupRefusal {
     invalid("Topology updates are not supported yet.")
 }
 
-/// `task_count` is that of the subtopology, if there is such a one.
-pub(super) fn unknown_task(subtopology: &str, index: i32, task_count: Option<i32>) -> Refusal {
+/// `task_count` is that of the subtopology, or `None` if the subtopology does not exist.
+pub(super) fn unknown_task(subtopology: &str, index: i32, task_count: Option<i32>) -> GroupRefusal {
     invalid(match task_count {
         None => format!("Subtopology {subtopology} does not exist in the topology."),
         Some(count) => format!(
@@ -148,7 +148,7 @@ pub(super) fn unknown_task(subtopology: &str, index: i32, task_count: Option<i32
     })
 }
 
-pub(super) fn unknown_state() -> Refusal {
+pub(super) fn unknown_state() -> GroupRefusal {
     let message = "The streams group member is in a unknown state. The member must abandon all its tasks and rejoin.";
     refusal(ErrorCode::FencedMemberEpoch, message)
 }

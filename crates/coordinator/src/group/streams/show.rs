@@ -14,19 +14,19 @@ use protocol::records::group::{self, StreamsGroupTopologyValue};
 
 use super::{
     StreamsGroup,
-    tasks::{Positions, Roles, Tasks},
+    tasks::{TaskPositions, TasksByRole, TaskSet},
 };
 use crate::{
     Env, Ticket,
     group::{
-        Effects, Group, GroupCoordinator, Kind,
+        Effects, Group, GroupCoordinator, GroupKind,
         refusal::{not_found, not_of_kind},
-        request::{DescribeStreamsGroups, Response},
+        request::{DescribeStreamsGroups, GroupResponse},
         stats::MemberView,
     },
 };
 
-/// The only assignor there is.
+/// The name of the only assignor.
 const ASSIGNOR: &str = "sticky";
 
 impl GroupCoordinator {
@@ -39,7 +39,7 @@ impl GroupCoordinator {
         let described = groups.0.iter().map(|group_id| {
             let refusal = match self.groups.get(group_id) {
                 Some(Group::Streams(group)) => return group.described(group_id, env.image),
-                Some(_) => not_of_kind(Kind::Streams, group_id),
+                Some(_) => not_of_kind(GroupKind::Streams, group_id),
                 None => not_found("Group", group_id),
             };
             DescribedGroup::default()
@@ -48,7 +48,7 @@ impl GroupCoordinator {
                 .with_error_message(Some(refusal.message.into()))
         });
         let described = described.collect();
-        Effects::respond(ticket, Ok(Response::StreamsDescribe(described)))
+        Effects::respond(ticket, Ok(GroupResponse::StreamsDescribe(described)))
     }
 }
 
@@ -56,21 +56,21 @@ impl StreamsGroup {
     /// A member's partitions are the sources of its active tasks.
     pub(in crate::group) fn member_views(&self) -> Vec<MemberView> {
         let members = self.members.iter().map(|(id, member)| {
-            let about = &member.about;
+            let metadata = &member.metadata;
             let current = &member.current;
             let mut assignment = Vec::new();
             for (id, tasks) in current.assigned.active.iter().chain(&current.revoking.active) {
                 let subtopology =
-                    self.known.layout.as_ref().and_then(|it| it.subtopologies.get(id));
+                    self.transient.layout.as_ref().and_then(|it| it.subtopologies.get(id));
                 for (topic, count) in subtopology.into_iter().flat_map(|it| &it.sources) {
                     assignment.push((topic.clone(), tasks.range(..*count).copied().collect()));
                 }
             }
             MemberView {
                 id: Arc::clone(id),
-                instance_id: about.instance_id.clone(),
-                client_id: about.client_id.clone(),
-                client_host: about.client_host.clone(),
+                instance_id: metadata.instance_id.clone(),
+                client_id: metadata.client_id.clone(),
+                client_host: metadata.client_host.clone(),
                 assignment,
                 is_awaited: current.is_waited_for() || current.epoch < self.target_epoch,
             }
@@ -80,26 +80,26 @@ impl StreamsGroup {
 
     fn described(&self, group_id: &str, image: &ClusterImage) -> DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
-            let about = &member.about;
+            let metadata = &member.metadata;
             let current = &member.current;
-            let said = self.known.positions.get(id);
+            let said = self.transient.positions.get(id);
             Member::default()
                 .with_member_id(id.to_string().into())
                 .with_member_epoch(current.epoch)
-                .with_instance_id(about.instance_id.clone().map(Into::into))
-                .with_rack_id(about.rack_id.clone().map(Into::into))
-                .with_client_id(about.client_id.clone().into())
-                .with_client_host(about.client_host.clone().into())
-                .with_topology_epoch(about.topology_epoch)
-                .with_process_id(about.process_id.clone().into())
-                .with_user_endpoint(about.user_endpoint.as_ref().map(endpoint))
-                .with_client_tags(about.client_tags.iter().map(key_value).collect())
+                .with_instance_id(metadata.instance_id.clone().map(Into::into))
+                .with_rack_id(metadata.rack_id.clone().map(Into::into))
+                .with_client_id(metadata.client_id.clone().into())
+                .with_client_host(metadata.client_host.clone().into())
+                .with_topology_epoch(metadata.topology_epoch)
+                .with_process_id(metadata.process_id.clone().into())
+                .with_user_endpoint(metadata.user_endpoint.as_ref().map(endpoint))
+                .with_client_tags(metadata.client_tags.iter().map(key_value).collect())
                 .with_task_offsets(said.map(|it| offsets(&it.offsets)).unwrap_or_default())
                 .with_task_end_offsets(said.map(|it| offsets(&it.end_offsets)).unwrap_or_default())
                 .with_assignment(assignment(&current.assigned))
                 .with_target_assignment(self.targets.get(id).map(assignment).unwrap_or_default())
         });
-        // While topics are missing, the topology is shown as the application has told it.
+        // While topics are missing, the topology is shown as the application has sent it.
         let topics = self.is_ready().then_some(image);
         DescribedGroup::default()
             .with_group_id(GroupId(group_id.to_owned().into()))
@@ -112,7 +112,7 @@ impl StreamsGroup {
     }
 }
 
-/// With `topics` it has the application's own topics with the partitions that they have.
+/// Converts the topology for the response. With `topics`, internal topics are shown with their actual partition counts.
 fn topology(topology: &StreamsGroupTopologyValue, topics: Option<&ClusterImage>) -> Topology {
     let names = |names: &[String]| {
         let names: BTreeSet<&String> = names.iter().collect();
@@ -152,8 +152,8 @@ fn key_value(pair: &group::KeyValue) -> KeyValue {
     KeyValue::default().with_key(pair.key.clone().into()).with_value(pair.value.clone().into())
 }
 
-fn assignment(roles: &Roles) -> Assignment {
-    let ids = |tasks: &Tasks| {
+fn assignment(roles: &TasksByRole) -> Assignment {
+    let ids = |tasks: &TaskSet| {
         let ids = tasks.iter().map(|(id, partitions)| {
             TaskIds::default()
                 .with_subtopology_id(id.to_string().into())
@@ -167,7 +167,7 @@ fn assignment(roles: &Roles) -> Assignment {
         .with_warmup_tasks(ids(&roles.warmup))
 }
 
-fn offsets(positions: &Positions) -> Vec<TaskOffset> {
+fn offsets(positions: &TaskPositions) -> Vec<TaskOffset> {
     let offsets = positions.iter().flat_map(|(id, positions)| {
         positions.iter().map(|(partition, offset)| {
             TaskOffset::default()

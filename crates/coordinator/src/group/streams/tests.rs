@@ -23,21 +23,21 @@ use protocol::{
         metadata::{MetadataRecord, PartitionRecord, TopicRecord},
     },
 };
-use security::acl::access::Access;
+use security::acl::access::RequestAccess;
 use uuid::Uuid;
 
-use super::{Heartbeat, SOON_MS, StreamsGroup};
+use super::{StreamsHeartbeatResult, WAITING_INTERVAL_MS, StreamsGroup};
 use crate::{
-    Env, Machine, Origin, Ticket,
+    Env, StateMachine, RecordOrigin, Ticket,
     group::{
-        Committer, Effects, Group, GroupCoordinator, compacted,
-        request::{Client, ClientRequest, DeleteGroups, DescribeStreamsGroups, Request, Response},
+        OffsetCommitter, Effects, Group, GroupCoordinator, compacted,
+        request::{GroupClient, ClientRequest, DeleteGroups, DescribeStreamsGroups, GroupRequest, GroupResponse},
     },
 };
 
 const GROUP: &str = "words";
 
-const ORIGIN: Origin = Origin { offset: 0, producer: None };
+const ORIGIN: RecordOrigin = RecordOrigin { offset: 0, producer: None };
 
 struct World {
     machine: GroupCoordinator,
@@ -91,13 +91,13 @@ impl World {
         work(&mut self.machine, &mut env)
     }
 
-    fn call(&mut self, request: Request) -> Response {
+    fn call(&mut self, request: GroupRequest) -> GroupResponse {
         let effects = self.with(|machine, env| machine.handle(Ticket::new(0), request, env));
         let response = self.carry_out(effects).expect("a response");
         response.expect("no code of its own")
     }
 
-    fn carry_out(&mut self, effects: Effects) -> Option<Result<Response, ErrorCode>> {
+    fn carry_out(&mut self, effects: Effects) -> Option<Result<GroupResponse, ErrorCode>> {
         for record in effects.append {
             let (key, value) = GroupCoordinator::encoded(&record).expect("it can be written");
             let decoded = GroupCoordinator::decode(key, value).expect("a record");
@@ -137,11 +137,11 @@ impl World {
         }
     }
 
-    fn heartbeat(&mut self, request: StreamsGroupHeartbeatRequest) -> Heartbeat {
+    fn heartbeat(&mut self, request: StreamsGroupHeartbeatRequest) -> StreamsHeartbeatResult {
         let client = client(1);
         let body = request;
-        match self.call(Request::StreamsHeartbeat(ClientRequest { client, body })) {
-            Response::StreamsHeartbeat(heartbeat) => heartbeat,
+        match self.call(GroupRequest::StreamsHeartbeat(ClientRequest { client, body })) {
+            GroupResponse::StreamsHeartbeat(heartbeat) => heartbeat,
             other => panic!("{other:?}"),
         }
     }
@@ -169,7 +169,7 @@ impl World {
         shown(&self.said(words))
     }
 
-    fn said(&mut self, words: &str) -> Heartbeat {
+    fn said(&mut self, words: &str) -> StreamsHeartbeatResult {
         let words: Vec<&str> = words.split(' ').collect();
         let epoch = words[1].parse().expect("an epoch");
         let mut request = match epoch {
@@ -235,16 +235,16 @@ fn named(
     request
 }
 
-fn client(version: i16) -> Client {
-    Client {
+fn client(version: i16) -> GroupClient {
+    GroupClient {
         version,
         id: Arc::from("client"),
         address: IpAddr::V4(Ipv4Addr::LOCALHOST),
-        access: Access::default(),
+        access: RequestAccess::default(),
     }
 }
 
-fn shown(heartbeat: &Heartbeat) -> String {
+fn shown(heartbeat: &StreamsHeartbeatResult) -> String {
     let response = &heartbeat.response;
     if response.error_code != 0 {
         return format!("error {}", response.error_code);
@@ -286,8 +286,8 @@ fn a_member_that_waits_for_tasks_gets_a_short_heartbeat_interval() {
     for (words, interval_ms) in [
         ("a 0", USUAL_MS),
         // `a` has to give tasks back, and `b` waits for them.
-        ("b 0", SOON_MS),
-        ("a 2", SOON_MS),
+        ("b 0", WAITING_INTERVAL_MS),
+        ("a 2", WAITING_INTERVAL_MS),
         ("a 2 0,1", USUAL_MS),
         ("b 3", USUAL_MS),
     ] {
@@ -535,7 +535,7 @@ fn members_may_commit_for_their_tasks_after_the_coordinator_moves() {
     let lines = world.image.topic("lines").expect("a topic").id;
     let commit = |epoch, index| {
         let partitions = |each: &mut dyn FnMut(Uuid, i32)| each(lines, index);
-        world.group().check_commit(&Committer {
+        world.group().check_commit(&OffsetCommitter {
             member_id: "a",
             group_instance_id: None,
             epoch,
@@ -579,14 +579,14 @@ fn an_application_comes_from_the_classic_protocol_and_goes_back() {
     let classic = || {
         let client = client(4);
         let body = join.clone();
-        Request::Join(ClientRequest { client, body })
+        GroupRequest::Join(ClientRequest { client, body })
     };
     // Version 4 issues a member id first, so the group has no members yet.
     world.call(classic());
     assert!(matches!(world.machine.groups[GROUP], Group::Classic(_)));
     assert_eq!(world.say("a 0"), "2 [0 1 2 3]");
     world.check_log();
-    let Response::Join(refused) = world.call(classic()) else {
+    let GroupResponse::Join(refused) = world.call(classic()) else {
         panic!("not the response to a JoinGroup");
     };
     assert_eq!(refused.error_code, ErrorCode::InconsistentGroupProtocol.code());
@@ -660,8 +660,8 @@ fn groups_are_described_and_can_be_deleted_when_empty() {
     let mut world = World::hasty();
     world.say("a 0");
     let ids = || vec![Arc::from(GROUP), Arc::from("missing")];
-    let described = world.call(Request::StreamsDescribe(DescribeStreamsGroups(ids())));
-    let Response::StreamsDescribe(described) = described else {
+    let described = world.call(GroupRequest::StreamsDescribe(DescribeStreamsGroups(ids())));
+    let GroupResponse::StreamsDescribe(described) = described else {
         panic!("{described:?}");
     };
     assert_eq!(&*described[0].group_state, "Stable");
@@ -671,9 +671,9 @@ fn groups_are_described_and_can_be_deleted_when_empty() {
     let subtopologies = subtopologies.and_then(Option::as_ref).expect("a topology");
     assert_eq!(subtopologies[0].state_changelog_topics[0].partitions, 4);
     assert_eq!(described[1].error_code, 69);
-    let delete = || Request::Delete(DeleteGroups(vec![Arc::from(GROUP)]));
+    let delete = || GroupRequest::Delete(DeleteGroups(vec![Arc::from(GROUP)]));
     let code = |response| match response {
-        Response::Delete(results) => results[0].error_code,
+        GroupResponse::Delete(results) => results[0].error_code,
         other => panic!("{other:?}"),
     };
     assert_eq!(code(world.call(delete())), 68);
@@ -743,7 +743,7 @@ impl Thread {
         self.standby.clear();
     }
 
-    fn hear(&mut self, index: usize, heartbeat: Heartbeat) {
+    fn hear(&mut self, index: usize, heartbeat: StreamsHeartbeatResult) {
         let response = heartbeat.response;
         if response.error_code != 0 {
             let unreleased = ErrorCode::UnreleasedInstanceId.code();

@@ -1,8 +1,8 @@
 //! The layout of a topology on the existing topics (pure): the task counts, and the missing internal topics.
 //!
 //! - A subtopology has as many tasks as its largest source has partitions.
-//! - A *repartition* topic passes records from one subtopology to another. Without a number of its own it gets as many partitions as
-//!   the largest topic upstream.
+//! - A *repartition* topic passes records from one subtopology to another. Unless it has a partition count of its own, it gets as many
+//!   partitions as the largest topic upstream.
 //! - A *changelog* has a partition for each task. Tasks restore their state from it.
 //! - Topics that are joined (a copartition group) must have equally many partitions. Repartition topics among them follow the others.
 //!
@@ -23,12 +23,12 @@ use uuid::Uuid;
 
 use super::{super::consumer::hash, listed};
 
-/// How many partitions all subtopologies may read together. Otherwise a small request could create millions of tasks.
+/// The most partitions that all subtopologies may read together. Without a limit, a small request could create millions of tasks.
 const PARTITIONS_MAX: i64 = 100_000;
 
-/// Why an application cannot run, as members are told it (`StreamsGroupHeartbeatResponse.Status`).
+/// The reason why an application cannot run, as `StreamsGroupHeartbeatResponse.Status` reports it to members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Status {
+pub(super) enum StreamsStatus {
     StaleTopology = 0,
     MissingSourceTopics = 1,
     IncorrectlyPartitionedTopics = 2,
@@ -38,38 +38,38 @@ pub(super) enum Status {
     MissingClientTags = 6,
 }
 
-/// A topology and the topics of one moment.
+/// The tasks that a topology has with the topics of one cluster image.
 #[derive(Debug)]
-pub(super) struct Layout {
-    /// The offset of the metadata.
+pub(super) struct TopologyLayout {
+    /// The offset of the image.
     offset: i64,
-    /// The hash of all topics that the application uses: another hash means another assignment.
+    /// The hash of all topics that the application uses. A different hash causes a new assignment.
     pub(super) hash: i64,
-    /// Empty while there is a problem.
-    pub(super) subtopologies: BTreeMap<Arc<str>, Subtopology>,
-    pub(super) problem: Option<Problem>,
+    /// The subtopologies by id. The map is empty while there is a problem.
+    pub(super) subtopologies: BTreeMap<Arc<str>, SubtopologyLayout>,
+    pub(super) problem: Option<TopologyProblem>,
     readers: HashMap<Uuid, Arc<str>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Subtopology {
+pub(super) struct SubtopologyLayout {
     pub(super) task_count: i32,
     pub(super) is_stateful: bool,
-    /// Its source topics, with their partition counts.
+    /// The source topics, with their partition counts.
     pub(super) sources: Vec<(String, i32)>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Problem {
-    pub(super) status: Status,
+pub(super) struct TopologyProblem {
+    pub(super) status: StreamsStatus,
     pub(super) detail: String,
-    /// Topics whose creation solves it.
+    /// The topics whose creation would solve the problem.
     pub(super) missing: Vec<NewTopic>,
 }
 
-type Subtopologies = BTreeMap<Arc<str>, Subtopology>;
+type Subtopologies = BTreeMap<Arc<str>, SubtopologyLayout>;
 
-/// The source topics of these subtopologies, both external and repartition topics.
+/// Returns the source topics of these subtopologies, both external and repartition topics.
 pub(super) fn sources<'a>(
     subtopologies: impl IntoIterator<Item = &'a group::Subtopology>,
 ) -> impl Iterator<Item = &'a str> {
@@ -110,7 +110,7 @@ pub(super) fn key_value_record(pair: &request::KeyValue) -> group::KeyValue {
     group::KeyValue { key: pair.key.to_string(), value: pair.value.to_string() }
 }
 
-/// All that it reads and keeps.
+/// Returns the names of all source, changelog and repartition topics. A name may occur more than once.
 pub fn topics(topology: &StreamsGroupTopologyValue) -> impl Iterator<Item = &str> {
     let changelogs = topology.subtopologies.iter();
     let changelogs = changelogs.flat_map(|it| &it.state_changelog_topics);
@@ -121,7 +121,7 @@ pub fn topics(topology: &StreamsGroupTopologyValue) -> impl Iterator<Item = &str
         .chain(sinks.map(|name| &**name))
 }
 
-impl Layout {
+impl TopologyLayout {
     pub(super) fn new(topology: &StreamsGroupTopologyValue, image: &ClusterImage) -> Self {
         let known = topics(topology).filter_map(|name| image.topic(name));
         let known: BTreeSet<&Arc<str>> = known.map(|topic| &topic.name).collect();
@@ -129,7 +129,7 @@ impl Layout {
             let topic = image.topic(name)?;
             i32::try_from(topic.partitions.len()).ok()
         };
-        let (subtopologies, problem) = match arrange(&topology.subtopologies, &count) {
+        let (subtopologies, problem) = match lay_out(&topology.subtopologies, &count) {
             Ok(subtopologies) => (subtopologies, None),
             Err(problem) => (BTreeMap::new(), Some(problem)),
         };
@@ -152,7 +152,7 @@ impl Layout {
         self.offset == image.offset
     }
 
-    /// The subtopology that reads this topic.
+    /// Returns the id of the subtopology that reads this topic.
     pub(super) fn reader_of(&self, topic: Uuid) -> Option<&str> {
         self.readers.get(&topic).map(|id| &**id)
     }
@@ -163,18 +163,18 @@ impl Layout {
     }
 }
 
-impl Problem {
-    fn new(status: Status, detail: String) -> Self {
+impl TopologyProblem {
+    fn new(status: StreamsStatus, detail: String) -> Self {
         Self { status, detail, missing: Vec::new() }
     }
 }
 
-/// The tasks, if all topics are there. `count` says how many partitions a topic has that exists.
-fn arrange(
+/// Computes the tasks, or the problem that prevents them. `count` returns a topic's partition count, or `None` if it does not exist.
+fn lay_out(
     subtopologies: &[group::Subtopology],
     count: &dyn Fn(&str) -> Option<i32>,
-) -> Result<Subtopologies, Problem> {
-    let wrong = |detail| Problem::new(Status::IncorrectlyPartitionedTopics, detail);
+) -> Result<Subtopologies, TopologyProblem> {
+    let wrong = |detail| TopologyProblem::new(StreamsStatus::IncorrectlyPartitionedTopics, detail);
     let internal = subtopologies.iter().flat_map(|it| &it.repartition_source_topics);
     let internal: HashMap<&str, &TopicInfo> = internal.map(|it| (&*it.name, it)).collect();
     let external = subtopologies.iter().flat_map(|it| &it.source_topics);
@@ -184,7 +184,7 @@ fn arrange(
         external.iter().copied().filter(|name| count(name).is_none()).collect();
     if !missing.is_empty() {
         let detail = format!("Source topics {} are missing.", listed(missing));
-        return Err(Problem::new(Status::MissingSourceTopics, detail));
+        return Err(TopologyProblem::new(StreamsStatus::MissingSourceTopics, detail));
     }
 
     let mut counts: HashMap<&str, i32> =
@@ -195,13 +195,13 @@ fn arrange(
             .filter(|topic| 0 < topic.partitions)
             .map(|topic| (&*topic.name, topic.partitions)),
     );
-    flow(subtopologies, &mut counts);
+    propagate_counts(subtopologies, &mut counts);
     if internal.keys().any(|name| !counts.contains_key(name)) {
         let detail = "Failed to compute number of partitions for all repartition topics.";
         return Err(wrong(detail.to_owned()));
     }
     for subtopology in subtopologies {
-        equalize(subtopology, &internal, &mut counts).map_err(wrong)?;
+        copartition(subtopology, &internal, &mut counts).map_err(wrong)?;
     }
 
     let mut arranged = Subtopologies::new();
@@ -218,7 +218,7 @@ fn arrange(
                 needed.insert(&changelog.name, (task_count, changelog));
             }
         }
-        let one = Subtopology {
+        let one = SubtopologyLayout {
             task_count,
             is_stateful: !subtopology.state_changelog_topics.is_empty(),
             sources,
@@ -248,8 +248,8 @@ fn arrange(
         return Ok(arranged);
     }
     let names = missing.iter().map(|topic| &*topic.name);
-    Err(Problem {
-        status: Status::MissingInternalTopics,
+    Err(TopologyProblem {
+        status: StreamsStatus::MissingInternalTopics,
         detail: format!("Internal topics are missing: {}", listed(names)),
         missing,
     })
@@ -257,7 +257,7 @@ fn arrange(
 
 /// Gives each repartition topic without a partition count the largest count upstream of it. Counts flow downstream, the
 /// largest first, and each subtopology passes on the first that reaches it.
-fn flow<'a>(subtopologies: &'a [group::Subtopology], counts: &mut HashMap<&'a str, i32>) {
+fn propagate_counts<'a>(subtopologies: &'a [group::Subtopology], counts: &mut HashMap<&'a str, i32>) {
     let mut readers: HashMap<&str, Vec<usize>> = HashMap::new();
     for (at, subtopology) in subtopologies.iter().enumerate() {
         for name in sources([subtopology]) {
@@ -266,23 +266,23 @@ fn flow<'a>(subtopologies: &'a [group::Subtopology], counts: &mut HashMap<&'a st
     }
     let sinks = subtopologies.iter().map(|it| &*it.repartition_sink_topics);
     let mut sinks: Vec<&[String]> = sinks.collect();
-    let mut springs: Vec<(i32, &str)> = counts.iter().map(|(name, it)| (*it, *name)).collect();
-    springs.sort_unstable();
-    while let Some((count, name)) = springs.pop() {
+    let mut origins: Vec<(i32, &str)> = counts.iter().map(|(name, it)| (*it, *name)).collect();
+    origins.sort_unstable();
+    while let Some((count, name)) = origins.pop() {
         for reader in readers.remove(name).into_iter().flatten() {
-            // The sinks are taken: nothing smaller passes through this reader any more.
+            // Taking the sinks keeps a smaller count from passing through this subtopology later.
             for sink in mem::take(&mut sinks[reader]) {
                 if !counts.contains_key(&**sink) {
                     counts.insert(sink, count);
-                    springs.push((count, sink));
+                    origins.push((count, sink));
                 }
             }
         }
     }
 }
 
-/// Sees to it that topics that are joined have equally many partitions. `Err` if they cannot.
-fn equalize<'a>(
+/// Gives the topics of each copartition group the same partition count. Fails if their fixed counts differ.
+fn copartition<'a>(
     subtopology: &'a group::Subtopology,
     internal: &HashMap<&str, &TopicInfo>,
     counts: &mut HashMap<&'a str, i32>,
@@ -402,7 +402,7 @@ mod tests {
             .map(|it| it.split_once('=').expect("a count"))
             .map(|(name, count)| (name, count.parse().expect("a number")))
             .collect();
-        let found = match arrange(&parse(topology), &|name| there.get(name).copied()) {
+        let found = match lay_out(&parse(topology), &|name| there.get(name).copied()) {
             Ok(found) => {
                 let found = found.iter();
                 let found = found.map(|(id, it)| format!("{id}={}", it.task_count));

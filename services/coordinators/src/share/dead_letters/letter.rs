@@ -7,7 +7,7 @@ use protocol::{
     record::Record,
 };
 
-use crate::share::partition::archive::{Cause, Undeliverable};
+use crate::share::partition::archive::{ArchiveCause, UndeliverableRange};
 
 /// Upper bounds for the bytes that the encoding adds to a record, and to a header.
 const RECORD_OVERHEAD: usize = 32;
@@ -16,37 +16,37 @@ const HEADER_OVERHEAD: usize = 8;
 /// The size limit of a batch in bytes, unless its first record is larger.
 const BATCH_SIZE: usize = 1 << 20;
 
-pub(super) struct Letters<'a> {
+pub(super) struct DeadLetterBuilder<'a> {
     /// The topic of the original records.
     pub(super) topic: &'a str,
     pub(super) partition: i32,
     pub(super) group_id: &'a str,
-    pub(super) undeliverable: &'a Undeliverable,
+    pub(super) undeliverable: &'a UndeliverableRange,
 }
 
-/// Records of the original topic, to be copied.
+/// The records of the original topic whose keys and values are copied.
 #[derive(Debug)]
-pub(super) struct Originals {
-    /// In the order of their offsets.
+pub(super) struct OriginalRecords {
+    /// The records, in the order of their offsets.
     pub(super) records: Vec<Record>,
     /// `records` is complete up to this offset.
     pub(super) last: i64,
 }
 
-impl Default for Originals {
-    /// No records to copy.
+impl Default for OriginalRecords {
+    /// Returns a value without records, for dead letters that have only headers.
     fn default() -> Self {
         Self { records: Vec::new(), last: i64::MAX }
     }
 }
 
-impl Letters<'_> {
+impl DeadLetterBuilder<'_> {
     /// Builds a batch of as many records from `next` on as fit, and returns it with the next offset. If an original does not fit in a batch
     /// of `max_bytes`, its record has only the headers.
     pub(super) fn batch(
         &self,
         mut next: i64,
-        originals: &Originals,
+        originals: &OriginalRecords,
         max_bytes: usize,
         now: i64,
     ) -> (Batch, i64) {
@@ -86,8 +86,8 @@ impl Letters<'_> {
 
     fn headers(&self, offset: i64) -> [(&'static str, String); 6] {
         let message = match self.undeliverable.cause {
-            Cause::Rejected => "Offset rejected by client.",
-            Cause::DeliveredTooOften => "Offset delivery count exceeded the threshold.",
+            ArchiveCause::Rejected => "Offset rejected by client.",
+            ArchiveCause::DeliveredTooOften => "Offset delivery count exceeded the threshold.",
         };
         [
             ("__dlq.errors.topic", self.topic.to_owned()),
@@ -103,20 +103,20 @@ impl Letters<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::share::partition::Range;
+    use crate::share::partition::OffsetRange;
 
-    const UNDELIVERABLE: Undeliverable = Undeliverable {
-        range: Range { first: 5, last: 9 },
+    const UNDELIVERABLE: UndeliverableRange = UndeliverableRange {
+        range: OffsetRange { first: 5, last: 9 },
         delivery_count: 3,
-        cause: Cause::Rejected,
+        cause: ArchiveCause::Rejected,
     };
 
-    const LETTERS: Letters<'_> =
-        Letters { topic: "t", partition: 2, group_id: "g", undeliverable: &UNDELIVERABLE };
+    const LETTERS: DeadLetterBuilder<'_> =
+        DeadLetterBuilder { topic: "t", partition: 2, group_id: "g", undeliverable: &UNDELIVERABLE };
 
     #[test]
     fn a_letter_says_where_the_record_was_and_why_it_was_given_up() {
-        let (batch, end) = LETTERS.batch(5, &Originals::default(), 1 << 20, 77);
+        let (batch, end) = LETTERS.batch(5, &OriginalRecords::default(), 1 << 20, 77);
         assert_eq!(end, 10);
         let records = records(&batch);
         let offsets: Vec<&str> = records.iter().map(|it| &*it.1[2].1).collect();
@@ -141,7 +141,7 @@ mod tests {
         log.push(0, None, Some(&[b'b'; 600]), &[]);
         log.push(0, None, Some(&[b'c'; 2000]), &[]);
         let log = log.build().expect("records");
-        let originals = Originals {
+        let originals = OriginalRecords {
             records: log.records(1 << 20).expect("records").map(|it| it.expect("one")).collect(),
             last: 7,
         };

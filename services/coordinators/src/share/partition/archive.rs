@@ -6,11 +6,11 @@
 //!
 //! The records are not delivered meanwhile, and the start offset waits. Without a dead letter queue they are archived at once.
 
-use super::{Outcome, Range, Rules, SharePartition, State, StoredRange, Write};
+use super::{RecordOutcome, OffsetRange, DeliveryRules, SharePartition, SpanState, StoredRange, OutcomeWrite};
 
-/// Why a group no longer delivers records.
+/// The reason why a group no longer delivers records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(crate) enum ArchiveCause {
     Rejected,
     /// The records were released after their last allowed delivery.
     DeliveredTooOften,
@@ -18,41 +18,41 @@ pub(crate) enum Cause {
 
 /// Records that are no longer delivered although no member has accepted them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Undeliverable {
-    pub range: Range,
+pub(crate) struct UndeliverableRange {
+    pub range: OffsetRange,
     pub delivery_count: i16,
-    pub cause: Cause,
+    pub cause: ArchiveCause,
 }
 
-impl Write {
-    /// Whether this write sends records to the dead letter queue.
+impl OutcomeWrite {
+    /// Returns whether this write sends records to the dead letter queue.
     pub(crate) fn has_dead_letters(&self) -> bool {
         let mut batches = self.batches.iter();
-        batches.any(|stored| stored.outcome == Outcome::Archiving)
+        batches.any(|stored| stored.outcome == RecordOutcome::Archiving)
     }
 
-    /// How many records have reached the delivery limit.
+    /// Returns the number of records that have reached the delivery limit.
     pub(crate) fn exhausted_count(&self) -> i64 {
         let undeliverable = self.undeliverable.iter();
-        let exhausted = undeliverable.filter(|it| it.cause == Cause::DeliveredTooOften);
+        let exhausted = undeliverable.filter(|it| it.cause == ArchiveCause::DeliveredTooOften);
         exhausted.map(|it| it.range.count()).sum()
     }
 }
 
 /// The outcomes that are collected for one write.
 #[derive(Debug, Default)]
-pub(super) struct Outcomes {
+pub(super) struct CollectedOutcomes {
     pub(super) batches: Vec<StoredRange>,
-    pub(super) undeliverable: Vec<Undeliverable>,
+    pub(super) undeliverable: Vec<UndeliverableRange>,
 }
 
-impl Outcomes {
+impl CollectedOutcomes {
     /// Adds records. They extend the previous batch if it is adjacent and has the same outcome and delivery count.
     pub(super) fn add(
         &mut self,
-        range: Range,
+        range: OffsetRange,
         delivery_count: i16,
-        (outcome, cause): (Outcome, Option<Cause>),
+        (outcome, cause): (RecordOutcome, Option<ArchiveCause>),
     ) {
         match self.batches.last_mut() {
             Some(before)
@@ -71,10 +71,10 @@ impl Outcomes {
 }
 
 fn push_undeliverable(
-    undeliverable: &mut Vec<Undeliverable>,
-    range: Range,
+    undeliverable: &mut Vec<UndeliverableRange>,
+    range: OffsetRange,
     delivery_count: i16,
-    cause: Cause,
+    cause: ArchiveCause,
 ) {
     match undeliverable.last_mut() {
         Some(before)
@@ -84,52 +84,52 @@ fn push_undeliverable(
         {
             before.range.last = range.last;
         }
-        _ => undeliverable.push(Undeliverable { range, delivery_count, cause }),
+        _ => undeliverable.push(UndeliverableRange { range, delivery_count, cause }),
     }
 }
 
-/// The outcome of records that a member rejects.
-pub(super) fn rejected(rules: &Rules) -> (Outcome, Option<Cause>) {
-    (archiving_outcome(rules), Some(Cause::Rejected))
+/// Returns the outcome of records that a member rejects.
+pub(super) fn rejected(rules: &DeliveryRules) -> (RecordOutcome, Option<ArchiveCause>) {
+    (archiving_outcome(rules), Some(ArchiveCause::Rejected))
 }
 
-/// The outcome of records that are released, or whose lock has expired.
-pub(super) fn released(delivery_count: i16, rules: &Rules) -> (Outcome, Option<Cause>) {
+/// Returns the outcome of records that are released, or whose lock has expired.
+pub(super) fn released(delivery_count: i16, rules: &DeliveryRules) -> (RecordOutcome, Option<ArchiveCause>) {
     if delivery_count < rules.delivery_count_limit {
-        (Outcome::Available, None)
+        (RecordOutcome::Available, None)
     } else {
-        (archiving_outcome(rules), Some(Cause::DeliveredTooOften))
+        (archiving_outcome(rules), Some(ArchiveCause::DeliveredTooOften))
     }
 }
 
-fn archiving_outcome(rules: &Rules) -> Outcome {
-    if rules.has_dead_letters { Outcome::Archiving } else { Outcome::Archived }
+fn archiving_outcome(rules: &DeliveryRules) -> RecordOutcome {
+    if rules.has_dead_letters { RecordOutcome::Archiving } else { RecordOutcome::Archived }
 }
 
 impl SharePartition {
-    /// Whether a write to the share coordinator or to the dead letter queue is pending.
+    /// Returns whether a write to the share coordinator or to the dead letter queue is pending.
     pub(crate) fn is_busy(&self) -> bool {
         let mut spans = self.spans.values();
         spans.any(|span| match span.state {
-            State::Locked { outcome, .. } => outcome.is_some(),
-            State::Archiving { .. } => true,
-            State::Available | State::Final(_) => false,
+            SpanState::Locked { outcome, .. } => outcome.is_some(),
+            SpanState::Archiving { .. } => true,
+            SpanState::Available | SpanState::Final(_) => false,
         })
     }
 
-    /// The records that a new leader must still write to the dead letter queue. The cause is not stored, so it is inferred from the
+    /// Returns the records that a new leader must still write to the dead letter queue. The cause is not stored, so it is inferred from the
     /// delivery count.
-    pub(crate) fn dead_letters(&self, rules: &Rules) -> Vec<Undeliverable> {
+    pub(crate) fn dead_letters(&self, rules: &DeliveryRules) -> Vec<UndeliverableRange> {
         let mut letters = Vec::new();
         for (first, span) in &self.spans {
-            if !matches!(span.state, State::Archiving { .. }) {
+            if !matches!(span.state, SpanState::Archiving { .. }) {
                 continue;
             }
-            let range = Range::new(*first, span.last);
+            let range = OffsetRange::new(*first, span.last);
             let cause = if span.delivery_count < rules.delivery_count_limit {
-                Cause::Rejected
+                ArchiveCause::Rejected
             } else {
-                Cause::DeliveredTooOften
+                ArchiveCause::DeliveredTooOften
             };
             push_undeliverable(&mut letters, range, span.delivery_count, cause);
         }
@@ -137,15 +137,15 @@ impl SharePartition {
     }
 
     /// Archives records that the dead letter queue has taken, or can never take. This takes effect when the returned write is finished.
-    pub(crate) fn archive(&mut self, letters: &[Undeliverable]) -> Option<Write> {
-        let mut decided = Outcomes::default();
+    pub(crate) fn archive(&mut self, letters: &[UndeliverableRange]) -> Option<OutcomeWrite> {
+        let mut decided = CollectedOutcomes::default();
         for letter in letters {
-            let Range { first, last } = letter.range;
+            let OffsetRange { first, last } = letter.range;
             for (first, span) in self.spans.range_mut(first..=last) {
-                if let State::Archiving { is_in_queue } = &mut span.state {
+                if let SpanState::Archiving { is_in_queue } = &mut span.state {
                     *is_in_queue = true;
-                    let range = Range::new(*first, span.last);
-                    decided.add(range, span.delivery_count, (Outcome::Archived, None));
+                    let range = OffsetRange::new(*first, span.last);
+                    decided.add(range, span.delivery_count, (RecordOutcome::Archived, None));
                 }
             }
         }

@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-const RULES: Rules = Rules {
+const RULES: DeliveryRules = DeliveryRules {
     delivery_count_limit: 5,
     record_locks_max: 100,
     lock_duration_ms: 30,
@@ -39,7 +39,7 @@ fn outcomes_count_when_they_are_stored() {
     assert_eq!((write.start_offset, write.delivery_complete_count), (0, 5));
     assert_eq!(partition.start(), 0);
     let again = ack_type(&mut partition, "a", "2-3 accept");
-    assert_eq!(again, Err(Refusal::NotHeld), "it is being stored");
+    assert_eq!(again, Err(AcknowledgeError::NotHeld), "it is being stored");
     partition.finish(&write, true);
     assert_eq!((partition.start(), partition.end()), (4, 10));
     assert_eq!(partition.fetch_offset(&RULES), Some(4));
@@ -83,8 +83,8 @@ fn all_acknowledgements_of_a_partition_are_refused_if_one_is() {
     get(&mut partition, "b", "10-19", 10);
     let before = partition.clone();
     for (acks, refusal) in [
-        ("0-3 accept, 9-10 accept", Refusal::NotHeld),
-        ("0-3 accept, 19-20 accept", Refusal::NeverDelivered),
+        ("0-3 accept, 9-10 accept", AcknowledgeError::NotHeld),
+        ("0-3 accept, 19-20 accept", AcknowledgeError::NeverDelivered),
     ] {
         assert_eq!(ack_type(&mut partition, "a", acks), Err(refusal), "{acks}");
     }
@@ -123,8 +123,8 @@ fn a_poison_record_is_isolated_and_archived() {
 #[test]
 fn the_last_delivery_of_a_record_has_none_of_its_neighbours() {
     let bad = StoredRange {
-        range: Range::one(1),
-        outcome: Outcome::Available,
+        range: OffsetRange::one(1),
+        outcome: RecordOutcome::Available,
         delivery_count: RULES.delivery_count_limit - 1,
     };
     let mut partition = SharePartition::restore(0, &[bad]);
@@ -135,7 +135,7 @@ fn the_last_delivery_of_a_record_has_none_of_its_neighbours() {
 
 #[test]
 fn only_so_many_records_are_locked() {
-    let rules = Rules { record_locks_max: 10, ..RULES };
+    let rules = DeliveryRules { record_locks_max: 10, ..RULES };
     let mut partition = SharePartition::restore(0, &[]);
     let a = Arc::from("a");
     let batches = ranges("0-5 6-11 12-17");
@@ -152,14 +152,14 @@ fn only_so_many_records_are_locked() {
 #[test]
 fn a_new_leader_redelivers_locked_records() {
     let stored = |first, last, outcome, delivery_count| StoredRange {
-        range: Range { first, last },
+        range: OffsetRange { first, last },
         outcome,
         delivery_count,
     };
     let batches = [
-        stored(0, 1, Outcome::Acknowledged, 1),
-        stored(4, 5, Outcome::Available, 3),
-        stored(8, 9, Outcome::Archived, 5),
+        stored(0, 1, RecordOutcome::Acknowledged, 1),
+        stored(4, 5, RecordOutcome::Available, 3),
+        stored(8, 9, RecordOutcome::Archived, 5),
     ];
     let mut partition = SharePartition::restore(0, &batches);
     assert_eq!((partition.start(), partition.end()), (2, 10));
@@ -195,7 +195,7 @@ fn records_of_aborted_transactions_are_not_delivered() {
 
 #[test]
 fn records_that_are_given_up_wait_for_the_dead_letter_queue() {
-    let rules = Rules { has_dead_letters: true, delivery_count_limit: 1, ..RULES };
+    let rules = DeliveryRules { has_dead_letters: true, delivery_count_limit: 1, ..RULES };
     let mut partition = SharePartition::restore(0, &[]);
     get(&mut partition, "a", "0-9", 10);
     let acks = acknowledgements("0-1 reject, 2-3 release, 4-4 gap, 5-9 accept");
@@ -207,7 +207,7 @@ fn records_that_are_given_up_wait_for_the_dead_letter_queue() {
     let letters = write.undeliverable.clone();
     let describe: Vec<_> =
         letters.iter().map(|it| (it.range.first, it.range.last, it.cause)).collect();
-    use archive::Cause::{DeliveredTooOften, Rejected};
+    use archive::ArchiveCause::{DeliveredTooOften, Rejected};
     assert_eq!(describe, [(0, 1, Rejected), (2, 3, DeliveredTooOften)]);
     partition.finish(&write, true);
     assert!(partition.is_busy());
@@ -273,9 +273,9 @@ proptest! {
     /// often than allowed, and no accepted record is redelivered.
     #[test]
     fn every_record_is_with_one_member_or_done(steps in prop::collection::vec(step(), 1..80), has_dead_letters: bool) {
-        let rules = Rules { has_dead_letters, ..RULES };
+        let rules = DeliveryRules { has_dead_letters, ..RULES };
         let members: Vec<Arc<str>> = ["a", "b", "c"].map(Arc::from).into();
-        let batches: Vec<Range> = (0..20).map(|at| Range { first: at * 3, last: at * 3 + 2 }).collect();
+        let batches: Vec<OffsetRange> = (0..20).map(|at| OffsetRange { first: at * 3, last: at * 3 + 2 }).collect();
         let mut partition = SharePartition::restore(0, &[]);
         let mut plain: BTreeMap<i64, ModelRecord> = (0..60).map(|at| (at, ModelRecord::default())).collect();
         let mut known: Vec<StoredRange> = Vec::new();
@@ -286,7 +286,7 @@ proptest! {
             let (write, is_stored) = match step {
                 Step::Acquire(member, records_max, is_strict) => {
                     let Some(from) = partition.fetch_offset(&rules) else { continue };
-                    let read: Vec<Range> = batches.iter().copied().filter(|batch| from <= batch.last).collect();
+                    let read: Vec<OffsetRange> = batches.iter().copied().filter(|batch| from <= batch.last).collect();
                     let read = LogRead { from, batches: &read, aborted: &[] };
                     let limits = RecordLimits { records_max, is_strict, batch_size: 4, has_others: false };
                     let got = partition.acquire(&members[member], &read, limits, &rules, now);
@@ -306,7 +306,7 @@ proptest! {
                 }
                 Step::AcknowledgeType(member, first, last, kind, is_stored) => {
                     let last = last.min(59);
-                    let range = Range { first, last };
+                    let range = OffsetRange { first, last };
                     let start = partition.start();
                     let is_held = (first.max(start)..=last).all(|at| plain[&at].holder == Some(member));
                     match partition.acknowledge(&members[member], &[(range, kind)], &rules, now) {
@@ -350,8 +350,8 @@ proptest! {
                 for at in one.range.first..=one.range.last {
                     let record = plain.get_mut(&at).expect("one of sixty");
                     record.holder = None;
-                    record.is_finished = one.outcome != Outcome::Available;
-                    let range = Range { first: at, last: at };
+                    record.is_finished = one.outcome != RecordOutcome::Available;
+                    let range = OffsetRange { first: at, last: at };
                     known.retain(|known| known.range != range);
                     known.push(StoredRange { range, ..*one });
                 }
@@ -369,7 +369,7 @@ proptest! {
                 partition.finish(&write, true);
             }
             let Some(from) = partition.fetch_offset(&rules).filter(|at| *at < 60) else { break };
-            let read: Vec<Range> = batches.iter().copied().filter(|batch| from <= batch.last).collect();
+            let read: Vec<OffsetRange> = batches.iter().copied().filter(|batch| from <= batch.last).collect();
             let read = LogRead { from, batches: &read, aborted: &[] };
             let got = partition.acquire(&members[0], &read, limits(60), &rules, now);
             let acknowledgements: Vec<_> = got.iter().map(|one| (one.range, AcknowledgeType::Accept)).collect();
@@ -406,7 +406,7 @@ fn acquire(
 
 fn describe(acquired: &[AcquiredRange]) -> String {
     let one = |one: &AcquiredRange| {
-        let Range { first, last } = one.range;
+        let OffsetRange { first, last } = one.range;
         format!("{first}-{last}x{}", one.delivery_count)
     };
     acquired.iter().map(one).collect::<Vec<_>>().join(" ")
@@ -416,11 +416,11 @@ fn ack_type(
     partition: &mut SharePartition,
     member: &str,
     acks: &str,
-) -> Result<Option<Write>, Refusal> {
+) -> Result<Option<OutcomeWrite>, AcknowledgeError> {
     partition.acknowledge(member, &acknowledgements(acks), &RULES, 0)
 }
 
-fn acknowledgements(acks: &str) -> Vec<(Range, AcknowledgeType)> {
+fn acknowledgements(acks: &str) -> Vec<(OffsetRange, AcknowledgeType)> {
     let one = |one: &str| {
         let (range, kind) = one.split_once(' ').expect("a range and a word");
         let kind = match kind {
@@ -435,18 +435,18 @@ fn acknowledgements(acks: &str) -> Vec<(Range, AcknowledgeType)> {
     acks.split(", ").map(one).collect()
 }
 
-fn ranges(text: &str) -> Vec<Range> {
+fn ranges(text: &str) -> Vec<OffsetRange> {
     let range = |range: &str| {
         let (first, last) = range.split_once('-').expect("two offsets");
         let offset = |text: &str| text.parse().expect("an offset");
-        Range { first: offset(first), last: offset(last) }
+        OffsetRange { first: offset(first), last: offset(last) }
     };
     text.split(' ').map(range).collect()
 }
 
-fn stored(write: &Write) -> String {
+fn stored(write: &OutcomeWrite) -> String {
     let one = |one: &StoredRange| {
-        let Range { first, last } = one.range;
+        let OffsetRange { first, last } = one.range;
         format!("{first}-{last} {:?} x{}", one.outcome, one.delivery_count)
     };
     write.batches.iter().map(one).collect::<Vec<_>>().join(", ")

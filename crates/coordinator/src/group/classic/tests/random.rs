@@ -18,7 +18,7 @@ use protocol::error::ErrorCode;
 use super::{Bench, Bytes, from};
 use crate::group::{
     Group,
-    request::{Request, Response},
+    request::{GroupRequest, GroupResponse},
 };
 
 const PARTITIONS: u8 = 7;
@@ -97,7 +97,7 @@ impl World {
                     let body = LeaveGroupRequest::default()
                         .with_group_id(GroupId("g".into()))
                         .with_members(vec![member]);
-                    self.bench.call(Request::Leave(from("c", 5, body)));
+                    self.bench.call(GroupRequest::Leave(from("c", 5, body)));
                 }
                 self.stop(index);
             }
@@ -161,9 +161,9 @@ impl World {
         }
     }
 
-    fn told(&mut self, index: usize, response: Result<Response, ErrorCode>) {
+    fn told(&mut self, index: usize, response: Result<GroupResponse, ErrorCode>) {
         match response {
-            Ok(Response::Join(joined)) => match ErrorCode::try_from_code(joined.error_code) {
+            Ok(GroupResponse::Join(joined)) => match ErrorCode::try_from_code(joined.error_code) {
                 None => self.joined(index, &joined),
                 Some(ErrorCode::MemberIdRequired) => {
                     let consumer = &mut self.consumers[index];
@@ -172,7 +172,7 @@ impl World {
                 }
                 Some(code) => self.refused(index, code),
             },
-            Ok(Response::Sync(synced)) => {
+            Ok(GroupResponse::Sync(synced)) => {
                 let owned: BTreeSet<u8> = synced.assignment.iter().copied().collect();
                 let generation = self.consumers[index].generation;
                 for partition in &owned {
@@ -181,7 +181,7 @@ impl World {
                 }
                 self.consumers[index].owned = Some(owned);
             }
-            Ok(Response::Heartbeat(_)) => (),
+            Ok(GroupResponse::Heartbeat(_)) => (),
             Ok(other) => panic!("{other:?}"),
             Err(code) => self.refused(index, code),
         }
@@ -221,7 +221,7 @@ impl World {
             .with_group_instance_id(consumer.instance_id.clone().map(Into::into))
             .with_generation_id(consumer.generation)
             .with_assignments(assignments.collect());
-        let ticket = self.bench.call(Request::Sync(from("c", 5, body)));
+        let ticket = self.bench.call(GroupRequest::Sync(from("c", 5, body)));
         self.consumers[index].waits_for = Some(ticket);
     }
 
@@ -249,7 +249,7 @@ impl World {
                 .with_rebalance_timeout_ms(REBALANCE_MS)
                 .with_protocol_type("consumer".into())
                 .with_protocols(vec![protocol]);
-            Request::Join(from("c", 9, body))
+            GroupRequest::Join(from("c", 9, body))
         } else if consumer.next_heartbeat <= now {
             consumer.next_heartbeat = now + HEARTBEAT_MS;
             let body = HeartbeatRequest::default()
@@ -257,7 +257,7 @@ impl World {
                 .with_member_id(member_id)
                 .with_group_instance_id(instance_id)
                 .with_generation_id(consumer.generation);
-            Request::Heartbeat(from("c", 4, body))
+            GroupRequest::Heartbeat(from("c", 4, body))
         } else {
             return false;
         };

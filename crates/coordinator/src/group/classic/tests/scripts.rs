@@ -16,10 +16,10 @@ use protocol::{error::ErrorCode, records::group::GroupRecord};
 
 use super::{Bench, Bytes, from, short};
 use crate::{
-    Machine, Outcome,
+    StateMachine, RequestResult,
     group::{
         GroupCoordinator,
-        request::{DescribeGroups, ListFilter, Request, Response},
+        request::{DescribeGroups, GroupFilter, GroupRequest, GroupResponse},
     },
 };
 
@@ -102,7 +102,7 @@ impl Script {
                     .with_rebalance_timeout_ms(number("rebalance", 60_000))
                     .with_protocol_type(kind.to_owned().into())
                     .with_protocols(protocols.collect());
-                Request::Join(from(client, version(9), body))
+                GroupRequest::Join(from(client, version(9), body))
             }
             "sync" => {
                 let given = words.iter().filter_map(|word| word.split_once("->"));
@@ -120,7 +120,7 @@ impl Script {
                     .with_protocol_type(text("type"))
                     .with_protocol_name(text("p"))
                     .with_assignments(given.collect());
-                Request::Sync(from(client, 5, body))
+                GroupRequest::Sync(from(client, 5, body))
             }
             "heartbeat" => {
                 let body = HeartbeatRequest::default()
@@ -128,7 +128,7 @@ impl Script {
                     .with_member_id(member_id.into())
                     .with_group_instance_id(instance)
                     .with_generation_id(generation);
-                Request::Heartbeat(from(client, 4, body))
+                GroupRequest::Heartbeat(from(client, 4, body))
             }
             "leave" => {
                 let member = MemberIdentity::default()
@@ -145,9 +145,9 @@ impl Script {
                 let members: Vec<MemberIdentity> = [member].into_iter().chain(others).collect();
                 let body =
                     LeaveGroupRequest::default().with_group_id(group_id).with_members(members);
-                Request::Leave(from(client, 5, body))
+                GroupRequest::Leave(from(client, 5, body))
             }
-            "describe" => Request::Describe(DescribeGroups {
+            "describe" => GroupRequest::Describe(DescribeGroups {
                 group_ids: vec!["g".into()],
                 version: version(6),
             }),
@@ -156,7 +156,7 @@ impl Script {
                     let texts = options.get(name).into_iter();
                     texts.flat_map(|texts| texts.split(','))
                 };
-                Request::List(ListFilter::new(list("states"), list("types")))
+                GroupRequest::List(GroupFilter::new(list("states"), list("types")))
             }
             "commit" => {
                 let member_id = known.member_id.clone();
@@ -190,7 +190,7 @@ impl Script {
         for (ticket, response) in std::mem::take(&mut self.bench.completed) {
             let client = self.waiting.remove(&ticket).expect("a client");
             let shown = shown(&response);
-            if let Ok(Response::Join(joined)) = &response
+            if let Ok(GroupResponse::Join(joined)) = &response
                 && !joined.member_id.is_empty()
             {
                 let known = self.clients.entry(client.clone()).or_default();
@@ -238,17 +238,17 @@ fn written(key: Bytes, value: Option<Bytes>) -> String {
     short(&format!("wrote {} {protocol}{members}", value.generation))
 }
 
-fn shown(response: &Outcome<GroupCoordinator>) -> String {
+fn shown(response: &RequestResult<GroupCoordinator>) -> String {
     let code = |code: i16| match ErrorCode::try_from_code(code) {
         None => "ok".to_owned(),
         Some(code) => format!("{code:?}"),
     };
     let shown = match response {
         Err(code) => format!("{code:?}"),
-        Ok(Response::Join(joined)) if joined.error_code != 0 => {
+        Ok(GroupResponse::Join(joined)) if joined.error_code != 0 => {
             format!("{} {}", code(joined.error_code), joined.member_id)
         }
-        Ok(Response::Join(joined)) => {
+        Ok(GroupResponse::Join(joined)) => {
             let members: Vec<String> = joined
                 .members
                 .iter()
@@ -263,13 +263,13 @@ fn shown(response: &Outcome<GroupCoordinator>) -> String {
                 members.join(" ")
             )
         }
-        Ok(Response::Sync(synced)) => format!("has {}", text(&synced.assignment)),
-        Ok(Response::Heartbeat(heartbeat)) => code(heartbeat.error_code),
-        Ok(Response::Leave(left)) => {
+        Ok(GroupResponse::Sync(synced)) => format!("has {}", text(&synced.assignment)),
+        Ok(GroupResponse::Heartbeat(heartbeat)) => code(heartbeat.error_code),
+        Ok(GroupResponse::Leave(left)) => {
             let members = left.members.iter().map(|member| code(member.error_code));
             members.collect::<Vec<String>>().join(" ")
         }
-        Ok(Response::List(groups)) => {
+        Ok(GroupResponse::List(groups)) => {
             let groups = groups.iter().map(|group| {
                 let kind = &group.group_type;
                 let state = &group.group_state;
@@ -278,7 +278,7 @@ fn shown(response: &Outcome<GroupCoordinator>) -> String {
             });
             groups.collect::<Vec<String>>().join(" ")
         }
-        Ok(Response::Describe(groups)) => {
+        Ok(GroupResponse::Describe(groups)) => {
             let group = &groups[0];
             let members = group.members.iter().map(|member| {
                 format!(
@@ -885,13 +885,13 @@ fn a_group_that_is_loaded_with_too_many_members_loses_the_last_to_come() {
 
 #[test]
 fn a_group_checks_operations_on_its_offsets() {
-    use crate::group::{Committer, Group, RetentionBase};
+    use crate::group::{OffsetCommitter, Group, RetentionBase};
     let mut bench = Bench::new(&[("group.initial.rebalance.delay.ms", "0")]);
     let commit = |bench: &Bench, member_id: &str, epoch: i32, transactional: bool| {
         let Some(Group::Classic(group)) = bench.machine.groups.get("g") else {
             panic!("no group");
         };
-        group.check_commit(&Committer {
+        group.check_commit(&OffsetCommitter {
             member_id,
             group_instance_id: None,
             epoch,
@@ -911,7 +911,7 @@ fn a_group_checks_operations_on_its_offsets() {
                 .with_name("range".into())
                 .with_metadata(Bytes::from_static(subscription)),
         ]);
-    bench.call(Request::Join(from("a", 3, join)));
+    bench.call(GroupRequest::Join(from("a", 3, join)));
     let member = long("a-1");
     assert_eq!(commit(&bench, "", -1, false), Err(ErrorCode::UnknownMemberId));
     bench.wait(0);
@@ -921,7 +921,7 @@ fn a_group_checks_operations_on_its_offsets() {
         .with_group_id(GroupId("g".into()))
         .with_member_id(member.clone().into())
         .with_generation_id(1);
-    bench.call(Request::Sync(from("a", 5, sync)));
+    bench.call(GroupRequest::Sync(from("a", 5, sync)));
     assert_eq!(commit(&bench, &member, 1, false), Ok(()));
     assert_eq!(commit(&bench, &member, 0, false), Err(ErrorCode::IllegalGeneration));
     assert_eq!(commit(&bench, "b", 1, false), Err(ErrorCode::UnknownMemberId));
@@ -939,7 +939,7 @@ fn a_group_checks_operations_on_its_offsets() {
     let leave = LeaveGroupRequest::default()
         .with_group_id(GroupId("g".into()))
         .with_members(vec![MemberIdentity::default().with_member_id(member.into())]);
-    bench.call(Request::Leave(from("a", 5, leave)));
+    bench.call(GroupRequest::Leave(from("a", 5, leave)));
     let Some(group) = bench.machine.groups.get("g") else {
         panic!("no group");
     };

@@ -18,11 +18,11 @@ use uuid::Uuid;
 
 use super::{World, text};
 use crate::{
-    Machine,
+    StateMachine,
     batches::batch_of,
     group::{
         GroupCoordinator,
-        request::{Client, ClientRequest, ConsumerHeartbeat, DeleteGroups, Request},
+        request::{GroupClient, ClientRequest, ConsumerHeartbeat, DeleteGroups, GroupRequest},
     },
 };
 
@@ -313,7 +313,7 @@ fn check(group: &str, log: &str, steps: &str) {
             }
             ["delete"] => {
                 let groups = DeleteGroups(vec![group.into()]);
-                world.call(Request::Delete(groups)).expect("a response");
+                world.call(GroupRequest::Delete(groups)).expect("a response");
             }
             [member, epoch, ref rest @ ..] => {
                 let mut request = ConsumerGroupHeartbeatRequest::default()
@@ -344,10 +344,10 @@ fn check(group: &str, log: &str, steps: &str) {
                         }
                     }
                 }
-                let client = Client { id: "cid".into(), ..super::client(1) };
+                let client = GroupClient { id: "cid".into(), ..super::client(1) };
                 let heartbeat = ClientRequest { client, body: request };
                 world
-                    .call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(heartbeat)))
+                    .call(GroupRequest::ConsumerHeartbeat(ConsumerHeartbeat::new(heartbeat)))
                     .expect("a response");
             }
             _ => panic!("unknown step: {step}"),

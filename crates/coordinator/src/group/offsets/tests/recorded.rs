@@ -5,7 +5,7 @@ use protocol::{batch::Batch, compression::Compression};
 
 use super::GroupCoordinator;
 use crate::{
-    Machine, Producer,
+    StateMachine, ProducerIdAndEpoch,
     batches::{batch_of, replay},
 };
 
@@ -153,7 +153,7 @@ fn we_write_the_same_bytes() {
             let header = theirs.header();
             let producer = header
                 .is_transactional()
-                .then_some(Producer { id: header.producer_id, epoch: header.producer_epoch });
+                .then_some(ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch });
             let ours = batch_of::<GroupCoordinator>(
                 &records,
                 producer,

@@ -5,8 +5,8 @@ use protocol::records::group::GroupRecord;
 
 use super::{World, check, check_with, from};
 use crate::{
-    Machine, Ticket,
-    group::{GroupCoordinator, request::Request},
+    StateMachine, Ticket,
+    group::{GroupCoordinator, request::GroupRequest},
 };
 
 pub(super) const MINUTE: [(&str, &str); 2] =
@@ -79,13 +79,13 @@ fn no_more_is_built_of_a_commit_than_can_be_appended() {
                 .with_group_id(GroupId("g".into()))
                 .with_generation_id_or_member_epoch(-1)
                 .with_topics(world.commits_in_transaction(&words));
-            Request::CommitInTransaction(from(5, body))
+            GroupRequest::CommitInTransaction(from(5, body))
         } else {
             let body = OffsetCommitRequest::default()
                 .with_group_id(GroupId("g".into()))
                 .with_generation_id_or_member_epoch(-1)
                 .with_topics(topics);
-            Request::Commit(from(9, body))
+            GroupRequest::Commit(from(9, body))
         };
         let effects = world.with_env(|machine, env| machine.handle(Ticket::new(0), request, env));
         let size = |record: &GroupRecord| {
