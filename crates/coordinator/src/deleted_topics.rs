@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use crate::Env;
 
-/// How long the state outlives the topic's files. Brokers hold the files this long for an undelete that has begun.
+/// The time for which the state outlives the topic's files. Brokers hold the files this long for an undelete that has begun.
 const MARGIN_MS: i64 = 10 * 60 * 1000;
 
 #[derive(Debug, Clone, Default)]

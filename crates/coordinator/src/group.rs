@@ -112,7 +112,7 @@ enum GroupTimer {
 pub enum GroupTask {
     /// Matches the members' regular expressions against the topic names.
     Resolve(ResolveExpressions),
-    /// Has the share coordinator initialize the states of a share group's partitions.
+    /// Initializes the states of a share group's partitions at the share coordinator.
     Initialize(InitializeStates),
     /// Reports a rebalance to operators.
     Report(Rebalance),

@@ -300,7 +300,7 @@ impl TransactionCoordinator {
             // The id is unknown, so the producer id and epoch that the client claims cannot be checked and are ignored.
             let state = TxnState::fresh(id, timeout_ms, env.now);
             return Ok(RequestOutcome {
-                append: vec![record::row(transactional_id, &state)],
+                append: vec![record::of_state(transactional_id, &state)],
                 tasks: Vec::new(),
                 response: Ok(TxnResponse::Producer(state.producer)),
             });
@@ -343,7 +343,7 @@ impl TransactionCoordinator {
                 RequestOutcome { append, tasks, response: Ok(response_of(&state)) }
             }
             TxnTransition::Write(state) => RequestOutcome {
-                append: vec![record::row(transactional_id, &state)],
+                append: vec![record::of_state(transactional_id, &state)],
                 tasks: Vec::new(),
                 response: Ok(response_of(&state)),
             },
@@ -383,7 +383,7 @@ impl TransactionCoordinator {
         let completed = completed.ok_or(ErrorCode::InvalidTxnState)?;
         state.assert_transition(&completed);
         Ok(RequestOutcome {
-            append: vec![record::row(transactional_id, &completed)],
+            append: vec![record::of_state(transactional_id, &completed)],
             tasks: Vec::new(),
             response: Ok(TxnResponse::Done),
         })
@@ -492,12 +492,12 @@ fn prepare(
     state: &TxnState,
     now: i64,
 ) -> (Vec<TransactionRecord>, Vec<WriteMarkers>) {
-    let mut records = vec![record::row(transactional_id, state)];
+    let mut records = vec![record::of_state(transactional_id, state)];
     if !state.partitions.is_empty() || state.needs_successor() {
         return (records, vec![write_markers(transactional_id, state)]);
     }
     let completed = state.completed(None, now);
-    records.extend(completed.map(|state| record::row(transactional_id, &state)));
+    records.extend(completed.map(|state| record::of_state(transactional_id, &state)));
     (records, Vec::new())
 }
 

@@ -33,13 +33,13 @@ use uuid::Uuid;
 
 use self::nodes::Survey;
 
-/// A warning names so many partitions.
+/// The most partitions that a warning names.
 const NAMED_MAX: usize = 10;
 
 pub struct Undelete {
     host: Arc<Host>,
     tiering: Option<Tiering>,
-    /// Any client may list, and a survey holds the notes of all brokers in memory. So one runs at a time.
+    /// The lock that lets one listing run at a time. Any client may list, and a survey holds the reports of all brokers in memory.
     listing: Mutex<()>,
 }
 
@@ -48,7 +48,7 @@ impl Undelete {
         Self { host: Arc::clone(host), tiering, listing: Mutex::default() }
     }
 
-    /// The deleted topics that the client may describe.
+    /// Returns the deleted topics that the client may describe.
     pub async fn list(&self, ctx: &Context) -> Vec<DeletedTopic> {
         let (host, _alone) = (&self.host, self.listing.lock().await);
         let image = host.image();
@@ -78,7 +78,7 @@ impl Undelete {
         visible.map(describe).collect()
     }
 
-    /// The caller has authorized the client.
+    /// Undeletes a topic. The caller has authorized the client.
     pub async fn undelete(
         &self,
         ctx: &Context,
@@ -130,7 +130,7 @@ impl Undelete {
         };
         let outcome = match &decided {
             Ok(()) => "a client has undeleted a topic".to_owned(),
-            // After a timeout it may still take effect.
+            // After a timeout, the undelete may still take effect.
             Err(why) => format!("a client has tried to undelete a topic: {why}"),
         };
         info!(
@@ -156,7 +156,7 @@ impl Undelete {
     }
 }
 
-/// The last deletion of each topic id, by name and then by age.
+/// Returns the last deletion of each topic id, sorted by name and then by age.
 fn deletions<'a>(image: &ClusterImage, survey: &'a Survey) -> Vec<&'a Deletion> {
     let all = survey.reports.iter().map(|it| &it.deletion);
     let last: BTreeMap<Uuid, &Deletion> = all.map(|it| (it.topic_id, it)).collect();
@@ -166,7 +166,8 @@ fn deletions<'a>(image: &ClusterImage, survey: &'a Survey) -> Vec<&'a Deletion> 
     deletions
 }
 
-/// It never guesses among several: the newest is often an empty topic that a client has created automatically.
+/// Finds the deletion that the client means. It never guesses among several, because the newest is often an empty topic that a client has
+/// created automatically.
 fn pick<'a>(
     image: &ClusterImage,
     survey: &'a Survey,
@@ -202,7 +203,7 @@ fn pick<'a>(
     Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, why))
 }
 
-/// The replicas with which a topic would come back, or why it cannot.
+/// Returns the replicas with which a topic would come back, or the reason why it cannot.
 fn assess(
     host: &Host,
     image: &ClusterImage,
@@ -216,7 +217,7 @@ fn assess(
             "The brokers keep their own state in this topic, so it cannot come back.",
         ));
     }
-    // Apache Kafka's brokers are not made for a topic id that returns.
+    // Apache Kafka's brokers cannot handle a topic id that returns.
     survey.unsupported.clone().map_or(Ok(()), Err)?;
     if deletion.is_tiered() && !reports.iter().all(|it| it.keeps_remote) {
         return Err(invalid(
@@ -227,7 +228,7 @@ fn assess(
     Ok(choose(deletion, reports, &survey.responding))
 }
 
-/// Refuses if a partition lacks committed records.
+/// Fails if a partition lacks committed records.
 fn complete(choices: Vec<Choice>) -> Result<Vec<Choice>, Refusal> {
     let losses: Vec<&String> = choices.iter().filter_map(|it| it.loss.as_ref()).collect();
     let why = match losses[..] {

@@ -15,7 +15,7 @@ use coordinators::outcomes;
 use host::Host;
 use protocol::error::ErrorCode;
 
-/// The operator's `decisions` count only where the outcome is not known.
+/// Returns the outcome of each open transaction. The operator's `decisions` count only where the coordinators' log does not show it.
 pub(super) async fn endings(
     host: &Host,
     deletion: &Deletion,

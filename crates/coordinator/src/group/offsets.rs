@@ -35,7 +35,7 @@ use self::table::{CommittedOffset, SharedTopicNames, OffsetTable};
 use super::{Group, GroupCoordinator, classic::ClassicGroup};
 use crate::{RecordOrigin, ProducerIdAndEpoch, deleted_topics::DeletedTopics};
 
-/// The size at which a batch that no client has sent takes no further record. By default a log takes batches of a million bytes.
+/// The size limit of the batches that the coordinator writes on its own. It is well below a log's default limit of 1 MiB.
 const BATCH_BYTES: usize = 256 << 10;
 
 /// The size of a commit in a batch without its strings, rounded up.

@@ -262,7 +262,7 @@ impl World<'_> {
         let mut state = TxnState::fresh(self.next_id, TIMEOUT_MS, self.now);
         self.next_id += 1;
         state.producer.epoch = i16::MAX - 8;
-        let row = record::row(&format!("id-{id}"), &state);
+        let row = record::of_state(&format!("id-{id}"), &state);
         self.rows.push(TransactionCoordinator::encoded(&row).expect("a record encodes"));
         self.machine.replay(row, NOWHERE);
     }

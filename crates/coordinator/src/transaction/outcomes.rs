@@ -164,7 +164,7 @@ mod tests {
                 client_version,
                 ..TxnState::fresh(7, 1000, 0)
             };
-            search.apply(record::row("id", &state));
+            search.apply(record::of_state("id", &state));
         }
         assert_eq!(search.outcome(0, 7), expected);
     }

@@ -10,7 +10,7 @@ use super::state::{TxnState, TxnStatus};
 use crate::ProducerIdAndEpoch;
 
 /// Builds the record that stores the whole state of a transactional id.
-pub(super) fn row(transactional_id: &str, state: &TxnState) -> TransactionRecord {
+pub(super) fn of_state(transactional_id: &str, state: &TxnState) -> TransactionRecord {
     let topics = state.partitions.iter().map(|(topic, indexes)| PartitionsSchema {
         topic: topic.to_string(),
         partition_ids: indexes.iter().copied().collect(),

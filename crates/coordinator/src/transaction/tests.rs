@@ -535,7 +535,7 @@ impl World {
                 state.producer.epoch = rest[0].parse().expect("a number");
                 self.next_id = 101;
                 let effects =
-                    Effects { append: vec![record::row(ID, &state)], ..Effects::default() };
+                    Effects { append: vec![record::of_state(ID, &state)], ..Effects::default() };
                 self.carry_out(effects);
                 String::new()
             }
@@ -603,7 +603,7 @@ fn records_are_those_of_a_real_broker() {
         let state = record::state(fields).expect("a known status");
         assert_eq!(Transaction::new(state.clone()).to_string(), shown);
         assert_eq!(
-            TransactionCoordinator::encoded(&record::row(ID, &state)),
+            TransactionCoordinator::encoded(&record::of_state(ID, &state)),
             Ok((key, Some(value))),
             "{shown}"
         );

@@ -12,7 +12,7 @@ use super::{PartitionSet, MemberSubscription};
 /// The partitions of a topic that no member has been given yet.
 struct UnassignedRange {
     next: i32,
-    /// How many partitions each remaining member gets, and how many members get one more.
+    /// The number of partitions that each remaining member gets, and the number of members that get one more.
     quota: i32,
     larger: i32,
 }

@@ -60,7 +60,7 @@ fn share_out(
     let mut free: BTreeMap<(Uuid, i32), usize> =
         partitions.iter().map(|partition| (*partition, sharing)).collect();
 
-    // How many partitions each reader still needs, and which readers may have one more than that.
+    // Each reader has the number of partitions that it still needs, and a flag for whether it may get one more than that.
     let mut wanted: Vec<usize> = Vec::with_capacity(readers.len());
     let mut may_have_more = vec![true; readers.len()];
     for &reader in readers {

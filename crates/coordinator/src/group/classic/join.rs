@@ -29,8 +29,8 @@ use crate::{
     },
 };
 
-/// How long a new member may wait to join (ms). It cannot send heartbeats yet, and a closed connection goes unnoticed
-/// while its request waits.
+/// The longest time for which a new member may wait to join. It cannot send heartbeats yet, and a closed connection goes unnoticed while
+/// its request waits.
 const NEW_MEMBER_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 
 /// The first version in which a leader can be told to skip the assignment (KIP-814).

@@ -21,9 +21,8 @@ const COMPILED_BYTES_MAX: usize = 1 << 20;
 /// The deepest nesting of brackets that an expression may have.
 const NESTING_MAX: u32 = 100;
 
-/// How many character classes, and characters that no topic name has, an expression may contain. With `(?i)` each may
-/// stand for a hundred thousand characters, which are looked up one by one and do not count towards the compiled size.
-/// Ten thousand of them took seconds.
+/// The most character classes and non-ASCII characters that an expression may contain. With `(?i)` each may stand for a hundred thousand
+/// characters, which are looked up one by one and do not count towards the compiled size. Ten thousand of them took seconds.
 const CLASSES_MAX: usize = 500;
 
 /// A longer expression is refused without being parsed.
