@@ -33,19 +33,23 @@ const HOST_ARROWS: &str = "controller -> request, metrics -> process";
 const CONTROLLER_ARROWS: &str =
     "active -> quorum -> decisions -> metadata -> blocking, wait -> error";
 
+/// The arrows between the modules of `crates/config/`. The subjects are all modules that the arrows do not name, and `Config` itself.
+const CONFIG_ARROWS: [&str; 2] = [
+    "check, describe, listing, sources -> subjects -> error, resolved_values -> settings",
+    "settings -> jaas_file, table -> key -> address, duration, java_options",
+];
+
 /// The files that import upward or without an arrow, and what they import.
 const EXCEPTIONS: [(&str, &str); 1] = [
     // Binds a listener that a dynamic configuration adds.
     ("src/broker/listeners.rs", "server"),
 ];
 
-/// The files that open connections. Mirrors connect to their sources, and all others but the router probe whether a node is alive.
-const CONNECTING: [&str; 6] = [
+/// The files that open connections. All but the router probe whether a node is alive.
+const CONNECTING: [&str; 4] = [
     "crates/host/src/controller/probe.rs",
     "crates/host/src/router/multiplexers.rs",
     "crates/host/src/router/pool.rs",
-    "services/mirrors/src/copying/locator.rs",
-    "services/mirrors/src/rounds/reader.rs",
     "src/broker/membership/witness.rs",
 ];
 
@@ -118,6 +122,28 @@ fn the_modules_of_the_controller_use_only_the_modules_below_them() {
 }
 
 #[test]
+fn the_modules_of_the_configuration_use_only_the_modules_below_them() {
+    const DIR: &str = "crates/config/src";
+    let named = Vec::from_iter(CONFIG_ARROWS.iter().flat_map(|it| it.split(|c| !is_in_word(c))));
+    let layer = |module: &str| named.iter().find(|it| **it == module).copied().unwrap_or("subjects");
+    let mut edges = Vec::new();
+    // Without arrows, every import of another module counts as upward.
+    for (file, used) in upward_imports(DIR, "") {
+        let user = file.split(['/', '.']).nth(3).expect("a module").to_owned();
+        let is_module = root().join(format!("{DIR}/{used}.rs")).exists();
+        assert!(is_module || used == "Config", "{file} must import {used} from its module");
+        let (from, to) = (layer(&user), layer(&used));
+        assert!(from == to || leads_to(&CONFIG_ARROWS, from, to), "{file} uses {used}");
+        edges.push((user, used));
+    }
+    // An import of a module that imports nothing is part of no circle.
+    while let Some(at) = edges.iter().position(|(_, used)| edges.iter().all(|it| it.0 != *used)) {
+        edges.swap_remove(at);
+    }
+    assert!(edges.is_empty(), "these imports form a circle, or lead to one: {edges:?}");
+}
+
+#[test]
 fn only_the_router_and_the_probes_connect_to_other_nodes() {
     let connects = |path: &PathBuf| code(path).contains("Peer::connect");
     let found: Vec<String> =
@@ -144,7 +170,7 @@ fn internal_topics_are_named_only_by_their_table_and_their_services() {
 #[test]
 fn the_architecture_page_shows_these_arrows() {
     let page = read(&root().join("ARCHITECTURE.md"));
-    for arrows in CRATE_ARROWS.iter().chain(&[MODULE_ARROWS, HOST_ARROWS, CONTROLLER_ARROWS]) {
+    for arrows in CRATE_ARROWS.iter().chain(&[MODULE_ARROWS, HOST_ARROWS, CONTROLLER_ARROWS]).chain(&CONFIG_ARROWS) {
         assert!(page.contains(arrows), "{arrows}");
     }
 }

@@ -12,12 +12,14 @@ mod membership;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use protocol::error::ErrorCode;
 use tokio::time::Instant;
 
 pub use self::{chunk::Chunk, config::Config};
 use self::{fetcher::Fetcher, membership::Membership};
-use crate::{Client, CommittedOffset, EARLIEST, Error, Metric, Partition, RETRY_PAUSE, refused};
+use crate::{
+    Client, CommittedOffset, EARLIEST, Error, Metric, Partition, RETRY_PAUSE, refused,
+    retry::is_coordinator_away,
+};
 
 /// How long a poll waits for a response.
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
@@ -284,12 +286,7 @@ impl Subscription {
 /// Is the error worth a retry? A broker that restarts is unreachable first, and then loads the group's state.
 fn may_pass(err: &Error) -> bool {
     match err {
-        Error::Refused(refusal) => matches!(
-            refusal.code,
-            ErrorCode::NotCoordinator
-                | ErrorCode::CoordinatorNotAvailable
-                | ErrorCode::CoordinatorLoadInProgress
-        ),
+        Error::Refused(refusal) => is_coordinator_away(refusal.code),
         err => err.is_away(),
     }
 }

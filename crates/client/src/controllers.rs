@@ -20,9 +20,9 @@ impl Client {
         loop {
             let active = self.describe_controllers().await?.controller_id.0;
             if let Some(address) = self.addresses.get(&active)
-                && let Ok(peer) = self.connect_to(address).await
+                && let Ok(peer) = self.dialer.connect(address).await
             {
-                self.first = Some(peer);
+                self.any_broker = Some(peer);
                 return Ok(());
             }
             if !(self.settings.waits && self.pause().await) {
@@ -47,13 +47,9 @@ impl Client {
 
     /// Removes the registration of a controller (KIP-1312). The voters stay as they are.
     pub async fn unregister_controller(&mut self, id: i32) -> Result<(), Error> {
-        let timeout = self.request_timeout();
         let request = UnregisterControllerRequest::default().with_controller_id(id);
         loop {
-            let peer = self.first().await?;
-            let version = peer.version::<UnregisterControllerRequest>(i16::MAX)?;
-            let response = peer.call(version, &request, timeout).await;
-            let response = response.inspect_err(|_| self.first = None)?;
+            let response = self.any(i16::MAX, &request).await?;
             match refused(response.error_code, response.error_message.as_ref()) {
                 Err(refusal) if self.follows_election(&refusal).await? => (),
                 outcome => return Ok(outcome?),

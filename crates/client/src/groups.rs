@@ -1,23 +1,30 @@
 //! Requests to a group's coordinator.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::{
     messages::{
         ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest,
         FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetCommitRequest,
-        OffsetFetchRequest, consumer_group_describe_response, describe_groups_response,
+        OffsetFetchRequest, OffsetFetchResponse, consumer_group_describe_response,
+        describe_groups_response,
         list_groups_response::ListedGroup,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
         offset_fetch_request::OffsetFetchRequestGroup,
+        offset_fetch_response::{
+            OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
+        },
     },
     protocol::{Decodable, Request, StrBytes},
 };
 use network::peer;
 use protocol::{codec, error::ErrorCode};
 
-use crate::{Client, Error, Partition, Refusal, by_topic, refused};
+use crate::{
+    Client, Error, Partition, Refusal, by_topic, refused,
+    retry::{RequestRoute, is_transient},
+};
 
 /// A group as its coordinator describes it, of either protocol.
 #[derive(Debug)]
@@ -68,14 +75,14 @@ impl Committer {
 const OFFSETS: i16 = 9;
 
 /// From this version on an OffsetFetch request has a list of groups.
-const GROUPED: i16 = 8;
+pub const OFFSET_FETCH_BATCHED: i16 = 8;
 
 /// From this version on a FindCoordinator request names many groups. This client still looks up one at a time.
-const BATCHED: i16 = 4;
+const FIND_COORDINATOR_BATCHED: i16 = 4;
 
 /// The key type of a FindCoordinator request.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Key {
+pub(crate) enum CoordinatorType {
     Group = 0,
     Transaction = 1,
 }
@@ -84,25 +91,25 @@ impl Client {
     /// The broker that coordinates a group. It is waited for: the first request about a group makes the cluster
     /// create `__consumer_offsets`.
     pub async fn coordinator(&mut self, group: &str) -> Result<i32, Error> {
-        self.find_coordinator(Key::Group, group).await
+        self.find_coordinator(CoordinatorType::Group, group).await
     }
 
-    pub(super) async fn find_coordinator(&mut self, kind: Key, key: &str) -> Result<i32, Error> {
+    pub(crate) async fn find_coordinator(&mut self, kind: CoordinatorType, key: &str) -> Result<i32, Error> {
         let key: StrBytes = key.to_owned().into();
-        let request = match self.version::<FindCoordinatorRequest>(BATCHED).await? {
-            BATCHED => FindCoordinatorRequest::default().with_coordinator_keys(vec![key]),
+        let request = match self.version::<FindCoordinatorRequest>(FIND_COORDINATOR_BATCHED).await? {
+            FIND_COORDINATOR_BATCHED => FindCoordinatorRequest::default().with_coordinator_keys(vec![key]),
             _ => FindCoordinatorRequest::default().with_key(key),
         };
         let request = request.with_key_type(kind as i8);
         loop {
-            let response = self.any(BATCHED, &request).await?;
+            let response = self.any(FIND_COORDINATOR_BATCHED, &request).await?;
             let (code, message, node) = match response.coordinators.first() {
                 Some(found) => (found.error_code, found.error_message.as_ref(), found.node_id),
                 None => (response.error_code, response.error_message.as_ref(), response.node_id),
             };
             match refused(code, message) {
                 Ok(()) => return Ok(node.0),
-                Err(refusal) if refusal.code.is_retriable() && self.pause().await => (),
+                Err(refusal) if is_transient(refusal.code) && self.pause().await => (),
                 Err(refusal) => return Err(refusal.into()),
             }
         }
@@ -117,34 +124,7 @@ impl Client {
         request: &R,
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, Error> {
-        let timeout = self.request_timeout();
-        self.in_group_for(group, newest, request, code, timeout).await
-    }
-
-    /// The same for a request that waits for the group's other members.
-    pub(crate) async fn in_group_for<R: Request>(
-        &mut self,
-        group: &str,
-        newest: i16,
-        request: &R,
-        code: impl Fn(&R::Response) -> i16,
-        timeout: Duration,
-    ) -> Result<R::Response, Error> {
-        loop {
-            let node = self.coordinator(group).await?;
-            let response = self.at_for(node, newest, request, timeout).await?;
-            if !self.waits_for_coordinator(code(&response)).await {
-                return Ok(response);
-            }
-        }
-    }
-
-    /// Whether to send a request again after this error code. It pauses first, so that the coordinator can move or load.
-    pub(super) async fn waits_for_coordinator(&self, code: i16) -> bool {
-        use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
-        let code = ErrorCode::try_from_code(code);
-        matches!(code, Some(NotCoordinator | CoordinatorNotAvailable | CoordinatorLoadInProgress))
-            && self.pause().await
+        self.routed(RequestRoute::GroupCoordinator(group), newest, request, code).await
     }
 
     /// Groups in these states and of these types; empty means all. Each broker knows those it coordinates.
@@ -167,17 +147,10 @@ impl Client {
             let request = ListGroupsRequest::default()
                 .with_states_filter(filter(4, states))
                 .with_types_filter(filter(5, types));
-            loop {
-                let response = self.at(broker, 5, &request).await?;
-                match refused(response.error_code, None) {
-                    Ok(()) => {
-                        groups.extend(response.groups);
-                        break;
-                    }
-                    Err(refusal) if refusal.code.is_retriable() && self.pause().await => (),
-                    Err(refusal) => return Err(refusal.into()),
-                }
-            }
+            let route = RequestRoute::Broker(broker);
+            let response = self.routed(route, 5, &request, |it| it.error_code).await?;
+            refused(response.error_code, None)?;
+            groups.extend(response.groups);
         }
         groups.sort_by(|a, b| a.group_id.as_str().cmp(b.group_id.as_str()));
         Ok(groups)
@@ -186,8 +159,7 @@ impl Client {
     /// A group, whichever protocol its members speak. One that does not exist is an error.
     pub async fn describe_group(&mut self, id: &str) -> Result<Group, Error> {
         let coordinator = self.coordinator(id).await?;
-        let request = ConsumerGroupDescribeRequest::default()
-            .with_group_ids(vec![GroupId(id.to_owned().into())]);
+        let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
         let outcome = self
             .in_group(id, 1, &request, |response| {
                 response.groups.first().map_or(0, |group| group.error_code)
@@ -206,8 +178,7 @@ impl Client {
             Err(Error::Peer(peer::Error::Unserved { .. })) => (),
             Err(err) => return Err(err),
         }
-        let request =
-            DescribeGroupsRequest::default().with_groups(vec![GroupId(id.to_owned().into())]);
+        let request = DescribeGroupsRequest::default().with_groups(vec![group_id(id)]);
         let response = self
             .in_group(id, 6, &request, |response| {
                 response.groups.first().map_or(0, |group| group.error_code)
@@ -225,41 +196,23 @@ impl Client {
     ) -> Result<BTreeMap<Partition, CommittedOffset>, Error> {
         let coordinator = self.coordinator(id).await?;
         let version = self.peer(coordinator).await?.version::<OffsetFetchRequest>(OFFSETS)?;
-        let group = GroupId(id.to_owned().into());
-        let request = if version < GROUPED {
-            OffsetFetchRequest::default().with_group_id(group).with_topics(None)
-        } else {
-            OffsetFetchRequest::default().with_groups(vec![
-                OffsetFetchRequestGroup::default().with_group_id(group).with_topics(None),
-            ])
-        };
+        let request = offset_fetch_request(version, &[group_id(id)]);
         let response = self
             .in_group(id, OFFSETS, &request, |response| {
                 response.groups.first().map_or(response.error_code, |group| group.error_code)
             })
             .await?;
-        refused(response.error_code, None)?;
         let mut committed = BTreeMap::new();
-        let mut found = |partition: Partition, offset: i64, leader_epoch: i32| {
-            if 0 <= offset {
-                let at = CommittedOffset { offset, leader_epoch };
-                committed.insert(partition, at);
-            }
-        };
-        for topic in &response.topics {
-            for p in &topic.partitions {
-                refused(p.error_code, None)?;
-                let partition = (topic.name.to_string(), p.partition_index);
-                found(partition, p.committed_offset, p.committed_leader_epoch);
-            }
-        }
-        for group in &response.groups {
+        for group in fetched_groups(&request, response) {
             refused(group.error_code, None)?;
             for topic in &group.topics {
-                for p in &topic.partitions {
-                    refused(p.error_code, None)?;
-                    let partition = (topic.name.to_string(), p.partition_index);
-                    found(partition, p.committed_offset, p.committed_leader_epoch);
+                for it in &topic.partitions {
+                    refused(it.error_code, None)?;
+                    let (offset, leader_epoch) = (it.committed_offset, it.committed_leader_epoch);
+                    if 0 <= offset {
+                        let partition = (topic.name.to_string(), it.partition_index);
+                        committed.insert(partition, CommittedOffset { offset, leader_epoch });
+                    }
                 }
             }
         }
@@ -285,7 +238,7 @@ impl Client {
             OffsetCommitRequestTopic::default().with_name(name).with_partitions(partitions)
         });
         let request = OffsetCommitRequest::default()
-            .with_group_id(GroupId(id.to_owned().into()))
+            .with_group_id(group_id(id))
             .with_generation_id_or_member_epoch(committer.generation)
             .with_member_id(committer.member_id.clone().into())
             .with_topics(topics);
@@ -296,6 +249,49 @@ impl Client {
         let response = self.in_group(id, OFFSETS, &request, first_code).await?;
         Ok(refused(first_code(&response), None)?)
     }
+}
+
+/// Builds a request for all offsets of these groups. Before [`OFFSET_FETCH_BATCHED`], it has room for only one group.
+pub fn offset_fetch_request(version: i16, groups: &[GroupId]) -> OffsetFetchRequest {
+    let request = OffsetFetchRequest::default();
+    match groups {
+        [id] if version < OFFSET_FETCH_BATCHED => {
+            request.with_group_id(id.clone()).with_topics(None)
+        }
+        _ => {
+            let group = OffsetFetchRequestGroup::default().with_topics(None);
+            let groups = groups.iter().map(|id| group.clone().with_group_id(id.clone()));
+            request.with_groups(groups.collect())
+        }
+    }
+}
+
+/// Returns the groups of a response in the layout of [`OFFSET_FETCH_BATCHED`], whichever version the request had.
+pub fn fetched_groups(
+    request: &OffsetFetchRequest,
+    response: OffsetFetchResponse,
+) -> Vec<OffsetFetchResponseGroup> {
+    if !request.groups.is_empty() {
+        return response.groups;
+    }
+    let topics = response.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.into_iter().map(|it| {
+            OffsetFetchResponsePartitions::default()
+                .with_partition_index(it.partition_index)
+                .with_committed_offset(it.committed_offset)
+                .with_committed_leader_epoch(it.committed_leader_epoch)
+                .with_metadata(it.metadata)
+                .with_error_code(it.error_code)
+        });
+        let entry = OffsetFetchResponseTopics::default().with_name(topic.name);
+        entry.with_partitions(partitions.collect())
+    });
+    let group = OffsetFetchResponseGroup::default().with_group_id(request.group_id.clone());
+    vec![group.with_error_code(response.error_code).with_topics(topics.collect())]
+}
+
+pub(crate) fn group_id(id: &str) -> GroupId {
+    GroupId(id.to_owned().into())
 }
 
 /// Does the error only mean that the group uses the classic protocol, or none yet?

@@ -24,8 +24,8 @@ pub async fn get(account: &Path, path: &str) -> Result<Option<Value>, String> {
         text_file::read(&token).map_err(|err| format!("cannot read {}: {err}", token.display()))?;
     let authority = account.join("ca.crt").display().to_string();
     let tls =
-        tls::Settings::read(|key| (key == "ssl.truststore.location").then(|| authority.clone()));
-    let tls = tls.and_then(tls::Client::open).map_err(|err| err.to_string())?;
+        tls::TlsSettings::read(|key| (key == "ssl.truststore.location").then(|| authority.clone()));
+    let tls = tls.and_then(tls::TlsClient::open).map_err(|err| err.to_string())?;
     let request = url.request(Method::GET, path);
     let request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.trim()));
     let request = request.body(Bytes::new()).map_err(|err| err.to_string())?;

@@ -1,11 +1,16 @@
-//! The Kafka client of the command line tools.
+//! The Kafka client of the tools, the console and the mirrors.
 //!
-//! A request goes to any broker, to a given one, to the leader of a partition or to a group's coordinator. Each call names the
-//! newest version that its caller can fill in, and the client sends the newest that the broker serves too. A transient error (a
-//! coordinator that is loading, a leader that is being elected) is retried until the deadline of the whole operation.
+//! A request goes to any broker, to a given one, to the leader of a partition or to a coordinator. Each call names the newest version that
+//! its caller can fill in, and the client sends the newest that the broker serves too. The next call reopens a connection that has failed,
+//! or that the broker has closed.
 //!
-//! The next call reopens a connection that failed, or that the broker has closed. The caller decides whether there is a next
-//! call: most tools try once, and long-running tools retry ([`Error::is_away`]).
+//! | module | job |
+//! |---|---|
+//! | `dialer` | opens every connection |
+//! | `leaders` | finds the leaders of partitions |
+//! | `retry` | repeats a request or an operation after a transient error |
+//! | `fetch` | builds every Fetch, and reads its response |
+//! | `fan_out` | calls many brokers at the same time |
 //!
 //! Records take another path. The [`producer`] and the [`consumer`] have requests in flight to all leaders at once.
 //! The schema [`registry`] is called by HTTP.
@@ -23,12 +28,17 @@ pub mod scrub;
 pub mod undelete;
 
 mod controllers;
+mod dialer;
 mod error;
+mod fan_out;
+mod fetch;
 mod groups;
+mod leaders;
 mod metrics;
 mod outage;
 mod pipelines;
 mod property;
+mod retry;
 mod scram;
 mod settings;
 mod share;
@@ -47,7 +57,7 @@ use kafka_protocol::{
         ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse, MetadataRequest,
         MetadataResponse, TopicName, metadata_request::MetadataRequestTopic,
     },
-    protocol::{Request, StrBytes},
+    protocol::StrBytes,
 };
 use network::{
     peer::{self, Peer, relay::Relay},
@@ -55,17 +65,25 @@ use network::{
 };
 use protocol::{address::host_and_port, error::ErrorCode, message::Message};
 
+pub use dialer::BrokerDialer;
 pub use error::{Error, Refusal};
-pub use groups::{Assignment, CommittedOffset, Committer, Group, Member, decode_assignment};
+pub use fetch::{
+    FETCH_BY_NAME, FetchedPartition, PartitionFetch, fetch_request, fetched_partitions,
+};
+pub use groups::{
+    Assignment, CommittedOffset, Committer, Group, Member, OFFSET_FETCH_BATCHED, decode_assignment,
+    fetched_groups, offset_fetch_request,
+};
+pub use leaders::{LeaderMap, PartitionLeader, TopicLeaders, leaderless, unknown_partition};
 pub use metrics::Metric;
 pub use settings::{Settings, literal_properties, resolved_properties};
 pub use topics::{
-    EARLIEST, LATEST, ListedOffset, Partition, by_topic, leaderless, unknown_partition,
+    EARLIEST, LATEST, ListedOffset, OffsetQuery, Partition, by_topic, list_offsets_request,
+    listed_offsets,
 };
 pub use transactions::Abort;
 
-/// The backoff between two attempts after a transient error.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+use self::retry::RETRY_PAUSE;
 
 /// The newest Metadata version that this client handles: it has topic ids, and no name for a topic requested by id.
 const METADATA: i16 = 12;
@@ -74,42 +92,49 @@ const METADATA: i16 = 12;
 #[derive(Debug)]
 pub struct Client {
     settings: Settings,
-    caller: Caller,
-    /// It takes the place of sockets.
-    relay: Option<Arc<dyn Relay>>,
+    dialer: Arc<BrokerDialer>,
     /// The bootstrap servers, which are tried when no connection is open.
     servers: Vec<String>,
-    /// The connection to the first server that responded, whatever its broker id is.
-    first: Option<Peer>,
-    /// `host:port` of each broker, as it advertises itself.
+    /// The connection for requests to any broker. That broker's id is not known.
+    any_broker: Option<Peer>,
+    /// The number of addresses that [`Self::leaders_in_turn`] has tried, and when it leaves the last one.
+    turn: usize,
+    turn_ends_at: Instant,
+    /// The `host:port` that each broker advertises.
     addresses: BTreeMap<i32, String>,
     peers: BTreeMap<i32, Peer>,
-    /// Brokers that have been where they say they are.
+    /// The brokers that have accepted a connection at their advertised address.
     reached: BTreeSet<i32>,
     /// The nodes are controllers, which serve no Metadata.
     uses_controllers: bool,
+    /// The time at which the current operation stops retrying.
     deadline: Instant,
 }
 
 impl Client {
+    /// A client of `servers` (`host:port,...`) that has no connection yet. It may block to read certificates.
+    pub fn new(servers: &str, settings: Settings) -> Result<Client, Error> {
+        let servers = server_addresses(servers)?;
+        let caller = settings.security()?.caller(&settings.client_id);
+        Ok(Client::with_transport(servers, caller, None, settings))
+    }
+
     /// Connects to the first of `servers` (`host:port,...`) that responds.
     ///
-    /// If the settings say so, one that is not there yet is waited for; `waiting` is told when that begins, and why.
+    /// If the settings say so, it waits for a server that is not ready yet. It calls `on_wait` once, with the first error.
     pub async fn connect(
         servers: &str,
         settings: Settings,
-        mut waiting: impl FnMut(&Error),
+        mut on_wait: impl FnMut(&Error),
     ) -> Result<Client, Error> {
-        let servers = server_addresses(servers)?;
-        let caller = settings.security()?.caller(&settings.client_id);
-        let mut client = Client::new(servers, caller, None, settings);
-        let mut told = false;
+        let mut client = Client::new(servers, settings)?;
+        let mut is_waiting = false;
         loop {
-            let Err(err) = client.first().await else {
+            let Err(err) = client.any_peer().await else {
                 return Ok(client);
             };
             // No server is listening yet, or none is ready. A host name that does not resolve is not waited for.
-            let passing = matches!(
+            let is_starting = matches!(
                 err,
                 Error::Bootstrap(
                     peer::Error::Connect { .. }
@@ -117,36 +142,38 @@ impl Client {
                         | peer::Error::Io { .. }
                 )
             );
-            if !(client.settings.waits && passing && client.has_time()) {
+            if !(client.settings.waits && is_starting && client.has_time()) {
                 return Err(err);
             }
-            if !told {
-                waiting(&err);
-                told = true;
+            if !is_waiting {
+                on_wait(&err);
+                is_waiting = true;
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 
-    /// A client whose requests `relay` carries, at first to the empty address. It has no producer and no consumer.
+    /// A client whose requests `relay` carries. Its bootstrap server is the empty address. It supports no producer and no consumer.
     pub fn relayed(relay: Arc<dyn Relay>, settings: Settings) -> Client {
         let caller = Caller::plain(&settings.client_id);
-        Client::new(vec![String::new()], caller, Some(relay), settings)
+        Client::with_transport(vec![String::new()], caller, Some(relay), settings)
     }
 
-    fn new(
+    fn with_transport(
         servers: Vec<String>,
         caller: Caller,
         relay: Option<Arc<dyn Relay>>,
         settings: Settings,
     ) -> Client {
+        let Settings { connect_timeout, request_timeout, .. } = settings;
         Client {
             deadline: Instant::now() + settings.api_timeout,
-            caller,
-            relay,
+            dialer: Arc::new(BrokerDialer { caller, relay, connect_timeout, request_timeout }),
             settings,
             servers,
-            first: None,
+            any_broker: None,
+            turn: 0,
+            turn_ends_at: Instant::now(),
             addresses: BTreeMap::new(),
             peers: BTreeMap::new(),
             reached: BTreeSet::new(),
@@ -155,13 +182,12 @@ impl Client {
     }
 
     /// Another client of the same cluster, which opens its own connections when it needs them.
-    fn fork(&self) -> Client {
+    pub fn fork(&self) -> Client {
         Client {
             settings: self.settings.clone(),
-            caller: self.caller.clone(),
-            relay: self.relay.clone(),
+            dialer: self.dialer(),
             servers: self.servers.clone(),
-            first: None,
+            any_broker: None,
             addresses: self.addresses.clone(),
             peers: BTreeMap::new(),
             reached: self.reached.clone(),
@@ -169,20 +195,24 @@ impl Client {
         }
     }
 
-    /// The connection to any broker. If there is none, the servers that were given are tried, then the brokers they told of.
-    async fn first(&mut self) -> Result<&mut Peer, Error> {
-        let open = self.first.take().and_then(Peer::if_open);
-        let first = match open {
-            Some(first) => first,
+    pub fn dialer(&self) -> Arc<BrokerDialer> {
+        Arc::clone(&self.dialer)
+    }
+
+    /// Returns the connection to any broker. If none is open, it tries the bootstrap servers, and then the known brokers.
+    async fn any_peer(&mut self) -> Result<&mut Peer, Error> {
+        let open = self.any_broker.take().and_then(Peer::if_open);
+        let peer = match open {
+            Some(peer) => peer,
             None => self.connect_to_any().await?,
         };
-        Ok(self.first.insert(first))
+        Ok(self.any_broker.insert(peer))
     }
 
     async fn connect_to_any(&self) -> Result<Peer, Error> {
         let mut last = None;
         for server in self.servers.iter().chain(self.addresses.values()) {
-            match self.connect_to(server).await {
+            match self.dialer.connect(server).await {
                 Ok(peer) => return Ok(peer),
                 Err(err) => last = Some(err),
             }
@@ -193,22 +223,14 @@ impl Client {
         })
     }
 
-    async fn connect_to(&self, address: &str) -> Result<Peer, peer::Error> {
-        let timeout = self.settings.connect_timeout;
-        match self.relay.clone() {
-            Some(relay) => Peer::relayed(address, &self.caller.client_id, relay, timeout).await,
-            None => Peer::connect(address, &self.caller, timeout).await,
-        }
-    }
-
     /// The API versions of the broker that [`Self::any`] sends to.
     pub async fn versions(&mut self) -> Result<&ApiVersionsResponse, Error> {
-        Ok(self.first().await?.versions())
+        Ok(self.any_peer().await?.versions())
     }
 
-    /// The version in which a request is sent to that broker.
-    pub async fn version<R: Request>(&mut self, newest: i16) -> Result<i16, Error> {
-        Ok(self.first().await?.version::<R>(newest)?)
+    /// Returns the version in which [`Self::any`] would send a request.
+    pub async fn version<R: Message>(&mut self, newest: i16) -> Result<i16, Error> {
+        Ok(self.any_peer().await?.version::<R>(newest)?)
     }
 
     /// How long one request may wait for its response.
@@ -216,13 +238,13 @@ impl Client {
         self.settings.request_timeout
     }
 
-    /// The request timeout in milliseconds, for a request's own field.
+    /// The request timeout in milliseconds, for the field `timeout_ms` of a request.
     pub fn timeout_ms(&self) -> i32 {
-        i32::try_from(self.settings.request_timeout.as_millis()).unwrap_or(i32::MAX)
+        property::millis(self.settings.request_timeout)
     }
 
     /// Sends a request to any broker. The broker forwards requests that are meant for the controller.
-    pub async fn any<R: Request>(
+    pub async fn any<R: Message>(
         &mut self,
         newest: i16,
         request: &R,
@@ -231,24 +253,24 @@ impl Client {
     }
 
     /// Like [`Self::any`], with its own timeout, for a request that the broker may hold for long.
-    async fn any_for<R: Request>(
+    async fn any_for<R: Message>(
         &mut self,
         newest: i16,
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, Error> {
-        let first = self.first().await?;
-        let version = first.version::<R>(newest)?;
-        let response = first.call(version, request, timeout).await;
+        let peer = self.any_peer().await?;
+        let version = peer.version::<R>(newest)?;
+        let response = peer.call(version, request, timeout).await;
         if response.is_err() {
             // The response may still arrive, and the next request must not take it for its own.
-            self.first = None;
+            self.any_broker = None;
         }
         Ok(response?)
     }
 
     /// Sends a request to the broker with this id.
-    pub async fn at<R: Request>(
+    pub async fn at<R: Message>(
         &mut self,
         node: i32,
         newest: i16,
@@ -259,16 +281,15 @@ impl Client {
     }
 
     /// Like [`Self::at`], with its own timeout, for a request that the broker may hold for long.
-    pub(crate) async fn at_for<R: Request>(
+    async fn at_for<R: Message>(
         &mut self,
         node: i32,
         newest: i16,
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, Error> {
-        let versions = R::VERSIONS.min..=newest.min(R::VERSIONS.max);
         let peer = self.peer(node).await?;
-        let version = peer.common_version(R::key(), versions)?;
+        let version = peer.version::<R>(newest)?;
         let response = peer.call(version, request, timeout).await;
         if response.is_err() {
             self.peers.remove(&node);
@@ -283,13 +304,12 @@ impl Client {
             Some(peer) => peer,
             None => self.connect_to_node(node).await?,
         };
-        self.peers.insert(node, peer);
-        self.peers.get_mut(&node).ok_or(Error::NoBroker(node))
+        Ok(self.peers.entry(node).or_insert(peer))
     }
 
     async fn connect_to_node(&mut self, node: i32) -> Result<Peer, Error> {
         if let Some(address) = self.addresses.get(&node)
-            && let Ok(peer) = self.connect_to(address).await
+            && let Ok(peer) = self.dialer.connect(address).await
         {
             self.reached.insert(node);
             return Ok(peer);
@@ -297,7 +317,7 @@ impl Client {
         // The address is not known yet, or the broker has moved. If it is only down, all others may be too, and this call fails.
         self.brokers().await?;
         let address = self.addresses.get(&node).ok_or(Error::NoBroker(node))?;
-        match self.connect_to(address).await {
+        match self.dialer.connect(address).await {
             Ok(peer) => {
                 self.reached.insert(node);
                 Ok(peer)
@@ -307,7 +327,7 @@ impl Client {
         }
     }
 
-    /// The brokers, by number, and where they say they are. A client of controllers gets the controllers.
+    /// Returns the advertised address of each broker, by id. A client of controllers gets the controllers.
     pub async fn brokers(&mut self) -> Result<BTreeMap<i32, String>, Error> {
         if self.uses_controllers {
             self.describe_controllers().await?;
@@ -317,7 +337,7 @@ impl Client {
         Ok(self.addresses.clone())
     }
 
-    /// Very old brokers know no id.
+    /// Returns the cluster's id, or `None` if the broker is too old to have one.
     pub async fn cluster_id(&mut self) -> Result<Option<StrBytes>, Error> {
         Ok(if self.uses_controllers {
             Some(self.describe_controllers().await?.cluster_id)
@@ -328,22 +348,12 @@ impl Client {
 
     /// The metadata of these topics, or of all, from any broker. Never creates a topic.
     pub async fn metadata(&mut self, topics: Option<&[&str]>) -> Result<MetadataResponse, Error> {
-        let topics = topics.map(|topics| {
-            let topic =
-                |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
-            topics.iter().map(topic).collect()
-        });
-        let request =
-            MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-        self.request_metadata(&request).await
+        self.request_metadata(&metadata_request(topics)).await
     }
 
     /// The metadata of one topic. The cluster creates the topic if it is missing and `auto.create.topics.enable` allows that.
     async fn metadata_creating(&mut self, topic: &str) -> Result<MetadataResponse, Error> {
-        let topic = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
-        let request = MetadataRequest::default()
-            .with_topics(Some(vec![topic]))
-            .with_allow_auto_topic_creation(true);
+        let request = metadata_request(Some(&[topic])).with_allow_auto_topic_creation(true);
         self.request_metadata(&request).await
     }
 
@@ -352,10 +362,7 @@ impl Client {
         request: &MetadataRequest,
     ) -> Result<MetadataResponse, Error> {
         let response = self.any(METADATA, request).await?;
-        let brokers = response.brokers.iter();
-        self.addresses = brokers
-            .map(|broker| (broker.node_id.0, host_and_port(&broker.host, broker.port)))
-            .collect();
+        self.addresses = broker_addresses(&response).collect();
         Ok(response)
     }
 
@@ -368,27 +375,21 @@ impl Client {
         refused(response.error_code, response.error_message.as_ref())?;
         Ok(response)
     }
-
-    /// Waits before a retry. Returns `false` if the operation's deadline leaves no time for one.
-    pub async fn pause(&self) -> bool {
-        if !self.has_time() {
-            return false;
-        }
-        tokio::time::sleep(RETRY_PAUSE).await;
-        true
-    }
-
-    fn has_time(&self) -> bool {
-        Instant::now() + RETRY_PAUSE <= self.deadline
-    }
-
-    /// Begins another operation, which has the whole time again.
-    pub fn begin_operation(&mut self) {
-        self.deadline = Instant::now() + self.settings.api_timeout;
-    }
 }
 
-/// `Err` if a response has an error code.
+/// Builds a request for the metadata of these topics, or of all. It creates no topic.
+pub fn metadata_request(topics: Option<&[&str]>) -> MetadataRequest {
+    let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
+    let topics = topics.map(|topics| topics.iter().map(topic).collect());
+    MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false)
+}
+
+/// Returns the id and the `host:port` of each broker in a response.
+pub fn broker_addresses(response: &MetadataResponse) -> impl Iterator<Item = (i32, String)> {
+    response.brokers.iter().map(|it| (it.node_id.0, host_and_port(&it.host, it.port)))
+}
+
+/// Turns the error code and the message of a response into a result.
 pub fn refused(code: i16, message: Option<&StrBytes>) -> Result<(), Refusal> {
     match ErrorCode::try_from_code(code) {
         None => Ok(()),
@@ -405,12 +406,12 @@ pub fn server_addresses(servers: &str) -> Result<Vec<String>, Error> {
     servers.split(',').map(|it| server_address(it.trim())).collect()
 }
 
-/// A bootstrap server as `host:port`. As in Kafka's clients, a leading `NAME://` means nothing, and an empty host is `localhost`.
+/// Returns a bootstrap server as `host:port`. As in Kafka's clients, a leading `NAME://` means nothing, and an empty host is `localhost`.
 fn server_address(server: &str) -> Result<String, Error> {
-    let wrong = || Error::Address(server.to_owned());
+    let invalid = || Error::Address(server.to_owned());
     let rest = server.split_once("://").map_or(server, |(_, rest)| rest);
-    let (host, port) = rest.rsplit_once(':').ok_or_else(wrong)?;
-    let port = port.parse::<u16>().ok().filter(|it| *it != 0).ok_or_else(wrong)?;
+    let (host, port) = rest.rsplit_once(':').ok_or_else(invalid)?;
+    let port = port.parse::<u16>().ok().filter(|it| *it != 0).ok_or_else(invalid)?;
     let host = match host.trim_matches(['[', ']']) {
         "" => "localhost",
         host => host,

@@ -6,21 +6,19 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     future::poll_fn,
+    sync::Arc,
     task::{Context, Poll, Waker},
     time::Duration,
 };
 
 use kafka_protocol::protocol::Request;
-use network::{
-    peer::{
-        self, Peer,
-        pipeline::{Pipeline, PipelineOptions},
-    },
-    stream::Caller,
+use network::peer::{
+    self,
+    pipeline::{Pipeline, PipelineOptions},
 };
 use tokio::{sync::mpsc, task::JoinSet, time::Instant};
 
-use crate::{Client, Error, metrics::Samples};
+use crate::{BrokerDialer, Client, Error, metrics::Samples};
 
 /// A request whose response may tell the client to pause, because it is above its quota.
 pub(crate) trait Throttled: Request<Response: Send> + Send + 'static {
@@ -29,7 +27,8 @@ pub(crate) trait Throttled: Request<Response: Send> + Send + 'static {
 
 /// `T` is what the caller keeps with each request. The caller limits the number of requests in flight.
 pub(crate) struct Pipelines<R: Request, T> {
-    dialer: Dialer,
+    dialer: Arc<BrokerDialer>,
+    options: PipelineOptions,
     links: BTreeMap<i32, Link<R, T>>,
     /// Brokers that have completed a request.
     reached: BTreeSet<i32>,
@@ -42,13 +41,6 @@ pub(crate) enum Event<R: Request, T> {
     Completed { node: i32, state: T, response: Option<R::Response> },
     /// The connection to `node` has ended, with these requests in flight. There may be none.
     Failed { node: i32, states: Vec<T>, error: Error },
-}
-
-#[derive(Clone)]
-struct Dialer {
-    caller: Caller,
-    timeout: Duration,
-    options: PipelineOptions,
 }
 
 struct Link<R: Request, T> {
@@ -84,11 +76,8 @@ impl<R: Throttled, T> Pipelines<R, T> {
             receive_buffer_size: settings.receive_buffer_size,
         };
         Self {
-            dialer: Dialer {
-                caller: client.caller.clone(),
-                timeout: settings.connect_timeout,
-                options,
-            },
+            dialer: client.dialer(),
+            options,
             links: BTreeMap::new(),
             reached: BTreeSet::new(),
             latency_ms: Samples::default(),
@@ -102,7 +91,7 @@ impl<R: Throttled, T> Pipelines<R, T> {
 
     /// Queues a request. It is written when the caller next yields to the runtime.
     pub(crate) fn send(&mut self, node: i32, address: &str, request: R, state: T) {
-        let open = || Link::open(self.dialer.clone(), address.to_owned());
+        let open = || Link::open(Arc::clone(&self.dialer), self.options, address.to_owned());
         let link = self.links.entry(node).or_insert_with(open);
         link.in_flight.push_back((Instant::now(), state));
         // If the task has ended, its error is on the way and fails this request too.
@@ -158,12 +147,12 @@ impl<R: Throttled, T> Pipelines<R, T> {
 }
 
 impl<R: Throttled, T> Link<R, T> {
-    fn open(dialer: Dialer, address: String) -> Self {
+    fn open(dialer: Arc<BrokerDialer>, options: PipelineOptions, address: String) -> Self {
         let (requests, queued) = mpsc::unbounded_channel();
         let (completed, completions) = mpsc::unbounded_channel();
         let mut task = JoinSet::new();
         task.spawn(async move {
-            if let Err(failure) = serve::<R>(&dialer, &address, queued, &completed).await {
+            if let Err(failure) = serve::<R>(&dialer, options, &address, queued, &completed).await {
                 let _ = completed.send(Err(failure));
             }
         });
@@ -173,12 +162,13 @@ impl<R: Throttled, T> Link<R, T> {
 
 /// The task of one broker. A send to `completed` fails only when the link is dropped, which aborts the task.
 async fn serve<R: Throttled>(
-    dialer: &Dialer,
+    dialer: &BrokerDialer,
+    options: PipelineOptions,
     address: &str,
     mut queued: mpsc::UnboundedReceiver<R>,
     completed: &mpsc::UnboundedSender<Completion<R>>,
 ) -> Result<(), Failure> {
-    let mut pipeline = dialer.connect::<R>(address).await?;
+    let mut pipeline = connect::<R>(dialer, options, address).await?;
     // A broker does not read a throttled connection. A request that was sent meanwhile could time out.
     let mut throttled_until: Option<Instant> = None;
     loop {
@@ -199,7 +189,7 @@ async fn serve<R: Throttled>(
                         let response = pipeline.completion().await.map_err(Failure::Broken)?;
                         let _ = completed.send(Ok(response));
                     }
-                    pipeline = dialer.connect(address).await?;
+                    pipeline = connect(dialer, options, address).await?;
                 }
                 pipeline.push(&request).map_err(Failure::Broken)?;
             }
@@ -215,9 +205,11 @@ async fn serve<R: Throttled>(
     }
 }
 
-impl Dialer {
-    async fn connect<R: Request>(&self, address: &str) -> Result<Pipeline<R>, Failure> {
-        let peer = Peer::connect(address, &self.caller, self.timeout).await;
-        Pipeline::new(peer.map_err(Failure::Connect)?, self.options).map_err(Failure::Broken)
-    }
+async fn connect<R: Request>(
+    dialer: &BrokerDialer,
+    options: PipelineOptions,
+    address: &str,
+) -> Result<Pipeline<R>, Failure> {
+    let peer = dialer.connect(address).await.map_err(Failure::Connect)?;
+    Pipeline::new(peer, options).map_err(Failure::Broken)
 }

@@ -27,7 +27,7 @@ use self::{
 };
 pub use self::{config::Config, transactions::TransactionOutcome};
 use crate::{
-    Client, Error, Metric, RETRY_PAUSE, Refusal, leaderless,
+    Client, Error, LeaderMap, Metric, RETRY_PAUSE, Refusal, leaderless,
     outage::Outage,
     pipelines::{Event, Pipelines, Throttled},
     refused, topic_name,
@@ -383,44 +383,33 @@ fn result_of<N>(
 }
 
 async fn wait_for_topic(client: &mut Client, topic: &str) -> Result<Leaders, Error> {
-    client.begin_operation();
-    loop {
-        let (code, message) = match look_up(client, topic).await {
-            Ok(leaders) => return Ok(leaders),
-            Err(err) if err.is_retriable() && client.pause().await => continue,
-            Err(Error::Refused(refusal)) if refusal.code.is_retriable() => (
-                ErrorCode::RequestTimedOut,
-                format!(
-                    "Topic {topic} not present in metadata after {} ms. Does it exist, or may it be created on demand \
-                     (auto.create.topics.enable)?",
-                    client.settings.api_timeout.as_millis()
-                ),
+    let (code, message) = match client.retry(async |client| look_up(client, topic).await).await {
+        Err(Error::Refused(refusal)) if refusal.code.is_retriable() => (
+            ErrorCode::RequestTimedOut,
+            format!(
+                "Topic {topic} not present in metadata after {} ms. Does it exist, or may it be created on demand \
+                 (auto.create.topics.enable)?",
+                client.settings.api_timeout.as_millis()
             ),
-            Err(Error::Refused(refusal)) => (refusal.code, format!("{topic}: {refusal}")),
-            Err(err) => return Err(err),
-        };
-        return Err(Refusal::new(code, message).into());
-    }
+        ),
+        Err(Error::Refused(refusal)) => (refusal.code, format!("{topic}: {refusal}")),
+        result => return result,
+    };
+    Err(Refusal::new(code, message).into())
 }
 
-/// Fails unless a partition has a leader.
+/// Looks up the topic's leaders. Fails unless at least one partition has a leader.
 async fn look_up(client: &mut Client, topic: &str) -> Result<Leaders, Error> {
-    let response = client.metadata_creating(topic).await?;
-    let topic = response.topics.first().ok_or_else(leaderless)?;
-    refused(topic.error_code, None)?;
-    let addresses = client.addresses.clone();
-    let mut nodes = vec![NO_LEADER; topic.partitions.len()];
-    for partition in &topic.partitions {
-        if let Ok(index) = usize::try_from(partition.partition_index)
-            && let Some(node) = nodes.get_mut(index)
-            && addresses.contains_key(&partition.leader_id.0)
-        {
-            *node = partition.leader_id.0;
-        }
-    }
+    let leaders = LeaderMap::new(&client.metadata_creating(topic).await?);
+    let partitions = &leaders.topic(topic)?.partitions;
+    let node = |index: i32| {
+        let id = partitions.get(&index).map(|it| it.id);
+        id.filter(|id| leaders.address(*id).is_some()).unwrap_or(NO_LEADER)
+    };
+    let nodes = Vec::from_iter((0..).take(partitions.len()).map(node));
     if nodes.iter().all(|node| *node == NO_LEADER) {
         Err(leaderless().into())
     } else {
-        Ok(Leaders { nodes, addresses })
+        Ok(Leaders { nodes, addresses: client.addresses.clone() })
     }
 }

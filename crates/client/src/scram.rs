@@ -8,23 +8,22 @@ use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
     alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion},
 };
-use network::peer::Peer;
 use security::sasl::{
-    Mechanism, Secret,
+    SaslMechanism, Secret,
     client::SaslCredentials,
-    scram::{Hash, new_salt},
+    scram::{ScramHash, new_salt},
 };
 
-use crate::{Client, Error, refused};
+use crate::{BrokerDialer, Client, Error, refused};
 
 impl Client {
     /// This client's own SASL credentials.
     pub fn sasl_credentials(&self) -> Option<&SaslCredentials> {
-        self.caller.security.credentials.as_deref()
+        self.dialer.caller.security.credentials.as_deref()
     }
 
     /// The user and the mechanism of every credential.
-    pub async fn scram_credentials(&mut self) -> Result<Vec<(String, Hash)>, Error> {
+    pub async fn scram_credentials(&mut self) -> Result<Vec<(String, ScramHash)>, Error> {
         let request = DescribeUserScramCredentialsRequest::default().with_users(None);
         let described = self.any(0, &request).await?;
         refused(described.error_code, described.error_message.as_ref())?;
@@ -32,27 +31,28 @@ impl Client {
         for result in described.results {
             refused(result.error_code, result.error_message.as_ref())?;
             let hashes =
-                result.credential_infos.iter().filter_map(|it| Hash::from_code(it.mechanism));
+                result.credential_infos.iter().filter_map(|it| ScramHash::from_code(it.mechanism));
             credentials.extend(hashes.map(|hash| (result.user.to_string(), hash)));
         }
         Ok(credentials)
     }
 
     /// Whether a new connection authenticates with this password. It cannot if this client's listener lacks the mechanism.
-    pub async fn accepts_password(&self, user: &str, hash: Hash, password: &Secret) -> bool {
-        let Some(peer) = self.first.as_ref().filter(|_| self.sasl_credentials().is_some()) else {
+    pub async fn accepts_password(&self, user: &str, hash: ScramHash, password: &Secret) -> bool {
+        let Some(peer) = self.any_broker.as_ref().filter(|_| self.sasl_credentials().is_some())
+        else {
             return false;
         };
-        let mut caller = self.caller.clone();
-        let credentials = SaslCredentials::new(Mechanism::Scram(hash), user, password);
-        caller.security.credentials = credentials.map(Arc::new);
-        Peer::connect(peer.address(), &caller, self.settings.connect_timeout).await.is_ok()
+        let mut dialer = BrokerDialer::clone(&self.dialer);
+        let credentials = SaslCredentials::new(SaslMechanism::Scram(hash), user, password);
+        dialer.caller.security.credentials = credentials.map(Arc::new);
+        dialer.connect(peer.address()).await.is_ok()
     }
 
     pub async fn set_password(
         &mut self,
         user: &str,
-        hash: Hash,
+        hash: ScramHash,
         iterations: u32,
         password: &Secret,
     ) -> Result<(), Error> {
@@ -68,7 +68,7 @@ impl Client {
         self.alter_credential(&request).await
     }
 
-    pub async fn delete_password(&mut self, user: &str, hash: Hash) -> Result<(), Error> {
+    pub async fn delete_password(&mut self, user: &str, hash: ScramHash) -> Result<(), Error> {
         let deletion = ScramCredentialDeletion::default()
             .with_name(user.to_owned().into())
             .with_mechanism(hash.code());

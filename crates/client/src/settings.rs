@@ -12,7 +12,7 @@ use std::{
 use config::{JaasFile, properties, token_credentials};
 use network::{stream::ConnectionSecurity, text_file};
 use security::{
-    sasl::{Mechanism, Secret, client::SaslCredentials, gssapi, jaas},
+    sasl::{SaslMechanism, Secret, client::SaslCredentials, gssapi, jaas},
     tls,
 };
 
@@ -181,7 +181,7 @@ impl Settings {
     }
 
     /// Reads the stores that the settings name.
-    fn tls(&self, used: &dyn Fn(&str)) -> Result<Option<tls::Client>, Error> {
+    fn tls(&self, used: &dyn Fn(&str)) -> Result<Option<tls::TlsClient>, Error> {
         if !self.is_encrypted {
             return Ok(None);
         }
@@ -197,8 +197,8 @@ impl Settings {
         } else {
             tls::DefaultTrust::read(config::java_property)
         };
-        tls::Settings::read(value)
-            .and_then(|own| tls::Client::open(own.or_trusting(&default)))
+        tls::TlsSettings::read(value)
+            .and_then(|own| tls::TlsClient::open(own.or_trusting(&default)))
             .map(Some)
             .map_err(|err| Error::Setting(err.to_string()))
     }
@@ -208,9 +208,9 @@ impl SaslSettings {
     /// The login module in `sasl.jaas.config`. If the settings have no credentials at all, that of the JAAS file.
     fn entry(
         &self,
-        mechanism: Mechanism,
+        mechanism: SaslMechanism,
         is_isolated: bool,
-    ) -> Result<Option<jaas::Entry>, String> {
+    ) -> Result<Option<jaas::JaasEntry>, String> {
         let Some(text) = &self.jaas else {
             let file = (!is_isolated && self.user.is_none()).then(JaasFile::of_process).flatten();
             return file.map(|file| file.of_client(mechanism)).transpose();
@@ -238,29 +238,29 @@ impl SaslSettings {
         used("sasl.mechanisms");
         // Kafka's default.
         let name = self.mechanism.as_deref().unwrap_or("GSSAPI");
-        let mechanism = Mechanism::parse(name);
+        let mechanism = SaslMechanism::parse(name);
         if is_isolated
-            && matches!(mechanism, None | Some(Mechanism::Gssapi | Mechanism::OAuthBearer))
+            && matches!(mechanism, None | Some(SaslMechanism::Gssapi | SaslMechanism::OAuthBearer))
         {
             return wrong(format!(
                 "sasl.mechanism is {name}, and must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512"
             ));
         }
         let Some(mechanism) = mechanism else {
-            let all = Mechanism::ALL.map(Mechanism::name).join(", ");
+            let all = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
             return wrong(format!("sasl.mechanism is {name}, and these tools know {all}"));
         };
-        if mechanism == Mechanism::Gssapi {
+        if mechanism == SaslMechanism::Gssapi {
             used("sasl.kerberos.service.name");
         }
         if let Some(entry) = self.entry(mechanism, is_isolated).map_err(Error::Setting)? {
             used("sasl.jaas.config");
             let credentials = match mechanism {
-                Mechanism::Gssapi => {
+                SaslMechanism::Gssapi => {
                     gssapi::KerberosCredentials::new(&entry, self.service.as_deref())
                         .map(SaslCredentials::Kerberos)
                 }
-                Mechanism::OAuthBearer => token_credentials::of_tool(&entry, |key| {
+                SaslMechanism::OAuthBearer => token_credentials::of_tool(&entry, |key| {
                     used(key);
                     self.token.get(key).map(Secret::reveal)
                 }),
@@ -269,7 +269,7 @@ impl SaslSettings {
             };
             return credentials.map(Some).or_else(|why| wrong(format!("sasl.jaas.config {why}")));
         }
-        if mechanism == Mechanism::Gssapi {
+        if mechanism == SaslMechanism::Gssapi {
             // That of librdkafka.
             let service = self.service.as_deref().unwrap_or("kafka");
             return Ok(Some(SaslCredentials::Kerberos(gssapi::KerberosCredentials::by_tickets(

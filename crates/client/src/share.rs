@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
-    DescribeShareGroupOffsetsRequest, GroupId, ShareGroupDescribeRequest,
+    DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest,
     alter_share_group_offsets_request::{
         AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
     },
@@ -14,7 +14,9 @@ use kafka_protocol::messages::{
 };
 
 use crate::{
-    Client, Error, Partition, Refusal, by_topic, groups::no_response, refused, topic_name,
+    Client, Error, Partition, Refusal, by_topic,
+    groups::{group_id, no_response},
+    refused, topic_name,
 };
 
 /// A share group's progress in a partition. Unknown values are `None`.
@@ -44,21 +46,14 @@ impl Client {
         &mut self,
         id: &str,
     ) -> Result<BTreeMap<Partition, Progress>, Error> {
-        let timeout = self.request_timeout();
         let group = DescribeShareGroupOffsetsRequestGroup::default()
             .with_group_id(group_id(id))
             .with_topics(None);
         let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
-        let group = loop {
-            let coordinator = self.coordinator(id).await?;
-            let peer = self.peer(coordinator).await?;
-            let version = peer.version::<DescribeShareGroupOffsetsRequest>(i16::MAX)?;
-            let response = peer.call(version, &request, timeout).await?;
-            let group = response.groups.into_iter().next().ok_or(no_response())?;
-            if !self.waits_for_coordinator(group.error_code).await {
-                break group;
-            }
-        };
+        let response = self
+            .in_group(id, i16::MAX, &request, |it| it.groups.first().map_or(0, |it| it.error_code))
+            .await?;
+        let group = response.groups.into_iter().next().ok_or(no_response())?;
         refused(group.error_code, group.error_message.as_ref())?;
         let known = |number: i64| (0 <= number).then_some(number);
         let mut progress = BTreeMap::new();
@@ -126,8 +121,4 @@ impl Client {
         });
         Ok(topics.collect())
     }
-}
-
-fn group_id(id: &str) -> GroupId {
-    GroupId(id.to_owned().into())
 }

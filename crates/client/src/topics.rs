@@ -1,16 +1,15 @@
-//! Requests about partitions, to their leaders.
+//! The partitions of topics, and their offsets.
 
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{
-    ListOffsetsRequest, TopicName,
+    ListOffsetsRequest, ListOffsetsResponse, TopicName,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
-use protocol::error::ErrorCode;
 
-use crate::{Client, Error, Refusal, refused, topic_name};
+use crate::{Client, Error, Refusal, leaderless, refused, retry::is_transient, topic_name};
 
-/// The newest ListOffsets that is filled in here. It adds the timestamp -6.
+/// The newest ListOffsets that this client sends. It adds the timestamp -6.
 const LIST_OFFSETS: i16 = 11;
 
 /// The timestamps that mean the end and the start of a log.
@@ -20,47 +19,30 @@ pub const EARLIEST: i64 = -2;
 /// A topic's name and a partition's index.
 pub type Partition = (String, i32);
 
-/// An offset, and the time of the record there if one was found by time.
+/// The part of a ListOffsets request for one partition.
+#[derive(Debug, Clone, Copy)]
+pub struct OffsetQuery<'a> {
+    pub topic: &'a str,
+    pub index: i32,
+    /// A time in ms since the epoch, or a special timestamp such as [`LATEST`].
+    pub timestamp: i64,
+    /// The epoch that the leader must have, or -1 for any.
+    pub leader_epoch: i32,
+}
+
+/// The offset that a leader has found for an [`OffsetQuery`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ListedOffset {
-    /// -1: no record is as young as that.
+    /// The offset is -1 if the leader has found none, as when all records are older than the timestamp.
     pub offset: i64,
     pub leader_epoch: i32,
 }
 
 impl Client {
-    /// The indexes of a topic's partitions; `Err` if there is no such topic.
+    /// Returns the indexes of a topic's partitions in order. Fails if the topic does not exist.
     pub async fn partitions(&mut self, topic: &str) -> Result<Vec<i32>, Error> {
-        let response = self.metadata(Some(&[topic])).await?;
-        let topic = response.topics.first().ok_or(unknown_partition())?;
-        refused(topic.error_code, None)?;
-        let mut partitions: Vec<i32> = topic.partitions.iter().map(|p| p.partition_index).collect();
-        partitions.sort_unstable();
-        Ok(partitions)
-    }
-
-    /// The leader of each partition of these topics, or -1 if it has none. A topic that does not exist has no entries.
-    pub async fn leaders(&mut self, topics: &[&str]) -> Result<BTreeMap<Partition, i32>, Error> {
-        let response = self.metadata(Some(topics)).await?;
-        let mut leaders = BTreeMap::new();
-        for topic in &response.topics {
-            let Some(name) = &topic.name else { continue };
-            for partition in &topic.partitions {
-                let at = (name.to_string(), partition.partition_index);
-                leaders.insert(at, partition.leader_id.0);
-            }
-        }
-        Ok(leaders)
-    }
-
-    /// Like [`Self::leaders`], for the topics of these sorted partitions.
-    pub async fn leaders_of(
-        &mut self,
-        partitions: impl Iterator<Item = &Partition>,
-    ) -> Result<BTreeMap<Partition, i32>, Error> {
-        let mut topics: Vec<&str> = partitions.map(|(topic, _)| topic.as_str()).collect();
-        topics.dedup();
-        self.leaders(&topics).await
+        let leaders = self.leaders(&[topic]).await?;
+        Ok(leaders.topic(topic)?.partitions.keys().copied().collect())
     }
 
     /// Takes the partitions that have no leader now out of `wanted`, and returns them. [`Self::list_offsets`] would wait for those.
@@ -71,7 +53,7 @@ impl Client {
         let leaders = self.leaders_of(wanted.keys()).await?;
         let (without, with) = std::mem::take(wanted)
             .into_iter()
-            .partition(|(partition, _)| leaders.get(partition) == Some(&-1));
+            .partition(|(partition, _)| leaders.leader(partition) == Err(leaderless()));
         *wanted = with;
         Ok(without)
     }
@@ -81,89 +63,73 @@ impl Client {
         &mut self,
         wanted: &BTreeMap<Partition, i64>,
     ) -> Result<BTreeMap<Partition, Result<ListedOffset, Refusal>>, Error> {
-        let mut responses: BTreeMap<Partition, Result<ListedOffset, Refusal>> = BTreeMap::new();
+        let mut results = BTreeMap::new();
         let mut open = wanted.clone();
         loop {
             let leaders = self.leaders_of(open.keys()).await?;
-            let mut by_leader: BTreeMap<i32, BTreeMap<Partition, i64>> = BTreeMap::new();
-            for (partition, time) in &open {
-                match leaders.get(partition) {
-                    None => drop(responses.insert(partition.clone(), Err(unknown_partition()))),
-                    Some(-1) => drop(responses.insert(partition.clone(), Err(leaderless()))),
-                    Some(&leader) => {
-                        let group = by_leader.entry(leader).or_default();
-                        group.insert(partition.clone(), *time);
-                    }
+            let mut by_leader: BTreeMap<i32, Vec<OffsetQuery<'_>>> = BTreeMap::new();
+            for (partition, &timestamp) in &open {
+                let (topic, index) = (partition.0.as_str(), partition.1);
+                let query = OffsetQuery { topic, index, timestamp, leader_epoch: -1 };
+                match leaders.leader(partition) {
+                    Ok(leader) => by_leader.entry(leader).or_default().push(query),
+                    Err(refusal) => _ = results.insert(partition.clone(), Err(refusal)),
                 }
             }
-            for (leader, wanted) in by_leader {
-                responses.extend(self.list_offsets_at(leader, &wanted).await?);
+            for (leader, queries) in by_leader {
+                let request = list_offsets_request(&queries).with_timeout_ms(self.timeout_ms());
+                let response = self.at(leader, LIST_OFFSETS, &request).await?;
+                for (topic, index, listed) in listed_offsets(&response) {
+                    results.insert((topic.to_owned(), index), listed);
+                }
             }
-            open.retain(|partition, _| responses.get(partition).is_none_or(may_pass));
+            open.retain(|partition, _| match results.get(partition) {
+                Some(Ok(_)) => false,
+                Some(Err(refusal)) => is_transient(refusal.code),
+                None => true,
+            });
             if open.is_empty() || !self.pause().await {
-                return Ok(responses);
+                return Ok(results);
             }
         }
     }
-
-    async fn list_offsets_at(
-        &mut self,
-        leader: i32,
-        wanted: &BTreeMap<Partition, i64>,
-    ) -> Result<Vec<(Partition, Result<ListedOffset, Refusal>)>, Error> {
-        let partitions = wanted.iter().map(|((topic, index), time)| {
-            let partition = ListOffsetsPartition::default().with_partition_index(*index);
-            (topic, partition.with_timestamp(*time))
-        });
-        let topics = by_topic(partitions, |name, partitions| {
-            ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
-        });
-        let request = ListOffsetsRequest::default()
-            .with_replica_id((-1).into())
-            .with_topics(topics)
-            .with_timeout_ms(self.timeout_ms());
-        let timeout = self.settings.request_timeout;
-        let response = self.at_for(leader, LIST_OFFSETS, &request, timeout).await?;
-        let mut responses = Vec::new();
-        for topic in response.topics {
-            for outcome in topic.partitions {
-                let partition = (topic.name.to_string(), outcome.partition_index);
-                let listed = refused(outcome.error_code, None).map(|()| ListedOffset {
-                    offset: outcome.offset,
-                    leader_epoch: outcome.leader_epoch,
-                });
-                responses.push((partition, listed));
-            }
-        }
-        Ok(responses)
-    }
 }
 
-/// The error for a partition that does not exist.
-pub fn unknown_partition() -> Refusal {
-    Refusal { code: ErrorCode::UnknownTopicOrPartition, message: None }
+/// Builds a consumer's ListOffsets request.
+pub fn list_offsets_request(queries: &[OffsetQuery<'_>]) -> ListOffsetsRequest {
+    let partitions = queries.iter().map(|it| {
+        let partition = ListOffsetsPartition::default()
+            .with_partition_index(it.index)
+            .with_current_leader_epoch(it.leader_epoch)
+            .with_timestamp(it.timestamp);
+        (it.topic, partition)
+    });
+    let topics = by_topic(partitions, |name, partitions| {
+        ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
+    });
+    ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics)
 }
 
-/// The error for a partition that has no leader.
-pub fn leaderless() -> Refusal {
-    Refusal { code: ErrorCode::LeaderNotAvailable, message: None }
-}
-
-/// Is the request worth retrying?
-fn may_pass(response: &Result<ListedOffset, Refusal>) -> bool {
-    response.as_ref().is_err_and(|refusal| {
-        refusal.code.is_retriable() && refusal.code != ErrorCode::UnknownTopicOrPartition
+/// Returns the topic, the index and the result of each partition in a response.
+pub fn listed_offsets(
+    response: &ListOffsetsResponse,
+) -> impl Iterator<Item = (&str, i32, Result<ListedOffset, Refusal>)> {
+    response.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(move |it| {
+            let listed = ListedOffset { offset: it.offset, leader_epoch: it.leader_epoch };
+            (topic.name.as_str(), it.partition_index, refused(it.error_code, None).map(|()| listed))
+        })
     })
 }
 
 /// Groups items by topic for a request. `topic` builds the entry of a topic from its name and items. Topics are sorted by name.
-pub fn by_topic<'a, P, T>(
-    items: impl IntoIterator<Item = (&'a String, P)>,
+pub fn by_topic<'a, N: AsRef<str> + ?Sized + 'a, P, T>(
+    items: impl IntoIterator<Item = (&'a N, P)>,
     topic: impl Fn(TopicName, Vec<P>) -> T,
 ) -> Vec<T> {
     let mut topics: BTreeMap<&str, Vec<P>> = BTreeMap::new();
     for (name, item) in items {
-        topics.entry(name).or_default().push(item);
+        topics.entry(name.as_ref()).or_default().push(item);
     }
     let entry = |(name, items)| topic(topic_name(name), items);
     topics.into_iter().map(entry).collect()

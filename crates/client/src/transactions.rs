@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{
-    DescribeProducersRequest, DescribeTransactionsRequest, InitProducerIdRequest,
-    ListTransactionsRequest, TransactionalId, WriteTxnMarkersRequest,
+    DescribeProducersRequest, DescribeTransactionsRequest, DescribeTransactionsResponse,
+    InitProducerIdRequest, ListTransactionsRequest, TransactionalId, WriteTxnMarkersRequest,
+    WriteTxnMarkersResponse,
     describe_producers_request::TopicRequest,
     describe_producers_response::ProducerState,
     describe_transactions_response::TransactionState as Described,
@@ -14,8 +15,9 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 
 use crate::{
-    Client, Error, Partition, Refusal, groups::Key, leaderless, refused, topic_name,
-    unknown_partition,
+    Client, Error, Partition, by_topic, refused,
+    retry::{RequestRoute, is_transient},
+    topic_name,
 };
 
 /// Partitions in one DescribeProducers request: each may have thousands of producers.
@@ -37,14 +39,10 @@ impl Client {
     ) -> Result<Vec<(i32, Listed)>, Error> {
         let mut listed = Vec::new();
         for broker in self.brokers().await?.into_keys() {
-            let states = loop {
-                let response = self.at(broker, 2, request).await?;
-                match refused(response.error_code, None) {
-                    Ok(()) => break response.transaction_states,
-                    Err(refusal) => self.pause_to_retry(refusal).await?,
-                }
-            };
-            listed.extend(states.into_iter().map(|state| (broker, state)));
+            let route = RequestRoute::Broker(broker);
+            let response = self.routed(route, 2, request, |it| it.error_code).await?;
+            refused(response.error_code, None)?;
+            listed.extend(response.transaction_states.into_iter().map(|state| (broker, state)));
         }
         listed.sort_by(|(_, a), (_, b)| a.transactional_id.cmp(&b.transactional_id));
         Ok(listed)
@@ -57,19 +55,15 @@ impl Client {
     ) -> Result<Option<(i32, Described)>, Error> {
         let request = DescribeTransactionsRequest::default()
             .with_transactional_ids(vec![transactional_id(id)]);
-        loop {
-            let node = self.find_coordinator(Key::Transaction, id).await?;
-            let mut response = self.at(node, 0, &request).await?;
-            let Some(state) = response.transaction_states.pop() else {
-                return Ok(None);
-            };
-            match refused(state.error_code, None) {
-                Ok(()) => return Ok(Some((node, state))),
-                Err(refusal) if refusal.code == ErrorCode::TransactionalIdNotFound => {
-                    return Ok(None);
-                }
-                Err(refusal) => self.pause_to_retry(refusal).await?,
-            }
+        let (route, timeout) = (RequestRoute::TransactionCoordinator(id), self.request_timeout());
+        let code = |it: &DescribeTransactionsResponse| {
+            it.transaction_states.last().map_or(0, |state| state.error_code)
+        };
+        let (node, mut response) = self.routed_for(route, 0, &request, code, timeout).await?;
+        match refused(code(&response), None) {
+            Ok(()) => Ok(response.transaction_states.pop().map(|state| (node, state))),
+            Err(refusal) if refusal.code == ErrorCode::TransactionalIdNotFound => Ok(None),
+            Err(refusal) => Err(refusal.into()),
         }
     }
 
@@ -78,14 +72,9 @@ impl Client {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(transactional_id(id)))
             .with_transaction_timeout_ms(self.timeout_ms());
-        loop {
-            let node = self.find_coordinator(Key::Transaction, id).await?;
-            let response = self.at(node, 5, &request).await?;
-            match refused(response.error_code, None) {
-                Ok(()) => return Ok(()),
-                Err(refusal) => self.pause_to_retry(refusal).await?,
-            }
-        }
+        let route = RequestRoute::TransactionCoordinator(id);
+        let response = self.routed(route, 5, &request, |it| it.error_code).await?;
+        Ok(refused(response.error_code, None)?)
     }
 
     /// The producers of these partitions, as the replicas on `broker` know them, or else the leaders.
@@ -100,10 +89,9 @@ impl Client {
             loop {
                 match self.try_describe_producers(partitions, broker).await {
                     Ok(described) => break producers.extend(described),
-                    // Only another leader can help, and the caller has chosen the broker.
-                    Err(Error::Refused(refusal)) if broker.is_none() => {
-                        self.pause_to_retry(refusal).await?;
-                    }
+                    // Only another leader can help, so a broker that the caller has chosen gets one attempt.
+                    Err(Error::Refused(it))
+                        if broker.is_none() && is_transient(it.code) && self.pause().await => {}
                     Err(err) => return Err(err),
                 }
             }
@@ -120,17 +108,16 @@ impl Client {
             Some(broker) => vec![broker; partitions.len()],
             None => self.leader_of_each(partitions).await?,
         };
-        let mut by_node: BTreeMap<i32, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
+        let mut by_node: BTreeMap<i32, Vec<(&String, i32)>> = BTreeMap::new();
         for (node, (topic, index)) in nodes.into_iter().zip(partitions) {
-            let topics = by_node.entry(node).or_default();
-            topics.entry(topic).or_default().push(*index);
+            by_node.entry(node).or_default().push((topic, *index));
         }
         let mut producers = Vec::new();
-        for (node, topics) in by_node {
-            let topics = topics.into_iter().map(|(name, indexes)| {
-                TopicRequest::default().with_name(topic_name(name)).with_partition_indexes(indexes)
+        for (node, partitions) in by_node {
+            let topics = by_topic(partitions, |name, indexes| {
+                TopicRequest::default().with_name(name).with_partition_indexes(indexes)
             });
-            let request = DescribeProducersRequest::default().with_topics(topics.collect());
+            let request = DescribeProducersRequest::default().with_topics(topics);
             for topic in self.at(node, 0, &request).await?.topics {
                 for mut result in topic.partitions {
                     refused(result.error_code, result.error_message.as_ref())?;
@@ -159,51 +146,19 @@ impl Client {
             .with_transaction_result(false)
             .with_topics(vec![topic]);
         let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
-        loop {
-            match self.try_write_marker(partition, &request).await {
-                Err(Error::Refused(refusal)) => self.pause_to_retry(refusal).await?,
-                outcome => return outcome,
-            }
-        }
-    }
-
-    async fn try_write_marker(
-        &mut self,
-        partition: &Partition,
-        request: &WriteTxnMarkersRequest,
-    ) -> Result<(), Error> {
-        let leader = self.leader_of_each(std::slice::from_ref(partition)).await?[0];
-        let response = self.at(leader, 1, request).await?;
-        let topics = response.markers.iter().flat_map(|marker| &marker.topics);
-        let result = topics.flat_map(|topic| &topic.partitions).next();
-        Ok(refused(result.ok_or(unknown_partition())?.error_code, None)?)
+        let code = |response: &WriteTxnMarkersResponse| {
+            let topics = response.markers.iter().flat_map(|marker| &marker.topics);
+            let result = topics.flat_map(|topic| &topic.partitions).next();
+            result.map_or(ErrorCode::UnknownTopicOrPartition.code(), |it| it.error_code)
+        };
+        let response = self.routed(RequestRoute::Leader(partition), 1, &request, code).await?;
+        Ok(refused(code(&response), None)?)
     }
 
     async fn leader_of_each(&mut self, partitions: &[Partition]) -> Result<Vec<i32>, Error> {
         let leaders = self.leaders_of(partitions.iter()).await?;
-        let mut nodes = Vec::with_capacity(partitions.len());
-        for partition in partitions {
-            match leaders.get(partition) {
-                Some(&leader @ 0..) => nodes.push(leader),
-                Some(_) => return Err(leaderless().into()),
-                None => {
-                    // The topic may have an error of its own, such as a missing ACL.
-                    self.partitions(&partition.0).await?;
-                    return Err(unknown_partition().into());
-                }
-            }
-        }
-        Ok(nodes)
-    }
-
-    /// Waits before the next attempt. Returns the refusal if it is final, or if the operation's time is over.
-    async fn pause_to_retry(&self, refusal: Refusal) -> Result<(), Refusal> {
-        let is_retriable = match refusal.code {
-            ErrorCode::ConcurrentTransactions => true,
-            ErrorCode::UnknownTopicOrPartition => false,
-            code => code.is_retriable(),
-        };
-        if is_retriable && self.pause().await { Ok(()) } else { Err(refusal) }
+        let nodes = partitions.iter().map(|it| leaders.topic(&it.0).and_then(|_| leaders.leader(it)));
+        Ok(nodes.collect::<Result<Vec<_>, _>>()?)
     }
 }
 

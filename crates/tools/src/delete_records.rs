@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
-use client::{Client, Partition, leaderless, refused, topic_name, unknown_partition};
+use client::{Client, Partition, refused, topic_name};
 use kafka_protocol::messages::{
     DeleteRecordsRequest,
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
@@ -44,11 +44,12 @@ async fn delete(
     let mut outcomes = BTreeMap::new();
     for (partition, offset) in wanted {
         let (topic, index) = partition;
-        let known = leaders.get(partition).copied();
-        let Some(leader @ 0..) = known else {
-            let why = known.map_or_else(unknown_partition, |_| leaderless()).with_exception();
-            outcomes.insert(partition.clone(), format!("error: {why}"));
-            continue;
+        let leader = match leaders.leader(partition) {
+            Ok(leader) => leader,
+            Err(err) => {
+                outcomes.insert(partition.clone(), format!("error: {}", err.with_exception()));
+                continue;
+            }
         };
         let at =
             DeleteRecordsPartition::default().with_partition_index(*index).with_offset(*offset);

@@ -140,10 +140,9 @@ async fn named(
     let names: Vec<&str> = topics.iter().copied().collect();
     let leaders = client.leaders(&names).await?;
     let topic = |name: &str| {
-        let partitions = leaders.keys().filter(|(topic, _)| topic == name);
         DescribableLogDirTopic::default()
             .with_topic(topic_name(name))
-            .with_partitions(partitions.map(|(_, index)| *index).collect())
+            .with_partitions(leaders.indexes(name))
     };
     Ok(names.into_iter().map(topic).collect())
 }

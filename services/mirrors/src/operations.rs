@@ -22,6 +22,7 @@ use cluster::{
 };
 use controller::decisions::mirrors::MirrorChange;
 use host::request::Context;
+use network::backoff;
 use protocol::error::ErrorCode;
 use tokio::time::{sleep, timeout};
 use undelete::refusal;
@@ -177,10 +178,10 @@ impl Operations<'_> {
         };
         let mut last = describe(&BTreeMap::new());
         let wait = async {
-            let mut interval = SEAL_INTERVAL_MIN;
+            let mut poll_count = 0;
             while 0 < last.count(PartitionState::Stopping) {
-                sleep(interval).await;
-                interval = SEAL_INTERVAL_MAX.min(2 * interval);
+                sleep(backoff::delay(SEAL_INTERVAL_MIN, SEAL_INTERVAL_MAX, poll_count)).await;
+                poll_count += 1;
                 last = describe(&nodes::progress(self.mirrors, &mirror.name).await);
             }
         };

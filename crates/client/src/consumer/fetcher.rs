@@ -8,25 +8,20 @@ use std::{
     time::Duration,
 };
 
-use kafka_protocol::messages::{
-    FetchRequest, FetchResponse,
-    fetch_request::{FetchPartition, FetchTopic},
-};
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{batch::Batch, error::ErrorCode};
 use tokio::time::Instant;
 
 use super::{Chunk, Config};
 use crate::{
-    Client, EARLIEST, Error, Metric, Partition, RETRY_PAUSE, Refusal, by_topic,
+    Client, EARLIEST, Error, FETCH_BY_NAME, FetchedPartition, Metric, Partition, PartitionFetch,
+    RETRY_PAUSE, Refusal, fetch_request, fetched_partitions,
     metrics::Samples,
     outage::Outage,
     pipelines::{Event, Pipelines, Throttled},
     property::millis,
     refused,
 };
-
-/// The newest Fetch that names topics. Later ones know them by id only.
-const FETCH: i16 = 12;
 
 /// The epochs by which a request opens and closes a session.
 const OPEN: i32 = 0;
@@ -70,7 +65,7 @@ struct Session {
 impl Fetcher {
     pub(super) fn new(client: Client, config: Config) -> Fetcher {
         Fetcher {
-            pipelines: Pipelines::new(&client, FETCH, true, config.fetch_max_wait),
+            pipelines: Pipelines::new(&client, FETCH_BY_NAME, true, config.fetch_max_wait),
             client,
             outage: Outage::default(),
             config,
@@ -139,8 +134,8 @@ impl Fetcher {
         let closing = async {
             for (&node, session) in self.sessions.iter().filter(|(_, it)| it.id != 0) {
                 let request =
-                    FetchRequest::default().with_session_id(session.id).with_session_epoch(CLOSE);
-                let _ = self.client.at(node, FETCH, &request).await;
+                    fetch_request(&[]).with_session_id(session.id).with_session_epoch(CLOSE);
+                let _ = self.client.at(node, FETCH_BY_NAME, &request).await;
             }
         };
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, closing).await;
@@ -207,11 +202,11 @@ impl Fetcher {
             return Ok(());
         };
         let mut by_leader: BTreeMap<i32, BTreeSet<Partition>> = BTreeMap::new();
-        for (partition, leader) in leaders {
-            if self.positions.contains_key(&partition)
-                && self.client.addresses.contains_key(&leader)
+        for partition in self.positions.keys() {
+            if let Ok(leader) = leaders.leader(partition)
+                && leaders.address(leader).is_some()
             {
-                by_leader.entry(leader).or_default().insert(partition);
+                by_leader.entry(leader).or_default().insert(partition.clone());
             }
         }
         let led: usize = by_leader.values().map(BTreeSet::len).sum();
@@ -297,8 +292,9 @@ impl Fetcher {
         response: FetchResponse,
         chunks: &mut Vec<Chunk>,
     ) -> Result<(), Error> {
-        match refused(response.error_code, None) {
-            Ok(()) => session.advance(response.session_id),
+        let session_id = response.session_id;
+        let fetched = match fetched_partitions(response) {
+            Ok(fetched) => fetched,
             // The broker has evicted the session, or has restarted.
             Err(refusal) if refusal.code.is_retriable() && session.epoch != OPEN => {
                 session.id = 0;
@@ -306,28 +302,27 @@ impl Fetcher {
                 return Ok(());
             }
             Err(refusal) => return Err(refusal.into()),
-        }
+        };
+        session.advance(session_id);
         let parse = if self.config.checks_crcs { Batch::parse } else { Batch::parse_checked };
         let mut size = 0.0;
         let mut record_count = 0.0;
-        for topic in response.responses {
-            for data in topic.partitions {
-                let partition = (topic.topic.to_string(), data.partition_index);
-                if let Err(refusal) = refused(data.error_code, None) {
-                    self.recover(session, partition, refusal)?;
-                } else if session.partitions.contains(&partition)
-                    && let Some(position) = self.positions.get_mut(&partition)
-                {
-                    let chunk = Chunk::new(partition, *position, data, parse)?;
-                    if *position < chunk.end.offset {
-                        *position = chunk.end.offset;
-                        for header in chunk.headers() {
-                            size += header.size as f64;
-                            record_count += f64::from(header.record_count);
-                        }
-                        session.moved.push(chunk.partition.clone());
-                        chunks.push(chunk);
+        for FetchedPartition { topic, data, .. } in fetched {
+            let partition = (topic.to_string(), data.partition_index);
+            if let Err(refusal) = refused(data.error_code, None) {
+                self.recover(session, partition, refusal)?;
+            } else if session.partitions.contains(&partition)
+                && let Some(position) = self.positions.get_mut(&partition)
+            {
+                let chunk = Chunk::new(partition, *position, data, parse)?;
+                if *position < chunk.end.offset {
+                    *position = chunk.end.offset;
+                    for header in chunk.headers() {
+                        size += header.size as f64;
+                        record_count += f64::from(header.record_count);
                     }
+                    session.moved.push(chunk.partition.clone());
+                    chunks.push(chunk);
                 }
             }
         }
@@ -376,24 +371,18 @@ impl Session {
         if self.epoch == OPEN {
             named = self.partitions.iter().cloned().collect();
         }
+        named.sort_unstable();
         let partitions = named.iter().filter_map(|partition| {
-            let wanted = FetchPartition::default()
-                .with_partition(partition.1)
-                .with_fetch_offset(*positions.get(partition)?)
-                .with_partition_max_bytes(config.partition_max_bytes);
-            Some((&partition.0, wanted))
+            let (offset, max_bytes) = (*positions.get(partition)?, config.partition_max_bytes);
+            Some(PartitionFetch::new(&partition.0, partition.1, offset, max_bytes))
         });
-        let topics = by_topic(partitions, |name, partitions| {
-            FetchTopic::default().with_topic(name).with_partitions(partitions)
-        });
-        FetchRequest::default()
+        fetch_request(&Vec::from_iter(partitions))
             .with_max_wait_ms(millis(config.fetch_max_wait))
             .with_min_bytes(config.fetch_min_bytes)
             .with_max_bytes(config.fetch_max_bytes)
             .with_isolation_level(config.is_read_committed.into())
             .with_session_id(self.id)
             .with_session_epoch(self.epoch)
-            .with_topics(topics)
     }
 
     /// Follows a response with this session id. 0 means that the broker keeps no session.

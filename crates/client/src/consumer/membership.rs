@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     Assignment, Client, CommittedOffset, Committer, Error, Partition, Refusal, decode_assignment,
-    groups::decode_embedded, property::millis, refused, topic_name,
+    groups::decode_embedded, property::millis, refused, retry::RequestRoute, topic_name,
 };
 
 /// How much longer than the rebalance timeout this member waits for the response to a join.
@@ -101,15 +101,9 @@ impl Membership {
                 .with_protocol_type(Some(PROTOCOL_TYPE))
                 .with_protocol_name(joined.protocol_name.clone())
                 .with_assignments(assignments);
-            let synced = client
-                .in_group_for(
-                    &self.group,
-                    5,
-                    &request,
-                    |synced| synced.error_code,
-                    self.config.rebalance_timeout + JOIN_MARGIN,
-                )
-                .await?;
+            let (route, timeout) = (RequestRoute::GroupCoordinator(&self.group), self.join_timeout());
+            let (_, synced) =
+                client.routed_for(route, 5, &request, |it| it.error_code, timeout).await?;
             match refused(synced.error_code, None) {
                 Ok(()) => {
                     self.is_lost = false;
@@ -140,15 +134,12 @@ impl Membership {
             .with_member_id(self.member_id.clone())
             .with_protocol_type(PROTOCOL_TYPE)
             .with_protocols(vec![protocol]);
-        client
-            .in_group_for(
-                &self.group,
-                9,
-                &request,
-                |joined| joined.error_code,
-                self.config.rebalance_timeout + JOIN_MARGIN,
-            )
-            .await
+        let (route, timeout) = (RequestRoute::GroupCoordinator(&self.group), self.join_timeout());
+        Ok(client.routed_for(route, 9, &request, |it| it.error_code, timeout).await?.1)
+    }
+
+    fn join_timeout(&self) -> Duration {
+        self.config.rebalance_timeout + JOIN_MARGIN
     }
 
     /// Handles an error of JoinGroup: prepares to rejoin if that is the remedy.
@@ -272,11 +263,9 @@ async fn assign(
         members.iter().flat_map(|member| &member.topics).map(String::as_str).collect();
     topics.sort_unstable();
     topics.dedup();
-    let mut counts: BTreeMap<String, i32> = BTreeMap::new();
-    for (topic, index) in client.leaders(&topics).await?.into_keys() {
-        let count = counts.entry(topic).or_default();
-        *count = (*count).max(index + 1);
-    }
+    let leaders = client.leaders(&topics).await?;
+    let count = |topic: &&str| Some(((*topic).to_owned(), leaders.indexes(topic).last()? + 1));
+    let counts = BTreeMap::from_iter(topics.iter().filter_map(count));
     assignor::range(&members, &counts)
         .into_iter()
         .map(|(member, assignment)| {

@@ -3,9 +3,7 @@
 //! They come from a request, so they must not reach anything of the broker's own: no file, no JAAS file, no Kerberos ticket and no system
 //! property. Without `ssl.truststore.certificates`, the authorities of the operating system are trusted.
 
-use network::stream::Caller;
-
-use crate::{Client, Error, Settings, server_addresses};
+use crate::{Error, Settings, server_addresses};
 
 pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 pub const GROUPS_INCLUDE: &str = "groups.include";
@@ -64,17 +62,6 @@ pub fn source_settings<K: AsRef<str>, V: AsRef<str>>(
     server_addresses(&servers)?;
     settings.security()?;
     Ok((servers, settings))
-}
-
-/// For callers that keep connections of their own.
-impl Client {
-    pub fn caller(&self) -> &Caller {
-        &self.caller
-    }
-
-    pub fn settings(&self) -> &Settings {
-        &self.settings
-    }
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use network::backoff;
 use protocol::{
     batch::{Batch, BatchBuilder, HEADER_SIZE, sequence_after},
     compression::Compression,
@@ -447,8 +448,10 @@ impl<N: Default> Accumulator<N> {
         if !is_retriable || self.config.retries < pending.failures {
             return self.finish(pending, Some(error));
         }
-        let backoff = backoff(&self.config, pending.failures);
-        queue.retry_at = queue.retry_at.max(now + backoff);
+        // The backoff doubles with each failure (KIP-580). A leader may need that time to learn of a new topic.
+        let (first, max) = (self.config.retry_backoff, self.config.retry_backoff_max);
+        let delay = backoff::delay(first, max, pending.failures.saturating_sub(1));
+        queue.retry_at = queue.retry_at.max(now + delay);
         self.statistics.retried_records += pending.record_count();
         pending.error = Some(error);
         self.enqueue(pending);
@@ -579,12 +582,6 @@ fn reopen(batch: &Batch, level: Option<i32>) -> Option<BatchBuilder> {
         builder.push(record.timestamp, record.key, record.value, &headers);
     }
     Some(builder)
-}
-
-/// The backoff doubles with each failure (KIP-580). A leader may need that time to learn of a new topic.
-fn backoff(config: &Config, failures: usize) -> Duration {
-    let factor = 1 << failures.saturating_sub(1).min(16);
-    (config.retry_backoff * factor).min(config.retry_backoff_max)
 }
 
 fn wire_index(index: usize) -> i32 {

@@ -14,7 +14,7 @@ use protocol::error::ErrorCode;
 
 use super::{Config, Identity};
 use crate::{
-    Client, Error, groups::Key, property::millis, refused, topic_name,
+    Client, Error, groups::CoordinatorType, property::millis, refused, topic_name,
     transactions::transactional_id,
 };
 
@@ -107,31 +107,23 @@ impl Coordinator {
         request: &R,
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, Error> {
-        self.client.begin_operation();
-        loop {
-            let response = self.send(newest, request).await;
-            let error = match response {
-                Ok(response) => match refused(code(&response), None) {
-                    Ok(()) => return Ok(response),
-                    Err(refusal) => refusal.into(),
-                },
-                Err(err) => err,
+        let Self { client, id, node: known, .. } = self;
+        let attempt = async |client: &mut Client| -> Result<R::Response, Error> {
+            let node = match (id.as_deref(), known.take()) {
+                (Some(id), None) => {
+                    Some(client.find_coordinator(CoordinatorType::Transaction, id).await?)
+                }
+                (_, node) => node,
             };
-            self.node = None;
-            if !error.is_retriable() || !self.client.pause().await {
-                return Err(error);
-            }
-        }
-    }
-
-    async fn send<R: Request>(&mut self, newest: i16, request: &R) -> Result<R::Response, Error> {
-        let node = match (&self.id, self.node) {
-            (None, _) => return self.client.any(newest, request).await,
-            (Some(_), Some(node)) => node,
-            (Some(id), None) => self.client.find_coordinator(Key::Transaction, id).await?,
+            let response = match node {
+                Some(node) => client.at(node, newest, request).await?,
+                None => client.any(newest, request).await?,
+            };
+            refused(code(&response), None)?;
+            *known = node;
+            Ok(response)
         };
-        self.node = Some(node);
-        self.client.at(node, newest, request).await
+        client.retry(attempt).await
     }
 }
 

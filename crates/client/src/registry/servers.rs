@@ -23,7 +23,7 @@ const PREFIX: &str = "schema.registry.";
 #[derive(Debug)]
 pub(super) struct Server {
     pub(super) url: Url,
-    pub(super) tls: Option<Arc<tls::Client>>,
+    pub(super) tls: Option<Arc<tls::TlsClient>>,
     credentials: Credentials,
 }
 
@@ -75,7 +75,7 @@ impl Server {
         };
         sasl.prepare().await;
         let step = sasl.begin("", clock::now());
-        let message = oauthbearer::Message::parse(&step.map_err(|err| err.to_string())?.message);
+        let message = oauthbearer::BearerMessage::parse(&step.map_err(|err| err.to_string())?.message);
         Ok(Some(bearer(&message.map_err(|err| err.reason)?.token)))
     }
 
@@ -153,7 +153,7 @@ fn inherited(kafka: &Settings, url: &Url) -> Result<Credentials, Error> {
 }
 
 /// The stores of `schema.registry.ssl.*`, or else of `ssl.*`. The two are not mixed: a password belongs to its store.
-fn trust(properties: &[(String, String)]) -> Result<Option<Arc<tls::Client>>, Error> {
+fn trust(properties: &[(String, String)]) -> Result<Option<Arc<tls::TlsClient>>, Error> {
     let is_own = |(key, _): &(String, String)| key.starts_with("schema.registry.ssl.");
     let prefix = if properties.iter().any(is_own) { PREFIX } else { "" };
     let mut settings = Settings::new("");

@@ -33,13 +33,7 @@ pub(crate) async fn until(
         }
         console.flush()?;
         tokio::time::sleep(POLL_INTERVAL).await;
-        client.begin_operation();
-        status = loop {
-            match client.call_balancer(&Call::Describe).await {
-                Err(err) if err.is_retriable() && client.pause().await => (),
-                status => break status?,
-            }
-        };
+        status = client.retry(async |client| client.call_balancer(&Call::Describe).await).await?;
     }
     Ok(status)
 }

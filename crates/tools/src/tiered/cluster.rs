@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use client::{
-    Client, EARLIEST, Error, LATEST, Refusal, leaderless, refused, topic_name, unknown_partition,
+    Client, EARLIEST, Error, FETCH_BY_NAME, LATEST, PartitionFetch, Refusal, fetch_request,
+    fetched_partitions, leaderless, metadata_request, refused, topic_name, unknown_partition,
 };
 use kafka_protocol::messages::{
-    DescribeConfigsRequest, FetchRequest, MetadataRequest, ProduceRequest,
+    DescribeConfigsRequest, ProduceRequest,
     describe_configs_request::DescribeConfigsResource,
-    fetch_request::{FetchPartition, FetchTopic},
-    metadata_request::MetadataRequestTopic,
     produce_request::{PartitionProduceData, TopicProduceData},
 };
 use network::clock;
@@ -22,7 +21,7 @@ use tiered::{
     bucket::ListedSegment,
     metadata::{self, TOPIC},
     restoring::NO_WRITES,
-    segment::{PartitionId, Segment, State},
+    segment::{PartitionId, RemoteLogSegment, SegmentState},
 };
 
 use super::{
@@ -116,7 +115,7 @@ impl Cluster {
             return Ok(());
         }
         drop(all);
-        self.survey.deleted = match self.retry(async |client| client.deleted_topics().await).await {
+        self.survey.deleted = match self.client.retry(async |client| client.deleted_topics().await).await {
             // Apache Kafka keeps none.
             Err(Error::Refused(refusal)) if refusal.code == ErrorCode::UnsupportedVersion => {
                 HashMap::new()
@@ -141,7 +140,7 @@ impl Cluster {
             }
             batches => batches.map(Ok),
         };
-        Ok(self.retry(read).await??.first().map(|it| *it.header()))
+        Ok(self.client.retry(read).await??.first().map(|it| *it.header()))
     }
 
     /// Fails unless every broker sees these topics as the survey does. A broker that lags may not know a new or newly tiered topic.
@@ -178,7 +177,7 @@ impl Cluster {
             }
             Ok(())
         };
-        Ok(self.retry(check).await?)
+        Ok(self.client.retry(check).await?)
     }
 
     /// Fails if the survey is limited to a name that neither the cluster, its metadata nor the bucket knows.
@@ -196,15 +195,16 @@ impl Cluster {
         }
     }
 
-    /// Commits the segments as finished, the newest of each partition first: the leader of an empty log begins behind the newest that it sees.
+    /// Commits the segments as finished, the newest of each partition first: the leader of an empty log begins behind the newest that it
+    /// sees.
     pub(super) async fn record_finished(
         &mut self,
-        mut segments: Vec<&Segment>,
+        mut segments: Vec<&RemoteLogSegment>,
         progress: &mut Progress<'_>,
     ) -> Result<(), Failure> {
         segments.sort_by_key(|it| (it.partition, -it.end_offset));
         // Brokers ignore the first record for a segment that they know.
-        let values = |it: &Segment| metadata::found(it).into();
+        let values = |it: &RemoteLogSegment| metadata::found(it).into();
         let mut done = 0;
         let on_written = |count| {
             done += count;
@@ -216,21 +216,21 @@ impl Cluster {
     /// Commits a step of the segments' deletion.
     pub(super) async fn record(
         &mut self,
-        segments: &[&Segment],
-        state: State,
+        segments: &[&RemoteLogSegment],
+        state: SegmentState,
     ) -> Result<(), Failure> {
-        let values = |it: &Segment| vec![metadata::updated(it, state, it.broker_id, clock::now())];
+        let values = |it: &RemoteLogSegment| vec![metadata::updated(it, state, it.broker_id, clock::now())];
         self.write(segments, values, drop).await
     }
 
     async fn write(
         &mut self,
-        segments: &[&Segment],
-        values: impl Fn(&Segment) -> Vec<Bytes>,
+        segments: &[&RemoteLogSegment],
+        values: impl Fn(&RemoteLogSegment) -> Vec<Bytes>,
         mut on_written: impl FnMut(usize),
     ) -> Result<(), Failure> {
         let partition_count = self.metadata_topic().await?.partition_count;
-        let mut by_partition: BTreeMap<i32, Vec<&Segment>> = BTreeMap::new();
+        let mut by_partition: BTreeMap<i32, Vec<&RemoteLogSegment>> = BTreeMap::new();
         for segment in segments {
             let index = metadata::partition_of(segment.partition, partition_count);
             by_partition.entry(index).or_default().push(segment);
@@ -250,7 +250,7 @@ impl Cluster {
                 }
                 let Some(batch) = builder.build() else { break };
                 // A repeated record changes nothing, so a batch may be sent twice.
-                let written = self.retry(async |client| produce(client, index, &batch).await).await;
+                let written = self.client.retry(async |client| produce(client, index, &batch).await).await;
                 written.map_err(|err| metadata_failure("write to", index, &err))?;
                 on_written(count);
             }
@@ -265,7 +265,7 @@ impl Cluster {
         for time in [EARLIEST, LATEST] {
             let wanted =
                 topic.partitions().map(|it| ((TOPIC.to_owned(), it.index), time)).collect();
-            bounds.push(self.retry(async |client| client.list_offsets(&wanted).await).await?);
+            bounds.push(self.client.retry(async |client| client.list_offsets(&wanted).await).await?);
         }
         for (((_, index), start), end) in bounds[0].iter().zip(bounds[1].values()) {
             let failed = |err: Error| metadata_failure("read", *index, &err);
@@ -278,7 +278,7 @@ impl Cluster {
                 return Err(changed());
             }
             while offset < end {
-                let batches = self
+                let batches = self.client
                     .retry(async |client| fetch(client, TOPIC, *index, offset, FETCH_SIZE).await)
                     .await;
                 for batch in batches.map_err(failed)? {
@@ -321,7 +321,7 @@ impl Cluster {
         broker: Option<i32>,
         names: &BTreeSet<String>,
     ) -> Result<BTreeMap<String, Topic>, Failure> {
-        Ok(self.retry(async |client| topics(client, broker, names).await).await?)
+        Ok(self.client.retry(async |client| topics(client, broker, names).await).await?)
     }
 
     /// The offsets of the partitions whose leaders respond.
@@ -339,25 +339,11 @@ impl Cluster {
             client.take_leaderless(&mut wanted).await?;
             client.list_offsets(&wanted).await
         };
-        let offsets = self.retry(list).await?.into_iter().filter_map(|((name, index), listed)| {
+        let offsets = self.client.retry(list).await?.into_iter().filter_map(|((name, index), listed)| {
             let topic_id = topics.get(&name)?.id;
             Some((PartitionId { topic_id, index }, listed.ok().filter(|it| 0 <= it.offset)?.offset))
         });
         Ok(offsets.collect())
-    }
-
-    /// Repeats an attempt after transient errors, for up to `default.api.timeout.ms`.
-    pub(super) async fn retry<T>(
-        &mut self,
-        attempt: impl AsyncFn(&mut Client) -> Result<T, Error>,
-    ) -> Result<T, Error> {
-        self.client.begin_operation();
-        loop {
-            match attempt(&mut self.client).await {
-                Err(err) if err.is_retriable() && self.client.pause().await => {}
-                result => return result,
-            }
-        }
     }
 }
 
@@ -366,10 +352,7 @@ async fn topics(
     broker: Option<i32>,
     names: &BTreeSet<String>,
 ) -> Result<BTreeMap<String, Topic>, Error> {
-    let named = |name: &String| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
-    let request = MetadataRequest::default()
-        .with_topics(Some(names.iter().map(named).collect()))
-        .with_allow_auto_topic_creation(false);
+    let request = metadata_request(Some(&Vec::from_iter(names.iter().map(String::as_str))[..]));
     let response = match broker {
         Some(broker) => client.at(broker, 12, &request).await?,
         None => client.any(12, &request).await?,
@@ -430,21 +413,12 @@ async fn fetch(
     max_bytes: i32,
 ) -> Result<Vec<Batch>, Error> {
     let leader = leader(client, topic, index).await?;
-    let partition = FetchPartition::default()
-        .with_partition(index)
-        .with_fetch_offset(offset)
-        .with_partition_max_bytes(max_bytes);
-    let topic =
-        FetchTopic::default().with_topic(topic_name(topic)).with_partitions(vec![partition]);
-    let request = FetchRequest::default()
+    let request = fetch_request(&[PartitionFetch::new(topic, index, offset, max_bytes)])
         .with_max_bytes(max_bytes)
         .with_min_bytes(1)
-        .with_max_wait_ms(FETCH_WAIT_MS)
-        .with_topics(vec![topic]);
-    let response = client.at(leader, 12, &request).await?;
-    refused(response.error_code, None)?;
-    let data = response.responses.into_iter().flat_map(|it| it.partitions).next();
-    let data = data.ok_or_else(unknown_partition)?;
+        .with_max_wait_ms(FETCH_WAIT_MS);
+    let response = client.at(leader, FETCH_BY_NAME, &request).await?;
+    let data = fetched_partitions(response)?.next().ok_or_else(unknown_partition)?.data;
     refused(data.error_code, None)?;
     let batches = Batch::whole(data.records.unwrap_or_default());
     let batches =
@@ -479,8 +453,7 @@ async fn produce(client: &mut Client, index: i32, batch: &Batch) -> Result<(), E
 
 async fn leader(client: &mut Client, topic: &str, index: i32) -> Result<i32, Error> {
     let leaders = client.leaders(&[topic]).await?;
-    let leader = leaders.get(&(topic.to_owned(), index)).copied();
-    Ok(leader.filter(|it| 0 <= *it).ok_or_else(leaderless)?)
+    Ok(leaders.leader(&(topic.to_owned(), index)).map_err(|_| leaderless())?)
 }
 
 fn naming(topic: &str, refusal: &Refusal) -> Refusal {

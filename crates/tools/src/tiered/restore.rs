@@ -6,8 +6,8 @@
 //!
 //! The old objects are only read. The copies lie under the new topic's id, so a cluster that still uses the old ones is not affected.
 //!
-//! A repeated command finds its step in the cluster. Without metadata it plans again, keeps the copies that fit and deletes the others. Once
-//! any metadata exists, a leader may have begun behind it, and the new topic's own objects are the plan.
+//! A repeated command finds its step in the cluster. Without metadata it plans again, keeps the copies that fit and deletes the others.
+//! Once any metadata exists, a leader may have begun behind it, and the new topic's own objects are the plan.
 
 mod plan;
 mod source;
@@ -29,8 +29,8 @@ use kafka_protocol::messages::{
 };
 use tiered::{
     bucket::{self, Bucket, ListedSegment},
-    restoring::{self, Content, NO_WRITES, RestoredSegment, Target},
-    segment::Segment,
+    restoring::{self, RestoredContent, NO_WRITES, RestoredSegment, RestoreTarget},
+    segment::RemoteLogSegment,
 };
 use uuid::Uuid;
 
@@ -268,8 +268,8 @@ async fn copy_all(
     plan: &Plan<'_>,
     name: &str,
     topic: Topic,
-) -> Result<Vec<Segment>, Failure> {
-    let target = Target { topic: name, topic_id: topic.id };
+) -> Result<Vec<RemoteLogSegment>, Failure> {
+    let target = RestoreTarget { topic: name, topic_id: topic.id };
     let mut wanted: Vec<RestoredSegment<'_>> =
         plan.chains.values().flat_map(|it| restoring::restored(it, target)).collect();
     // The retention of a cluster that still runs deletes the oldest segments first.
@@ -317,14 +317,14 @@ async fn copy(
     target: &Bucket,
     plan: &Plan<'_>,
     restored: &RestoredSegment<'_>,
-) -> Result<Segment, bucket::Error> {
+) -> Result<RemoteLogSegment, bucket::Error> {
     let mut segment = restored.segment.clone();
     match &restored.content {
-        Content::Markers { batches, .. } => {
+        RestoredContent::Markers { batches, .. } => {
             let log = stream::iter([Ok(batches.clone())]);
             target.upload_stream(&segment, restored.index_files(None), log).await?;
         }
-        Content::Copy(link) => {
+        RestoredContent::Copy(link) => {
             let salvaged = plan.salvaged.get(&link.source.id);
             let files = match salvaged {
                 Some((_, files)) => files.clone(),
@@ -354,7 +354,7 @@ async fn copied_segments(
     session: &mut Session<'_>,
     name: &str,
     topic: Topic,
-) -> Result<Vec<Segment>, Failure> {
+) -> Result<Vec<RemoteLogSegment>, Failure> {
     let listed = objects_of(session, name, topic).await?;
     let describe = async |it: &ListedSegment| session.bucket.describe(it).await;
     session.progress.each("Reading manifests", &listed, describe).await
@@ -375,7 +375,7 @@ async fn record(
     session: &mut Session<'_>,
     name: &str,
     topic: Topic,
-    segments: &[Segment],
+    segments: &[RemoteLogSegment],
 ) -> Result<(), Failure> {
     let catalog = &session.cluster.survey.catalog;
     let missing =
@@ -433,7 +433,7 @@ async fn allow_writes(session: &mut Session<'_>, name: &str) -> Result<(), Failu
         }
         Ok(())
     };
-    session.cluster.retry(alter).await?;
+    session.cluster.client.retry(alter).await?;
     // Producers do not retry MESSAGE_TOO_LARGE, so every broker must know of the change before they start.
     session.cluster.until_all_brokers_allow_writes(name).await
 }

@@ -17,17 +17,20 @@ use std::{
     time::Duration,
 };
 
-use cluster::mirrors::{Mark, Mirror};
+use cluster::{
+    PartitionKey,
+    mirrors::{Mark, Mirror},
+};
 use controller::decisions::mirrors::MirrorChange;
 use host::{Host, process::log_throttle::LogThrottle};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use network::{clock, peer::Peer, task};
+use network::{backoff, clock, peer::Peer, task};
 use protocol::memory;
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 use tracing::warn;
 
 use super::{
-    SourceKey, Targets,
+    Targets,
     cursor::{Cursor, Setback},
     fetcher::{Fetcher, Reply, Response},
     locator::{Locator, Routes},
@@ -44,11 +47,11 @@ const RESPONSES_SIZE_MAX: usize = 96 << 20;
 const RESPONSE_SIZE_MIN: usize = 64 << 10;
 const RESPONSE_SIZE_MAX: usize = 16 << 20;
 
-const BACKOFF_MIN_MS: i64 = 50;
-const BACKOFF_MAX_MS: i64 = 5000;
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 /// An error is logged when it has occurred this often in a row. That takes longer than an election at the source.
-const WARN_AFTER_FAILURES: u32 = 6;
+const WARN_AFTER_FAILURES: usize = 6;
 
 /// The interval between lookups of all leaders. A leader that was replaced may be frozen, or may go on responding without records.
 const REFRESH_INTERVAL_MS: i64 = 5000;
@@ -68,13 +71,13 @@ type FetcherId = (Arc<str>, i32);
 pub(super) struct Copier {
     host: Arc<Host>,
     mirror: String,
-    partitions: BTreeMap<SourceKey, CopiedPartition>,
+    partitions: BTreeMap<PartitionKey, CopiedPartition>,
     /// The partitions in [`State::Waiting`], by the end of their backoff.
-    waiting: BTreeSet<(i64, SourceKey)>,
+    waiting: BTreeSet<(i64, PartitionKey)>,
     /// The partitions in [`State::Unrouted`] that wait for the next lookup, and those that wait for the one in flight. An older response
     /// could still show a topic that has been created again.
-    unrouted: BTreeSet<SourceKey>,
-    routing: BTreeSet<SourceKey>,
+    unrouted: BTreeSet<PartitionKey>,
+    routing: BTreeSet<PartitionKey>,
     /// It is `None` during a lookup.
     locator: Option<Box<Locator>>,
     lookup_failures: usize,
@@ -83,7 +86,7 @@ pub(super) struct Copier {
     /// Each fetcher, and when its next sweep is due.
     fetchers: BTreeMap<FetcherId, (Fetcher, i64)>,
     /// The marks that the controller is yet to be told of. One that gets lost is found again after the partition's backoff.
-    marks: BTreeMap<SourceKey, MirrorChange>,
+    marks: BTreeMap<PartitionKey, MirrorChange>,
     is_marking: bool,
     uncommitted: Uncommitted,
     calls: JoinSet<Event>,
@@ -96,7 +99,7 @@ struct CopiedPartition {
     /// The cursor in use, or the last one.
     cursor: Option<Cursor>,
     /// The errors since the partition last appended or was up to date.
-    failures: u32,
+    failures: usize,
 }
 
 enum State {
@@ -173,7 +176,7 @@ impl Copier {
 
     /// A partition goes on while its status is the same, which is for one of our leader epochs.
     fn adopt(&mut self, targets: &Targets) {
-        let stays = |key: &SourceKey, partition: &CopiedPartition| {
+        let stays = |key: &PartitionKey, partition: &CopiedPartition| {
             targets.get(key).is_some_and(|it| Arc::ptr_eq(&it.status, &partition.target.status))
         };
         let gone = self.partitions.iter().filter(|(key, it)| !stays(key, it));
@@ -212,7 +215,7 @@ impl Copier {
 /// The states of a partition.
 impl Copier {
     /// Takes a partition out of its state, and files it under the new one. The caller adds it to a fetcher.
-    fn enter(&mut self, key: SourceKey, state: State) {
+    fn enter(&mut self, key: PartitionKey, state: State) {
         let Some(partition) = self.partitions.get_mut(&key) else { return };
         match std::mem::replace(&mut partition.state, state) {
             State::Waiting { until_ms, .. } => _ = self.waiting.remove(&(until_ms, key)),
@@ -232,12 +235,12 @@ impl Copier {
         (status.compared_epoch, status.source_high_watermark) = (None, None);
     }
 
-    fn begin_again(&mut self, key: SourceKey) {
+    fn begin_again(&mut self, key: PartitionKey) {
         self.enter(key, State::Waiting { until_ms: 0, is_open: false });
     }
 
     /// Shows why a partition has stopped, and lets it begin again after a backoff.
-    fn set_back(&mut self, key: SourceKey, setback: Setback) {
+    fn set_back(&mut self, key: PartitionKey, setback: Setback) {
         let Some(partition) = self.partitions.get_mut(&key) else { return };
         let (topic, index) = (&partition.target.topic, partition.target.index);
         let (why, is_notable) = match &setback {
@@ -280,7 +283,7 @@ impl Copier {
 
     /// Opens the partitions whose backoff has ended.
     async fn open_due(&mut self) {
-        let due = self.waiting.range(..(clock::steady_now() + 1, SourceKey::default()));
+        let due = self.waiting.range(..(clock::steady_now() + 1, PartitionKey::default()));
         let mut jobs = Vec::new();
         for key in Vec::from_iter(due.take(PARTITIONS_AT_A_TIME).map(|(_, key)| *key)) {
             match self.partitions.get(&key) {
@@ -312,9 +315,9 @@ impl Copier {
     /// Does `work` for each partition on one blocking thread. If a log directory hangs, all of them fail, and the thread is left behind.
     fn on_disk<I: Send + 'static, T: Send + 'static>(
         &self,
-        jobs: Vec<(SourceKey, Arc<Target>, I)>,
+        jobs: Vec<(PartitionKey, Arc<Target>, I)>,
         work: fn(&Host, &Target, I) -> Result<T, Setback>,
-    ) -> impl Future<Output = Vec<(SourceKey, Result<T, Setback>)>> + Send + use<I, T> {
+    ) -> impl Future<Output = Vec<(PartitionKey, Result<T, Setback>)>> + Send + use<I, T> {
         let host = Arc::clone(&self.host);
         async move {
             if jobs.is_empty() {
@@ -396,8 +399,7 @@ impl Copier {
     fn route(&mut self, locator: Box<Locator>, routes: Result<Routes, String>) {
         self.lookup_failures =
             if routes.is_ok() { 0 } else { self.lookup_failures.saturating_add(1) };
-        let rounds =
-            u32::try_from(self.lookup_failures / locator.address_count()).unwrap_or(u32::MAX);
+        let rounds = self.lookup_failures / locator.address_count();
         self.lookup_due_ms = clock::steady_now() + backoff_ms(rounds);
         self.locator = Some(locator);
         let routes = match routes {
@@ -424,14 +426,12 @@ impl Copier {
         for partition in self.unrouted.iter().filter_map(|key| self.partitions.get(key)) {
             partition.target.status().error = Some(Arc::clone(&why));
         }
-        if WARN_AFTER_FAILURES as usize <= self.lookup_failures
-            && self.log_throttle.should_log(&why)
-        {
+        if WARN_AFTER_FAILURES <= self.lookup_failures && self.log_throttle.should_log(&why) {
             warn!(mirror = self.mirror, "the source cannot be reached: {why}");
         }
     }
 
-    fn begin_fetching(&mut self, key: SourceKey, routes: &Routes) {
+    fn begin_fetching(&mut self, key: PartitionKey, routes: &Routes) {
         let Some(CopiedPartition { target, cursor: Some(cursor), .. }) = self.partitions.get(&key)
         else {
             return;
@@ -520,7 +520,7 @@ impl Copier {
         self.sweep(id, sent_at_ms);
     }
 
-    fn advance(&mut self, key: SourceKey, cursor: Cursor) {
+    fn advance(&mut self, key: PartitionKey, cursor: Cursor) {
         let Some(partition) = self.partitions.get_mut(&key) else { return };
         partition.cursor = Some(cursor);
         if let State::Fetching { fetcher, .. } = &partition.state
@@ -530,7 +530,7 @@ impl Copier {
         }
     }
 
-    fn record(&mut self, key: SourceKey, applied: Applied, sent_at_ms: i64) {
+    fn record(&mut self, key: PartitionKey, applied: Applied, sent_at_ms: i64) {
         let Applied { cursor, source_high_watermark, appended, size } = applied;
         self.advance(key, cursor);
         let Some(CopiedPartition {
@@ -575,9 +575,8 @@ impl Copier {
     }
 }
 
-fn backoff_ms(failures: u32) -> i64 {
-    // More doublings would only overflow.
-    (BACKOFF_MIN_MS << failures.min(16)).min(BACKOFF_MAX_MS)
+fn backoff_ms(failures: usize) -> i64 {
+    clock::millis(backoff::delay(BACKOFF_MIN, BACKOFF_MAX, failures))
 }
 
 fn shortened(why: &str) -> Arc<str> {

@@ -10,23 +10,21 @@ use std::{
 };
 
 use bytes::Bytes;
-use client::{EARLIEST, Error, topic_name};
+use client::{
+    BrokerDialer, EARLIEST, Error, FetchedPartition, OffsetQuery, PartitionFetch, fetch_request,
+    fetched_partitions, list_offsets_request, listed_offsets, topic_name,
+};
+use cluster::PartitionKey;
 use kafka_protocol::messages::{
-    BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, TopicName,
-    fetch_request::{FetchPartition, FetchTopic, ForgottenTopic},
-    fetch_response::PartitionData,
-    list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+    FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
+    fetch_request::ForgottenTopic, fetch_response::PartitionData,
 };
 use network::peer::{self, Peer};
 use protocol::{api::ApiKey, error::ErrorCode, extensions::tag};
 use replication::replica::follower::{FetchPosition, FollowerSession, SessionRequest};
 use uuid::Uuid;
 
-use super::{
-    SourceKey,
-    cursor::Cursor,
-    locator::{Dialer, refusal},
-};
+use super::{cursor::Cursor, locator::refusal};
 use crate::source::explain;
 
 /// Apache Kafka 2.8 and 3.0 serve only the first of these. It names topics, so their ids are checked by Metadata after each error.
@@ -44,7 +42,7 @@ const THROTTLE_MAX_MS: i32 = 300_000;
 
 pub(super) struct Fetcher {
     address: Arc<str>,
-    dialer: Arc<Dialer>,
+    dialer: Arc<BrokerDialer>,
     /// It is `None` before the first request and during each.
     peer: Option<Peer>,
     is_busy: bool,
@@ -54,18 +52,18 @@ pub(super) struct Fetcher {
     /// The session's next request must list all partitions.
     needs_full_fetch: bool,
     /// The partitions that have left since the last Fetch, and that the source's side of the session may still have.
-    left: BTreeSet<SourceKey>,
+    left: BTreeSet<PartitionKey>,
     /// The partitions whose start offset is needed, with the source's leader epoch.
-    out_of_range: BTreeMap<SourceKey, i32>,
-    names: BTreeMap<Uuid, TopicName>,
-    ids: BTreeMap<TopicName, Uuid>,
+    out_of_range: BTreeMap<PartitionKey, i32>,
+    names: BTreeMap<Uuid, String>,
+    ids: BTreeMap<String, Uuid>,
     fetch_count: usize,
 }
 
 /// A request with all that it needs to run in a task of its own.
 pub(super) struct Call {
     address: Arc<str>,
-    dialer: Arc<Dialer>,
+    dialer: Arc<BrokerDialer>,
     peer: Option<Peer>,
     request: Request,
 }
@@ -89,7 +87,7 @@ pub(super) enum Reply {
 }
 
 impl Fetcher {
-    pub(super) fn new(address: Arc<str>, dialer: Arc<Dialer>) -> Self {
+    pub(super) fn new(address: Arc<str>, dialer: Arc<BrokerDialer>) -> Self {
         Self {
             address,
             dialer,
@@ -107,25 +105,25 @@ impl Fetcher {
         }
     }
 
-    pub(super) fn add(&mut self, key: SourceKey, topic: &str, source_epoch: i32, cursor: Cursor) {
+    pub(super) fn add(&mut self, key: PartitionKey, topic: &str, source_epoch: i32, cursor: Cursor) {
         // An incremental response leaves out a partition in which nothing has changed, so an empty one would never be compared.
         self.needs_full_fetch |= self.left.contains(&key);
-        self.names.insert(key.0, topic_name(topic));
-        self.ids.insert(topic_name(topic), key.0);
+        self.names.insert(key.0, topic.to_owned());
+        self.ids.insert(topic.to_owned(), key.0);
         self.session.follow(key, source_epoch, position(cursor));
     }
 
-    pub(super) fn remove(&mut self, key: SourceKey) {
+    pub(super) fn remove(&mut self, key: PartitionKey) {
         self.session.leave(key);
         self.out_of_range.remove(&key);
         self.left.insert(key);
     }
 
-    pub(super) fn advance(&mut self, key: SourceKey, cursor: Cursor) {
+    pub(super) fn advance(&mut self, key: PartitionKey, cursor: Cursor) {
         self.session.update_position(key, position(cursor));
     }
 
-    pub(super) fn keys(&self) -> impl Iterator<Item = SourceKey> {
+    pub(super) fn keys(&self) -> impl Iterator<Item = PartitionKey> {
         self.session.keys()
     }
 
@@ -150,9 +148,9 @@ impl Fetcher {
     /// The next request. Its response has at most `max_bytes` of records, or one batch.
     pub(super) fn next_call(&mut self, max_bytes: i32, now: i64) -> Call {
         let request = if self.out_of_range.is_empty() {
-            Request::Fetch(self.fetch_request(max_bytes, now))
+            Request::Fetch(self.next_fetch(max_bytes, now))
         } else {
-            Request::ListOffsets(self.list_offsets_request())
+            Request::ListOffsets(self.starts_request())
         };
         self.is_busy = true;
         self.due_ms = now + REQUEST_INTERVAL_MS;
@@ -170,12 +168,12 @@ impl Fetcher {
         peer: Peer,
         response: Response,
         now: i64,
-    ) -> Result<BTreeMap<SourceKey, Reply>, String> {
+    ) -> Result<BTreeMap<PartitionKey, Reply>, String> {
         self.peer = Some(peer);
         self.read(response, now)
     }
 
-    fn read(&mut self, response: Response, now: i64) -> Result<BTreeMap<SourceKey, Reply>, String> {
+    fn read(&mut self, response: Response, now: i64) -> Result<BTreeMap<PartitionKey, Reply>, String> {
         let throttle_ms = match &response {
             Response::Fetch { response, .. } => response.throttle_time_ms,
             Response::ListOffsets(response) => response.throttle_time_ms,
@@ -186,60 +184,63 @@ impl Fetcher {
         match response {
             Response::ListOffsets(response) => Ok(self.read_starts(&response)),
             Response::Fetch { response, was_incremental } => {
-                match ErrorCode::try_from_code(response.error_code) {
-                    None => Ok(self.read_records(response)),
+                let session_id = response.session_id;
+                match fetched_partitions(response) {
+                    Ok(fetched) => {
+                        self.session.on_response(session_id);
+                        Ok(self.read_records(fetched))
+                    }
                     // The source has evicted the session.
-                    Some(_) if was_incremental => {
+                    Err(_) if was_incremental => {
                         self.needs_full_fetch = true;
                         Ok(BTreeMap::new())
                     }
-                    Some(code) => Err(refusal(code)),
+                    Err(err) => Err(refusal(err.code)),
                 }
             }
         }
     }
 
-    fn read_records(&mut self, response: FetchResponse) -> BTreeMap<SourceKey, Reply> {
-        self.session.on_response(response.session_id);
+    fn read_records(
+        &mut self,
+        fetched: impl Iterator<Item = FetchedPartition>,
+    ) -> BTreeMap<PartitionKey, Reply> {
         let mut replies = BTreeMap::new();
-        for topic in response.responses {
-            let id = self.ids.get(&topic.topic).copied().unwrap_or(topic.topic_id);
-            for data in topic.partitions {
-                let key = (id, data.partition_index);
-                // The partition has left during the request, or the source has made it up.
-                let Some(request) = self.session.last_request(key) else { continue };
-                match ErrorCode::try_from_code(data.error_code) {
-                    None => _ = replies.insert(key, Reply::Records(Box::new(data))),
-                    Some(ErrorCode::OffsetOutOfRange) => {
-                        _ = self.out_of_range.insert(key, request.leader_epoch)
-                    }
-                    Some(code) => _ = replies.insert(key, Reply::Refused(refusal(code))),
+        for FetchedPartition { topic, topic_id, data } in fetched {
+            let id = self.ids.get(topic.as_str()).copied().unwrap_or(topic_id);
+            let key = (id, data.partition_index);
+            // The partition has left during the request, or the source has made it up.
+            let Some(request) = self.session.last_request(key) else { continue };
+            match ErrorCode::try_from_code(data.error_code) {
+                None => _ = replies.insert(key, Reply::Records(Box::new(data))),
+                Some(ErrorCode::OffsetOutOfRange) => {
+                    _ = self.out_of_range.insert(key, request.leader_epoch)
                 }
+                Some(code) => _ = replies.insert(key, Reply::Refused(refusal(code))),
             }
         }
         replies
     }
 
-    fn read_starts(&mut self, response: &ListOffsetsResponse) -> BTreeMap<SourceKey, Reply> {
+    fn read_starts(&mut self, response: &ListOffsetsResponse) -> BTreeMap<PartitionKey, Reply> {
         let missing =
             |key| (key, Reply::Refused("the source does not tell its start offset".to_owned()));
         let mut replies: BTreeMap<_, _> =
             std::mem::take(&mut self.out_of_range).into_keys().map(missing).collect();
-        for topic in &response.topics {
-            let id = self.ids.get(&topic.name).copied().unwrap_or_default();
-            for found in &topic.partitions {
-                if let Some(reply) = replies.get_mut(&(id, found.partition_index)) {
-                    let error = ErrorCode::try_from_code(found.error_code);
-                    *reply = error
-                        .map_or(Reply::Start(found.offset), |code| Reply::Refused(refusal(code)));
-                }
+        for (topic, index, listed) in listed_offsets(response) {
+            let id = self.ids.get(topic).copied().unwrap_or_default();
+            if let Some(reply) = replies.get_mut(&(id, index)) {
+                *reply = match listed {
+                    Ok(start) => Reply::Start(start.offset),
+                    Err(err) => Reply::Refused(refusal(err.code)),
+                };
             }
         }
         replies
     }
 
     /// The request has both the name and the id of each topic. Its version decides which is sent.
-    fn fetch_request(&mut self, max_bytes: i32, now: i64) -> FetchRequest {
+    fn next_fetch(&mut self, max_bytes: i32, now: i64) -> FetchRequest {
         if std::mem::take(&mut self.needs_full_fetch) {
             self.session.reset();
         }
@@ -252,57 +253,41 @@ impl Fetcher {
             let first = self.fetch_count.checked_rem(wanted.len()).unwrap_or(0);
             wanted.rotate_left(first);
         }
-        let topics = wanted.chunk_by(|a, b| a.0.0 == b.0.0).map(|run| {
-            let partitions = run.iter().map(|((_, index), request)| {
-                FetchPartition::default()
-                    .with_partition(*index)
-                    .with_current_leader_epoch(request.leader_epoch)
-                    .with_fetch_offset(request.position.offset)
-                    .with_last_fetched_epoch(request.position.last_epoch)
-                    .with_partition_max_bytes(max_bytes / 2)
-            });
-            let id = run[0].0.0;
-            FetchTopic::default()
-                .with_topic(self.name(id))
-                .with_topic_id(id)
-                .with_partitions(partitions.collect())
+        let partitions = wanted.iter().map(|&((topic_id, index), request)| PartitionFetch {
+            topic: self.name(topic_id),
+            topic_id,
+            index,
+            offset: request.position.offset,
+            max_bytes: max_bytes / 2,
+            leader_epoch: request.leader_epoch,
+            last_fetched_epoch: request.position.last_epoch,
         });
         let forgotten = forgotten.chunk_by(|a, b| a.0 == b.0).map(|run| {
             let (id, indexes) = (run[0].0, run.iter().map(|(_, index)| *index));
             ForgottenTopic::default()
-                .with_topic(self.name(id))
+                .with_topic(topic_name(self.name(id)))
                 .with_topic_id(id)
                 .with_partitions(indexes.collect())
         });
-        FetchRequest::default()
+        fetch_request(&Vec::from_iter(partitions))
             .with_max_wait_ms(FETCH_WAIT_MS.into())
             .with_min_bytes(1)
             .with_max_bytes(max_bytes)
             .with_session_id(session_id)
             .with_session_epoch(session_epoch)
-            .with_topics(topics.collect())
             .with_forgotten_topics_data(forgotten.collect())
             .with_unknown_tagged_field(tag::EMPTY_BATCHES, Bytes::new())
     }
 
-    fn list_offsets_request(&self) -> ListOffsetsRequest {
-        let wanted = Vec::from_iter(self.out_of_range.iter());
-        let topics = wanted.chunk_by(|a, b| a.0.0 == b.0.0).map(|run| {
-            let partitions = run.iter().map(|((_, index), epoch)| {
-                ListOffsetsPartition::default()
-                    .with_partition_index(*index)
-                    .with_current_leader_epoch(**epoch)
-                    .with_timestamp(EARLIEST)
-            });
-            ListOffsetsTopic::default()
-                .with_name(self.name(run[0].0.0))
-                .with_partitions(partitions.collect())
+    fn starts_request(&self) -> ListOffsetsRequest {
+        let queries = self.out_of_range.iter().map(|(&(id, index), &leader_epoch)| {
+            OffsetQuery { topic: self.name(id), index, timestamp: EARLIEST, leader_epoch }
         });
-        ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect())
+        list_offsets_request(&Vec::from_iter(queries))
     }
 
-    fn name(&self, id: Uuid) -> TopicName {
-        self.names.get(&id).cloned().unwrap_or_default()
+    fn name(&self, id: Uuid) -> &str {
+        self.names.get(&id).map_or("", String::as_str)
     }
 }
 

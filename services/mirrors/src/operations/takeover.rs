@@ -5,14 +5,10 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use client::{Client, EARLIEST, LATEST, Partition, Refusal, by_topic, mirrors::Call, refused};
+use client::{Client, EARLIEST, FETCH_BY_NAME, FetchedPartition, LATEST, Partition, PartitionFetch, Refusal, fetch_request, fetched_partitions, mirrors::Call, refused};
 use cluster::Topic;
 use controller::decisions::mirrors::Takeover;
-use kafka_protocol::messages::{
-    FetchRequest,
-    fetch_request::{FetchPartition, FetchTopic},
-    metadata_response::MetadataResponseTopic,
-};
+use kafka_protocol::messages::{FetchRequest, metadata_response::MetadataResponseTopic};
 use protocol::{
     batch::{Batch, BatchHeader},
     error::ErrorCode,
@@ -25,9 +21,6 @@ use super::{
     log_tails::{self, LogTail},
 };
 use crate::comparison::{Comparison, committed_batches, compare};
-
-/// The last Fetch that names its topics, and the newest of Apache Kafka 2.8.
-const FETCH: i16 = 12;
 
 /// The partitions that are compared at a time, and the bytes that a response of the source may have for them.
 const PARTITIONS_AT_ONCE: usize = 200;
@@ -177,9 +170,8 @@ async fn verdicts(
         match (needs_comparison(tail, start?..end?), tail.last_batch()) {
             (Ok(false), _) => (),
             (Ok(true), Some(batch)) => {
-                let leader =
-                    leaders.get(partition).filter(|it| 0 <= **it).ok_or_else(client::leaderless)?;
-                by_leader.entry(*leader).or_default().insert(partition.clone(), batch);
+                let leader = leaders.leader(partition).map_err(|_| client::leaderless())?;
+                by_leader.entry(leader).or_default().insert(partition.clone(), batch);
             }
             (Ok(true), None) => {
                 let why = "cannot be compared, because its last batch is not on its leader's disk";
@@ -226,41 +218,28 @@ async fn compare_at(
     let mut verdicts = Verdicts::new();
     // A broker sends the first partition's batch whatever its size is. It may cut the others, which are then requested again.
     while let Some(first) = open.keys().next().cloned() {
-        let response = client.at(leader, FETCH, &fetch(&open)).await?;
-        refused(response.error_code, None)?;
-        let open_count = open.len();
-        for topic in response.responses {
-            for fetched in topic.partitions {
-                let partition = (topic.topic.to_string(), fetched.partition_index);
-                let Some(ours) = open.get(&partition) else { continue };
-                refused(fetched.error_code, None)?;
-                let offset = ours.header().last_offset();
-                let verdict = match committed_batches(
-                    fetched.records.unwrap_or_default(),
-                    fetched.high_watermark,
-                ) {
-                    Ok(theirs)
-                        if theirs.is_empty()
-                            && (partition != first || 0 < response.throttle_time_ms) =>
-                    {
-                        continue;
+        let response = client.at(leader, FETCH_BY_NAME, &fetch(&open)).await?;
+        let (open_count, is_throttled) = (open.len(), 0 < response.throttle_time_ms);
+        for FetchedPartition { topic, data, .. } in fetched_partitions(response)? {
+            let partition = (topic.to_string(), data.partition_index);
+            let Some(ours) = open.get(&partition) else { continue };
+            refused(data.error_code, None)?;
+            let (offset, end) = (ours.header().last_offset(), data.high_watermark);
+            let verdict = match committed_batches(data.records.unwrap_or_default(), end) {
+                Ok(theirs) if theirs.is_empty() && (partition != first || is_throttled) => continue,
+                Ok(theirs) => match compare(ours, &theirs) {
+                    Comparison::Equal => Ok(complete_at_ms(ours.header(), &theirs, end)),
+                    Comparison::Gone => Err(format!(
+                        "has a record at offset {offset} that the source does not have"
+                    )),
+                    Comparison::Different(_) => {
+                        Err(format!("has another record at offset {offset} than the source"))
                     }
-                    Ok(theirs) => match compare(ours, &theirs) {
-                        Comparison::Equal => {
-                            Ok(complete_at_ms(ours.header(), &theirs, fetched.high_watermark))
-                        }
-                        Comparison::Gone => Err(format!(
-                            "has a record at offset {offset} that the source does not have"
-                        )),
-                        Comparison::Different(_) => {
-                            Err(format!("has another record at offset {offset} than the source"))
-                        }
-                    },
-                    Err(err) => Err(format!("cannot be read at the source: {err}")),
-                };
-                open.remove(&partition);
-                verdicts.insert(partition, verdict);
-            }
+                },
+                Err(err) => Err(format!("cannot be read at the source: {err}")),
+            };
+            open.remove(&partition);
+            verdicts.insert(partition, verdict);
         }
         // The source's quota has held the records back.
         if open.len() == open_count && !client.pause().await {
@@ -283,20 +262,12 @@ fn complete_at_ms(last: &BatchHeader, theirs: &[Batch], source_end: i64) -> i64 
 
 fn fetch(batches: &BTreeMap<Partition, Batch>) -> FetchRequest {
     let partitions = batches.iter().map(|((topic, index), batch)| {
-        let size = batch.bytes().len() + SEAL_SIZE_MAX;
+        let size = i32::try_from(batch.bytes().len() + SEAL_SIZE_MAX).unwrap_or(i32::MAX);
         // The source's start may lie inside the batch, so its first offset can be out of range.
-        let partition = FetchPartition::default()
-            .with_partition(*index)
-            .with_fetch_offset(batch.header().last_offset())
-            .with_partition_max_bytes(i32::try_from(size).unwrap_or(i32::MAX));
-        (topic, partition)
+        PartitionFetch::new(topic, *index, batch.header().last_offset(), size)
     });
-    let topics = by_topic(partitions, |name, partitions| {
-        FetchTopic::default().with_topic(name).with_partitions(partitions)
-    });
-    FetchRequest::default()
+    fetch_request(&Vec::from_iter(partitions))
         .with_max_bytes(FETCH_SIZE)
-        .with_topics(topics)
         .with_unknown_tagged_field(tag::EMPTY_BATCHES, Default::default())
 }
 

@@ -6,23 +6,18 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
-    time::Duration,
 };
 
-use client::{EARLIEST, Error, LATEST, by_topic, refused, topic_name};
+use client::{
+    Client, EARLIEST, Error, LATEST, OffsetQuery, Refusal, broker_addresses, list_offsets_request,
+    listed_offsets, metadata_request, refused,
+};
 use cluster::{ClusterImage, Configs, ResourceKind, mirrors::Mirror};
-use futures_util::future::join_all;
 use kafka_protocol::{
-    messages::{
-        DescribeConfigsRequest, ListOffsetsRequest, MetadataRequest,
-        describe_configs_request::DescribeConfigsResource,
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-        metadata_request::MetadataRequestTopic,
-    },
+    messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource},
     protocol::StrBytes,
 };
-use network::{peer::Peer, stream::Caller};
-use protocol::{address::host_and_port, error::ErrorCode, message::Message};
+use protocol::{error::ErrorCode, message::Message};
 
 use super::{
     round::Offsets,
@@ -62,30 +57,21 @@ pub(super) enum LogBoundary {
 pub(super) type Requests<R> = BTreeMap<i32, Vec<R>>;
 
 pub(super) struct Reader {
-    caller: Caller,
-    connect_timeout: Duration,
-    request_timeout: Duration,
-    /// The brokers that any broker has listed in the last metadata.
-    addresses: BTreeMap<i32, String>,
-    peers: BTreeMap<i32, Peer>,
+    /// Its addresses are those that any broker has listed in the last metadata.
+    client: Client,
 }
 
 impl Reader {
     pub(super) async fn connect(mirror: &Mirror) -> Result<Self, String> {
         let mut client = connect(mirror).await.map_err(|err| unreadable(&err))?;
-        let addresses = client.brokers().await.map_err(|err| unreadable(&err))?;
-        Ok(Self {
-            caller: client.caller().clone(),
-            connect_timeout: client.settings().connect_timeout,
-            request_timeout: client.settings().request_timeout,
-            addresses,
-            peers: BTreeMap::new(),
-        })
+        client.brokers().await.map_err(|err| unreadable(&err))?;
+        // The fork has no connection to a bootstrap server, which would stay idle.
+        Ok(Self { client: client.fork() })
     }
 
     /// Whether no broker has responded to the last request for metadata. Only the bootstrap servers can help then.
     pub(super) fn is_lost(&self) -> bool {
-        self.addresses.is_empty()
+        self.client.addresses().is_empty()
     }
 
     /// Reads the metadata from every broker that any of them lists. Also returns the error of such a broker that has not responded.
@@ -94,8 +80,7 @@ impl Reader {
         mirror: &Mirror,
         image: &ClusterImage,
     ) -> Result<(Topology, Result<(), String>), String> {
-        let request =
-            MetadataRequest::default().with_topics(None).with_allow_auto_topic_creation(false);
+        let request = metadata_request(None);
         let mut topology = Topology::default();
         let mut merged = Ok(());
         let mut failure = None;
@@ -109,9 +94,9 @@ impl Reader {
             }
             let calls = self.call(METADATA, requests, |id, _, response| {
                 responding.insert(id);
-                for broker in &response.brokers {
+                for (id, address) in broker_addresses(&response) {
                     if listed.len() <= BROKERS_MAX {
-                        listed.insert(broker.node_id.0, host_and_port(&broker.host, broker.port));
+                        listed.insert(id, address);
                     }
                 }
                 if merged.is_ok() {
@@ -120,13 +105,12 @@ impl Reader {
                 Ok(())
             });
             failure = calls.await.err().or(failure);
-            self.addresses.clone_from(&listed);
-            if BROKERS_MAX < self.addresses.len() {
-                self.addresses.clear();
+            if BROKERS_MAX < listed.len() {
+                self.client.set_addresses(BTreeMap::new());
                 return Err(format!("The source lists more than {BROKERS_MAX} brokers."));
             }
+            self.client.set_addresses(listed.clone());
         }
-        self.peers.retain(|id, _| listed.contains_key(id));
         merged?;
         let failure = failure.unwrap_or_else(|| "The source lists no broker.".to_owned());
         if self.is_lost() {
@@ -139,12 +123,7 @@ impl Reader {
     /// A list of all topics silently omits those that the mirror may not describe, so these are requested by name.
     pub(super) async fn confirm_deleted(&mut self, topics: &[String]) -> Result<(), String> {
         let requests = topics.chunks(TOPICS_PER_REQUEST).map(|names| {
-            let topics = names
-                .iter()
-                .map(|it| MetadataRequestTopic::default().with_name(Some(topic_name(it))));
-            MetadataRequest::default()
-                .with_topics(Some(topics.collect()))
-                .with_allow_auto_topic_creation(false)
+            metadata_request(Some(&Vec::from_iter(names.iter().map(String::as_str))[..]))
         });
         let requests = self.to_any(requests.collect());
         self.call(METADATA, requests, |_, _, response| {
@@ -169,37 +148,27 @@ impl Reader {
             LogBoundary::HighWatermark => (LATEST, CONSUMER_REPLICA_ID),
             LogBoundary::End => (LATEST, DEBUGGING_REPLICA_ID),
         };
-        let mut by_leader: BTreeMap<i32, Vec<(&String, ListOffsetsPartition)>> = BTreeMap::new();
-        for (name, topic) in &copies.topics {
-            for (leader, index) in topic.leaders.iter().zip(0..) {
-                if leader.id < 0 {
-                    return Err(format!("{name}-{index} has no leader at the source."));
-                }
-                let partition = ListOffsetsPartition::default()
-                    .with_partition_index(index)
-                    .with_current_leader_epoch(leader.epoch)
-                    .with_timestamp(timestamp);
-                by_leader.entry(leader.id).or_default().push((name, partition));
+        let mut by_leader: BTreeMap<i32, Vec<OffsetQuery<'_>>> = BTreeMap::new();
+        for (topic, (_, index), leader) in copies.partitions() {
+            if leader.id < 0 {
+                return Err(format!("{topic}-{index} has no leader at the source."));
             }
+            let query = OffsetQuery { topic, index, timestamp, leader_epoch: leader.epoch };
+            by_leader.entry(leader.id).or_default().push(query);
         }
         let mut requests = Requests::new();
-        for (leader, partitions) in by_leader {
-            let topics = by_topic(partitions, |name, partitions| {
-                ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
-            });
-            let request = ListOffsetsRequest::default().with_replica_id(replica_id.into());
-            requests.insert(leader, vec![request.with_topics(topics)]);
+        for (leader, queries) in by_leader {
+            let request = list_offsets_request(&queries).with_replica_id(replica_id.into());
+            requests.insert(leader, vec![request]);
         }
         let mut offsets = Offsets::new();
         self.call(LIST_OFFSETS, requests, |_, _, response| {
-            for topic in &response.topics {
-                for partition in &topic.partitions {
-                    let (name, index) = (topic.name.as_str(), partition.partition_index);
-                    check(partition.error_code, || format!("the offsets of {name}-{index}"))?;
-                    // -1 means unknown. Taken as 0, it would let the offsets of groups overtake the records.
-                    let key = copies.key(name, index).filter(|_| 0 <= partition.offset);
-                    offsets.extend(key.map(|key| (key, partition.offset)));
-                }
+            for (name, index, listed) in listed_offsets(&response) {
+                let subject = || format!("the offsets of {name}-{index}");
+                let offset = listed.map_err(|err| refuses(&subject(), &err))?.offset;
+                // -1 means unknown. Taken as 0, it would let the offsets of groups overtake the records.
+                let key = copies.key(name, index).filter(|_| 0 <= offset);
+                offsets.extend(key.map(|key| (key, offset)));
             }
             Ok(())
         })
@@ -253,18 +222,19 @@ impl Reader {
     }
 
     pub(super) fn to_all<R: Clone>(&self, request: &R) -> Requests<R> {
-        self.addresses.keys().map(|id| (*id, vec![request.clone()])).collect()
+        self.client.addresses().keys().map(|id| (*id, vec![request.clone()])).collect()
     }
 
     /// Prefers a broker whose last call has succeeded.
     pub(super) fn to_any<R>(&self, requests: Vec<R>) -> Requests<R> {
-        let id = self.peers.keys().chain(self.addresses.keys()).next();
+        let id = self.client.connections().keys().chain(self.client.addresses().keys()).next();
         [(id.copied().unwrap_or(-1), requests)].into()
     }
 
     /// Whether a connected broker serves this version.
     pub(super) fn serves<R: Message>(&self, id: i32, version: i16) -> bool {
-        self.peers.get(&id).is_some_and(|it| it.common_version(R::key(), version..=version).is_ok())
+        let peer = self.client.connections().get(&id);
+        peer.is_some_and(|it| it.common_version(R::key(), version..=version).is_ok())
     }
 
     /// Passes each response to `take`, with its broker and its request. An error is returned after all brokers have been called.
@@ -276,57 +246,28 @@ impl Reader {
     ) -> Result<(), String> {
         requests.retain(|_, it| !it.is_empty());
         let mut outcome = Ok(());
-        while !requests.is_empty() {
-            let mut calls = Vec::new();
-            while calls.len() < CALLS_MAX
-                && let Some((id, requests)) = requests.pop_first()
-            {
-                calls.push((id, self.peers.remove(&id), requests));
-            }
-            let mut pending = Vec::new();
-            for (id, peer, requests) in &mut calls {
-                pending.push(self.call_broker(*id, peer.take(), versions.clone(), requests));
-            }
-            let results = join_all(pending).await;
-            for ((id, _, requests), result) in calls.into_iter().zip(results) {
-                let taken = result.map_err(|err| unreadable(&err)).and_then(|(peer, responses)| {
-                    self.peers.insert(id, peer);
-                    requests
-                        .iter()
-                        .zip(responses)
-                        .try_for_each(|(request, response)| take(id, request, response))
+        let calls = Vec::from_iter(requests);
+        for calls in calls.chunks(CALLS_MAX) {
+            let results = self.client.at_each(versions.clone(), calls).await;
+            for ((id, requests), result) in calls.iter().zip(results) {
+                let taken = result.map_err(|err| unreadable(&err)).and_then(|responses| {
+                    let mut pairs = requests.iter().zip(responses);
+                    pairs.try_for_each(|(request, response)| take(*id, request, response))
                 });
                 outcome = outcome.and(taken);
             }
         }
         outcome
     }
-
-    /// Returns the connection only if it can be used again.
-    async fn call_broker<R: Message>(
-        &self,
-        node: i32,
-        peer: Option<Peer>,
-        versions: RangeInclusive<i16>,
-        requests: &[R],
-    ) -> Result<(Peer, Vec<R::Response>), Error> {
-        let address = self.addresses.get(&node).ok_or(Error::NoBroker(node))?;
-        let mut peer = match peer.and_then(Peer::if_open).filter(|it| it.address() == address) {
-            Some(peer) => peer,
-            None => {
-                let connected = Peer::connect(address, &self.caller, self.connect_timeout).await;
-                connected.map_err(|source| Error::Unreachable { node, source })?
-            }
-        };
-        let version = peer.common_version(R::key(), versions)?;
-        let responses = peer.call_each(version, requests, self.request_timeout).await?;
-        Ok((peer, responses))
-    }
 }
 
 /// An error code of the source as a result. `subject` names what was requested.
 pub(super) fn check(code: i16, subject: impl FnOnce() -> String) -> Result<(), String> {
-    refused(code, None).map_err(|refusal| format!("The source refuses {}: {refusal}", subject()))
+    refused(code, None).map_err(|refusal| refuses(&subject(), &refusal))
+}
+
+fn refuses(subject: &str, refusal: &Refusal) -> String {
+    format!("The source refuses {subject}: {refusal}")
 }
 
 fn unreadable(err: &Error) -> String {

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use client::mirrors::PartitionProgress;
+use cluster::PartitionKey;
 use coordinator::group::MirroredOffsetKind as Kind;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::topology::Copies;
 
-/// The id of our topic, and the index.
-pub(super) type PartitionKey = (Uuid, i32);
+/// These maps are keyed by the ids of our topics, not by those of the source.
 pub(super) type Offsets = BTreeMap<PartitionKey, i64>;
 pub(super) type Progress = BTreeMap<PartitionKey, PartitionProgress>;
 
@@ -280,7 +280,7 @@ fn group_commits(
 #[cfg(test)]
 mod tests {
     use super::{
-        super::topology::{SourceLeader, TopicCopy},
+        super::topology::TopicCopy,
         *,
     };
 
@@ -289,7 +289,7 @@ mod tests {
 
     /// A job has read its input up to `committed`. The input has the offsets 10 to 100, the output ends at 50, and both are in epoch 3.
     fn round(committed: i64) -> Round {
-        let leaders = vec![SourceLeader { epoch: 3, id: 1 }];
+        let leaders = vec![client::PartitionLeader { epoch: 3, id: 1 }];
         let topics = [("input", INPUT), ("output", OUTPUT)]
             .map(|(name, (id, _))| (name.to_owned(), TopicCopy { id, leaders: leaders.clone() }));
         let offsets = [(INPUT, (committed, String::new()))].into();

@@ -8,8 +8,7 @@ use std::{
 use client::mirrors::RoundStatus;
 use cluster::{ClusterImage, mirrors::Mirror};
 use controller::decisions::mirrors::MirrorChange;
-use host::process::lock;
-use network::clock;
+use network::{backoff, clock};
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -104,19 +103,18 @@ impl<'a> Runner<'a> {
 
     async fn repeat(&mut self) {
         let mut reader = None;
-        let mut backoff = BACKOFF_MIN;
+        let mut failures = 0;
         self.completed_at = Instant::now();
         loop {
             let pause = match self.attempt(&mut reader).await {
                 Ok(reading_time) => {
-                    backoff = BACKOFF_MIN;
+                    failures = 0;
                     reading_time.clamp(PAUSE_MIN, PAUSE_MAX)
                 }
                 Err(why) => {
                     self.report(&why);
-                    let pause = backoff;
-                    backoff = BACKOFF_MAX.min(2 * backoff);
-                    pause
+                    failures += 1;
+                    backoff::delay(BACKOFF_MIN, BACKOFF_MAX, failures - 1)
                 }
             };
             if self.stored_at.is_none_or(|it| STORE_INTERVAL <= it.elapsed()) {
@@ -220,7 +218,7 @@ impl<'a> Runner<'a> {
         round: &Round,
         before: &Progress,
     ) -> Result<Progress, String> {
-        let mut poll = POLL_MIN;
+        let mut poll_count = 0;
         let mut surveyed_at = Instant::now();
         let (mut closest, mut advanced_at) = (i64::MAX, Instant::now());
         loop {
@@ -243,6 +241,7 @@ impl<'a> Runner<'a> {
             } else if STALL_TIMEOUT <= advanced_at.elapsed() {
                 return Err(why);
             }
+            let poll = backoff::delay(POLL_MIN, POLL_MAX, poll_count);
             if poll == POLL_MAX {
                 self.report(&why);
             }
@@ -251,7 +250,7 @@ impl<'a> Runner<'a> {
                 surveyed_at = Instant::now();
             }
             sleep(poll).await;
-            poll = POLL_MAX.min(2 * poll);
+            poll_count += 1;
         }
     }
 
@@ -305,7 +304,7 @@ impl<'a> Runner<'a> {
     }
 
     fn update<T>(&self, change: impl FnOnce(&mut RoundStatus) -> T) -> T {
-        change(lock(&self.mirrors.rounds.statuses).entry(self.name.to_owned()).or_default())
+        change(self.mirrors.rounds.statuses.lock().entry(self.name.to_owned()).or_default())
     }
 }
 

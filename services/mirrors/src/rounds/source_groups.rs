@@ -5,13 +5,16 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use client::mirrors::{GROUPS_EXCLUDE, GROUPS_INCLUDE};
+use client::{
+    OFFSET_FETCH_BATCHED, fetched_groups,
+    mirrors::{GROUPS_EXCLUDE, GROUPS_INCLUDE},
+    offset_fetch_request,
+};
 use cluster::mirrors::{Mirror, Pattern};
 use kafka_protocol::messages::{
     DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest,
     OffsetFetchRequest,
     describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
-    offset_fetch_request::OffsetFetchRequestGroup,
 };
 use protocol::error::ErrorCode;
 
@@ -27,9 +30,8 @@ const LIST_GROUPS: RangeInclusive<i16> = 4..=5;
 /// The versions that take one key, which all sources serve.
 const FIND_COORDINATOR: RangeInclusive<i16> = 1..=3;
 
-/// The OffsetFetch of Apache Kafka 2.8, which takes one group, and the first that takes many.
+/// The OffsetFetch of Apache Kafka 2.8, which takes one group.
 const OFFSET_FETCH_SINGLE: i16 = 7;
-const OFFSET_FETCH_BATCHED: i16 = 8;
 
 const GROUPS_PER_REQUEST: usize = 100;
 
@@ -115,69 +117,39 @@ impl Reading<'_> {
     /// Reads all consumer groups if stability is required, and otherwise those that had an unstable offset.
     async fn fetch(&mut self, reader: &mut Reader, stability: Stability) -> Result<(), String> {
         let require_stable = stability == Stability::Required;
-        let request = || OffsetFetchRequest::default().with_require_stable(require_stable);
-        let (mut single, mut batched) = (Requests::new(), Requests::new());
+        let mut by_version: BTreeMap<i16, Requests<OffsetFetchRequest>> = BTreeMap::new();
         for (broker, ids) in
             self.by_coordinator(|it| !it.is_share && (require_stable || it.has_open_transaction))
         {
-            if reader.serves::<OffsetFetchRequest>(broker, OFFSET_FETCH_BATCHED) {
-                let group = |id: &GroupId| {
-                    OffsetFetchRequestGroup::default().with_group_id(id.clone()).with_topics(None)
+            let (version, group_count) =
+                if reader.serves::<OffsetFetchRequest>(broker, OFFSET_FETCH_BATCHED) {
+                    (OFFSET_FETCH_BATCHED, GROUPS_PER_REQUEST)
+                } else {
+                    (OFFSET_FETCH_SINGLE, 1)
                 };
-                let requests = ids
-                    .chunks(GROUPS_PER_REQUEST)
-                    .map(|ids| request().with_groups(ids.iter().map(group).collect()));
-                batched.insert(broker, requests.collect());
-            } else {
-                single.insert(
-                    broker,
-                    ids.into_iter()
-                        .map(|id| request().with_group_id(id).with_topics(None))
-                        .collect(),
-                );
-            }
+            let requests = ids
+                .chunks(group_count)
+                .map(|ids| offset_fetch_request(version, ids).with_require_stable(require_stable));
+            by_version.entry(version).or_default().insert(broker, requests.collect());
         }
-        let fetching = reader.call(
-            OFFSET_FETCH_SINGLE..=OFFSET_FETCH_SINGLE,
-            single,
-            |_, request, response| {
-                check_group(response.error_code, &request.group_id)?;
-                for topic in &response.topics {
-                    for it in &topic.partitions {
-                        let committed =
-                            (it.committed_offset, it.metadata.as_deref().unwrap_or_default());
-                        self.add(
-                            &request.group_id,
-                            (&topic.name, it.partition_index),
-                            it.error_code,
-                            committed,
-                        )?;
-                    }
-                }
-                Ok(())
-            },
-        );
-        fetching.await?;
-        let fetching =
-            reader.call(OFFSET_FETCH_BATCHED..=OFFSET_FETCH_BATCHED, batched, |_, _, response| {
-                for group in &response.groups {
+        for (version, requests) in by_version {
+            let fetching = reader.call(version..=version, requests, |_, request, response| {
+                for group in fetched_groups(request, response) {
                     check_group(group.error_code, &group.group_id)?;
                     for topic in &group.topics {
                         for it in &topic.partitions {
+                            let partition = (topic.name.as_str(), it.partition_index);
                             let committed =
                                 (it.committed_offset, it.metadata.as_deref().unwrap_or_default());
-                            self.add(
-                                &group.group_id,
-                                (&topic.name, it.partition_index),
-                                it.error_code,
-                                committed,
-                            )?;
+                            self.add(&group.group_id, partition, it.error_code, committed)?;
                         }
                     }
                 }
                 Ok(())
             });
-        fetching.await
+            fetching.await?;
+        }
+        Ok(())
     }
 
     /// No API tells which records beyond its start offset a share group has acknowledged. It gets those again after a failover.

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use client::PartitionLeader;
 use cluster::{
     ClusterImage,
+    PartitionKey,
     mirrors::{Mark, Mirror},
 };
 use controller::decisions::mirrors::{MirrorChange, PARTITIONS_MAX};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::topic_name;
 use uuid::Uuid;
-
-use super::round::PartitionKey;
 
 /// The partitions that are kept in memory. It exceeds a mirror's limit, so that the controller is the one to explain that.
 const KNOWN_PARTITIONS_MAX: usize = 5 * PARTITIONS_MAX;
@@ -27,14 +27,7 @@ pub(super) struct Topology {
 struct SourceTopic {
     id: Uuid,
     /// By partition index.
-    leaders: Vec<SourceLeader>,
-}
-
-/// The greater of two is the newer one. The id is negative without a leader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct SourceLeader {
-    pub(super) epoch: i32,
-    pub(super) id: i32,
+    leaders: Vec<PartitionLeader>,
 }
 
 /// The topics that a mirror copies now, by name.
@@ -50,7 +43,7 @@ pub(super) struct TopicCopy {
     /// The id here.
     pub(super) id: Uuid,
     /// The source's leaders of the partitions that exist on both sides.
-    pub(super) leaders: Vec<SourceLeader>,
+    pub(super) leaders: Vec<PartitionLeader>,
 }
 
 /// The differences between a source and this cluster.
@@ -98,10 +91,10 @@ impl Topology {
                     if KNOWN_PARTITIONS_MAX < self.partition_count {
                         return Err(too_many());
                     }
-                    known.leaders.resize(index + 1, SourceLeader { epoch: -1, id: -1 });
+                    known.leaders.resize(index + 1, PartitionLeader { epoch: -1, id: -1 });
                 }
                 let leader =
-                    SourceLeader { epoch: partition.leader_epoch, id: partition.leader_id.0 };
+                    PartitionLeader { epoch: partition.leader_epoch, id: partition.leader_id.0 };
                 known.leaders[index] = known.leaders[index].max(leader);
             }
         }
@@ -198,7 +191,7 @@ impl Differences {
 }
 
 impl Copies {
-    pub(super) fn partitions(&self) -> impl Iterator<Item = (&str, PartitionKey, SourceLeader)> {
+    pub(super) fn partitions(&self) -> impl Iterator<Item = (&str, PartitionKey, PartitionLeader)> {
         self.topics.iter().flat_map(|(name, topic)| {
             let leaders = topic.leaders.iter().zip(0..);
             leaders.map(move |(leader, index)| (name.as_str(), (topic.id, index), *leader))
@@ -306,7 +299,7 @@ mod tests {
             topic("a", 1, &[(0, 4, 3)]),
         ];
         let differences = compared(&image(&[("a", MIRRORING)]), &told).unwrap();
-        assert_eq!(differences.copies.topics["a"].leaders, [SourceLeader { epoch: 5, id: 1 }]);
+        assert_eq!(differences.copies.topics["a"].leaders, [PartitionLeader { epoch: 5, id: 1 }]);
         assert!(matches!(
             differences.growths[..],
             [(_, MirrorChange::Grow { partition_count: 2, .. })]

@@ -3,6 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use client::{
+    OffsetQuery, PartitionFetch, fetch_request, fetched_partitions, list_offsets_request,
+    listed_offsets,
+};
 use console::{
     records::scan::READ_SIZE,
     reports::{
@@ -16,12 +20,7 @@ use host::{
     leader::{EARLIEST, LATEST},
     request::Context,
 };
-use kafka_protocol::messages::{
-    BrokerId, FetchRequest, ListOffsetsRequest,
-    fetch_request::{FetchPartition, FetchTopic},
-    fetch_response::PartitionData,
-    list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-};
+use kafka_protocol::messages::fetch_response::PartitionData;
 use protocol::{batch::BatchHeader, error::ErrorCode};
 
 use super::Kafka;
@@ -170,18 +169,11 @@ impl Kafka {
         offset: i64,
         isolation: i8,
     ) -> Result<PartitionData, Refusal> {
-        let partition = FetchPartition::default()
-            .with_partition(index)
-            .with_fetch_offset(offset)
-            .with_partition_max_bytes(READ_SIZE.try_into().unwrap_or(i32::MAX));
-        let topic = FetchTopic::default()
-            .with_topic(client::topic_name(topic))
-            .with_partitions(vec![partition]);
-        let request =
-            FetchRequest::default().with_isolation_level(isolation).with_topics(vec![topic]);
-        let response = self.call(&request).await?;
-        self.check(response.error_code)?;
-        let data = response.responses.into_iter().flat_map(|it| it.partitions).next();
+        let max_bytes = READ_SIZE.try_into().unwrap_or(i32::MAX);
+        let request = fetch_request(&[PartitionFetch::new(topic, index, offset, max_bytes)]);
+        let response = self.call(&request.with_isolation_level(isolation)).await?;
+        let mut fetched = fetched_partitions(response).map_err(|err| self.refusal(err.code))?;
+        let data = fetched.next().map(|it| it.data);
         data.ok_or_else(|| self.refusal(ErrorCode::ThrottlingQuotaExceeded))
     }
 
@@ -192,28 +184,16 @@ impl Kafka {
         timestamp: i64,
         isolation: i8,
     ) -> Result<PartitionOffsets, Refusal> {
-        let partitions = Vec::from_iter(partitions);
-        let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|of_topic| {
-            let partition = |index| {
-                ListOffsetsPartition::default()
-                    .with_partition_index(index)
-                    .with_timestamp(timestamp)
-            };
-            ListOffsetsTopic::default()
-                .with_name(client::topic_name(of_topic[0].0))
-                .with_partitions(of_topic.iter().map(|it| partition(it.1)).collect())
-        });
-        let request = ListOffsetsRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_isolation_level(isolation)
-            .with_topics(topics.collect());
-        let mut offsets = PartitionOffsets::new();
-        for topic in self.call(&request).await?.topics {
-            let found = topic.partitions.iter().filter(|it| it.error_code == 0);
-            offsets
-                .extend(found.map(|it| ((topic.name.to_string(), it.partition_index), it.offset)));
+        let mut queries = Vec::new();
+        for &(topic, index) in partitions {
+            queries.push(OffsetQuery { topic, index, timestamp, leader_epoch: -1 });
         }
-        Ok(offsets)
+        let request = list_offsets_request(&queries).with_isolation_level(isolation);
+        let response = self.call(&request).await?;
+        let found = listed_offsets(&response).filter_map(|(topic, index, listed)| {
+            Some(((topic.to_owned(), index), listed.ok()?.offset))
+        });
+        Ok(found.collect())
     }
 }
 

@@ -266,7 +266,7 @@ async fn delete_records(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let plan = Plan::new(&cx, command, back_to(name), move |mut client, _| async move {
         let leaders = client.leaders(&[&*topic.name]).await?;
         for (done_count, (partition, offset)) in starts.iter().enumerate() {
-            let leader = leaders.get(partition).copied();
+            let leader = leaders.leader(partition).ok();
             let outcome = send_delete_records(&mut client, leader, partition, *offset).await;
             let mut outcome = outcome.map_err(|it| offsets::of_partition(partition, it));
             if let (Err(failure), 1..) = (&mut outcome, done_count) {
@@ -288,7 +288,7 @@ async fn send_delete_records(
     (topic, index): &Partition,
     offset: i64,
 ) -> Result<(), Failure> {
-    let leader = leader.filter(|id| 0 <= *id).ok_or_else(leaderless)?;
+    let leader = leader.ok_or_else(leaderless)?;
     let partition = DeleteRecordsPartition::default().with_partition_index(*index);
     let topic = DeleteRecordsTopic::default()
         .with_name(topic_name(topic))
