@@ -33,14 +33,14 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::{error::ErrorCode, extensions::tag};
-use security::acl::access::Forbidden;
+use security::acl::access::NotAuthorized;
 
 use super::common::{
     merge::set_repeated_apart, mutations::MutationQuota, payload_checks::NewPayloadChecks,
 };
 use crate::broker::Broker;
 
-const TOPIC: Forbidden = Forbidden(ErrorCode::TopicAuthorizationFailed);
+const TOPIC: NotAuthorized = NotAuthorized(ErrorCode::TopicAuthorizationFailed);
 
 /// The first version whose clients know THROTTLING_QUOTA_EXCEEDED.
 const QUOTAS: i16 = 6;
@@ -119,9 +119,9 @@ async fn serve_mirror_request(
         (Role::Broker, [Some(_), ..]) => mirrors::handle(broker, ctx, req).await,
         (Role::Broker, [None, Some(call), _]) => match broker.admit_node(ctx) {
             Ok(()) => broker.services.mirrors.serve_node(&call).await,
-            Err(Forbidden(code)) => {
+            Err(NotAuthorized(code)) => {
                 let why = "The principal of a broker needs CLUSTER_ACTION on the cluster.";
-                client::mirrors::response::<()>(Err(client::Refusal::new(code, why)))
+                client::mirrors::response::<()>(Err(client::BrokerError::new(code, why)))
             }
         },
         (Role::Controller, [None, _, Some(change)]) => {

@@ -7,7 +7,7 @@ use balancer::status::{Call, Status};
 use kafka_protocol::messages::AlterPartitionReassignmentsRequest;
 use protocol::{error::ErrorCode, extensions::tag};
 
-use crate::{Client, Error, Refusal, refused};
+use crate::{Client, Error, BrokerError, refused};
 
 impl Client {
     /// Returns the status after the call. UNSUPPORTED_VERSION means that the active controller has no balancer.
@@ -27,7 +27,7 @@ impl Client {
         let field = response.unknown_tagged_fields.get(&tag::BALANCER);
         field.and_then(|it| serde_json::from_slice(it).ok()).ok_or_else(|| {
             let message = "The active controller has no balancer: it is Apache Kafka.";
-            Refusal::new(ErrorCode::UnsupportedVersion, message).into()
+            BrokerError::new(ErrorCode::UnsupportedVersion, message).into()
         })
     }
 }

@@ -14,10 +14,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::Instant;
 
-pub use self::{chunk::Chunk, config::Config};
-use self::{fetcher::Fetcher, membership::Membership};
+pub use self::{chunk::RecordChunk, config::ConsumerConfig};
+use self::{fetcher::ConsumerFetcher, membership::GroupMembership};
 use crate::{
-    Client, CommittedOffset, EARLIEST, Error, Metric, Partition, RETRY_PAUSE, refused,
+    Client, CommittedOffset, EARLIEST, Error, Metric, TopicPartition, RETRY_PAUSE, refused,
     retry::is_coordinator_away,
 };
 
@@ -26,10 +26,10 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The topics or partitions that a consumer reads.
 pub enum Subscription {
-    /// The cluster creates the topic if it allows that.
+    /// One topic, which the cluster may create on demand.
     Topic(String),
-    /// Only for a consumer without a group.
-    Partition(Partition),
+    /// One partition. Only a consumer without a group can choose it.
+    Partition(TopicPartition),
     Matching(TopicPredicate),
 }
 
@@ -38,27 +38,27 @@ pub type TopicPredicate = Box<dyn Fn(&str, bool) -> bool>;
 
 pub struct Consumer {
     subscription: Subscription,
-    config: Config,
-    fetcher: Fetcher,
-    membership: Option<Membership>,
+    config: ConsumerConfig,
+    fetcher: ConsumerFetcher,
+    membership: Option<GroupMembership>,
     /// The partition count of each topic that is read.
     topics: BTreeMap<String, i32>,
-    /// The topics have changed since the partitions were assigned.
+    /// Whether the topics have changed since the partitions were assigned.
     topics_changed: bool,
     refreshed_at: Instant,
     /// The positions to commit.
-    consumed: BTreeMap<Partition, CommittedOffset>,
+    consumed: BTreeMap<TopicPartition, CommittedOffset>,
     /// When records last arrived, or the consumer got its partitions.
     active_at: Instant,
     rebalance_time: Duration,
 }
 
 impl Consumer {
-    pub fn new(client: Client, subscription: Subscription, config: Config) -> Self {
-        let membership = |group: &String| Membership::new(group.clone(), config.clone());
+    pub fn new(client: Client, subscription: Subscription, config: ConsumerConfig) -> Self {
+        let membership = |group: &String| GroupMembership::new(group.clone(), config.clone());
         Self {
             subscription,
-            fetcher: Fetcher::new(client, config.clone()),
+            fetcher: ConsumerFetcher::new(client, config.clone()),
             membership: config.group.as_ref().map(membership),
             config,
             topics: BTreeMap::new(),
@@ -77,7 +77,7 @@ impl Consumer {
     pub async fn subscribe(&mut self) -> Result<(), Error> {
         self.refresh().await?;
         match self.membership {
-            None => self.take_all().await?,
+            None => self.assign_all().await?,
             Some(_) => self.join().await?,
         }
         self.active_at = Instant::now();
@@ -87,11 +87,11 @@ impl Consumer {
     /// Returns the records that arrive within about 100 ms. A rebalance takes longer.
     ///
     /// # Errors
-    /// Only those that a retry does not help. The consumer outlives the restart of a broker.
-    pub async fn poll(&mut self) -> Result<Vec<Chunk>, Error> {
+    /// If a retry cannot help. The consumer outlasts the restart of a broker.
+    pub async fn poll(&mut self) -> Result<Vec<RecordChunk>, Error> {
         self.fetcher.client.begin_operation();
-        match self.keep_up().await {
-            Err(err) if may_pass(&err) => {
+        match self.maintain_assignment().await {
+            Err(err) if is_outage(&err) => {
                 self.fetcher.outage.note(&err);
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
@@ -104,8 +104,8 @@ impl Consumer {
         Ok(chunks)
     }
 
-    /// Notes where the group is to go on in a partition of the last poll.
-    pub fn consumed(&mut self, partition: &Partition, position: CommittedOffset) {
+    /// Records the position to commit for a partition of the last poll.
+    pub fn consumed(&mut self, partition: &TopicPartition, position: CommittedOffset) {
         match self.consumed.get_mut(partition) {
             Some(known) => *known = position,
             None => _ = self.consumed.insert(partition.clone(), position),
@@ -122,7 +122,7 @@ impl Consumer {
         self.rebalance_time
     }
 
-    /// Why the consumer retries, once for each outage of a broker.
+    /// Returns the reason why the consumer retries, once for each outage of a broker.
     pub fn warning(&mut self) -> Option<String> {
         self.fetcher.outage.warning.take()
     }
@@ -149,8 +149,8 @@ impl Consumer {
         Ok(())
     }
 
-    /// The work between two fetches.
-    async fn keep_up(&mut self) -> Result<(), Error> {
+    /// Refreshes the topics, commits, sends a heartbeat and rejoins the group, as far as each is due.
+    async fn maintain_assignment(&mut self) -> Result<(), Error> {
         let has_nothing = self.fetcher.positions().is_empty()
             && (self.membership.is_none() || self.topics.is_empty());
         if has_nothing || self.config.metadata_max_age <= self.refreshed_at.elapsed() {
@@ -158,7 +158,7 @@ impl Consumer {
         }
         let Some(membership) = &mut self.membership else {
             if self.topics_changed || has_nothing {
-                self.take_all().await?;
+                self.assign_all().await?;
             }
             return Ok(());
         };
@@ -168,7 +168,7 @@ impl Consumer {
         }
         if membership.heartbeat(client).await? || self.topics_changed {
             if self.config.commits {
-                // The member that gets a partition goes on where this one has been.
+                // The next owner of a partition continues from this commit.
                 membership.commit(&self.consumed, client).await?;
             }
             self.join().await?;
@@ -208,17 +208,17 @@ impl Consumer {
         Ok(())
     }
 
-    /// Reads all partitions, without a group.
-    async fn take_all(&mut self) -> Result<(), Error> {
+    /// Begins to read each subscribed partition that is not read yet. It is for a consumer without a group.
+    async fn assign_all(&mut self) -> Result<(), Error> {
         let known = self.fetcher.positions();
         // All records in a partition that has appeared meanwhile are new.
         let start = if known.is_empty() { self.config.start } else { EARLIEST };
-        let is_wanted = |partition: &Partition| match &self.subscription {
+        let is_wanted = |partition: &TopicPartition| match &self.subscription {
             Subscription::Partition(only) => partition == only,
             Subscription::Topic(_) | Subscription::Matching(_) => true,
         };
         let topics = self.topics.iter();
-        let starts: Vec<(Partition, i64)> = topics
+        let starts: Vec<(TopicPartition, i64)> = topics
             .flat_map(|(topic, count)| (0..*count).map(|index| (topic.clone(), index)))
             .filter(|partition| is_wanted(partition) && !known.contains_key(partition))
             .map(|partition| (partition, start))
@@ -283,10 +283,10 @@ impl Subscription {
     }
 }
 
-/// Is the error worth a retry? A broker that restarts is unreachable first, and then loads the group's state.
-fn may_pass(err: &Error) -> bool {
+/// Whether the error is worth a retry. A broker that restarts is unreachable first, and then loads the group's state.
+fn is_outage(err: &Error) -> bool {
     match err {
         Error::Refused(refusal) => is_coordinator_away(refusal.code),
-        err => err.is_away(),
+        err => err.is_unreachable(),
     }
 }

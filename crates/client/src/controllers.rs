@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
 };
 use protocol::{address::host_and_port, error::ErrorCode};
 
-use crate::{Client, Error, Refusal, refused};
+use crate::{Client, Error, BrokerError, refused};
 
 /// The endpoint type of controllers' listeners.
 const CONTROLLERS: i8 = 2;
@@ -33,7 +33,7 @@ impl Client {
 
     /// Returns `true` if `refusal` says that another controller is active, and the deadline leaves time to send the request again.
     /// A client of controllers has then looked for the active one.
-    pub async fn follows_election(&mut self, refusal: &Refusal) -> Result<bool, Error> {
+    pub async fn follows_election(&mut self, refusal: &BrokerError) -> Result<bool, Error> {
         let has_moved =
             matches!(refusal.code, ErrorCode::NotController | ErrorCode::NotLeaderOrFollower);
         if !has_moved || !self.pause().await {
@@ -61,7 +61,7 @@ impl Client {
         self.uses_controllers
     }
 
-    /// The response lists the controllers in place of the brokers.
+    /// Describes the cluster. The response lists the controllers in place of the brokers.
     pub async fn describe_controllers(&mut self) -> Result<DescribeClusterResponse, Error> {
         let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
         let response = self.describe_cluster(&request).await?;

@@ -13,17 +13,17 @@ pub enum Error {
     Address(String),
     /// No bootstrap server responds.
     Bootstrap(peer::Error),
-    /// A broker is not where it says it is.
+    /// A broker has never been reached at the address that it advertises.
     Advertised { node: i32, source: peer::Error },
-    /// A broker that was there is not there now.
+    /// A broker that was reached earlier accepts no connection now.
     Unreachable { node: i32, source: peer::Error },
-    /// A connection that worked does no longer, or the broker does not serve the request.
+    /// An open connection has failed, or the broker does not serve the request.
     Peer(peer::Error),
-    /// The cluster has no broker with this number.
+    /// The cluster has no broker with this id.
     NoBroker(i32),
-    /// A broker understood the request and says no.
-    Refused(Refusal),
-    /// A setting for the connection (`--command-config`) cannot be had.
+    /// A response has an error code.
+    Refused(BrokerError),
+    /// A setting (`--command-config`) is invalid, or names a file that cannot be read.
     Setting(String),
     /// A request to the schema registry has failed.
     Registry(registry::Error),
@@ -31,7 +31,7 @@ pub enum Error {
 
 /// An error code in a response, with the broker's message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
+pub struct BrokerError {
     pub code: ErrorCode,
     pub message: Option<String>,
 }
@@ -42,8 +42,8 @@ impl From<peer::Error> for Error {
     }
 }
 
-impl From<Refusal> for Error {
-    fn from(refusal: Refusal) -> Self {
+impl From<BrokerError> for Error {
+    fn from(refusal: BrokerError) -> Self {
         Self::Refused(refusal)
     }
 }
@@ -55,35 +55,34 @@ impl From<registry::Error> for Error {
 }
 
 impl Error {
-    /// Is it only that a broker cannot be reached, as while it restarts?
-    pub(crate) fn is_away(&self) -> bool {
+    /// Whether the error only says that a broker cannot be reached, as while it restarts.
+    pub(crate) fn is_unreachable(&self) -> bool {
         match self {
             Self::Bootstrap(_)
             | Self::Advertised { .. }
             | Self::Unreachable { .. }
             | Self::NoBroker(_) => true,
-            Self::Peer(err) => is_broken_off(err),
+            Self::Peer(err) => is_interrupted(err),
             Self::Address(_) | Self::Refused(_) | Self::Setting(_) | Self::Registry(_) => false,
         }
     }
 
-    /// May the same request succeed later?
+    /// Whether the same request may succeed later.
     pub fn is_retriable(&self) -> bool {
         match self {
             // The markers of the previous transaction are being written.
             Self::Refused(it) if it.code == ErrorCode::ConcurrentTransactions => true,
             Self::Refused(refusal) => refusal.code.is_retriable(),
-            _ => self.is_away(),
+            _ => self.is_unreachable(),
         }
     }
 
-    /// May a broker have got the request all the same?
+    /// Whether a broker may have received the request despite the error.
     pub(crate) fn may_have_arrived(&self) -> bool {
-        matches!(self, Self::Peer(err) if is_broken_off(err))
+        matches!(self, Self::Peer(err) if is_interrupted(err))
     }
 
-    /// The error as Kafka's tools show one in the midst of a sentence: the exception's name where it came from a
-    /// broker.
+    /// Returns the text that Kafka's tools would print. A broker's error begins with the name of its Java exception.
     pub fn with_exception(&self) -> String {
         match self {
             Self::Refused(refusal) => refusal.with_exception(),
@@ -94,26 +93,26 @@ impl Error {
     /// Puts the exception's name into a broker's message, as Kafka's tools do when they describe a group.
     pub fn naming_exception(self) -> Self {
         match self {
-            Self::Refused(refusal) => Refusal::new(refusal.code, refusal.with_exception()).into(),
+            Self::Refused(refusal) => BrokerError::new(refusal.code, refusal.with_exception()).into(),
             other => other,
         }
     }
 }
 
-impl Refusal {
+impl BrokerError {
     /// An error that the client finds by itself, under the code that a broker would use.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         let message = Some(message.into());
         Self { code, message }
     }
 
-    /// `org.apache.kafka.common.errors.GroupNotEmptyException: The group is not empty.`
+    /// Returns a text such as `org.apache.kafka.common.errors.GroupNotEmptyException: The group is not empty.`
     pub fn with_exception(&self) -> String {
         format!("org.apache.kafka.common.errors.{}: {self}", exception(self.code))
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for BrokerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.message {
             Some(message) => f.write_str(message),
@@ -174,8 +173,8 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// Did the connection close, or time out, before the response arrived?
-fn is_broken_off(err: &peer::Error) -> bool {
+/// Whether the connection closed or timed out before the response arrived.
+fn is_interrupted(err: &peer::Error) -> bool {
     matches!(err, peer::Error::Closed { .. } | peer::Error::Io { .. } | peer::Error::Silent { .. })
 }
 
@@ -220,10 +219,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_that_comes_without_words_is_said_in_some_or_by_its_name() {
+    fn a_code_without_a_message_is_shown_as_a_sentence_or_by_its_name() {
         let said = |code, message: Option<&str>| {
             let message = message.map(str::to_owned);
-            Refusal { code, message }.to_string()
+            BrokerError { code, message }.to_string()
         };
         let sentence = "This is not the correct controller for this cluster.";
         assert_eq!(said(ErrorCode::NotController, None), sentence);

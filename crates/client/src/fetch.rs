@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
-use crate::{Refusal, refused, topic_name};
+use crate::{BrokerError, refused, topic_name};
 
 /// The newest Fetch that names topics. Later versions know them only by id.
 pub const FETCH_BY_NAME: i16 = 12;
@@ -66,7 +66,7 @@ pub fn fetch_request(partitions: &[PartitionFetch<'_>]) -> FetchRequest {
 /// Returns the partitions of a response, or the error of the whole request. A partition may have an error code of its own.
 pub fn fetched_partitions(
     response: FetchResponse,
-) -> Result<impl Iterator<Item = FetchedPartition>, Refusal> {
+) -> Result<impl Iterator<Item = FetchedPartition>, BrokerError> {
     refused(response.error_code, None)?;
     Ok(response.responses.into_iter().flat_map(|entry| {
         let (topic, topic_id) = (entry.topic, entry.topic_id);

@@ -22,24 +22,24 @@ use network::peer;
 use protocol::{codec, error::ErrorCode};
 
 use crate::{
-    Client, Error, Partition, Refusal, by_topic, refused,
+    Client, Error, TopicPartition, BrokerError, by_topic, refused,
     retry::{RequestRoute, is_transient},
 };
 
-/// A group as its coordinator describes it, of either protocol.
+/// A group of the classic or the consumer protocol, as its coordinator describes it.
 #[derive(Debug)]
-pub struct Group {
+pub struct GroupDescription {
     pub id: String,
     pub coordinator: i32,
     pub state: String,
     pub assignor: String,
-    /// The group's epoch and that of its target assignment; only the newer protocol has them.
+    /// The group's epoch and that of its target assignment. A classic group has neither.
     pub epochs: Option<(i32, i32)>,
-    pub members: Vec<Member>,
+    pub members: Vec<MemberDescription>,
 }
 
 #[derive(Debug)]
-pub struct Member {
+pub struct MemberDescription {
     pub id: String,
     pub instance_id: Option<String>,
     pub host: String,
@@ -52,7 +52,7 @@ pub struct Member {
 /// The partitions of each topic.
 pub type Assignment = BTreeMap<String, Vec<i32>>;
 
-/// An offset a group has committed, or is to.
+/// A group's position in a partition, as it is committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CommittedOffset {
     pub offset: i64,
@@ -60,19 +60,19 @@ pub struct CommittedOffset {
     pub leader_epoch: i32,
 }
 
-/// The sender of an offset commit: a member of the group, or with [`Committer::NON_MEMBER`] a client outside of it.
+/// The sender of an offset commit: a member of the group, or with [`CommitterIdentity::NON_MEMBER`] a client outside of it.
 #[derive(Debug, Clone)]
-pub struct Committer {
+pub struct CommitterIdentity {
     pub member_id: String,
     pub generation: i32,
 }
 
-impl Committer {
-    pub const NON_MEMBER: Committer = Committer { member_id: String::new(), generation: -1 };
+impl CommitterIdentity {
+    pub const NON_MEMBER: CommitterIdentity = CommitterIdentity { member_id: String::new(), generation: -1 };
 }
 
-/// The newest OffsetCommit and OffsetFetch that name topics; later ones know them by id only.
-const OFFSETS: i16 = 9;
+/// The newest OffsetCommit and OffsetFetch that name topics. Later versions know them only by id.
+const OFFSETS_BY_NAME: i16 = 9;
 
 /// From this version on an OffsetFetch request has a list of groups.
 pub const OFFSET_FETCH_BATCHED: i16 = 8;
@@ -88,8 +88,8 @@ pub(crate) enum CoordinatorType {
 }
 
 impl Client {
-    /// The broker that coordinates a group. It is waited for: the first request about a group makes the cluster
-    /// create `__consumer_offsets`.
+    /// Returns the broker that coordinates a group. It waits for one, because the first request about any group makes the cluster create
+    /// `__consumer_offsets`.
     pub async fn coordinator(&mut self, group: &str) -> Result<i32, Error> {
         self.find_coordinator(CoordinatorType::Group, group).await
     }
@@ -127,7 +127,7 @@ impl Client {
         self.routed(RequestRoute::GroupCoordinator(group), newest, request, code).await
     }
 
-    /// Groups in these states and of these types; empty means all. Each broker knows those it coordinates.
+    /// Lists the groups of all brokers that have these states and types. An empty filter matches all.
     pub async fn list_groups(
         &mut self,
         states: &[String],
@@ -136,7 +136,7 @@ impl Client {
         let mut groups = Vec::new();
         for broker in self.brokers().await?.into_keys() {
             let version = self.peer(broker).await?.version::<ListGroupsRequest>(5)?;
-            // If the broker does not support a filter, the client applies it to the groups in the response.
+            // A filter that the broker does not support is left out, so its groups arrive unfiltered.
             let filter = |since: i16, texts: &[String]| {
                 if since <= version {
                     texts.iter().map(|text| text.clone().into()).collect()
@@ -156,8 +156,8 @@ impl Client {
         Ok(groups)
     }
 
-    /// A group, whichever protocol its members speak. One that does not exist is an error.
-    pub async fn describe_group(&mut self, id: &str) -> Result<Group, Error> {
+    /// Describes a group of the classic or the consumer protocol.
+    pub async fn describe_group(&mut self, id: &str) -> Result<GroupDescription, Error> {
         let coordinator = self.coordinator(id).await?;
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
         let outcome = self
@@ -167,11 +167,11 @@ impl Client {
             .await;
         match outcome {
             Ok(response) => {
-                let group = response.groups.into_iter().next().ok_or(no_response())?;
+                let group = response.groups.into_iter().next().ok_or(missing_group())?;
                 match refused(group.error_code, group.error_message.as_ref()) {
                     Ok(()) => return Ok(consumer_group(group, coordinator)),
-                    // It may be a group of the older protocol.
-                    Err(refusal) if is_another_kind(&refusal) => (),
+                    // The group may use the classic protocol.
+                    Err(refusal) if may_be_classic(&refusal) => (),
                     Err(refusal) => return Err(refusal.into()),
                 }
             }
@@ -184,21 +184,21 @@ impl Client {
                 response.groups.first().map_or(0, |group| group.error_code)
             })
             .await?;
-        let group = response.groups.into_iter().next().ok_or(no_response())?;
+        let group = response.groups.into_iter().next().ok_or(missing_group())?;
         refused(group.error_code, group.error_message.as_ref())?;
         Ok(classic_group(group, coordinator))
     }
 
-    /// All offsets a group has committed.
+    /// Returns all offsets that a group has committed.
     pub async fn committed(
         &mut self,
         id: &str,
-    ) -> Result<BTreeMap<Partition, CommittedOffset>, Error> {
+    ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
         let coordinator = self.coordinator(id).await?;
-        let version = self.peer(coordinator).await?.version::<OffsetFetchRequest>(OFFSETS)?;
+        let version = self.peer(coordinator).await?.version::<OffsetFetchRequest>(OFFSETS_BY_NAME)?;
         let request = offset_fetch_request(version, &[group_id(id)]);
         let response = self
-            .in_group(id, OFFSETS, &request, |response| {
+            .in_group(id, OFFSETS_BY_NAME, &request, |response| {
                 response.groups.first().map_or(response.error_code, |group| group.error_code)
             })
             .await?;
@@ -219,12 +219,12 @@ impl Client {
         Ok(committed)
     }
 
-    /// Commits offsets of a group.
+    /// Commits offsets of a group. Fails with the first error of any partition.
     pub async fn commit(
         &mut self,
         id: &str,
-        committer: &Committer,
-        offsets: &BTreeMap<Partition, CommittedOffset>,
+        committer: &CommitterIdentity,
+        offsets: &BTreeMap<TopicPartition, CommittedOffset>,
     ) -> Result<(), Error> {
         let partitions = offsets.iter().map(|((topic, index), at)| {
             let partition = OffsetCommitRequestPartition::default()
@@ -246,7 +246,7 @@ impl Client {
             let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.find_map(|p| (p.error_code != 0).then_some(p.error_code)).unwrap_or(0)
         };
-        let response = self.in_group(id, OFFSETS, &request, first_code).await?;
+        let response = self.in_group(id, OFFSETS_BY_NAME, &request, first_code).await?;
         Ok(refused(first_code(&response), None)?)
     }
 }
@@ -294,25 +294,25 @@ pub(crate) fn group_id(id: &str) -> GroupId {
     GroupId(id.to_owned().into())
 }
 
-/// Does the error only mean that the group uses the classic protocol, or none yet?
-fn is_another_kind(refusal: &Refusal) -> bool {
+/// Whether the error only means that the group uses the classic protocol, or none yet.
+fn may_be_classic(refusal: &BrokerError) -> bool {
     matches!(refusal.code, ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)
 }
 
-pub(super) fn no_response() -> Refusal {
+pub(super) fn missing_group() -> BrokerError {
     let message = "The coordinator's response does not mention the group.";
-    Refusal::new(ErrorCode::UnknownServerError, message)
+    BrokerError::new(ErrorCode::UnknownServerError, message)
 }
 
 fn consumer_group(
     group: consumer_group_describe_response::DescribedGroup,
     coordinator: i32,
-) -> Group {
+) -> GroupDescription {
     let assignment = |assignment: consumer_group_describe_response::Assignment| {
         let topics = assignment.topic_partitions.into_iter();
         topics.map(|topic| (topic.topic_name.to_string(), topic.partitions)).collect()
     };
-    let member = |member: consumer_group_describe_response::Member| Member {
+    let member = |member: consumer_group_describe_response::Member| MemberDescription {
         id: member.member_id.to_string(),
         instance_id: member.instance_id.map(|id| id.to_string()),
         host: member.client_host.to_string(),
@@ -321,7 +321,7 @@ fn consumer_group(
         assignment: assignment(member.assignment),
         target: Some(assignment(member.target_assignment)),
     };
-    Group {
+    GroupDescription {
         id: group.group_id.to_string(),
         coordinator,
         state: group.group_state.to_string(),
@@ -331,8 +331,8 @@ fn consumer_group(
     }
 }
 
-fn classic_group(group: describe_groups_response::DescribedGroup, coordinator: i32) -> Group {
-    let member = |member: describe_groups_response::DescribedGroupMember| Member {
+fn classic_group(group: describe_groups_response::DescribedGroup, coordinator: i32) -> GroupDescription {
+    let member = |member: describe_groups_response::DescribedGroupMember| MemberDescription {
         id: member.member_id.to_string(),
         instance_id: member.group_instance_id.map(|id| id.to_string()),
         host: member.client_host.to_string(),
@@ -341,7 +341,7 @@ fn classic_group(group: describe_groups_response::DescribedGroup, coordinator: i
         assignment: decode_assignment(member.member_assignment),
         target: None,
     };
-    Group {
+    GroupDescription {
         id: group.group_id.to_string(),
         coordinator,
         state: group.group_state.to_string(),
@@ -351,15 +351,15 @@ fn classic_group(group: describe_groups_response::DescribedGroup, coordinator: i
     }
 }
 
-/// Decodes the assignment of a classic group's member, as its leader wrote it: a version, then the partitions. Empty if the
-/// group's members are not consumers.
+/// Decodes the assignment of a classic group's member, as its leader wrote it: a version, then the partitions. The result is empty if
+/// the group's members are not consumers.
 pub fn decode_assignment(bytes: Bytes) -> Assignment {
     let assignment: ConsumerProtocolAssignment = decode_embedded(bytes).unwrap_or_default();
     let topics = assignment.assigned_partitions.into_iter();
     topics.map(|topic| (topic.topic.to_string(), topic.partitions)).collect()
 }
 
-/// Decodes a message of the consumer protocol after its version. `None` if it is malformed.
+/// Decodes a message of the consumer protocol after its version. Returns `None` if it is malformed.
 pub(crate) fn decode_embedded<M: Decodable>(mut bytes: Bytes) -> Option<M> {
     let version = bytes.try_get_i16().ok()?;
     // A later version only adds fields at the end.

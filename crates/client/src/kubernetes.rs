@@ -13,7 +13,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Kubernetes stores no object above 1.5 MiB, and JSON is more verbose.
 const SIZE_MAX: usize = 8 << 20;
 
-/// The object at `path`, such as `/api/v1/nodes/NAME`. `None` if it does not exist. `account` is the directory with `token` and `ca.crt`.
+/// Returns the object at `path`, such as `/api/v1/nodes/NAME`, or `None` if it does not exist. `account` is the directory with `token` and
+/// `ca.crt`.
 ///
 /// # Errors
 /// If the process is not in a pod, or the request fails, is refused or takes more than 10 seconds.

@@ -11,7 +11,7 @@ use protocol::error::ErrorCode;
 use uuid::Uuid;
 
 use crate::{
-    Client, Error, METADATA, Partition, Refusal, broker_addresses, metadata_request, refused,
+    Client, Error, METADATA, TopicPartition, BrokerError, broker_addresses, metadata_request, refused,
 };
 
 /// How long [`Client::leaders_in_turn`] stays with one broker.
@@ -56,13 +56,13 @@ impl LeaderMap {
     }
 
     /// Returns the leaders of a topic, or the topic's error, such as a missing ACL.
-    pub fn topic(&self, name: &str) -> Result<&TopicLeaders, Refusal> {
+    pub fn topic(&self, name: &str) -> Result<&TopicLeaders, BrokerError> {
         let topic = self.topics.get(name).ok_or_else(unknown_partition)?;
         refused(topic.error_code, None).map(|()| topic)
     }
 
     /// Returns the id of a partition's leader. Fails with [`unknown_partition`] or [`leaderless`].
-    pub fn leader(&self, (topic, index): &Partition) -> Result<i32, Refusal> {
+    pub fn leader(&self, (topic, index): &TopicPartition) -> Result<i32, BrokerError> {
         match self.topics.get(topic).and_then(|it| it.partitions.get(index)) {
             Some(leader) if 0 <= leader.id => Ok(leader.id),
             Some(_) => Err(leaderless()),
@@ -90,7 +90,7 @@ impl Client {
     /// Like [`Self::leaders`], for the topics of these sorted partitions.
     pub async fn leaders_of(
         &mut self,
-        partitions: impl Iterator<Item = &Partition>,
+        partitions: impl Iterator<Item = &TopicPartition>,
     ) -> Result<LeaderMap, Error> {
         let mut topics: Vec<&str> = partitions.map(|(topic, _)| topic.as_str()).collect();
         topics.dedup();
@@ -132,11 +132,11 @@ impl Client {
 }
 
 /// The error for a partition that does not exist.
-pub fn unknown_partition() -> Refusal {
-    Refusal { code: ErrorCode::UnknownTopicOrPartition, message: None }
+pub fn unknown_partition() -> BrokerError {
+    BrokerError { code: ErrorCode::UnknownTopicOrPartition, message: None }
 }
 
 /// The error for a partition that has no leader.
-pub fn leaderless() -> Refusal {
-    Refusal { code: ErrorCode::LeaderNotAvailable, message: None }
+pub fn leaderless() -> BrokerError {
+    BrokerError { code: ErrorCode::LeaderNotAvailable, message: None }
 }

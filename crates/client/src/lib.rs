@@ -66,22 +66,22 @@ use network::{
 use protocol::{address::host_and_port, error::ErrorCode, message::Message};
 
 pub use dialer::BrokerDialer;
-pub use error::{Error, Refusal};
+pub use error::{Error, BrokerError};
 pub use fetch::{
     FETCH_BY_NAME, FetchedPartition, PartitionFetch, fetch_request, fetched_partitions,
 };
 pub use groups::{
-    Assignment, CommittedOffset, Committer, Group, Member, OFFSET_FETCH_BATCHED, decode_assignment,
+    Assignment, CommittedOffset, CommitterIdentity, GroupDescription, MemberDescription, OFFSET_FETCH_BATCHED, decode_assignment,
     fetched_groups, offset_fetch_request,
 };
 pub use leaders::{LeaderMap, PartitionLeader, TopicLeaders, leaderless, unknown_partition};
 pub use metrics::Metric;
-pub use settings::{Settings, literal_properties, resolved_properties};
+pub use settings::{ClientSettings, literal_properties, resolved_properties};
 pub use topics::{
-    EARLIEST, LATEST, ListedOffset, OffsetQuery, Partition, by_topic, list_offsets_request,
+    EARLIEST, LATEST, ListedOffset, OffsetQuery, TopicPartition, by_topic, list_offsets_request,
     listed_offsets,
 };
-pub use transactions::Abort;
+pub use transactions::AbortMarker;
 
 use self::retry::RETRY_PAUSE;
 
@@ -91,7 +91,7 @@ const METADATA: i16 = 12;
 /// Connections to the brokers of one cluster.
 #[derive(Debug)]
 pub struct Client {
-    settings: Settings,
+    settings: ClientSettings,
     dialer: Arc<BrokerDialer>,
     /// The bootstrap servers, which are tried when no connection is open.
     servers: Vec<String>,
@@ -105,7 +105,7 @@ pub struct Client {
     peers: BTreeMap<i32, Peer>,
     /// The brokers that have accepted a connection at their advertised address.
     reached: BTreeSet<i32>,
-    /// The nodes are controllers, which serve no Metadata.
+    /// Whether the nodes are controllers, which serve no Metadata.
     uses_controllers: bool,
     /// The time at which the current operation stops retrying.
     deadline: Instant,
@@ -113,7 +113,7 @@ pub struct Client {
 
 impl Client {
     /// A client of `servers` (`host:port,...`) that has no connection yet. It may block to read certificates.
-    pub fn new(servers: &str, settings: Settings) -> Result<Client, Error> {
+    pub fn new(servers: &str, settings: ClientSettings) -> Result<Client, Error> {
         let servers = server_addresses(servers)?;
         let caller = settings.security()?.caller(&settings.client_id);
         Ok(Client::with_transport(servers, caller, None, settings))
@@ -124,7 +124,7 @@ impl Client {
     /// If the settings say so, it waits for a server that is not ready yet. It calls `on_wait` once, with the first error.
     pub async fn connect(
         servers: &str,
-        settings: Settings,
+        settings: ClientSettings,
         mut on_wait: impl FnMut(&Error),
     ) -> Result<Client, Error> {
         let mut client = Client::new(servers, settings)?;
@@ -154,7 +154,7 @@ impl Client {
     }
 
     /// A client whose requests `relay` carries. Its bootstrap server is the empty address. It supports no producer and no consumer.
-    pub fn relayed(relay: Arc<dyn Relay>, settings: Settings) -> Client {
+    pub fn relayed(relay: Arc<dyn Relay>, settings: ClientSettings) -> Client {
         let caller = Caller::plain(&settings.client_id);
         Client::with_transport(vec![String::new()], caller, Some(relay), settings)
     }
@@ -163,9 +163,9 @@ impl Client {
         servers: Vec<String>,
         caller: Caller,
         relay: Option<Arc<dyn Relay>>,
-        settings: Settings,
+        settings: ClientSettings,
     ) -> Client {
-        let Settings { connect_timeout, request_timeout, .. } = settings;
+        let ClientSettings { connect_timeout, request_timeout, .. } = settings;
         Client {
             deadline: Instant::now() + settings.api_timeout,
             dialer: Arc::new(BrokerDialer { caller, relay, connect_timeout, request_timeout }),
@@ -181,7 +181,7 @@ impl Client {
         }
     }
 
-    /// Another client of the same cluster, which opens its own connections when it needs them.
+    /// Returns another client of the same cluster, which opens its own connections when it needs them.
     pub fn fork(&self) -> Client {
         Client {
             settings: self.settings.clone(),
@@ -297,7 +297,7 @@ impl Client {
         Ok(response?)
     }
 
-    /// The connection to a broker, opened on first use at the address the broker advertises.
+    /// Returns the connection to a broker. If none is open, it connects to the address that the broker advertises.
     pub async fn peer(&mut self, node: i32) -> Result<&mut Peer, Error> {
         let open = self.peers.remove(&node).and_then(Peer::if_open);
         let peer = match open {
@@ -314,7 +314,7 @@ impl Client {
             self.reached.insert(node);
             return Ok(peer);
         }
-        // The address is not known yet, or the broker has moved. If it is only down, all others may be too, and this call fails.
+        // The address is not known yet, or the broker has moved. The lookup fails if all brokers are down.
         self.brokers().await?;
         let address = self.addresses.get(&node).ok_or(Error::NoBroker(node))?;
         match self.dialer.connect(address).await {
@@ -346,12 +346,12 @@ impl Client {
         })
     }
 
-    /// The metadata of these topics, or of all, from any broker. Never creates a topic.
+    /// Requests the metadata of these topics, or of all, from any broker. It creates no topic.
     pub async fn metadata(&mut self, topics: Option<&[&str]>) -> Result<MetadataResponse, Error> {
         self.request_metadata(&metadata_request(topics)).await
     }
 
-    /// The metadata of one topic. The cluster creates the topic if it is missing and `auto.create.topics.enable` allows that.
+    /// Requests the metadata of one topic. The cluster creates the topic if it is missing and `auto.create.topics.enable` allows that.
     async fn metadata_creating(&mut self, topic: &str) -> Result<MetadataResponse, Error> {
         let request = metadata_request(Some(&[topic])).with_allow_auto_topic_creation(true);
         self.request_metadata(&request).await
@@ -366,7 +366,7 @@ impl Client {
         Ok(response)
     }
 
-    /// The cluster's id, its controller and its brokers.
+    /// Returns the cluster's id, its controller and its brokers.
     pub async fn describe_cluster(
         &mut self,
         request: &DescribeClusterRequest,
@@ -390,10 +390,10 @@ pub fn broker_addresses(response: &MetadataResponse) -> impl Iterator<Item = (i3
 }
 
 /// Turns the error code and the message of a response into a result.
-pub fn refused(code: i16, message: Option<&StrBytes>) -> Result<(), Refusal> {
+pub fn refused(code: i16, message: Option<&StrBytes>) -> Result<(), BrokerError> {
     match ErrorCode::try_from_code(code) {
         None => Ok(()),
-        Some(code) => Err(Refusal { code, message: message.map(|message| message.to_string()) }),
+        Some(code) => Err(BrokerError { code, message: message.map(|message| message.to_string()) }),
     }
 }
 
@@ -406,7 +406,7 @@ pub fn server_addresses(servers: &str) -> Result<Vec<String>, Error> {
     servers.split(',').map(|it| server_address(it.trim())).collect()
 }
 
-/// Returns a bootstrap server as `host:port`. As in Kafka's clients, a leading `NAME://` means nothing, and an empty host is `localhost`.
+/// Returns a bootstrap server as `host:port`. As in Kafka's clients, a leading `NAME://` is ignored, and an empty host is `localhost`.
 fn server_address(server: &str) -> Result<String, Error> {
     let invalid = || Error::Address(server.to_owned());
     let rest = server.split_once("://").map_or(server, |(_, rest)| rest);

@@ -7,13 +7,13 @@ pub type Metric = (&'static str, f64);
 
 /// The count, the sum and the maximum of samples.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Samples {
+pub(crate) struct SampleSummary {
     pub(crate) count: f64,
     pub(crate) sum: f64,
     max: Option<f64>,
 }
 
-impl Samples {
+impl SampleSummary {
     pub(crate) fn add(&mut self, sample: f64) {
         self.count += 1.0;
         self.sum += sample;

@@ -18,7 +18,7 @@ use uuid::Uuid;
 pub use self::{description::*, progress::*, rounds::*, source::*};
 pub use crate::undelete::request;
 use crate::{
-    Client, Error, Refusal,
+    Client, Error, BrokerError,
     undelete::{outcome_in, response_in},
 };
 
@@ -35,7 +35,7 @@ pub enum Call {
     Start { mirror: String, topics: String, exclude: Option<String> },
     /// Changes nothing, and returns `()` once a stop would neither lose nor repeat anything. It is apart from the stop, so that an operator
     /// who interrupts the wait causes no failover later.
-    Drain { mirror: String, topics: String },
+    DrainWait { mirror: String, topics: String },
     /// Returns the [`MirrorDescription`] of these topics once they take writes, or when the time is up. It can be repeated.
     Stop { mirror: String, topics: String },
     /// Returns `()`.
@@ -77,7 +77,7 @@ impl Client {
     }
 }
 
-pub fn response<T: Serialize>(outcome: Result<T, Refusal>) -> CreateTopicsResponse {
+pub fn response<T: Serialize>(outcome: Result<T, BrokerError>) -> CreateTopicsResponse {
     response_in(tag::MIRRORS, outcome)
 }
 
@@ -85,6 +85,6 @@ pub fn response<T: Serialize>(outcome: Result<T, Refusal>) -> CreateTopicsRespon
 pub fn outcome<T: DeserializeOwned>(
     response: &CreateTopicsResponse,
     node: &str,
-) -> Result<T, Refusal> {
+) -> Result<T, BrokerError> {
     outcome_in(tag::MIRRORS, response, node, "has no mirrors")
 }

@@ -18,48 +18,48 @@ use network::peer::{
 };
 use tokio::{sync::mpsc, task::JoinSet, time::Instant};
 
-use crate::{BrokerDialer, Client, Error, metrics::Samples};
+use crate::{BrokerDialer, Client, Error, metrics::SampleSummary};
 
 /// A request whose response may tell the client to pause, because it is above its quota.
-pub(crate) trait Throttled: Request<Response: Send> + Send + 'static {
+pub(crate) trait ThrottledRequest: Request<Response: Send> + Send + 'static {
     fn throttle_time_ms(response: &Self::Response) -> i32;
 }
 
-/// `T` is what the caller keeps with each request. The caller limits the number of requests in flight.
-pub(crate) struct Pipelines<R: Request, T> {
+/// A connection to each broker. `T` is the caller's state for each request. The caller limits the number of requests in flight.
+pub(crate) struct BrokerPipelines<R: Request, T> {
     dialer: Arc<BrokerDialer>,
     options: PipelineOptions,
-    links: BTreeMap<i32, Link<R, T>>,
-    /// Brokers that have completed a request.
+    links: BTreeMap<i32, BrokerLink<R, T>>,
+    /// The brokers that have completed a request.
     reached: BTreeSet<i32>,
-    pub(crate) latency_ms: Samples,
-    pub(crate) throttle_time_ms: Samples,
+    pub(crate) latency_ms: SampleSummary,
+    pub(crate) throttle_time_ms: SampleSummary,
 }
 
-pub(crate) enum Event<R: Request, T> {
+pub(crate) enum PipelineEvent<R: Request, T> {
     /// The oldest request to `node` is complete. A Produce with `acks=0` has no response.
     Completed { node: i32, state: T, response: Option<R::Response> },
     /// The connection to `node` has ended, with these requests in flight. There may be none.
     Failed { node: i32, states: Vec<T>, error: Error },
 }
 
-struct Link<R: Request, T> {
+struct BrokerLink<R: Request, T> {
     requests: mpsc::UnboundedSender<R>,
     completions: mpsc::UnboundedReceiver<Completion<R>>,
     in_flight: VecDeque<(Instant, T)>,
-    /// Aborts the task when the link is dropped.
+    /// It aborts the task when it is dropped.
     _task: JoinSet<()>,
 }
 
-type Completion<R> = Result<Option<<R as Request>::Response>, Failure>;
+type Completion<R> = Result<Option<<R as Request>::Response>, LinkError>;
 
-enum Failure {
+enum LinkError {
     /// The broker has received none of the requests.
     Connect(peer::Error),
     Broken(peer::Error),
 }
 
-impl<R: Throttled, T> Pipelines<R, T> {
+impl<R: ThrottledRequest, T> BrokerPipelines<R, T> {
     /// `wait` is how long a broker may hold a request, in addition to the client's request timeout.
     pub(crate) fn new(
         client: &Client,
@@ -80,8 +80,8 @@ impl<R: Throttled, T> Pipelines<R, T> {
             options,
             links: BTreeMap::new(),
             reached: BTreeSet::new(),
-            latency_ms: Samples::default(),
-            throttle_time_ms: Samples::default(),
+            latency_ms: SampleSummary::default(),
+            throttle_time_ms: SampleSummary::default(),
         }
     }
 
@@ -91,7 +91,7 @@ impl<R: Throttled, T> Pipelines<R, T> {
 
     /// Queues a request. It is written when the caller next yields to the runtime.
     pub(crate) fn send(&mut self, node: i32, address: &str, request: R, state: T) {
-        let open = || Link::open(Arc::clone(&self.dialer), self.options, address.to_owned());
+        let open = || BrokerLink::open(Arc::clone(&self.dialer), self.options, address.to_owned());
         let link = self.links.entry(node).or_insert_with(open);
         link.in_flight.push_back((Instant::now(), state));
         // If the task has ended, its error is on the way and fails this request too.
@@ -104,19 +104,19 @@ impl<R: Throttled, T> Pipelines<R, T> {
     }
 
     /// Waits for the next event. It may be cancelled at any time.
-    pub(crate) async fn event(&mut self) -> Event<R, T> {
+    pub(crate) async fn event(&mut self) -> PipelineEvent<R, T> {
         poll_fn(|cx| self.poll_event(cx)).await
     }
 
-    /// An event that has happened already.
-    pub(crate) fn ready_event(&mut self) -> Option<Event<R, T>> {
+    /// Returns an event that has happened already, without waiting.
+    pub(crate) fn ready_event(&mut self) -> Option<PipelineEvent<R, T>> {
         match self.poll_event(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(event) => Some(event),
             Poll::Pending => None,
         }
     }
 
-    fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Event<R, T>> {
+    fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<PipelineEvent<R, T>> {
         for (&node, link) in &mut self.links {
             let error = match link.completions.poll_recv(cx) {
                 Poll::Pending => continue,
@@ -126,27 +126,27 @@ impl<R: Throttled, T> Pipelines<R, T> {
                     self.latency_ms.add_ms(sent_at.elapsed());
                     let throttle_time_ms = response.as_ref().map_or(0, R::throttle_time_ms);
                     self.throttle_time_ms.add(throttle_time_ms.into());
-                    return Poll::Ready(Event::Completed { node, state, response });
+                    return Poll::Ready(PipelineEvent::Completed { node, state, response });
                 }
-                Poll::Ready(Some(Err(Failure::Connect(source)))) => {
+                Poll::Ready(Some(Err(LinkError::Connect(source)))) => {
                     if self.reached.contains(&node) {
                         Error::Unreachable { node, source }
                     } else {
                         Error::Advertised { node, source }
                     }
                 }
-                Poll::Ready(Some(Err(Failure::Broken(err)))) => err.into(),
+                Poll::Ready(Some(Err(LinkError::Broken(err)))) => err.into(),
                 Poll::Ready(None) => Error::NoBroker(node),
             };
             let states = link.in_flight.drain(..).map(|(_, state)| state).collect();
             self.links.remove(&node);
-            return Poll::Ready(Event::Failed { node, states, error });
+            return Poll::Ready(PipelineEvent::Failed { node, states, error });
         }
         Poll::Pending
     }
 }
 
-impl<R: Throttled, T> Link<R, T> {
+impl<R: ThrottledRequest, T> BrokerLink<R, T> {
     fn open(dialer: Arc<BrokerDialer>, options: PipelineOptions, address: String) -> Self {
         let (requests, queued) = mpsc::unbounded_channel();
         let (completed, completions) = mpsc::unbounded_channel();
@@ -161,13 +161,13 @@ impl<R: Throttled, T> Link<R, T> {
 }
 
 /// The task of one broker. A send to `completed` fails only when the link is dropped, which aborts the task.
-async fn serve<R: Throttled>(
+async fn serve<R: ThrottledRequest>(
     dialer: &BrokerDialer,
     options: PipelineOptions,
     address: &str,
     mut queued: mpsc::UnboundedReceiver<R>,
     completed: &mpsc::UnboundedSender<Completion<R>>,
-) -> Result<(), Failure> {
+) -> Result<(), LinkError> {
     let mut pipeline = connect::<R>(dialer, options, address).await?;
     // A broker does not read a throttled connection. A request that was sent meanwhile could time out.
     let mut throttled_until: Option<Instant> = None;
@@ -186,15 +186,15 @@ async fn serve<R: Throttled>(
                 throttled_until = None;
                 if pipeline.is_expiring() {
                     while !pipeline.is_idle() {
-                        let response = pipeline.completion().await.map_err(Failure::Broken)?;
+                        let response = pipeline.completion().await.map_err(LinkError::Broken)?;
                         let _ = completed.send(Ok(response));
                     }
                     pipeline = connect(dialer, options, address).await?;
                 }
-                pipeline.push(&request).map_err(Failure::Broken)?;
+                pipeline.push(&request).map_err(LinkError::Broken)?;
             }
             response = pipeline.completion() => {
-                let response = response.map_err(Failure::Broken)?;
+                let response = response.map_err(LinkError::Broken)?;
                 if let Some(ms @ 1..) = response.as_ref().map(R::throttle_time_ms) {
                     let pause = Duration::from_millis(ms.unsigned_abs().into());
                     throttled_until = Some(Instant::now() + pause);
@@ -209,7 +209,7 @@ async fn connect<R: Request>(
     dialer: &BrokerDialer,
     options: PipelineOptions,
     address: &str,
-) -> Result<Pipeline<R>, Failure> {
-    let peer = dialer.connect(address).await.map_err(Failure::Connect)?;
-    Pipeline::new(peer, options).map_err(Failure::Broken)
+) -> Result<Pipeline<R>, LinkError> {
+    let peer = dialer.connect(address).await.map_err(LinkError::Connect)?;
+    Pipeline::new(peer, options).map_err(LinkError::Broken)
 }

@@ -22,19 +22,19 @@ use tokio::{
 use uuid::Uuid;
 
 use self::{
-    accumulator::{Accumulator, NO_LEADER, OpenBatch},
-    transactions::Coordinator,
+    accumulator::{RecordAccumulator, NO_LEADER, PendingBatch},
+    transactions::CoordinatorClient,
 };
-pub use self::{config::Config, transactions::TransactionOutcome};
+pub use self::{config::ProducerConfig, transactions::TransactionOutcome};
 use crate::{
-    Client, Error, LeaderMap, Metric, RETRY_PAUSE, Refusal, leaderless,
-    outage::Outage,
-    pipelines::{Event, Pipelines, Throttled},
+    Client, Error, LeaderMap, Metric, RETRY_PAUSE, BrokerError, leaderless,
+    outage::OutageWarning,
+    pipelines::{PipelineEvent, BrokerPipelines, ThrottledRequest},
     refused, topic_name,
     transactions::transactional_id,
 };
 
-/// The newest Produce that names topics. Later ones know them by id only.
+/// The newest Produce that names topics. Later versions know them only by id.
 const PRODUCE: i16 = 12;
 
 /// How often waiting batches are checked against `delivery.timeout.ms`.
@@ -44,8 +44,8 @@ const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
 const LEADERLESS_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy)]
-pub struct Record<'a> {
-    /// Milliseconds since the epoch.
+pub struct ProducerRecord<'a> {
+    /// The time in ms since the epoch.
     pub timestamp: i64,
     pub key: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,
@@ -54,27 +54,27 @@ pub struct Record<'a> {
 
 /// A batch that is complete.
 #[derive(Debug)]
-pub struct Outcome<N> {
+pub struct BatchOutcome<N> {
     /// The caller's note on the batch's records.
     pub note: N,
-    /// Why the batch has failed. After a timeout or a broken connection it may have been written all the same.
+    /// The reason why the batch has failed. After a timeout or a broken connection it may have been written all the same.
     pub error: Option<Arc<Error>>,
-    /// The broker's reasons against single records, by their index in the batch. The others have failed with them.
+    /// The broker's errors for single records, by their index in the batch. The other records of the batch have failed too.
     pub record_errors: BTreeMap<usize, String>,
 }
 
-/// `N` is the caller's note on a batch. It comes back in the batch's [`Outcome`].
+/// A producer for one topic. `N` is the caller's note on a batch. It comes back in the batch's [`BatchOutcome`].
 pub struct Producer<N> {
     topic: TopicName,
-    config: Config,
+    config: ProducerConfig,
     request_timeout_ms: i32,
-    accumulator: Accumulator<N>,
-    pipelines: Pipelines<ProduceRequest, Vec<OpenBatch<N>>>,
-    /// `None` if the producer is not idempotent.
-    coordinator: Option<Coordinator>,
+    accumulator: RecordAccumulator<N>,
+    pipelines: BrokerPipelines<ProduceRequest, Vec<PendingBatch<N>>>,
+    /// It is `None` if the producer is not idempotent.
+    coordinator: Option<CoordinatorClient>,
     addresses: BTreeMap<i32, String>,
-    lookups: Lookups,
-    outage: Outage,
+    lookups: LeaderLookups,
+    outage: OutageWarning,
     /// The origin of the accumulator's time.
     opened_at: Instant,
     expire_at: Instant,
@@ -82,21 +82,21 @@ pub struct Producer<N> {
 
 /// The producer id and epoch, by which brokers detect duplicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Identity {
+struct ProducerIdAndEpoch {
     id: i64,
     epoch: i16,
 }
 
 /// A topic's leaders, by partition, and the addresses of all brokers.
-struct Leaders {
+struct TopicRoutes {
     nodes: Vec<i32>,
     addresses: BTreeMap<i32, String>,
 }
 
 /// A task that looks up the leaders, so that a silent broker does not hold up the partitions of the others.
-struct Lookups {
+struct LeaderLookups {
     wanted: Arc<Notify>,
-    found: mpsc::Receiver<Leaders>,
+    found: mpsc::Receiver<TopicRoutes>,
     _task: JoinSet<()>,
 }
 
@@ -106,43 +106,43 @@ impl<N: Default> Producer<N> {
     ///
     /// # Errors
     /// If the topic does not appear, or the cluster refuses the topic or the producer.
-    pub async fn open(mut client: Client, topic: &str, config: Config) -> Result<Self, Error> {
+    pub async fn open(mut client: Client, topic: &str, config: ProducerConfig) -> Result<Self, Error> {
         let api_timeout = std::mem::replace(&mut client.settings.api_timeout, config.max_block);
         let leaders = wait_for_topic(&mut client, topic).await?;
         if config.transactional_id.is_none() {
             client.settings.api_timeout = api_timeout;
         }
-        let lookups = Lookups::start(client.fork(), topic, &leaders, config.metadata_max_age);
+        let lookups = LeaderLookups::start(client.fork(), topic, &leaders, config.metadata_max_age);
         let request_timeout_ms = client.timeout_ms();
         let template = client.fork();
         let coordinator = if config.is_idempotent {
-            Some(Coordinator::init(client, &config).await?)
+            Some(CoordinatorClient::init(client, &config).await?)
         } else {
             None
         };
         let adds_partitions = coordinator.as_ref().is_some_and(|it| it.adds_partitions());
         let version = PRODUCE - i16::from(adds_partitions);
         let identity = coordinator.as_ref().map(|it| it.identity);
-        // Or many short runs would all write to the same partition.
+        // With a fixed seed, many short runs would all write to the same partition.
         let (seed, _) = Uuid::new_v4().as_u64_pair();
         Ok(Self {
             topic: topic_name(topic),
             request_timeout_ms,
-            accumulator: Accumulator::new(config.clone(), identity, &leaders.nodes, seed),
-            pipelines: Pipelines::new(&template, version, config.acks != 0, Duration::ZERO),
+            accumulator: RecordAccumulator::new(config.clone(), identity, &leaders.nodes, seed),
+            pipelines: BrokerPipelines::new(&template, version, config.acks != 0, Duration::ZERO),
             config,
             coordinator,
             addresses: leaders.addresses,
             lookups,
-            outage: Outage::default(),
+            outage: OutageWarning::default(),
             opened_at: Instant::now(),
             expire_at: Instant::now(),
         })
     }
 
-    /// Adds a record, and returns the note of its batch. `None` if `buffer.memory` is used up: the caller then advances the
-    /// producer and tries again.
-    pub fn append(&mut self, record: &Record<'_>, now: Instant) -> Option<&mut N> {
+    /// Adds a record, and returns the note of its batch. Returns `None` if `buffer.memory` is used up. The caller then advances
+    /// the producer and tries again.
+    pub fn append(&mut self, record: &ProducerRecord<'_>, now: Instant) -> Option<&mut N> {
         self.accumulator.append(record, now - self.opened_at)
     }
 
@@ -180,8 +180,8 @@ impl<N: Default> Producer<N> {
         Ok(())
     }
 
-    /// The next batch that is complete.
-    pub fn outcome(&mut self) -> Option<Outcome<N>> {
+    /// Returns the outcome of the next batch that is complete.
+    pub fn outcome(&mut self) -> Option<BatchOutcome<N>> {
         self.accumulator.outcomes.pop_front()
     }
 
@@ -208,7 +208,7 @@ impl<N: Default> Producer<N> {
         Ok(())
     }
 
-    /// Why the producer retries, once for each outage of a broker.
+    /// Returns the reason why the producer retries, once for each outage of a broker.
     pub fn warning(&mut self) -> Option<String> {
         self.outage.warning.take()
     }
@@ -237,7 +237,7 @@ impl<N: Default> Producer<N> {
         ]
     }
 
-    /// Returns when there is more to do, if time alone brings that about.
+    /// Sends the batches that are due. Returns the time at which another may be due or expire, or `None` if the producer is empty.
     fn send(&mut self, now: Instant) -> Option<Instant> {
         let elapsed = now - self.opened_at;
         if self.expire_at <= now {
@@ -269,8 +269,8 @@ impl<N: Default> Producer<N> {
         Some(wake_at)
     }
 
-    fn request(&self, batches: &[OpenBatch<N>]) -> ProduceRequest {
-        let data = |batch: &OpenBatch<N>| {
+    fn request(&self, batches: &[PendingBatch<N>]) -> ProduceRequest {
+        let data = |batch: &PendingBatch<N>| {
             PartitionProduceData::default()
                 .with_index(batch.partition())
                 .with_records(Some(batch.bytes()))
@@ -286,10 +286,10 @@ impl<N: Default> Producer<N> {
             .with_topic_data(vec![topic])
     }
 
-    fn handle(&mut self, event: Event<ProduceRequest, Vec<OpenBatch<N>>>) {
+    fn handle(&mut self, event: PipelineEvent<ProduceRequest, Vec<PendingBatch<N>>>) {
         let now = self.opened_at.elapsed();
         match event {
-            Event::Completed { state: batches, mut response, .. } => {
+            PipelineEvent::Completed { state: batches, mut response, .. } => {
                 for topic in response.iter_mut().flat_map(|it| &mut it.responses) {
                     topic.partition_responses.sort_by_key(|it| it.index);
                 }
@@ -302,10 +302,10 @@ impl<N: Default> Producer<N> {
                     self.accumulator.complete(batch, result, now);
                 }
             }
-            Event::Failed { states, error, .. } => {
+            PipelineEvent::Failed { states, error, .. } => {
                 // With `acks=0` a closed connection is the only sign of a new leader.
                 self.lookups.wanted.notify_one();
-                if !states.is_empty() && error.is_away() {
+                if !states.is_empty() && error.is_unreachable() {
                     self.outage.note(&error);
                 }
                 let error = Arc::new(error);
@@ -317,20 +317,20 @@ impl<N: Default> Producer<N> {
         }
     }
 
-    fn set_leaders(&mut self, leaders: Leaders) {
+    fn set_leaders(&mut self, leaders: TopicRoutes) {
         self.accumulator.set_leaders(&leaders.nodes);
         self.addresses = leaders.addresses;
     }
 }
 
-impl Throttled for ProduceRequest {
+impl ThrottledRequest for ProduceRequest {
     fn throttle_time_ms(response: &ProduceResponse) -> i32 {
         response.throttle_time_ms
     }
 }
 
-impl Lookups {
-    fn start(mut client: Client, topic: &str, known: &Leaders, max_age: Duration) -> Self {
+impl LeaderLookups {
+    fn start(mut client: Client, topic: &str, known: &TopicRoutes, max_age: Duration) -> Self {
         let wanted = Arc::new(Notify::new());
         let (sender, found) = mpsc::channel(1);
         let topic = topic.to_owned();
@@ -354,12 +354,12 @@ impl Lookups {
     }
 }
 
-/// The result for a batch in a response whose partitions are sorted. Without a response it is success. The errors of single
-/// records are noted on the batch.
+/// Finds the result for a batch in a response whose partitions are sorted, and stores the errors of single records in the batch. With
+/// `acks=0` there is no response, which counts as success.
 fn result_of<N>(
-    batch: &mut OpenBatch<N>,
+    batch: &mut PendingBatch<N>,
     response: Option<&ProduceResponse>,
-) -> Result<(), Refusal> {
+) -> Result<(), BrokerError> {
     let Some(response) = response else {
         return Ok(());
     };
@@ -375,14 +375,14 @@ fn result_of<N>(
             batch.record_errors = errors.collect();
             refused(results[at].error_code, results[at].error_message.as_ref())
         }
-        Err(_) => Err(Refusal::new(
+        Err(_) => Err(BrokerError::new(
             ErrorCode::UnknownServerError,
             format!("The response lacks partition {partition}."),
         )),
     }
 }
 
-async fn wait_for_topic(client: &mut Client, topic: &str) -> Result<Leaders, Error> {
+async fn wait_for_topic(client: &mut Client, topic: &str) -> Result<TopicRoutes, Error> {
     let (code, message) = match client.retry(async |client| look_up(client, topic).await).await {
         Err(Error::Refused(refusal)) if refusal.code.is_retriable() => (
             ErrorCode::RequestTimedOut,
@@ -395,11 +395,11 @@ async fn wait_for_topic(client: &mut Client, topic: &str) -> Result<Leaders, Err
         Err(Error::Refused(refusal)) => (refusal.code, format!("{topic}: {refusal}")),
         result => return result,
     };
-    Err(Refusal::new(code, message).into())
+    Err(BrokerError::new(code, message).into())
 }
 
 /// Looks up the topic's leaders. Fails unless at least one partition has a leader.
-async fn look_up(client: &mut Client, topic: &str) -> Result<Leaders, Error> {
+async fn look_up(client: &mut Client, topic: &str) -> Result<TopicRoutes, Error> {
     let leaders = LeaderMap::new(&client.metadata_creating(topic).await?);
     let partitions = &leaders.topic(topic)?.partitions;
     let node = |index: i32| {
@@ -410,6 +410,6 @@ async fn look_up(client: &mut Client, topic: &str) -> Result<Leaders, Error> {
     if nodes.iter().all(|node| *node == NO_LEADER) {
         Err(leaderless().into())
     } else {
-        Ok(Leaders { nodes, addresses: client.addresses.clone() })
+        Ok(TopicRoutes { nodes, addresses: client.addresses.clone() })
     }
 }

@@ -15,22 +15,22 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
-use self::servers::Server;
-use crate::{RETRY_PAUSE, Settings};
+use self::servers::RegistryServer;
+use crate::{RETRY_PAUSE, ClientSettings};
 
-/// The version of a [`Reference`], or in a request, that stands for the latest one.
+/// The version of a [`SchemaReference`], or in a request, that stands for the latest one.
 pub const LATEST: i32 = -1;
 
-/// In bytes. It is enough for a list of several hundred thousand subjects.
+/// The largest response, in bytes. It is enough for a list of several hundred thousand subjects.
 const RESPONSE_SIZE_MAX: usize = 64 << 20;
 
 /// All but the unreserved characters of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 #[derive(Debug)]
-pub struct Registry {
-    /// Not empty. The first is the one that responded last.
-    servers: Vec<Server>,
+pub struct RegistryClient {
+    /// There is at least one server. The first is the one that responded last.
+    servers: Vec<RegistryServer>,
     request_timeout: Duration,
     api_timeout: Duration,
     /// Whether a registry that cannot be reached is tried again.
@@ -39,18 +39,18 @@ pub struct Registry {
 
 /// A schema as it is registered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Definition {
+pub struct SchemaDefinition {
     /// `AVRO`, `PROTOBUF` or `JSON`
     #[serde(rename = "schemaType", default = "avro")]
     pub format: String,
     #[serde(rename = "schema")]
     pub text: String,
     #[serde(default)]
-    pub references: Vec<Reference>,
+    pub references: Vec<SchemaReference>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reference {
+pub struct SchemaReference {
     /// Avro's full name, Protobuf's import path, or JSON Schema's `$ref`.
     pub name: String,
     pub subject: String,
@@ -59,12 +59,12 @@ pub struct Reference {
 
 /// A schema in a response. Which of the other fields it has depends on the route and on the registry's release.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct Entry {
+pub struct SchemaEntry {
     pub subject: Option<String>,
     pub version: Option<i32>,
     pub id: Option<i32>,
     #[serde(flatten)]
-    pub definition: Definition,
+    pub definition: SchemaDefinition,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -75,7 +75,7 @@ pub struct RegisteredSchema {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct Verdict {
+pub struct CompatibilityVerdict {
     pub is_compatible: bool,
     #[serde(default)]
     pub messages: Vec<String>,
@@ -91,9 +91,9 @@ pub enum Error {
     Unavailable(String),
 }
 
-impl Registry {
-    /// `urls` is a list with commas. If it is empty, `schema.registry.url` holds, and then `http://localhost:8081`. `properties` are
-    /// those of a Kafka client. With `waits`, a registry that is not there yet is waited for.
+impl RegistryClient {
+    /// `urls` is a comma-separated list. If it is empty, `schema.registry.url` is used, or else `http://localhost:8081`. `properties` are
+    /// those of a Kafka client. With `waits`, the client waits for a registry that is not ready yet.
     ///
     /// # Errors
     /// If a URL or a property is invalid, or a store cannot be read.
@@ -102,7 +102,7 @@ impl Registry {
         properties: &[(String, String)],
         waits: bool,
     ) -> Result<Self, crate::Error> {
-        let mut settings = Settings::new("");
+        let mut settings = ClientSettings::new("");
         for (key, value) in properties {
             settings.set(key, value)?;
         }
@@ -114,13 +114,13 @@ impl Registry {
         })
     }
 
-    /// With `deleted`, also those that are soft-deleted.
+    /// Lists the subjects. With `deleted`, the list includes those that are soft-deleted.
     pub async fn subjects(&mut self, deleted: bool) -> Result<Vec<String>, Error> {
         self.get(&format!("/subjects?deleted={deleted}")).await
     }
 
     pub async fn versions(&mut self, subject: &str, deleted: bool) -> Result<Vec<i32>, Error> {
-        let path = versions(subject, None);
+        let path = versions_path(subject, None);
         self.get(&format!("{path}?deleted={deleted}")).await
     }
 
@@ -129,43 +129,43 @@ impl Registry {
         subject: &str,
         version: i32,
         deleted: bool,
-    ) -> Result<Entry, Error> {
-        let path = versions(subject, Some(version));
+    ) -> Result<SchemaEntry, Error> {
+        let path = versions_path(subject, Some(version));
         self.get(&format!("{path}?deleted={deleted}")).await
     }
 
-    /// Each context counts its own ids. `subject` picks the context, and need not exist.
-    pub async fn by_id(&mut self, id: i32, subject: Option<&str>) -> Result<Entry, Error> {
+    /// Returns the schema with this id. Each context counts its own ids. `subject` picks the context, and need not exist.
+    pub async fn by_id(&mut self, id: i32, subject: Option<&str>) -> Result<SchemaEntry, Error> {
         let query = subject.map(|it| format!("?subject={}", encoded(it)));
         let path = format!("/schemas/ids/{id}{}", query.unwrap_or_default());
         let entry = self.get(&path).await?;
         let id = Some(id);
-        Ok(Entry { id, ..entry })
+        Ok(SchemaEntry { id, ..entry })
     }
 
-    pub async fn by_guid(&mut self, guid: Uuid) -> Result<Entry, Error> {
+    pub async fn by_guid(&mut self, guid: Uuid) -> Result<SchemaEntry, Error> {
         self.get(&format!("/schemas/guids/{guid}")).await
     }
 
     pub async fn register(
         &mut self,
         subject: &str,
-        schema: &Definition,
+        schema: &SchemaDefinition,
         normalize: bool,
     ) -> Result<RegisteredSchema, Error> {
-        let path = format!("{}?normalize={normalize}", versions(subject, None));
+        let path = format!("{}?normalize={normalize}", versions_path(subject, None));
         self.call(Method::POST, &path, Some(json!(schema))).await
     }
 
-    /// Compares a schema with one version. Without one, with those that a registration would compare it with.
+    /// Checks that a schema is compatible with `version`. Without a `version`, it checks the same ones as a registration would.
     pub async fn check(
         &mut self,
         subject: &str,
         version: Option<i32>,
-        schema: &Definition,
+        schema: &SchemaDefinition,
         normalize: bool,
-    ) -> Result<Verdict, Error> {
-        let path = versions(subject, version);
+    ) -> Result<CompatibilityVerdict, Error> {
+        let path = versions_path(subject, version);
         let path = format!("/compatibility{path}?verbose=true&normalize={normalize}");
         self.call(Method::POST, &path, Some(json!(schema))).await
     }
@@ -179,22 +179,22 @@ impl Registry {
     ) -> Result<Vec<i32>, Error> {
         let query = format!("?permanent={permanent}");
         if version.is_some() {
-            let path = versions(subject, version) + &query;
+            let path = versions_path(subject, version) + &query;
             return Ok(vec![self.call(Method::DELETE, &path, None).await?]);
         }
         let path = format!("/subjects/{}{query}", encoded(subject));
         self.call(Method::DELETE, &path, None).await
     }
 
-    /// The compatibility level that holds for a subject, or the global one.
+    /// Returns the compatibility level that holds for a subject, or the global one.
     pub async fn compatibility(&mut self, subject: Option<&str>) -> Result<String, Error> {
         #[derive(Deserialize)]
-        struct Config {
+        struct CompatibilityConfig {
             #[serde(rename = "compatibilityLevel")]
             level: String,
         }
-        let path = config(subject) + "?defaultToGlobal=true";
-        Ok(self.get::<Config>(&path).await?.level)
+        let path = config_path(subject) + "?defaultToGlobal=true";
+        Ok(self.get::<CompatibilityConfig>(&path).await?.level)
     }
 
     pub async fn set_compatibility(
@@ -203,7 +203,7 @@ impl Registry {
         level: &str,
     ) -> Result<(), Error> {
         let body = Some(json!({"compatibility": level}));
-        let _: Value = self.call(Method::PUT, &config(subject), body).await?;
+        let _: Value = self.call(Method::PUT, &config_path(subject), body).await?;
         Ok(())
     }
 
@@ -226,24 +226,24 @@ impl Registry {
                 let server = &self.servers[0];
                 let exchange = exchange(server, method.clone(), path, body.clone());
                 let attempt = match timeout(self.request_timeout, exchange).await {
-                    Ok(Ok(response)) => Attempt::of(&response),
-                    Ok(Err(reason)) => Attempt::Unreachable(reason),
-                    Err(_) => Attempt::Unreachable(format!(
+                    Ok(Ok(response)) => AttemptOutcome::of(&response),
+                    Ok(Err(reason)) => AttemptOutcome::Unreachable(reason),
+                    Err(_) => AttemptOutcome::Unreachable(format!(
                         "no response within {} ms",
                         self.request_timeout.as_millis()
                     )),
                 };
-                let (reason, may_pass) = match attempt {
-                    Attempt::Done(result) => {
+                let (reason, is_worth_retry) = match attempt {
+                    AttemptOutcome::Done(result) => {
                         self.waits = true;
                         return result.map_err(|err| server.explain(err));
                     }
-                    Attempt::Unreachable(reason) => (reason, self.waits),
-                    Attempt::Transient(reason) => (reason, true),
-                    Attempt::Broken(reason) => (reason, false),
+                    AttemptOutcome::Unreachable(reason) => (reason, self.waits),
+                    AttemptOutcome::Transient(reason) => (reason, true),
+                    AttemptOutcome::Broken(reason) => (reason, false),
                 };
                 reasons.push(format!("{}: {reason}", server.url));
-                is_transient |= may_pass;
+                is_transient |= is_worth_retry;
                 self.servers.rotate_left(1);
             }
             if !is_transient || deadline <= Instant::now() {
@@ -266,9 +266,9 @@ impl Error {
     }
 }
 
-/// The outcome of a request to one URL. After all but the first, the next URL is tried.
+/// The outcome of a request to one URL. Unless it is `Done`, the next URL is tried.
 #[derive(Debug, PartialEq, Eq)]
-enum Attempt<T> {
+enum AttemptOutcome<T> {
     Done(Result<T, Error>),
     Unreachable(String),
     /// The registry has no leader, is behind, or is overloaded.
@@ -277,10 +277,10 @@ enum Attempt<T> {
     Broken(String),
 }
 
-impl<T: DeserializeOwned> Attempt<T> {
+impl<T: DeserializeOwned> AttemptOutcome<T> {
     fn of(response: &Response<String>) -> Self {
         #[derive(Deserialize)]
-        struct Body {
+        struct ErrorBody {
             error_code: u32,
             message: String,
         }
@@ -292,7 +292,7 @@ impl<T: DeserializeOwned> Attempt<T> {
             };
         }
         // Proxies send pages of their own.
-        let body = serde_json::from_str::<Body>(response.body()).ok();
+        let body = serde_json::from_str::<ErrorBody>(response.body()).ok();
         let is_of_registry = body.is_some();
         let (code, message) = match body {
             Some(body) => (body.error_code, body.message),
@@ -310,7 +310,7 @@ impl<T: DeserializeOwned> Attempt<T> {
 }
 
 async fn exchange(
-    server: &Server,
+    server: &RegistryServer,
     method: Method,
     path: &str,
     body: Option<Bytes>,
@@ -339,7 +339,7 @@ fn encoded(subject: &str) -> impl fmt::Display {
 }
 
 /// The path of a subject's versions, or of one of them.
-fn versions(subject: &str, version: Option<i32>) -> String {
+fn versions_path(subject: &str, version: Option<i32>) -> String {
     let path = format!("/subjects/{}/versions", encoded(subject));
     match version {
         None => path,
@@ -348,7 +348,7 @@ fn versions(subject: &str, version: Option<i32>) -> String {
     }
 }
 
-fn config(subject: Option<&str>) -> String {
+fn config_path(subject: Option<&str>) -> String {
     subject.map_or("/config".to_owned(), |it| format!("/config/{}", encoded(it)))
 }
 
@@ -371,7 +371,7 @@ mod tests {
             (500, error(500), "Broken"),
         ] {
             let response = Response::builder().status(status).body(body);
-            let attempt = Attempt::<Vec<i32>>::of(&response.expect("a status"));
+            let attempt = AttemptOutcome::<Vec<i32>>::of(&response.expect("a status"));
             let attempt = format!("{attempt:?}");
             assert!(attempt.starts_with(expected), "{status}: {attempt}");
         }
@@ -379,13 +379,13 @@ mod tests {
 
     #[test]
     fn an_entry_of_an_old_registry_is_avro() {
-        let entry: Entry = serde_json::from_str(r#"{"schema":"\"int\""}"#).expect("an entry");
+        let entry: SchemaEntry = serde_json::from_str(r#"{"schema":"\"int\""}"#).expect("an entry");
         assert_eq!((entry.id, &*entry.definition.format), (None, "AVRO"));
     }
 
     #[test]
     fn a_subject_is_one_segment_of_the_path() {
-        let path = versions(":.c:a/b +?%é.proto", Some(LATEST));
+        let path = versions_path(":.c:a/b +?%é.proto", Some(LATEST));
         let subject = "%3A.c%3Aa%2Fb%20%2B%3F%25%C3%A9.proto";
         assert_eq!(path, format!("/subjects/{subject}/versions/latest"));
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use kafka_protocol::protocol::Request;
 use protocol::error::ErrorCode;
 
-use crate::{Client, Error, Partition, groups::CoordinatorType};
+use crate::{Client, Error, TopicPartition, groups::CoordinatorType};
 
 /// The backoff between two attempts after a transient error.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -17,7 +17,7 @@ pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum RequestRoute<'a> {
     Broker(i32),
-    Leader(&'a Partition),
+    Leader(&'a TopicPartition),
     /// Only the errors of a coordinator that moves or loads are retried. The others belong to the group's protocol.
     GroupCoordinator(&'a str),
     TransactionCoordinator(&'a str),

@@ -22,7 +22,7 @@ impl Client {
         self.dialer.caller.security.credentials.as_deref()
     }
 
-    /// The user and the mechanism of every credential.
+    /// Returns the user and the mechanism of every credential.
     pub async fn scram_credentials(&mut self) -> Result<Vec<(String, ScramHash)>, Error> {
         let request = DescribeUserScramCredentialsRequest::default().with_users(None);
         let described = self.any(0, &request).await?;

@@ -1,5 +1,5 @@
 //! The client's settings, read from `--command-config`. Keys that have no effect here are no error, and
-//! [`Settings::unused`] lists them.
+//! [`ClientSettings::unused`] lists them.
 
 use std::{
     cell::RefCell,
@@ -16,15 +16,15 @@ use security::{
     tls,
 };
 
-use crate::{Error, property::Property};
+use crate::{Error, property::ClientProperty};
 
 /// The timeout of a whole operation in Kafka's tools (`default.api.timeout.ms`).
 const API_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Their timeout for one response (`request.timeout.ms`).
+/// The timeout of one response in Kafka's tools (`request.timeout.ms`).
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Their timeout for connecting (`socket.connection.setup.timeout.ms`).
+/// The timeout for connecting in Kafka's tools (`socket.connection.setup.timeout.ms`).
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The SASL settings, which have a meaning only together.
@@ -37,16 +37,16 @@ struct SaslSettings {
     password: Option<Secret>,
     /// `sasl.kerberos.service.name`
     service: Option<String>,
-    /// `sasl.oauthbearer.*` and `sasl.login.*`, as they were written.
+    /// The values of `sasl.oauthbearer.*` and `sasl.login.*`, by key.
     token: BTreeMap<String, Secret>,
 }
 
 #[derive(Debug, Clone)]
-pub struct Settings {
+pub struct ClientSettings {
     pub client_id: String,
-    /// `security.protocol=SSL` or `SASL_SSL`
+    /// Whether `security.protocol` is `SSL` or `SASL_SSL`.
     is_encrypted: bool,
-    /// `ssl.*`, as they were written.
+    /// The values of `ssl.*`, by key.
     tls: BTreeMap<String, Secret>,
     sasl: SaslSettings,
     /// The settings come from a request, so nothing of this process may complete them.
@@ -54,20 +54,20 @@ pub struct Settings {
     pub api_timeout: Duration,
     pub request_timeout: Duration,
     pub connect_timeout: Duration,
-    /// Is a broker that is not there yet waited for, as long as an operation may take? Kafka's tools do; scripts
-    /// use them to wait for a cluster that is starting.
+    /// Whether the client waits up to `api_timeout` for a broker that is not ready yet. Kafka's tools do, and scripts use them to wait for
+    /// a cluster that is starting.
     pub waits: bool,
     /// `send.buffer.bytes` of the connections that carry records. `None` leaves the size to the operating system.
     pub send_buffer_size: Option<usize>,
     /// `receive.buffer.bytes` of the same connections.
     pub receive_buffer_size: Option<usize>,
-    /// The keys that were set, except those that always have an effect.
-    doubtful: BTreeSet<String>,
+    /// The keys that were set and may have no effect.
+    possibly_unused: BTreeSet<String>,
 }
 
-impl Settings {
-    pub fn new(client_id: &str) -> Settings {
-        Settings {
+impl ClientSettings {
+    pub fn new(client_id: &str) -> ClientSettings {
+        ClientSettings {
             client_id: client_id.to_owned(),
             is_encrypted: false,
             tls: BTreeMap::new(),
@@ -79,13 +79,13 @@ impl Settings {
             waits: false,
             send_buffer_size: None,
             receive_buffer_size: None,
-            doubtful: BTreeSet::new(),
+            possibly_unused: BTreeSet::new(),
         }
     }
 
     /// Settings that use neither the JAAS file, nor the Kerberos tickets, nor the system properties of this process.
-    pub(crate) fn isolated(client_id: &str) -> Settings {
-        Settings { is_isolated: true, ..Settings::new(client_id) }
+    pub(crate) fn isolated(client_id: &str) -> ClientSettings {
+        ClientSettings { is_isolated: true, ..ClientSettings::new(client_id) }
     }
 
     /// Reads a file of client configuration. Keys that have no effect here are ignored, except those that demand a protection
@@ -97,7 +97,7 @@ impl Settings {
         Ok(())
     }
 
-    /// How connections are secured, once everything is said.
+    /// Builds the TLS configuration and the SASL credentials. It reads the files that the settings name.
     pub fn security(&self) -> Result<ConnectionSecurity, Error> {
         self.security_noting(&|_| ())
     }
@@ -105,9 +105,9 @@ impl Settings {
     /// The keys that were set and have no effect, sorted: unknown keys, and those of a protocol or mechanism that is not in use.
     ///
     /// # Errors
-    /// As [`Self::security`].
+    /// If [`Self::security`] would fail.
     pub fn unused(&self) -> Result<Vec<String>, Error> {
-        let unused = RefCell::new(self.doubtful.clone());
+        let unused = RefCell::new(self.possibly_unused.clone());
         self.security_noting(&|key| _ = unused.borrow_mut().remove(key))?;
         Ok(unused.into_inner().into_iter().collect())
     }
@@ -121,7 +121,7 @@ impl Settings {
         self.is_encrypted
     }
 
-    /// `used` is called with each key that is read.
+    /// Like [`Self::security`]. It calls `used` with each key that it reads.
     fn security_noting(&self, used: &dyn Fn(&str)) -> Result<ConnectionSecurity, Error> {
         Ok(ConnectionSecurity {
             tls: self.tls(used)?.map(Arc::new),
@@ -137,9 +137,9 @@ impl Settings {
             ))),
         };
         if ["ssl.", "sasl.", "sordini.ssl."].iter().any(|it| key.starts_with(it)) {
-            self.doubtful.insert(key.to_owned());
+            self.possibly_unused.insert(key.to_owned());
         }
-        let size = Property { key, value }.buffer_size();
+        let size = ClientProperty { key, value }.buffer_size();
         match key {
             // Most tools have no use for these, so an invalid size only counts as unused.
             "send.buffer.bytes" if size.is_ok() => self.send_buffer_size = size?,
@@ -175,7 +175,7 @@ impl Settings {
             _ if key.starts_with("sasl.oauthbearer.") || key.starts_with("sasl.login.") => {
                 self.sasl.token.insert(key.to_owned(), Secret::new(value));
             }
-            _ => _ = self.doubtful.insert(key.to_owned()),
+            _ => _ = self.possibly_unused.insert(key.to_owned()),
         }
         Ok(())
     }
@@ -188,9 +188,9 @@ impl Settings {
         let value = |key| {
             used(key);
             let value = self.tls.get(key)?.reveal().to_owned();
-            // Nothing at all turns the check of host names off.
-            let means_something = key == "ssl.endpoint.identification.algorithm";
-            (means_something || !value.is_empty()).then_some(value)
+            // An empty value of this key turns the check of host names off. For any other key it means the default.
+            let may_be_empty = key == "ssl.endpoint.identification.algorithm";
+            (may_be_empty || !value.is_empty()).then_some(value)
         };
         let default = if self.is_isolated {
             tls::DefaultTrust::default()
@@ -205,7 +205,7 @@ impl Settings {
 }
 
 impl SaslSettings {
-    /// The login module in `sasl.jaas.config`. If the settings have no credentials at all, that of the JAAS file.
+    /// Returns the login module in `sasl.jaas.config`. Settings without any credentials get the one in the process's JAAS file.
     fn entry(
         &self,
         mechanism: SaslMechanism,
@@ -236,7 +236,7 @@ impl SaslSettings {
         }
         used("sasl.mechanism");
         used("sasl.mechanisms");
-        // Kafka's default.
+        // GSSAPI is Kafka's default.
         let name = self.mechanism.as_deref().unwrap_or("GSSAPI");
         let mechanism = SaslMechanism::parse(name);
         if is_isolated
@@ -270,7 +270,7 @@ impl SaslSettings {
             return credentials.map(Some).or_else(|why| wrong(format!("sasl.jaas.config {why}")));
         }
         if mechanism == SaslMechanism::Gssapi {
-            // That of librdkafka.
+            // This is librdkafka's default.
             let service = self.service.as_deref().unwrap_or("kafka");
             return Ok(Some(SaslCredentials::Kerberos(gssapi::KerberosCredentials::by_tickets(
                 service,
@@ -288,12 +288,12 @@ impl SaslSettings {
     }
 }
 
-/// The lines of a client's configuration. Its config providers replace each `${provider:...}`.
+/// Reads the properties of a client's configuration. Its config providers replace each `${provider:...}`.
 pub fn resolved_properties(file: &Path) -> Result<Vec<(String, String)>, Error> {
     config::client_properties(file).map_err(|err| Error::Setting(err.to_string()))
 }
 
-/// The lines of any other file of properties. `${provider:...}` stays as it is written, as in Kafka's tools.
+/// Reads any other file of properties. `${provider:...}` stays as it is written, as in Kafka's tools.
 pub fn literal_properties(file: &Path) -> Result<Vec<(String, String)>, Error> {
     let cannot = |err: &dyn std::fmt::Display| {
         Error::Setting(format!("cannot read {}: {err}", file.display()))
@@ -311,7 +311,7 @@ mod tests {
     #[test]
     fn credentials_are_configured_as_for_java_clients_or_for_librdkafka() {
         let account = |lines: &[(&str, &str)]| {
-            let mut settings = Settings::new("test");
+            let mut settings = ClientSettings::new("test");
             for (key, value) in lines {
                 settings.set(key, value).expect("a known value");
             }
@@ -347,7 +347,7 @@ mod tests {
 
     #[test]
     fn a_protocol_that_is_not_spoken_is_refused_and_not_passed_over() {
-        let mut settings = Settings::new("test");
+        let mut settings = ClientSettings::new("test");
         settings.set("security.protocol", "PLAINTEXT").expect("spoken");
         settings.set("security.protocol", "plaintext ").expect("the same for Java");
         settings.set("linger.ms", "5").expect("passed over");
@@ -360,7 +360,7 @@ mod tests {
 
     #[test]
     fn keys_of_a_protocol_that_is_not_in_use_are_unused() {
-        let mut settings = Settings::new("test");
+        let mut settings = ClientSettings::new("test");
         for (key, value) in [
             ("client.id", "a"),
             ("lingr.ms", "5"),
@@ -379,7 +379,7 @@ mod tests {
 
     #[test]
     fn a_store_that_cannot_be_read_is_named() {
-        let mut settings = Settings::new("test");
+        let mut settings = ClientSettings::new("test");
         let location = "ssl.truststore.location";
         settings.set(location, "/nowhere ").expect("a file");
         assert!(settings.security().is_ok_and(|it| it.tls.is_none()));

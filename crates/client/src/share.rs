@@ -14,17 +14,17 @@ use kafka_protocol::messages::{
 };
 
 use crate::{
-    Client, Error, Partition, Refusal, by_topic,
-    groups::{group_id, no_response},
+    Client, Error, TopicPartition, BrokerError, by_topic,
+    groups::{group_id, missing_group},
     refused, topic_name,
 };
 
 /// A share group's progress in a partition. Unknown values are `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Progress {
+pub struct ShareProgress {
     pub start_offset: Option<i64>,
     pub leader_epoch: i32,
-    /// Records that are still to be processed.
+    /// The number of records that the group has yet to process.
     pub lag: Option<i64>,
 }
 
@@ -36,16 +36,16 @@ impl Client {
                 response.groups.first().map_or(0, |group| group.error_code)
             })
             .await?;
-        let group = outcome.groups.into_iter().next().ok_or(no_response())?;
+        let group = outcome.groups.into_iter().next().ok_or(missing_group())?;
         refused(group.error_code, group.error_message.as_ref())?;
         Ok(group)
     }
 
-    /// Every partition that the share group has a state of.
+    /// Returns the progress in every partition for which the share group has state.
     pub async fn share_progress(
         &mut self,
         id: &str,
-    ) -> Result<BTreeMap<Partition, Progress>, Error> {
+    ) -> Result<BTreeMap<TopicPartition, ShareProgress>, Error> {
         let group = DescribeShareGroupOffsetsRequestGroup::default()
             .with_group_id(group_id(id))
             .with_topics(None);
@@ -53,14 +53,14 @@ impl Client {
         let response = self
             .in_group(id, i16::MAX, &request, |it| it.groups.first().map_or(0, |it| it.error_code))
             .await?;
-        let group = response.groups.into_iter().next().ok_or(no_response())?;
+        let group = response.groups.into_iter().next().ok_or(missing_group())?;
         refused(group.error_code, group.error_message.as_ref())?;
         let known = |number: i64| (0 <= number).then_some(number);
         let mut progress = BTreeMap::new();
         for topic in group.topics {
             for partition in topic.partitions {
                 let at = (topic.topic_name.to_string(), partition.partition_index);
-                let reached = Progress {
+                let reached = ShareProgress {
                     start_offset: known(partition.start_offset),
                     leader_epoch: partition.leader_epoch,
                     lag: known(partition.lag),
@@ -71,11 +71,11 @@ impl Client {
         Ok(progress)
     }
 
-    /// Has a share group without members go on at these offsets.
+    /// Sets the start offsets of a share group that has no members.
     pub async fn move_share_group(
         &mut self,
         id: &str,
-        offsets: &BTreeMap<Partition, i64>,
+        offsets: &BTreeMap<TopicPartition, i64>,
     ) -> Result<(), Error> {
         let partitions = offsets.iter().map(|((topic, index), offset)| {
             let partition = AlterShareGroupOffsetsRequestPartition::default()
@@ -105,7 +105,7 @@ impl Client {
         &mut self,
         id: &str,
         topics: &[String],
-    ) -> Result<Vec<(String, Result<(), Refusal>)>, Error> {
+    ) -> Result<Vec<(String, Result<(), BrokerError>)>, Error> {
         let topics = topics.iter().map(|topic| {
             DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(topic))
         });

@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
 
 use crate::{
     Client, Error,
-    groups::{group_id, no_response},
+    groups::{group_id, missing_group},
     refused,
 };
 
@@ -16,7 +16,7 @@ impl Client {
         let response = self
             .in_group(id, i16::MAX, &request, |it| it.groups.first().map_or(0, |it| it.error_code))
             .await?;
-        let group = response.groups.into_iter().next().ok_or(no_response())?;
+        let group = response.groups.into_iter().next().ok_or(missing_group())?;
         refused(group.error_code, group.error_message.as_ref())?;
         Ok(group)
     }

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
 
-use crate::{Client, Error, Refusal, leaderless, refused, retry::is_transient, topic_name};
+use crate::{Client, Error, BrokerError, leaderless, refused, retry::is_transient, topic_name};
 
 /// The newest ListOffsets that this client sends. It adds the timestamp -6.
 const LIST_OFFSETS: i16 = 11;
@@ -17,7 +17,7 @@ pub const LATEST: i64 = -1;
 pub const EARLIEST: i64 = -2;
 
 /// A topic's name and a partition's index.
-pub type Partition = (String, i32);
+pub type TopicPartition = (String, i32);
 
 /// The part of a ListOffsets request for one partition.
 #[derive(Debug, Clone, Copy)]
@@ -48,8 +48,8 @@ impl Client {
     /// Takes the partitions that have no leader now out of `wanted`, and returns them. [`Self::list_offsets`] would wait for those.
     pub async fn take_leaderless(
         &mut self,
-        wanted: &mut BTreeMap<Partition, i64>,
-    ) -> Result<BTreeMap<Partition, i64>, Error> {
+        wanted: &mut BTreeMap<TopicPartition, i64>,
+    ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         let leaders = self.leaders_of(wanted.keys()).await?;
         let (without, with) = std::mem::take(wanted)
             .into_iter()
@@ -61,8 +61,8 @@ impl Client {
     /// Queries the leaders for offsets by timestamp, or by one of the special timestamps (-1 latest, -2 earliest...).
     pub async fn list_offsets(
         &mut self,
-        wanted: &BTreeMap<Partition, i64>,
-    ) -> Result<BTreeMap<Partition, Result<ListedOffset, Refusal>>, Error> {
+        wanted: &BTreeMap<TopicPartition, i64>,
+    ) -> Result<BTreeMap<TopicPartition, Result<ListedOffset, BrokerError>>, Error> {
         let mut results = BTreeMap::new();
         let mut open = wanted.clone();
         loop {
@@ -113,7 +113,7 @@ pub fn list_offsets_request(queries: &[OffsetQuery<'_>]) -> ListOffsetsRequest {
 /// Returns the topic, the index and the result of each partition in a response.
 pub fn listed_offsets(
     response: &ListOffsetsResponse,
-) -> impl Iterator<Item = (&str, i32, Result<ListedOffset, Refusal>)> {
+) -> impl Iterator<Item = (&str, i32, Result<ListedOffset, BrokerError>)> {
     response.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(move |it| {
             let listed = ListedOffset { offset: it.offset, leader_epoch: it.leader_epoch };

@@ -8,35 +8,35 @@ use kafka_protocol::messages::{
     WriteTxnMarkersResponse,
     describe_producers_request::TopicRequest,
     describe_producers_response::ProducerState,
-    describe_transactions_response::TransactionState as Described,
-    list_transactions_response::TransactionState as Listed,
+    describe_transactions_response::TransactionState as DescribedTransaction,
+    list_transactions_response::TransactionState as ListedTransaction,
     write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
 };
 use protocol::error::ErrorCode;
 
 use crate::{
-    Client, Error, Partition, by_topic, refused,
+    Client, Error, TopicPartition, by_topic, refused,
     retry::{RequestRoute, is_transient},
     topic_name,
 };
 
-/// Partitions in one DescribeProducers request: each may have thousands of producers.
+/// The most partitions in one DescribeProducers request. Each may have thousands of producers.
 const PARTITIONS_AT_ONCE: usize = 500;
 
 /// The marker that aborts a producer's open transaction in one partition.
 #[derive(Debug, Clone, Copy)]
-pub struct Abort {
+pub struct AbortMarker {
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub coordinator_epoch: i32,
 }
 
 impl Client {
-    /// The transactional ids that match the request's filters, sorted, each with its coordinator.
+    /// Returns the transactional ids that match the request's filters, sorted, each with its coordinator.
     pub async fn list_transactions(
         &mut self,
         request: &ListTransactionsRequest,
-    ) -> Result<Vec<(i32, Listed)>, Error> {
+    ) -> Result<Vec<(i32, ListedTransaction)>, Error> {
         let mut listed = Vec::new();
         for broker in self.brokers().await?.into_keys() {
             let route = RequestRoute::Broker(broker);
@@ -48,11 +48,11 @@ impl Client {
         Ok(listed)
     }
 
-    /// The coordinator of a transactional id and its state there. `None` if the coordinator does not know the id.
+    /// Returns the coordinator of a transactional id and its state there, or `None` if the coordinator does not know the id.
     pub async fn describe_transaction(
         &mut self,
         id: &str,
-    ) -> Result<Option<(i32, Described)>, Error> {
+    ) -> Result<Option<(i32, DescribedTransaction)>, Error> {
         let request = DescribeTransactionsRequest::default()
             .with_transactional_ids(vec![transactional_id(id)]);
         let (route, timeout) = (RequestRoute::TransactionCoordinator(id), self.request_timeout());
@@ -77,12 +77,12 @@ impl Client {
         Ok(refused(response.error_code, None)?)
     }
 
-    /// The producers of these partitions, as the replicas on `broker` know them, or else the leaders.
+    /// Returns the producers of these partitions according to the replicas on `broker`, or without a `broker` according to the leaders.
     pub async fn describe_producers(
         &mut self,
-        partitions: &[Partition],
+        partitions: &[TopicPartition],
         broker: Option<i32>,
-    ) -> Result<BTreeMap<Partition, Vec<ProducerState>>, Error> {
+    ) -> Result<BTreeMap<TopicPartition, Vec<ProducerState>>, Error> {
         let mut producers = BTreeMap::new();
         for partitions in partitions.chunks(PARTITIONS_AT_ONCE) {
             self.begin_operation();
@@ -101,9 +101,9 @@ impl Client {
 
     async fn try_describe_producers(
         &mut self,
-        partitions: &[Partition],
+        partitions: &[TopicPartition],
         broker: Option<i32>,
-    ) -> Result<Vec<(Partition, Vec<ProducerState>)>, Error> {
+    ) -> Result<Vec<(TopicPartition, Vec<ProducerState>)>, Error> {
         let nodes = match broker {
             Some(broker) => vec![broker; partitions.len()],
             None => self.leader_of_each(partitions).await?,
@@ -130,11 +130,11 @@ impl Client {
         Ok(producers)
     }
 
-    /// Has the partition's leader append the marker. The transaction's coordinator is not told.
+    /// Makes the partition's leader append the marker. The transaction's coordinator is not told.
     pub async fn abort_transaction(
         &mut self,
-        partition: &Partition,
-        abort: Abort,
+        partition: &TopicPartition,
+        abort: AbortMarker,
     ) -> Result<(), Error> {
         let topic = WritableTxnMarkerTopic::default()
             .with_name(topic_name(&partition.0))
@@ -155,7 +155,7 @@ impl Client {
         Ok(refused(code(&response), None)?)
     }
 
-    async fn leader_of_each(&mut self, partitions: &[Partition]) -> Result<Vec<i32>, Error> {
+    async fn leader_of_each(&mut self, partitions: &[TopicPartition]) -> Result<Vec<i32>, Error> {
         let leaders = self.leaders_of(partitions.iter()).await?;
         let nodes = partitions.iter().map(|it| leaders.topic(&it.0).and_then(|_| leaders.leader(it)));
         Ok(nodes.collect::<Result<Vec<_>, _>>()?)

@@ -11,7 +11,7 @@ use protocol::{error::ErrorCode, extensions::tag};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
-use crate::{Client, Error, Refusal};
+use crate::{Client, Error, BrokerError};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -83,13 +83,13 @@ pub fn request(tag: i32, call: &impl Serialize) -> CreateTopicsRequest {
     CreateTopicsRequest::default().with_unknown_tagged_fields(field(tag, call))
 }
 
-pub fn response<T: Serialize>(outcome: Result<T, Refusal>) -> CreateTopicsResponse {
+pub fn response<T: Serialize>(outcome: Result<T, BrokerError>) -> CreateTopicsResponse {
     response_in(tag::UNDELETE, outcome)
 }
 
 pub(crate) fn response_in<T: Serialize>(
     tag: i32,
-    outcome: Result<T, Refusal>,
+    outcome: Result<T, BrokerError>,
 ) -> CreateTopicsResponse {
     let outcome: Outcome<T> = outcome.map_err(|it| (it.code.code(), it.message));
     CreateTopicsResponse::default().with_unknown_tagged_fields(field(tag, &outcome))
@@ -99,7 +99,7 @@ pub(crate) fn response_in<T: Serialize>(
 pub fn outcome<T: DeserializeOwned>(
     response: &CreateTopicsResponse,
     node: &str,
-) -> Result<T, Refusal> {
+) -> Result<T, BrokerError> {
     outcome_in(tag::UNDELETE, response, node, "cannot undelete topics")
 }
 
@@ -109,14 +109,14 @@ pub(crate) fn outcome_in<T: DeserializeOwned>(
     response: &CreateTopicsResponse,
     node: &str,
     inability: &str,
-) -> Result<T, Refusal> {
+) -> Result<T, BrokerError> {
     let field = response.unknown_tagged_fields.get(&tag);
     match field.and_then(|it| serde_json::from_slice::<Outcome<T>>(it).ok()) {
-        Some(outcome) => outcome.map_err(|(code, message)| Refusal {
+        Some(outcome) => outcome.map_err(|(code, message)| BrokerError {
             code: ErrorCode::try_from_code(code).unwrap_or(ErrorCode::UnknownServerError),
             message,
         }),
-        None => Err(Refusal::new(
+        None => Err(BrokerError::new(
             ErrorCode::UnsupportedVersion,
             format!("{node} {inability}: it is Apache Kafka."),
         )),

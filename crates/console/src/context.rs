@@ -7,7 +7,7 @@ use axum::{
     http::{self, Method, StatusCode, Uri, request::Parts},
 };
 use bytes::Bytes;
-use client::{Client, Settings};
+use client::{Client, ClientSettings};
 use cluster::ClusterImage;
 use config::Config;
 use futures_util::future::join_all;
@@ -151,7 +151,7 @@ impl Cx {
 
     /// Like [`Self::client`], with another timeout.
     pub(crate) fn client_within(&self, timeout: Duration) -> Client {
-        let mut settings = Settings::new(CLIENT_ID);
+        let mut settings = ClientSettings::new(CLIENT_ID);
         settings.api_timeout = timeout;
         settings.request_timeout = timeout;
         settings.connect_timeout = timeout;

@@ -11,9 +11,9 @@ use std::{
 };
 
 use clap::Args;
-use client::{Client, Settings, registry::Registry};
+use client::{Client, ClientSettings, registry::RegistryClient};
 
-use self::target::{CONFIG_VARIABLE, Environment, Origin, SERVERS_VARIABLE, Target};
+use self::target::{CONFIG_VARIABLE, ClusterVariables, TargetOrigin, SERVERS_VARIABLE, TargetCluster};
 use crate::{Failure, console::Console, not_together, usage};
 
 type Properties = Vec<(String, String)>;
@@ -21,7 +21,7 @@ type Properties = Vec<(String, String)>;
 const REGISTRY_URL: &str = "schema.registry.url";
 const REGISTRY_VARIABLE: &str = "SCHEMA_REGISTRY_URL";
 
-/// Where the cluster is and how to talk to it.
+/// The options that say where the cluster is, and how to connect to it.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Connection {
     /// The brokers to connect to first; by default those in KAFKA_BOOTSTRAP_SERVERS
@@ -39,7 +39,7 @@ pub(crate) struct Connection {
     only_reads: bool,
 }
 
-/// The connection of a tool that can call controllers in place of brokers.
+/// The connection options of a tool that can call controllers in place of brokers.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct EitherConnection {
     #[command(flatten)]
@@ -54,7 +54,7 @@ impl Connection {
         Self { bootstrap_server: servers, command_config: config, wait, only_reads: false }
     }
 
-    /// The connection of a command that changes nothing. It tries `localhost:9092` if no cluster is named.
+    /// Returns the options for a command that changes nothing. Such a command tries `localhost:9092` if no cluster is named.
     pub(crate) fn guessing(&self) -> Self {
         self.guessing_if(true)
     }
@@ -64,12 +64,12 @@ impl Connection {
         Self { only_reads, ..self.clone() }
     }
 
-    /// The connection with `servers` in place of a missing `--bootstrap-server`.
+    /// Returns the options with `servers` in place of a missing `--bootstrap-server`.
     pub(crate) fn or_servers(&self, servers: Option<String>) -> Self {
         Self { bootstrap_server: self.bootstrap_server.clone().or(servers), ..self.clone() }
     }
 
-    /// Connects as the tool `client_id`. Says so if it has to wait.
+    /// Connects with this `client_id`. Prints a notice if it has to wait for a broker.
     pub(crate) async fn open(
         &self,
         client_id: &str,
@@ -95,7 +95,7 @@ impl Connection {
     /// Like [`Self::open`], with settings that the tool has changed.
     pub(crate) async fn connect(
         &self,
-        settings: Settings,
+        settings: ClientSettings,
         console: &mut Console,
     ) -> Result<Client, Failure> {
         let servers = self.announce_servers(console)?;
@@ -106,12 +106,12 @@ impl Connection {
         Ok(Client::connect(&servers, settings, waiting).await?)
     }
 
-    /// Returns the bootstrap servers, and prints what the user would not expect of their choice.
+    /// Returns the bootstrap servers. Prints a notice if they are a guess, or if the file of [`CONFIG_VARIABLE`] is not used for them.
     pub(crate) fn announce_servers(&self, console: &mut Console) -> Result<String, Failure> {
         let target = self.target()?;
         target.notice.iter().for_each(|notice| console.error(notice));
         let redirect = target::redirect_key(&target.servers);
-        let redirected = read(&target)?.into_iter().find(|(key, _)| *key == redirect);
+        let redirected = default_properties(&target)?.into_iter().find(|(key, _)| *key == redirect);
         Ok(redirected.map_or(target.servers, |(_, servers)| servers))
     }
 
@@ -121,11 +121,11 @@ impl Connection {
     }
 
     pub(crate) fn is_guess(&self) -> bool {
-        self.target().is_ok_and(|it| it.origin == Origin::Guess)
+        self.target().is_ok_and(|it| it.origin == TargetOrigin::Guess)
     }
 
-    pub(crate) fn settings(&self, client_id: &str) -> Result<Settings, Failure> {
-        let mut settings = Settings::new(client_id);
+    pub(crate) fn settings(&self, client_id: &str) -> Result<ClientSettings, Failure> {
+        let mut settings = ClientSettings::new(client_id);
         for (key, value) in self.properties(None, &[])? {
             settings.set(&key, &value)?;
         }
@@ -133,7 +133,8 @@ impl Connection {
         Ok(settings)
     }
 
-    /// The client properties in the order in which they apply: those of the variable's file, and then [`Self::given_properties`].
+    /// Returns the client properties in the order in which they apply: those of the file of [`CONFIG_VARIABLE`], and then
+    /// [`Self::given_properties`].
     pub(crate) fn properties(
         &self,
         file: Option<&PathBuf>,
@@ -142,14 +143,14 @@ impl Connection {
         self.after_defaults(self.given_properties(file, pairs)?)
     }
 
-    /// Puts the properties of the variable's file, if that applies, before `given`.
+    /// Puts the properties of the file of [`CONFIG_VARIABLE`] before `given`, if that file applies.
     pub(crate) fn after_defaults(&self, given: Properties) -> Result<Properties, Failure> {
-        let defaults = read(&self.target()?)?.into_iter();
+        let defaults = default_properties(&self.target()?)?.into_iter();
         let defaults = defaults.filter(|(key, _)| !key.starts_with(target::REDIRECT_PREFIX));
         Ok(defaults.chain(given).collect())
     }
 
-    /// The client properties of the command line: from `file`, from `--command-config`, then the `key=value` pairs.
+    /// Returns the client properties of the command line: from `file`, from `--command-config`, then the `key=value` pairs.
     pub(crate) fn given_properties(
         &self,
         file: Option<&PathBuf>,
@@ -166,26 +167,26 @@ impl Connection {
         Ok(properties)
     }
 
-    /// The schema registry, if `--registry` is given. `urls` is that option's value, which may be empty.
+    /// Returns the schema registry, if `--registry` is given. `urls` is that option's value, which may be empty.
     pub(crate) fn registry(
         &self,
         urls: Option<&str>,
         properties: &[(String, String)],
-    ) -> Result<Option<Registry>, Failure> {
+    ) -> Result<Option<RegistryClient>, Failure> {
         let urls = urls.map(|urls| registry_urls(Some(urls), properties, false)).transpose()?;
         let urls = urls.as_deref();
-        // The registry's default address is a guess, which must not get the credentials of the variable's file.
+        // The registry's default address is a guess, which must not get the credentials in the file of `CONFIG_VARIABLE`.
         if urls == Some("") && !names_registry(properties) && self.target()?.config.is_some() {
             return usage(format!(
                 "--registry needs a URL, because the file that {CONFIG_VARIABLE} names has no {REGISTRY_URL}."
             ));
         }
-        let registry = urls.map(|urls| Registry::new(urls, properties, self.wait));
+        let registry = urls.map(|urls| RegistryClient::new(urls, properties, self.wait));
         Ok(registry.transpose()?)
     }
 
-    fn target(&self) -> Result<Target, Failure> {
-        Target::choose(self, &environment()).map_err(Failure::Usage)
+    fn target(&self) -> Result<TargetCluster, Failure> {
+        TargetCluster::choose(self, &environment()).map_err(Failure::Usage)
     }
 }
 
@@ -222,16 +223,18 @@ impl EitherConnection {
     }
 }
 
-/// The properties of the variable's file for a tool that calls only a schema registry. They are empty unless the file names the registry.
+/// Returns the properties of the file of [`CONFIG_VARIABLE`], for a tool that calls only a schema registry. They are empty unless the file
+/// names the registry.
 pub(crate) fn registry_properties() -> Result<Properties, Failure> {
     let file = environment().config_file().map_err(Failure::Usage)?;
     let properties = file.as_ref().map(read_variables_file).transpose()?;
     Ok(properties.filter(|it| names_registry(it)).unwrap_or_default())
 }
 
-/// The URLs for [`Registry::new`]. They are empty if the properties name the registry, or if the default address is to be tried.
+/// Returns the URLs for [`RegistryClient::new`]. They are empty if the properties name the registry, or if the default address is to be tried.
 ///
-/// A user who has named a cluster by the variable does not mean whatever listens at the default address, so a change fails then.
+/// A change fails if [`SERVERS_VARIABLE`] names a cluster and nothing names its registry. The default address may belong to another
+/// cluster.
 pub(crate) fn registry_urls(
     option: Option<&str>,
     properties: &[(String, String)],
@@ -254,11 +257,11 @@ fn names_registry(properties: &[(String, String)]) -> bool {
     properties.iter().any(|(key, value)| key == REGISTRY_URL && !value.trim().is_empty())
 }
 
-fn environment() -> Environment {
-    Environment { servers: env::var_os(SERVERS_VARIABLE), config: env::var_os(CONFIG_VARIABLE) }
+fn environment() -> ClusterVariables {
+    ClusterVariables { servers: env::var_os(SERVERS_VARIABLE), config: env::var_os(CONFIG_VARIABLE) }
 }
 
-fn read(target: &Target) -> Result<Properties, Failure> {
+fn default_properties(target: &TargetCluster) -> Result<Properties, Failure> {
     target.config.as_ref().map_or(Ok(Vec::new()), read_variables_file)
 }
 

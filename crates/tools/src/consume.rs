@@ -1,8 +1,8 @@
 //! `sordini consume`: the equivalent of `kafka-console-consumer.sh`. It prints records to standard output.
 //!
-//! With `--group` it is a real member of the group (of the classic protocol, with the range assignor, which Kafka's Java
-//! clients offer too): it shares the partitions with the other members, commits what it has printed, and leaves. Without a
-//! group it reads all partitions by itself and commits nothing; Kafka's tool makes up a group's name then.
+//! With `--group` the tool is a real member of the group: it shares the partitions with the other members, commits what it has printed, and
+//! leaves. It uses the classic protocol and the range assignor, which Kafka's Java clients offer too. Without a group it reads all
+//! partitions and commits nothing, while Kafka's tool makes up a group's name.
 
 mod decoder;
 mod deserializer;
@@ -13,10 +13,10 @@ use std::{path::PathBuf, sync::atomic::Ordering, time::Duration};
 use bytes::Bytes;
 use clap::Args;
 use client::{
-    CommittedOffset, EARLIEST, LATEST, Partition, Settings,
-    consumer::{Chunk, Config, Consumer, Subscription},
+    CommittedOffset, EARLIEST, LATEST, TopicPartition, ClientSettings,
+    consumer::{RecordChunk, ConsumerConfig, Consumer, Subscription},
 };
-pub(super) use printer::Printer;
+pub(super) use printer::RecordPrinter;
 use protocol::{batch::TimestampType, record::Headers};
 
 use crate::{
@@ -40,12 +40,12 @@ const TUNING: [&str; 7] = [
     "metadata.max.age.ms",
 ];
 
-/// These keep their defaults. The tool sends no heartbeat while its output blocks, so it needs a long session.
+/// The properties that always keep their defaults. The tool sends no heartbeat while its output blocks, so it needs a long session.
 const GROUP_TIMES: [&str; 3] =
     ["heartbeat.interval.ms", "max.poll.interval.ms", "session.timeout.ms"];
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct ConsumeOptions {
     #[command(flatten)]
     connection: Connection,
     /// The topic to read
@@ -73,7 +73,7 @@ pub struct Options {
     #[arg(long, value_name = "ms", allow_negative_numbers = true)]
     timeout_ms: Option<i64>,
     #[command(flatten)]
-    formatting: Formatting,
+    formatting: FormatterOptions,
     /// Consumer properties: group.id, auto.offset.reset, isolation.level, client.id...; may be repeated
     #[arg(long = "command-property", alias = "consumer-property", value_name = "key=value")]
     command_property: Vec<String>,
@@ -91,9 +91,9 @@ pub struct Options {
     skip_message_on_error: bool,
 }
 
-/// How records are printed.
+/// The options that say how records are printed.
 #[derive(Debug, Args)]
-pub(super) struct Formatting {
+pub(super) struct FormatterOptions {
     /// The parts to print of a record: print.key, print.value, print.timestamp, print.partition, print.offset,
     /// print.headers, key.separator, line.separator, headers.separator, null.literal; may be repeated
     #[arg(long = "formatter-property", alias = "property", value_name = "key=value")]
@@ -116,10 +116,10 @@ pub(super) struct Formatting {
     registry: Option<String>,
 }
 
-/// A record, and where it is from.
+/// A record with its partition and its offset.
 #[derive(Debug)]
 pub(super) struct FetchedRecord {
-    pub(super) partition: Partition,
+    pub(super) partition: TopicPartition,
     pub(super) offset: i64,
     pub(super) leader_epoch: i32,
     pub(super) timestamp: i64,
@@ -129,7 +129,7 @@ pub(super) struct FetchedRecord {
     pub(super) headers: Headers,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ConsumeOptions, console: &mut Console) -> Result<(), Failure> {
     let connection = options.connection.guessing_if(may_guess(&options));
     connection.require_servers()?;
     check(&options)?;
@@ -140,14 +140,14 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let mut config = config(&options, properties.clone(), &mut settings, console)?;
     config.creates_topic = !connection.is_guess();
     crate::warn_of_schema_properties(&options.formatting.formatter_property, console);
-    let printer = Printer::new(&options.formatting, &connection, &properties)?;
+    let printer = RecordPrinter::new(&options.formatting, &connection, &properties)?;
     let subscription = match (options.topic.clone(), options.partition) {
         (Some(topic), Some(index)) => Subscription::Partition((topic, index)),
         (Some(topic), None) => Subscription::Topic(topic),
         (None, _) => matching(options.include.as_deref().unwrap_or_default())?,
     };
     let client = connection.connect(settings, console).await?;
-    let mut session = Session {
+    let mut session = ConsumeSession {
         consumer: Consumer::new(client, subscription, config),
         options: &options,
         printer,
@@ -165,22 +165,23 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     outcome.and(closed).and(told)
 }
 
-/// A member of a group changes that group. Properties can name a group too, or hold credentials.
-fn may_guess(options: &Options) -> bool {
+/// Whether the tool may guess its cluster. It may not with a group, which a member changes, or with properties, which can name a group or
+/// hold credentials.
+fn may_guess(options: &ConsumeOptions) -> bool {
     options.group.is_none()
         && options.consumer_config.is_none()
         && options.command_property.is_empty()
 }
 
-/// The topics that `--include` names. Internal topics are never among them.
+/// Returns the subscription to the topics that `--include` names. Internal topics are never among them.
 pub(super) fn matching(pattern: &str) -> Result<Subscription, Failure> {
     let filter = TopicFilter::new(pattern, true)?;
     let matches = move |topic: &str, is_internal| filter.matches(topic, is_internal);
     Ok(Subscription::Matching(Box::new(matches)))
 }
 
-/// The records of a chunk, from its start on.
-pub(super) fn records_of(chunk: &Chunk) -> Result<Vec<FetchedRecord>, Failure> {
+/// Returns the records of a chunk, without those before its start offset.
+pub(super) fn records_of(chunk: &RecordChunk) -> Result<Vec<FetchedRecord>, Failure> {
     let mut fetched = Vec::new();
     for batch in chunk.batches() {
         let (header, records) = batch?;
@@ -201,7 +202,7 @@ pub(super) fn records_of(chunk: &Chunk) -> Result<Vec<FetchedRecord>, Failure> {
     Ok(fetched)
 }
 
-fn check(options: &Options) -> Result<(), Failure> {
+fn check(options: &ConsumeOptions) -> Result<(), Failure> {
     if options.topic.is_some() == options.include.is_some() {
         return usage(
             "Exactly one of the following arguments is required: [topic], [include]".to_owned(),
@@ -222,8 +223,8 @@ fn check(options: &Options) -> Result<(), Failure> {
     start_offset(options).map(drop)
 }
 
-/// Where `--offset` says to begin.
-fn start_offset(options: &Options) -> Result<Option<i64>, Failure> {
+/// Parses `--offset` into an offset, [`EARLIEST`] or [`LATEST`].
+fn start_offset(options: &ConsumeOptions) -> Result<Option<i64>, Failure> {
     let Some(text) = &options.offset else {
         return Ok(None);
     };
@@ -239,7 +240,7 @@ fn start_offset(options: &Options) -> Result<Option<i64>, Failure> {
     }
 }
 
-fn timeout(options: &Options) -> Option<Duration> {
+fn timeout(options: &ConsumeOptions) -> Option<Duration> {
     let ms = u64::try_from(options.timeout_ms?).ok()?;
     Some(Duration::from_millis(ms))
 }
@@ -252,25 +253,25 @@ fn adapt(properties: &mut Properties) -> Vec<String> {
         key => !GROUP_TIMES.contains(&key),
     });
     let mut warnings = tuning::drop_invalid(properties, &TUNING, |property| {
-        Config::read(&[property], &mut Settings::new("")).err()
+        ConsumerConfig::read(&[property], &mut ClientSettings::new("")).err()
     });
     warnings.extend(tuning::false_if_invalid(properties, "enable.auto.commit"));
     warnings
 }
 
 fn config(
-    options: &Options,
+    options: &ConsumeOptions,
     mut properties: Properties,
-    settings: &mut Settings,
+    settings: &mut ClientSettings,
     console: &mut Console,
-) -> Result<Config, Failure> {
+) -> Result<ConsumerConfig, Failure> {
     if let Some(level) = &options.isolation_level {
         properties.push(("isolation.level".to_owned(), level.clone()));
     }
     for warning in adapt(&mut properties) {
         console.error(&warning);
     }
-    let mut config = Config::read(&properties, settings)?;
+    let mut config = ConsumerConfig::read(&properties, settings)?;
     if let (Some(named), Some(given)) = (&options.group, &config.group)
         && named != given
     {
@@ -299,15 +300,15 @@ fn config(
     Ok(config)
 }
 
-/// Reading, from the first record to the last.
-struct Session<'a> {
-    options: &'a Options,
+/// The state of the tool while it reads and prints records.
+struct ConsumeSession<'a> {
+    options: &'a ConsumeOptions,
     consumer: Consumer,
-    printer: Printer,
+    printer: RecordPrinter,
     printed: i64,
 }
 
-impl Session<'_> {
+impl ConsumeSession<'_> {
     async fn run(&mut self, console: &mut Console) -> Result<(), Failure> {
         let stopping = stop_on_signal();
         self.consumer.subscribe().await?;
@@ -329,7 +330,7 @@ impl Session<'_> {
         limit.is_some_and(|limit| (0..=self.printed).contains(&limit))
     }
 
-    async fn print(&mut self, chunk: &Chunk, console: &mut Console) -> Result<(), Failure> {
+    async fn print(&mut self, chunk: &RecordChunk, console: &mut Console) -> Result<(), Failure> {
         for record in records_of(chunk)? {
             if self.is_done() {
                 return Ok(());
@@ -372,7 +373,7 @@ mod tests {
         ] {
             let mut properties = tuning::of(line);
             let warnings = adapt(&mut properties).len();
-            let config = Config::read(&properties, &mut Settings::new("test"));
+            let config = ConsumerConfig::read(&properties, &mut ClientSettings::new("test"));
             assert_eq!(config.ok().map(|_| warnings), expected, "{line}");
         }
     }

@@ -10,11 +10,11 @@ use std::{path::PathBuf, sync::atomic::Ordering, time::Duration};
 use chrono::Local;
 use clap::Args;
 use client::{
-    CommittedOffset, Settings,
-    consumer::{Chunk, Config, Consumer, Subscription},
+    CommittedOffset, ClientSettings,
+    consumer::{RecordChunk, ConsumerConfig, Consumer, Subscription},
 };
 use date_format::DateFormat;
-use rows::Totals;
+use rows::ConsumedTotals;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -25,7 +25,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 #[command(allow_negative_numbers = true)]
-pub struct Options {
+pub struct ConsumerPerfTestOptions {
     #[command(flatten)]
     connection: Connection,
     /// The topic to read
@@ -78,20 +78,20 @@ pub struct Options {
     print_metrics: bool,
 }
 
-/// The test while it runs.
-struct Test<'a> {
-    options: &'a Options,
-    /// The records to read.
+/// The state of a running test.
+struct ConsumerPerfTest<'a> {
+    options: &'a ConsumerPerfTestOptions,
+    /// The number of records to read.
     wanted: u64,
     date_format: DateFormat,
     consumer: Consumer,
     started_at: Instant,
-    totals: Totals,
+    totals: ConsumedTotals,
     /// The totals at the last report.
-    reported: Totals,
+    reported: ConsumedTotals,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ConsumerPerfTestOptions, console: &mut Console) -> Result<(), Failure> {
     options.connection.require_servers()?;
     let (subscription, wanted) = check(&options, console)?;
     let date_format = DateFormat::new(&options.date_format)
@@ -107,18 +107,18 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         })?;
     }
     console.flush()?;
-    let mut test = Test {
+    let mut test = ConsumerPerfTest {
         options: &options,
         wanted,
         date_format,
         consumer: Consumer::new(client, subscription, config),
         started_at: Instant::now(),
-        totals: Totals::default(),
-        reported: Totals::default(),
+        totals: ConsumedTotals::default(),
+        reported: ConsumedTotals::default(),
     };
     let result = test.run(console).await;
     let metrics = test.consumer.metrics();
-    // Even after an error, so that the group need not wait for this member.
+    // The consumer leaves even after an error, so that the group need not wait for this member.
     let closed = test.consumer.close().await;
     result?;
     if options.print_metrics {
@@ -128,7 +128,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     Ok(closed?)
 }
 
-impl Test<'_> {
+impl ConsumerPerfTest<'_> {
     async fn run(&mut self, console: &mut Console) -> Result<(), Failure> {
         let stopping = stop_on_signal();
         let start = self.time();
@@ -158,13 +158,13 @@ impl Test<'_> {
             // Kafka's tool leaves out the last interval, and so prints no row for a short run.
             return self.report(console);
         }
-        let row = self.totals.row_since(&Totals::default());
+        let row = self.totals.row_since(&ConsumedTotals::default());
         console.line(&format!("{start}, {}, {row}", self.time()))?;
         console.flush()
     }
 
     /// Reads the records of a chunk, up to the wanted number.
-    fn count(&mut self, chunk: &Chunk) -> Result<(), Failure> {
+    fn count(&mut self, chunk: &RecordChunk) -> Result<(), Failure> {
         for batch in chunk.batches() {
             let (header, records) = batch?;
             for record in records.views() {
@@ -194,7 +194,8 @@ impl Test<'_> {
         self.totals.rebalancing = self.consumer.rebalance_time();
     }
 
-    /// Without detailed rows the progress goes to standard error, so that standard output is that of Kafka's tool.
+    /// Reports the last interval. Without detailed rows the progress goes to standard error, so that standard output is that of Kafka's
+    /// tool.
     fn report(&mut self, console: &mut Console) -> Result<(), Failure> {
         let before = std::mem::replace(&mut self.reported, self.totals);
         if !self.options.show_detailed_stats {
@@ -212,7 +213,7 @@ impl Test<'_> {
 }
 
 /// Refuses what Kafka's tool refuses. Returns the topics and the number of records to read.
-fn check(options: &Options, console: &mut Console) -> Result<(Subscription, u64), Failure> {
+fn check(options: &ConsumerPerfTestOptions, console: &mut Console) -> Result<(Subscription, u64), Failure> {
     let one_of = |names: &str| {
         Failure::Usage(format!("Exactly one of the following arguments is required: {names}"))
     };
@@ -240,7 +241,7 @@ fn check(options: &Options, console: &mut Console) -> Result<(Subscription, u64)
     Ok((subscription, wanted))
 }
 
-fn configure(options: &Options, console: &mut Console) -> Result<(Settings, Config), Failure> {
+fn configure(options: &ConsumerPerfTestOptions, console: &mut Console) -> Result<(ClientSettings, ConsumerConfig), Failure> {
     let connection = &options.connection;
     let file = options.consumer_config.as_ref();
     let given = perf_test::properties(connection, file, &options.command_property)?;
@@ -266,11 +267,11 @@ fn configure(options: &Options, console: &mut Console) -> Result<(Settings, Conf
         }
         properties.push((key.to_owned(), value));
     }
-    let mut settings = Settings::new("perf-consumer-client");
+    let mut settings = ClientSettings::new("perf-consumer-client");
     settings.waits = connection.wait;
-    // The default of Kafka's consumer.
+    // This is the default of Kafka's consumer.
     settings.send_buffer_size = Some(128 << 10);
-    let config = Config::read(&properties, &mut settings)?;
+    let config = ConsumerConfig::read(&properties, &mut settings)?;
     perf_test::warn_of_unused(&settings, console)?;
     Ok((settings, config))
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
-use client::{Client, Partition, refused, topic_name};
+use client::{Client, TopicPartition, refused, topic_name};
 use kafka_protocol::messages::{
     DeleteRecordsRequest,
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::{Connection, Failure, console::Console, json_file, required};
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct DeleteRecordsOptions {
     #[command(flatten)]
     connection: Connection,
     /// {"partitions": [{"topic": "t", "partition": 0, "offset": 5}], "version": 1}
@@ -21,7 +21,7 @@ pub struct Options {
     offset_json_file: Option<PathBuf>,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: DeleteRecordsOptions, console: &mut Console) -> Result<(), Failure> {
     options.connection.require_servers()?;
     let file = required(options.offset_json_file.as_ref(), "offset-json-file")?;
     let wanted = parse(&json_file::read(file)?).map_err(Failure::Refused)?;
@@ -37,9 +37,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 
 /// Sends DeleteRecords to the leader of each partition. Returns the result for each.
 async fn delete(
-    wanted: &BTreeMap<Partition, i64>,
+    wanted: &BTreeMap<TopicPartition, i64>,
     client: &mut Client,
-) -> Result<BTreeMap<Partition, String>, Failure> {
+) -> Result<BTreeMap<TopicPartition, String>, Failure> {
     let leaders = client.leaders_of(wanted.keys()).await?;
     let mut outcomes = BTreeMap::new();
     for (partition, offset) in wanted {
@@ -72,7 +72,7 @@ async fn delete(
     Ok(outcomes)
 }
 
-fn parse(text: &str) -> Result<BTreeMap<Partition, i64>, String> {
+fn parse(text: &str) -> Result<BTreeMap<TopicPartition, i64>, String> {
     let json = json_file::versioned(text)?;
     let list = json.get("partitions").and_then(Value::as_array);
     let list = list.ok_or("Missing partitions field")?;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use client::Partition;
+use client::TopicPartition;
 use network::text_file;
 use serde_json::Value;
 
@@ -24,8 +24,8 @@ pub(super) fn versioned(text: &str) -> Result<Value, String> {
     }
 }
 
-/// The `topic` and `partition` of an entry.
-pub(super) fn partition(entry: &Value) -> Option<Partition> {
+/// Returns the `topic` and `partition` of an entry.
+pub(super) fn partition(entry: &Value) -> Option<TopicPartition> {
     let topic = entry.get("topic")?.as_str()?.to_owned();
     Some((topic, entry.get("partition")?.as_i64()?.try_into().ok()?))
 }

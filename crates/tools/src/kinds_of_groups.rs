@@ -1,18 +1,18 @@
 //! Commands and columns that the tools for the kinds of groups have in common.
 
-use client::{Client, Error, Refusal, refused};
+use client::{Client, Error, BrokerError, refused};
 use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
 use serde_json::json;
 
 use crate::{
     Failure,
     console::Console,
-    table::{Cell, Column, fixed, growing, or_dash},
+    table::{TableCell, TableColumn, fixed, growing, or_dash},
     words,
 };
 
-pub(super) const COORDINATOR: Column = growing("COORDINATOR (ID)", 25).keyed("coordinator");
-pub(super) const MEMBER_COUNT: Column = fixed("#MEMBERS", 0).keyed("member_count");
+pub(super) const COORDINATOR: TableColumn = growing("COORDINATOR (ID)", 25).keyed("coordinator");
+pub(super) const MEMBER_COUNT: TableColumn = fixed("#MEMBERS", 0).keyed("member_count");
 
 /// Lists the groups of a type. With `state`, the value of `--state`, it shows their states too, and only groups in the states
 /// that it names.
@@ -37,8 +37,8 @@ pub(super) async fn list(
     console.table(&columns, &rows.collect::<Vec<_>>())
 }
 
-/// The groups that a command is about: those named, or `all` of the type.
-pub(super) async fn chosen(
+/// Returns the `named` groups, or all groups of the type if `all` is true.
+pub(super) async fn selected_groups(
     kind: &str,
     named: &[String],
     all: bool,
@@ -55,8 +55,8 @@ pub(super) async fn chosen(
     Ok(all.collect())
 }
 
-/// Deletes a group, whatever its type, or says why that is refused.
-pub(super) async fn delete(id: &str, client: &mut Client) -> Result<Result<(), Refusal>, Error> {
+/// Deletes a group of any type. The inner error is the coordinator's refusal.
+pub(super) async fn delete(id: &str, client: &mut Client) -> Result<Result<(), BrokerError>, Error> {
     let names = vec![GroupId(id.to_owned().into())];
     let request = DeleteGroupsRequest::default().with_groups_names(names);
     let outcome = client.in_group(id, 2, &request, |response| {
@@ -66,15 +66,15 @@ pub(super) async fn delete(id: &str, client: &mut Client) -> Result<Result<(), R
     Ok(refused(code, None))
 }
 
-/// The cell under [`COORDINATOR`]. Kafka's tools differ in the `gap` between the address and the id.
-pub(super) async fn coordinator(id: i32, gap: &str, client: &mut Client) -> Result<Cell, Failure> {
+/// Returns the cell under [`COORDINATOR`]. Kafka's tools differ in the `gap` between the address and the id.
+pub(super) async fn coordinator(id: i32, gap: &str, client: &mut Client) -> Result<TableCell, Failure> {
     let address = client.brokers().await?.remove(&id);
     let text = format!("{}{gap}({id})", or_dash(address.as_ref()));
-    Ok(Cell::new(text, json!({"id": id, "address": address})))
+    Ok(TableCell::new(text, json!({"id": id, "address": address})))
 }
 
-/// The STATUS cell of `--delete-offsets`.
-pub(super) fn status(refusal: Option<&Refusal>) -> String {
+/// Returns the STATUS cell of `--delete-offsets`.
+pub(super) fn status(refusal: Option<&BrokerError>) -> String {
     match refusal {
         None => "Successful".to_owned(),
         Some(refusal) => format!("Error: {}", refusal.with_exception()),

@@ -5,7 +5,7 @@ mod dry_run;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use client::{Refusal, by_topic, refused};
+use client::{BrokerError, by_topic, refused};
 use controller::decisions::recovery::description;
 use kafka_protocol::messages::{ElectLeadersRequest, elect_leaders_request::TopicPartitions};
 use network::text_file;
@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::{Connection, Failure, console::Console, json_file, json_flag::JsonFlag, refuse};
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct LeaderElectionOptions {
     #[command(flatten)]
     connection: Connection,
     /// preferred: the first replica; unclean: any replica, where no leader is left
@@ -43,7 +43,7 @@ pub struct Options {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: LeaderElectionOptions, console: &mut Console) -> Result<(), Failure> {
     options.connection.require_servers()?;
     let kind = match options.election_type.as_deref().map(str::to_ascii_lowercase).as_deref() {
         None | Some("unclean") if options.dry_run => description::DRY_RUN,
@@ -118,14 +118,14 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         console.error("Run `sordini tiered rebuild` now. It writes the lost metadata of remote segments again from the bucket.");
     }
     let kind = if kind == 0 { "PREFERRED" } else { "UNCLEAN" };
-    tell(kind, elected, unneeded, &failed, console)
+    print_results(kind, elected, unneeded, &failed, console)
 }
 
-fn tell(
+fn print_results(
     kind: &str,
     mut elected: Vec<String>,
     mut unneeded: Vec<String>,
-    failed: &[(String, Refusal)],
+    failed: &[(String, BrokerError)],
     console: &mut Console,
 ) -> Result<(), Failure> {
     elected.sort_unstable();

@@ -18,14 +18,14 @@ mod tiering;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use client::Settings;
+use client::ClientSettings;
 use serde_json::{Value, json};
 
 use self::{
-    cluster::Survey,
-    finding::{Finding, Kind},
-    releases::Release,
-    status::{Direction, Status},
+    cluster::ClusterSurvey,
+    finding::{MigrationFinding, FindingKind},
+    releases::KafkaRelease,
+    status::{MigrationDirection, MigrationStatus},
 };
 use crate::{Connection, Failure, console::Console, json_flag::JsonFlag};
 
@@ -35,17 +35,17 @@ const CLIENT_ID: &str = "sordini-migrate";
 const NOT_YET: u8 = 3;
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct MigrateOptions {
     #[command(subcommand)]
-    action: Action,
+    action: MigrateSubcommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum MigrateSubcommand {
     /// Name every obstacle to a move, and change nothing. Exits with 0 only if there is none
     Check {
         #[command(flatten)]
-        connections: Connections,
+        connections: MigrateConnectionOptions,
         /// A variable that the nodes are started with, such as KAFKA_OPTS. Without a value, that of this process; may be repeated
         #[arg(long, value_name = "NAME[=value]")]
         env: Vec<String>,
@@ -58,13 +58,13 @@ enum Action {
     /// Show which program runs each node. Exits with 0 if the next node may be swapped or none is left, and with 3 if not yet
     Status {
         #[command(flatten)]
-        connections: Connections,
+        connections: MigrateConnectionOptions,
         /// The cluster is on its way back to Apache Kafka
         #[arg(long)]
         back: bool,
         /// The release of Apache Kafka to go back to, such as 3.9
-        #[arg(long, value_name = "release", value_parser = Release::named)]
-        release_version: Option<Release>,
+        #[arg(long, value_name = "release", value_parser = KafkaRelease::named)]
+        release_version: Option<KafkaRelease>,
         #[command(flatten)]
         json: JsonFlag,
     },
@@ -74,13 +74,13 @@ enum Action {
         #[arg(value_name = "server.properties")]
         file: PathBuf,
         /// The release of Apache Kafka that will run, such as 3.9. The default is the newest known
-        #[arg(long, value_name = "release", value_parser = Release::named)]
-        release_version: Option<Release>,
+        #[arg(long, value_name = "release", value_parser = KafkaRelease::named)]
+        release_version: Option<KafkaRelease>,
     },
 }
 
 #[derive(Debug, Args)]
-struct Connections {
+struct MigrateConnectionOptions {
     #[command(flatten)]
     brokers: Connection,
     /// Client properties for the controllers' listeners, if they differ from --command-config
@@ -88,29 +88,29 @@ struct Connections {
     controller_config: Option<PathBuf>,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: MigrateOptions, console: &mut Console) -> Result<(), Failure> {
     match options.action {
-        Action::Check { connections, env, files, json } => {
+        MigrateSubcommand::Check { connections, env, files, json } => {
             json.apply(console);
             check(&connections, &env, &files, console).await
         }
-        Action::Status { connections, back, release_version, json } => {
+        MigrateSubcommand::Status { connections, back, release_version, json } => {
             json.apply(console);
-            let direction = if back { Direction::Back } else { Direction::Forward };
+            let direction = if back { MigrationDirection::Back } else { MigrationDirection::Forward };
             let cluster = connections.survey(console).await?.cluster;
-            let status = Status::of(&cluster, direction, release_version);
+            let status = MigrationStatus::of(&cluster, direction, release_version);
             let code = if status.is_ready { 0 } else { NOT_YET };
             console.document(&status.json);
             conclude(&status.lines, code, console)
         }
-        Action::Revert { file, release_version } => {
+        MigrateSubcommand::Revert { file, release_version } => {
             revert::run(&file, release_version.unwrap_or(releases::NEWEST), console)
         }
     }
 }
 
 async fn check(
-    connections: &Connections,
+    connections: &MigrateConnectionOptions,
     variables: &[String],
     paths: &[PathBuf],
     console: &mut Console,
@@ -126,12 +126,13 @@ async fn check(
         files.push(file);
     }
     let findings = rules::findings(&survey.cluster, &files);
-    let has_obstacle = findings.iter().any(|it| it.kind != Kind::Note);
-    console.document(&json!({"can_move": !has_obstacle, "findings": Value::from_iter(findings.iter().map(Finding::json))}));
+    let has_obstacle = findings.iter().any(|it| it.kind != FindingKind::Note);
+    console.document(&json!({"can_move": !has_obstacle, "findings": Value::from_iter(findings.iter().map(MigrationFinding::json))}));
     conclude(&finding::report(&findings), has_obstacle.into(), console)
 }
 
-/// A reader that closes standard output early, as `head` does, must not turn a failure into exit code 0.
+/// Prints the lines, and ends the command with `code`. A reader that closes standard output early, as `head` does, must not turn a failure
+/// into exit code 0.
 fn conclude(lines: &[String], code: u8, console: &mut Console) -> Result<(), Failure> {
     let printed = lines.iter().try_for_each(|line| console.line(line));
     let printed = printed.and_then(|()| console.flush());
@@ -151,15 +152,15 @@ fn variable(text: &str) -> Result<(String, String), Failure> {
     }
 }
 
-impl Connections {
-    async fn survey(&self, console: &mut Console) -> Result<Survey, Failure> {
+impl MigrateConnectionOptions {
+    async fn survey(&self, console: &mut Console) -> Result<ClusterSurvey, Failure> {
         let brokers = self.brokers.settings(CLIENT_ID)?;
         let mut controllers = brokers.clone();
         if let Some(file) = &self.controller_config {
-            controllers = Settings::new(CLIENT_ID);
+            controllers = ClientSettings::new(CLIENT_ID);
             controllers.read(file)?;
         }
         let client = self.brokers.open(CLIENT_ID, console).await?;
-        Ok(Survey::take(client, &brokers.security()?, &controllers.security()?).await?)
+        Ok(ClusterSurvey::take(client, &brokers.security()?, &controllers.security()?).await?)
     }
 }

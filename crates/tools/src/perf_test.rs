@@ -2,14 +2,15 @@
 
 use std::path::PathBuf;
 
-use client::{Metric, Settings};
+use client::{Metric, ClientSettings};
 
 use crate::{Connection, Failure, console::Console};
 
 /// The "MB" of Kafka's tools.
 pub(super) const MEGABYTE: f64 = 1024.0 * 1024.0;
 
-/// The client properties of the command line, in their order. Unlike the console tools, Kafka's refuse a word without `=`.
+/// Returns the client properties of the command line, in their order. Kafka's performance tools refuse a word without `=`, unlike its
+/// console tools.
 pub(super) fn properties(
     connection: &Connection,
     file: Option<&PathBuf>,
@@ -27,8 +28,8 @@ pub(super) fn take(properties: &mut Vec<(String, String)>, key: &str) -> Option<
     taken.map(|(_, value)| value.trim().to_owned())
 }
 
-/// A result must not seem to be that of settings that never applied.
-pub(super) fn warn_of_unused(settings: &Settings, console: &mut Console) -> Result<(), Failure> {
+/// Warns of each property that has no effect, so that the user does not credit the result to it.
+pub(super) fn warn_of_unused(settings: &ClientSettings, console: &mut Console) -> Result<(), Failure> {
     for key in settings.unused()? {
         console.error(&format!("Warning: the property {key} has no effect."));
     }
@@ -51,7 +52,7 @@ pub(super) fn print_metrics(
     Ok(())
 }
 
-/// `amount / base`, or 0 where there is no base: no time has passed, or no record has been counted.
+/// Returns `amount / base`, or 0 if the base is 0 because no time has passed or no record has been counted.
 pub(super) fn ratio(amount: f64, base: f64) -> f64 {
     if 0.0 < base { amount / base } else { 0.0 }
 }

@@ -1,7 +1,7 @@
 //! `sordini produce`: the equivalent of `kafka-console-producer.sh`. Each line of standard input becomes a record.
 //!
-//! Lines are read by a thread of their own and gathered for as long as `--timeout` says or until a batch is full,
-//! then written to the partitions' leaders, idempotently unless told otherwise.
+//! A thread of its own reads the lines. They are gathered until `--timeout` has passed or a batch is full, and then written to the
+//! partitions' leaders. Writes are idempotent by default.
 
 mod encoder;
 mod input;
@@ -16,12 +16,12 @@ use std::{
 
 use clap::Args;
 use client::{
-    Client, Refusal, Settings, literal_properties,
-    producer::{Config, Producer, Record},
+    Client, BrokerError, ClientSettings, literal_properties,
+    producer::{ProducerConfig, Producer, ProducerRecord},
 };
-use encoder::{Encoder, Encoding};
-use input::Input;
-use lines::Format;
+use encoder::{SchemaEncoder, SchemaOptions};
+use input::LineReader;
+use lines::LineFormat;
 use network::clock;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
@@ -35,13 +35,14 @@ use crate::{
     tuning::{self, Properties},
 };
 
-/// Lines that have been read and not been taken yet.
+/// The largest number of lines that wait between the reading thread and the producer.
 const LINES_WAITING: usize = 1024;
 
-/// Their bytes. A longer line waits alone.
+/// The largest size of the waiting lines together. A longer line waits alone.
 const BYTES_WAITING: u32 = 8 << 20;
 
-/// Bytes of a line unless `max.request.size` is set. It is the default of Kafka's `buffer.memory`, so up to here the topic decides.
+/// The largest size of a line unless `max.request.size` is set. It is the default of Kafka's `buffer.memory`. Below it, the topic's limit
+/// decides.
 const LINE_SIZE_MAX: usize = 32 << 20;
 
 /// How long the producer may wait for an event. A line ends the wait too.
@@ -51,7 +52,7 @@ const WAIT: Duration = Duration::from_secs(60);
 /// so a full buffer would expire behind a slow or throttling broker.
 const BATCHES_AHEAD: usize = 64;
 
-/// The bytes of a record besides its key, value and headers, at least.
+/// The smallest number of bytes that a record has besides its key, value and headers.
 const RECORD_OVERHEAD: usize = 7;
 
 /// The properties whose invalid values are ignored.
@@ -67,7 +68,7 @@ const TUNING: [&str; 8] = [
 ];
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct ProduceOptions {
     #[command(flatten)]
     connection: Connection,
     /// The topic to write to
@@ -81,7 +82,7 @@ pub struct Options {
     #[arg(long, value_name = "file")]
     reader_config: Option<PathBuf>,
     #[command(flatten)]
-    encoding: Encoding,
+    encoding: SchemaOptions,
     /// Only Kafka's own LineMessageReader is supported
     #[arg(long, value_name = "class", hide = true)]
     line_reader: Option<String>,
@@ -130,7 +131,7 @@ pub struct Options {
 type SentLines = Vec<(u64, [Option<usize>; 2])>;
 
 /// Writes records, and reports those that fail.
-struct Writer<'a> {
+struct RecordWriter<'a> {
     producer: Producer<SentLines>,
     topic: &'a str,
     has_lost: bool,
@@ -139,7 +140,7 @@ struct Writer<'a> {
     ahead_max: usize,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ProduceOptions, console: &mut Console) -> Result<(), Failure> {
     options.connection.require_servers()?;
     let topic = required(options.topic.as_deref(), "topic")?.to_owned();
     if let Some(class) = options.line_reader.as_deref()
@@ -156,7 +157,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     for warning in adapt(&mut properties) {
         console.error(&warning);
     }
-    let config = Config::read(&properties, &mut settings)?;
+    let config = ProducerConfig::read(&properties, &mut settings)?;
     if let Some(id) = &config.transactional_id {
         return Err(Failure::Refused(format!(
             "Invalid value {id} for configuration transactional.id: this tool does not support transactions"
@@ -169,18 +170,18 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     };
     let encoding = &options.encoding;
     let encoder = match options.connection.registry(encoding.registry.as_deref(), &properties)? {
-        Some(mut registry) => Some(Encoder::fetch(&mut registry, encoding, &topic, &format).await?),
+        Some(mut registry) => Some(SchemaEncoder::fetch(&mut registry, encoding, &topic, &format).await?),
         None => None,
     };
-    let parse = |line: Result<Line, input::Error>, number| match line {
+    let parse = |line: Result<QueuedLine, input::InputError>, number| match line {
         Ok(line) => match &encoder {
             Some(encoder) => encoder.parse(&format, &line.text, number),
             None => format.parse(&line.text, number).map(Some),
         },
-        Err(input::Error::TooLong) => Err(format!(
+        Err(input::InputError::TooLong) => Err(format!(
             "Record too large: line {number} has more than {line_size_max} bytes (max.request.size). The rest of the input was not read."
         )),
-        Err(input::Error::Io(err)) => Err(format!("cannot read standard input: {err}")),
+        Err(input::InputError::Io(err)) => Err(format!("cannot read standard input: {err}")),
     };
     let client = options.connection.connect(settings, console).await?;
     let mut lines = read_lines(line_size_max);
@@ -190,7 +191,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         return Ok(());
     };
     let mut record = parse(first, 1).map_err(Failure::Refused)?;
-    let mut writer = Writer::open(client, &topic, config).await?;
+    let mut writer = RecordWriter::open(client, &topic, config).await?;
     for number in 1.. {
         if let Some(record) = &record {
             writer.add(record, number, console).await?;
@@ -216,13 +217,13 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     writer.flush(console).await?;
     match writer.has_lost {
         false => Ok(()),
-        // Kafka's tool ends well all the same; a script had better know.
+        // Kafka's tool exits with 0 here, which hides the lost records from a script.
         true => Err(Failure::Said(1)),
     }
 }
 
-impl<'a> Writer<'a> {
-    async fn open(client: Client, topic: &'a str, config: Config) -> Result<Self, Failure> {
+impl<'a> RecordWriter<'a> {
+    async fn open(client: Client, topic: &'a str, config: ProducerConfig) -> Result<Self, Failure> {
         Ok(Self {
             ahead: 0,
             ahead_max: config.batch_size.saturating_mul(BATCHES_AHEAD),
@@ -232,16 +233,16 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// Waits while the producer's buffer is full.
+    /// Hands a record to the producer. Waits while the producer's buffer is full.
     async fn add(
         &mut self,
-        record: &lines::Record,
+        record: &lines::ParsedLine,
         line_number: u64,
         console: &mut Console,
     ) -> Result<(), Failure> {
         let headers = record.headers.iter();
         let headers: Vec<_> = headers.map(|(k, v)| (&k[..], v.as_deref())).collect();
-        let record = Record {
+        let record = ProducerRecord {
             timestamp: clock::now(),
             key: record.key.as_deref(),
             value: record.value.as_deref(),
@@ -269,13 +270,14 @@ impl<'a> Writer<'a> {
         self.report(console)
     }
 
-    /// It may be cancelled at any time.
+    /// Waits for the producer's next event, and reports failed batches. It may be cancelled at any time.
     async fn advance(&mut self, console: &mut Console) -> Result<(), Failure> {
         self.producer.advance(Instant::now() + WAIT).await?;
         self.report(console)
     }
 
-    /// The tool goes on after a broker has refused a batch. Any other failure of a batch ends it.
+    /// Prints an error for each record of a failed batch. The tool goes on after a broker has refused a batch, and ends after any other
+    /// failure.
     fn report(&mut self, console: &mut Console) -> Result<(), Failure> {
         crate::warn_of_retries(self.producer.warning(), console);
         let mut fatal = None;
@@ -288,7 +290,7 @@ impl<'a> Writer<'a> {
                     client::Error::Refused(refusal) if !outcome.record_errors.is_empty() => {
                         let reason = outcome.record_errors.get(&index).map(String::as_str);
                         let reason = reason.unwrap_or("another record of its batch is invalid");
-                        Refusal::new(refusal.code, format!("line {number}: {reason}"))
+                        BrokerError::new(refusal.code, format!("line {number}: {reason}"))
                             .with_exception()
                     }
                     err => err.with_exception(),
@@ -308,22 +310,22 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// A line that has been read.
-struct Line {
+/// A line that has been read, and waits for the producer.
+struct QueuedLine {
     text: Vec<u8>,
-    /// Its share of [`BYTES_WAITING`].
+    /// The line's share of [`BYTES_WAITING`].
     _room: Option<OwnedSemaphorePermit>,
 }
 
 /// Reads lines until the end of standard input, with a prompt if it is a terminal.
-fn read_lines(size_max: usize) -> mpsc::Receiver<Result<Line, input::Error>> {
+fn read_lines(size_max: usize) -> mpsc::Receiver<Result<QueuedLine, input::InputError>> {
     let room = Arc::new(Semaphore::new(BYTES_WAITING as usize));
     let runtime = tokio::runtime::Handle::current();
     let (sender, receiver) = mpsc::channel(LINES_WAITING);
     std::thread::spawn(move || {
         let stdin = std::io::stdin();
         let is_person = stdin.is_terminal();
-        let mut input = Input::new(stdin.lock(), size_max);
+        let mut input = LineReader::new(stdin.lock(), size_max);
         loop {
             if is_person {
                 // A failure to show the prompt is harmless.
@@ -335,7 +337,7 @@ fn read_lines(size_max: usize) -> mpsc::Receiver<Result<Line, input::Error>> {
             let read = read.map(|text| {
                 let size = u32::try_from(text.len()).unwrap_or(u32::MAX);
                 let share = Arc::clone(&room).acquire_many_owned(size.min(BYTES_WAITING));
-                Line { text, _room: runtime.block_on(share).ok() }
+                QueuedLine { text, _room: runtime.block_on(share).ok() }
             });
             let failed = read.is_err();
             if sender.blocking_send(read).is_err() || failed {
@@ -346,8 +348,8 @@ fn read_lines(size_max: usize) -> mpsc::Receiver<Result<Line, input::Error>> {
     receiver
 }
 
-fn format(options: &Options) -> Result<Format, Failure> {
-    let mut format = Format::default();
+fn format(options: &ProduceOptions) -> Result<LineFormat, Failure> {
+    let mut format = LineFormat::default();
     if let Some(file) = &options.reader_config {
         for (key, value) in literal_properties(file)? {
             format.set(&key, &value).map_err(Failure::Refused)?;
@@ -362,8 +364,8 @@ fn format(options: &Options) -> Result<Format, Failure> {
     Ok(format)
 }
 
-/// The producer's properties. The options have names of their own for some, and count for less, as with Kafka's tool.
-fn properties(options: &Options) -> Result<Properties, Failure> {
+/// Returns the producer's properties. Some have an option of their own, which the property overrides, as in Kafka's tool.
+fn properties(options: &ProduceOptions) -> Result<Properties, Failure> {
     fn text(value: Option<impl ToString>) -> Option<String> {
         value.map(|value| value.to_string())
     }
@@ -397,7 +399,7 @@ fn adapt(properties: &mut Properties) -> Vec<String> {
         let codec = property.0.strip_prefix("compression.");
         let codec = codec.and_then(|it| it.strip_suffix(".level"));
         let codec = ("compression.type".into(), codec.unwrap_or("none").into());
-        Config::read(&[codec, property], &mut Settings::new("")).err()
+        ProducerConfig::read(&[codec, property], &mut ClientSettings::new("")).err()
     });
     warnings.extend(tuning::false_if_invalid(properties, "enable.idempotence"));
     let mut has_retries = true;
@@ -437,7 +439,7 @@ mod tests {
         ] {
             let mut properties = tuning::of(line);
             let warnings = adapt(&mut properties).len();
-            let config = Config::read(&properties, &mut Settings::new("test"));
+            let config = ProducerConfig::read(&properties, &mut ClientSettings::new("test"));
             assert_eq!(config.ok().map(|_| warnings), expected, "{line}");
         }
     }

@@ -16,20 +16,21 @@ use std::{
 
 use clap::{ArgGroup, Args};
 use client::{
-    Settings,
-    producer::{Config, Producer, Record, TransactionOutcome},
+    ClientSettings,
+    producer::{ProducerConfig, Producer, ProducerRecord, TransactionOutcome},
 };
 use network::{clock, text_file};
-use payloads::Payloads;
+use payloads::PayloadSource;
 use regex::Regex;
-use statistics::{SentRecords, Statistics};
-use throttle::Throttle;
+use statistics::{SentRecords, ProducerStatistics};
+use throttle::ThroughputThrottle;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{Connection, Failure, console::Console, perf_test, signals::stop_on_signal};
 
-/// The bytes of records between two turns of the connections. These records share one reading of the clock.
+/// The bytes of records that are appended in one turn, after which the producer serves its connections. The records of a turn share one
+/// reading of the clock.
 const TURN_SIZE: usize = 64 << 10;
 
 /// The bytes that a record counts for in a turn besides its value, so that a turn of tiny records is short too.
@@ -45,7 +46,7 @@ const TRANSACTION_DURATION: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 #[command(allow_negative_numbers = true, group = ArgGroup::new("payload").required(true))]
-pub struct Options {
+pub struct ProducerPerfTestOptions {
     #[command(flatten)]
     connection: Connection,
     /// The topic to write to
@@ -97,41 +98,41 @@ pub struct Options {
 
 /// The test that the options describe.
 #[derive(Debug)]
-struct Plan {
+struct PerfTestPlan {
     count: u64,
     /// The index of the first record after the warm-up, or `u64::MAX` without a warm-up.
     steady_from: u64,
-    throttle: Throttle,
-    /// `None` without transactions.
+    throttle: ThroughputThrottle,
+    /// The time after which each transaction is committed, or `None` without transactions.
     transaction_duration: Option<Duration>,
     max_block: Duration,
 }
 
-/// The test while it runs. Its times count from `started_at`.
-struct Test {
-    plan: Plan,
+/// The state of a running test. Its times count from `started_at`.
+struct ProducerPerfTest {
+    plan: PerfTestPlan,
     producer: Producer<Vec<SentRecords>>,
-    payloads: Payloads,
-    statistics: Statistics,
+    payloads: PayloadSource,
+    statistics: ProducerStatistics,
     started_at: Instant,
-    /// Records that the producer has taken.
+    /// The number of records that the producer has taken.
     sent: u64,
-    /// Since when the next record waits for room in the buffer.
+    /// The time since which the next record has waited for room in the buffer.
     blocked_since: Option<Duration>,
-    /// When the open transaction got its first record.
+    /// The time at which the open transaction got its first record.
     transaction_since: Option<Duration>,
     /// The error of the last batch that has failed.
     error: Option<Arc<client::Error>>,
     printed_errors: BTreeSet<String>,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ProducerPerfTestOptions, console: &mut Console) -> Result<(), Failure> {
     let throttle = check(&options)?;
     let (connection, settings, config) = configure(&options, console)?;
     let payloads = payloads(&options, &config, console)?;
     perf_test::warn_of_unused(&settings, console)?;
     let transaction_duration = options.transaction_duration_ms.map(millis);
-    let plan = Plan {
+    let plan = PerfTestPlan {
         count: options.num_records.unsigned_abs(),
         steady_from: match options.warmup_records {
             count @ 1.. => count.unsigned_abs(),
@@ -151,11 +152,11 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         ))?;
     }
     console.flush()?;
-    let mut test = Test {
+    let mut test = ProducerPerfTest {
         plan,
         producer,
         payloads,
-        statistics: Statistics::new(millis(options.reporting_interval)),
+        statistics: ProducerStatistics::new(millis(options.reporting_interval)),
         started_at: Instant::now(),
         sent: 0,
         blocked_since: None,
@@ -182,7 +183,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
 }
 
-impl Test {
+impl ProducerPerfTest {
     async fn run(&mut self, console: &mut Console) -> Result<(), Failure> {
         let stopping = stop_on_signal();
         while self.sent < self.plan.count && !self.must_stop() && !stopping.load(Ordering::Relaxed)
@@ -211,7 +212,8 @@ impl Test {
         self.flush(console).await
     }
 
-    /// After an error that is not transient, further records would only fail too. Any error aborts a transaction.
+    /// Whether an error ends the test. After an error that is not retriable, further records would fail too. Any error aborts a
+    /// transaction.
     fn must_stop(&self) -> bool {
         let has_transactions = self.plan.transaction_duration.is_some();
         let error = self.error.as_ref();
@@ -229,7 +231,7 @@ impl Test {
                 self.statistics.end_warmup(now);
             }
             let value = self.payloads.value(self.sent);
-            let record = Record { timestamp, key: None, value: Some(value), headers: &[] };
+            let record = ProducerRecord { timestamp, key: None, value: Some(value), headers: &[] };
             let Some(batch) = self.producer.append(&record, instant) else {
                 self.blocked_since.get_or_insert(now);
                 return;
@@ -269,7 +271,7 @@ impl Test {
         Ok(())
     }
 
-    /// Gives the connections a turn, counts the batches that are complete, and prints the progress.
+    /// Lets the producer send and receive, counts the batches that are complete, and prints the progress.
     async fn advance(&mut self, until: Duration, console: &mut Console) -> Result<(), Failure> {
         let until = until.min(self.statistics.progress_due());
         self.producer.advance(self.started_at + until).await?;
@@ -302,7 +304,7 @@ impl Test {
 }
 
 /// Refuses what Kafka's tool refuses, in its words. Returns the throttle, which is valid only for some numbers.
-fn check(options: &Options) -> Result<Throttle, Failure> {
+fn check(options: &ProducerPerfTestOptions) -> Result<ThroughputThrottle, Failure> {
     let usage = |text: &str| Failure::Usage(text.to_owned());
     for (name, value) in [
         ("num-records", Some(options.num_records)),
@@ -325,15 +327,15 @@ fn check(options: &Options) -> Result<Throttle, Failure> {
     if options.connection.command_config.is_some() && options.producer_config.is_some() {
         return Err(usage("--command-config and --producer.config cannot be specified together."));
     }
-    Throttle::new(options.throughput)
+    ThroughputThrottle::new(options.throughput)
         .ok_or_else(|| usage("--throughput should be greater than zero, or -1 for no limit."))
 }
 
-/// The connection and the producer's properties.
+/// Returns the connection options, and the settings of the client and of the producer.
 fn configure(
-    options: &Options,
+    options: &ProducerPerfTestOptions,
     console: &mut Console,
-) -> Result<(Connection, Settings, Config), Failure> {
+) -> Result<(Connection, ClientSettings, ProducerConfig), Failure> {
     let file = options.producer_config.as_ref();
     for (is_given, old, new) in [
         (!options.producer_props.is_empty(), "producer-props", "command-property"),
@@ -357,31 +359,31 @@ fn configure(
     let id = id.or_else(|| options.transaction_duration_ms.map(|_| random_id()));
     properties.extend(id.map(|id| ("transactional.id".to_owned(), id)));
 
-    let mut settings = Settings::new("perf-producer-client");
+    let mut settings = ClientSettings::new("perf-producer-client");
     settings.waits = connection.wait;
-    // The defaults of Kafka's producer. On a long path they limit the throughput.
+    // These are the defaults of Kafka's producer. They limit the throughput where round trips are long.
     settings.send_buffer_size = Some(128 << 10);
     settings.receive_buffer_size = Some(32 << 10);
-    let config = Config::read(&properties, &mut settings)?;
+    let config = ProducerConfig::read(&properties, &mut settings)?;
     Ok((connection, settings, config))
 }
 
 fn payloads(
-    options: &Options,
-    config: &Config,
+    options: &ProducerPerfTestOptions,
+    config: &ProducerConfig,
     console: &mut Console,
-) -> Result<Payloads, Failure> {
+) -> Result<PayloadSource, Failure> {
     if options.payload_delimiter.is_some() && options.payload_file.is_none() {
         console.error("Warning: --payload-delimiter has no effect without --payload-file.");
     }
     if let Some(size) = options.record_size {
         let size = size.unsigned_abs() as usize;
         config.check_value_size(size)?;
-        return Ok(Payloads::letters(size, config.batch_size));
+        return Ok(PayloadSource::letters(size, config.batch_size));
     }
     let payloads = match &options.payload_file {
         Some(file) => read_payloads(file, options.payload_delimiter.as_deref(), console)?,
-        None => Payloads::Monotonic(Vec::new()),
+        None => PayloadSource::Monotonic(Vec::new()),
     };
     config.check_value_size(payloads.sizes().into_iter().max().unwrap_or(0))?;
     Ok(payloads)
@@ -391,7 +393,7 @@ fn read_payloads(
     file: &Path,
     delimiter: Option<&str>,
     console: &mut Console,
-) -> Result<Payloads, Failure> {
+) -> Result<PayloadSource, Failure> {
     let delimiter = delimiter.filter(|it| *it != "\\n").unwrap_or("\r\n|\r|\n");
     let delimiter = Regex::new(delimiter).map_err(|_| {
         Failure::Usage(format!("--payload-delimiter {delimiter} is an invalid regex."))
@@ -402,7 +404,7 @@ fn read_payloads(
         Failure::Refused(format!("cannot read {}: {why}", file.display()))
     };
     let text = text_file::read(file).map_err(|err| unreadable(&err))?;
-    let payloads = Payloads::parts(text, &delimiter);
+    let payloads = PayloadSource::parts(text, &delimiter);
     let payloads = payloads.ok_or_else(|| unreadable(&"the file has no payload"))?;
     let sizes = payloads.sizes();
     console.line(&format!("Number of records read: {}", sizes.len()))?;

@@ -1,7 +1,7 @@
 //! `sordini reassign-partitions`: the equivalent of `kafka-reassign-partitions.sh`.
 //!
-//! The cluster moves the partitions. This tool proposes where to, starts and cancels moves, and says how far they are. It also
-//! sets the limits on how fast they go, and takes them off when everything is done.
+//! The cluster moves the partitions. This tool proposes an assignment, starts and cancels reassignments, and shows their progress. It also
+//! sets the replication throttles, and clears them when everything is done.
 
 pub(super) mod cluster;
 pub(super) mod plan;
@@ -13,20 +13,20 @@ use std::{
 };
 
 use clap::Args;
-use client::{Client, Partition, Refusal};
+use client::{Client, TopicPartition, BrokerError};
 use protocol::error::ErrorCode;
 use serde_json::json;
 
 use self::{
-    cluster::Home,
-    plan::{Plan, Replica},
+    cluster::ReplicaLogDirs,
+    plan::{ReassignmentPlan, PartitionReplica},
 };
 use crate::{
     EitherConnection, Failure, console::Console, joined, json_file::read, json_flag::JsonFlag,
     required, usage,
 };
 
-/// Between two attempts to move a replica to a directory of a broker that does not have it yet.
+/// The pause between two attempts to move a replica to a directory of a broker that does not have the replica yet.
 const PAUSE: Duration = Duration::from_millis(100);
 
 // The statuses in the JSON of `--verify`.
@@ -35,7 +35,7 @@ const COMPLETED: &str = "completed";
 const DIFFERS: &str = "differs";
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct ReassignPartitionsOptions {
     #[command(flatten)]
     connection: EitherConnection,
     /// Propose where the partitions of topics go; move nothing
@@ -88,7 +88,7 @@ pub struct Options {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Action {
+enum ReassignAction {
     Generate,
     Execute,
     Verify,
@@ -96,36 +96,36 @@ enum Action {
     List,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ReassignPartitionsOptions, console: &mut Console) -> Result<(), Failure> {
     let action = options.action()?;
     options.check(action)?;
-    let has_json = matches!(action, Action::List | Action::Verify | Action::Generate);
+    let has_json = matches!(action, ReassignAction::List | ReassignAction::Verify | ReassignAction::Generate);
     options.json.apply_to("--list, --verify or --generate", has_json, console)?;
     let plan = match &options.reassignment_json_file {
-        Some(file) => Plan::parse(&read(file)?).map_err(Failure::Refused)?,
-        None => Plan::default(),
+        Some(file) => ReassignmentPlan::parse(&read(file)?).map_err(Failure::Refused)?,
+        None => ReassignmentPlan::default(),
     };
     // `--verify` removes throttles.
     let connection =
-        options.connection.guessing_if(matches!(action, Action::Generate | Action::List));
+        options.connection.guessing_if(matches!(action, ReassignAction::Generate | ReassignAction::List));
     let mut client = connection.open("sordini-reassign-partitions", console).await?;
     match action {
-        Action::Generate => generate(&options, &mut client, console).await,
-        Action::Execute => execute(&options, plan, &mut client, console).await,
-        Action::Verify => verify(&options, &plan, &mut client, console).await,
-        Action::Cancel => cancel(&options, &plan, &mut client, console).await,
-        Action::List => list(&mut client, console).await,
+        ReassignAction::Generate => generate(&options, &mut client, console).await,
+        ReassignAction::Execute => execute(&options, plan, &mut client, console).await,
+        ReassignAction::Verify => verify(&options, &plan, &mut client, console).await,
+        ReassignAction::Cancel => cancel(&options, &plan, &mut client, console).await,
+        ReassignAction::List => list(&mut client, console).await,
     }
 }
 
-impl Options {
-    fn action(&self) -> Result<Action, Failure> {
+impl ReassignPartitionsOptions {
+    fn action(&self) -> Result<ReassignAction, Failure> {
         let actions = [
-            (self.generate, Action::Generate),
-            (self.execute, Action::Execute),
-            (self.verify, Action::Verify),
-            (self.cancel, Action::Cancel),
-            (self.list, Action::List),
+            (self.generate, ReassignAction::Generate),
+            (self.execute, ReassignAction::Execute),
+            (self.verify, ReassignAction::Verify),
+            (self.cancel, ReassignAction::Cancel),
+            (self.list, ReassignAction::List),
         ];
         let mut chosen = actions.iter().filter(|(is_given, _)| *is_given);
         match (chosen.next(), chosen.next()) {
@@ -137,8 +137,8 @@ impl Options {
     }
 
     /// Refuses an action that lacks a required option, or has one that it does not use.
-    fn check(&self, action: Action) -> Result<(), Failure> {
-        use Action::{Cancel, Execute, Generate, List, Verify};
+    fn check(&self, action: ReassignAction) -> Result<(), Failure> {
+        use ReassignAction::{Cancel, Execute, Generate, List, Verify};
         match action {
             Generate => {
                 required(self.broker_list.as_ref(), "broker-list")?;
@@ -149,7 +149,7 @@ impl Options {
             }
             List => (),
         }
-        let uses: [(&str, bool, &[Action]); 11] = [
+        let uses: [(&str, bool, &[ReassignAction]); 11] = [
             ("additional", self.additional, &[Execute]),
             ("bootstrap-controller", self.connection.bootstrap_controller.is_some(), &[List]),
             ("broker-list", self.broker_list.is_some(), &[Generate]),
@@ -191,7 +191,7 @@ impl Options {
 }
 
 async fn generate(
-    options: &Options,
+    options: &ReassignPartitionsOptions,
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
@@ -204,7 +204,7 @@ async fn generate(
     let racks = plan::usable_racks(racks, options.disable_rack_aware).map_err(Failure::Refused)?;
     let proposed =
         plan::propose(&current, &racks, u64::from(std::process::id())).map_err(Failure::Refused)?;
-    let homes = cluster::homes(plan::replicas(&current), client).await?;
+    let homes = cluster::replica_log_dirs(plan::replicas(&current), client).await?;
     let current = plan::to_json(&current, &homes);
     let proposed = plan::to_json(&proposed, &BTreeMap::new());
     console.document(&format!(r#"{{"current":{current},"proposed":{proposed}}}"#));
@@ -215,13 +215,13 @@ async fn generate(
 }
 
 async fn execute(
-    options: &Options,
-    plan: Plan,
+    options: &ReassignPartitionsOptions,
+    plan: ReassignmentPlan,
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
     let targets = plan.targets().map_err(Failure::Refused)?;
-    let underway = cluster::underway(client.timeout_ms(), client).await?;
+    let underway = cluster::ongoing_reassignments(client.timeout_ms(), client).await?;
     if !options.additional && !underway.is_empty() {
         console.line(
             "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create \
@@ -241,7 +241,7 @@ async fn execute(
     if let Some((topic, index)) = targets.keys().find(|it| !current.contains_key(*it)) {
         return Err(Failure::Refused(format!("Unable to find partition: {topic}-{index}")));
     }
-    let homes = cluster::homes(plan::replicas(&current), client).await?;
+    let homes = cluster::replica_log_dirs(plan::replicas(&current), client).await?;
     console.line("Current partition replica assignment")?;
     console.paragraph(&plan::to_json(&current, &homes))?;
     console.paragraph("Save this to use as the --reassignment-json-file option during rollback")?;
@@ -255,12 +255,12 @@ async fn execute(
     }
     if let Some(rate) = between_brokers {
         let moves = plan::moves(&underway, &current, &targets);
-        cluster::limit_moves(&moves, rate, client).await?;
+        cluster::throttle_moves(&moves, rate, client).await?;
         console.line(&format!("The inter-broker throttle limit was set to {rate} B/s"))?;
     }
     if let Some(rate) = between_dirs {
         let brokers = plan.directories.keys().map(|(_, _, broker)| *broker);
-        cluster::limit_directories(&brokers.collect(), rate, client).await?;
+        cluster::throttle_directory_moves(&brokers.collect(), rate, client).await?;
         console.line(&format!("The replica-alter-dir throttle limit was set to {rate} B/s"))?;
     }
     let may_change = !options.disallow_replication_factor_change;
@@ -268,7 +268,7 @@ async fn execute(
     let refusals = cluster::reassign(wanted.collect(), may_change, client).await?;
     if !refusals.is_empty() {
         console.line("Error reassigning partition(s):")?;
-        return say(&refusals, console);
+        return report_refusals(&refusals, console);
     }
     console.line(&format!(
         "Successfully started partition reassignment{} for {}",
@@ -279,16 +279,16 @@ async fn execute(
 }
 
 async fn verify(
-    options: &Options,
-    plan: &Plan,
+    options: &ReassignPartitionsOptions,
+    plan: &ReassignmentPlan,
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let underway = cluster::underway(client.timeout_ms(), client).await?;
+    let underway = cluster::ongoing_reassignments(client.timeout_ms(), client).await?;
     let topics: BTreeSet<String> = plan.topics();
     let current = cluster::known_replicas(&topics, client).await?;
     console.line("Status of partition reassignment:")?;
-    let targets: BTreeMap<&Partition, &Vec<i32>> =
+    let targets: BTreeMap<&TopicPartition, &Vec<i32>> =
         plan.partitions.iter().map(|(it, to)| (it, to)).collect();
     let mut partitions = Vec::new();
     for (partition, target) in targets {
@@ -314,7 +314,7 @@ async fn verify(
         let (topic, index) = partition;
         partitions.push(json!({"topic": topic, "partition": index, "status": status, "replicas": there, "target_replicas": target}));
     }
-    let homes = cluster::homes(plan.directories.keys().cloned(), client).await?;
+    let homes = cluster::replica_log_dirs(plan.directories.keys().cloned(), client).await?;
     if plan.directories.is_empty() {
         console.line("")?;
     }
@@ -337,7 +337,7 @@ async fn verify(
     }
     let clears = underway.is_empty() && !is_moving && !options.preserve_throttles;
     if clears {
-        take_limits_off(plan, client, console).await?;
+        clear_throttles(plan, client, console).await?;
     }
     console.document(
         &json!({"partitions": partitions, "log_dirs": log_dirs, "are_throttles_cleared": clears}),
@@ -345,14 +345,14 @@ async fn verify(
     Ok(())
 }
 
-/// How far the move of a replica to another directory is, as a status and as a sentence.
+/// Returns how far the move of a replica to another directory is, as a status and as a sentence.
 fn state(
-    (topic, index, broker): &Replica,
+    (topic, index, broker): &PartitionReplica,
     target: &str,
-    home: Option<&Home>,
+    home: Option<&ReplicaLogDirs>,
 ) -> (&'static str, String) {
     let replica = format!("{topic}-{index}-{broker}");
-    let Some(Home { current, future }) = home else {
+    let Some(ReplicaLogDirs { current, future }) = home else {
         let line = format!(
             "Partition {topic}-{index} is not found in any live log dir on broker {broker}. There is likely an offline log \
              directory on the broker."
@@ -382,14 +382,14 @@ fn state(
 }
 
 async fn cancel(
-    options: &Options,
-    plan: &Plan,
+    options: &ReassignPartitionsOptions,
+    plan: &ReassignmentPlan,
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let underway = cluster::underway(client.timeout_ms(), client).await?;
+    let underway = cluster::ongoing_reassignments(client.timeout_ms(), client).await?;
     let partitions = plan.partitions.iter().map(|(partition, _)| partition);
-    let active: BTreeSet<&Partition> = partitions.filter(|it| underway.contains_key(*it)).collect();
+    let active: BTreeSet<&TopicPartition> = partitions.filter(|it| underway.contains_key(*it)).collect();
     if active.is_empty() {
         console.line("None of the specified partition reassignments are active.")?;
     } else {
@@ -400,7 +400,7 @@ async fn cancel(
                 "Error cancelling partition reassignment{} for:",
                 plural(refusals.len())
             ))?;
-            return say(&refusals, console);
+            return report_refusals(&refusals, console);
         }
         console.line(&format!(
             "Successfully cancelled partition reassignment{} for: {}",
@@ -408,19 +408,19 @@ async fn cancel(
             joined(active.into_iter().map(name), ",")
         ))?;
     }
-    // A replica that is sent where it is stays there.
-    let homes = cluster::homes(plan.directories.keys().cloned(), client).await?;
+    // Moving a replica to its current directory cancels its move.
+    let homes = cluster::replica_log_dirs(plan.directories.keys().cloned(), client).await?;
     let moving = homes.into_iter().filter(|(_, home)| home.future.is_some());
-    let moving: BTreeMap<Replica, String> = moving.map(|(it, home)| (it, home.current)).collect();
+    let moving: BTreeMap<PartitionReplica, String> = moving.map(|(it, home)| (it, home.current)).collect();
     if moving.is_empty() {
         console.line("None of the specified partition moves are active.")?;
     }
     move_to_directories(moving, options.timeout(), client, console).await?;
-    if options.preserve_throttles { Ok(()) } else { take_limits_off(plan, client, console).await }
+    if options.preserve_throttles { Ok(()) } else { clear_throttles(plan, client, console).await }
 }
 
 async fn list(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
-    let underway = cluster::underway(client.timeout_ms(), client).await?;
+    let underway = cluster::ongoing_reassignments(client.timeout_ms(), client).await?;
     if underway.is_empty() {
         return console.line("No partition reassignments found.");
     }
@@ -450,7 +450,7 @@ async fn list(client: &mut Client, console: &mut Console) -> Result<(), Failure>
 
 /// Starts to move replicas to other directories of their brokers. The request is retried for a replica that is not on its broker yet.
 async fn move_to_directories(
-    mut waiting: BTreeMap<Replica, String>,
+    mut waiting: BTreeMap<PartitionReplica, String>,
     timeout: Duration,
     client: &mut Client,
     console: &mut Console,
@@ -493,8 +493,8 @@ async fn move_to_directories(
     Ok(())
 }
 
-async fn take_limits_off(
-    plan: &Plan,
+async fn clear_throttles(
+    plan: &ReassignmentPlan,
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
@@ -505,25 +505,25 @@ async fn take_limits_off(
         plural(brokers.len()),
         joined(&brokers, ",")
     ))?;
-    cluster::clear_brokers(&brokers, client).await?;
+    cluster::clear_broker_throttles(&brokers, client).await?;
     let topics = plan.topics();
     console.line(&format!(
         "Clearing topic-level throttles on topic{} {}",
         plural(topics.len()),
         joined(&topics, ",")
     ))?;
-    cluster::clear_topics(&topics, client).await
+    cluster::clear_topic_throttles(&topics, client).await
 }
 
-/// Says which partitions were refused, and why.
-fn say(refusals: &BTreeMap<Partition, Refusal>, console: &mut Console) -> Result<(), Failure> {
+/// Prints which partitions were refused and why, and fails.
+fn report_refusals(refusals: &BTreeMap<TopicPartition, BrokerError>, console: &mut Console) -> Result<(), Failure> {
     for (partition, refusal) in refusals {
         console.line(&format!("{}: {refusal}", name(partition)))?;
     }
     Err(Failure::Said(1))
 }
 
-fn name((topic, index): &Partition) -> String {
+fn name((topic, index): &TopicPartition) -> String {
     format!("{topic}-{index}")
 }
 

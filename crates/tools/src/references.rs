@@ -2,30 +2,32 @@
 
 use std::collections::HashSet;
 
-use client::registry::{Entry, Reference, Registry};
+use client::registry::{SchemaEntry, SchemaReference, RegistryClient};
 use registry::{
-    schema::{Format, Schema},
-    source::Source,
+    schema::{SchemaType, ParsedSchema},
+    source::SchemaSource,
 };
 
 use crate::Failure;
 
-/// The limits of [`Schema::parse_stored`] on all references together.
+/// The limits of [`ParsedSchema::parse_stored`] on all references together.
 const COUNT_MAX: usize = 1000;
 const SIZE_MAX: usize = 8 << 20;
 
+/// Fetches the schemas that `entry` refers to, and parses it.
+///
 /// # Errors
 /// [`Failure::Refused`] if the schema is at fault, [`Failure::Client`] if the registry is.
-pub(super) async fn parse(registry: &mut Registry, entry: Entry) -> Result<Schema, Failure> {
+pub(super) async fn parse(registry: &mut RegistryClient, entry: SchemaEntry) -> Result<ParsedSchema, Failure> {
     let invalid = |why: &dyn std::fmt::Display| {
         Failure::Refused(format!("the schema cannot be parsed: {why}"))
     };
-    let format = entry.definition.format.parse::<Format>();
+    let format = entry.definition.format.parse::<SchemaType>();
     let format = format.map_err(|_| invalid(&"its type is unknown"))?;
     let mut names = HashSet::new();
     let mut size = 0;
-    // Depth first, so that each schema comes after those that it refers to. The root comes last.
-    let mut path = vec![Visit::new(String::new(), entry)];
+    // The search is depth first, so that each schema comes after those that it refers to. The root comes last.
+    let mut path = vec![VisitedSchema::new(String::new(), entry)];
     let mut closure = Vec::new();
     while let Some(visit) = path.last_mut() {
         let Some(reference) = visit.references.next() else {
@@ -45,23 +47,23 @@ pub(super) async fn parse(registry: &mut Registry, entry: Entry) -> Result<Schem
             return Err(invalid(&"its references are too many or too large"));
         }
         let subject = Some(subject);
-        path.push(Visit::new(reference.name, Entry { subject, ..entry }));
+        path.push(VisitedSchema::new(reference.name, SchemaEntry { subject, ..entry }));
     }
-    let mut sources: Vec<Source<'_>> = closure.iter().map(Visit::source).collect();
+    let mut sources: Vec<SchemaSource<'_>> = closure.iter().map(VisitedSchema::source).collect();
     let text = sources.pop().map_or("", |root| root.text);
-    Schema::parse_stored(format, text, &sources).map_err(|err| invalid(&err))
+    ParsedSchema::parse_stored(format, text, &sources).map_err(|err| invalid(&err))
 }
 
 /// A schema, with the references that are still to be fetched.
-struct Visit {
+struct VisitedSchema {
     name: String,
     subject: String,
     text: String,
-    references: std::vec::IntoIter<Reference>,
+    references: std::vec::IntoIter<SchemaReference>,
 }
 
-impl Visit {
-    fn new(name: String, entry: Entry) -> Self {
+impl VisitedSchema {
+    fn new(name: String, entry: SchemaEntry) -> Self {
         Self {
             name,
             subject: entry.subject.unwrap_or_default(),
@@ -70,12 +72,12 @@ impl Visit {
         }
     }
 
-    fn source(&self) -> Source<'_> {
-        Source { name: &self.name, text: &self.text }
+    fn source(&self) -> SchemaSource<'_> {
+        SchemaSource { name: &self.name, text: &self.text }
     }
 }
 
-/// A referenced subject without a context is in that of its `referrer`.
+/// Returns `subject` with its context. A subject that names no context is in that of its `referrer`.
 fn qualified(subject: &str, referrer: &str) -> String {
     let context = referrer.strip_prefix(":.");
     match context.and_then(|rest| rest.split_once(':')) {

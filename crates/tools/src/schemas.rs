@@ -8,8 +8,8 @@ mod file;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
-use client::registry::{self as rest, Definition, Entry, LATEST, Reference, Registry};
-use registry::{json::Json, schema::Format};
+use client::registry::{self as rest, SchemaDefinition, SchemaEntry, LATEST, SchemaReference, RegistryClient};
+use registry::{json::Json, schema::SchemaType};
 use serde_json::json;
 
 use crate::{
@@ -44,7 +44,7 @@ const LEVELS: [&str; 7] = [
     disable_version_flag = true,
     group = ArgGroup::new("action").required(true)
 )]
-pub struct Options {
+pub struct SchemasOptions {
     /// The registry's URLs; by default schema.registry.url of --command-config, SCHEMA_REGISTRY_URL, or http://localhost:8081
     #[arg(long, value_name = "url,...")]
     registry: Option<String>,
@@ -101,7 +101,7 @@ pub struct Options {
     format: Option<String>,
     /// A schema that --file refers to, by Avro's full name, Protobuf's import path or JSON's $ref; may be repeated
     #[arg(long, value_name = "name=subject:version", value_parser = reference)]
-    reference: Vec<Reference>,
+    reference: Vec<SchemaReference>,
     /// Normalize --file first
     #[arg(long)]
     normalize: bool,
@@ -118,7 +118,7 @@ pub struct Options {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: SchemasOptions, console: &mut Console) -> Result<(), Failure> {
     options.json.apply(console);
     refuse_idle_options(&options)?;
     if options.audit {
@@ -137,7 +137,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     };
     let is_change = options.register || options.delete || options.set_compatibility.is_some();
     let urls = connection::registry_urls(options.registry.as_deref(), &properties, is_change)?;
-    let registry = &mut Registry::new(&urls, &properties, options.wait)?;
+    let registry = &mut RegistryClient::new(&urls, &properties, options.wait)?;
     let subject = options.subject.as_deref();
     if options.list {
         list(&options, registry, console).await
@@ -165,9 +165,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
 }
 
-/// An option without effect is a misunderstanding: `--delete --subject S --id 7` would delete the whole subject.
-fn refuse_idle_options(options: &Options) -> Result<(), Failure> {
-    let Options { list, describe, register, check, delete, .. } = *options;
+/// Refuses an option without effect, which shows a misunderstanding: `--delete --subject S --id 7` would delete the whole subject.
+fn refuse_idle_options(options: &SchemasOptions) -> Result<(), Failure> {
+    let SchemasOptions { list, describe, register, check, delete, .. } = *options;
     let of_file = (register || check, "--register or --check");
     let of_version = (describe || check || delete, "--describe, --check or --delete");
     let of_deleted = (list || describe, "--list or --describe");
@@ -207,8 +207,8 @@ fn refuse_idle_options(options: &Options) -> Result<(), Failure> {
 }
 
 async fn list(
-    options: &Options,
-    registry: &mut Registry,
+    options: &SchemasOptions,
+    registry: &mut RegistryClient,
     console: &mut Console,
 ) -> Result<(), Failure> {
     let deleted = options.include_deleted;
@@ -221,8 +221,8 @@ async fn list(
 }
 
 async fn describe(
-    options: &Options,
-    registry: &mut Registry,
+    options: &SchemasOptions,
+    registry: &mut RegistryClient,
     console: &mut Console,
 ) -> Result<(), Failure> {
     let version = options.version.unwrap_or(LATEST);
@@ -246,15 +246,15 @@ async fn describe(
         }
         console.line("")?;
     }
-    let Definition { format, text, .. } = entry.definition;
+    let SchemaDefinition { format, text, .. } = entry.definition;
     let text = match (format.parse(), Json::parse(&text)) {
-        (Ok(Format::Avro | Format::Json), Ok(json)) => format!("{json:#}"),
+        (Ok(SchemaType::Avro | SchemaType::Json), Ok(json)) => format!("{json:#}"),
         _ => text,
     };
     text.lines().try_for_each(|line| console.tabbed(line))
 }
 
-fn heading(entry: &Entry) -> Vec<String> {
+fn heading(entry: &SchemaEntry) -> Vec<String> {
     let mut lines = Vec::new();
     lines.extend(entry.subject.as_ref().map(|it| format!("Subject: {it}")));
     lines.extend(entry.version.map(|it| format!("Version: {it}")));
@@ -268,8 +268,8 @@ fn heading(entry: &Entry) -> Vec<String> {
 }
 
 async fn register(
-    options: &Options,
-    registry: &mut Registry,
+    options: &SchemasOptions,
+    registry: &mut RegistryClient,
     console: &mut Console,
 ) -> Result<(), Failure> {
     let subject = required(options.subject.as_deref(), "subject")?;
@@ -281,8 +281,8 @@ async fn register(
 }
 
 async fn check(
-    options: &Options,
-    registry: &mut Registry,
+    options: &SchemasOptions,
+    registry: &mut RegistryClient,
     console: &mut Console,
 ) -> Result<(), Failure> {
     let subject = required(options.subject.as_deref(), "subject")?;
@@ -314,8 +314,8 @@ async fn check(
 }
 
 async fn delete(
-    options: &Options,
-    registry: &mut Registry,
+    options: &SchemasOptions,
+    registry: &mut RegistryClient,
     console: &mut Console,
 ) -> Result<(), Failure> {
     let subject = required(options.subject.as_deref(), "subject")?;
@@ -331,17 +331,17 @@ async fn delete(
     console.line(&format!("{verb} version{plural} {versions} of subject {subject}."))
 }
 
-fn definition(options: &Options) -> Result<Definition, Failure> {
+fn definition(options: &SchemasOptions) -> Result<SchemaDefinition, Failure> {
     let path = required(options.file.as_deref(), "file")?;
     let text = file::read(path)?;
     let format = match &options.format {
         Some(format) => format.to_ascii_uppercase(),
         None => file::format(path, &text)?.to_string(),
     };
-    Ok(Definition { format, text, references: options.reference.clone() })
+    Ok(SchemaDefinition { format, text, references: options.reference.clone() })
 }
 
-/// The failure of a request that carries a schema.
+/// Converts the error of a request that carries a schema. A fault of the schema is printed here, and gives [`BAD_SCHEMA`].
 fn failure(err: rest::Error, console: &mut Console) -> Failure {
     if !err.is_bad_schema() {
         return err.into();
@@ -358,12 +358,12 @@ fn version(text: &str) -> Result<i32, &'static str> {
     }
 }
 
-/// A name may be a URL, and a subject may have a context: both hold colons.
-fn reference(text: &str) -> Result<Reference, &'static str> {
+/// Parses `NAME=SUBJECT:VERSION`. A name may be a URL, and a subject may have a context, so both may hold colons.
+fn reference(text: &str) -> Result<SchemaReference, &'static str> {
     let parts = text.split_once('=');
     match parts.and_then(|(name, rest)| Some((name, rest.rsplit_once(':')?))) {
         Some((name, (subject, number))) if !name.is_empty() && !subject.is_empty() => {
-            Ok(Reference {
+            Ok(SchemaReference {
                 name: name.to_owned(),
                 subject: subject.to_owned(),
                 version: version(number)?,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use clap::Args;
-use client::{Client, Partition, consumer::Chunk, refused, topic_name};
+use client::{Client, TopicPartition, consumer::RecordChunk, refused, topic_name};
 use kafka_protocol::{
     messages::{
         GroupId, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
@@ -26,12 +26,12 @@ use uuid::Uuid;
 use crate::{
     Connection, Failure,
     console::Console,
-    consume::{FetchedRecord, Formatting, Printer, records_of},
+    consume::{FetchedRecord, FormatterOptions, RecordPrinter, records_of},
     required,
     signals::stop_on_signal,
 };
 
-/// How long a fetch waits for records: also how soon an interrupt is noticed.
+/// The time that a fetch waits for records, and so the longest delay before an interrupt is noticed.
 const FETCH_WAIT_MS: i32 = 500;
 
 /// The limits for one response.
@@ -43,11 +43,11 @@ const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 
-/// The epochs that end a session, and a membership.
-const ENDS: i32 = -1;
+/// The epoch that closes a share session, and with which a member leaves its group.
+const FINAL_EPOCH: i32 = -1;
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct ShareConsumeOptions {
     #[command(flatten)]
     connection: Connection,
     /// The topic to read
@@ -69,17 +69,17 @@ pub struct Options {
     #[arg(long)]
     reject: bool,
     #[command(flatten)]
-    formatting: Formatting,
+    formatting: FormatterOptions,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ShareConsumeOptions, console: &mut Console) -> Result<(), Failure> {
     options.connection.require_servers()?;
     let topic = required(options.topic.as_deref(), "topic")?;
     let properties = options.connection.properties(None, &[])?;
-    let mut printer = Printer::new(&options.formatting, &options.connection, &properties)?;
+    let mut printer = RecordPrinter::new(&options.formatting, &options.connection, &properties)?;
     let settings = options.connection.settings("sordini-share-consume")?;
     let client = options.connection.connect(settings, console).await?;
-    let mut member = Member {
+    let mut member = ShareGroupMember {
         client,
         group: options.group.clone(),
         id: StrBytes::from_string(encode_uuid(Uuid::new_v4())),
@@ -88,7 +88,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         heartbeat_interval: Duration::ZERO,
         assigned: BTreeMap::new(),
         sessions: BTreeMap::new(),
-        responses: BTreeMap::new(),
+        acknowledgements: BTreeMap::new(),
     };
     let mut printed = 0;
     let outcome = read(&mut member, topic, &options, &mut printer, &mut printed, console).await;
@@ -99,10 +99,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 }
 
 async fn read(
-    member: &mut Member,
+    member: &mut ShareGroupMember,
     topic: &str,
-    options: &Options,
-    printer: &mut Printer,
+    options: &ShareConsumeOptions,
+    printer: &mut RecordPrinter,
     printed: &mut u64,
     console: &mut Console,
 ) -> Result<(), Failure> {
@@ -120,24 +120,24 @@ async fn read(
             return Ok(());
         }
         member.client.begin_operation();
-        member.live(topic).await?;
+        member.heartbeat_if_due(topic).await?;
         for (place, records) in member.fetch().await? {
             records_at = Instant::now();
-            let mut responses = Vec::with_capacity(records.len());
+            let mut acks = Vec::with_capacity(records.len());
             for record in records {
-                let said = if is_over(*printed) {
+                let ack_type = if is_over(*printed) {
                     RELEASE
                 } else {
                     printer.print(&record, console).await?;
                     *printed += 1;
                     kind
                 };
-                responses.push((record.offset, said));
+                acks.push((record.offset, ack_type));
             }
             // Records that cannot be written are not acknowledged, so the end of the session releases them.
             console.flush()?;
-            for (offset, said) in responses {
-                member.response(place, offset, said);
+            for (offset, ack_type) in acks {
+                member.acknowledge(place, offset, ack_type);
             }
         }
     }
@@ -145,34 +145,34 @@ async fn read(
 }
 
 /// A partition: its leader, its topic's id, and its index.
-type Place = (i32, Uuid, i32);
+type PartitionAtLeader = (i32, Uuid, i32);
 
 /// A member of a share group.
-struct Member {
+struct ShareGroupMember {
     client: Client,
     group: String,
     id: StrBytes,
     epoch: i32,
     heard_at: Instant,
     heartbeat_interval: Duration,
-    assigned: BTreeMap<Place, Partition>,
-    /// By leader.
-    sessions: BTreeMap<i32, Session>,
+    assigned: BTreeMap<PartitionAtLeader, TopicPartition>,
+    /// The share sessions, by the id of their leader.
+    sessions: BTreeMap<i32, LeaderSession>,
     /// The pending acknowledgements for the leaders: first offset, last offset and type.
-    responses: BTreeMap<Place, Vec<(i64, i64, i8)>>,
+    acknowledgements: BTreeMap<PartitionAtLeader, Vec<(i64, i64, i8)>>,
 }
 
 /// The member's share session with one leader.
 #[derive(Default)]
-struct Session {
+struct LeaderSession {
     next_epoch: i32,
-    /// The leader gives records of these partitions until the member has it forget them.
-    places: BTreeSet<Place>,
+    /// The partitions of the session. The leader delivers their records until a request lists them as forgotten.
+    places: BTreeSet<PartitionAtLeader>,
 }
 
-impl Member {
+impl ShareGroupMember {
     /// Sends a heartbeat if one is due, and takes the assignment from the response.
-    async fn live(&mut self, topic: &str) -> Result<(), Failure> {
+    async fn heartbeat_if_due(&mut self, topic: &str) -> Result<(), Failure> {
         if self.epoch != 0 && self.heard_at.elapsed() < self.heartbeat_interval {
             return Ok(());
         }
@@ -227,7 +227,7 @@ impl Member {
     }
 
     /// Fetches records from every leader, and acknowledges those of the previous fetch.
-    async fn fetch(&mut self) -> Result<Vec<(Place, Vec<FetchedRecord>)>, Failure> {
+    async fn fetch(&mut self) -> Result<Vec<(PartitionAtLeader, Vec<FetchedRecord>)>, Failure> {
         let mut leaders: Vec<i32> = self.assigned.keys().map(|(leader, ..)| *leader).collect();
         leaders.dedup();
         let unused = self.sessions.keys().filter(|it| !leaders.contains(it));
@@ -242,7 +242,7 @@ impl Member {
         for leader in leaders {
             let session = self.sessions.remove(&leader).unwrap_or_default();
             let places = self.assigned.keys().filter(|(it, ..)| *it == leader);
-            let places: BTreeSet<Place> = places.copied().collect();
+            let places: BTreeSet<PartitionAtLeader> = places.copied().collect();
             let revoked = session.places.difference(&places);
             let forgotten = revoked.map(|(_, topic_id, index)| {
                 fetch::ForgottenTopic::default()
@@ -252,9 +252,9 @@ impl Member {
             let mut topics: Vec<fetch::FetchTopic> = Vec::new();
             // A partition that is forgotten has its last acknowledgements in the same request.
             for place in places.union(&session.places) {
-                let mut responses = self.responses.remove(place).unwrap_or_default();
-                responses.sort_unstable();
-                let batches = responses.into_iter().map(|(first, last, kind)| {
+                let mut acks = self.acknowledgements.remove(place).unwrap_or_default();
+                acks.sort_unstable();
+                let batches = acks.into_iter().map(|(first, last, kind)| {
                     fetch::AcknowledgementBatch::default()
                         .with_first_offset(first)
                         .with_last_offset(last)
@@ -291,7 +291,7 @@ impl Member {
                 Err(refusal) => return Err(refusal.into()),
             }
             let next_epoch = session.next_epoch.checked_add(1).unwrap_or(1);
-            self.sessions.insert(leader, Session { next_epoch, places });
+            self.sessions.insert(leader, LeaderSession { next_epoch, places });
             for topic in response.responses {
                 for data in topic.partitions {
                     let place = (leader, topic.topic_id, data.partition_index);
@@ -305,11 +305,11 @@ impl Member {
         Ok(all)
     }
 
-    /// The records that this member has acquired, of those that came.
-    fn take(&mut self, place: Place, data: PartitionData) -> Result<Vec<FetchedRecord>, Failure> {
+    /// Returns the records of a response that this member has acquired.
+    fn take(&mut self, place: PartitionAtLeader, data: PartitionData) -> Result<Vec<FetchedRecord>, Failure> {
         let moves = refused(data.error_code, None).is_err_and(|it| it.code.is_retriable());
         if moves {
-            // Another broker leads: the next heartbeat looks for it.
+            // Another broker leads the partition. The member joins again, and then looks the leader up.
             self.epoch = 0;
             return Ok(Vec::new());
         }
@@ -317,7 +317,7 @@ impl Member {
         let Some(partition) = self.assigned.get(&place) else {
             return Ok(Vec::new());
         };
-        let chunk = Chunk::of_all(partition.clone(), data.records.unwrap_or_default())?;
+        let chunk = RecordChunk::of_all(partition.clone(), data.records.unwrap_or_default())?;
         let mut records = records_of(&chunk)?;
         let mut given = Vec::new();
         for acquired in data.acquired_records {
@@ -337,18 +337,18 @@ impl Member {
         Ok(given)
     }
 
-    fn skip(&mut self, place: Place, first: i64, last: i64) {
+    fn skip(&mut self, place: PartitionAtLeader, first: i64, last: i64) {
         const GAP: i8 = 0;
         if first <= last {
-            self.responses.entry(place).or_default().push((first, last, GAP));
+            self.acknowledgements.entry(place).or_default().push((first, last, GAP));
         }
     }
 
-    fn response(&mut self, place: Place, offset: i64, kind: i8) {
-        let responses = self.responses.entry(place).or_default();
-        match responses.last_mut() {
+    fn acknowledge(&mut self, place: PartitionAtLeader, offset: i64, kind: i8) {
+        let acks = self.acknowledgements.entry(place).or_default();
+        match acks.last_mut() {
             Some((_, last, same)) if *last + 1 == offset && *same == kind => *last = offset,
-            _ => responses.push((offset, offset, kind)),
+            _ => acks.push((offset, offset, kind)),
         }
     }
 
@@ -360,7 +360,7 @@ impl Member {
         if self.epoch == 0 {
             return Ok(());
         }
-        self.epoch = ENDS;
+        self.epoch = FINAL_EPOCH;
         let group = self.group.clone();
         let request = self.heartbeat();
         let left = self.client.in_group(&group, 1, &request, |response| response.error_code);
@@ -368,16 +368,16 @@ impl Member {
         Ok(())
     }
 
-    /// Sends a leader the last acknowledgements. The leader gives all other records of this member back.
+    /// Sends a leader the last acknowledgements, and closes the session. The leader releases all other records of this member.
     async fn end_session(&mut self, leader: i32) -> Result<(), Failure> {
         let session = self.sessions.remove(&leader).unwrap_or_default();
         let mut topics = Vec::new();
         for place @ (_, topic_id, index) in session.places {
-            let Some(mut responses) = self.responses.remove(&place) else {
+            let Some(mut acks) = self.acknowledgements.remove(&place) else {
                 continue;
             };
-            responses.sort_unstable();
-            let batches = responses.iter().map(|(first, last, kind)| {
+            acks.sort_unstable();
+            let batches = acks.iter().map(|(first, last, kind)| {
                 acknowledge::AcknowledgementBatch::default()
                     .with_first_offset(*first)
                     .with_last_offset(*last)
@@ -395,7 +395,7 @@ impl Member {
         let request = ShareAcknowledgeRequest::default()
             .with_group_id(Some(GroupId(self.group.clone().into())))
             .with_member_id(Some(self.id.clone()))
-            .with_share_session_epoch(ENDS)
+            .with_share_session_epoch(FINAL_EPOCH)
             .with_topics(topics);
         let response = self.client.at(leader, 1, &request).await?;
         refused(response.error_code, response.error_message.as_ref())?;

@@ -4,7 +4,7 @@ mod abort;
 mod hanging;
 
 use clap::{Args, Subcommand};
-use client::{Client, Error, Partition};
+use client::{Client, Error, TopicPartition};
 use kafka_protocol::messages::ListTransactionsRequest;
 use network::clock;
 use serde_json::{Value, json};
@@ -13,21 +13,21 @@ use crate::{
     Connection, Failure,
     console::Console,
     json_flag::JsonFlag,
-    table::{Cell, cells, known},
+    table::{TableCell, cells, known},
 };
 
 const CLIENT_ID: &str = "sordini-transactions";
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct TransactionsOptions {
     #[command(flatten)]
     connection: Connection,
     #[command(subcommand)]
-    action: Action,
+    action: TransactionsSubcommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum TransactionsSubcommand {
     /// List transactional ids and their states
     List {
         /// Only transactions that have run for longer than this; all if it is negative
@@ -58,9 +58,9 @@ enum Action {
         json: JsonFlag,
     },
     /// Find transactions that are open in a partition and that no coordinator will end
-    FindHanging(hanging::Options),
+    FindHanging(hanging::FindHangingOptions),
     /// Abort a hanging transaction in one partition
-    Abort(abort::Options),
+    Abort(abort::AbortOptions),
     /// Abort the open transaction of a transactional id in all its partitions, and fence its producer
     #[command(name = "forceTerminateTransaction")]
     ForceTerminateTransaction {
@@ -80,28 +80,28 @@ struct OnePartition {
     partition: i32,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    let Options { connection, action } = options;
-    if let Action::List { json, .. }
-    | Action::Describe { json, .. }
-    | Action::DescribeProducers { json, .. }
-    | Action::FindHanging(hanging::Options { json, .. }) = &action
+pub(super) async fn run(options: TransactionsOptions, console: &mut Console) -> Result<(), Failure> {
+    let TransactionsOptions { connection, action } = options;
+    if let TransactionsSubcommand::List { json, .. }
+    | TransactionsSubcommand::Describe { json, .. }
+    | TransactionsSubcommand::DescribeProducers { json, .. }
+    | TransactionsSubcommand::FindHanging(hanging::FindHangingOptions { json, .. }) = &action
     {
         json.apply(console);
     }
     match action {
-        Action::List { duration_filter, transactional_id_pattern, .. } => {
+        TransactionsSubcommand::List { duration_filter, transactional_id_pattern, .. } => {
             let request = ListTransactionsRequest::default()
                 .with_duration_filter(duration_filter.unwrap_or(-1).max(-1))
                 .with_transactional_id_pattern(transactional_id_pattern.map(Into::into));
             let mut client = connection.guessing().open(CLIENT_ID, console).await?;
             list(&request, &mut client, console).await
         }
-        Action::Describe { transactional_id, .. } => {
+        TransactionsSubcommand::Describe { transactional_id, .. } => {
             let mut client = connection.guessing().open(CLIENT_ID, console).await?;
             describe(&transactional_id, &mut client, console).await
         }
-        Action::DescribeProducers {
+        TransactionsSubcommand::DescribeProducers {
             partition: OnePartition { topic, partition },
             broker_id,
             ..
@@ -109,9 +109,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             let mut client = connection.guessing().open(CLIENT_ID, console).await?;
             describe_producers((topic, partition), broker_id, &mut client, console).await
         }
-        Action::FindHanging(options) => hanging::run(options, &connection, console).await,
-        Action::Abort(options) => abort::run(options, &connection, console).await,
-        Action::ForceTerminateTransaction { transactional_id: id } => {
+        TransactionsSubcommand::FindHanging(options) => hanging::run(options, &connection, console).await,
+        TransactionsSubcommand::Abort(options) => abort::run(options, &connection, console).await,
+        TransactionsSubcommand::ForceTerminateTransaction { transactional_id: id } => {
             let mut client = connection.open(CLIENT_ID, console).await?;
             let fenced = client.fence_producer(&id).await;
             fenced.map_err(failed_to(format!("force terminate transactionalId `{id}`")))
@@ -146,7 +146,7 @@ async fn describe(id: &str, client: &mut Client, console: &mut Console) -> Resul
             "Failed to {what}: DescribeTransactions request for transactionalId `{id}` failed because the ID could not be found"
         )));
     };
-    let mut partitions: Vec<Partition> = Vec::new();
+    let mut partitions: Vec<TopicPartition> = Vec::new();
     for topic in &state.topics {
         let indexes = topic.partitions.iter();
         partitions.extend(indexes.map(|index| (topic.topic.to_string(), *index)));
@@ -162,9 +162,9 @@ async fn describe(id: &str, client: &mut Client, console: &mut Console) -> Resul
         state.producer_epoch,
         state.transaction_state.as_str(),
         state.transaction_timeout_ms,
-        Cell::or(start_ms, "None"),
-        Cell::or(start_ms.map(|ms| clock::now().saturating_sub(ms)), "None"),
-        Cell::new(
+        TableCell::or(start_ms, "None"),
+        TableCell::or(start_ms.map(|ms| clock::now().saturating_sub(ms)), "None"),
+        TableCell::new(
             partitions.iter().map(name).collect::<Vec<_>>().join(","),
             Value::from_iter(objects)
         ),
@@ -184,7 +184,7 @@ async fn describe(id: &str, client: &mut Client, console: &mut Console) -> Resul
 }
 
 async fn describe_producers(
-    partition: Partition,
+    partition: TopicPartition,
     broker: Option<i32>,
     client: &mut Client,
     console: &mut Console,
@@ -197,10 +197,10 @@ async fn describe_producers(
         cells![
             producer.producer_id.0,
             producer.producer_epoch,
-            Cell::unless_negative(producer.coordinator_epoch),
-            Cell::unless_negative(producer.last_sequence),
-            Cell::unless_negative(producer.last_timestamp),
-            Cell::or(known(producer.current_txn_start_offset), "None"),
+            TableCell::unless_negative(producer.coordinator_epoch),
+            TableCell::unless_negative(producer.last_sequence),
+            TableCell::unless_negative(producer.last_timestamp),
+            TableCell::or(known(producer.current_txn_start_offset), "None"),
         ]
     });
     let headings = [
@@ -219,6 +219,6 @@ fn failed_to(what: impl std::fmt::Display) -> impl FnOnce(Error) -> Failure {
     move |err| Failure::Refused(format!("Failed to {what}: {err}"))
 }
 
-fn name((topic, index): &Partition) -> String {
+fn name((topic, index): &TopicPartition) -> String {
     format!("{topic}-{index}")
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use client::{
-    Refusal,
+    BrokerError,
     mirrors::{PartitionProgress, outcome, request, response},
 };
 use futures_util::future::join_all;
@@ -40,7 +40,7 @@ pub(super) enum Call {
     /// To the leader of these partitions.
     RaiseStarts(Vec<NewStart>),
     /// Returns the tails of the first of these logs, which the broker leads.
-    LogTails { partitions: Vec<client::Partition> },
+    LogTails { partitions: Vec<client::TopicPartition> },
 }
 
 /// The progress of a mirror's partitions, by our topic id and the index.
@@ -78,7 +78,7 @@ pub(super) async fn call<T: DeserializeOwned>(
     mirrors: &Mirrors,
     broker: i32,
     call: &Call,
-) -> Result<T, Refusal> {
+) -> Result<T, BrokerError> {
     let request = request(tag::MIRRORS_BETWEEN_NODES, call);
     let calling = mirrors.host.router().call(Route::Broker(broker), &request);
     let why = match timeout(CALL_TIMEOUT, calling).await {
@@ -86,7 +86,7 @@ pub(super) async fn call<T: DeserializeOwned>(
         Ok(Err(err)) => format!("Broker {broker} cannot be reached: {err}."),
         Err(_) => format!("Broker {broker} has not responded in time."),
     };
-    Err(Refusal::new(ErrorCode::BrokerNotAvailable, why))
+    Err(BrokerError::new(ErrorCode::BrokerNotAvailable, why))
 }
 
 pub(super) async fn serve(mirrors: &Mirrors, call: &[u8]) -> CreateTopicsResponse {

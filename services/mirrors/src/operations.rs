@@ -10,9 +10,9 @@ mod takeover;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use client::{
-    Refusal,
+    BrokerError,
     mirrors::{
-        CreatedMirror, Drain, GROUPS_EXCLUDE, GROUPS_INCLUDE, MirrorDescription, MirrorSummary,
+        CreatedMirror, DrainWait, GROUPS_EXCLUDE, GROUPS_INCLUDE, MirrorDescription, MirrorSummary,
         PartitionState, source_settings,
     },
 };
@@ -59,8 +59,8 @@ impl Operations<'_> {
         &self,
         name: String,
         connection: BTreeMap<String, String>,
-    ) -> Result<CreatedMirror, Refusal> {
-        let invalid = |why: String| Refusal::new(ErrorCode::InvalidConfig, why);
+    ) -> Result<CreatedMirror, BrokerError> {
+        let invalid = |why: String| BrokerError::new(ErrorCode::InvalidConfig, why);
         source_settings(&connection).map_err(|err| invalid(err.to_string()))?;
         for key in [GROUPS_INCLUDE, GROUPS_EXCLUDE] {
             let checked = connection.get(key).map(|it| Pattern::new(it, None)).transpose();
@@ -75,10 +75,10 @@ impl Operations<'_> {
         Ok(CreatedMirror { was_replaced, warnings })
     }
 
-    pub async fn drain(&self, name: &str, topics: &str) -> Result<(), Refusal> {
+    pub async fn drain(&self, name: &str, topics: &str) -> Result<(), BrokerError> {
         let pattern = pattern(topics, None)?;
         find(&*self.current_image().await?, name)?;
-        let mut drain = Drain::default();
+        let mut drain = DrainWait::default();
         let mut obstacle = "No round has reported.".to_owned();
         let wait = async {
             loop {
@@ -91,7 +91,7 @@ impl Operations<'_> {
                     let why = format!(
                         "Mirror '{name}' copies no topic that matches {pattern}, so none can be drained."
                     );
-                    return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+                    return Err(BrokerError::new(ErrorCode::InvalidRequest, why));
                 }
                 match drain.check(&status, names) {
                     Ok(()) => return Ok(()),
@@ -104,11 +104,11 @@ impl Operations<'_> {
             let why = format!(
                 "The topics were not drained in time, and are still being copied. {obstacle}"
             );
-            Err(Refusal::new(ErrorCode::RequestTimedOut, why))
+            Err(BrokerError::new(ErrorCode::RequestTimedOut, why))
         })
     }
 
-    pub async fn stop(&self, name: &str, topics: &str) -> Result<MirrorDescription, Refusal> {
+    pub async fn stop(&self, name: &str, topics: &str) -> Result<MirrorDescription, BrokerError> {
         let pattern = pattern(topics, None)?;
         let image = self.current_image().await?;
         let mirror = find(&image, name)?;
@@ -116,7 +116,7 @@ impl Operations<'_> {
         let ends_start = |rule: &Rule| matches!(rule, Rule::Start(it) if pattern.covers(it));
         if matching().next().is_none() && !mirror.rules.iter().any(ends_start) {
             let why = format!("Mirror '{name}' has no topic that matches {pattern}.");
-            return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+            return Err(BrokerError::new(ErrorCode::InvalidRequest, why));
         }
         // Later rounds leave the stopped topics out, so only a recovery point from before the stop holds for them.
         let mut recovery_point_ms = None;
@@ -130,7 +130,7 @@ impl Operations<'_> {
     }
 
     /// The controller cannot see the seals, and Apache Kafka, which has no mirrors, must not meet a log that lacks its seal.
-    pub async fn delete(&self, name: String) -> Result<(), Refusal> {
+    pub async fn delete(&self, name: String) -> Result<(), BrokerError> {
         find(&*self.current_image().await?, &name)?;
         let partitions = self.describe(&name).await?.partitions;
         if let Some(it) = partitions.iter().find(|it| it.state == PartitionState::Stopping) {
@@ -140,12 +140,12 @@ impl Operations<'_> {
                 it.index,
                 it.error.as_deref().unwrap_or_default()
             );
-            return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+            return Err(BrokerError::new(ErrorCode::InvalidRequest, why));
         }
         self.change(MirrorChange::Delete { mirror: name }).await
     }
 
-    pub async fn describe(&self, name: &str) -> Result<MirrorDescription, Refusal> {
+    pub async fn describe(&self, name: &str) -> Result<MirrorDescription, BrokerError> {
         find(&self.mirrors.host.image(), name)?;
         let (status, progress) =
             tokio::join!(self.mirrors.round_status(name), nodes::progress(self.mirrors, name));
@@ -190,17 +190,17 @@ impl Operations<'_> {
     }
 
     /// The operator's previous command may have gone to another broker, so a change must not be checked against an older image.
-    async fn current_image(&self) -> Result<Arc<ClusterImage>, Refusal> {
+    async fn current_image(&self) -> Result<Arc<ClusterImage>, BrokerError> {
         let image = self.ctx.within(self.timeout_ms, self.mirrors.host.current_image()).await;
         let why = "There is no active controller. Nothing was changed.";
-        image.ok().flatten().ok_or_else(|| Refusal::new(ErrorCode::RequestTimedOut, why))
+        image.ok().flatten().ok_or_else(|| BrokerError::new(ErrorCode::RequestTimedOut, why))
     }
 
-    async fn change(&self, change: MirrorChange) -> Result<(), Refusal> {
+    async fn change(&self, change: MirrorChange) -> Result<(), BrokerError> {
         let changing = self.mirrors.host.link().change_mirror(change);
         let decided = self.ctx.within(self.timeout_ms, changing).await.map_err(|_| {
             let why = "The controllers have not confirmed the change. It may still take effect.";
-            Refusal::new(ErrorCode::RequestTimedOut, why)
+            BrokerError::new(ErrorCode::RequestTimedOut, why)
         })?;
         decided.map_err(refusal)?.map_err(refusal)
     }
@@ -209,7 +209,7 @@ impl Operations<'_> {
     async fn at_source<T>(
         &self,
         requests: impl Future<Output = Result<T, client::Error>>,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, BrokerError> {
         let why = match self.ctx.within(self.timeout_ms / 2, requests).await {
             Ok(Ok(result)) => return Ok(result),
             Ok(Err(err)) => source::explain(&err),
@@ -217,16 +217,16 @@ impl Operations<'_> {
         };
         let period = if why.ends_with(['.', '?']) { "" } else { "." };
         let why = format!("The source cannot be read: {why}{period}");
-        Err(Refusal::new(ErrorCode::BrokerNotAvailable, why))
+        Err(BrokerError::new(ErrorCode::BrokerNotAvailable, why))
     }
 }
 
-fn find<'a>(image: &'a ClusterImage, name: &str) -> Result<&'a Mirror, Refusal> {
+fn find<'a>(image: &'a ClusterImage, name: &str) -> Result<&'a Mirror, BrokerError> {
     let missing =
-        || Refusal::new(ErrorCode::ResourceNotFound, format!("There is no mirror '{name}'."));
+        || BrokerError::new(ErrorCode::ResourceNotFound, format!("There is no mirror '{name}'."));
     image.mirror(name).map(|it| &**it).ok_or_else(missing)
 }
 
-fn pattern(include: &str, exclude: Option<&str>) -> Result<Pattern, Refusal> {
-    Pattern::new(include, exclude).map_err(|why| Refusal::new(ErrorCode::InvalidRequest, why))
+fn pattern(include: &str, exclude: Option<&str>) -> Result<Pattern, BrokerError> {
+    Pattern::new(include, exclude).map_err(|why| BrokerError::new(ErrorCode::InvalidRequest, why))
 }

@@ -9,7 +9,7 @@ mod transactions;
 use std::{collections::BTreeMap, sync::Arc};
 
 use client::{
-    Refusal,
+    BrokerError,
     undelete::{Decisions, DeletedTopic, UndeletedTopic},
 };
 use cluster::ClusterImage;
@@ -86,11 +86,11 @@ impl Undelete {
         topic_id: Option<Uuid>,
         decisions: &Decisions,
         timeout_ms: i32,
-    ) -> Result<UndeletedTopic, Refusal> {
+    ) -> Result<UndeletedTopic, BrokerError> {
         let host = &self.host;
         let image = ctx.within(timeout_ms, host.current_image()).await.ok().flatten();
         let image = image.ok_or_else(|| {
-            Refusal::new(
+            BrokerError::new(
                 ErrorCode::RequestTimedOut,
                 "There is no active controller. Nothing was changed.",
             )
@@ -173,7 +173,7 @@ fn pick<'a>(
     survey: &'a Survey,
     name: &str,
     topic_id: Option<Uuid>,
-) -> Result<&'a Deletion, Refusal> {
+) -> Result<&'a Deletion, BrokerError> {
     let mut found = deletions(image, survey);
     found.retain(|it| topic_id.is_none_or(|id| id == it.topic_id));
     let why = match (&found[..], &survey.unsupported) {
@@ -197,10 +197,10 @@ fn pick<'a>(
                 "Several deleted topics are called '{name}'. Choose one by its id, oldest first: {}",
                 ids.join(", ")
             );
-            return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+            return Err(BrokerError::new(ErrorCode::InvalidRequest, why));
         }
     };
-    Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, why))
+    Err(BrokerError::new(ErrorCode::UnknownTopicOrPartition, why))
 }
 
 /// Returns the replicas with which a topic would come back, or the reason why it cannot.
@@ -209,8 +209,8 @@ fn assess(
     image: &ClusterImage,
     deletion: &Deletion,
     survey: &Survey,
-) -> Result<Vec<Choice>, Refusal> {
-    let invalid = |why: &str| Refusal::new(ErrorCode::InvalidRequest, why);
+) -> Result<Vec<Choice>, BrokerError> {
+    let invalid = |why: &str| BrokerError::new(ErrorCode::InvalidRequest, why);
     let reports = survey.reports_of(deletion.topic_id);
     if host.fixed_config().internal_topic(&deletion.topic).is_some() {
         return Err(invalid(
@@ -229,7 +229,7 @@ fn assess(
 }
 
 /// Fails if a partition lacks committed records.
-fn complete(choices: Vec<Choice>) -> Result<Vec<Choice>, Refusal> {
+fn complete(choices: Vec<Choice>) -> Result<Vec<Choice>, BrokerError> {
     let losses: Vec<&String> = choices.iter().filter_map(|it| it.loss.as_ref()).collect();
     let why = match losses[..] {
         [] => return Ok(choices),
@@ -237,7 +237,7 @@ fn complete(choices: Vec<Choice>) -> Result<Vec<Choice>, Refusal> {
         [first, ..] => format!("{first} {} partitions have none.", losses.len()),
     };
     let advice = "If no broker with a copy can be started, `sordini topics --undelete --partial` brings back what there is.";
-    Err(Refusal::new(ErrorCode::InvalidRequest, format!("{why} {advice}")))
+    Err(BrokerError::new(ErrorCode::InvalidRequest, format!("{why} {advice}")))
 }
 
 /// Notes a loss where remote storage lacks records that are not on the disks.
@@ -245,8 +245,8 @@ async fn check_remote(
     tiering: Option<&Tiering>,
     deletion: &Deletion,
     choices: &mut [Choice],
-) -> Result<(), Refusal> {
-    let invalid = |why: String| Refusal::new(ErrorCode::InvalidRequest, why);
+) -> Result<(), BrokerError> {
+    let invalid = |why: String| BrokerError::new(ErrorCode::InvalidRequest, why);
     let tiering = tiering.ok_or_else(|| {
         invalid("The topic was tiered, and this broker has no tiered storage.".to_owned())
     })?;
@@ -311,7 +311,7 @@ fn record_count(choices: &[Choice]) -> i64 {
     counts.fold(0, i64::saturating_add)
 }
 
-pub fn refusal(err: impl Into<Error>) -> Refusal {
+pub fn refusal(err: impl Into<Error>) -> BrokerError {
     let err = err.into();
-    Refusal { code: err.code(), message: err.message_or_default() }
+    BrokerError { code: err.code(), message: err.message_or_default() }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use client::{
-    Refusal,
+    BrokerError,
     undelete::{outcome, request, response},
 };
 use cluster::ClusterImage;
@@ -60,7 +60,7 @@ pub(super) struct Survey {
     pub(super) reports: Vec<DeletedCopiesReport>,
     pub(super) responding: Vec<i32>,
     /// Set if a broker does not know the call.
-    pub(super) unsupported: Option<Refusal>,
+    pub(super) unsupported: Option<BrokerError>,
 }
 
 impl Survey {
@@ -83,7 +83,7 @@ pub(super) async fn hold(
     host: &Arc<Host>,
     survey: &Survey,
     deletion: &Deletion,
-) -> Result<Survey, Refusal> {
+) -> Result<Survey, BrokerError> {
     let query = Query {
         offset: deletion.offset,
         topic: Some(deletion.topic.clone()),
@@ -95,13 +95,13 @@ pub(super) async fn hold(
             let text = format!(
                 "Broker {id} has not secured its copies: {why}. Nothing was changed: try again."
             );
-            Err(Refusal::new(why.code, text))
+            Err(BrokerError::new(why.code, text))
         }
     }
 }
 
 /// Sends the plan to the active controller, and again if another one becomes active.
-pub(super) async fn decide(host: &Host, plan: Plan) -> Result<(), Refusal> {
+pub(super) async fn decide(host: &Host, plan: Plan) -> Result<(), BrokerError> {
     let deadline = Instant::now() + DECIDE_TIMEOUT;
     let call = request(tag::UNDELETE_BETWEEN_NODES, &Call::Decide(plan.clone()));
     let attempts = async {
@@ -124,7 +124,7 @@ pub(super) async fn decide(host: &Host, plan: Plan) -> Result<(), Refusal> {
     };
     let why = "The controllers have not confirmed the undelete. It may still take effect.";
     let decided = timeout(DECIDE_TIMEOUT, attempts).await.ok().flatten();
-    decided.unwrap_or_else(|| Err(Refusal::new(ErrorCode::RequestTimedOut, why)))
+    decided.unwrap_or_else(|| Err(BrokerError::new(ErrorCode::RequestTimedOut, why)))
 }
 
 pub(super) async fn serve(host: &Arc<Host>, role: Role, call: &[u8]) -> CreateTopicsResponse {
@@ -142,7 +142,7 @@ async fn gather(
     ids: &[i32],
     query: &Query,
     limit: Duration,
-) -> (Survey, Option<(i32, Refusal)>) {
+) -> (Survey, Option<(i32, BrokerError)>) {
     let call = &request(tag::UNDELETE_BETWEEN_NODES, &Call::Report(query.clone()));
     let query = |id: i32| async move {
         if id == host.node_id() {
@@ -150,7 +150,7 @@ async fn gather(
         }
         let response = host.router().call(Route::Broker(id), call).await;
         let response = response
-            .map_err(|_| Refusal::new(ErrorCode::BrokerNotAvailable, "it cannot be reached"))?;
+            .map_err(|_| BrokerError::new(ErrorCode::BrokerNotAvailable, "it cannot be reached"))?;
         outcome(&response, &format!("Broker {id}"))
     };
     let outcomes = join_all(ids.iter().map(|id| timeout(limit, query(*id)))).await;
@@ -158,7 +158,7 @@ async fn gather(
     let mut failure = None;
     for (&id, outcome) in ids.iter().zip(outcomes) {
         match outcome.unwrap_or_else(|_| {
-            Err(Refusal::new(ErrorCode::RequestTimedOut, "it has not finished in time"))
+            Err(BrokerError::new(ErrorCode::RequestTimedOut, "it has not finished in time"))
         }) {
             Ok(reports) => {
                 survey.reports.extend(reports);
@@ -176,22 +176,22 @@ async fn gather(
     (survey, failure)
 }
 
-async fn report(host: &Arc<Host>, query: Query) -> Result<Vec<DeletedCopiesReport>, Refusal> {
+async fn report(host: &Arc<Host>, query: Query) -> Result<Vec<DeletedCopiesReport>, BrokerError> {
     let applied =
         timeout(HOLD_TIMEOUT, host.partitions().wait_for_metadata_offset(query.offset)).await;
-    applied.map_err(|_| Refusal::new(ErrorCode::RequestTimedOut, "its metadata is behind"))?;
+    applied.map_err(|_| BrokerError::new(ErrorCode::RequestTimedOut, "its metadata is behind"))?;
     let host = Arc::clone(host);
     let reports = task::spawn_blocking(move || {
         if let Some(topic_id) = query.hold {
             let held = host.partitions().hold_deleted_topic(topic_id, clock::now());
-            held.map_err(|err| Refusal::new(ErrorCode::KafkaStorageError, err.to_string()))?;
+            held.map_err(|err| BrokerError::new(ErrorCode::KafkaStorageError, err.to_string()))?;
         }
         Ok(host.partitions().deleted_topics(query.topic.as_deref(), host.epoch()))
     });
-    reports.await.map_err(|err| Refusal::new(ErrorCode::UnknownServerError, err.to_string()))?
+    reports.await.map_err(|err| BrokerError::new(ErrorCode::UnknownServerError, err.to_string()))?
 }
 
-async fn decide_here(host: &Host, plan: Plan) -> Result<(), Refusal> {
+async fn decide_here(host: &Host, plan: Plan) -> Result<(), BrokerError> {
     let decided = host.link().decisions().map_err(refusal)?.undelete_topic(plan).await;
     decided.map_err(refusal)?.map_err(refusal)
 }

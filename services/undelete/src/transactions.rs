@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use client::{Refusal, undelete::Decisions};
+use client::{BrokerError, undelete::Decisions};
 use controller::decisions::undelete::plan::{Choice, Deletion, OpenTransaction, TransactionEnding};
 use coordinator::{
     ProducerIdAndEpoch,
@@ -21,8 +21,8 @@ pub(super) async fn endings(
     deletion: &Deletion,
     choices: &[Choice],
     decisions: &Decisions,
-) -> Result<Vec<TransactionEnding>, Refusal> {
-    let invalid = |why: String| Refusal::new(ErrorCode::InvalidRequest, why);
+) -> Result<Vec<TransactionEnding>, BrokerError> {
+    let invalid = |why: String| BrokerError::new(ErrorCode::InvalidRequest, why);
     let open: Vec<(&Choice, OpenTransaction)> = choices
         .iter()
         .flat_map(|choice| choice.copy.open_transactions.iter().map(move |it| (choice, *it)))

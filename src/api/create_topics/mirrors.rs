@@ -3,7 +3,7 @@
 //! A change needs ALTER on the cluster, and a description needs DESCRIBE.
 
 use client::{
-    Refusal,
+    BrokerError,
     mirrors::{Call, response},
 };
 use host::request::Context;
@@ -48,9 +48,9 @@ pub(super) async fn handle(
     }
 }
 
-fn authorized_call(ctx: &Context, req: &CreateTopicsRequest) -> Result<Call, Refusal> {
+fn authorized_call(ctx: &Context, req: &CreateTopicsRequest) -> Result<Call, BrokerError> {
     let why = "The broker does not know this call, or it has more than 512 KiB.";
-    let call = client_call(req).ok_or_else(|| Refusal::new(ErrorCode::InvalidRequest, why))?;
+    let call = client_call(req).ok_or_else(|| BrokerError::new(ErrorCode::InvalidRequest, why))?;
     let operation = match call {
         Call::Origins { .. } => return Ok(call),
         Call::Describe { .. } | Call::List => Operation::DESCRIBE,
@@ -61,7 +61,7 @@ fn authorized_call(ctx: &Context, req: &CreateTopicsRequest) -> Result<Call, Ref
         | Call::Delete { .. } => Operation::ALTER,
     };
     ctx.access.cluster(operation).map_err(|it| {
-        Refusal::new(it.0, format!("Authorization failed: this needs {operation} on the cluster."))
+        BrokerError::new(it.0, format!("Authorization failed: this needs {operation} on the cluster."))
     })?;
     Ok(call)
 }

@@ -1,7 +1,7 @@
 //! The calls of the undelete service, in a tagged field of CreateTopics v5-v7. The topics of such a request are ignored.
 
 use client::{
-    Refusal,
+    BrokerError,
     undelete::{Call, response},
 };
 use host::request::{Context, Role};
@@ -54,10 +54,10 @@ pub(super) async fn handle(
     }
 }
 
-fn authorize(ctx: &Context, topic: &str) -> Result<(), Refusal> {
+fn authorize(ctx: &Context, topic: &str) -> Result<(), BrokerError> {
     let why =
         "Authorization failed: an undelete needs CREATE on the topic and ALTER on the cluster.";
     let allowed = ctx.access.create_topic(topic);
     let allowed = allowed.and_then(|()| ctx.access.cluster(Operation::ALTER));
-    allowed.map_err(|it| Refusal::new(it.0, why))
+    allowed.map_err(|it| BrokerError::new(it.0, why))
 }

@@ -5,44 +5,44 @@ use std::collections::BTreeMap;
 
 use crate::Assignment;
 
-/// A member that is to get partitions.
+/// A member of the group, with the topics that it subscribes to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Member {
+pub(super) struct MemberSubscription {
     pub(super) id: String,
     /// A static member keeps its place when it comes back under another id.
     pub(super) instance_id: Option<String>,
     pub(super) topics: Vec<String>,
 }
 
-/// Each member's assignment. `partitions` has the partition count of each topic.
+/// Returns each member's assignment. `partitions` has the partition count of each topic.
 pub(super) fn range(
-    members: &[Member],
+    members: &[MemberSubscription],
     partitions: &BTreeMap<String, i32>,
 ) -> BTreeMap<String, Assignment> {
     let mut assigned: BTreeMap<String, Assignment> =
         members.iter().map(|member| (member.id.clone(), Assignment::new())).collect();
-    // Static members come first, by their own names, as in Kafka's clients.
-    let mut members: Vec<&Member> = members.iter().collect();
+    // Static members come first, by their instance ids, as in Kafka's clients.
+    let mut members: Vec<&MemberSubscription> = members.iter().collect();
     members.sort_by_key(|member| {
         let name = member.instance_id.as_ref().unwrap_or(&member.id);
         (member.instance_id.is_none(), name.clone())
     });
     for (topic, &count) in partitions {
-        let takers: Vec<&&Member> =
+        let subscribers: Vec<&&MemberSubscription> =
             members.iter().filter(|member| member.topics.contains(topic)).collect();
-        let Ok(taker_count) = i32::try_from(takers.len()) else {
+        let Ok(subscriber_count) = i32::try_from(subscribers.len()) else {
             continue;
         };
-        if taker_count == 0 {
+        if subscriber_count == 0 {
             continue;
         }
-        let each = count / taker_count;
-        let extra = count % taker_count;
+        let each = count / subscriber_count;
+        let extra = count % subscriber_count;
         let mut next = 0;
-        for (at, taker) in (0..).zip(takers) {
+        for (at, subscriber) in (0..).zip(subscribers) {
             let size = each + i32::from(at < extra);
             if 0 < size {
-                let mine = assigned.entry(taker.id.clone()).or_default();
+                let mine = assigned.entry(subscriber.id.clone()).or_default();
                 mine.insert(topic.clone(), (next..next + size).collect());
             }
             next += size;
@@ -67,13 +67,13 @@ mod tests {
     fn check(members: &[&str], partitions: &[(&str, i32)], expected: &str) {
         let member = |text: &&str| {
             let (id, topics) = text.split_once(':').expect("id:topics");
-            Member {
+            MemberSubscription {
                 id: id.to_owned(),
                 instance_id: None,
                 topics: topics.split(',').map(str::to_owned).collect(),
             }
         };
-        let members: Vec<Member> = members.iter().map(member).collect();
+        let members: Vec<MemberSubscription> = members.iter().map(member).collect();
         let partitions = partitions.iter().map(|(topic, count)| ((*topic).to_owned(), *count));
         let assigned = range(&members, &partitions.collect());
         let topic = |(topic, indexes): (&String, &Vec<i32>)| {

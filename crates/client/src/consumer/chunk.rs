@@ -11,35 +11,35 @@ use protocol::{
     records::control::ControlRecord,
 };
 
-use crate::{CommittedOffset, Error, Partition, Refusal};
+use crate::{CommittedOffset, Error, TopicPartition, BrokerError};
 
 /// The largest size of a decompressed batch.
 const DECOMPRESSED_MAX: usize = 1 << 30;
 
 #[derive(Debug)]
-pub struct Chunk {
-    pub partition: Partition,
+pub struct RecordChunk {
+    pub partition: TopicPartition,
     /// The offset that was fetched. The first batch may have records before it, which the caller skips.
     pub start: i64,
     /// The position after all batches. It may be beyond the last record, because markers have offsets too.
     pub end: CommittedOffset,
-    /// Without markers, and without the transactions that the response lists as aborted.
+    /// The batches, except markers and the transactions that the response lists as aborted.
     batches: Vec<Batch>,
 }
 
-impl Chunk {
-    /// All batches in `bytes`, except markers.
+impl RecordChunk {
+    /// Parses all batches in `bytes`, except markers.
     ///
     /// # Errors
     /// If a batch is corrupt.
-    pub fn of_all(partition: Partition, bytes: Bytes) -> Result<Self, Error> {
+    pub fn of_all(partition: TopicPartition, bytes: Bytes) -> Result<Self, Error> {
         let data = PartitionData::default().with_records(Some(bytes));
         Self::new(partition, 0, data, Batch::parse)
     }
 
     /// The last batch of a response may be truncated, and is left out then.
     pub(super) fn new(
-        partition: Partition,
+        partition: TopicPartition,
         start: i64,
         data: PartitionData,
         parse: fn(Bytes) -> Result<Batch, BatchError>,
@@ -78,7 +78,7 @@ impl Chunk {
         Ok(chunk)
     }
 
-    /// The header and the records of each batch. A batch is decompressed when the iterator reaches it.
+    /// Returns the header and the records of each batch. A batch is decompressed when the iterator reaches it.
     pub fn batches(&self) -> impl Iterator<Item = Result<(&BatchHeader, Records), Error>> {
         self.batches.iter().map(|batch| {
             let records = batch.records(DECOMPRESSED_MAX);
@@ -90,7 +90,7 @@ impl Chunk {
     pub fn corrupt(&self, cause: &dyn Display) -> Error {
         let (topic, index) = &self.partition;
         let message = format!("cannot read the records of {topic}-{index}: {cause}");
-        Refusal::new(ErrorCode::CorruptMessage, message).into()
+        BrokerError::new(ErrorCode::CorruptMessage, message).into()
     }
 
     pub(super) fn headers(&self) -> impl Iterator<Item = &BatchHeader> {

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use crate::{EARLIEST, Error, LATEST, Settings, property::Property};
+use crate::{EARLIEST, Error, LATEST, ClientSettings, property::ClientProperty};
 
 #[derive(Debug, Clone)]
-pub struct Config {
+pub struct ConsumerConfig {
     /// `group.id`. A consumer without a group reads all partitions and commits nothing.
     pub group: Option<String>,
-    /// Where a partition without a committed offset begins: [`EARLIEST`], [`LATEST`] or an offset.
+    /// The start of a partition that has no committed offset: [`EARLIEST`], [`LATEST`] or an offset.
     pub start: i64,
-    /// The consumer lets the cluster create a missing topic, if `auto.create.topics.enable` allows that.
+    /// Whether the consumer lets the cluster create a missing topic, if `auto.create.topics.enable` allows that.
     pub creates_topic: bool,
     pub(super) is_read_committed: bool,
     pub(super) checks_crcs: bool,
@@ -29,12 +29,12 @@ pub struct Config {
     pub(super) metadata_max_age: Duration,
 }
 
-impl Config {
+impl ConsumerConfig {
     /// Reads properties, of which later ones win. Those that are not the consumer's own go to `settings`.
     ///
     /// # Errors
     /// [`Error::Setting`] for a value that is invalid or not supported.
-    pub fn read(properties: &[(String, String)], settings: &mut Settings) -> Result<Self, Error> {
+    pub fn read(properties: &[(String, String)], settings: &mut ClientSettings) -> Result<Self, Error> {
         let mut config = Self {
             group: None,
             start: LATEST,
@@ -53,12 +53,12 @@ impl Config {
             metadata_max_age: Duration::from_secs(30),
         };
         for (key, value) in properties {
-            config.set(Property { key, value }, settings)?;
+            config.set(ClientProperty { key, value }, settings)?;
         }
         Ok(config)
     }
 
-    fn set(&mut self, property: Property<'_>, settings: &mut Settings) -> Result<(), Error> {
+    fn set(&mut self, property: ClientProperty<'_>, settings: &mut ClientSettings) -> Result<(), Error> {
         let size = || property.int(0..=i32::MAX);
         match property.key {
             "group.id" => self.group = Some(property.value.to_owned()),

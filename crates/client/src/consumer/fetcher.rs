@@ -12,13 +12,13 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{batch::Batch, error::ErrorCode};
 use tokio::time::Instant;
 
-use super::{Chunk, Config};
+use super::{RecordChunk, ConsumerConfig};
 use crate::{
-    Client, EARLIEST, Error, FETCH_BY_NAME, FetchedPartition, Metric, Partition, PartitionFetch,
-    RETRY_PAUSE, Refusal, fetch_request, fetched_partitions,
-    metrics::Samples,
-    outage::Outage,
-    pipelines::{Event, Pipelines, Throttled},
+    Client, EARLIEST, Error, FETCH_BY_NAME, FetchedPartition, Metric, TopicPartition, PartitionFetch,
+    RETRY_PAUSE, BrokerError, fetch_request, fetched_partitions,
+    metrics::SampleSummary,
+    outage::OutageWarning,
+    pipelines::{PipelineEvent, BrokerPipelines, ThrottledRequest},
     property::millis,
     refused,
 };
@@ -27,59 +27,59 @@ use crate::{
 const OPEN: i32 = 0;
 const CLOSE: i32 = -1;
 
-/// How long the end of the consumer waits for brokers to close its sessions.
+/// How long a consumer that closes waits for the brokers to close its sessions.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) struct Fetcher {
+pub(super) struct ConsumerFetcher {
     pub(super) client: Client,
-    pub(super) outage: Outage,
-    config: Config,
-    pipelines: Pipelines<FetchRequest, ()>,
+    pub(super) outage: OutageWarning,
+    config: ConsumerConfig,
+    pipelines: BrokerPipelines<FetchRequest, ()>,
     /// The next offset of each partition that is read.
-    positions: BTreeMap<Partition, i64>,
+    positions: BTreeMap<TopicPartition, i64>,
     /// The starting points (-1 end, -2 start) of partitions whose offset is not known yet.
-    unplaced: BTreeMap<Partition, i64>,
-    /// The former positions of those that a broker has refused.
-    out_of_range: BTreeMap<Partition, i64>,
-    /// By leader.
-    sessions: BTreeMap<i32, Session>,
-    /// When to look up offsets and leaders. `None` while every partition is in a session.
+    unresolved: BTreeMap<TopicPartition, i64>,
+    /// The positions that a leader has refused as out of range, until their partitions have new ones.
+    out_of_range: BTreeMap<TopicPartition, i64>,
+    /// The session with each leader, by its id.
+    sessions: BTreeMap<i32, ConsumerFetchSession>,
+    /// The time of the next lookup of offsets and leaders. It is `None` while every partition is in a session.
     look_up_at: Option<Instant>,
-    sizes: Samples,
-    record_counts: Samples,
+    sizes: SampleSummary,
+    record_counts: SampleSummary,
 }
 
 #[derive(Debug, Default)]
-struct Session {
-    /// 0 if the broker has no session.
+struct ConsumerFetchSession {
+    /// The id is 0 if the broker keeps no session.
     id: i32,
     epoch: i32,
-    /// Empty while the session waits for the next lookup.
-    partitions: BTreeSet<Partition>,
+    /// The set is empty while the session waits for the next lookup.
+    partitions: BTreeSet<TopicPartition>,
     /// The partitions whose position the broker does not know.
-    moved: Vec<Partition>,
-    /// The last response had no records.
+    moved: Vec<TopicPartition>,
+    /// Whether the last response had no records.
     is_caught_up: bool,
 }
 
-impl Fetcher {
-    pub(super) fn new(client: Client, config: Config) -> Fetcher {
-        Fetcher {
-            pipelines: Pipelines::new(&client, FETCH_BY_NAME, true, config.fetch_max_wait),
+impl ConsumerFetcher {
+    pub(super) fn new(client: Client, config: ConsumerConfig) -> ConsumerFetcher {
+        ConsumerFetcher {
+            pipelines: BrokerPipelines::new(&client, FETCH_BY_NAME, true, config.fetch_max_wait),
             client,
-            outage: Outage::default(),
+            outage: OutageWarning::default(),
             config,
             positions: BTreeMap::new(),
-            unplaced: BTreeMap::new(),
+            unresolved: BTreeMap::new(),
             out_of_range: BTreeMap::new(),
             sessions: BTreeMap::new(),
             look_up_at: None,
-            sizes: Samples::default(),
-            record_counts: Samples::default(),
+            sizes: SampleSummary::default(),
+            record_counts: SampleSummary::default(),
         }
     }
 
-    pub(super) fn positions(&self) -> &BTreeMap<Partition, i64> {
+    pub(super) fn positions(&self) -> &BTreeMap<TopicPartition, i64> {
         &self.positions
     }
 
@@ -91,7 +91,7 @@ impl Fetcher {
 
     pub(super) fn forget_all(&mut self) {
         self.positions.clear();
-        self.unplaced.clear();
+        self.unresolved.clear();
         self.out_of_range.clear();
         self.assign(BTreeMap::new());
     }
@@ -99,21 +99,21 @@ impl Fetcher {
     /// Begins to read partitions from an offset, or from the one that a negative number means (-1 end, -2 start).
     pub(super) async fn begin(
         &mut self,
-        starts: impl IntoIterator<Item = (Partition, i64)>,
+        starts: impl IntoIterator<Item = (TopicPartition, i64)>,
     ) -> Result<(), Error> {
         for (partition, start) in starts {
             self.look_up_at = Some(Instant::now());
             match start {
                 0.. => _ = self.positions.insert(partition, start),
-                _ => _ = self.unplaced.entry(partition).or_insert(start),
+                _ => _ = self.unresolved.entry(partition).or_insert(start),
             }
         }
-        self.place().await
+        self.resolve_starts().await
     }
 
     /// Waits for the first responses, but no longer than `until`. A partition that moves is looked up again. An unreachable broker
     /// is not an error, because the other brokers have records meanwhile.
-    pub(super) async fn fetch(&mut self, until: Instant) -> Result<Vec<Chunk>, Error> {
+    pub(super) async fn fetch(&mut self, until: Instant) -> Result<Vec<RecordChunk>, Error> {
         self.look_up().await?;
         self.send();
         let mut chunks = Vec::new();
@@ -159,14 +159,14 @@ impl Fetcher {
     }
 
     /// Finds the offsets of those partitions that have a leader. The others must not hold them up.
-    async fn place(&mut self) -> Result<(), Error> {
-        if self.unplaced.is_empty() {
+    async fn resolve_starts(&mut self) -> Result<(), Error> {
+        if self.unresolved.is_empty() {
             return Ok(());
         }
-        let mut wanted = self.unplaced.clone();
+        let mut wanted = self.unresolved.clone();
         let leaderless = self.client.take_leaderless(&mut wanted).await?;
         for (partition, listed) in self.client.list_offsets(&wanted).await? {
-            self.unplaced.remove(&partition);
+            self.unresolved.remove(&partition);
             let offset = listed?.offset;
             // The metadata of remote segments is lost, and no further reset would help.
             if self.out_of_range.remove(&partition) == Some(offset) {
@@ -174,13 +174,13 @@ impl Fetcher {
                 let message = format!(
                     "{topic}-{index} starts at offset {offset}, but its leader does not find the records there"
                 );
-                return Err(Refusal::new(ErrorCode::OffsetOutOfRange, message).into());
+                return Err(BrokerError::new(ErrorCode::OffsetOutOfRange, message).into());
             }
             self.positions.insert(partition, offset);
         }
         if let Some((topic, index)) = leaderless.keys().next() {
             let message = format!("{topic}-{index} has no leader");
-            let refusal = Refusal::new(ErrorCode::LeaderNotAvailable, message);
+            let refusal = BrokerError::new(ErrorCode::LeaderNotAvailable, message);
             self.outage.note(&refusal.into());
         }
         Ok(())
@@ -191,17 +191,17 @@ impl Fetcher {
         if self.look_up_at.is_none_or(|at| Instant::now() < at) {
             return Ok(());
         }
-        match self.place().await {
+        match self.resolve_starts().await {
             // The topic was deleted while its partition had no leader.
             Err(Error::Refused(it)) if it.code == ErrorCode::UnknownTopicOrPartition => (),
-            placed => _ = self.unless_away(placed)?,
+            resolved => _ = self.unless_unreachable(resolved)?,
         }
         let leaders = self.client.leaders_of(self.positions.keys()).await;
         self.look_up_at = Some(Instant::now() + RETRY_PAUSE);
-        let Some(leaders) = self.unless_away(leaders)? else {
+        let Some(leaders) = self.unless_unreachable(leaders)? else {
             return Ok(());
         };
-        let mut by_leader: BTreeMap<i32, BTreeSet<Partition>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<i32, BTreeSet<TopicPartition>> = BTreeMap::new();
         for partition in self.positions.keys() {
             if let Ok(leader) = leaders.leader(partition)
                 && leaders.address(leader).is_some()
@@ -210,7 +210,7 @@ impl Fetcher {
             }
         }
         let led: usize = by_leader.values().map(BTreeSet::len).sum();
-        if led == self.positions.len() && self.unplaced.is_empty() {
+        if led == self.positions.len() && self.unresolved.is_empty() {
             self.look_up_at = None;
         }
         self.assign(by_leader);
@@ -218,7 +218,7 @@ impl Fetcher {
     }
 
     /// Opens a new session with each leader whose partitions have changed.
-    fn assign(&mut self, mut by_leader: BTreeMap<i32, BTreeSet<Partition>>) {
+    fn assign(&mut self, mut by_leader: BTreeMap<i32, BTreeSet<TopicPartition>>) {
         for &node in by_leader.keys() {
             self.sessions.entry(node).or_default();
         }
@@ -236,11 +236,11 @@ impl Fetcher {
         }
     }
 
-    /// `None` if a broker cannot be reached.
-    fn unless_away<T>(&mut self, result: Result<T, Error>) -> Result<Option<T>, Error> {
+    /// Turns the error of an unreachable broker into a warning and `None`.
+    fn unless_unreachable<T>(&mut self, result: Result<T, Error>) -> Result<Option<T>, Error> {
         match result {
             Ok(value) => Ok(Some(value)),
-            Err(err) if err.is_away() => {
+            Err(err) if err.is_unreachable() => {
                 self.outage.note(&err);
                 Ok(None)
             }
@@ -266,19 +266,19 @@ impl Fetcher {
 
     fn handle(
         &mut self,
-        event: Event<FetchRequest, ()>,
-        chunks: &mut Vec<Chunk>,
+        event: PipelineEvent<FetchRequest, ()>,
+        chunks: &mut Vec<RecordChunk>,
     ) -> Result<(), Error> {
-        let (Event::Completed { node, .. } | Event::Failed { node, .. }) = event;
+        let (PipelineEvent::Completed { node, .. } | PipelineEvent::Failed { node, .. }) = event;
         let mut session = self.sessions.remove(&node).unwrap_or_default();
         let result = match event {
-            Event::Completed { response, .. } => {
-                self.take(&mut session, response.unwrap_or_default(), chunks)
+            PipelineEvent::Completed { response, .. } => {
+                self.read_response(&mut session, response.unwrap_or_default(), chunks)
             }
-            Event::Failed { error, .. } => {
+            PipelineEvent::Failed { error, .. } => {
                 session.partitions.clear();
                 self.look_up_soon();
-                self.unless_away::<()>(Err(error)).map(drop)
+                self.unless_unreachable::<()>(Err(error)).map(drop)
             }
         };
         self.sessions.insert(node, session);
@@ -286,11 +286,11 @@ impl Fetcher {
     }
 
     /// Takes the records out of a response, and moves the positions past them.
-    fn take(
+    fn read_response(
         &mut self,
-        session: &mut Session,
+        session: &mut ConsumerFetchSession,
         response: FetchResponse,
-        chunks: &mut Vec<Chunk>,
+        chunks: &mut Vec<RecordChunk>,
     ) -> Result<(), Error> {
         let session_id = response.session_id;
         let fetched = match fetched_partitions(response) {
@@ -314,7 +314,7 @@ impl Fetcher {
             } else if session.partitions.contains(&partition)
                 && let Some(position) = self.positions.get_mut(&partition)
             {
-                let chunk = Chunk::new(partition, *position, data, parse)?;
+                let chunk = RecordChunk::new(partition, *position, data, parse)?;
                 if *position < chunk.end.offset {
                     *position = chunk.end.offset;
                     for header in chunk.headers() {
@@ -337,9 +337,9 @@ impl Fetcher {
     /// Takes a partition with an error out of its session until the next lookup. The others go on in a new session.
     fn recover(
         &mut self,
-        session: &mut Session,
-        partition: Partition,
-        refusal: Refusal,
+        session: &mut ConsumerFetchSession,
+        partition: TopicPartition,
+        refusal: BrokerError,
     ) -> Result<(), Error> {
         if !session.partitions.remove(&partition) {
             return Ok(());
@@ -350,7 +350,7 @@ impl Fetcher {
             // Retention has passed the position, or the log was truncated: continue from the earliest offset.
             ErrorCode::OffsetOutOfRange => {
                 self.out_of_range.extend(self.positions.remove_entry(&partition));
-                self.unplaced.insert(partition, EARLIEST);
+                self.unresolved.insert(partition, EARLIEST);
                 self.look_up_at = Some(Instant::now());
                 Ok(())
             }
@@ -364,9 +364,9 @@ impl Fetcher {
     }
 }
 
-impl Session {
-    /// A request that opens a session names all partitions, and replaces the session with the same id.
-    fn request(&mut self, positions: &BTreeMap<Partition, i64>, config: &Config) -> FetchRequest {
+impl ConsumerFetchSession {
+    /// Builds the next request. One that opens a session names all partitions, and replaces the session with the same id.
+    fn request(&mut self, positions: &BTreeMap<TopicPartition, i64>, config: &ConsumerConfig) -> FetchRequest {
         let mut named = std::mem::take(&mut self.moved);
         if self.epoch == OPEN {
             named = self.partitions.iter().cloned().collect();
@@ -385,7 +385,7 @@ impl Session {
             .with_session_epoch(self.epoch)
     }
 
-    /// Follows a response with this session id. 0 means that the broker keeps no session.
+    /// Moves to the next epoch after a response with this session id. 0 means that the broker keeps no session.
     fn advance(&mut self, id: i32) {
         self.id = id;
         self.epoch = match id {
@@ -395,7 +395,7 @@ impl Session {
     }
 }
 
-impl Throttled for FetchRequest {
+impl ThrottledRequest for FetchRequest {
     fn throttle_time_ms(response: &FetchResponse) -> i32 {
         response.throttle_time_ms
     }

@@ -1,4 +1,4 @@
-//! A member of a consumer group, of the classic protocol.
+//! A member of a consumer group that uses the classic protocol.
 //!
 //! The member sends JoinGroup and waits until all others have. The leader, which may be this member, assigns the partitions. From
 //! then on the member sends heartbeats, and learns from their responses when the group rebalances.
@@ -10,7 +10,7 @@ use kafka_protocol::{
     messages::{
         ConsumerProtocolAssignment, ConsumerProtocolSubscription, GroupId, HeartbeatRequest,
         JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
-        consumer_protocol_assignment::TopicPartition, join_group_request::JoinGroupRequestProtocol,
+        consumer_protocol_assignment, join_group_request::JoinGroupRequestProtocol,
         leave_group_request::MemberIdentity, sync_group_request::SyncGroupRequestAssignment,
     },
     protocol::{Encodable, StrBytes},
@@ -19,11 +19,11 @@ use protocol::error::ErrorCode;
 use tokio::time::Instant;
 
 use super::{
-    Config,
-    assignor::{self, Member},
+    ConsumerConfig,
+    assignor::{self, MemberSubscription},
 };
 use crate::{
-    Assignment, Client, CommittedOffset, Committer, Error, Partition, Refusal, decode_assignment,
+    Assignment, Client, CommittedOffset, CommitterIdentity, Error, TopicPartition, BrokerError, decode_assignment,
     groups::decode_embedded, property::millis, refused, retry::RequestRoute, topic_name,
 };
 
@@ -34,30 +34,30 @@ const JOIN_MARGIN: Duration = Duration::from_secs(10);
 const ASSIGNOR: StrBytes = StrBytes::from_static_str("range");
 const PROTOCOL_TYPE: StrBytes = StrBytes::from_static_str("consumer");
 
-/// The version of subscriptions and assignments that is written: the first says all there is to say here.
-const EMBEDDED: i16 = 0;
+/// The version in which subscriptions and assignments are written. This member needs no field of a later one.
+const EMBEDDED_VERSION: i16 = 0;
 
 #[derive(Debug)]
-pub(super) struct Membership {
+pub(super) struct GroupMembership {
     group: String,
-    config: Config,
+    config: ConsumerConfig,
     member_id: StrBytes,
     generation: i32,
-    heard_at: Instant,
+    heartbeat_at: Instant,
     committed_at: Instant,
-    committed: BTreeMap<Partition, CommittedOffset>,
-    /// The coordinator does not know this member any more, or not in this generation.
+    committed: BTreeMap<TopicPartition, CommittedOffset>,
+    /// Whether the member must rejoin, because its last join failed or the coordinator has rejected its id or its generation.
     is_lost: bool,
 }
 
-impl Membership {
-    pub(super) fn new(group: String, config: Config) -> Membership {
-        Membership {
+impl GroupMembership {
+    pub(super) fn new(group: String, config: ConsumerConfig) -> GroupMembership {
+        GroupMembership {
             group,
             config,
             member_id: StrBytes::from_static_str(""),
             generation: -1,
-            heard_at: Instant::now(),
+            heartbeat_at: Instant::now(),
             committed_at: Instant::now(),
             committed: BTreeMap::new(),
             is_lost: false,
@@ -77,13 +77,13 @@ impl Membership {
         &mut self,
         topics: &[String],
         client: &mut Client,
-    ) -> Result<Vec<Partition>, Error> {
+    ) -> Result<Vec<TopicPartition>, Error> {
         loop {
             let joined = self.join_once(topics, client).await?;
             let joined = match refused(joined.error_code, None) {
                 Ok(()) => joined,
                 Err(refusal) => {
-                    self.start_over(&joined, refusal)?;
+                    self.prepare_rejoin(&joined, refusal)?;
                     continue;
                 }
             };
@@ -107,12 +107,12 @@ impl Membership {
             match refused(synced.error_code, None) {
                 Ok(()) => {
                     self.is_lost = false;
-                    self.heard_at = Instant::now();
+                    self.heartbeat_at = Instant::now();
                     self.committed_at = Instant::now();
                     self.committed.clear();
                     return Ok(partitions(&decode_assignment(synced.assignment)));
                 }
-                Err(refusal) => self.start_over(&joined, refusal)?,
+                Err(refusal) => self.prepare_rejoin(&joined, refusal)?,
             }
         }
     }
@@ -126,7 +126,7 @@ impl Membership {
             .with_topics(topics.iter().map(|topic| topic.clone().into()).collect());
         let protocol = JoinGroupRequestProtocol::default()
             .with_name(ASSIGNOR)
-            .with_metadata(embedded(&subscription)?);
+            .with_metadata(encode_embedded(&subscription)?);
         let request = JoinGroupRequest::default()
             .with_group_id(self.group_id())
             .with_session_timeout_ms(millis(self.config.session_timeout))
@@ -142,8 +142,8 @@ impl Membership {
         self.config.rebalance_timeout + JOIN_MARGIN
     }
 
-    /// Handles an error of JoinGroup: prepares to rejoin if that is the remedy.
-    fn start_over(&mut self, joined: &JoinGroupResponse, refusal: Refusal) -> Result<(), Error> {
+    /// Prepares to rejoin after an error of JoinGroup or SyncGroup. Returns the error if rejoining cannot help.
+    fn prepare_rejoin(&mut self, joined: &JoinGroupResponse, refusal: BrokerError) -> Result<(), Error> {
         match refusal.code {
             // The coordinator assigns an id first, so that a member whose response is lost does not join twice.
             ErrorCode::MemberIdRequired => self.member_id = joined.member_id.clone(),
@@ -157,15 +157,15 @@ impl Membership {
         Ok(())
     }
 
-    /// Says that this member is alive, if it is time to. `true`: the group rebalances, and it must join again.
+    /// Sends a heartbeat if one is due. Returns `true` if the member must rejoin the group.
     pub(super) async fn heartbeat(&mut self, client: &mut Client) -> Result<bool, Error> {
         if self.is_lost {
             return Ok(true);
         }
-        if self.heard_at.elapsed() < self.config.heartbeat_interval {
+        if self.heartbeat_at.elapsed() < self.config.heartbeat_interval {
             return Ok(false);
         }
-        self.heard_at = Instant::now();
+        self.heartbeat_at = Instant::now();
         let request = HeartbeatRequest::default()
             .with_group_id(self.group_id())
             .with_generation_id(self.generation)
@@ -174,7 +174,7 @@ impl Membership {
             client.in_group(&self.group, 4, &request, |response| response.error_code).await?;
         match refused(response.error_code, None) {
             Ok(()) => Ok(false),
-            Err(refusal) => self.judge(refusal).map(|()| true),
+            Err(refusal) => self.handle_error(refusal).map(|()| true),
         }
     }
 
@@ -185,7 +185,7 @@ impl Membership {
     /// Commits the offsets consumed since the last commit.
     pub(super) async fn commit(
         &mut self,
-        consumed: &BTreeMap<Partition, CommittedOffset>,
+        consumed: &BTreeMap<TopicPartition, CommittedOffset>,
         client: &mut Client,
     ) -> Result<(), Error> {
         self.committed_at = Instant::now();
@@ -193,24 +193,24 @@ impl Membership {
             return Ok(());
         }
         let committer =
-            Committer { member_id: self.member_id.to_string(), generation: self.generation };
+            CommitterIdentity { member_id: self.member_id.to_string(), generation: self.generation };
         match client.commit(&self.group, &committer, consumed).await {
             Ok(()) => {
                 self.committed.clone_from(consumed);
                 Ok(())
             }
-            Err(Error::Refused(refusal)) => self.judge(refusal),
+            Err(Error::Refused(refusal)) => self.handle_error(refusal),
             Err(err) => Err(err),
         }
     }
 
-    /// The join did not complete, so the assignment is unknown and the member must rejoin.
+    /// Makes the member rejoin. Its last join did not complete, so its assignment is unknown.
     pub(super) fn lose(&mut self) {
         self.is_lost = true;
     }
 
-    /// A refusal that joining again puts right is remembered; others are errors.
-    fn judge(&mut self, refusal: Refusal) -> Result<(), Error> {
+    /// Handles an error of a heartbeat or a commit. Returns it if rejoining cannot help.
+    fn handle_error(&mut self, refusal: BrokerError) -> Result<(), Error> {
         match refusal.code {
             ErrorCode::RebalanceInProgress => (),
             ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => {
@@ -224,7 +224,7 @@ impl Membership {
         Ok(())
     }
 
-    /// Leaves, so that the others need not wait until this member's session is over.
+    /// Leaves the group, so that the other members need not wait for this member's session timeout.
     pub(super) async fn leave(&mut self, client: &mut Client) -> Result<(), Error> {
         if self.generation < 0 || self.member_id.is_empty() {
             return Ok(());
@@ -253,10 +253,10 @@ async fn assign(
 ) -> Result<Vec<SyncGroupRequestAssignment>, Error> {
     let mut members = Vec::new();
     for member in &joined.members {
-        members.push(Member {
+        members.push(MemberSubscription {
             id: member.member_id.to_string(),
             instance_id: member.group_instance_id.as_ref().map(|id| id.to_string()),
-            topics: subscribed(member.metadata.clone()),
+            topics: subscribed_topics(member.metadata.clone()),
         });
     }
     let mut topics: Vec<&str> =
@@ -271,39 +271,40 @@ async fn assign(
         .map(|(member, assignment)| {
             Ok(SyncGroupRequestAssignment::default()
                 .with_member_id(member.into())
-                .with_assignment(encoded(&assignment)?))
+                .with_assignment(encode_assignment(&assignment)?))
         })
         .collect()
 }
 
-/// The topics in a member's subscription; none if it cannot be read, and then it gets none.
-fn subscribed(bytes: Bytes) -> Vec<String> {
+/// Returns the topics in a member's subscription. A malformed subscription has none.
+fn subscribed_topics(bytes: Bytes) -> Vec<String> {
     let subscription: ConsumerProtocolSubscription = decode_embedded(bytes).unwrap_or_default();
     subscription.topics.iter().map(|topic| topic.to_string()).collect()
 }
 
-fn encoded(assignment: &Assignment) -> Result<Bytes, Error> {
+fn encode_assignment(assignment: &Assignment) -> Result<Bytes, Error> {
     let topic = |(name, partitions): (&String, &Vec<i32>)| {
-        TopicPartition::default().with_topic(topic_name(name)).with_partitions(partitions.clone())
+        let topic = consumer_protocol_assignment::TopicPartition::default();
+        topic.with_topic(topic_name(name)).with_partitions(partitions.clone())
     };
-    embedded(
+    encode_embedded(
         &ConsumerProtocolAssignment::default()
             .with_assigned_partitions(assignment.iter().map(topic).collect()),
     )
 }
 
 /// Encodes a message of the consumer protocol after its version.
-fn embedded(message: &impl Encodable) -> Result<Bytes, Error> {
+fn encode_embedded(message: &impl Encodable) -> Result<Bytes, Error> {
     let mut bytes = BytesMut::new();
-    bytes.put_i16(EMBEDDED);
-    message.encode(&mut bytes, EMBEDDED).map_err(|err| {
+    bytes.put_i16(EMBEDDED_VERSION);
+    message.encode(&mut bytes, EMBEDDED_VERSION).map_err(|err| {
         let message = format!("cannot encode the subscription: {err}");
-        Refusal::new(ErrorCode::InvalidRequest, message)
+        BrokerError::new(ErrorCode::InvalidRequest, message)
     })?;
     Ok(bytes.freeze())
 }
 
-fn partitions(assignment: &Assignment) -> Vec<Partition> {
+fn partitions(assignment: &Assignment) -> Vec<TopicPartition> {
     let topics = assignment.iter();
     topics
         .flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index)))

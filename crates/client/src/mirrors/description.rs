@@ -1,4 +1,4 @@
-//! A mirror as its operator sees it. Of the connection it has only the addresses.
+//! A mirror as its operator sees it. The description has the source's addresses, and no other setting of the connection.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,25 +14,25 @@ pub struct MirrorSummary {
 pub struct MirrorDescription {
     pub name: String,
     pub bootstrap_servers: String,
-    /// Oldest first. The last one that matches a topic decides whether it is copied.
+    /// The patterns, oldest first. The last one that matches a topic decides whether it is copied.
     pub patterns: Vec<PatternDescription>,
     /// The copy has all records and group offsets that the source had at this time (ms since the epoch).
     pub recovery_point_ms: Option<i64>,
-    /// What holds the recovery point back, as a sentence.
+    /// A sentence that says why the recovery point does not advance.
     pub obstacle: Option<String>,
-    /// By topic and index.
+    /// The partitions, sorted by topic and index.
     pub partitions: Vec<PartitionDescription>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PatternDescription {
-    /// It is that of a start, and not that of a stop.
+    /// Whether the pattern comes from a start. Otherwise it comes from a stop.
     pub is_start: bool,
     pub topics: String,
     pub exclude: Option<String>,
 }
 
-/// An offset is `None` while the leader that knows it does not respond.
+/// One partition of a mirror. An offset is `None` while the leader that knows it does not respond.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionDescription {
     pub topic: String,
@@ -40,12 +40,12 @@ pub struct PartitionDescription {
     pub state: PartitionState,
     pub mark: Option<PartitionMark>,
     pub source_end_offset: Option<i64>,
-    /// Where the copied records end.
+    /// The offset at which the copied records end.
     pub end_offset: Option<i64>,
     pub lag: Option<i64>,
     /// The offsets that the source had deleted before this leader could copy them.
     pub missed_offsets: Option<u64>,
-    /// Why it is not being copied, or does not take writes yet.
+    /// The reason why the partition is not being copied, or does not take writes yet.
     pub error: Option<String>,
 }
 
@@ -91,7 +91,7 @@ impl PartitionMark {
         }
     }
 
-    /// A sentence for the operator.
+    /// Returns a sentence that explains the mark to the operator.
     pub fn meaning(self) -> &'static str {
         match self {
             Self::Incomplete => {

@@ -14,7 +14,7 @@ pub struct PartitionProgress {
     pub high_watermark: i64,
     pub last_stable_offset: i64,
     pub end_offset: i64,
-    /// From the source's last response. It is unknown while the source does not respond.
+    /// The high watermark in the source's last response. It is unknown while the source does not respond.
     pub source_high_watermark: Option<i64>,
     /// The source's leader epoch in which the last batch was last compared and found equal.
     pub compared_epoch: Option<i32>,
@@ -25,11 +25,11 @@ pub struct PartitionProgress {
     pub awaited_start_offset: Option<i64>,
     /// The offsets that the source had deleted before they were copied. Those before the first record of a copy do not count.
     pub missed_offsets: u64,
-    /// The topic is stopped, and the seal is in the log.
+    /// Whether the topic is stopped, and the seal is in the log.
     pub is_sealed: bool,
     /// In a stopped topic, the offset at which the copied records end and the seal begins.
     pub copied_end_offset: Option<i64>,
-    /// Why the partition is not being copied.
+    /// The reason why the partition is not being copied.
     pub error: Option<String>,
 }
 

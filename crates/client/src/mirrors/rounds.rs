@@ -13,9 +13,9 @@ const DRAIN_ROUND_COUNT: u64 = 3;
 pub struct RoundStatus {
     /// The copy has all records and group offsets that the source had at this time (ms since the epoch).
     pub recovery_point_ms: Option<i64>,
-    /// What holds the recovery point back, as a sentence.
+    /// A sentence that says why the recovery point does not advance.
     pub obstacle: Option<String>,
-    /// Changes whenever a broker begins to run the rounds. Nil if no broker has reported.
+    /// The id changes whenever a broker begins to run the rounds. It is nil if no broker has reported.
     pub run_id: Uuid,
     /// The rounds that this run has completed.
     pub round_count: u64,
@@ -24,14 +24,14 @@ pub struct RoundStatus {
     pub movements: BTreeMap<String, Option<String>>,
 }
 
-/// The wait for two equal rounds that have both begun after it. It counts rounds, so the brokers' clocks do not matter.
+/// A drain's wait for two equal rounds that have both begun after the drain. It counts rounds, so the brokers' clocks do not matter.
 #[derive(Debug, Default)]
-pub struct Drain {
+pub struct DrainWait {
     /// The run, and its round count when this drain first saw it.
     first_seen: Option<(Uuid, u64)>,
 }
 
-impl Drain {
+impl DrainWait {
     /// Takes the newest status. Succeeds if `topics` may be stopped without a loss or a repeat, and otherwise says why not.
     pub fn check<'a>(
         &mut self,
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn a_drain_counts_only_rounds_that_began_after_it() {
-        let mut drain = Drain::default();
+        let mut drain = DrainWait::default();
         let mut is_complete = |run, count| drain.check(&status(run, count), ["idle"]).is_ok();
         assert!(!is_complete(1, 7) && !is_complete(1, 9));
         assert!(!is_complete(2, 20) && !is_complete(2, 22), "another broker counts anew");
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn a_drain_waits_for_its_own_topics_only() {
-        let mut drain = Drain::default();
+        let mut drain = DrainWait::default();
         assert!(drain.check(&status(1, 0), ["idle"]).is_err());
         assert_eq!(drain.check(&status(1, 3), ["idle", "busy"]), Err("It grows.".to_owned()));
         assert!(drain.check(&status(1, 3), ["idle", "new"]).is_err());

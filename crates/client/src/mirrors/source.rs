@@ -3,7 +3,7 @@
 //! They come from a request, so they must not reach anything of the broker's own: no file, no JAAS file, no Kerberos ticket and no system
 //! property. Without `ssl.truststore.certificates`, the authorities of the operating system are trusted.
 
-use crate::{Error, Settings, server_addresses};
+use crate::{Error, ClientSettings, server_addresses};
 
 pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 pub const GROUPS_INCLUDE: &str = "groups.include";
@@ -41,8 +41,8 @@ const CLIENT_ID: &str = "sordini-mirror";
 /// nothing. No error shows a secret.
 pub fn source_settings<K: AsRef<str>, V: AsRef<str>>(
     connection: impl IntoIterator<Item = (K, V)>,
-) -> Result<(String, Settings), Error> {
-    let mut settings = Settings::isolated(CLIENT_ID);
+) -> Result<(String, ClientSettings), Error> {
+    let mut settings = ClientSettings::isolated(CLIENT_ID);
     let mut servers = None;
     for (key, value) in connection {
         match (key.as_ref(), value.as_ref()) {

@@ -26,8 +26,8 @@ use protocol::{
 };
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
-use super::{Config, Identity, Outcome, Record};
-use crate::{Error, Refusal, metrics::Samples};
+use super::{ProducerConfig, ProducerIdAndEpoch, BatchOutcome, ProducerRecord};
+use crate::{Error, BrokerError, metrics::SampleSummary};
 
 /// The leader of a partition that has none.
 pub(super) const NO_LEADER: i32 = -1;
@@ -37,13 +37,13 @@ const RATIO_STEP_DOWN: f64 = 0.005;
 const RATIO_STEP_UP: f64 = 0.05;
 const RATIO_MARGIN: f64 = 1.05;
 
-/// `N` is the caller's note on each batch.
-pub(super) struct Accumulator<N> {
-    config: Config,
-    /// `None` if the producer is not idempotent.
-    identity: Option<Identity>,
-    /// By partition.
-    queues: Vec<Queue<N>>,
+/// The batches that are not complete yet. `N` is the caller's note on each.
+pub(super) struct RecordAccumulator<N> {
+    config: ProducerConfig,
+    /// It is `None` if the producer is not idempotent.
+    identity: Option<ProducerIdAndEpoch>,
+    /// The queue of each partition, by its index.
+    queues: Vec<PartitionQueue<N>>,
     /// The partitions of each leader that have waiting batches, in the order of their turns.
     turns: BTreeMap<i32, VecDeque<usize>>,
     /// The partitions that have a leader.
@@ -51,39 +51,39 @@ pub(super) struct Accumulator<N> {
     /// The partition for records without a key, and the bytes that it has got since it was chosen.
     sticky: (usize, usize),
     random: SmallRng,
-    /// The batches that were ever opened.
+    /// The number of batches that were ever opened.
     opened: u64,
     /// The part of `buffer.memory` that incomplete batches hold.
     memory: usize,
-    /// A record has found no memory, so no batch lingers.
+    /// Whether the last new batch has found no memory. No batch lingers then.
     is_exhausted: bool,
     is_flushing: bool,
     /// The expected size of records after compression, as a share of their size before.
     ratio: f64,
-    /// Partitions that have got their first record of this transaction.
+    /// The partitions that have got their first record of this transaction.
     pub(super) new_in_transaction: Vec<i32>,
-    pub(super) outcomes: VecDeque<Outcome<N>>,
-    pub(super) statistics: Statistics,
+    pub(super) outcomes: VecDeque<BatchOutcome<N>>,
+    pub(super) statistics: BatchStatistics,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Statistics {
-    pub(super) batch_size: Samples,
-    pub(super) compression_rate: Samples,
-    pub(super) queue_time_ms: Samples,
-    pub(super) records_per_request: Samples,
+pub(super) struct BatchStatistics {
+    pub(super) batch_size: SampleSummary,
+    pub(super) compression_rate: SampleSummary,
+    pub(super) queue_time_ms: SampleSummary,
+    pub(super) records_per_request: SampleSummary,
     pub(super) retried_records: f64,
     pub(super) failed_records: f64,
 }
 
-struct Queue<N> {
+struct PartitionQueue<N> {
     leader: i32,
-    /// Sorted by number. Only the last batch takes records.
-    waiting: VecDeque<OpenBatch<N>>,
+    /// The batches that are not in flight, oldest first. Only the last one takes records.
+    waiting: VecDeque<PendingBatch<N>>,
     in_flight: usize,
     /// The broker that has the batches in flight.
     sent_to: i32,
-    /// The batch in flight is a retry.
+    /// Whether the batch in flight is a retry.
     is_retrying: bool,
     retry_at: Duration,
     epoch: i16,
@@ -92,34 +92,34 @@ struct Queue<N> {
 }
 
 /// A batch that is not complete.
-pub(super) struct OpenBatch<N> {
+pub(super) struct PendingBatch<N> {
     partition: usize,
     number: u64,
-    content: Content,
+    content: BatchContent,
     note: N,
     memory: usize,
     opened_at: Duration,
-    /// Attempts that count against `retries`.
+    /// The failed attempts that count against `retries`.
     failures: usize,
-    /// Why the last attempt failed.
+    /// The error of the last attempt.
     error: Option<Arc<Error>>,
-    /// The errors that become [`Outcome::record_errors`].
+    /// The errors that become [`BatchOutcome::record_errors`].
     pub(super) record_errors: BTreeMap<usize, String>,
-    /// The broker has refused its sequence number, and no earlier batch is left to fill the gap.
+    /// Whether the broker has refused the batch's sequence number, and no earlier batch is left to fill the gap.
     follows_gap: bool,
 }
 
-enum Content {
+enum BatchContent {
     Open(BatchBuilder),
     Full(BatchBuilder),
     Sealed(Batch),
 }
 
-impl<N: Default> Accumulator<N> {
+impl<N: Default> RecordAccumulator<N> {
     /// `leaders` has the leader of each partition, and is not empty.
     pub(super) fn new(
-        config: Config,
-        identity: Option<Identity>,
+        config: ProducerConfig,
+        identity: Option<ProducerIdAndEpoch>,
         leaders: &[i32],
         seed: u64,
     ) -> Self {
@@ -138,7 +138,7 @@ impl<N: Default> Accumulator<N> {
             ratio: 1.0,
             new_in_transaction: Vec::new(),
             outcomes: VecDeque::new(),
-            statistics: Statistics::default(),
+            statistics: BatchStatistics::default(),
         };
         accumulator.set_leaders(leaders);
         accumulator.switch_partition();
@@ -149,7 +149,7 @@ impl<N: Default> Accumulator<N> {
     pub(super) fn set_leaders(&mut self, leaders: &[i32]) {
         let epoch = self.identity.map_or(0, |identity| identity.epoch);
         let count = self.queues.len().max(leaders.len());
-        self.queues.resize_with(count, || Queue::new(epoch));
+        self.queues.resize_with(count, || PartitionQueue::new(epoch));
         self.turns.clear();
         self.available.clear();
         for (index, queue) in self.queues.iter_mut().enumerate() {
@@ -170,8 +170,8 @@ impl<N: Default> Accumulator<N> {
         }
     }
 
-    /// Adds a record, and returns the note of its batch. `None` if `buffer.memory` has no room for another batch.
-    pub(super) fn append(&mut self, record: &Record<'_>, now: Duration) -> Option<&mut N> {
+    /// Adds a record, and returns the note of its batch, or `None` if `buffer.memory` has no room for another batch.
+    pub(super) fn append(&mut self, record: &ProducerRecord<'_>, now: Duration) -> Option<&mut N> {
         let index = match record.key {
             Some(key) => {
                 let count = i32::try_from(self.queues.len()).unwrap_or(i32::MAX);
@@ -183,21 +183,22 @@ impl<N: Default> Accumulator<N> {
             self.open_batch(index, record, now)?;
         }
         let pending = self.queues[index].waiting.back_mut()?;
-        if let Content::Open(builder) = &mut pending.content {
+        if let BatchContent::Open(builder) = &mut pending.content {
             let before = builder.size();
             builder.push(record.timestamp, record.key, record.value, record.headers);
             if record.key.is_none() {
                 self.sticky.1 += builder.size() - before;
             }
             if self.config.batch_size <= estimate(builder.size(), &self.config, self.ratio) {
-                pending.content = Content::Full(std::mem::take(builder));
+                pending.content = BatchContent::Full(std::mem::take(builder));
             }
         }
         Some(&mut pending.note)
     }
 
-    /// KIP-794: a partition gets `batch.size` bytes and the rest of its open batch, but no more than twice that.
-    fn sticky_partition(&mut self, record: &Record<'_>) -> usize {
+    /// Chooses the partition of a record without a key (KIP-794). A partition gets `batch.size` bytes and the rest of its open batch, but
+    /// no more than twice `batch.size`.
+    fn sticky_partition(&mut self, record: &ProducerRecord<'_>) -> usize {
         let (index, size) = self.sticky;
         let size = estimate(size, &self.config, self.ratio);
         let share = self.config.batch_size;
@@ -207,7 +208,7 @@ impl<N: Default> Accumulator<N> {
         self.sticky.0
     }
 
-    /// The shorter queue of two gives slow leaders fewer records, without a look at all partitions.
+    /// Chooses another sticky partition. Taking the shorter of two random queues gives slow leaders fewer records, without a scan of all.
     fn switch_partition(&mut self) {
         if self.available.is_empty() {
             return;
@@ -221,21 +222,21 @@ impl<N: Default> Accumulator<N> {
     }
 
     /// Whether the partition has an open batch that takes the record. An open batch that does not is full from now on.
-    fn has_room(&mut self, index: usize, record: &Record<'_>) -> bool {
+    fn has_room(&mut self, index: usize, record: &ProducerRecord<'_>) -> bool {
         let Some(pending) = self.queues[index].waiting.back_mut() else {
             return false;
         };
-        let Content::Open(builder) = &mut pending.content else {
+        let BatchContent::Open(builder) = &mut pending.content else {
             return false;
         };
         let size = estimate(builder.size(), &self.config, self.ratio) + size_in(builder, record);
         if self.config.batch_size < size {
-            pending.content = Content::Full(std::mem::take(builder));
+            pending.content = BatchContent::Full(std::mem::take(builder));
         }
         size <= self.config.batch_size
     }
 
-    fn open_batch(&mut self, index: usize, record: &Record<'_>, now: Duration) -> Option<()> {
+    fn open_batch(&mut self, index: usize, record: &ProducerRecord<'_>, now: Duration) -> Option<()> {
         let config = &self.config;
         let mut builder =
             BatchBuilder::new().compression(config.compression, config.compression_level);
@@ -255,10 +256,10 @@ impl<N: Default> Accumulator<N> {
                 self.new_in_transaction.push(wire_index(index));
             }
         }
-        self.enqueue(OpenBatch {
+        self.enqueue(PendingBatch {
             partition: index,
             number: self.opened,
-            content: Content::Open(builder),
+            content: BatchContent::Open(builder),
             note: N::default(),
             memory,
             opened_at: now,
@@ -270,7 +271,7 @@ impl<N: Default> Accumulator<N> {
         Some(())
     }
 
-    fn enqueue(&mut self, pending: OpenBatch<N>) {
+    fn enqueue(&mut self, pending: PendingBatch<N>) {
         let queue = &mut self.queues[pending.partition];
         if queue.waiting.is_empty() {
             let turns = self.turns.entry(queue.leader).or_default();
@@ -280,7 +281,7 @@ impl<N: Default> Accumulator<N> {
         queue.waiting.insert(at, pending);
     }
 
-    /// No batch lingers until all are complete.
+    /// Stops batches from lingering, until all are complete.
     pub(super) fn flush(&mut self) {
         self.is_flushing = !self.is_empty();
     }
@@ -295,7 +296,7 @@ impl<N: Default> Accumulator<N> {
         self.turns.get(&NO_LEADER).is_some_and(|it| !it.is_empty())
     }
 
-    /// When the next request to a leader is due: `now` or later. `None` if that depends on a record or a response.
+    /// Returns when the next request to a leader is due, which is `now` or later. Returns `None` if that depends on a record or a response.
     pub(super) fn due(&self, leader: i32, now: Duration) -> Option<Duration> {
         let mut earliest: Option<Duration> = None;
         for &index in self.turns.get(&leader)? {
@@ -303,7 +304,7 @@ impl<N: Default> Accumulator<N> {
             let Some((oldest, from)) = queue.sendable() else {
                 continue;
             };
-            let is_open = matches!(oldest.content, Content::Open(_));
+            let is_open = matches!(oldest.content, BatchContent::Open(_));
             let due = if is_open && !self.is_exhausted && !self.is_flushing {
                 oldest.opened_at + self.config.linger
             } else {
@@ -318,19 +319,19 @@ impl<N: Default> Accumulator<N> {
     }
 
     /// Takes the batches of one request to a leader. Each must come back through [`Self::complete`], in this order for a partition.
-    pub(super) fn drain(&mut self, leader: i32, now: Duration) -> Vec<OpenBatch<N>> {
+    pub(super) fn drain(&mut self, leader: i32, now: Duration) -> Vec<PendingBatch<N>> {
         let mut turns = self.turns.remove(&leader).unwrap_or_default();
-        let mut batches = Vec::<OpenBatch<N>>::new();
+        let mut batches = Vec::<PendingBatch<N>>::new();
         let mut size = 0;
         for _ in 0..turns.len() {
             let index = turns[0];
             let sendable = self.queues[index].sendable();
             if let Some((oldest, _)) = sendable.filter(|(_, from)| *from <= now) {
                 size += match &oldest.content {
-                    Content::Open(it) | Content::Full(it) => {
+                    BatchContent::Open(it) | BatchContent::Full(it) => {
                         estimate(it.size(), &self.config, self.ratio)
                     }
-                    Content::Sealed(batch) => batch.bytes().len(),
+                    BatchContent::Sealed(batch) => batch.bytes().len(),
                 };
                 if self.config.request_size_max < size && !batches.is_empty() {
                     break;
@@ -344,14 +345,14 @@ impl<N: Default> Accumulator<N> {
         }
         self.turns.insert(leader, turns);
         if !batches.is_empty() {
-            let records = batches.iter().map(OpenBatch::record_count).sum();
+            let records = batches.iter().map(PendingBatch::record_count).sum();
             self.statistics.records_per_request.add(records);
         }
         batches
     }
 
-    /// `None` if the batch fails because it cannot be built.
-    fn take_oldest(&mut self, index: usize, now: Duration) -> Option<OpenBatch<N>> {
+    /// Seals the partition's oldest batch, and counts it as in flight. Returns `None` if the batch has failed because it cannot be built.
+    fn take_oldest(&mut self, index: usize, now: Duration) -> Option<PendingBatch<N>> {
         let mut pending = self.queues[index].waiting.pop_front()?;
         if let Err(refusal) = self.seal(&mut pending) {
             self.finish(pending, Some(Arc::new(refusal.into())));
@@ -369,17 +370,17 @@ impl<N: Default> Accumulator<N> {
     }
 
     /// Compresses the batch and gives it the next sequence number, unless it has one of the partition's epoch.
-    fn seal(&mut self, pending: &mut OpenBatch<N>) -> Result<(), Refusal> {
+    fn seal(&mut self, pending: &mut PendingBatch<N>) -> Result<(), BrokerError> {
         let queue = &mut self.queues[pending.partition];
         if std::mem::take(&mut pending.follows_gap) {
-            let exhausted = || Refusal::new(ErrorCode::InvalidProducerEpoch, "No epoch is left.");
+            let exhausted = || BrokerError::new(ErrorCode::InvalidProducerEpoch, "No epoch is left.");
             queue.epoch = queue.epoch.checked_add(1).ok_or_else(exhausted)?;
             queue.next_sequence = 0;
         }
-        let too_large = || Refusal::new(ErrorCode::MessageTooLarge, "The batch exceeds 2 GiB.");
+        let too_large = || BrokerError::new(ErrorCode::MessageTooLarge, "The batch exceeds 2 GiB.");
         let mut builder = match &mut pending.content {
-            Content::Open(builder) | Content::Full(builder) => std::mem::take(builder),
-            Content::Sealed(batch) => {
+            BatchContent::Open(builder) | BatchContent::Full(builder) => std::mem::take(builder),
+            BatchContent::Sealed(batch) => {
                 let header = batch.header();
                 if !header.has_producer() || header.producer_epoch == queue.epoch {
                     return Ok(());
@@ -400,14 +401,14 @@ impl<N: Default> Accumulator<N> {
         } else {
             self.ratio - RATIO_STEP_DOWN
         });
-        pending.content = Content::Sealed(batch);
+        pending.content = BatchContent::Sealed(batch);
         Ok(())
     }
 
     /// Takes a batch back with the result of its attempt. The batch is complete, or waits for a retry.
     pub(super) fn complete(
         &mut self,
-        mut pending: OpenBatch<N>,
+        mut pending: PendingBatch<N>,
         result: Result<(), Arc<Error>>,
         now: Duration,
     ) {
@@ -477,19 +478,19 @@ impl<N: Default> Accumulator<N> {
                     pending.partition,
                     timeout.as_millis()
                 );
-                Arc::new(Refusal::new(ErrorCode::RequestTimedOut, message).into())
+                Arc::new(BrokerError::new(ErrorCode::RequestTimedOut, message).into())
             });
             self.finish(pending, Some(error));
         }
     }
 
-    fn finish(&mut self, pending: OpenBatch<N>, error: Option<Arc<Error>>) {
+    fn finish(&mut self, pending: PendingBatch<N>, error: Option<Arc<Error>>) {
         self.memory -= pending.memory;
         self.is_flushing &= !self.is_empty();
         if error.is_some() {
             self.statistics.failed_records += pending.record_count();
         }
-        self.outcomes.push_back(Outcome {
+        self.outcomes.push_back(BatchOutcome {
             note: pending.note,
             error,
             record_errors: pending.record_errors,
@@ -497,7 +498,7 @@ impl<N: Default> Accumulator<N> {
     }
 
     /// Prepares for the next transaction. All batches are complete. With a new `identity` the sequence numbers begin again.
-    pub(super) fn end_transaction(&mut self, identity: Identity) {
+    pub(super) fn end_transaction(&mut self, identity: ProducerIdAndEpoch) {
         let is_new = self.identity.replace(identity) != Some(identity);
         for queue in &mut self.queues {
             queue.is_in_transaction = false;
@@ -509,7 +510,7 @@ impl<N: Default> Accumulator<N> {
     }
 }
 
-impl<N> Queue<N> {
+impl<N> PartitionQueue<N> {
     fn new(epoch: i16) -> Self {
         Self {
             leader: NO_LEADER,
@@ -524,8 +525,8 @@ impl<N> Queue<N> {
         }
     }
 
-    /// The oldest waiting batch and the earliest time for it, unless it must wait for the batches in flight.
-    fn sendable(&self) -> Option<(&OpenBatch<N>, Duration)> {
+    /// Returns the oldest waiting batch and the earliest time to send it, unless it must wait for the batches in flight.
+    fn sendable(&self) -> Option<(&PendingBatch<N>, Duration)> {
         let oldest = self.waiting.front()?;
         let is_retry = oldest.error.is_some();
         if 0 < self.in_flight && (is_retry || self.is_retrying || self.sent_to != self.leader) {
@@ -536,42 +537,42 @@ impl<N> Queue<N> {
     }
 }
 
-impl<N> OpenBatch<N> {
+impl<N> PendingBatch<N> {
     pub(super) fn partition(&self) -> i32 {
         wire_index(self.partition)
     }
 
-    /// The batch as it is sent. A batch from [`Accumulator::drain`] has its bytes.
+    /// Returns the encoded batch. It is empty until [`RecordAccumulator::drain`] has sealed the batch.
     pub(super) fn bytes(&self) -> Bytes {
         match &self.content {
-            Content::Sealed(batch) => batch.bytes().clone(),
-            Content::Open(_) | Content::Full(_) => Bytes::new(),
+            BatchContent::Sealed(batch) => batch.bytes().clone(),
+            BatchContent::Open(_) | BatchContent::Full(_) => Bytes::new(),
         }
     }
 
     fn record_count(&self) -> f64 {
         f64::from(match &self.content {
-            Content::Open(builder) | Content::Full(builder) => builder.record_count(),
-            Content::Sealed(batch) => batch.header().record_count,
+            BatchContent::Open(builder) | BatchContent::Full(builder) => builder.record_count(),
+            BatchContent::Sealed(batch) => batch.header().record_count,
         })
     }
 }
 
 /// The bytes that a record adds to a batch.
-fn size_in(builder: &BatchBuilder, record: &Record<'_>) -> usize {
+fn size_in(builder: &BatchBuilder, record: &ProducerRecord<'_>) -> usize {
     builder.size_of_next(record.timestamp, record.key, record.value, record.headers)
 }
 
 /// The expected size of `size` bytes after compression. `batch.size` limits this size.
 #[allow(clippy::cast_possible_truncation, reason = "the cast saturates")]
-fn estimate(size: usize, config: &Config, ratio: f64) -> usize {
+fn estimate(size: usize, config: &ProducerConfig, ratio: f64) -> usize {
     match config.compression {
         Compression::None => size,
         _ => (size as f64 * ratio * RATIO_MARGIN) as usize,
     }
 }
 
-/// A builder with the records of a batch that this producer has built.
+/// Returns a builder with the records of a sealed batch, so that the batch can get another epoch.
 fn reopen(batch: &Batch, level: Option<i32>) -> Option<BatchBuilder> {
     let header = batch.header();
     let mut builder = BatchBuilder::like(header).compression(header.compression(), level);

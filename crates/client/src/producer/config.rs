@@ -4,26 +4,26 @@ use std::time::Duration;
 
 use protocol::compression::Compression;
 
-use crate::{Error, Settings, property::Property};
+use crate::{Error, ClientSettings, property::ClientProperty};
 
-/// A broker remembers so many batches of a producer in each partition, to detect duplicates.
+/// A broker remembers this many batches of a producer in each partition, to detect duplicates.
 const IDEMPOTENT_IN_FLIGHT_MAX: usize = 5;
 
 const ACKS_ALL: i16 = -1;
 
-/// Sizes are in bytes.
+/// The producer's properties. Sizes are in bytes.
 #[derive(Debug, Clone)]
-pub struct Config {
+pub struct ProducerConfig {
     pub(super) acks: i16,
     pub(super) is_idempotent: bool,
     pub(super) compression: Compression,
-    /// `None` is the codec's default.
+    /// `None` means the codec's default level.
     pub(super) compression_level: Option<i32>,
     /// `batch.size`
     pub batch_size: usize,
     pub(super) linger: Duration,
     pub(super) buffer_memory: usize,
-    /// `max.request.size`. The producer fills a request up to here. It does not refuse a larger record.
+    /// `max.request.size`. The producer fills a request up to this size. It does not refuse a larger record.
     pub request_size_max: usize,
     pub(super) in_flight_max: usize,
     /// How often a batch is sent again that a leader has refused or may have received. An attempt that reached no leader does
@@ -42,12 +42,12 @@ pub struct Config {
     pub(super) transaction_timeout: Duration,
 }
 
-impl Config {
+impl ProducerConfig {
     /// Reads properties, of which later ones win. Those that are not the producer's own go to `settings`.
     ///
     /// # Errors
     /// [`Error::Setting`] for an invalid value, or for values that exclude each other.
-    pub fn read(properties: &[(String, String)], settings: &mut Settings) -> Result<Self, Error> {
+    pub fn read(properties: &[(String, String)], settings: &mut ClientSettings) -> Result<Self, Error> {
         let mut config = Self {
             acks: ACKS_ALL,
             is_idempotent: true,
@@ -73,7 +73,7 @@ impl Config {
             .iter()
             .partition(|(key, _)| key == "compression.type" || key == "transactional.id");
         for (key, value) in deciding.into_iter().chain(others) {
-            config.set(Property { key, value }, settings)?;
+            config.set(ClientProperty { key, value }, settings)?;
         }
         let is_set = |wanted: &str| properties.iter().any(|(key, _)| key == wanted);
         let least = config.linger + settings.request_timeout;
@@ -91,7 +91,7 @@ impl Config {
         Ok(config)
     }
 
-    /// The error of Kafka's producer for a record without key and headers whose value of `size` bytes is too large.
+    /// Checks the size of a record that has only a value, of `size` bytes. The error has the words of Kafka's producer.
     ///
     /// # Errors
     /// If the record exceeds `max.request.size` or `buffer.memory`.
@@ -109,7 +109,7 @@ impl Config {
         }
     }
 
-    fn set(&mut self, property: Property<'_>, settings: &mut Settings) -> Result<(), Error> {
+    fn set(&mut self, property: ClientProperty<'_>, settings: &mut ClientSettings) -> Result<(), Error> {
         match property.key {
             "acks" => {
                 self.acks = property.one_of(&[("all", -1), ("-1", -1), ("0", 0), ("1", 1)])?;
@@ -176,12 +176,12 @@ impl Config {
 }
 
 #[cfg(test)]
-impl Config {
+impl ProducerConfig {
     /// `line` has `key=value` pairs with blanks between them.
     pub(super) fn of(line: &str) -> Result<Self, Error> {
         let pairs = line.split(' ').filter_map(|pair| pair.split_once('='));
         let pairs: Vec<_> = pairs.map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
-        Self::read(&pairs, &mut Settings::new("test"))
+        Self::read(&pairs, &mut ClientSettings::new("test"))
     }
 }
 
@@ -201,7 +201,7 @@ mod tests {
             ("max.in.flight.requests.per.connection=6", Err("To use the")),
             ("enable.idempotence=yes", Err("Invalid value yes")),
         ] {
-            match (Config::of(line), expected) {
+            match (ProducerConfig::of(line), expected) {
                 (Ok(config), Ok(expected)) => assert_eq!(config.is_idempotent, expected, "{line}"),
                 (Err(err), Err(start)) => assert!(err.to_string().starts_with(start), "{err}"),
                 (other, _) => panic!("{line}: {other:?}"),
@@ -212,6 +212,6 @@ mod tests {
     #[test]
     fn only_the_level_of_the_chosen_codec_counts() {
         let line = "compression.zstd.level=7 compression.gzip.level=2 compression.type=zstd";
-        assert_eq!(Config::of(line).unwrap().compression_level, Some(7));
+        assert_eq!(ProducerConfig::of(line).unwrap().compression_level, Some(7));
     }
 }

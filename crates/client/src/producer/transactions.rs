@@ -12,25 +12,25 @@ use kafka_protocol::{
 };
 use protocol::error::ErrorCode;
 
-use super::{Config, Identity};
+use super::{ProducerConfig, ProducerIdAndEpoch};
 use crate::{
     Client, Error, groups::CoordinatorType, property::millis, refused, topic_name,
     transactions::transactional_id,
 };
 
-/// The coordinator of a transactional producer. For one that is only idempotent, any broker has that role.
-pub(super) struct Coordinator {
+/// The client of a producer's transaction coordinator. A producer that is only idempotent gets its id from any broker.
+pub(super) struct CoordinatorClient {
     client: Client,
     id: Option<String>,
-    /// Known until a request fails.
+    /// The coordinator's broker. It is looked up again after a request has failed.
     node: Option<i32>,
     has_version_2: bool,
-    pub(super) identity: Identity,
+    pub(super) identity: ProducerIdAndEpoch,
 }
 
-impl Coordinator {
+impl CoordinatorClient {
     /// Gets a producer id. The coordinator fences an earlier producer with the same transactional id, and aborts its transaction.
-    pub(super) async fn init(mut client: Client, config: &Config) -> Result<Self, Error> {
+    pub(super) async fn init(mut client: Client, config: &ProducerConfig) -> Result<Self, Error> {
         let features = &client.versions().await?.finalized_features;
         let has_version_2 = features
             .iter()
@@ -40,7 +40,7 @@ impl Coordinator {
             id: config.transactional_id.clone(),
             node: None,
             has_version_2,
-            identity: Identity { id: -1, epoch: -1 },
+            identity: ProducerIdAndEpoch { id: -1, epoch: -1 },
         };
         let request = InitProducerIdRequest::default()
             .with_transactional_id(coordinator.id.as_deref().map(transactional_id))
@@ -49,7 +49,7 @@ impl Coordinator {
             .with_producer_epoch(-1);
         let response = coordinator.call(5, &request, |it| it.error_code).await?;
         coordinator.identity =
-            Identity { id: response.producer_id.0, epoch: response.producer_epoch };
+            ProducerIdAndEpoch { id: response.producer_id.0, epoch: response.producer_epoch };
         Ok(coordinator)
     }
 
@@ -95,12 +95,12 @@ impl Coordinator {
         let newest = if self.has_version_2 { 5 } else { 4 };
         let response = self.call(newest, &request, |it| it.error_code).await?;
         if 0 <= response.producer_id.0 {
-            self.identity = Identity { id: response.producer_id.0, epoch: response.producer_epoch };
+            self.identity = ProducerIdAndEpoch { id: response.producer_id.0, epoch: response.producer_epoch };
         }
         Ok(())
     }
 
-    /// Retries for as long as the client's operations may take. `code` extracts the error code from a response.
+    /// Sends a request, and retries it for as long as an operation may take. `code` extracts the error code from a response.
     async fn call<R: Request>(
         &mut self,
         newest: i16,

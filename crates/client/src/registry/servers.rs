@@ -1,6 +1,6 @@
 //! The URLs of a registry, each with its trust and its credentials.
 //!
-//! The keys of Confluent's clients come first. Without them the Kafka account and `ssl.*` hold, since sordini's registry has the
+//! The keys of Confluent's clients come first. Without them the Kafka account and `ssl.*` apply, since sordini's registry has the
 //! accounts and certificates of a Kafka listener. No error quotes a URL, which may hold a password.
 
 use std::sync::Arc;
@@ -13,22 +13,22 @@ use security::{
     tls,
 };
 
-use crate::{Error, Settings};
+use crate::{Error, ClientSettings};
 
 const DEFAULT_URL: &str = "http://localhost:8081";
 
-/// Confluent's clients take each of their keys with and without it.
+/// Confluent's clients accept each of their keys with and without this prefix.
 const PREFIX: &str = "schema.registry.";
 
 #[derive(Debug)]
-pub(super) struct Server {
+pub(super) struct RegistryServer {
     pub(super) url: Url,
     pub(super) tls: Option<Arc<tls::TlsClient>>,
-    credentials: Credentials,
+    credentials: HttpCredentials,
 }
 
 #[derive(Debug, Clone)]
-enum Credentials {
+enum HttpCredentials {
     None,
     /// The Kafka account is not sent: its connections to brokers are encrypted, and this one is not.
     Withheld,
@@ -38,12 +38,12 @@ enum Credentials {
     Token(SaslCredentials),
 }
 
-/// The servers of [`super::Registry::new`]. `kafka` has been read from the same `properties`.
+/// Reads the servers for [`super::RegistryClient::new`]. `kafka` has been read from the same `properties`.
 pub(super) fn read(
     urls: &str,
     properties: &[(String, String)],
-    kafka: &Settings,
-) -> Result<Vec<Server>, Error> {
+    kafka: &ClientSettings,
+) -> Result<Vec<RegistryServer>, Error> {
     let urls = match urls.trim() {
         "" => property(properties, "schema.registry.url").unwrap_or(DEFAULT_URL),
         urls => urls,
@@ -56,22 +56,22 @@ pub(super) fn read(
             ))
         })?;
         let credentials = match user_info.or(configured(properties)?) {
-            Some(authorization) => Credentials::Fixed(authorization),
+            Some(authorization) => HttpCredentials::Fixed(authorization),
             None => inherited(kafka, &url)?,
         };
         let tls = if url.is_https() { trust(properties)? } else { None };
-        servers.push(Server { url, tls, credentials });
+        servers.push(RegistryServer { url, tls, credentials });
     }
     Ok(servers)
 }
 
-impl Server {
-    /// The value of `Authorization`. Fails if the issuer gives no token.
+impl RegistryServer {
+    /// Returns the value of `Authorization`. Fails if the issuer gives no token.
     pub(super) async fn authorization(&self) -> Result<Option<Secret>, String> {
         let sasl = match &self.credentials {
-            Credentials::None | Credentials::Withheld => return Ok(None),
-            Credentials::Fixed(authorization) => return Ok(Some(authorization.clone())),
-            Credentials::Token(sasl) => sasl,
+            HttpCredentials::None | HttpCredentials::Withheld => return Ok(None),
+            HttpCredentials::Fixed(authorization) => return Ok(Some(authorization.clone())),
+            HttpCredentials::Token(sasl) => sasl,
         };
         sasl.prepare().await;
         let step = sasl.begin("", clock::now());
@@ -82,13 +82,13 @@ impl Server {
     /// Adds to a 401 why no credentials were sent.
     pub(super) fn explain(&self, mut error: super::Error) -> super::Error {
         let hint = match self.credentials {
-            Credentials::None => {
+            HttpCredentials::None => {
                 "Set basic.auth.user.info or bearer.auth.token in --command-config"
             }
-            Credentials::Withheld => {
+            HttpCredentials::Withheld => {
                 "The Kafka account is not sent without TLS: use an https URL, or set basic.auth.user.info"
             }
-            Credentials::Fixed(_) | Credentials::Token(_) => return error,
+            HttpCredentials::Fixed(_) | HttpCredentials::Token(_) => return error,
         };
         if let super::Error::Refused { code, message } = &mut error
             && matches!(code, 401 | 40100..=40199)
@@ -99,7 +99,7 @@ impl Server {
     }
 }
 
-/// A URL without its `user:password@`, and the `Authorization` for that part.
+/// Returns the URL without its `user:password@`, and the `Authorization` header for that part.
 fn parse(url: &str) -> Result<(Url, Option<Secret>), String> {
     let (scheme, rest) = url.split_once("://").unwrap_or_default();
     let (user_info, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
@@ -111,14 +111,14 @@ fn parse(url: &str) -> Result<(Url, Option<Secret>), String> {
     Ok((url, (!pair.is_empty()).then(|| basic(pair))))
 }
 
-/// The last value of a key, unless it is empty.
+/// Returns the last value of a key, or `None` if that is empty.
 fn property<'a>(properties: &'a [(String, String)], key: &str) -> Option<&'a str> {
     let is_key = |name: &str| name == key || name.strip_prefix(PREFIX) == Some(key);
     let (_, value) = properties.iter().rfind(|(name, _)| is_key(name))?;
     Some(value.trim()).filter(|value| !value.is_empty())
 }
 
-/// The `Authorization` by Confluent's keys.
+/// Returns the `Authorization` header that Confluent's keys configure, if they configure one.
 fn configured(properties: &[(String, String)]) -> Result<Option<Secret>, Error> {
     let value = |key| property(properties, key);
     let why = match (value("basic.auth.user.info"), value("bearer.auth.token")) {
@@ -134,29 +134,29 @@ fn configured(properties: &[(String, String)]) -> Result<Option<Secret>, Error> 
     Err(Error::Setting(why.to_owned()))
 }
 
-/// The Kafka account, if HTTP has a form of it.
-fn inherited(kafka: &Settings, url: &Url) -> Result<Credentials, Error> {
+/// Converts the Kafka account to HTTP credentials. Kerberos and delegation tokens have none.
+fn inherited(kafka: &ClientSettings, url: &Url) -> Result<HttpCredentials, Error> {
     Ok(match kafka.account()? {
         None
         | Some(SaslCredentials::Kerberos(_) | SaslCredentials::Scram { by_token: true, .. }) => {
-            Credentials::None
+            HttpCredentials::None
         }
-        Some(_) if kafka.is_encrypted() && !url.is_https() => Credentials::Withheld,
+        Some(_) if kafka.is_encrypted() && !url.is_https() => HttpCredentials::Withheld,
         Some(
             SaslCredentials::Plain { user, password }
             | SaslCredentials::Scram { user, password, .. },
-        ) => Credentials::Fixed(basic(format!("{user}:{}", password.reveal()))),
+        ) => HttpCredentials::Fixed(basic(format!("{user}:{}", password.reveal()))),
         Some(sasl @ (SaslCredentials::Unsecured { .. } | SaslCredentials::Issued { .. })) => {
-            Credentials::Token(sasl)
+            HttpCredentials::Token(sasl)
         }
     })
 }
 
-/// The stores of `schema.registry.ssl.*`, or else of `ssl.*`. The two are not mixed: a password belongs to its store.
+/// Opens the stores of `schema.registry.ssl.*`, or else of `ssl.*`. The two are not mixed: a password belongs to its store.
 fn trust(properties: &[(String, String)]) -> Result<Option<Arc<tls::TlsClient>>, Error> {
     let is_own = |(key, _): &(String, String)| key.starts_with("schema.registry.ssl.");
     let prefix = if properties.iter().any(is_own) { PREFIX } else { "" };
-    let mut settings = Settings::new("");
+    let mut settings = ClientSettings::new("");
     settings.set("security.protocol", "SSL")?;
     for (key, value) in properties {
         if let Some(key) = key.strip_prefix(prefix).filter(|it| it.starts_with("ssl.")) {
@@ -182,7 +182,7 @@ fn bearer(token: &str) -> Secret {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::Registry, *};
+    use super::{super::RegistryClient, *};
 
     const ACCOUNT: &str = "sasl.mechanism=PLAIN sasl.username=kafka sasl.password=geheim";
     const TRUST: &str = concat!(
@@ -257,10 +257,10 @@ mod tests {
     fn servers(urls: &str, lines: &[&str]) -> Result<String, String> {
         let pairs = lines.iter().filter_map(|line| line.split_once('='));
         let properties: Vec<_> = pairs.map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
-        let registry = Registry::new(urls, &properties, false).map_err(|err| err.to_string())?;
+        let registry = RegistryClient::new(urls, &properties, false).map_err(|err| err.to_string())?;
         let shown = registry.servers.iter().map(|server| {
             let credentials = match &server.credentials {
-                Credentials::Fixed(it) => match it.reveal().strip_prefix("Basic ") {
+                HttpCredentials::Fixed(it) => match it.reveal().strip_prefix("Basic ") {
                     Some(pair) => String::from_utf8(STANDARD.decode(pair).unwrap()).unwrap(),
                     None => it.reveal().to_owned(),
                 },

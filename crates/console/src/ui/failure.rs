@@ -40,8 +40,8 @@ impl From<Refusal> for Failure {
     }
 }
 
-impl From<client::Refusal> for Failure {
-    fn from(refusal: client::Refusal) -> Self {
+impl From<client::BrokerError> for Failure {
+    fn from(refusal: client::BrokerError) -> Self {
         let status = match refusal.code {
             ErrorCode::TopicAuthorizationFailed
             | ErrorCode::GroupAuthorizationFailed

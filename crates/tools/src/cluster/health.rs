@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, value_parser};
 use client::{
-    Client, Error, Settings,
+    Client, Error, ClientSettings,
     health::{Report, Scope, Status},
 };
 use tokio::time::{sleep, timeout};
@@ -27,7 +27,7 @@ Exit codes:
     after_help = EXIT_CODES,
     mut_arg("wait", |it| it.help("Check again until the cluster is healthy, also if no broker responds yet"))
 )]
-pub(super) struct Options {
+pub(super) struct HealthOptions {
     #[command(flatten)]
     connection: Connection,
     /// Give up after this time; by default after default.api.timeout.ms, which is a minute
@@ -40,7 +40,7 @@ pub(super) struct Options {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: HealthOptions, console: &mut Console) -> Result<(), Failure> {
     options.json.apply(console);
     let connection = options.connection.guessing();
     let mut settings = connection.settings("sordini-cluster")?;
@@ -80,7 +80,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 }
 
 /// Fails only for a mistake in the options. A cluster that is starting may lack its address, its listener or the caller's account.
-async fn check(servers: &str, settings: &Settings, scope: Scope) -> Result<Report, Error> {
+async fn check(servers: &str, settings: &ClientSettings, scope: Scope) -> Result<Report, Error> {
     let report =
         async { Client::connect(servers, settings.clone(), |_| ()).await?.health(scope).await };
     match report.await {

@@ -1,38 +1,38 @@
-//! Keys and values that have a schema id, as JSON.
+//! Converts keys and values that have a schema id to JSON.
 
 use std::collections::HashMap;
 
-use client::registry::Registry;
+use client::registry::RegistryClient;
 use registry::{
-    framing::{FramedPayload, Part, SchemaId},
-    schema::Schema,
+    framing::{FramedPayload, RecordPart, SchemaId},
+    schema::ParsedSchema,
 };
 
 use super::FetchedRecord;
 use crate::{Failure, references};
 
-/// Producers choose the ids, so the cache starts again at this number of schemas.
+/// The cache is cleared when it has this many schemas. It needs a limit because producers choose the ids.
 const CACHED_MAX: usize = 1000;
 
 #[derive(Debug)]
-pub(super) struct Decoder {
-    registry: Registry,
-    /// By id and subject, because the subject picks the context. An error says why the id has no usable schema.
-    schemas: HashMap<(SchemaId, String), Result<Schema, String>>,
+pub(super) struct SchemaDecoder {
+    registry: RegistryClient,
+    /// The cached schemas, by id and by subject, because the subject selects the context. An error says why the id has no usable schema.
+    schemas: HashMap<(SchemaId, String), Result<ParsedSchema, String>>,
 }
 
-impl Decoder {
-    pub(super) fn new(registry: Registry) -> Self {
+impl SchemaDecoder {
+    pub(super) fn new(registry: RegistryClient) -> Self {
         Self { registry, schemas: HashMap::new() }
     }
 
-    /// `data` is that `part` of `record`. `None` if it has no schema id.
+    /// Converts `data`, which is that `part` of `record`, to JSON. Returns `None` if it has no schema id.
     ///
     /// # Errors
     /// [`Failure::Refused`] if the record is at fault, so that it may be skipped. [`Failure::Client`] if the registry is.
     pub(super) async fn json(
         &mut self,
-        part: Part,
+        part: RecordPart,
         data: &[u8],
         record: &FetchedRecord,
     ) -> Result<Option<String>, Failure> {
@@ -67,7 +67,7 @@ impl Decoder {
         &mut self,
         id: SchemaId,
         subject: String,
-    ) -> Result<&Result<Schema, String>, Failure> {
+    ) -> Result<&Result<ParsedSchema, String>, Failure> {
         let key = (id, subject);
         if !self.schemas.contains_key(&key) {
             let schema = match self.fetch(id, &key.1).await {
@@ -82,7 +82,7 @@ impl Decoder {
         Ok(&self.schemas[&key])
     }
 
-    async fn fetch(&mut self, id: SchemaId, subject: &str) -> Result<Schema, Failure> {
+    async fn fetch(&mut self, id: SchemaId, subject: &str) -> Result<ParsedSchema, Failure> {
         let entry = match id {
             SchemaId::Id(id) => self.registry.by_id(id, Some(subject)).await,
             SchemaId::Guid(guid) => self.registry.by_guid(guid).await,

@@ -5,26 +5,26 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use client::{Assignment, Client, Error, Group, LATEST, Member, Partition};
+use client::{Assignment, Client, Error, GroupDescription, LATEST, MemberDescription, TopicPartition};
 use serde_json::Value;
 
-use super::{Options, chosen};
+use super::{GroupsOptions, selected_groups};
 use crate::{
     Failure,
     console::Console,
     joined,
     kinds_of_groups::{COORDINATOR, MEMBER_COUNT, coordinator},
-    table::{Cell, Table, cells, fixed, growing},
+    table::{TableCell, Table, cells, fixed, growing},
 };
 
 pub(super) async fn run(
-    options: &Options,
+    options: &GroupsOptions,
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    for id in chosen(options, client).await? {
+    for id in selected_groups(options, client).await? {
         let group = client.describe_group(&id).await.map_err(Error::naming_exception)?;
-        tell_state(&group, console)?;
+        warn_of_state(&group, console)?;
         let (columns, rows) = if options.members {
             members(&group, options.verbose)
         } else if options.state.is_some() {
@@ -41,7 +41,7 @@ pub(super) async fn run(
 }
 
 /// Warns the reader of the table if the group is empty, rebalancing or dead.
-fn tell_state(group: &Group, console: &mut Console) -> Result<(), Failure> {
+fn warn_of_state(group: &GroupDescription, console: &mut Console) -> Result<(), Failure> {
     let id = &group.id;
     match &*group.state {
         "Empty" => {
@@ -58,17 +58,17 @@ fn tell_state(group: &Group, console: &mut Console) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn offsets(group: &Group, verbose: bool, client: &mut Client) -> Result<Table, Failure> {
+async fn offsets(group: &GroupDescription, verbose: bool, client: &mut Client) -> Result<Table, Failure> {
     let committed = client.committed(&group.id).await?;
-    let assigned: BTreeSet<Partition> =
+    let assigned: BTreeSet<TopicPartition> =
         group.members.iter().flat_map(|member| partitions(&member.assignment)).collect();
-    let mut wanted: BTreeMap<Partition, i64> =
+    let mut wanted: BTreeMap<TopicPartition, i64> =
         committed.keys().chain(&assigned).map(|partition| (partition.clone(), LATEST)).collect();
     client.take_leaderless(&mut wanted).await?;
     let ends = client.list_offsets(&wanted).await?;
 
     let mut rows = Vec::new();
-    let mut row = |partition: &Partition, member: Option<&Member>| {
+    let mut row = |partition: &TopicPartition, member: Option<&MemberDescription>| {
         let committed = committed.get(partition);
         let end = ends.get(partition).and_then(|end| end.as_ref().ok());
         let lag = committed.zip(end).map(|(at, end)| end.offset - at.offset);
@@ -95,8 +95,8 @@ async fn offsets(group: &Group, verbose: bool, client: &mut Client) -> Result<Ta
         row(partition, None);
     }
     for member in members.into_iter().filter(|member| member.assignment.is_empty()) {
-        let mut row = vec![Cell::from(group.id.as_str())];
-        row.extend(std::iter::repeat_n(Cell::from(Value::Null), 6));
+        let mut row = vec![TableCell::from(group.id.as_str())];
+        row.extend(std::iter::repeat_n(TableCell::from(Value::Null), 6));
         row.extend(member_cells(Some(member)));
         rows.push(row);
     }
@@ -116,7 +116,7 @@ async fn offsets(group: &Group, verbose: bool, client: &mut Client) -> Result<Ta
     Ok((columns, rows))
 }
 
-fn members(group: &Group, verbose: bool) -> Table {
+fn members(group: &GroupDescription, verbose: bool) -> Table {
     let with_instances = group.members.iter().any(|member| member.instance_id.is_some());
     let columns = vec![
         growing("GROUP", 15),
@@ -132,27 +132,27 @@ fn members(group: &Group, verbose: bool) -> Table {
         // Kafka's tool ends these lines with a blank.
         fixed("", 0).only_if(!verbose),
     ];
-    let row = |member: &Member| {
+    let row = |member: &MemberDescription| {
         Vec::from(cells![
             group.id.as_str(),
             member.id.as_str(),
-            Cell::or(member.instance_id.as_deref(), ""),
+            TableCell::or(member.instance_id.as_deref(), ""),
             member.host.as_str(),
             member.client_id.as_str(),
             partitions(&member.assignment).len(),
             member.epoch,
             assignment_cell(&member.assignment),
             group.epochs.map(|(_, target)| target),
-            member.target.as_ref().map_or(Cell::from(Value::Null), assignment_cell),
+            member.target.as_ref().map_or(TableCell::from(Value::Null), assignment_cell),
             "",
         ])
     };
     (columns, busiest_first(group).into_iter().map(row).collect())
 }
 
-/// The members with the most partitions first, as in Kafka's tool.
-fn busiest_first(group: &Group) -> Vec<&Member> {
-    let mut members: Vec<&Member> = group.members.iter().collect();
+/// Returns the members, those with the most partitions first, as in Kafka's tool.
+fn busiest_first(group: &GroupDescription) -> Vec<&MemberDescription> {
+    let mut members: Vec<&MemberDescription> = group.members.iter().collect();
     members.sort_by_key(|member| {
         let count = partitions(&member.assignment).len();
         (Reverse(count), member.id.clone())
@@ -160,7 +160,7 @@ fn busiest_first(group: &Group) -> Vec<&Member> {
     members
 }
 
-async fn state(group: &Group, verbose: bool, client: &mut Client) -> Result<Table, Failure> {
+async fn state(group: &GroupDescription, verbose: bool, client: &mut Client) -> Result<Table, Failure> {
     let columns = vec![
         growing("GROUP", 15),
         COORDINATOR,
@@ -182,7 +182,7 @@ async fn state(group: &Group, verbose: bool, client: &mut Client) -> Result<Tabl
     Ok((columns, vec![row.into()]))
 }
 
-fn member_cells(member: Option<&Member>) -> [Cell; 3] {
+fn member_cells(member: Option<&MemberDescription>) -> [TableCell; 3] {
     cells![
         member.map(|member| member.id.as_str()),
         member.map(|member| member.host.as_str()),
@@ -190,7 +190,7 @@ fn member_cells(member: Option<&Member>) -> [Cell; 3] {
     ]
 }
 
-fn partitions(assignment: &Assignment) -> Vec<Partition> {
+fn partitions(assignment: &Assignment) -> Vec<TopicPartition> {
     let mut partitions = Vec::new();
     for (topic, indexes) in assignment {
         partitions.extend(indexes.iter().map(|index| (topic.clone(), *index)));
@@ -199,11 +199,11 @@ fn partitions(assignment: &Assignment) -> Vec<Partition> {
     partitions
 }
 
-/// `ga:0,1;gb:0`
-fn assignment_cell(assignment: &Assignment) -> Cell {
+/// Formats an assignment as in `orders:0,1;payments:0`.
+fn assignment_cell(assignment: &Assignment) -> TableCell {
     let mut sorted = assignment.clone();
     sorted.values_mut().for_each(|indexes| indexes.sort_unstable());
     let topics = sorted.iter().map(|(topic, indexes)| format!("{topic}:{}", joined(indexes, ",")));
     let text = if sorted.is_empty() { "-".to_owned() } else { joined(topics, ";") };
-    Cell::new(text, Value::from_iter(sorted))
+    TableCell::new(text, Value::from_iter(sorted))
 }

@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
-use client::{Client, CommittedOffset, Committer, EARLIEST, Error, LATEST, Partition};
+use client::{Client, CommittedOffset, CommitterIdentity, EARLIEST, Error, LATEST, TopicPartition};
 use network::clock;
 use protocol::error::ErrorCode;
 
 use super::{
-    Options, chosen, csv, offsets_file,
-    scope::{self, Scope},
+    GroupsOptions, selected_groups, csv, offsets_file,
+    scope::{self, TopicScope},
     time,
 };
 use crate::{
@@ -20,9 +20,9 @@ use crate::{
     usage,
 };
 
-/// Where offsets are to be moved.
+/// The options that say where the offsets are moved.
 #[derive(Debug, Args)]
-pub(crate) struct Goals {
+pub(crate) struct ResetOptions {
     /// Move to the offsets in a CSV file
     #[arg(long, value_name = "file")]
     from_file: Option<PathBuf>,
@@ -51,44 +51,44 @@ pub(crate) struct Goals {
 
 /// How the offsets are reset, and for which partitions.
 #[derive(Debug)]
-pub(crate) struct Plan {
-    goal: Goal,
-    /// `None`: all topics the group has committed offsets of.
-    pub(crate) scopes: Option<Vec<Scope>>,
+pub(crate) struct ResetPlan {
+    goal: ResetScenario,
+    /// The partitions to reset. `None` stands for all in which the group has committed offsets.
+    pub(crate) scopes: Option<Vec<TopicScope>>,
 }
 
 #[derive(Debug)]
-enum Goal {
+enum ResetScenario {
     Earliest,
     Latest,
     Current,
     Offset(i64),
     ShiftBy(i64),
-    /// Milliseconds since the epoch.
+    /// A time in milliseconds since the Unix epoch.
     Time(i64),
     File(PathBuf),
 }
 
-/// The new offsets of a group.
-pub(crate) type Offsets = BTreeMap<Partition, i64>;
+/// An offset for each partition. The argument of a lookup has timestamps in their place.
+pub(crate) type OffsetsByPartition = BTreeMap<TopicPartition, i64>;
 
-impl Plan {
-    /// `all` stands for all topics of the group.
-    pub(crate) fn new(options: &Goals, topics: &[String], all: bool) -> Result<Plan, Failure> {
+impl ResetPlan {
+    /// Makes the plan from the options. If `all` is true, it covers all topics of the group.
+    pub(crate) fn new(options: &ResetOptions, topics: &[String], all: bool) -> Result<ResetPlan, Failure> {
         let datetime = options.to_datetime.as_deref().map(time::datetime);
         let datetime = datetime.transpose().map_err(Failure::Refused)?;
         let span = options.by_duration.as_deref().map(time::duration);
         let span = span.transpose().map_err(Failure::Refused)?;
         let since = span.map(|span| clock::now().saturating_sub(span));
         let goals = [
-            ("to-offset", options.to_offset.map(Goal::Offset)),
-            ("to-datetime", datetime.map(Goal::Time)),
-            ("by-duration", since.map(Goal::Time)),
-            ("to-earliest", options.to_earliest.then_some(Goal::Earliest)),
-            ("to-latest", options.to_latest.then_some(Goal::Latest)),
-            ("shift-by", options.shift_by.map(Goal::ShiftBy)),
-            ("from-file", options.from_file.clone().map(Goal::File)),
-            ("to-current", options.to_current.then_some(Goal::Current)),
+            ("to-offset", options.to_offset.map(ResetScenario::Offset)),
+            ("to-datetime", datetime.map(ResetScenario::Time)),
+            ("by-duration", since.map(ResetScenario::Time)),
+            ("to-earliest", options.to_earliest.then_some(ResetScenario::Earliest)),
+            ("to-latest", options.to_latest.then_some(ResetScenario::Latest)),
+            ("shift-by", options.shift_by.map(ResetScenario::ShiftBy)),
+            ("from-file", options.from_file.clone().map(ResetScenario::File)),
+            ("to-current", options.to_current.then_some(ResetScenario::Current)),
         ];
         let mut given = goals.into_iter().filter_map(|(name, goal)| Some((name, goal?)));
         let Some((name, goal)) = given.next() else {
@@ -100,24 +100,24 @@ impl Plan {
         if let Some((second, _)) = given.next() {
             not_together((second, true), (name, true))?;
         }
-        let from_file = matches!(goal, Goal::File(_));
+        let from_file = matches!(goal, ResetScenario::File(_));
         if !all && topics.is_empty() && !from_file {
             return usage("One of the reset scopes should be defined: --all-topics, --topic.");
         }
         let scopes = if all || from_file { None } else { Some(scope::parse(topics)?) };
-        Ok(Plan { goal, scopes })
+        Ok(ResetPlan { goal, scopes })
     }
 }
 
 pub(super) async fn run(
-    plan: Plan,
-    options: &Options,
+    plan: ResetPlan,
+    options: &GroupsOptions,
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let groups = chosen(options, client).await?;
+    let groups = selected_groups(options, client).await?;
     let file = plan.file(&groups, client).await?;
-    let mut planned: BTreeMap<String, Offsets> = BTreeMap::new();
+    let mut planned: BTreeMap<String, OffsetsByPartition> = BTreeMap::new();
     for group in groups {
         let state = match client.describe_group(&group).await {
             Ok(described) => described.state,
@@ -146,30 +146,30 @@ pub(super) async fn run(
     if options.export { export(&planned, single, console) } else { show(&planned, console) }
 }
 
-/// Offsets by group, as a file names them.
-type OffsetsByGroup = BTreeMap<String, Offsets>;
+/// The offsets of `--from-file`, by group.
+type OffsetsByGroup = BTreeMap<String, OffsetsByPartition>;
 
-impl Plan {
-    /// Reads the offsets of `--from-file`. `None` if the plan is not in a file.
+impl ResetPlan {
+    /// Reads the offsets of `--from-file`. Returns `None` without that option.
     pub(crate) async fn file(
         &self,
         groups: &[String],
         client: &mut Client,
     ) -> Result<Option<OffsetsByGroup>, Failure> {
-        let Goal::File(path) = &self.goal else {
+        let ResetScenario::File(path) = &self.goal else {
             return Ok(None);
         };
         offsets_file::read(path, groups, client).await.map(Some)
     }
 
-    /// Where the group is to go on; `None` if the file has nothing about it.
+    /// Returns the group's new offsets, or `None` if `file` has none for the group.
     pub(crate) async fn offsets(
         &self,
         group: &str,
         file: Option<&OffsetsByGroup>,
         client: &mut Client,
         console: &mut Console,
-    ) -> Result<Option<Offsets>, Failure> {
+    ) -> Result<Option<OffsetsByPartition>, Failure> {
         let Some(file) = file else {
             return new_offsets(self, group, client, console).await.map(Some);
         };
@@ -183,7 +183,7 @@ impl Plan {
 
 pub(crate) async fn commit(
     group: &str,
-    offsets: &Offsets,
+    offsets: &OffsetsByPartition,
     client: &mut Client,
 ) -> Result<(), Failure> {
     if offsets.is_empty() {
@@ -193,13 +193,13 @@ pub(crate) async fn commit(
         let at = CommittedOffset { offset, leader_epoch: -1 };
         (partition.clone(), at)
     });
-    let committer = &Committer::NON_MEMBER;
+    let committer = &CommitterIdentity::NON_MEMBER;
     client.commit(group, committer, &moved.collect()).await?;
     Ok(())
 }
 
-/// A row for each partition: group, topic, index and new offset.
-pub(crate) fn rows(planned: &BTreeMap<String, Offsets>) -> Vec<Vec<String>> {
+/// Returns a row for each partition: group, topic, index and new offset.
+pub(crate) fn rows(planned: &BTreeMap<String, OffsetsByPartition>) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     for (group, offsets) in planned {
         for ((topic, index), offset) in offsets {
@@ -211,7 +211,7 @@ pub(crate) fn rows(planned: &BTreeMap<String, Offsets>) -> Vec<Vec<String>> {
     rows
 }
 
-fn show(planned: &BTreeMap<String, Offsets>, console: &mut Console) -> Result<(), Failure> {
+fn show(planned: &BTreeMap<String, OffsetsByPartition>, console: &mut Console) -> Result<(), Failure> {
     let columns = [
         growing("GROUP", 15),
         growing("TOPIC", 15),
@@ -221,9 +221,9 @@ fn show(planned: &BTreeMap<String, Offsets>, console: &mut Console) -> Result<()
     console.table_paragraph(&columns, &rows(planned))
 }
 
-/// Lines that `--from-file` reads: with the group in front if there may be several.
+/// Prints the lines that `--from-file` reads. Each begins with its group, unless `single` is true.
 pub(crate) fn export(
-    planned: &BTreeMap<String, Offsets>,
+    planned: &BTreeMap<String, OffsetsByPartition>,
     single: bool,
     console: &mut Console,
 ) -> Result<(), Failure> {
@@ -238,19 +238,19 @@ pub(crate) fn export(
 }
 
 async fn new_offsets(
-    plan: &Plan,
+    plan: &ResetPlan,
     group: &str,
     client: &mut Client,
     console: &mut Console,
-) -> Result<Offsets, Failure> {
-    let committed: Offsets = match (&plan.scopes, &plan.goal) {
-        (None, _) | (_, Goal::Current | Goal::ShiftBy(_)) => {
+) -> Result<OffsetsByPartition, Failure> {
+    let committed: OffsetsByPartition = match (&plan.scopes, &plan.goal) {
+        (None, _) | (_, ResetScenario::Current | ResetScenario::ShiftBy(_)) => {
             let committed = client.committed(group).await?;
             committed.into_iter().map(|(partition, at)| (partition, at.offset)).collect()
         }
-        _ => Offsets::new(),
+        _ => OffsetsByPartition::new(),
     };
-    let mut partitions: Vec<Partition> = Vec::new();
+    let mut partitions: Vec<TopicPartition> = Vec::new();
     match &plan.scopes {
         None => partitions.extend(committed.keys().cloned()),
         Some(scopes) => {
@@ -261,12 +261,12 @@ async fn new_offsets(
     }
     let at = |time| all_at(&partitions, time);
     match &plan.goal {
-        Goal::Earliest => listed(&at(EARLIEST), client).await,
-        Goal::Latest => listed(&at(LATEST), client).await,
-        Goal::Offset(offset) => clamp(&at(*offset), client, console).await,
-        Goal::Time(time) => by_time(&at(*time), client, console).await,
-        Goal::Current => {
-            let mut offsets = listed(&at(LATEST), client).await?;
+        ResetScenario::Earliest => list_offsets(&at(EARLIEST), client).await,
+        ResetScenario::Latest => list_offsets(&at(LATEST), client).await,
+        ResetScenario::Offset(offset) => clamp(&at(*offset), client, console).await,
+        ResetScenario::Time(time) => by_time(&at(*time), client, console).await,
+        ResetScenario::Current => {
+            let mut offsets = list_offsets(&at(LATEST), client).await?;
             for (partition, offset) in &mut offsets {
                 if let Some(committed) = committed.get(partition) {
                     *offset = *committed;
@@ -274,8 +274,8 @@ async fn new_offsets(
             }
             Ok(offsets)
         }
-        Goal::ShiftBy(count) => {
-            let shifted = |partition: &Partition| match committed.get(partition) {
+        ResetScenario::ShiftBy(count) => {
+            let shifted = |partition: &TopicPartition| match committed.get(partition) {
                 Some(offset) => Ok((partition.clone(), offset.saturating_add(*count))),
                 None => Err(Failure::Refused(format!(
                     "Cannot shift offset for partition {}-{} since there is no current committed offset",
@@ -285,56 +285,56 @@ async fn new_offsets(
             let wanted = partitions.iter().map(shifted).collect::<Result<_, _>>()?;
             clamp(&wanted, client, console).await
         }
-        // Read before, since it names the groups.
-        Goal::File(_) => Ok(Offsets::new()),
+        // The offsets of a file come from `ResetPlan::file`, and never reach this function.
+        ResetScenario::File(_) => Ok(OffsetsByPartition::new()),
     }
 }
 
-/// The same timestamp or offset for each partition.
-pub(crate) fn all_at<'a>(partitions: impl IntoIterator<Item = &'a Partition>, at: i64) -> Offsets {
+/// Pairs each partition with the same timestamp or offset.
+pub(crate) fn all_at<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>, at: i64) -> OffsetsByPartition {
     partitions.into_iter().map(|it| (it.clone(), at)).collect()
 }
 
-/// The partitions in which no record is as new as the timestamp that was looked up, each with [`LATEST`].
-pub(crate) fn not_found(offsets: &Offsets) -> Offsets {
+/// Returns the partitions in which no record is as new as the timestamp that was looked up, each with [`LATEST`].
+pub(crate) fn without_match(offsets: &OffsetsByPartition) -> OffsetsByPartition {
     let none = offsets.iter().filter(|(_, offset)| **offset < 0);
     all_at(none.map(|(partition, _)| partition), LATEST)
 }
 
-/// Offsets by time or by a time with a meaning.
-pub(crate) async fn listed(wanted: &Offsets, client: &mut Client) -> Result<Offsets, Failure> {
+/// Looks up the offset for each partition's timestamp, which may be [`EARLIEST`] or [`LATEST`].
+pub(crate) async fn list_offsets(wanted: &OffsetsByPartition, client: &mut Client) -> Result<OffsetsByPartition, Failure> {
     let responses = client.list_offsets(wanted).await?;
-    let offset = |(partition, listed): (Partition, Result<client::ListedOffset, _>)| {
+    let offset = |(partition, listed): (TopicPartition, Result<client::ListedOffset, _>)| {
         Ok((partition, listed.map_err(Error::Refused)?.offset))
     };
     responses.into_iter().map(offset).collect()
 }
 
 async fn by_time(
-    wanted: &Offsets,
+    wanted: &OffsetsByPartition,
     client: &mut Client,
     console: &mut Console,
-) -> Result<Offsets, Failure> {
-    let mut offsets = listed(wanted, client).await?;
-    let none = not_found(&offsets);
+) -> Result<OffsetsByPartition, Failure> {
+    let mut offsets = list_offsets(wanted, client).await?;
+    let none = without_match(&offsets);
     for (topic, index) in none.keys() {
         console.paragraph(&format!(
             "Warn: Partition {index} from topic {topic} is empty. Falling back to latest known offset."
         ))?;
     }
-    offsets.extend(listed(&none, client).await?);
+    offsets.extend(list_offsets(&none, client).await?);
     Ok(offsets)
 }
 
-/// Moves offsets that are outside of their logs to the nearest end, and says so.
+/// Moves offsets that are outside of their logs to the nearest end, and prints a warning for each.
 async fn clamp(
-    wanted: &Offsets,
+    wanted: &OffsetsByPartition,
     client: &mut Client,
     console: &mut Console,
-) -> Result<Offsets, Failure> {
-    let starts = listed(&all_at(wanted.keys(), EARLIEST), client).await?;
-    let ends = listed(&all_at(wanted.keys(), LATEST), client).await?;
-    let mut offsets = Offsets::new();
+) -> Result<OffsetsByPartition, Failure> {
+    let starts = list_offsets(&all_at(wanted.keys(), EARLIEST), client).await?;
+    let ends = list_offsets(&all_at(wanted.keys(), LATEST), client).await?;
+    let mut offsets = OffsetsByPartition::new();
     for (partition, &offset) in wanted {
         let (Some(&start), Some(&end)) = (starts.get(partition), ends.get(partition)) else {
             continue;

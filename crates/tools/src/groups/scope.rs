@@ -1,21 +1,21 @@
 //! `--topic orders:0,1`: a topic, or some of its partitions.
 
-use client::{Client, Partition};
+use client::{Client, TopicPartition};
 
 use crate::Failure;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Scope {
+pub(crate) struct TopicScope {
     pub(crate) topic: String,
-    /// Empty means all.
+    /// The partitions' indexes. An empty list stands for all partitions.
     pub(crate) partitions: Vec<i32>,
 }
 
-pub(super) fn parse(arguments: &[String]) -> Result<Vec<Scope>, Failure> {
+pub(super) fn parse(arguments: &[String]) -> Result<Vec<TopicScope>, Failure> {
     arguments.iter().map(|argument| parse_one(argument)).collect()
 }
 
-fn parse_one(argument: &str) -> Result<Scope, Failure> {
+fn parse_one(argument: &str) -> Result<TopicScope, Failure> {
     let (topic, indexes) = argument.split_once(':').unwrap_or((argument, ""));
     let index = |text: &str| {
         text.parse().map_err(|_| {
@@ -25,12 +25,12 @@ fn parse_one(argument: &str) -> Result<Scope, Failure> {
         })
     };
     let indexes = indexes.split(',').filter(|text| !text.is_empty());
-    Ok(Scope { topic: topic.to_owned(), partitions: indexes.map(index).collect::<Result<_, _>>()? })
+    Ok(TopicScope { topic: topic.to_owned(), partitions: indexes.map(index).collect::<Result<_, _>>()? })
 }
 
-impl Scope {
-    /// The partitions themselves. All of them must exist.
-    pub(super) async fn resolve(&self, client: &mut Client) -> Result<Vec<Partition>, Failure> {
+impl TopicScope {
+    /// Returns the partitions of the scope. Fails if one of them does not exist.
+    pub(super) async fn resolve(&self, client: &mut Client) -> Result<Vec<TopicPartition>, Failure> {
         let there = client.partitions(&self.topic).await?;
         let missing = self.partitions.iter().filter(|index| !there.contains(index));
         let missing: Vec<String> = missing.map(|index| format!("{}-{index}", self.topic)).collect();

@@ -1,21 +1,21 @@
-//! Keys and values from JSON, in the format of a schema and behind its id. The schemas are fetched once, before the first line.
+//! Converts keys and values from JSON to the format of a schema, behind its id. The schemas are fetched once, before the first line.
 
 use bytes::Bytes;
 use clap::Args;
-use client::registry::{Entry, LATEST, Registry};
+use client::registry::{SchemaEntry, LATEST, RegistryClient};
 use registry::{
     framing,
-    schema::{Format, Schema},
+    schema::{SchemaType, ParsedSchema},
 };
 
-use super::lines::{self, Record};
+use super::lines::{self, ParsedLine};
 use crate::{Failure, references};
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// With which schemas lines are written.
+/// The options that select the schemas of keys and values.
 #[derive(Debug, Args)]
-pub(super) struct Encoding {
+pub(super) struct SchemaOptions {
     /// Read lines as JSON, and write them with schemas of this registry. Without a URL: schema.registry.url of
     /// --command-config, SCHEMA_REGISTRY_URL, or http://localhost:8081
     #[arg(long, value_name = "url,...", num_args = 0..=1, default_missing_value = "")]
@@ -41,27 +41,27 @@ pub(super) struct Encoding {
 }
 
 #[derive(Debug)]
-pub(super) struct Encoder {
-    /// `None`: keys are written as they are.
-    key: Option<Serializer>,
-    value: Serializer,
+pub(super) struct SchemaEncoder {
+    /// The serializer of keys, or `None` if keys are written as they are.
+    key: Option<SchemaSerializer>,
+    value: SchemaSerializer,
 }
 
 /// The schema of keys or of values.
 #[derive(Debug)]
-struct Serializer {
+struct SchemaSerializer {
     id: i32,
-    schema: Schema,
-    /// The indexes of the Protobuf message. Empty for the other formats.
+    schema: ParsedSchema,
+    /// The indexes of the Protobuf message. The other formats have none.
     indexes: Vec<u32>,
 }
 
-impl Encoder {
+impl SchemaEncoder {
     pub(super) async fn fetch(
-        registry: &mut Registry,
-        options: &Encoding,
+        registry: &mut RegistryClient,
+        options: &SchemaOptions,
         topic: &str,
-        format: &lines::Format,
+        format: &lines::LineFormat,
     ) -> Result<Self, Failure> {
         let names_key = options.key_subject.is_some()
             || options.key_schema_id.is_some()
@@ -73,7 +73,7 @@ impl Encoder {
         let subject = options.value_subject.clone();
         let subject = subject.unwrap_or_else(|| format!("{topic}-value"));
         let entry = entry(registry, &subject, options.value_schema_id).await?;
-        let value = Serializer::new(registry, entry, options.value_message.as_deref()).await?;
+        let value = SchemaSerializer::new(registry, entry, options.value_message.as_deref()).await?;
         if !format.parses_key() {
             return Ok(Self { key: None, value });
         }
@@ -81,18 +81,18 @@ impl Encoder {
         let subject = subject.unwrap_or_else(|| format!("{topic}-key"));
         let key = match self::entry(registry, &subject, options.key_schema_id).await {
             Err(err) if err.is_not_found() && !names_key => None,
-            entry => Some(Serializer::new(registry, entry?, options.key_message.as_deref()).await?),
+            entry => Some(SchemaSerializer::new(registry, entry?, options.key_message.as_deref()).await?),
         };
         Ok(Self { key, value })
     }
 
-    /// The record of a line. `None` for a blank line, which is no JSON. A null stays a null.
+    /// Returns the record of a line, or `None` for a blank line, which is not JSON. A null key or value stays null.
     pub(super) fn parse(
         &self,
-        format: &lines::Format,
+        format: &lines::LineFormat,
         line: &[u8],
         number: u64,
-    ) -> Result<Option<Record>, String> {
+    ) -> Result<Option<ParsedLine>, String> {
         let line = line.trim_prefix(BYTE_ORDER_MARK);
         if line.trim_ascii().is_empty() && !format.is_null(line) {
             return Ok(None);
@@ -117,27 +117,27 @@ impl Encoder {
 }
 
 async fn entry(
-    registry: &mut Registry,
+    registry: &mut RegistryClient,
     subject: &str,
     id: Option<i32>,
-) -> Result<Entry, client::registry::Error> {
+) -> Result<SchemaEntry, client::registry::Error> {
     match id {
         Some(id) => registry.by_id(id, Some(subject)).await,
         None => registry.version(subject, LATEST, false).await,
     }
 }
 
-impl Serializer {
+impl SchemaSerializer {
     async fn new(
-        registry: &mut Registry,
-        entry: Entry,
+        registry: &mut RegistryClient,
+        entry: SchemaEntry,
         message: Option<&str>,
     ) -> Result<Self, Failure> {
         let no_id = || Failure::Refused("The registry's response has no schema id".to_owned());
         let id = entry.id.ok_or_else(no_id)?;
         let schema = references::parse(registry, entry).await?;
         let indexes = match message {
-            None if schema.format() == Format::Protobuf => vec![0],
+            None if schema.format() == SchemaType::Protobuf => vec![0],
             None => Vec::new(),
             Some(name) => schema.indexes_of(name).ok_or_else(|| {
                 Failure::Refused(format!("Schema {id} has no Protobuf message {name}"))
@@ -163,10 +163,10 @@ mod tests {
 
     #[test]
     fn a_line_is_json_however_it_was_saved() {
-        let schema = Schema::parse(Format::Avro, r#""int""#, &[]).expect("a schema");
-        let value = Serializer { id: 7, schema, indexes: Vec::new() };
-        let encoder = Encoder { key: None, value };
-        let mut format = lines::Format::default();
+        let schema = ParsedSchema::parse(SchemaType::Avro, r#""int""#, &[]).expect("a schema");
+        let value = SchemaSerializer { id: 7, schema, indexes: Vec::new() };
+        let encoder = SchemaEncoder { key: None, value };
+        let mut format = lines::LineFormat::default();
         format.set("null.marker", "NULL").expect("a marker");
         let parse = |line: &[u8]| {
             let record = encoder.parse(&format, line, 3)?;

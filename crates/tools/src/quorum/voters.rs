@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use clap::Args;
-use client::{Client, Refusal, refused};
+use client::{Client, BrokerError, refused};
 use config::{Config, Origin};
 use kafka_protocol::{
     messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, add_raft_voter_request::Listener},
@@ -22,7 +22,7 @@ use crate::{EitherConnection, Failure, console::Console, joined, storage::load};
 const INVALID_FILE: &str = "Is this a valid controller configuration file?";
 
 #[derive(Debug, Args)]
-pub(super) struct Removal {
+pub(super) struct RemoveControllerOptions {
     /// The controller's node.id
     #[arg(short = 'i', long, value_name = "id", allow_negative_numbers = true)]
     controller_id: i32,
@@ -62,7 +62,7 @@ pub(super) async fn add(
             .with_listeners(listeners.collect());
         let added =
             send(&mut client, &request, |it| refused(it.error_code, it.error_message.as_ref()));
-        added.await?.map_err(|refusal| Failure::Refused(explained(&refusal)))?;
+        added.await?.map_err(|refusal| Failure::Refused(with_advice(&refusal)))?;
     }
     let endpoints = endpoints.iter().map(|it| endpoint_text(&it.name, &it.host, it.port));
     console.line(&format!(
@@ -76,7 +76,7 @@ pub(super) async fn add(
 
 pub(super) async fn remove(
     connection: &EitherConnection,
-    removal: &Removal,
+    removal: &RemoveControllerOptions,
     console: &mut Console,
 ) -> Result<(), Failure> {
     let id = removal.controller_id;
@@ -109,7 +109,7 @@ pub(super) async fn remove(
         "To unregister the controller from the cluster, run `sordini cluster unregister-controller --id {id}`."
     );
     removed.await?.map_err(|refusal| {
-        let why = explained(&refusal);
+        let why = with_advice(&refusal);
         Failure::Refused(match refusal.code {
             ErrorCode::UnsupportedVersion | ErrorCode::VoterNotFound if removal.unregister => {
                 format!("Failed to remove KRaft voter {id}: {why} {later}")
@@ -130,7 +130,7 @@ pub(super) async fn remove(
     Ok(())
 }
 
-/// The configuration of the controller to add. In a container it may consist of variables alone.
+/// Returns the configuration of the controller to add. In a container it may consist of variables alone.
 fn controller_config(connection: &EitherConnection) -> Result<Config, Failure> {
     let file = &connection.common.command_config;
     let config = load(file.clone())?;
@@ -151,7 +151,7 @@ fn controller_config(connection: &EitherConnection) -> Result<Config, Failure> {
     Err(Failure::Refused(why))
 }
 
-/// The cluster id and the directory id in `meta.properties` of the controller's metadata directory.
+/// Returns the cluster id and the directory id in `meta.properties` of the controller's metadata directory.
 fn metadata_directory(config: &Config) -> Result<(String, Uuid), Failure> {
     let disk = disk::real();
     let path = &config.metadata_log_dir;
@@ -167,24 +167,24 @@ fn metadata_directory(config: &Config) -> Result<(String, Uuid), Failure> {
     })
 }
 
-/// The state of a node's vote.
-pub(crate) enum Vote {
-    /// It had none.
+/// The outcome of an attempt to remove a node from the voters.
+pub(crate) enum VoteRemoval {
+    /// The node was not a voter.
     None,
     Removed,
-    /// It keeps it, because the voters cannot change.
+    /// The node stays a voter, because the voters of a static quorum cannot change.
     Static,
-    /// It keeps it, because there is no other.
+    /// The node stays a voter, because it is the only one.
     Last,
 }
 
 /// Removes node `id` from the voters, if it is one and that is possible.
-pub(crate) async fn remove_vote(client: &mut Client, id: i32) -> Result<Vote, Failure> {
+pub(crate) async fn remove_vote(client: &mut Client, id: i32) -> Result<VoteRemoval, Failure> {
     let (quorum, _) = super::state(client).await?;
     let directory = match quorum.current_voters.iter().find(|it| it.replica_id.0 == id) {
-        None => return Ok(Vote::None),
-        Some(_) if quorum.current_voters.len() == 1 => return Ok(Vote::Last),
-        Some(voter) if voter.replica_directory_id.is_nil() => return Ok(Vote::Static),
+        None => return Ok(VoteRemoval::None),
+        Some(_) if quorum.current_voters.len() == 1 => return Ok(VoteRemoval::Last),
+        Some(voter) if voter.replica_directory_id.is_nil() => return Ok(VoteRemoval::Static),
         Some(voter) => voter.replica_directory_id,
     };
     let request = RemoveRaftVoterRequest::default()
@@ -192,10 +192,10 @@ pub(crate) async fn remove_vote(client: &mut Client, id: i32) -> Result<Vote, Fa
         .with_voter_id(id)
         .with_voter_directory_id(directory);
     match send(client, &request, |it| refused(it.error_code, it.error_message.as_ref())).await? {
-        Ok(()) => Ok(Vote::Removed),
-        Err(refusal) if refusal.code == ErrorCode::UnsupportedVersion => Ok(Vote::Static),
+        Ok(()) => Ok(VoteRemoval::Removed),
+        Err(refusal) if refusal.code == ErrorCode::UnsupportedVersion => Ok(VoteRemoval::Static),
         Err(refusal) => {
-            Err(Failure::Refused(format!("Node {id} is still a voter: {}", explained(&refusal))))
+            Err(Failure::Refused(format!("Node {id} is still a voter: {}", with_advice(&refusal))))
         }
     }
 }
@@ -204,8 +204,8 @@ pub(crate) async fn remove_vote(client: &mut Client, id: i32) -> Result<Vote, Fa
 async fn send<R: Request>(
     client: &mut Client,
     request: &R,
-    outcome: fn(&R::Response) -> Result<(), Refusal>,
-) -> Result<Result<(), Refusal>, Failure> {
+    outcome: fn(&R::Response) -> Result<(), BrokerError>,
+) -> Result<Result<(), BrokerError>, Failure> {
     loop {
         match outcome(&client.any(0, request).await?) {
             Err(refusal) if client.follows_election(&refusal).await? => (),
@@ -214,8 +214,8 @@ async fn send<R: Request>(
     }
 }
 
-/// The controller's message, and then what the operator can do.
-fn explained(refusal: &Refusal) -> String {
+/// Returns the controller's message, followed by advice for the operator.
+fn with_advice(refusal: &BrokerError) -> String {
     // The messages of sordini's controllers have some of this advice, and Apache Kafka's have none.
     let lacks = |word: &str| !refusal.to_string().contains(word);
     let advice = match refusal.code {

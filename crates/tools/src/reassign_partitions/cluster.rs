@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{Client, Error, Partition, Refusal, by_topic, refused, topic_name};
+use client::{Client, Error, TopicPartition, BrokerError, by_topic, refused, topic_name};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId,
     DescribeLogDirsRequest, ListPartitionReassignmentsRequest,
@@ -12,10 +12,10 @@ use kafka_protocol::messages::{
 };
 use protocol::error::ErrorCode;
 
-use super::plan::{self, Assignment, Move, Replica};
+use super::plan::{self, ReplicaAssignment, PartitionMove, PartitionReplica};
 use crate::{
     Failure,
-    configs::{self, Kind},
+    configs::{self, ConfigResourceType},
 };
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
@@ -24,9 +24,9 @@ const DIRECTORIES_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
 
-/// A partition on its way to other brokers.
+/// A reassignment that is in progress.
 #[derive(Debug, Clone)]
-pub(crate) struct Underway {
+pub(crate) struct OngoingReassignment {
     pub(crate) replicas: Vec<i32>,
     pub(crate) adding: Vec<i32>,
     pub(crate) removing: Vec<i32>,
@@ -34,15 +34,15 @@ pub(crate) struct Underway {
 
 /// The directory of a replica, and the one that it is moving to.
 #[derive(Debug, Clone)]
-pub(crate) struct Home {
+pub(crate) struct ReplicaLogDirs {
     pub(super) current: String,
     pub(super) future: Option<String>,
 }
 
-pub(crate) async fn underway(
+pub(crate) async fn ongoing_reassignments(
     timeout_ms: i32,
     client: &mut Client,
-) -> Result<BTreeMap<Partition, Underway>, Error> {
+) -> Result<BTreeMap<TopicPartition, OngoingReassignment>, Error> {
     let request =
         ListPartitionReassignmentsRequest::default().with_topics(None).with_timeout_ms(timeout_ms);
     let response = client.any(0, &request).await?;
@@ -51,7 +51,7 @@ pub(crate) async fn underway(
     let topics = response.topics.into_iter().flat_map(|topic| {
         let partitions = topic.partitions.into_iter();
         partitions.map(move |it| {
-            let underway = Underway {
+            let underway = OngoingReassignment {
                 replicas: ids(it.replicas),
                 adding: ids(it.adding_replicas),
                 removing: ids(it.removing_replicas),
@@ -62,35 +62,35 @@ pub(crate) async fn underway(
     Ok(topics.collect())
 }
 
-/// The replicas of all partitions of these topics. All topics must exist.
+/// Returns the replicas of all partitions of these topics. Fails if a topic does not exist.
 pub(super) async fn replicas(
     topics: &BTreeSet<String>,
     client: &mut Client,
-) -> Result<Assignment, Failure> {
+) -> Result<ReplicaAssignment, Failure> {
     let (assignment, missing) = describe(topics, client).await?;
     match missing.first() {
         None => Ok(assignment),
         Some(topic) => {
             let message = format!("Topic {topic} not found.");
-            let refusal = Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
+            let refusal = BrokerError::new(ErrorCode::UnknownTopicOrPartition, message);
             Err(Failure::Refused(refusal.with_exception()))
         }
     }
 }
 
-/// The same of those topics that exist.
+/// Like [`replicas`], but skips the topics that do not exist.
 pub(super) async fn known_replicas(
     topics: &BTreeSet<String>,
     client: &mut Client,
-) -> Result<Assignment, Failure> {
+) -> Result<ReplicaAssignment, Failure> {
     Ok(describe(topics, client).await?.0)
 }
 
 async fn describe(
     topics: &BTreeSet<String>,
     client: &mut Client,
-) -> Result<(Assignment, Vec<String>), Failure> {
-    let mut assignment = Assignment::new();
+) -> Result<(ReplicaAssignment, Vec<String>), Failure> {
+    let mut assignment = ReplicaAssignment::new();
     let mut missing = Vec::new();
     if topics.is_empty() {
         return Ok((assignment, missing));
@@ -110,7 +110,7 @@ async fn describe(
     Ok((assignment, missing))
 }
 
-/// The racks of those of the brokers that are there.
+/// Returns the rack of each of `brokers` that the metadata lists.
 pub(super) async fn racks(
     brokers: &BTreeSet<i32>,
     client: &mut Client,
@@ -120,17 +120,17 @@ pub(super) async fn racks(
     Ok(there.map(|it| (it.node_id.0, it.rack.map(|rack| rack.to_string()))).collect())
 }
 
-/// In which directories replicas are. Those whose brokers are down, or do not have them, are left out.
-pub(super) async fn homes(
-    replicas: impl IntoIterator<Item = Replica>,
+/// Returns the log directories of the replicas. A replica is left out if its broker is down or does not have it.
+pub(super) async fn replica_log_dirs(
+    replicas: impl IntoIterator<Item = PartitionReplica>,
     client: &mut Client,
-) -> Result<BTreeMap<Replica, Home>, Failure> {
+) -> Result<BTreeMap<PartitionReplica, ReplicaLogDirs>, Failure> {
     let mut by_broker: BTreeMap<i32, BTreeMap<String, Vec<i32>>> = BTreeMap::new();
     for (topic, index, broker) in replicas {
         let topics = by_broker.entry(broker).or_default();
         topics.entry(topic).or_default().push(index);
     }
-    let mut homes: BTreeMap<Replica, Home> = BTreeMap::new();
+    let mut homes: BTreeMap<PartitionReplica, ReplicaLogDirs> = BTreeMap::new();
     for (broker, topics) in by_broker {
         let topics = topics.into_iter().map(|(topic, indexes)| {
             DescribableLogDirTopic::default()
@@ -152,7 +152,7 @@ pub(super) async fn homes(
                         futures.push((replica, path));
                         continue;
                     }
-                    let home = Home { current: path, future: None };
+                    let home = ReplicaLogDirs { current: path, future: None };
                     homes.insert(replica, home);
                 }
             }
@@ -166,12 +166,12 @@ pub(super) async fn homes(
     Ok(homes)
 }
 
-/// Starts moves, or cancels them where no replicas are given. Returns which were refused.
+/// Starts reassignments, or cancels them where no replicas are given. Returns the partitions that were refused.
 pub(super) async fn reassign(
-    wanted: BTreeMap<&Partition, Option<&[i32]>>,
+    wanted: BTreeMap<&TopicPartition, Option<&[i32]>>,
     may_change_factor: bool,
     client: &mut Client,
-) -> Result<BTreeMap<Partition, Refusal>, Failure> {
+) -> Result<BTreeMap<TopicPartition, BrokerError>, Failure> {
     let partitions = wanted.into_iter().map(|((topic, index), replicas)| {
         let replicas = replicas.map(|ids| ids.iter().copied().map(BrokerId).collect());
         let partition =
@@ -200,9 +200,9 @@ pub(super) async fn reassign(
 
 /// Requests that brokers move replicas to these directories. Returns the result for each replica.
 pub(super) async fn move_to_directories(
-    wanted: &BTreeMap<Replica, String>,
+    wanted: &BTreeMap<PartitionReplica, String>,
     client: &mut Client,
-) -> Result<Vec<(Replica, Option<Refusal>)>, Failure> {
+) -> Result<Vec<(PartitionReplica, Option<BrokerError>)>, Failure> {
     let mut brokers: BTreeMap<i32, Vec<AlterReplicaLogDir>> = BTreeMap::new();
     for ((topic, index, broker), dir) in wanted {
         let topic = AlterReplicaLogDirTopic::default()
@@ -226,17 +226,17 @@ pub(super) async fn move_to_directories(
 }
 
 /// Limits how fast partitions move between brokers.
-pub(super) async fn limit_moves(
-    moves: &BTreeMap<Partition, Move>,
+pub(super) async fn throttle_moves(
+    moves: &BTreeMap<TopicPartition, PartitionMove>,
     rate: i64,
     client: &mut Client,
 ) -> Result<(), Failure> {
-    let mut topics: BTreeMap<&str, Vec<(i32, &Move)>> = BTreeMap::new();
+    let mut topics: BTreeMap<&str, Vec<(i32, &PartitionMove)>> = BTreeMap::new();
     for ((topic, index), it) in moves {
         topics.entry(topic).or_default().push((*index, it));
     }
     for (topic, moves) in topics {
-        let replicas = |ids: fn(&Move) -> &BTreeSet<i32>| {
+        let replicas = |ids: fn(&PartitionMove) -> &BTreeSet<i32>| {
             let moves = moves.iter();
             plan::throttled(moves.flat_map(|(index, it)| ids(it).iter().map(|id| (*index, *id))))
         };
@@ -244,56 +244,56 @@ pub(super) async fn limit_moves(
             (LEADER_REPLICAS, Some(replicas(|it| &it.from))),
             (FOLLOWER_REPLICAS, Some(replicas(|it| &it.to))),
         ];
-        alter(Kind::Topic, topic, changes, client).await?;
+        alter(ConfigResourceType::Topic, topic, changes, client).await?;
     }
     let brokers: BTreeSet<i32> =
         moves.values().flat_map(|it| it.from.union(&it.to).copied()).collect();
     for broker in brokers {
         let rate = Some(rate.to_string());
         let changes = [(LEADER_RATE, rate.clone()), (FOLLOWER_RATE, rate)];
-        alter(Kind::Broker, &broker.to_string(), changes, client).await?;
+        alter(ConfigResourceType::Broker, &broker.to_string(), changes, client).await?;
     }
     Ok(())
 }
 
 /// Limits how fast replicas move between the directories of these brokers.
-pub(super) async fn limit_directories(
+pub(super) async fn throttle_directory_moves(
     brokers: &BTreeSet<i32>,
     rate: i64,
     client: &mut Client,
 ) -> Result<(), Failure> {
     for broker in brokers {
         let changes = [(DIRECTORIES_RATE, Some(rate.to_string()))];
-        alter(Kind::Broker, &broker.to_string(), changes, client).await?;
+        alter(ConfigResourceType::Broker, &broker.to_string(), changes, client).await?;
     }
     Ok(())
 }
 
-pub(super) async fn clear_brokers(
+pub(super) async fn clear_broker_throttles(
     brokers: &BTreeSet<i32>,
     client: &mut Client,
 ) -> Result<(), Failure> {
     for broker in brokers {
         let changes = [LEADER_RATE, FOLLOWER_RATE, DIRECTORIES_RATE].map(|name| (name, None));
-        alter(Kind::Broker, &broker.to_string(), changes, client).await?;
+        alter(ConfigResourceType::Broker, &broker.to_string(), changes, client).await?;
     }
     Ok(())
 }
 
-pub(super) async fn clear_topics(
+pub(super) async fn clear_topic_throttles(
     topics: &BTreeSet<String>,
     client: &mut Client,
 ) -> Result<(), Failure> {
     for topic in topics {
         let changes = [LEADER_REPLICAS, FOLLOWER_REPLICAS].map(|name| (name, None));
-        alter(Kind::Topic, topic, changes, client).await?;
+        alter(ConfigResourceType::Topic, topic, changes, client).await?;
     }
     Ok(())
 }
 
 /// Sets configs, or deletes those without a value.
 async fn alter<const N: usize>(
-    kind: Kind,
+    kind: ConfigResourceType,
     name: &str,
     changes: [(&str, Option<String>); N],
     client: &mut Client,
@@ -301,8 +301,8 @@ async fn alter<const N: usize>(
     let changes = changes.map(|(key, value)| configs::change(key, value));
     let request = configs::alter_request(kind, name, changes.into());
     let response = match name.parse() {
-        // A broker's own are its own business.
-        Ok(broker) if kind == Kind::Broker => match client.at(broker, 1, &request).await {
+        // A request for a broker's own settings goes to that broker.
+        Ok(broker) if kind == ConfigResourceType::Broker => match client.at(broker, 1, &request).await {
             Err(err) if is_down(&err) => {
                 eprintln!("Warning: the throttles of broker {broker} are unchanged: {err}");
                 return Ok(());
@@ -319,7 +319,7 @@ async fn alter<const N: usize>(
     Ok(())
 }
 
-/// A broker that is down is a common reason to move its partitions.
+/// Whether the error means that the broker is down. That is a common reason to move its partitions, so the command goes on.
 fn is_down(err: &Error) -> bool {
     matches!(err, Error::NoBroker(_) | Error::Advertised { .. } | Error::Unreachable { .. })
 }

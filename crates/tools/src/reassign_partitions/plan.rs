@@ -2,35 +2,35 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::Partition;
+use client::TopicPartition;
 use controller::decisions::placement;
 use serde_json::{Value, json};
 
-use super::cluster::{Home, Underway};
+use super::cluster::{ReplicaLogDirs, OngoingReassignment};
 use crate::json_file::versioned;
 
-/// Instead of a directory: the broker chooses.
+/// The word in `log_dirs` that lets the broker choose the directory.
 const ANY: &str = "any";
 
 /// A topic, a partition's index, and a broker.
-pub(super) type Replica = (String, i32, i32);
+pub(super) type PartitionReplica = (String, i32, i32);
 
-/// Partitions and their replicas; the first one is to lead.
-pub(super) type Assignment = BTreeMap<Partition, Vec<i32>>;
+/// The replicas of each partition. The first one is the preferred leader.
+pub(super) type ReplicaAssignment = BTreeMap<TopicPartition, Vec<i32>>;
 
 /// The content of a reassignment file.
 #[derive(Debug, Default)]
-pub(super) struct Plan {
-    /// The partitions as they were written, so one may be there twice.
-    pub(super) partitions: Vec<(Partition, Vec<i32>)>,
-    /// Directories for replicas, where the file names them.
-    pub(super) directories: BTreeMap<Replica, String>,
+pub(super) struct ReassignmentPlan {
+    /// The partitions and their replicas in the file's order. A partition may occur twice.
+    pub(super) partitions: Vec<(TopicPartition, Vec<i32>)>,
+    /// The log directories that the file names for replicas.
+    pub(super) directories: BTreeMap<PartitionReplica, String>,
 }
 
-impl Plan {
-    pub(super) fn parse(text: &str) -> Result<Plan, String> {
+impl ReassignmentPlan {
+    pub(super) fn parse(text: &str) -> Result<ReassignmentPlan, String> {
         let json = versioned(text)?;
-        let mut plan = Plan::default();
+        let mut plan = ReassignmentPlan::default();
         for entry in list(&json, "partitions")? {
             let topic = field(entry, "topic")?.as_str().unwrap_or_default();
             let index = number(field(entry, "partition")?)?;
@@ -59,12 +59,12 @@ impl Plan {
         Ok(plan)
     }
 
-    /// The target assignment, or why the plan is invalid.
-    pub(super) fn targets(&self) -> Result<Assignment, String> {
+    /// Returns the target assignment, or why the plan is invalid.
+    pub(super) fn targets(&self) -> Result<ReplicaAssignment, String> {
         if self.partitions.is_empty() {
             return Err("Partition reassignment list cannot be empty".to_owned());
         }
-        let mut targets = Assignment::new();
+        let mut targets = ReplicaAssignment::new();
         let mut twice = BTreeSet::new();
         for ((topic, index), replicas) in &self.partitions {
             if replicas.is_empty() {
@@ -97,7 +97,7 @@ impl Plan {
     }
 }
 
-/// The topics that a file names.
+/// Returns the topics that a file names.
 pub(super) fn topics(text: &str) -> Result<BTreeSet<String>, String> {
     let json = versioned(text)?;
     let mut names = Vec::new();
@@ -114,7 +114,7 @@ pub(super) fn topics(text: &str) -> Result<BTreeSet<String>, String> {
     }
 }
 
-/// The brokers that `--broker-list` names.
+/// Returns the brokers that `--broker-list` names.
 pub(super) fn brokers(text: &str) -> Result<BTreeSet<i32>, String> {
     let words = text.split(',').map(str::trim);
     let ids =
@@ -128,7 +128,7 @@ pub(super) fn brokers(text: &str) -> Result<BTreeSet<i32>, String> {
     }
 }
 
-/// The racks that replicas are spread over: of all brokers, or of none.
+/// Returns the racks over which replicas are spread. Either all brokers have one in the result, or none has.
 pub(super) fn usable_racks(
     racks: BTreeMap<i32, Option<String>>,
     is_ignored: bool,
@@ -148,16 +148,16 @@ pub(super) fn usable_racks(
 
 /// Spreads the partitions of each topic over the brokers, with as many replicas as its first partition has.
 pub(super) fn propose(
-    current: &Assignment,
+    current: &ReplicaAssignment,
     racks: &BTreeMap<i32, Option<String>>,
     seed: u64,
-) -> Result<Assignment, String> {
-    let mut topics: BTreeMap<&str, Vec<(&Partition, usize)>> = BTreeMap::new();
+) -> Result<ReplicaAssignment, String> {
+    let mut topics: BTreeMap<&str, Vec<(&TopicPartition, usize)>> = BTreeMap::new();
     for (partition, replicas) in current {
         let known = topics.entry(&partition.0).or_default();
         known.push((partition, replicas.len()));
     }
-    let mut proposed = Assignment::new();
+    let mut proposed = ReplicaAssignment::new();
     for partitions in topics.into_values() {
         let factor = partitions.first().map_or(0, |(_, factor)| *factor);
         let places = placement::propose(racks, seed, partitions.len(), factor)?;
@@ -167,7 +167,7 @@ pub(super) fn propose(
     Ok(proposed)
 }
 
-pub(super) fn replicas(assignment: &Assignment) -> impl Iterator<Item = Replica> {
+pub(super) fn replicas(assignment: &ReplicaAssignment) -> impl Iterator<Item = PartitionReplica> {
     let partitions = assignment.iter();
     partitions.flat_map(|((topic, index), brokers)| {
         let brokers = brokers.iter();
@@ -175,8 +175,8 @@ pub(super) fn replicas(assignment: &Assignment) -> impl Iterator<Item = Replica>
     })
 }
 
-/// The reassignment file for this assignment. Kafka's keys stand in Kafka's order, which a map would not keep.
-pub(crate) fn to_json(assignment: &Assignment, homes: &BTreeMap<Replica, Home>) -> String {
+/// Returns the reassignment file for this assignment. Kafka's keys stand in Kafka's order, which a map would not keep.
+pub(crate) fn to_json(assignment: &ReplicaAssignment, homes: &BTreeMap<PartitionReplica, ReplicaLogDirs>) -> String {
     let partitions = assignment.iter().map(|((topic, index), replicas)| {
         let dir = |broker: &i32| {
             let home = homes.get(&(topic.clone(), *index, *broker));
@@ -194,25 +194,25 @@ pub(crate) fn to_json(assignment: &Assignment, homes: &BTreeMap<Replica, Home>) 
     format!("{{\"version\":1,\"partitions\":[{}]}}", partitions.join(","))
 }
 
-/// From which brokers a partition's records come, and to which they go.
+/// The brokers from which a partition's records are copied, and those to which they are copied.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Move {
+pub(super) struct PartitionMove {
     pub(super) from: BTreeSet<i32>,
     pub(super) to: BTreeSet<i32>,
 }
 
-/// All moves there will be, with those that are under way.
+/// Returns the moves that lead to `targets`, together with those that are in progress.
 pub(super) fn moves(
-    underway: &BTreeMap<Partition, Underway>,
-    current: &Assignment,
-    targets: &Assignment,
-) -> BTreeMap<Partition, Move> {
-    let mut moves: BTreeMap<Partition, Move> = BTreeMap::new();
+    underway: &BTreeMap<TopicPartition, OngoingReassignment>,
+    current: &ReplicaAssignment,
+    targets: &ReplicaAssignment,
+) -> BTreeMap<TopicPartition, PartitionMove> {
+    let mut moves: BTreeMap<TopicPartition, PartitionMove> = BTreeMap::new();
     for (partition, it) in underway {
         let to: BTreeSet<i32> = it.adding.iter().copied().collect();
         let from = it.replicas.iter().copied();
         let from = from.filter(|id| !to.contains(id)).collect();
-        moves.insert(partition.clone(), Move { from, to });
+        moves.insert(partition.clone(), PartitionMove { from, to });
     }
     for (partition, target) in targets {
         let from = match moves.get(partition) {
@@ -224,19 +224,19 @@ pub(super) fn moves(
         };
         let to = target.iter().copied();
         let to = to.filter(|id| !from.contains(id)).collect();
-        moves.insert(partition.clone(), Move { from, to });
+        moves.insert(partition.clone(), PartitionMove { from, to });
     }
     moves
 }
 
-/// The value of a topic's `*.replication.throttled.replicas`: `partition:broker,...`
+/// Returns the value of a topic's `*.replication.throttled.replicas`: `partition:broker,...`
 pub(super) fn throttled(replicas: impl Iterator<Item = (i32, i32)>) -> String {
     let names: BTreeSet<String> =
         replicas.map(|(index, broker)| format!("{index}:{broker}")).collect();
     names.into_iter().collect::<Vec<_>>().join(",")
 }
 
-/// The entries of a list that may be missing.
+/// Returns the entries of the list `name`. A missing list counts as empty.
 fn list<'a>(json: &'a Value, name: &str) -> Result<&'a [Value], String> {
     match json.get(name) {
         None => Ok(&[]),
@@ -273,13 +273,13 @@ mod tests {
     #[test]
     fn a_partition_that_is_moving_already_comes_from_its_original_replicas() {
         let partition = |index| ("t".to_owned(), index);
-        let underway = Underway { replicas: vec![1, 3, 2], adding: vec![3], removing: vec![2] };
+        let underway = OngoingReassignment { replicas: vec![1, 3, 2], adding: vec![3], removing: vec![2] };
         let underway = BTreeMap::from([(partition(0), underway)]);
-        let current = Assignment::from([(partition(0), vec![1, 3, 2]), (partition(1), vec![1])]);
-        let targets = Assignment::from([(partition(0), vec![1, 4]), (partition(1), vec![2])]);
+        let current = ReplicaAssignment::from([(partition(0), vec![1, 3, 2]), (partition(1), vec![1])]);
+        let targets = ReplicaAssignment::from([(partition(0), vec![1, 4]), (partition(1), vec![2])]);
         let moves = moves(&underway, &current, &targets);
         let ids = |index| {
-            let it: &Move = &moves[&partition(index)];
+            let it: &PartitionMove = &moves[&partition(index)];
             (it.from.iter().copied().collect(), it.to.iter().copied().collect())
         };
         assert_eq!(ids(0), (vec![1, 2], vec![4]));
@@ -290,7 +290,7 @@ mod tests {
     fn proposals_spread_over_racks_if_all_brokers_have_one() {
         let rack = |name: &str| Some(name.to_owned());
         let racks = BTreeMap::from([(1, rack("a")), (2, rack("a")), (3, rack("b"))]);
-        let current = Assignment::from([(("t".to_owned(), 0), vec![1, 2])]);
+        let current = ReplicaAssignment::from([(("t".to_owned(), 0), vec![1, 2])]);
         for seed in 0..20 {
             let usable = usable_racks(racks.clone(), false).expect("all have one");
             let proposed = propose(&current, &usable, seed).expect("enough brokers");

@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use client::{
-    Client, Settings, refused,
-    registry::{self, Registry},
+    Client, ClientSettings, refused,
+    registry::{self, RegistryClient},
     topic_name,
 };
 use kafka_protocol::messages::{
@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 use protocol::{error::ErrorCode, extensions::tag};
 use serde_json::Value;
 
-use super::{node::Node, settings::of_super_user};
+use super::{node::SandboxNode, settings::super_user_properties};
 
 /// A key type and a key for the group, the transaction and the share coordinator.
 const COORDINATORS: [(i8, &str); 3] =
@@ -25,18 +25,19 @@ pub(super) enum NotReady {
     Fatal(String),
 }
 
-/// Each of the nodes lists all of them as brokers.
-pub(super) async fn brokers(nodes: &[&Node]) -> Result<(), NotReady> {
+/// Checks that each of the nodes lists all of them as brokers.
+pub(super) async fn brokers(nodes: &[&SandboxNode]) -> Result<(), NotReady> {
     for node in nodes {
         let brokers = connect(node).await?.brokers().await?;
-        let is_listed = |it: &&Node| brokers.get(&it.id) == Some(&it.admin_address().to_string());
+        let is_listed = |it: &&SandboxNode| brokers.get(&it.id) == Some(&it.admin_address().to_string());
         require(nodes.iter().all(is_listed), "a broker is fenced")?;
     }
     Ok(())
 }
 
-/// Each of the nodes votes, probes its neighbours, and is in the ISR wherever one of them leads. A failover is then fast, and loses nothing.
-pub(super) async fn for_fault(nodes: &[&Node]) -> Result<(), NotReady> {
+/// Checks that each of the nodes votes, probes its neighbours, and is in the ISR wherever one of them leads. A failover is then fast, and
+/// loses nothing.
+pub(super) async fn for_fault(nodes: &[&SandboxNode]) -> Result<(), NotReady> {
     let runs = |id: i32| nodes.iter().any(|it| it.id == id);
     for node in nodes {
         let mut client = connect(node).await?;
@@ -62,7 +63,7 @@ pub(super) async fn for_fault(nodes: &[&Node]) -> Result<(), NotReady> {
 }
 
 /// Creates the missing ones of these topics, and those of the coordinators.
-pub(super) async fn create_topics(node: &Node, topics: &[(String, i32)]) -> Result<(), NotReady> {
+pub(super) async fn create_topics(node: &SandboxNode, topics: &[(String, i32)]) -> Result<(), NotReady> {
     let mut client = connect(node).await?;
     find_coordinators(&mut client).await?;
     let topics = topics.iter().map(|(name, partitions)| {
@@ -81,8 +82,8 @@ pub(super) async fn create_topics(node: &Node, topics: &[(String, i32)]) -> Resu
     Ok(())
 }
 
-/// The node knows the leaders of the topics, and its coordinators and its schema registry have loaded.
-pub(super) async fn services(node: &Node, topics: &[(String, i32)]) -> Result<(), NotReady> {
+/// Checks that the node knows the leaders of the topics, and that its coordinators and its schema registry have loaded.
+pub(super) async fn services(node: &SandboxNode, topics: &[(String, i32)]) -> Result<(), NotReady> {
     let mut client = connect(node).await?;
     let names = Vec::from_iter(topics.iter().map(|it| it.0.as_str()));
     for topic in client.metadata(Some(&names)).await?.topics {
@@ -93,9 +94,9 @@ pub(super) async fn services(node: &Node, topics: &[(String, i32)]) -> Result<()
     refused(client.any(0, &ListGroupsRequest::default()).await?.error_code, None)?;
     refused(client.any(0, &ListTransactionsRequest::default()).await?.error_code, None)?;
     if let Some(port) = &node.registry {
-        let mut registry = Registry::new(&format!("http://{}", port.address), &[], false)?;
+        let mut registry = RegistryClient::new(&format!("http://{}", port.address), &[], false)?;
         match registry.subjects(false).await.map_err(client::Error::from) {
-            // It serves, and wants credentials.
+            // The registry is up, and requires credentials.
             Err(client::Error::Registry(registry::Error::Refused {
                 code: 401 | 403 | 40100..40400,
                 ..
@@ -106,8 +107,8 @@ pub(super) async fn services(node: &Node, topics: &[(String, i32)]) -> Result<()
     Ok(())
 }
 
-/// The partition's leader, if it is one of the nodes and all of them name it. A node that has just thawed may name an earlier one.
-pub(super) async fn leader(nodes: &[&Node], topic: &str, partition: i32) -> Result<i32, NotReady> {
+/// Returns the partition's leader, if it is one of the nodes and all of them name it. A node that has just thawed may name an earlier one.
+pub(super) async fn leader(nodes: &[&SandboxNode], topic: &str, partition: i32) -> Result<i32, NotReady> {
     let mut leaders = BTreeSet::new();
     for node in nodes {
         let topics = connect(node).await?.metadata(Some(&[topic])).await?.topics;
@@ -127,7 +128,7 @@ pub(super) fn require(condition: bool, otherwise: &str) -> Result<(), NotReady> 
     condition.ok_or_else(|| NotReady::Retriable(otherwise.to_owned()))
 }
 
-/// The first request for a coordinator creates its topic, so all are sent before one counts as failed.
+/// Checks that all coordinators exist. The first request for a coordinator creates its topic, so all are sent before one counts as failed.
 async fn find_coordinators(client: &mut Client) -> Result<(), NotReady> {
     let mut found = Vec::new();
     for (key_type, key) in COORDINATORS {
@@ -139,12 +140,12 @@ async fn find_coordinators(client: &mut Client) -> Result<(), NotReady> {
     Ok(found.iter().try_for_each(|it| refused(it.error_code, it.error_message.as_ref()))?)
 }
 
-async fn connect(node: &Node) -> Result<Client, client::Error> {
-    let mut settings = Settings::new("sordini-sandbox");
+async fn connect(node: &SandboxNode) -> Result<Client, client::Error> {
+    let mut settings = ClientSettings::new("sordini-sandbox");
     settings.request_timeout = Duration::from_secs(10);
     settings.waits = false;
     if let Some((_, password)) = &node.internal {
-        of_super_user(password).iter().try_for_each(|(key, value)| settings.set(key, value))?;
+        super_user_properties(password).iter().try_for_each(|(key, value)| settings.set(key, value))?;
     }
     Client::connect(&node.admin_address().to_string(), settings, |_| ()).await
 }

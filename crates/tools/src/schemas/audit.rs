@@ -4,11 +4,11 @@ use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use client::{
     Client, EARLIEST, LATEST,
-    consumer::{Config, Consumer, Subscription},
+    consumer::{ConsumerConfig, Consumer, Subscription},
 };
 use registry::{
     rest::audit,
-    state::{ReplayOutcome, State},
+    state::{ReplayOutcome, RegistryState},
 };
 use serde_json::json;
 
@@ -21,7 +21,7 @@ pub(super) async fn run(
     console: &mut Console,
 ) -> Result<(), Failure> {
     let mut settings = connection.settings("sordini-schemas")?;
-    let mut config = Config::read(&[], &mut settings)?;
+    let mut config = ConsumerConfig::read(&[], &mut settings)?;
     config.creates_topic = false;
     let timeout = settings.api_timeout;
     let mut client = connection.connect(settings, console).await?;
@@ -55,7 +55,7 @@ pub(super) async fn run(
     if findings.is_empty() { printed } else { Err(Failure::Said(BAD_SCHEMA)) }
 }
 
-/// The settings with which the registry refuses changes.
+/// Returns the topic's settings that would make the registry refuse changes, each as a sentence.
 async fn faults_of_topic(client: &mut Client, topic: &str) -> Result<Vec<String>, Failure> {
     let mut faults = Vec::new();
     let count = client.partitions(topic).await?.len();
@@ -80,16 +80,16 @@ async fn offset(client: &mut Client, topic: &str, time: i64) -> Result<i64, Fail
     Ok(listed.ok_or_else(client::unknown_partition)??.offset)
 }
 
-/// The state after the records at `offsets`. A record that is skipped is a finding.
+/// Replays the records at `offsets`, and returns the registry's state. Each record that is skipped becomes a finding.
 async fn replay(
     mut consumer: Consumer,
     mut offsets: Range<i64>,
     timeout: Duration,
     findings: &mut Vec<String>,
     console: &mut Console,
-) -> Result<State, Failure> {
+) -> Result<RegistryState, Failure> {
     consumer.subscribe().await?;
-    let mut state = State::default();
+    let mut state = RegistryState::default();
     while !offsets.is_empty() {
         if consumer.is_idle_for(timeout) {
             return Err(Failure::Refused(format!(

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use client::{Client, EARLIEST, Error, LATEST, Partition};
+use client::{Client, EARLIEST, Error, LATEST, TopicPartition};
 use protocol::error::ErrorCode;
 
-use super::Options;
+use super::ShareGroupsOptions;
 use crate::{
     Failure,
     console::Console,
@@ -16,14 +16,14 @@ use crate::{
 };
 
 pub(super) async fn run(
-    options: &Options,
+    options: &ShareGroupsOptions,
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
     let [group] = &options.group[..] else {
         return usage("Option [reset-offsets] takes exactly one --group.");
     };
-    let timestamp = goal(options)?;
+    let timestamp = target_timestamp(options)?;
     if options.topic.is_empty() && !options.all_topics {
         return usage("Option [reset-offsets] takes one of these options: [all-topics], [topic]");
     }
@@ -35,7 +35,7 @@ pub(super) async fn run(
         Err(Error::Refused(refusal)) if refusal.code == ErrorCode::GroupIdNotFound => (),
         described => drop(described?),
     }
-    let mut wanted: BTreeMap<Partition, i64> = BTreeMap::new();
+    let mut wanted: BTreeMap<TopicPartition, i64> = BTreeMap::new();
     if options.all_topics {
         let known = client.share_progress(group).await?;
         wanted.extend(known.into_keys().map(|partition| (partition, timestamp)));
@@ -45,9 +45,9 @@ pub(super) async fn run(
             wanted.insert((topic.clone(), index), timestamp);
         }
     }
-    let mut offsets = reset::listed(&wanted, client).await?;
-    // Nothing is as new as that: the group goes on at the end.
-    offsets.extend(reset::listed(&reset::not_found(&offsets), client).await?);
+    let mut offsets = reset::list_offsets(&wanted, client).await?;
+    // Where no record is as new as the timestamp, the group goes on at the end.
+    offsets.extend(reset::list_offsets(&reset::without_match(&offsets), client).await?);
     if options.execute {
         client.move_share_group(group, &offsets).await?;
     }
@@ -61,8 +61,8 @@ pub(super) async fn run(
     console.table_paragraph(&columns, &rows)
 }
 
-/// The time of the record to go on at, or one with a meaning.
-fn goal(options: &Options) -> Result<i64, Failure> {
+/// Returns the timestamp whose offsets the group moves to. It may be [`EARLIEST`] or [`LATEST`].
+fn target_timestamp(options: &ShareGroupsOptions) -> Result<i64, Failure> {
     let datetime = options.to_datetime.as_deref();
     not_together(("to-earliest", options.to_earliest), ("to-latest", options.to_latest))?;
     not_together(

@@ -2,25 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{Client, EARLIEST, Error, LATEST, ListedOffset, Partition, Refusal};
+use client::{Client, EARLIEST, Error, LATEST, ListedOffset, TopicPartition, BrokerError};
 use kafka_protocol::messages::streams_group_describe_response::{
     Assignment, DescribedGroup, TaskIds,
 };
 use serde_json::{Value, json};
 
-use super::Options;
+use super::StreamsGroupsOptions;
 use crate::{
     Failure,
     console::Console,
     groups::reset::all_at,
     joined,
     kinds_of_groups::{COORDINATOR, MEMBER_COUNT, coordinator},
-    table::{Cell, Table, cells, fixed, growing},
+    table::{TableCell, Table, cells, fixed, growing},
 };
 
 pub(super) async fn run(
     id: &str,
-    options: &Options,
+    options: &StreamsGroupsOptions,
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
@@ -53,7 +53,7 @@ async fn offsets(
         topics.extend(repartition.map(|topic| topic.name.to_string()));
     }
     let committed = client.committed(id).await?;
-    let mut partitions: BTreeSet<Partition> = committed.keys().cloned().collect();
+    let mut partitions: BTreeSet<TopicPartition> = committed.keys().cloned().collect();
     for topic in topics {
         let indexes = client.partitions(&topic).await?;
         partitions.extend(indexes.into_iter().map(|index| (topic.clone(), index)));
@@ -73,7 +73,7 @@ async fn offsets(
     ];
     let rows = partitions.iter().map(|partition| {
         let known = committed.get(partition);
-        let listed = |offsets: &BTreeMap<Partition, Result<_, Refusal>>| {
+        let listed = |offsets: &BTreeMap<TopicPartition, Result<_, BrokerError>>| {
             let listed: Option<&ListedOffset> = offsets.get(partition)?.as_ref().ok();
             listed.map(|listed| listed.offset)
         };
@@ -118,7 +118,7 @@ fn members(id: &str, group: &DescribedGroup, verbose: bool) -> Table {
             member.member_epoch,
             member.process_id.as_str(),
             member.client_id.as_str(),
-            Cell::new(shown(&member.assignment), assignment_json(&member.assignment)),
+            TableCell::new(assignment_text(&member.assignment), assignment_json(&member.assignment)),
         ])
     });
     let rows = rows.collect();
@@ -151,7 +151,7 @@ async fn state(
     Ok((columns, vec![row.into()]))
 }
 
-/// The partitions of each subtopology, for each role.
+/// Returns the partitions of each subtopology, for each role.
 fn assignment_json(assignment: &Assignment) -> Value {
     let tasks = |tasks: &[TaskIds]| {
         Value::from_iter(
@@ -165,8 +165,8 @@ fn assignment_json(assignment: &Assignment) -> Value {
     })
 }
 
-/// `ACTIVE: 0:[0,1]; STANDBY: 1:[2]; `
-fn shown(assignment: &Assignment) -> String {
+/// Formats an assignment as in `ACTIVE: 0:[0,1]; STANDBY: 1:[2]; `.
+fn assignment_text(assignment: &Assignment) -> String {
     let tasks = |role: &str, tasks: &[TaskIds]| {
         let task =
             |ids: &TaskIds| format!("{}:[{}]; ", ids.subtopology_id, joined(&ids.partitions, ","));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use client::{
-    Client, EARLIEST, Error, FETCH_BY_NAME, LATEST, PartitionFetch, Refusal, fetch_request,
+    Client, EARLIEST, Error, FETCH_BY_NAME, LATEST, PartitionFetch, BrokerError, fetch_request,
     fetched_partitions, leaderless, metadata_request, refused, topic_name, unknown_partition,
 };
 use kafka_protocol::messages::{
@@ -26,10 +26,10 @@ use tiered::{
 
 use super::{
     ENABLE,
-    progress::Progress,
-    survey::{Bounds, Survey, Topic},
+    progress::ProgressReporter,
+    survey::{LogOffsets, TieringSurvey, SurveyedTopic},
 };
-use crate::{Failure, configs::Kind};
+use crate::{Failure, configs::ConfigResourceType};
 
 pub(super) const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 
@@ -46,20 +46,20 @@ const FETCH_WAIT_MS: i32 = 500;
 /// The largest decompressed batch of metadata.
 const RECORDS_SIZE_MAX: usize = 64 << 20;
 
-pub(super) struct Cluster {
+pub(super) struct TieredCluster {
     pub(super) client: Client,
-    pub(super) survey: Survey,
+    pub(super) survey: TieringSurvey,
     /// The metadata topic, as it was first seen.
-    metadata_topic: Option<Topic>,
+    metadata_topic: Option<SurveyedTopic>,
     /// The next offset to read, by metadata partition.
     positions: HashMap<i32, i64>,
 }
 
-impl Cluster {
+impl TieredCluster {
     pub(super) fn new(client: Client, only: Option<&str>) -> Self {
         Self {
             client,
-            survey: Survey { only: only.map(str::to_owned), ..Survey::default() },
+            survey: TieringSurvey { only: only.map(str::to_owned), ..TieringSurvey::default() },
             metadata_topic: None,
             positions: HashMap::new(),
         }
@@ -72,7 +72,7 @@ impl Cluster {
     pub(super) async fn refresh(
         &mut self,
         listed: impl Iterator<Item = &str>,
-        progress: &mut Progress<'_>,
+        progress: &mut ProgressReporter<'_>,
     ) -> Result<(), Failure> {
         self.read_metadata(progress).await?;
         let described = self.survey.catalog.segments().map(|it| it.topic.as_str());
@@ -97,7 +97,7 @@ impl Cluster {
         let bounds = starts.into_iter().filter_map(|(id, start)| {
             let local_start = *local_starts.get(&id)?;
             let end = *ends.get(&id)?;
-            Some((id, Bounds { start, local_start, end }))
+            Some((id, LogOffsets { start, local_start, end }))
         });
         self.survey.bounds = bounds.collect();
         Ok(())
@@ -172,7 +172,7 @@ impl Cluster {
                     let why = format!(
                         "The topic {name} is restored, but broker {broker} still refuses writes to it."
                     );
-                    return Err(Refusal::new(ErrorCode::RequestTimedOut, why).into());
+                    return Err(BrokerError::new(ErrorCode::RequestTimedOut, why).into());
                 }
             }
             Ok(())
@@ -200,7 +200,7 @@ impl Cluster {
     pub(super) async fn record_finished(
         &mut self,
         mut segments: Vec<&RemoteLogSegment>,
-        progress: &mut Progress<'_>,
+        progress: &mut ProgressReporter<'_>,
     ) -> Result<(), Failure> {
         segments.sort_by_key(|it| (it.partition, -it.end_offset));
         // Brokers ignore the first record for a segment that they know.
@@ -259,7 +259,7 @@ impl Cluster {
     }
 
     /// Reads all that was committed before the call into the catalog.
-    async fn read_metadata(&mut self, progress: &mut Progress<'_>) -> Result<(), Failure> {
+    async fn read_metadata(&mut self, progress: &mut ProgressReporter<'_>) -> Result<(), Failure> {
         let topic = self.metadata_topic().await?;
         let mut bounds = Vec::new();
         for time in [EARLIEST, LATEST] {
@@ -303,7 +303,7 @@ impl Cluster {
         Ok(())
     }
 
-    async fn metadata_topic(&mut self) -> Result<Topic, Failure> {
+    async fn metadata_topic(&mut self) -> Result<SurveyedTopic, Failure> {
         let names = BTreeSet::from([TOPIC.to_owned()]);
         let topic = self.topics(None, &names).await?.remove(TOPIC).ok_or_else(|| {
             Failure::Refused(format!(
@@ -320,14 +320,14 @@ impl Cluster {
         &mut self,
         broker: Option<i32>,
         names: &BTreeSet<String>,
-    ) -> Result<BTreeMap<String, Topic>, Failure> {
+    ) -> Result<BTreeMap<String, SurveyedTopic>, Failure> {
         Ok(self.client.retry(async |client| topics(client, broker, names).await).await?)
     }
 
     /// The offsets of the partitions whose leaders respond.
     async fn offsets(
         &mut self,
-        topics: &BTreeMap<String, Topic>,
+        topics: &BTreeMap<String, SurveyedTopic>,
         time: i64,
     ) -> Result<HashMap<PartitionId, i64>, Failure> {
         let partitions = topics.iter().flat_map(|(name, topic)| {
@@ -351,7 +351,7 @@ async fn topics(
     client: &mut Client,
     broker: Option<i32>,
     names: &BTreeSet<String>,
-) -> Result<BTreeMap<String, Topic>, Error> {
+) -> Result<BTreeMap<String, SurveyedTopic>, Error> {
     let request = metadata_request(Some(&Vec::from_iter(names.iter().map(String::as_str))[..]));
     let response = match broker {
         Some(broker) => client.at(broker, 12, &request).await?,
@@ -362,7 +362,7 @@ async fn topics(
         let name = topic.name.unwrap_or_default().to_string();
         if topic.error_code != ErrorCode::UnknownTopicOrPartition.code() {
             refused(topic.error_code, None).map_err(|err| naming(&name, &err))?;
-            let topic = Topic {
+            let topic = SurveyedTopic {
                 id: topic.topic_id,
                 partition_count: topic.partitions.len().try_into().unwrap_or(i32::MAX),
                 is_tiered: false,
@@ -373,7 +373,7 @@ async fn topics(
     }
     let resources = topics.keys().filter(|name| *name != TOPIC).map(|name| {
         DescribeConfigsResource::default()
-            .with_resource_type(Kind::Topic.resource())
+            .with_resource_type(ConfigResourceType::Topic.resource())
             .with_resource_name(name.clone().into())
             .with_configuration_keys(Some(vec![TIERED.0.into(), NO_WRITES.0.into()]))
     });
@@ -422,11 +422,11 @@ async fn fetch(
     refused(data.error_code, None)?;
     let batches = Batch::whole(data.records.unwrap_or_default());
     let batches =
-        batches.map_err(|err| Refusal::new(ErrorCode::CorruptMessage, err.to_string()))?;
+        batches.map_err(|err| BrokerError::new(ErrorCode::CorruptMessage, err.to_string()))?;
     if batches.last().is_some_and(|it| offset <= it.header().last_offset()) {
         Ok(batches)
     } else {
-        Err(Refusal::new(
+        Err(BrokerError::new(
             ErrorCode::OffsetNotAvailable,
             format!("The leader returns no record at offset {offset}."),
         )
@@ -456,8 +456,8 @@ async fn leader(client: &mut Client, topic: &str, index: i32) -> Result<i32, Err
     Ok(leaders.leader(&(topic.to_owned(), index)).map_err(|_| leaderless())?)
 }
 
-fn naming(topic: &str, refusal: &Refusal) -> Refusal {
-    Refusal::new(refusal.code, format!("Cannot describe the topic {topic}: {refusal}"))
+fn naming(topic: &str, refusal: &BrokerError) -> BrokerError {
+    BrokerError::new(refusal.code, format!("Cannot describe the topic {topic}: {refusal}"))
 }
 
 fn metadata_failure(action: &str, index: i32, err: &dyn std::fmt::Display) -> Failure {

@@ -1,7 +1,7 @@
 //! `abort`: appends an abort marker to one partition, bypassing the transaction's coordinator.
 
 use clap::Args;
-use client::{Abort, Client, Error, Partition};
+use client::{AbortMarker, Client, Error, TopicPartition};
 use protocol::error::ErrorCode;
 
 use super::{CLIENT_ID, OnePartition, failed_to, name};
@@ -9,7 +9,7 @@ use crate::{Connection, Failure, console::Console};
 
 #[derive(Debug, Args)]
 #[group(skip)]
-pub(super) struct Options {
+pub(super) struct AbortOptions {
     #[command(flatten)]
     partition: OnePartition,
     /// The offset at which the transaction starts, as find-hanging prints it
@@ -26,14 +26,14 @@ pub(super) struct Options {
     coordinator_epoch: Option<i32>,
 }
 
-/// How the command line names the transaction.
+/// The way in which the command line names the transaction.
 enum TransactionSelector {
     StartOffset(i64),
-    Producer(Abort),
+    Producer(AbortMarker),
 }
 
 pub(super) async fn run(
-    options: Options,
+    options: AbortOptions,
     connection: &Connection,
     console: &mut Console,
 ) -> Result<(), Failure> {
@@ -71,12 +71,12 @@ pub(super) async fn run(
     Err(Failure::Refused(format!("Failed to abort transaction {spec}: {why}")))
 }
 
-impl Options {
+impl AbortOptions {
     fn named(&self) -> Result<TransactionSelector, &'static str> {
         if let Some(offset) = self.start_offset {
             return Ok(TransactionSelector::StartOffset(offset));
         }
-        Ok(TransactionSelector::Producer(Abort {
+        Ok(TransactionSelector::Producer(AbortMarker {
             producer_id: self.producer_id.ok_or(
                 "The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with \
                  --producer-id, --producer-epoch, and --coordinator-epoch (for older brokers)",
@@ -87,12 +87,12 @@ impl Options {
     }
 }
 
-/// The marker for the open transaction whose first record is at `offset`.
+/// Returns the marker for the open transaction whose first record is at `offset`.
 async fn starting_at(
     offset: i64,
-    partition: &Partition,
+    partition: &TopicPartition,
     client: &mut Client,
-) -> Result<Abort, Failure> {
+) -> Result<AbortMarker, Failure> {
     let name = name(partition);
     let partitions = std::slice::from_ref(partition);
     let producers = client.describe_producers(partitions, None).await;
@@ -102,7 +102,7 @@ async fn starting_at(
     // A producer without an open transaction has start offset -1.
     let open = producers.find(|it| 0 <= offset && it.current_txn_start_offset == offset);
     let abort = open.and_then(|producer| {
-        Some(Abort {
+        Some(AbortMarker {
             producer_id: producer.producer_id.0,
             producer_epoch: producer.producer_epoch.try_into().ok()?,
             coordinator_epoch: producer.coordinator_epoch,

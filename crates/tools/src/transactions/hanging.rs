@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use client::{Client, Error, Partition, refused};
+use client::{Client, Error, TopicPartition, refused};
 use kafka_protocol::messages::{ListTransactionsRequest, ProducerId};
 use network::clock;
 
@@ -15,14 +15,14 @@ use crate::{
     Connection, Failure,
     console::Console,
     json_flag::JsonFlag,
-    table::{Cell, cells},
+    table::{TableCell, cells},
 };
 
 const MINUTE_MS: i64 = 60_000;
 
 #[derive(Debug, Args)]
 #[group(skip)]
-pub(super) struct Options {
+pub(super) struct FindHangingOptions {
     /// Search the replicas on this broker
     #[arg(long, value_name = "broker")]
     broker_id: Option<i32>,
@@ -40,7 +40,7 @@ pub(super) struct Options {
 }
 
 pub(super) async fn run(
-    options: Options,
+    options: FindHangingOptions,
     connection: &Connection,
     console: &mut Console,
 ) -> Result<(), Failure> {
@@ -78,9 +78,9 @@ pub(super) async fn run(
             index,
             producer.producer_id.0,
             producer.producer_epoch,
-            Cell::unless_negative(producer.coordinator_epoch),
+            TableCell::unless_negative(producer.coordinator_epoch),
             producer.current_txn_start_offset,
-            Cell::unless_negative(producer.last_timestamp),
+            TableCell::unless_negative(producer.last_timestamp),
             age_ms / MINUTE_MS,
         ]
     });
@@ -97,7 +97,7 @@ pub(super) async fn run(
     console.tabbed_table(headings, rows)
 }
 
-impl Options {
+impl FindHangingOptions {
     fn check(&self) -> Result<(), &'static str> {
         match (&self.topic, self.broker_id, self.partition) {
             (None, None, _) => Err(
@@ -108,8 +108,8 @@ impl Options {
         }
     }
 
-    /// The partitions to search. Those of internal topics are among them: offsets are committed in transactions too.
-    async fn partitions(&self, client: &mut Client) -> Result<Vec<Partition>, Error> {
+    /// Returns the partitions to search. Those of internal topics are among them: offsets are committed in transactions too.
+    async fn partitions(&self, client: &mut Client) -> Result<Vec<TopicPartition>, Error> {
         if let (Some(topic), Some(index)) = (&self.topic, self.partition) {
             return Ok(vec![(topic.clone(), index)]);
         }
@@ -130,11 +130,11 @@ impl Options {
     }
 }
 
-/// The partitions in which coordinators will still write a marker for these producers.
+/// Returns the partitions in which coordinators will still write a marker for these producers.
 async fn known_to_coordinators(
     producers: BTreeSet<ProducerId>,
     client: &mut Client,
-) -> Result<BTreeSet<(ProducerId, Partition)>, Failure> {
+) -> Result<BTreeSet<(ProducerId, TopicPartition)>, Failure> {
     let mut known = BTreeSet::new();
     if producers.is_empty() {
         // An empty filter would list all transactions.

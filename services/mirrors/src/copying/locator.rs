@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use client::{BrokerDialer, Client, LeaderMap, Refusal, mirrors::source_settings};
+use client::{BrokerDialer, Client, LeaderMap, BrokerError, mirrors::source_settings};
 use cluster::mirrors::{Connection, MirroredTopic};
 use network::task;
 use protocol::error::ErrorCode;
@@ -84,7 +84,7 @@ pub(super) fn refusal(code: ErrorCode) -> String {
         ErrorCode::UnknownTopicOrPartition
         | ErrorCode::UnknownTopicId
         | ErrorCode::InconsistentTopicId => "the source does not have the topic".to_owned(),
-        code => format!("the source refuses: {}", Refusal { code, message: None }),
+        code => format!("the source refuses: {}", BrokerError { code, message: None }),
     }
 }
 
@@ -92,7 +92,7 @@ pub(super) fn refusal(code: ErrorCode) -> String {
 pub(super) mod tests {
     use std::collections::BTreeMap;
 
-    use client::{Settings, topic_name};
+    use client::{ClientSettings, topic_name};
     use cluster::mirrors::MirrorState;
     use kafka_protocol::messages::{
         BrokerId, MetadataResponse,
@@ -152,6 +152,6 @@ pub(super) mod tests {
 
     /// These tests never connect.
     pub(crate) fn dialer() -> Arc<BrokerDialer> {
-        Client::new("one:9092", Settings::new("tests")).unwrap().dialer()
+        Client::new("one:9092", ClientSettings::new("tests")).unwrap().dialer()
     }
 }

@@ -1,7 +1,7 @@
 //! The ends of our logs, which their leaders report to the broker that compares them with the source.
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-use client::{Partition as PartitionName, Refusal};
+use client::{TopicPartition, BrokerError};
 use host::{Host, request::Error};
 use network::clock;
 use protocol::{batch::Batch, error::ErrorCode};
@@ -37,8 +37,8 @@ impl LogTail {
 pub(super) async fn query(
     mirrors: &Mirrors,
     leader: i32,
-    partitions: &[PartitionName],
-) -> Result<Vec<LogTail>, Refusal> {
+    partitions: &[TopicPartition],
+) -> Result<Vec<LogTail>, BrokerError> {
     let tails = if leader == mirrors.host.node_id() {
         read_log_tails(&mirrors.host, partitions).await?
     } else {
@@ -47,7 +47,7 @@ pub(super) async fn query(
     };
     if !(1..=partitions.len()).contains(&tails.len()) {
         let why = format!("Broker {leader} has reported other partitions than those requested.");
-        return Err(Refusal::new(ErrorCode::UnknownServerError, why));
+        return Err(BrokerError::new(ErrorCode::UnknownServerError, why));
     }
     Ok(tails)
 }
@@ -55,13 +55,13 @@ pub(super) async fn query(
 /// The leader's side of [`query`].
 pub(crate) async fn read_log_tails(
     host: &Host,
-    partitions: &[PartitionName],
-) -> Result<Vec<LogTail>, Refusal> {
+    partitions: &[TopicPartition],
+) -> Result<Vec<LogTail>, BrokerError> {
     let (mut tails, mut size) = (Vec::new(), 0);
     for (topic, index) in partitions {
         let tail = read_in_turn(host, topic, *index).await.map_err(|err| {
             let why = format!("Partition {topic}-{index} cannot be read here: {err}.");
-            Refusal::new(err.code(), why)
+            BrokerError::new(err.code(), why)
         })?;
         size += tail.last_batch.as_ref().map_or(0, String::len);
         tails.push(tail);

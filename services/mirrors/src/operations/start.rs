@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use client::{Refusal, mirrors::StartedTopics};
+use client::{BrokerError, mirrors::StartedTopics};
 use cluster::{ClusterImage, mirrors::Pattern};
 use controller::decisions::mirrors::MirrorChange;
 use protocol::error::ErrorCode;
@@ -29,7 +29,7 @@ impl Operations<'_> {
         name: &str,
         topics: &str,
         exclude: Option<&str>,
-    ) -> Result<StartedTopics, Refusal> {
+    ) -> Result<StartedTopics, BrokerError> {
         let pattern = pattern(topics, exclude)?;
         let image = self.current_image().await?;
         let mirror = find(&image, name)?;
@@ -137,9 +137,9 @@ fn warnings(matches_none: bool, absent: &[&str], taken: &[&str]) -> Vec<String> 
     warnings
 }
 
-fn unchanged(why: &Refusal) -> Refusal {
+fn unchanged(why: &BrokerError) -> BrokerError {
     // The audit log takes a timeout for a change that may have been made.
-    Refusal::new(ErrorCode::InvalidRequest, format!("Nothing was changed. {why}"))
+    BrokerError::new(ErrorCode::InvalidRequest, format!("Nothing was changed. {why}"))
 }
 
 #[cfg(test)]

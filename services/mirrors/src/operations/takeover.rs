@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use client::{Client, EARLIEST, FETCH_BY_NAME, FetchedPartition, LATEST, Partition, PartitionFetch, Refusal, fetch_request, fetched_partitions, mirrors::Call, refused};
+use client::{Client, EARLIEST, FETCH_BY_NAME, FetchedPartition, LATEST, TopicPartition, PartitionFetch, BrokerError, fetch_request, fetched_partitions, mirrors::Call, refused};
 use cluster::Topic;
 use controller::decisions::mirrors::Takeover;
 use kafka_protocol::messages::{FetchRequest, metadata_response::MetadataResponseTopic};
@@ -39,20 +39,20 @@ pub(super) struct Candidate<'a> {
 type Obstacles = BTreeMap<String, String>;
 
 /// For each partition, the time up to which its log is [complete](complete_at_ms), or a reason that completes "Partition 0".
-type Verdicts = BTreeMap<Partition, Result<i64, String>>;
+type Verdicts = BTreeMap<TopicPartition, Result<i64, String>>;
 
 /// Succeeds only if all candidates pass. Otherwise it names each that does not, so that the operator can start the others.
 pub(super) async fn check(
     operations: &Operations<'_>,
     client: &mut Client,
     candidates: &[Candidate<'_>],
-) -> Result<Vec<Takeover>, Refusal> {
+) -> Result<Vec<Takeover>, BrokerError> {
     if candidates.is_empty() {
         return Ok(Vec::new());
     }
     let origins = operations.at_source(origins(client, candidates)).await?;
     let mut obstacles = Obstacles::new();
-    let mut by_leader: BTreeMap<i32, Vec<Partition>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
     for candidate @ Candidate { ours, .. } in candidates {
         match candidate.obstacle(&origins) {
             Some(why) => _ = obstacles.insert(ours.name.to_string(), why),
@@ -96,7 +96,7 @@ pub(super) async fn check(
             "Some topics cannot go on from their ends here. Leave them out, or save what only they have, delete them, and start again.{}",
             String::from_iter(each)
         );
-        return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+        return Err(BrokerError::new(ErrorCode::InvalidRequest, why));
     }
     let takeover = |it: &Candidate<'_>| Takeover {
         topic_id: it.ours.id,
@@ -151,7 +151,7 @@ async fn origins(
 /// Judges whether each log is a beginning of the source's. An empty log that passes is left out, because it needs no tombstone.
 async fn verdicts(
     client: &mut Client,
-    tails: &BTreeMap<Partition, LogTail>,
+    tails: &BTreeMap<TopicPartition, LogTail>,
 ) -> Result<Verdicts, client::Error> {
     client.begin_operation();
     let wanted = |time| BTreeMap::from_iter(tails.keys().map(|it| (it.clone(), time)));
@@ -159,7 +159,7 @@ async fn verdicts(
     let ends = client.list_offsets(&wanted(LATEST)).await?;
     let leaders = client.leaders_of(tails.keys()).await?;
     let mut verdicts = Verdicts::new();
-    let mut by_leader: BTreeMap<i32, BTreeMap<Partition, Batch>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<i32, BTreeMap<TopicPartition, Batch>> = BTreeMap::new();
     for (partition, tail) in tails {
         // An offset of -1 means that the source does not know it.
         let [start, end] = [&starts, &ends].map(|listed| match listed.get(partition) {
@@ -213,7 +213,7 @@ fn needs_comparison(ours: &LogTail, theirs: Range<i64>) -> Result<bool, String> 
 async fn compare_at(
     client: &mut Client,
     leader: i32,
-    mut open: BTreeMap<Partition, Batch>,
+    mut open: BTreeMap<TopicPartition, Batch>,
 ) -> Result<Verdicts, client::Error> {
     let mut verdicts = Verdicts::new();
     // A broker sends the first partition's batch whatever its size is. It may cut the others, which are then requested again.
@@ -243,7 +243,7 @@ async fn compare_at(
         }
         // The source's quota has held the records back.
         if open.len() == open_count && !client.pause().await {
-            return Err(Refusal::new(ErrorCode::RequestTimedOut, "it sends no records").into());
+            return Err(BrokerError::new(ErrorCode::RequestTimedOut, "it sends no records").into());
         }
     }
     Ok(verdicts)
@@ -260,7 +260,7 @@ fn complete_at_ms(last: &BatchHeader, theirs: &[Batch], source_end: i64) -> i64 
     theirs.iter().map(Batch::header).find(is_seal).unwrap_or(last).max_timestamp
 }
 
-fn fetch(batches: &BTreeMap<Partition, Batch>) -> FetchRequest {
+fn fetch(batches: &BTreeMap<TopicPartition, Batch>) -> FetchRequest {
     let partitions = batches.iter().map(|((topic, index), batch)| {
         let size = i32::try_from(batch.bytes().len() + SEAL_SIZE_MAX).unwrap_or(i32::MAX);
         // The source's start may lie inside the batch, so its first offset can be out of range.

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use client::Refusal;
+use client::BrokerError;
 use coordinator::{
     group::{
         LocalOffset, MirroredOffset,
@@ -44,7 +44,7 @@ pub(super) async fn commit(mirrors: &Mirrors, commits: Vec<GroupCommit>) -> Resu
     for (broker, commits) in by_broker {
         calls.push(commit_at(mirrors, broker, commits));
     }
-    let outcome: Result<(), Refusal> = join_all(calls).await.into_iter().collect();
+    let outcome: Result<(), BrokerError> = join_all(calls).await.into_iter().collect();
     outcome.map_err(|refusal| format!("The offsets of groups cannot be committed here: {refusal}"))
 }
 
@@ -52,7 +52,7 @@ async fn commit_at(
     mirrors: &Mirrors,
     broker: Option<i32>,
     commits: Vec<GroupCommit>,
-) -> Result<(), Refusal> {
+) -> Result<(), BrokerError> {
     let broker = broker.ok_or_else(|| refusal(ErrorCode::CoordinatorNotAvailable))?;
     for commits in split(commits, OFFSETS_PER_CALL) {
         if broker == mirrors.host.node_id() {
@@ -85,7 +85,7 @@ fn split(commits: Vec<GroupCommit>, max: usize) -> Vec<Vec<GroupCommit>> {
     calls
 }
 
-pub(crate) async fn commit_here(mirrors: &Mirrors, commits: &[GroupCommit]) -> Result<(), Refusal> {
+pub(crate) async fn commit_here(mirrors: &Mirrors, commits: &[GroupCommit]) -> Result<(), BrokerError> {
     let image = mirrors.host.image();
     let mut by_shard: BTreeMap<i32, Vec<MirroredOffset<'_>>> = BTreeMap::new();
     let mut share_commits = Vec::new();
@@ -198,14 +198,14 @@ pub(super) async fn raise_starts(mirrors: &Mirrors, starts: Vec<NewStart>) -> Re
             nodes::call(mirrors, leader, &Call::RaiseStarts(starts)).await
         });
     }
-    let outcome: Result<(), Refusal> = join_all(calls).await.into_iter().collect();
+    let outcome: Result<(), BrokerError> = join_all(calls).await.into_iter().collect();
     outcome.map_err(|refusal| format!("The start offsets cannot be raised here: {refusal}"))
 }
 
 pub(crate) async fn raise_starts_here(
     mirrors: &Mirrors,
     starts: Vec<NewStart>,
-) -> Result<(), Refusal> {
+) -> Result<(), BrokerError> {
     let partitions = Arc::clone(mirrors.host.partitions());
     let raising = task::spawn_blocking(move || {
         let mut raised = Vec::new();
@@ -225,8 +225,8 @@ pub(crate) async fn raise_starts_here(
     raised.unwrap_or(Err(ErrorCode::RequestTimedOut)).map_err(refusal)
 }
 
-fn refusal(code: ErrorCode) -> Refusal {
-    Refusal { code, message: None }
+fn refusal(code: ErrorCode) -> BrokerError {
+    BrokerError { code, message: None }
 }
 
 #[cfg(test)]

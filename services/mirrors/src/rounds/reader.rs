@@ -9,7 +9,7 @@ use std::{
 };
 
 use client::{
-    Client, EARLIEST, Error, LATEST, OffsetQuery, Refusal, broker_addresses, list_offsets_request,
+    Client, EARLIEST, Error, LATEST, OffsetQuery, BrokerError, broker_addresses, list_offsets_request,
     listed_offsets, metadata_request, refused,
 };
 use cluster::{ClusterImage, Configs, ResourceKind, mirrors::Mirror};
@@ -266,7 +266,7 @@ pub(super) fn check(code: i16, subject: impl FnOnce() -> String) -> Result<(), S
     refused(code, None).map_err(|refusal| refuses(&subject(), &refusal))
 }
 
-fn refuses(subject: &str, refusal: &Refusal) -> String {
+fn refuses(subject: &str, refusal: &BrokerError) -> String {
     format!("The source refuses {subject}: {refusal}")
 }
 

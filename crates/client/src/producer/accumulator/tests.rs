@@ -5,32 +5,32 @@ use super::*;
 const VALUE: [u8; 1000] = [b'x'; 1000];
 
 /// The note of a batch is the number of its records.
-fn accumulator(properties: &str, leaders: &[i32]) -> Accumulator<usize> {
-    let config = Config::of(properties).unwrap();
-    let identity = config.is_idempotent.then_some(Identity { id: 7, epoch: 0 });
-    Accumulator::new(config, identity, leaders, 1)
+fn accumulator(properties: &str, leaders: &[i32]) -> RecordAccumulator<usize> {
+    let config = ProducerConfig::of(properties).unwrap();
+    let identity = config.is_idempotent.then_some(ProducerIdAndEpoch { id: 7, epoch: 0 });
+    RecordAccumulator::new(config, identity, leaders, 1)
 }
 
 fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-fn record(value: &[u8]) -> Record<'_> {
-    Record { timestamp: 0, key: None, value: Some(value), headers: &[] }
+fn record(value: &[u8]) -> ProducerRecord<'_> {
+    ProducerRecord { timestamp: 0, key: None, value: Some(value), headers: &[] }
 }
 
 /// Returns how many of `count` records of 1,000 bytes the buffer has taken.
-fn append(accumulator: &mut Accumulator<usize>, count: usize) -> usize {
+fn append(accumulator: &mut RecordAccumulator<usize>, count: usize) -> usize {
     let mut one = || accumulator.append(&record(&VALUE), ms(0)).map(|it| *it += 1);
     (0..count).map_while(|_| one()).count()
 }
 
-fn header<N>(pending: &OpenBatch<N>) -> BatchHeader {
+fn header<N>(pending: &PendingBatch<N>) -> BatchHeader {
     BatchHeader::parse(&pending.bytes()).unwrap()
 }
 
 fn refusal(code: ErrorCode) -> Result<(), Arc<Error>> {
-    Err(Arc::new(Refusal::new(code, "").into()))
+    Err(Arc::new(BrokerError::new(code, "").into()))
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn a_request_has_one_batch_of_each_partition_up_to_its_size() {
     append(&mut accumulator, 1000);
     let mut partitions = |leader| -> Vec<i32> {
         let batches = accumulator.drain(leader, ms(0));
-        batches.iter().map(OpenBatch::partition).collect()
+        batches.iter().map(PendingBatch::partition).collect()
     };
     let mut turns = [partitions(1), partitions(1), partitions(1)].concat();
     turns.sort_unstable();
@@ -156,9 +156,9 @@ fn retries_neither_lose_nor_double_nor_reorder_a_record() {
     const COUNT: u32 = 200;
     for seed in 0..200 {
         let mut random = SmallRng::seed_from_u64(seed);
-        let config = Config::of("batch.size=0 retry.backoff.max.ms=0").unwrap();
-        let identity = Some(Identity { id: 7, epoch: 0 });
-        let mut accumulator = Accumulator::<u32>::new(config, identity, &[0], seed);
+        let config = ProducerConfig::of("batch.size=0 retry.backoff.max.ms=0").unwrap();
+        let identity = Some(ProducerIdAndEpoch { id: 7, epoch: 0 });
+        let mut accumulator = RecordAccumulator::<u32>::new(config, identity, &[0], seed);
         for value in 0..COUNT {
             let bytes = value.to_be_bytes();
             *accumulator.append(&record(&bytes), ms(0)).unwrap() = value;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::StatusCode;
 use chrono::NaiveDateTime;
-use client::{CommittedOffset, Committer, Error, Partition, refused};
+use client::{CommittedOffset, CommitterIdentity, Error, TopicPartition, refused};
 use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
 use maud::{Html, ToHtml, html};
 use protocol::error::ErrorCode;
@@ -87,7 +87,7 @@ async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let group = idle(&cx, &form).await?;
     let is_new = group.is_none();
     let (committed, sources) = group.map_or_else(Default::default, |it| (it.offsets, it.sources));
-    let mut partitions: Vec<Partition> = committed.keys().cloned().collect();
+    let mut partitions: Vec<TopicPartition> = committed.keys().cloned().collect();
     partitions.retain(|(topic, _)| sources.as_ref().is_none_or(|it| it.contains(topic)));
     if !form.get("topic").is_empty() {
         partitions = offsets::partitions(&*offsets::topic(&cx, &form)?, &form)?;
@@ -128,7 +128,7 @@ async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
         let new = new.into_iter();
         let new = new.map(|(at, offset)| (at, CommittedOffset { offset, leader_epoch }));
         let new: BTreeMap<_, _> = new.collect();
-        client.commit(&id, &Committer::NON_MEMBER, &new).await?;
+        client.commit(&id, &CommitterIdentity::NON_MEMBER, &new).await?;
         Ok(done)
     });
     let creates = sentence! { "There is no group of this kind and name. The reset creates it, unless a group of another kind has the name." };
@@ -140,10 +140,10 @@ async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
 async fn moves(
     cx: &Cx,
     goal: Goal,
-    partitions: &[Partition],
+    partitions: &[TopicPartition],
     committed: &Offsets,
     pinned: Offsets,
-) -> Result<BTreeMap<Partition, Move>, Failure> {
+) -> Result<BTreeMap<TopicPartition, Move>, Failure> {
     let by_time = match goal {
         Goal::Time(time) => offsets::at(cx, partitions, time.and_utc().timestamp_millis()).await?,
         _ => Offsets::new(),
@@ -307,7 +307,7 @@ impl Goal {
 }
 
 impl Move {
-    fn row(&self, (topic, index): &Partition) -> [Html; 4] {
+    fn row(&self, (topic, index): &TopicPartition) -> [Html; 4] {
         let count = ui::fmt::count(self.distance.abs());
         let effect = match (self.old, self.distance) {
             (None, _) => "starts here".to_owned(),

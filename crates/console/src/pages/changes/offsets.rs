@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use axum::http::StatusCode;
-use client::{EARLIEST, LATEST, Partition, refused};
+use client::{EARLIEST, LATEST, TopicPartition, refused};
 use cluster::Topic;
 use futures_util::future::join_all;
 use kafka_protocol::messages::{
@@ -18,7 +18,7 @@ use crate::{
     ui::Failure,
 };
 
-pub(super) type Offsets = BTreeMap<Partition, i64>;
+pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// A group that has offsets in a topic.
 pub(super) struct Reader {
@@ -38,7 +38,7 @@ pub(super) fn topic(cx: &Cx, form: &Params) -> Result<Arc<Topic>, Failure> {
 }
 
 /// The partition that the field `partition` names, or else all.
-pub(super) fn partitions(topic: &Topic, form: &Params) -> Result<Vec<Partition>, Failure> {
+pub(super) fn partitions(topic: &Topic, form: &Params) -> Result<Vec<TopicPartition>, Failure> {
     let name = &topic.name;
     let of = |index: &i32| (name.to_string(), *index);
     match form.number("partition")? {
@@ -49,7 +49,7 @@ pub(super) fn partitions(topic: &Topic, form: &Params) -> Result<Vec<Partition>,
 }
 
 /// The offset for a timestamp in each partition. It is -1 where no record is as new.
-pub(super) async fn at(cx: &Cx, partitions: &[Partition], time: i64) -> Result<Offsets, Failure> {
+pub(super) async fn at(cx: &Cx, partitions: &[TopicPartition], time: i64) -> Result<Offsets, Failure> {
     let wanted: Offsets = partitions.iter().map(|it| (it.clone(), time)).collect();
     let mut offsets = Offsets::new();
     for (partition, listed) in cx.client().list_offsets(&wanted).await? {
@@ -62,8 +62,8 @@ pub(super) async fn at(cx: &Cx, partitions: &[Partition], time: i64) -> Result<O
 /// From the log start offset to the high watermark.
 pub(super) async fn logs(
     cx: &Cx,
-    partitions: &[Partition],
-) -> Result<BTreeMap<Partition, Range<i64>>, Failure> {
+    partitions: &[TopicPartition],
+) -> Result<BTreeMap<TopicPartition, Range<i64>>, Failure> {
     let starts = at(cx, partitions, EARLIEST).await?;
     let ends = at(cx, partitions, LATEST).await?;
     let logs = starts.into_iter().filter_map(|(partition, start)| {
@@ -73,13 +73,13 @@ pub(super) async fn logs(
     Ok(logs.collect())
 }
 
-pub(super) fn of_partition((topic, index): &Partition, failure: Failure) -> Failure {
+pub(super) fn of_partition((topic, index): &TopicPartition, failure: Failure) -> Failure {
     let Failure { status, message } = failure;
     Failure::new(status, format!("{topic}-{index}: {message}"))
 }
 
 /// A line of a plan's basis that [`pinned`] reads.
-pub(super) fn pin((topic, index): &Partition, offset: i64) -> String {
+pub(super) fn pin((topic, index): &TopicPartition, offset: i64) -> String {
     format!("{topic} {index} {offset}\n")
 }
 

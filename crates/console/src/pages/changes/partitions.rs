@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use client::{Abort, Client, Partition, by_topic, refused, topic_name};
+use client::{AbortMarker, Client, TopicPartition, by_topic, refused, topic_name};
 use cluster::PartitionInfo;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, DescribeLogDirsRequest, ElectLeadersRequest,
@@ -227,7 +227,7 @@ fn cancel(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
 fn reassignment(
     cx: &Cx,
     command: Command,
-    (topic, index): Partition,
+    (topic, index): TopicPartition,
     replicas: Option<Vec<i32>>,
     verb: &'static str,
 ) -> Plan {
@@ -252,7 +252,7 @@ fn reassignment(
 fn reassignment_command(
     cx: &Cx,
     action: &'static str,
-    (topic, index): &Partition,
+    (topic, index): &TopicPartition,
     replicas: &[i32],
 ) -> Command {
     let file = json!({"partitions": [{"topic": topic, "partition": index, "replicas": replicas}]});
@@ -260,7 +260,7 @@ fn reassignment_command(
 }
 
 /// The bytes of a replica on a broker's disk.
-async fn size(cx: &Cx, broker: i32, (topic, index): &Partition) -> Option<u64> {
+async fn size(cx: &Cx, broker: i32, (topic, index): &TopicPartition) -> Option<u64> {
     let wanted = DescribableLogDirTopic::default()
         .with_topic(topic_name(topic))
         .with_partitions(vec![*index]);
@@ -283,7 +283,7 @@ async fn abort(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let missing =
         || invalid(format!("No open transaction starts at offset {offset} of {topic}-{index}."));
     let producer = producer.ok_or_else(missing)?;
-    let marker = Abort {
+    let marker = AbortMarker {
         producer_id: producer.producer_id.0,
         producer_epoch: producer.producer_epoch.try_into().map_err(invalid)?,
         // A producer without a marker in the partition has -1. Epoch 0 fences no coordinator.
@@ -329,7 +329,7 @@ async fn abort(cx: Cx, form: Params) -> Result<Plan, Failure> {
 async fn owner(
     cx: &Cx,
     producer: ProducerId,
-    (topic, index): &Partition,
+    (topic, index): &TopicPartition,
 ) -> Result<Option<String>, client::Error> {
     let mut client = cx.client();
     let request = ListTransactionsRequest::default().with_producer_id_filters(vec![producer]);
@@ -344,7 +344,7 @@ async fn owner(
 }
 
 /// The one partition that the form names.
-fn partition(cx: &Cx, form: &Params) -> Result<(Partition, Arc<PartitionInfo>), Failure> {
+fn partition(cx: &Cx, form: &Params) -> Result<(TopicPartition, Arc<PartitionInfo>), Failure> {
     let topic = offsets::topic(cx, form)?;
     let index = form.number("partition")?.unwrap_or(-1);
     let missing = || invalid(format!("{} has no partition {index}.", topic.name));

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use client::{Client, Partition, leaderless, refused, topic_name};
+use client::{Client, TopicPartition, leaderless, refused, topic_name};
 use cluster::Topic;
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
@@ -285,7 +285,7 @@ async fn delete_records(cx: Cx, form: Params) -> Result<Plan, Failure> {
 async fn send_delete_records(
     client: &mut Client,
     leader: Option<i32>,
-    (topic, index): &Partition,
+    (topic, index): &TopicPartition,
     offset: i64,
 ) -> Result<(), Failure> {
     let leader = leader.ok_or_else(leaderless)?;
@@ -302,7 +302,7 @@ async fn send_delete_records(
 }
 
 /// Transaction markers and compacted records have offsets too, so the count is an upper bound.
-fn records(logs: &BTreeMap<Partition, Range<i64>>) -> String {
+fn records(logs: &BTreeMap<TopicPartition, Range<i64>>) -> String {
     match logs.values().map(|log| log.end - log.start).sum::<i64>() {
         0 => "no records".to_owned(),
         count => format!("up to {}", counted(count, "record")),
@@ -313,7 +313,7 @@ fn records(logs: &BTreeMap<Partition, Range<i64>>) -> String {
 async fn losses(
     cx: &Cx,
     topic: &str,
-    doomed: &BTreeMap<Partition, Range<i64>>,
+    doomed: &BTreeMap<TopicPartition, Range<i64>>,
     is_whole_topic: bool,
 ) -> Vec<Finding> {
     let (readers, missing) = offsets::readers(cx, topic).await;
