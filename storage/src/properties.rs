@@ -9,6 +9,7 @@ use base64::{
     engine::{GeneralPurpose, general_purpose::NO_PAD},
 };
 use chrono::DateTime;
+use java_properties::{LineContent, PropertiesIter};
 use uuid::Uuid;
 
 use crate::error::Error;
@@ -54,7 +55,7 @@ pub(crate) fn render_meta(identity: &NodeIdentity, directory_id: Uuid, now: i64)
         java_date(now),
         identity.node_id,
         encode_uuid(directory_id),
-        identity.cluster_id
+        identity.cluster_id.replace('\\', r"\\")
     )
 }
 
@@ -80,11 +81,10 @@ pub(crate) fn directory_id(content: &[u8]) -> Option<Uuid> {
 
 fn property(content: &[u8], key: &str) -> Option<String> {
     let text = String::from_utf8_lossy(content);
-    let mut lines = text.lines().filter(|line| !line.starts_with(['#', '!']));
-    lines.find_map(|line| {
-        let (name, value) = line.split_once(['=', ':'])?;
-        // Java's properties files escape these two characters.
-        (name.trim() == key).then(|| value.trim().replace("\\=", "=").replace("\\:", ":"))
+    let lines = PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8);
+    lines.flatten().find_map(|line| match line.consume_content() {
+        LineContent::KVPair(name, value) if name == key => Some(value.trim().to_owned()),
+        _ => None,
     })
 }
 
@@ -208,6 +208,8 @@ mod tests {
         assert_eq!(refused.to_string(), "meta.properties says node.id=3, this node has 4");
         let older = check_meta(path, b"node.id=3\r\nversion=1\r\ncluster.id=c1\r\n", &ours);
         assert_eq!(older.unwrap(), None);
+        let odd = NodeIdentity { cluster_id: r"ö=a:b\c".to_owned(), ..ours };
+        assert_eq!(cluster_id(render_meta(&odd, id, 0).as_bytes()), Some(odd.cluster_id));
     }
 
     #[test]

@@ -133,29 +133,28 @@ fn a_file_that_is_not_there_is_an_error_that_names_it() {
 /// ends of lines all of them.
 #[test]
 fn a_file_is_read_however_an_editor_has_saved_it() {
+    let utf16 = "\u{feff}# Köln\r\nbroker.rack=Köln\r\n".encode_utf16();
+    let utf16: Vec<u8> = utf16.flat_map(u16::to_le_bytes).collect();
     for (bytes, line) in [
         (&b"# K\xf6ln\nbroker.rack=K\xf6ln\n"[..], 2),
         ("# Köln\nbroker.rack=Köln\n".as_bytes(), 2),
         ("\u{feff}broker.rack=Köln\r\n".as_bytes(), 1),
         (b"# a comment\r\rbroker.rack=K\xf6ln\r", 3),
+        (&utf16[..], 2),
     ] {
         let file = Properties::new(bytes);
         let output = sordini(&["config", &file.path], &[]);
         shows(&output.stdout, &format!("broker.rack=Köln  ({}:{line})", file.path));
         assert_eq!(text(&output.stderr), "");
     }
-    for bytes in [&b"\xff\xfea\0=\x001\0"[..], b"a\0=\x001\0"] {
-        let file = Properties::new(bytes);
-        let output = sordini(&[&file.path], &[]);
-        assert_eq!(output.status.code(), Some(CONFIGURATION_IS_WRONG));
-        assert_eq!(
-            text(&output.stderr),
-            format!(
-                "error: cannot read {}: the file looks like UTF-16: save it as UTF-8\n",
-                file.path
-            )
-        );
-    }
+    // UTF-16 without a byte order mark must not pass for a file of unknown keys.
+    let file = Properties::new(&b"a\0=\x001\0"[..]);
+    let output = sordini(&[&file.path], &[]);
+    assert_eq!(output.status.code(), Some(CONFIGURATION_IS_WRONG));
+    assert_eq!(
+        text(&output.stderr),
+        format!("error: cannot read {}: line 1 is not UTF-8: save the file as UTF-8\n", file.path)
+    );
 }
 
 /// It was passed over, as if nobody had set it.

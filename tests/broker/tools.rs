@@ -450,18 +450,17 @@ fn files_and_input_are_read_however_they_were_saved() {
     let (out, err, _) = on(&reset, "--from-file", "\u{feff}t;0;2\r".as_bytes());
     assert_eq!(out, "t,0,2\n\n", "{err}");
 
-    let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for (words, option) in [
-        (&delete[..], "--offset-json-file"),
-        (&elect[..], "--path-to-json-file"),
-        (&reset[..], "--from-file"),
-        (&read[..], "--command-config"),
+    // PowerShell saves UTF-16.
+    for (words, option, text, shown) in [
+        (&delete[..], "--offset-json-file", json, "t-0\tlow_watermark: 1"),
+        (&elect[..], "--path-to-json-file", json, "already elected for partitions t-0"),
+        (&reset[..], "--from-file", "t,0,2\r\n", "t,0,2\n"),
+        (&["topics", "--list"][..], "--command-config", "client.id=a\r\n", "t\n"),
     ] {
+        let text = format!("\u{feff}{text}");
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let (out, err, code) = on(words, option, &utf16);
-        let said = out + &err;
-        assert!(said.contains("looks like UTF-16: save it as UTF-8"), "{said}");
-        assert!(said.contains("/file"), "{said}");
-        assert_eq!(code, 1, "{words:?}");
+        assert!(out.contains(shown) && code == 0, "{words:?}: {out}{err}");
     }
 }
 

@@ -3,6 +3,9 @@
 //! The surprising rules: `:` and plain blanks separate a key from its value as `=` does, a backslash at the end of a line joins
 //! it with the next, a value keeps its trailing blanks, and of a key written twice the last line wins.
 
+use java_properties::{LineContent, PropertiesIter};
+use regex::{Captures, Regex};
+
 #[derive(Debug, PartialEq, Eq)]
 pub struct Property {
     pub key: String,
@@ -11,81 +14,39 @@ pub struct Property {
     pub line: usize,
 }
 
-/// The properties in the order they are written, or the line that cannot be read and why.
+/// Returns the properties in the order of the text, or the line that cannot be read and why. Lines must end with `\n` or `\r\n`.
 pub fn parse(text: &str) -> Result<Vec<Property>, (usize, &'static str)> {
+    // Without a line end, the library would drop a last line that ends with a backslash.
+    let text = join_surrogates(text) + "\n";
+    let lines = Vec::from_iter(text.lines());
     let mut properties = Vec::new();
-    let mut lines = text.lines().enumerate();
-    while let Some((index, first)) = lines.next() {
-        let first = first.trim_start_matches(BLANKS);
-        if first.is_empty() || first.starts_with(['#', '!']) {
-            continue;
+    for entry in PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8) {
+        match entry.map(|it| (it.line_number(), it.consume_content())) {
+            Ok((line, LineContent::KVPair(key, value))) => {
+                properties.push(Property { key, value, line });
+            }
+            Ok((_, LineContent::Comment(_))) => (),
+            Err(err) => {
+                let line = err.line_number().unwrap_or(1);
+                // Unlike Java, the library reads escapes in comments too, such as the one in `# C:\users`.
+                if !lines.get(line - 1).is_some_and(|it| it.trim_start().starts_with(['#', '!'])) {
+                    return Err((line, "\\u is not followed by the four hexadecimal digits of a character"));
+                }
+            }
         }
-        let mut logical = first.to_owned();
-        while ends_with_open_backslash(&logical) {
-            logical.pop();
-            let Some((_, next)) = lines.next() else { break };
-            logical.push_str(next.trim_start_matches(BLANKS));
-        }
-        let line = index + 1;
-        let (key, value) = separate(&logical);
-        properties.push(Property {
-            key: unescape(key).map_err(|why| (line, why))?,
-            value: unescape(value).map_err(|why| (line, why))?,
-            line,
-        });
     }
     Ok(properties)
 }
 
-const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
-
-fn ends_with_open_backslash(line: &str) -> bool {
-    line.bytes().rev().take_while(|&b| b == b'\\').count() % 2 == 1
-}
-
-fn separate(line: &str) -> (&str, &str) {
-    let mut escaped = false;
-    let end = line
-        .find(|c| {
-            let ends = !escaped && (c == '=' || c == ':' || BLANKS.contains(&c));
-            escaped = c == '\\' && !escaped;
-            ends
-        })
-        .unwrap_or(line.len());
-    let (key, rest) = line.split_at(end);
-    let rest = rest.trim_start_matches(BLANKS);
-    let value = rest.trim_prefix(['=', ':']);
-    (key, value.trim_start_matches(BLANKS))
-}
-
-fn unescape(text: &str) -> Result<String, &'static str> {
-    const MALFORMED: &str = "\\u is not followed by four hexadecimal digits";
-    let mut units: Vec<u16> = Vec::with_capacity(text.len());
-    let mut chars = text.chars();
-    while let Some(c) = chars.next() {
-        let c = match c {
-            '\\' => match chars.next() {
-                None => break,
-                Some('t') => '\t',
-                Some('n') => '\n',
-                Some('r') => '\r',
-                Some('f') => '\x0c',
-                Some('u') => {
-                    let digits = chars.as_str().get(..4).ok_or(MALFORMED)?;
-                    let digits_only = digits.bytes().all(|b| b.is_ascii_hexdigit());
-                    let unit = u16::from_str_radix(digits, 16).ok().filter(|_| digits_only);
-                    units.push(unit.ok_or(MALFORMED)?);
-                    chars = chars.as_str()[4..].chars();
-                    continue;
-                }
-                Some(other) => other,
-            },
-            c => c,
-        };
-        units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
-    }
-    // Escapes are UTF-16, so a character outside the basic plane is written as two of them.
-    Ok(String::from_utf16_lossy(&units))
+/// Java escapes a character outside the basic plane as two UTF-16 units, which the library refuses. This puts the character in their place.
+fn join_surrogates(text: &str) -> String {
+    let escapes = r"\\\\|\\u([dD][89abAB][[:xdigit:]]{2})\\u([[:xdigit:]]{4})";
+    let join = |found: &Captures<'_>| {
+        let unit = |group| u16::from_str_radix(found.get(group)?.as_str(), 16).ok();
+        let joined = unit(1).zip(unit(2)).and_then(|(high, low)| String::from_utf16(&[high, low]).ok());
+        joined.unwrap_or_else(|| found[0].to_owned())
+    };
+    Regex::new(escapes).expect("a valid expression").replace_all(text, join).into_owned()
 }
 
 #[cfg(test)]
@@ -120,11 +81,11 @@ mod tests {
     fn escapes_are_read_as_java_reads_them() {
         check("a=\\u00e9\\t\\q", &[("a", "é\tq", 1)]);
         check("a=\\ud83d\\ude00", &[("a", "😀", 1)]);
-        assert_eq!(
-            parse("b=1\na=\\u12"),
-            Err((2, "\\u is not followed by four hexadecimal digits"))
-        );
-        assert_eq!(parse("a=\\u+123"), Err((1, "\\u is not followed by four hexadecimal digits")));
+        check("a=\\\\ud83d\\\\ude00", &[("a", "\\ud83d\\ude00", 1)]);
+        check("# C:\\users\na=ö", &[("a", "ö", 2)]);
+        for text in ["b=1\na=\\u12", "b=1\na=\\ud83d"] {
+            assert_eq!(parse(text).map_err(|(line, _)| line), Err(2), "{text}");
+        }
     }
 
     #[track_caller]

@@ -1,7 +1,4 @@
-//! Text files as people save them: with a byte order mark, with the line ends of any system, in an old encoding.
-//!
-//! A byte order mark is left out at the start of every line: files are also put together from others. A file in UTF-16
-//! is refused with a sentence that says so.
+//! Text files as people save them: in UTF-8, or in UTF-16 with a byte order mark, as PowerShell writes it.
 
 use std::{
     fs,
@@ -9,12 +6,12 @@ use std::{
     path::Path,
 };
 
-const BYTE_ORDER_MARK: char = '\u{feff}';
+use encoding_rs::{UTF_8, WINDOWS_1252};
 
 /// A larger file was named by mistake, like a log segment or a device without an end.
 const SIZE_MAX: usize = 64 << 20;
 
-/// Reads a file in UTF-8. Other bytes are an error that names their line, because their meaning would be a guess.
+/// Reads a file. Bytes of another encoding are an error that names their line, because their meaning would be a guess.
 pub fn read(path: &Path) -> io::Result<String> {
     read_from(fs::File::open(path)?)
 }
@@ -22,38 +19,29 @@ pub fn read(path: &Path) -> io::Result<String> {
 /// Like [`read`], for a file that is open, such as standard input.
 pub fn read_from(file: impl Read) -> io::Result<String> {
     let bytes = read_bytes(file)?;
-    refuse_utf16(&bytes)?;
-    match std::str::from_utf8(&bytes) {
-        Ok(text) => Ok(text.split_inclusive('\n').map(without_mark).collect()),
-        Err(err) => {
-            let line = lines(&bytes[..=err.valid_up_to()]).count();
-            let why = format!("line {line} is not UTF-8: save the file as UTF-8");
-            Err(io::Error::new(io::ErrorKind::InvalidData, why))
-        }
-    }
+    let (text, _, is_malformed) = UTF_8.decode(&bytes);
+    checked(&text, is_malformed)
 }
 
-/// A file of Java's properties, with lines that end with `\n`.
-///
-/// Java reads such files as ISO 8859-1, and editors save them as UTF-8. A line that is valid UTF-8 is read as that, any
-/// other as Java does.
+/// Reads a file of Java's properties, which may also be in ISO 8859-1. The lines of the result end with `\n`.
 pub fn read_properties(path: &Path) -> io::Result<String> {
-    let bytes = read_bytes(fs::File::open(path)?)?;
-    refuse_utf16(&bytes)?;
-    let mut text = String::with_capacity(bytes.len());
-    for line in lines(&bytes) {
-        text.push_str(without_mark(&utf8_or_latin1(line)));
-        text.push('\n');
-    }
-    Ok(text)
+    let (text, is_malformed) = decode_property_text(&read_bytes(fs::File::open(path)?)?);
+    checked(&with_line_feeds(&text), is_malformed)
 }
 
-/// Bytes as UTF-8, or else as ISO 8859-1, in which every byte is a character.
-pub fn utf8_or_latin1(bytes: &[u8]) -> String {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => text.to_owned(),
-        Err(_) => bytes.iter().copied().map(char::from).collect(),
-    }
+/// Decodes properties, or the value of one. Java reads them as ISO 8859-1, which windows-1252 extends, and editors save them as UTF-8.
+/// The flag is set if the bytes are malformed in the encoding that their byte order mark names.
+pub fn decode_property_text(bytes: &[u8]) -> (String, bool) {
+    // A statistical detector would not do: it takes some passwords in ISO 8859-1 for Chinese or Russian.
+    let encoding = if str::from_utf8(bytes).is_ok() { UTF_8 } else { WINDOWS_1252 };
+    // A byte order mark overrides the encoding.
+    let (text, _, is_malformed) = encoding.decode(bytes);
+    (text.into_owned(), is_malformed)
+}
+
+/// Replaces the line ends of Windows and of the classic Mac OS.
+pub fn with_line_feeds(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
 fn read_bytes(file: impl Read) -> io::Result<Vec<u8>> {
@@ -66,34 +54,15 @@ fn read_bytes(file: impl Read) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn without_mark(line: &str) -> &str {
-    line.trim_start_matches(BYTE_ORDER_MARK)
-}
-
-fn refuse_utf16(bytes: &[u8]) -> io::Result<()> {
-    let has_mark = bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff");
-    // Without a byte order mark, UTF-16 is known by the zero beside every ASCII character.
-    if !has_mark && !bytes.contains(&0) {
-        return Ok(());
+/// Refuses malformed text, and zero bytes, which a binary file has and so does UTF-16 without a byte order mark.
+fn checked(text: &str, is_malformed: bool) -> io::Result<String> {
+    if let Some(at) = text.find(|c| c == '\0' || is_malformed && c == char::REPLACEMENT_CHARACTER) {
+        let line = with_line_feeds(&text[..at]).split('\n').count();
+        let why = format!("line {line} is not UTF-8: save the file as UTF-8");
+        return Err(io::Error::new(io::ErrorKind::InvalidData, why));
     }
-    let why = "the file looks like UTF-16: save it as UTF-8";
-    Err(io::Error::new(io::ErrorKind::InvalidData, why))
-}
-
-/// Lines that end with LF, CR or both, without their ends.
-fn lines(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
-    std::iter::from_fn(move || {
-        if rest.is_empty() {
-            return None;
-        }
-        let end = rest.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
-        let (line, after) = rest.split_at(end.unwrap_or(rest.len()));
-        rest = match after {
-            [b'\r', b'\n', after @ ..] | [_, after @ ..] => after,
-            [] => after,
-        };
-        Some(line)
-    })
+    // A file that was concatenated from others has their byte order marks.
+    Ok(text.replace("\n\u{feff}", "\n"))
 }
 
 #[cfg(test)]
@@ -103,11 +72,9 @@ mod tests {
     #[test]
     fn properties_are_utf8_or_latin1_as_in_java() {
         for (bytes, want) in [
-            (&b"rack=K\xf6ln"[..], "rack=Köln\n"),
-            ("rack=Köln".as_bytes(), "rack=Köln\n"),
-            // Put together from two files.
-            (b"a=\xc3\xb6\nb=\xf6\n", "a=ö\nb=ö\n"),
-            (b"a=\x80", "a=\u{80}\n"),
+            (&b"rack=K\xf6ln"[..], "rack=Köln"),
+            ("rack=Köln".as_bytes(), "rack=Köln"),
+            (b"password=04\xdfc3f6\xe4g7\xa7f", "password=04ßc3f6äg7§f"),
             (b"", ""),
         ] {
             assert_eq!(of(read_properties, bytes).expect("text"), want, "{bytes:?}");
@@ -117,10 +84,10 @@ mod tests {
     #[test]
     fn properties_have_the_line_ends_of_any_system() {
         for (bytes, want) in [
-            (&b"a\nb"[..], "a\nb\n"),
+            (&b"a\nb"[..], "a\nb"),
             (b"a\r\nb\r\n", "a\nb\n"),
             (b"a\rb\r", "a\nb\n"),
-            (b"a\r\rb\r\n\nc", "a\n\nb\n\nc\n"),
+            (b"a\r\rb\r\n\nc", "a\n\nb\n\nc"),
         ] {
             assert_eq!(of(read_properties, bytes).expect("text"), want, "{bytes:?}");
         }
@@ -135,11 +102,14 @@ mod tests {
     }
 
     #[test]
-    fn utf16_is_refused_by_its_name() {
-        for bytes in [&b"\xff\xfea\0=\x001\0"[..], b"\xfe\xff\0a\0=\x001", b"a\0=\x001\0"] {
-            for read in [read, read_properties] {
-                let why = of(read, bytes).expect_err("not UTF-8").to_string();
-                assert!(why.contains("UTF-16"), "{why}");
+    fn utf16_is_read_by_its_byte_order_mark() {
+        for read in [read, read_properties] {
+            for bytes in [b"\xff\xfea\0=\0\xf6\0", b"\xfe\xff\0a\0=\0\xf6"] {
+                assert_eq!(of(read, bytes).expect("text"), "a=ö");
+            }
+            for wrong in [&b"a\0=\x001\0"[..], b"\xff\xfea\0="] {
+                let why = of(read, wrong).expect_err("no text").to_string();
+                assert!(why.starts_with("line 1 "), "{why}");
             }
         }
     }

@@ -16,14 +16,14 @@ use security::{acl::WILDCARD, escape::is_special, sasl::Secret};
 use super::{marker, plan::DesiredAccounts};
 use crate::acls::lines;
 
-/// The limit of a Secret of Kubernetes.
+/// The largest size of a file, which is the limit of a Kubernetes Secret.
 const FILE_SIZE_MAX: u64 = 1 << 20;
 const ACLS_MAX: usize = 100_000;
 const ERRORS_MAX: usize = 100;
 
-/// Each error begins with its file.
+/// Reads all accounts. Fails with a list of errors, each of which begins with the path of its file.
 pub(super) fn read(directory: &Path) -> Result<DesiredAccounts, Vec<String>> {
-    let mut reader = Reader::default();
+    let mut reader = DirectoryReader::default();
     for account in reader.note(entries(directory)).unwrap_or_default() {
         reader.account(&account);
     }
@@ -31,15 +31,15 @@ pub(super) fn read(directory: &Path) -> Result<DesiredAccounts, Vec<String>> {
 }
 
 #[derive(Default)]
-struct Reader {
+struct DirectoryReader {
     wanted: DesiredAccounts,
     errors: Vec<String>,
 }
 
-impl Reader {
+impl DirectoryReader {
     fn account(&mut self, directory: &Path) {
         if directory.is_file() {
-            return self.fail(at(
+            return self.fail(path_error(
                 directory,
                 "a directory with the files username and password is expected",
             ));
@@ -52,7 +52,7 @@ impl Reader {
         if let Some((user, password)) = user.clone().zip(self.note(password(&password_file))) {
             let earlier = self.wanted.passwords.insert(user, password.clone());
             if earlier.is_some_and(|earlier| earlier != password) {
-                self.fail(at(
+                self.fail(path_error(
                     &password_file,
                     "another directory has the same username with a different password",
                 ));
@@ -63,7 +63,7 @@ impl Reader {
             // The lines are checked even if the name is wrong, so that one run shows all errors.
             self.acls(&acls, user.as_deref().unwrap_or("unknown"));
         } else if let Some(file) = files.iter().find(|file| resembles_acls(file)) {
-            self.fail(at(file, "the file of ACLs must be named acls"));
+            self.fail(path_error(file, "the file of ACLs must be named acls"));
         }
     }
 
@@ -75,13 +75,13 @@ impl Reader {
             }
             match lines::parse(&line, user) {
                 Ok(acls) if acls.iter().any(|acl| marker::marked_acl(acl).is_some()) => {
-                    self.fail(at_line(file, number, "this ACL is reserved for the tool's markers"));
+                    self.fail(line_error(file, number, "this ACL is reserved for the tool's markers"));
                 }
                 Ok(acls) => self.wanted.acls.extend(acls),
-                Err(why) => self.fail(at_line(file, number, why)),
+                Err(why) => self.fail(line_error(file, number, why)),
             }
             if ACLS_MAX < self.wanted.acls.len() {
-                self.fail(at_line(
+                self.fail(line_error(
                     file,
                     number,
                     format!("the files have more than {ACLS_MAX} ACLs"),
@@ -99,11 +99,11 @@ impl Reader {
     }
 }
 
-/// Sorted, and without hidden entries such as Kubernetes' `..data`.
+/// Returns the sorted paths in a directory, without hidden entries such as Kubernetes' `..data`.
 fn entries(directory: &Path) -> Result<Vec<PathBuf>, String> {
     let mut paths = Vec::new();
-    for entry in fs::read_dir(directory).map_err(|err| at(directory, err))? {
-        let entry = entry.map_err(|err| at(directory, err))?;
+    for entry in fs::read_dir(directory).map_err(|err| path_error(directory, err))? {
+        let entry = entry.map_err(|err| path_error(directory, err))?;
         if !entry.file_name().as_encoded_bytes().starts_with(b".") {
             paths.push(entry.path());
         }
@@ -128,28 +128,28 @@ fn username(file: &Path) -> Result<String, String> {
         }
         name => return Ok(name.to_owned()),
     };
-    Err(at_line(file, 1, why))
+    Err(line_error(file, 1, why))
 }
 
 fn password(file: &Path) -> Result<Secret, String> {
     let line = only_line(file)?;
     if line.contains(|c| c != '\t' && is_special(c)) {
-        Err(at_line(file, 1, "the password has a control character"))
+        Err(line_error(file, 1, "the password has a control character"))
     } else {
         Ok(Secret::new(line))
     }
 }
 
-/// Without white space at its end.
+/// Returns the single line of a file, without the white space at its end.
 fn only_line(file: &Path) -> Result<String, String> {
     match text(file)?.trim_end() {
-        "" => Err(at_line(file, 1, "the value is empty")),
-        text if text.contains('\n') => Err(at_line(file, 2, "only one line is expected")),
+        "" => Err(line_error(file, 1, "the value is empty")),
+        text if text.contains('\n') => Err(line_error(file, 2, "only one line is expected")),
         line => Ok(line.to_owned()),
     }
 }
 
-/// With `\n` for every kind of line end.
+/// Reads a file, and converts all kinds of line ends to `\n`.
 fn text(file: &Path) -> Result<String, String> {
     let read = || {
         // Opening a named pipe would block.
@@ -163,14 +163,14 @@ fn text(file: &Path) -> Result<String, String> {
         }
         text_file::read_from(&bytes[..])
     };
-    let text = read().map_err(|err| at(file, err))?;
-    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+    let text = read().map_err(|err| path_error(file, err))?;
+    Ok(text_file::with_line_feeds(&text))
 }
 
-fn at(path: &Path, why: impl Display) -> String {
+fn path_error(path: &Path, why: impl Display) -> String {
     format!("{}: {why}", path.display())
 }
 
-fn at_line(file: &Path, number: usize, why: impl Display) -> String {
+fn line_error(file: &Path, number: usize, why: impl Display) -> String {
     format!("{}:{number}: {why}", file.display())
 }

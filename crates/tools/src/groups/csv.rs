@@ -7,15 +7,16 @@
 //! behind an apostrophe, which marks text in spreadsheets, and with escape sequences. Reading undoes both. All other names are written as
 //! Kafka's tool writes them.
 
+use csv::ReaderBuilder;
 use security::escape;
 
-/// A spreadsheet takes a cell that begins so for a formula.
+/// A spreadsheet takes a cell for a formula if it begins with one of these characters.
 const FORMULA_STARTS: [char; 4] = ['=', '+', '-', '@'];
 
 /// Kafka's tool puts a longer field between quotes without looking at it (UTF-16 units).
 const UNQUOTED_MAX: usize = 24;
 
-/// A line without its end: names, and then numbers.
+/// Formats a row of names followed by numbers, without a line end.
 pub(super) fn line(names: &[&str], numbers: &[i64]) -> String {
     let names = names.iter().map(|name| {
         if needs_guard(name) {
@@ -28,7 +29,7 @@ pub(super) fn line(names: &[&str], numbers: &[i64]) -> String {
     fields.join(",")
 }
 
-/// Is the name unsafe as it is, or could it be taken for a guarded one?
+/// Whether a name needs the apostrophe: it is unsafe as it is, or could be taken for a name that has got one.
 fn needs_guard(name: &str) -> bool {
     name.trim_start_matches(['\'', ' ']).starts_with(FORMULA_STARTS)
         || name.contains(escape::is_special)
@@ -40,7 +41,7 @@ fn unguarded(field: String) -> String {
     name.filter(|name| needs_guard(name)).unwrap_or(field)
 }
 
-/// Quotes where Kafka's tool does it. Also where a reader would trim the field, or split a formula off it at a semicolon.
+/// Puts a field between quotes where Kafka's tool does, and also where a reader would trim it or split a formula off it at a semicolon.
 fn quoted(field: &str) -> String {
     let is_plain = |c: char| ',' < c && c != '\\' && !c.is_whitespace();
     let hides_formula = field.contains(';') && field.contains(FORMULA_STARTS);
@@ -52,68 +53,44 @@ fn quoted(field: &str) -> String {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Row {
-    /// The line it begins on, counted from 1.
+pub(super) struct CsvRow {
+    /// The line on which the row begins, counted from 1.
     pub(super) line: usize,
-    /// Blanks around a field are left out, unless they stand between quotes.
+    /// The fields without the blanks around them. Only a quoted first field keeps its blanks, because it may be a group id.
     pub(super) fields: Vec<String>,
 }
 
-/// All rows that are not empty. Spreadsheets of some languages save semicolons or tabs in place of commas.
-pub(super) fn rows(text: &str) -> Vec<Row> {
-    let separators = [',', ';', '\t'].into_iter();
-    let separator = separators.clone().find(|&c| text.contains(c));
-    let separator = separator.unwrap_or(',');
+/// Returns all rows that are not empty. Spreadsheets of some languages save semicolons or tabs in place of commas.
+pub(super) fn rows(text: &str) -> Vec<CsvRow> {
+    let separator = b",;\t".iter().find(|it| text.as_bytes().contains(it));
     let text = text.replace("\r\n", "\n");
+    let mut reader = ReaderBuilder::new()
+        .delimiter(*separator.unwrap_or(&b','))
+        .has_headers(false)
+        .flexible(true)
+        .from_reader(text.as_bytes());
     let mut rows = Vec::new();
-    let mut rest = &*text;
-    let mut line = 1;
-    while !rest.is_empty() {
-        let start = rest;
-        let mut fields = Vec::new();
-        loop {
-            let (field, after) = field(rest, separator);
-            fields.push(unguarded(field));
-            let mut after = after.chars();
-            let end = after.next();
-            rest = after.as_str();
-            if end != Some(separator) {
-                break;
-            }
-        }
-        // A spreadsheet writes all its columns.
-        while fields.last().is_some_and(String::is_empty) {
-            fields.pop();
-        }
+    let (mut line, mut counted) = (1, 0);
+    // Valid text in memory causes no errors.
+    for record in reader.records().flatten() {
+        // The library's position lies before empty lines, and its line numbers do not count a lone CR.
+        let position = record.position().and_then(|it| usize::try_from(it.byte()).ok());
+        let rest = text[position.unwrap_or(counted)..].trim_start_matches(is_line_end);
+        let start = text.len() - rest.len();
+        line += text[counted..start].matches(is_line_end).count();
+        counted = start;
+        let field = |(column, field): (usize, &str)| {
+            let is_exact = column == 0 && rest.starts_with('"');
+            unguarded(if is_exact { field } else { field.trim().trim_matches('"') }.to_owned())
+        };
+        let mut fields: Vec<String> = record.iter().enumerate().map(field).collect();
+        // A spreadsheet also writes its empty columns.
+        while fields.pop_if(|it| it.is_empty()).is_some() {}
         if !fields.is_empty() {
-            rows.push(Row { line, fields });
+            rows.push(CsvRow { line, fields });
         }
-        line += start[..start.len() - rest.len()].matches(is_line_end).count();
     }
     rows
-}
-
-/// A field, and the text from its end on: from a separator or from the end of a line.
-fn field(text: &str, separator: char) -> (String, &str) {
-    let is_end = |c| c == separator || is_line_end(c);
-    let split = |text: &str| text.find(is_end).unwrap_or(text.len());
-    let Some(mut rest) = text.trim_start_matches(' ').strip_prefix('"') else {
-        let (field, after) = text.split_at(split(text));
-        return (field.trim().to_owned(), after);
-    };
-    let mut field = String::new();
-    while let Some((part, after)) = rest.split_once('"') {
-        field.push_str(part);
-        rest = after;
-        match after.strip_prefix('"') {
-            Some(after) => {
-                field.push('"');
-                rest = after;
-            }
-            None => break,
-        }
-    }
-    (field, &rest[split(rest)..])
 }
 
 fn is_line_end(c: char) -> bool {

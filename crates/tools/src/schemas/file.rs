@@ -3,11 +3,11 @@
 use std::{io, path::Path};
 
 use network::text_file;
-use registry::{json::Json, schema::Format};
+use registry::{json::Json, schema::SchemaType};
 
 use crate::Failure;
 
-/// The text of a file, or of standard input for `-`. Its lines end with LF, which alone ends a comment of Protobuf.
+/// Reads a file, or standard input for `-`. All line ends become LF, because only LF ends a comment of Protobuf.
 pub(super) fn read(path: &Path) -> Result<String, Failure> {
     let (text, name) = if path == Path::new("-") {
         (text_file::read_from(io::stdin()), "standard input".into())
@@ -15,16 +15,16 @@ pub(super) fn read(path: &Path) -> Result<String, Failure> {
         (text_file::read(path), path.to_string_lossy())
     };
     let text = text.map_err(|err| Failure::Refused(format!("cannot read {name}: {err}")))?;
-    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+    Ok(text_file::with_line_feeds(&text))
 }
 
-/// The format by the file's extension.
-pub(super) fn format(path: &Path, text: &str) -> Result<Format, Failure> {
+/// Infers the schema's format from the file's extension.
+pub(super) fn format(path: &Path, text: &str) -> Result<SchemaType, Failure> {
     let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
     let why = match extension.to_str() {
-        Some("avsc") => return Ok(Format::Avro),
-        Some("proto") => return Ok(Format::Protobuf),
-        Some("json") if !is_avro(text) => return Ok(Format::Json),
+        Some("avsc") => return Ok(SchemaType::Avro),
+        Some("proto") => return Ok(SchemaType::Protobuf),
+        Some("json") if !is_avro(text) => return Ok(SchemaType::Json),
         Some("json") => "A .json file stands for JSON Schema, but this one looks like Avro",
         _ => "Only the extensions .avsc, .proto and .json tell the format",
     };
@@ -47,10 +47,10 @@ mod tests {
     #[test]
     fn the_extension_tells_the_format_unless_the_text_contradicts_it() {
         for (name, text, expected) in [
-            ("a.avsc", "", Some(Format::Avro)),
-            ("A.PROTO", "", Some(Format::Protobuf)),
-            ("a.schema.json", r#"{"type":"object"}"#, Some(Format::Json)),
-            ("a.json", "{", Some(Format::Json)),
+            ("a.avsc", "", Some(SchemaType::Avro)),
+            ("A.PROTO", "", Some(SchemaType::Protobuf)),
+            ("a.schema.json", r#"{"type":"object"}"#, Some(SchemaType::Json)),
+            ("a.json", "{", Some(SchemaType::Json)),
             ("a.json", r#"{"type":"record"}"#, None),
             ("a.json", r#"["null","int"]"#, None),
             ("a.txt", "", None),
