@@ -13,6 +13,7 @@ mod pool;
 mod requests;
 
 use std::{
+    fmt,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -22,6 +23,7 @@ use cluster::ClusterImage;
 use config::Config;
 use controller::metadata::{ActiveController, Images, Location};
 use network::{
+    backoff,
     peer::{self, Peer},
     stream::ConnectionSecurity,
 };
@@ -44,7 +46,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 pub struct Router {
     images: Arc<Images>,
     active: ActiveController,
-    /// `inter.broker.listener.name`
+    /// The listener at which other brokers are reached (`inter.broker.listener.name`).
     listener: String,
     multiplexers: Multiplexers,
     brokers: Pool,
@@ -52,20 +54,20 @@ pub struct Router {
     stopping: watch::Receiver<bool>,
 }
 
-/// Where a request goes.
+/// The destination of a request.
 #[derive(Clone, Copy)]
 pub enum Route<'a> {
-    /// Lost when another broker leads the partition, or none does.
+    /// A partition's leader. The route is lost when another broker leads the partition, or none does.
     Leader(&'a Leader<'a>),
-    /// Lost when the broker is fenced or registers again.
+    /// A broker. The route is lost when it is fenced or registers again.
     Broker(i32),
-    /// Lost when another controller is active, or none is.
+    /// The active controller. The route is lost when another controller is active, or none is.
     Controller(&'a Location),
-    /// A controller at this `host:port`, active or not. Never lost.
+    /// A controller at this `host:port`, active or not. The route is never lost.
     Voter(&'a str),
 }
 
-/// Why a call has no response.
+/// The failure of a call that has got no response.
 #[derive(Debug, thiserror::Error)]
 #[error("{cause}")]
 pub struct Error {
@@ -120,7 +122,7 @@ impl Router {
         self.images.watch()
     }
 
-    /// Where other brokers reach the broker `id`, as `host:port`.
+    /// Returns the `host:port` at which other brokers reach the broker `id`.
     pub fn address_of(&self, id: i32) -> Option<String> {
         Some(self.image().brokers.get(&id)?.endpoint(&self.listener)?.address())
     }
@@ -146,10 +148,14 @@ impl Router {
                 was_sent = true;
                 return Ok(multiplexer.call(version, request, R::TIMEOUT).await?);
             }
-            // Both pools, so that the heartbeats also clear the one that has no further call.
+            // Both pools expire here, so that the heartbeats also clear a pool that has no further call.
             self.brokers.expire();
             self.controllers.expire();
             let mut peer = pool.take(&address, R::TIMEOUT).await?;
+            if let Some(refusal) = request.refusal_by(route, peer.versions()) {
+                pool.keep(peer);
+                return Ok(refusal);
+            }
             let response = match version_for::<R>(&peer) {
                 Ok(version) => {
                     was_sent = true;
@@ -164,7 +170,7 @@ impl Router {
         response.map_err(|cause| Error { was_sent, cause })
     }
 
-    /// Like [`Self::call`], with a body that is encoded already. The response's body is not decoded.
+    /// Works like [`Self::call`], with a body that is encoded already. The response's body is not decoded.
     pub async fn call_encoded(
         &self,
         route: Route<'_>,
@@ -220,7 +226,7 @@ impl Router {
         mut attempt: impl FnMut() -> F,
     ) -> Result<T, E> {
         let began = Instant::now();
-        let mut backoff = BACKOFF_MIN;
+        let mut retries = 0;
         let mut images = self.watch_image();
         let mut stopping = self.stopping.clone();
         loop {
@@ -232,12 +238,12 @@ impl Router {
                 sleep(BACKOFF_MIN).await;
                 images.changed().await
             };
-            backoff = tokio::select! {
+            retries = tokio::select! {
                 biased;
                 _ = stopping.wait_for(|it| *it) => return Err(err),
                 () = sleep(timeout.saturating_sub(began.elapsed())) => return Err(err),
-                Ok(()) = new_image => BACKOFF_MIN,
-                () = sleep(backoff) => BACKOFF_MAX.min(2 * backoff),
+                Ok(()) = new_image => 0,
+                () = sleep(backoff::delay(BACKOFF_MIN, BACKOFF_MAX, retries)) => retries + 1,
             };
         }
     }
@@ -265,7 +271,7 @@ impl Router {
 /// The newest version of `R` that both sides know.
 fn version_for<R: Outbound>(peer: &Peer) -> Result<i16, Cause> {
     match R::key() {
-        // ApiVersions does not list the requests that only sordini has. Apache Kafka would log an error for each.
+        // ApiVersions does not list these requests, which only sordini has. Apache Kafka would log an error for each.
         ApiKey::Console | ApiKey::SchemaRegistry => match Program::of(peer.versions()) {
             Program::Kafka => Err(Cause::Kafka),
             Program::Sordini { .. } => Ok(R::NEWEST),
@@ -274,18 +280,30 @@ fn version_for<R: Outbound>(peer: &Peer) -> Result<i16, Cause> {
     }
 }
 
-/// The error code of a response as a result.
+/// Converts the error code of a response into a result.
 pub fn check(code: i16) -> Result<(), ErrorCode> {
     ErrorCode::try_from_code(code).map_or(Ok(()), Err)
 }
 
-/// The result for the one partition of a request, unless it has an error code.
+/// Returns the result for the only partition of a request, or else its error code.
 pub fn only<T>(
     mut results: impl Iterator<Item = T>,
     code: impl FnOnce(&T) -> i16,
 ) -> Result<T, ErrorCode> {
     let result = results.next().ok_or(ErrorCode::UnknownServerError)?;
     check(code(&result)).map(|()| result)
+}
+
+/// Names the route's node at the start of a sentence.
+impl fmt::Display for Route<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Leader(leader) => write!(f, "Broker {}", leader.id),
+            Self::Broker(id) => write!(f, "Broker {id}"),
+            Self::Controller(_) => f.write_str("The active controller"),
+            Self::Voter(address) => write!(f, "The controller at {address}"),
+        }
+    }
 }
 
 impl Error {

@@ -4,10 +4,10 @@
 //! [`oauth`] reads keys and tokens from their issuers. The tasks of connections share a [`run_queue`]. [`task`] starts tasks with less generated code.
 //! [`clock`] and [`text_file`] are here because OAuth is the lowest code that needs them.
 
+pub mod backoff;
 pub mod clock;
 pub mod disk_lock;
 pub mod http;
-pub mod mutex;
 pub mod oauth;
 pub mod peer;
 pub mod run_queue;

@@ -22,12 +22,13 @@ use std::{
 };
 
 use bytes::Bytes;
+use cluster::PartitionKey;
 use kafka_protocol::messages::{
     BrokerId, FetchRequest, FetchResponse, fetch_request::ReplicaState,
 };
 use network::{
+    backoff,
     clock,
-    mutex::lock,
     peer::{self, Peer},
     stream::Caller,
 };
@@ -38,10 +39,8 @@ use tracing::{error, info, warn};
 
 use super::{
     cache_releaser::CacheReleaser,
-    fetchers::{
-        FetchProgress, FetcherCommand, FetcherContext, FetcherId, FetcherKind, PartitionTransfer,
-    },
-    follower::{FetchPosition, FollowerSession, PartitionKey, PartitionRequest, SessionRequest},
+    fetchers::{FetchProgress, FetcherCommand, FetcherContext, FetcherId, FetcherKind, PartitionTransfer},
+    follower::{FetchPosition, FollowerSession, PartitionRequest, SessionRequest},
     full_disk::FullDiskBackoff,
     move_budget::MoveProgress,
     requests::{caller, fetch_request, forgotten_topics},
@@ -110,7 +109,7 @@ pub(super) async fn run(
         full_disk: FullDiskBackoff::default(),
         connection: None,
         side_connection: None,
-        backoff: Duration::ZERO,
+        failures: 0,
     };
     while !commands.is_closed() {
         while let Ok(command) = commands.try_recv() {
@@ -121,7 +120,7 @@ pub(super) async fn run(
         if !fetcher.session.is_fetching() {
             if fetcher.session.is_empty() {
                 fetcher.disconnect();
-                fetcher.backoff = Duration::ZERO;
+                fetcher.failures = 0;
             }
             tokio::select! {
                 command = commands.recv() => match command {
@@ -141,13 +140,13 @@ pub(super) async fn run(
             Err(FetchAbort::Failed(err)) => err,
         };
         fetcher.disconnect();
-        if fetcher.backoff.is_zero() {
+        if fetcher.failures == 0 {
             fetcher.context.record_lost_connection(broker);
             warn!(broker, err = %with_cause(&err), "cannot fetch from the leader of partitions: trying again");
         }
-        fetcher.backoff = (fetcher.backoff * 2)
-            .clamp(RETRY_BACKOFF_MIN, fetcher.context.settings.backoff_max.max(RETRY_BACKOFF_MIN));
-        let backoff = tokio::time::sleep(fetcher.backoff);
+        let max = fetcher.context.settings.backoff_max.max(RETRY_BACKOFF_MIN);
+        let backoff = tokio::time::sleep(backoff::delay(RETRY_BACKOFF_MIN, max, fetcher.failures));
+        fetcher.failures += 1;
         tokio::pin!(backoff);
         loop {
             tokio::select! {
@@ -219,8 +218,8 @@ struct Fetcher {
     connection: Option<Peer>,
     /// The connection for side fetches.
     side_connection: Option<Peer>,
-    /// The current backoff between failed requests. It is zero while the leader responds.
-    backoff: Duration,
+    /// The number of consecutive failed requests. It is zero while the leader responds.
+    failures: usize,
 }
 
 /// A partition that is assigned to this fetcher.
@@ -267,7 +266,7 @@ impl Fetcher {
                 if self.context.move_rate(&partition).is_some() {
                     self.moves.insert(key, MoveProgress::default());
                     // Without this check, many small partitions would escape the rate limit, since each needs only one Fetch.
-                    if let Some(due) = lock(&self.context.move_budget).throttled_until(now) {
+                    if let Some(due) = self.context.move_budget.lock().throttled_until(now) {
                         self.session.pause_until(key, due);
                     }
                     self.pause_until_flushed(key, &partition);
@@ -418,8 +417,8 @@ impl Fetcher {
             }
             Some(code) => return Err(FetchAbort::Failed(RequestError::Refused(code))),
         }
-        if !self.backoff.is_zero() {
-            self.backoff = Duration::ZERO;
+        if self.failures != 0 {
+            self.failures = 0;
             self.context.clear_lost_connection(self.broker);
             info!(broker = self.broker, "fetching from the leader again");
         }

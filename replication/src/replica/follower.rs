@@ -12,15 +12,16 @@
 //!
 //! Leader epochs decide where a log is truncated (KIP-101, KIP-279, KIP-595): see [`truncation_offset`] and [`out_of_range_action`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use uuid::Uuid;
+use cluster::PartitionKey;
+use network::backoff;
 
-/// A topic id and a partition index.
-pub type PartitionKey = (Uuid, i32);
-
-/// The backoff, in ms, after a first error. Each consecutive error doubles it, up to `replica.fetch.backoff.ms`.
-const BACKOFF_MIN_MS: i64 = 20;
+/// The backoff after a first error. Each consecutive error doubles it, up to `replica.fetch.backoff.ms`.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
 
 /// The longest backoff, in ms, after each of the first [`QUICK_RETRIES`] consecutive refusals, which together span five seconds.
 ///
@@ -248,8 +249,9 @@ impl FollowerSession {
         let Some(partition) = self.partitions.get_mut(&key) else {
             return 0;
         };
-        // More than 16 doublings would only overflow.
-        let wait = (BACKOFF_MIN_MS << partition.error_count.min(16)).min(max_ms);
+        let max = Duration::from_millis(max_ms.unsigned_abs());
+        let wait = backoff::delay(BACKOFF_MIN, max, partition.error_count as usize);
+        let wait = i64::try_from(wait.as_millis()).unwrap_or(max_ms);
         partition.error_count = partition.error_count.saturating_add(1);
         let error_count = partition.error_count;
         self.pause(key, FetchState::Waiting(now.saturating_add(wait)));
@@ -349,6 +351,7 @@ pub(crate) fn out_of_range_action(end: i64, leader: std::ops::Range<i64>) -> Out
 #[cfg(test)]
 mod tests {
     use storage::epochs::LeaderEpochCache;
+    use uuid::Uuid;
 
     use super::*;
 

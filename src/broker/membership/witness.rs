@@ -4,24 +4,21 @@
 //! A probe is an ApiVersions request on a dedicated connection. Only a missing response is evidence. A connection that fails or closes is
 //! not, because a firewall or wrong credentials look the same.
 
-use std::{
-    collections::BTreeMap,
-    pin::pin,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use controller::decisions::witnesses::{
     LOOK_INTERVAL_MS, OVERDUE_MS, PROBE_INTERVAL_MS, SILENCE_MS, Wait, WitnessReport, neighbours,
 };
-use host::{Contact, process::lock, request::NodeClient};
+use host::{Contact, request::NodeClient};
 use kafka_protocol::messages::ApiVersionsRequest;
 use network::{
+    backoff,
     clock,
     peer::{Error, Peer},
     stream::{Caller, ConnectionSecurity},
 };
+use parking_lot::Mutex;
 use tokio::{
     sync::watch,
     task::{AbortHandle, JoinSet},
@@ -102,7 +99,7 @@ impl Broker {
 
     pub(crate) fn probes_all_neighbours(&self) -> bool {
         let neighbours = self.neighbours();
-        let connected = lock(&self.membership.witness.connected);
+        let connected = self.membership.witness.connected.lock();
         neighbours.iter().all(|it| connected.contains(it))
     }
 
@@ -151,7 +148,8 @@ impl Witness {
     async fn watch(&self, neighbour: &Neighbour) {
         let broker = neighbour.id;
         let address = &neighbour.address;
-        let mut backoff = PROBE_INTERVAL;
+        let backoff = |retries| backoff::delay(PROBE_INTERVAL, TIMEOUT, retries);
+        let mut retries = 0;
         let mut is_first = true;
         loop {
             match Peer::connect(address, &self.caller, TIMEOUT).await {
@@ -159,13 +157,13 @@ impl Witness {
                     if std::mem::take(&mut is_first) {
                         info!("this broker is a witness of broker {broker}");
                     }
-                    backoff = PROBE_INTERVAL;
+                    retries = 0;
                     match self.probe_on(peer, neighbour).await {
                         Ok(()) => continue,
                         Err(err) => debug!(broker, %err, "a probe has failed"),
                     }
                 }
-                Err(err) if backoff < TIMEOUT && TIMEOUT <= backoff * 2 => warn!(
+                Err(err) if backoff(retries) < TIMEOUT && backoff(retries + 1) == TIMEOUT => warn!(
                     broker, %err,
                     "cannot connect to a broker as its witness: if it falls silent, it is fenced only after broker.session.timeout.ms"
                 ),
@@ -173,8 +171,8 @@ impl Witness {
                     debug!(broker, %err, "cannot connect to a broker as its witness")
                 }
             }
-            sleep(backoff).await;
-            backoff = TIMEOUT.min(backoff * 2);
+            sleep(backoff(retries)).await;
+            retries += 1;
         }
     }
 
@@ -227,14 +225,14 @@ impl Witness {
 
 impl<'a> ConnectedGuard<'a> {
     fn new(witness: &'a Witness, neighbour: &'a Neighbour) -> Self {
-        lock(&witness.connected).push(neighbour.clone());
+        witness.connected.lock().push(neighbour.clone());
         Self(witness, neighbour)
     }
 }
 
 impl Drop for ConnectedGuard<'_> {
     fn drop(&mut self) {
-        let mut connected = lock(&self.0.connected);
+        let mut connected = self.0.connected.lock();
         if let Some(at) = connected.iter().position(|it| it == self.1) {
             connected.swap_remove(at);
         }

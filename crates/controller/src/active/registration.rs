@@ -14,7 +14,10 @@ use kafka_protocol::{
     },
     protocol::Request,
 };
-use network::peer::{self, Peer};
+use network::{
+    backoff,
+    peer::{self, Peer},
+};
 use protocol::{
     error::ErrorCode,
     program::{Part, Program},
@@ -39,6 +42,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const BACKOFF: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
+/// The task that keeps this controller's registration and its voter entry up to date.
 pub(super) struct Registrar {
     voters: Voters,
     images: Arc<Images>,
@@ -47,6 +51,7 @@ pub(super) struct Registrar {
     registration: RegisterControllerRecord,
 }
 
+/// The next request that the registrar must send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
     Register,
@@ -74,7 +79,7 @@ impl Registrar {
     pub(super) async fn run(self) -> ! {
         let mut images = self.images.watch();
         let mut voter_sets = self.voters.membership.watch();
-        let mut backoff = BACKOFF;
+        let mut failures = 0;
         let mut has_warned = false;
         loop {
             let location = self.active.location().await;
@@ -89,26 +94,20 @@ impl Registrar {
                 }
                 continue;
             };
-            backoff = match self.send(address, step, &image).await {
-                Ok(()) => BACKOFF,
-                Err(why)
-                    if backoff * 2 < BACKOFF_MAX
-                        || !matches!(step, Step::Remove(_) | Step::Add) =>
-                {
-                    debug!(?step, why, "a request to the active controller has failed");
-                    BACKOFF_MAX.min(backoff * 2)
-                }
-                Err(why) => {
-                    warn!(
-                        why,
-                        "this controller cannot join the voters (controller.quorum.auto.join.enable)"
-                    );
-                    BACKOFF_MAX
-                }
-            };
+            let sent = self.send(address, step, &image).await;
+            failures = if sent.is_ok() { 0 } else { failures + 1 };
+            let backoff = backoff::delay(BACKOFF, BACKOFF_MAX, failures);
+            match sent {
+                Ok(()) => (),
+                Err(why) if backoff == BACKOFF_MAX && matches!(step, Step::Remove(_) | Step::Add) => warn!(
+                    why,
+                    "this controller cannot join the voters (controller.quorum.auto.join.enable)"
+                ),
+                Err(why) => debug!(?step, why, "a request to the active controller has failed"),
+            }
             tokio::select! {
                 () = tokio::time::sleep(backoff) => (),
-                () = self.active.moved_from(&location) => backoff = BACKOFF,
+                () = self.active.moved_from(&location) => failures = 0,
             }
         }
     }
@@ -180,7 +179,7 @@ impl Registrar {
         Ok(())
     }
 
-    /// Returns the response's error code and message.
+    /// Sends the request for `step`, and returns the response's error code and message.
     async fn request(
         &self,
         peer: &mut Peer,

@@ -7,15 +7,12 @@
 
 mod missing;
 
-use std::{
-    fmt,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
 use security::sasl::{
-    oauthbearer::{Claims, Invalid, Keys, NotAccepted, SignedValidator},
+    oauthbearer::{TokenClaims, InvalidToken, JwkSet, SignedTokenError, SignedValidator},
     shown,
 };
 use tokio::{
@@ -25,9 +22,9 @@ use tokio::{
 };
 use tracing::{debug, error, info, warn};
 
+use crate::backoff;
 use self::missing::MissingKeys;
-use super::source::Source;
-use crate::mutex::lock;
+use super::source::IssuerSource;
 
 /// The shortest time between two refreshes that unknown keys have caused.
 const BETWEEN_EARLY: Duration = Duration::from_secs(10);
@@ -40,20 +37,20 @@ const FILE_REFRESH_MAX: Duration = Duration::from_secs(10);
 
 /// The schedule for refreshing an issuer's keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Times {
+pub struct RefreshSchedule {
     /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`
     pub refresh: Duration,
-    /// After a failure, at first and at most: `sasl.oauthbearer.jwks.endpoint.retry.backoff.ms` and `.max.ms`.
+    /// The first and the longest delay after a failure: `sasl.oauthbearer.jwks.endpoint.retry.backoff.ms` and `.max.ms`.
     pub retry: (Duration, Duration),
 }
 
 /// An issuer of tokens, as a listener knows it.
 pub struct Issuer {
     rules: SignedValidator,
-    source: Source,
-    times: Times,
-    /// `None` until the keys have been read once.
-    keys: ArcSwapOption<Keys>,
+    source: IssuerSource,
+    times: RefreshSchedule,
+    /// The issuer's keys, or `None` until they have been read once.
+    keys: ArcSwapOption<JwkSet>,
     missing: Mutex<MissingKeys>,
     /// Notified of each unknown key that justifies an early refresh.
     wanted: Notify,
@@ -61,26 +58,26 @@ pub struct Issuer {
 
 /// The tasks that keep the keys of all issuers up to date. They end when this is dropped.
 #[derive(Debug, Default)]
-pub struct Readers(Mutex<Vec<Reader>>);
+pub struct KeyRefreshTasks(Mutex<Vec<KeyRefreshTask>>);
 
 #[derive(Debug)]
-struct Reader {
+struct KeyRefreshTask {
     issuer: Arc<Issuer>,
     task: JoinHandle<()>,
     is_read: watch::Receiver<bool>,
 }
 
-impl Drop for Reader {
+impl Drop for KeyRefreshTask {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl Readers {
-    /// Reads for these issuers from now on, and for no others.
+impl KeyRefreshTasks {
+    /// Refreshes the keys of these issuers from now on, and those of no others.
     pub fn follow(&self, issuers: impl Iterator<Item = Arc<Issuer>>) {
         let issuers: Vec<Arc<Issuer>> = issuers.collect();
-        let mut readers = lock(&self.0);
+        let mut readers = self.0.lock();
         readers.retain(|reader| issuers.iter().any(|it| Arc::ptr_eq(it, &reader.issuer)));
         for issuer in issuers {
             if readers.iter().any(|it| Arc::ptr_eq(&it.issuer, &issuer)) {
@@ -89,22 +86,22 @@ impl Readers {
             let (has_read, is_read) = watch::channel(false);
             let own = Arc::clone(&issuer);
             let task = tokio::spawn(async move { own.stay_current(&has_read).await });
-            readers.push(Reader { issuer, task, is_read });
+            readers.push(KeyRefreshTask { issuer, task, is_read });
         }
     }
 
     /// Returns when the first read from each issuer has succeeded or failed, so that the first clients find keys.
     pub async fn have_read(&self) {
-        let readers: Vec<_> = lock(&self.0).iter().map(|it| it.is_read.clone()).collect();
+        let readers: Vec<_> = self.0.lock().iter().map(|it| it.is_read.clone()).collect();
         for mut is_read in readers {
-            // A task that has panicked has said so.
+            // The wait fails only if the task has panicked, and that panic has been printed.
             let _ = is_read.wait_for(|is_read| *is_read).await;
         }
     }
 }
 
 impl Issuer {
-    pub fn new(rules: SignedValidator, source: Source, times: Times) -> Self {
+    pub fn new(rules: SignedValidator, source: IssuerSource, times: RefreshSchedule) -> Self {
         Self {
             rules,
             source,
@@ -115,18 +112,18 @@ impl Issuer {
         }
     }
 
-    /// A token's claims, if this issuer has signed it and it is for this cluster.
-    pub fn validate(&self, token: &str, now_ms: i64) -> Result<Claims, Invalid> {
+    /// Returns a token's claims, if this issuer has signed it and it is for this cluster.
+    pub fn validate(&self, token: &str, now_ms: i64) -> Result<TokenClaims, InvalidToken> {
         let keys = self.keys.load();
         let Some(keys) = &*keys else {
             let why = format!("no key could be read from {} yet", self.source);
-            return Err(Invalid::new(why));
+            return Err(InvalidToken::new(why));
         };
         match self.rules.validate(token, keys, now_ms) {
             Ok(claims) => Ok(claims),
-            Err(NotAccepted::Invalid(invalid)) => Err(invalid),
-            Err(NotAccepted::UnknownKey(id)) => {
-                let mut missing = lock(&self.missing);
+            Err(SignedTokenError::Invalid(invalid)) => Err(invalid),
+            Err(SignedTokenError::UnknownKey(id)) => {
+                let mut missing = self.missing.lock();
                 if missing.should_refresh(&id, now_ms) {
                     self.wanted.notify_one();
                 }
@@ -135,7 +132,7 @@ impl Issuer {
                 let why = format!(
                     "the token is signed with the key {id}, which is not among those of {source}"
                 );
-                Err(Invalid::new(why))
+                Err(InvalidToken::new(why))
             }
         }
     }
@@ -144,20 +141,20 @@ impl Issuer {
     async fn stay_current(&self, is_read: &watch::Sender<bool>) {
         let (retry_min, retry_max) = self.times.retry;
         let refresh = match &self.source {
-            Source::File(_) => self.times.refresh.min(FILE_REFRESH_MAX),
-            Source::Web(_) => self.times.refresh,
+            IssuerSource::File(_) => self.times.refresh.min(FILE_REFRESH_MAX),
+            IssuerSource::Web(_) => self.times.refresh,
         };
         let mut failure = None;
-        let mut pause = retry_min;
+        let mut retries = 0;
         let mut early_from = Instant::now();
         loop {
             let next = if self.read(&mut failure).await {
-                pause = retry_min;
+                retries = 0;
                 refresh
             } else {
-                let now = pause.max(RETRY_MIN);
-                pause = (now * 2).min(retry_max);
-                now
+                let pause = backoff::delay(retry_min.max(RETRY_MIN), retry_max, retries);
+                retries += 1;
+                pause.max(RETRY_MIN)
             };
             is_read.send_replace(true);
             let next = Instant::now() + next;
@@ -177,7 +174,7 @@ impl Issuer {
     async fn read(&self, failure: &mut Option<String>) -> bool {
         let source = &self.source;
         let read = source.read(None).await;
-        let keys = read.and_then(|text| Keys::parse(&text).map_err(|err| err.to_string()));
+        let keys = read.and_then(|text| JwkSet::parse(&text).map_err(|err| err.to_string()));
         match keys {
             Ok(keys) => {
                 let is_new = self.keys.load().as_deref() != Some(&keys);

@@ -11,8 +11,8 @@ use std::{
 };
 
 use security::sasl::{
-    client::Tokens,
-    oauthbearer::issued::{Cache, Extensions, Grant, Token},
+    client::TokenSource,
+    oauthbearer::issued::{TokenCache, SaslExtensions, TokenRequest, IssuedToken},
 };
 use tokio::{
     sync::{Notify, watch},
@@ -20,36 +20,41 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use super::source::Source;
-use crate::clock;
+use super::source::IssuerSource;
+use crate::{backoff, clock};
 
-/// Less than a tool waits for a connection. The error then names the silent issuer, and not the broker.
+/// The time that a connection waits for the first token. It is less than a tool waits for a connection, so the error names the silent
+/// issuer, and not the broker.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Tokens end by the time of day. That clock can jump, so the task looks at it this often.
+/// The interval at which the task reads the wall clock. Tokens expire by that clock, which can jump.
 const CLOCK_CHECK: Duration = Duration::from_secs(2);
+
+/// The time between two requests to an issuer, even if a token is due. It doubles with each further failure in a row.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// The least time between two renewals for refusals. A server that refuses every token must not make this node flood the issuer.
 const BETWEEN_EARLY: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub struct TokenProvider {
-    source: Source,
-    /// `None`: the source is a file that holds the token itself.
-    grant: Option<Grant>,
-    extensions: Extensions,
-    /// The task ends when this is dropped.
-    cache: OnceLock<watch::Receiver<Cache>>,
+    source: IssuerSource,
+    /// The request for a token, or `None` if the source is a file that holds the token itself.
+    grant: Option<TokenRequest>,
+    extensions: SaslExtensions,
+    /// The result of the task that requests tokens. That task ends when this is dropped.
+    cache: OnceLock<watch::Receiver<TokenCache>>,
     refusals: Arc<Notify>,
 }
 
 impl TokenProvider {
-    pub fn new(source: Source, grant: Option<Grant>, extensions: Extensions) -> Self {
+    pub fn new(source: IssuerSource, grant: Option<TokenRequest>, extensions: SaslExtensions) -> Self {
         Self { source, grant, extensions, cache: OnceLock::new(), refusals: Arc::default() }
     }
 
-    fn start(&self) -> watch::Receiver<Cache> {
-        let (cache, receiver) = watch::channel(Cache::default());
+    fn start(&self) -> watch::Receiver<TokenCache> {
+        let (cache, receiver) = watch::channel(TokenCache::default());
         let source = self.source.clone();
         let grant = self.grant.clone();
         let refusals = Arc::clone(&self.refusals);
@@ -63,11 +68,11 @@ impl TokenProvider {
     }
 }
 
-impl Tokens for TokenProvider {
+impl TokenSource for TokenProvider {
     fn prepare(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         Box::pin(async {
             let mut cache = self.cache.get_or_init(|| self.start()).clone();
-            let is_known = |it: &Cache| it.token(clock::now()).is_some() || it.failure().is_some();
+            let is_known = |it: &TokenCache| it.token(clock::now()).is_some() || it.failure().is_some();
             // `message` reports an issuer that is still silent.
             let _ = timeout(WAIT_MAX, cache.wait_for(is_known)).await;
         })
@@ -79,7 +84,7 @@ impl Tokens for TokenProvider {
         if let Some(token) = cache.and_then(|it| it.token(now_ms)) {
             return Ok(token.message(&self.extensions));
         }
-        let why = cache.and_then(Cache::failure).unwrap_or("there is no response yet");
+        let why = cache.and_then(TokenCache::failure).unwrap_or("there is no response yet");
         Err(format!("cannot get a token from {}: {why}", self.source))
     }
 
@@ -90,12 +95,13 @@ impl Tokens for TokenProvider {
 
 /// Gets one token after the other. Never returns.
 async fn stay_current(
-    source: &Source,
-    grant: Option<&Grant>,
-    cache: &watch::Sender<Cache>,
+    source: &IssuerSource,
+    grant: Option<&TokenRequest>,
+    cache: &watch::Sender<TokenCache>,
     refusals: &Notify,
 ) {
     let mut next_early = Instant::now();
+    let mut retries = 0;
     loop {
         let outcome = call(source, grant).await;
         let logged_failure = cache.borrow().failure().map(str::to_owned);
@@ -106,9 +112,9 @@ async fn stay_current(
             }
             _ => (),
         }
+        retries = if outcome.is_err() && logged_failure.is_some() { retries + 1 } else { 0 };
         cache.send_modify(|cache| cache.note(outcome));
-        let pause = cache.borrow().pause();
-        sleep(pause).await;
+        sleep(backoff::delay(PAUSE_MIN, PAUSE_MAX, retries)).await;
         let refused = async {
             sleep_until(next_early).await;
             refusals.notified().await;
@@ -121,7 +127,7 @@ async fn stay_current(
 }
 
 /// Returns when most of the token's life is over, or at once if there is none.
-async fn due(cache: &watch::Sender<Cache>) {
+async fn due(cache: &watch::Sender<TokenCache>) {
     loop {
         let left = cache.borrow().due_in(clock::now());
         if left.is_zero() {
@@ -131,10 +137,10 @@ async fn due(cache: &watch::Sender<Cache>) {
     }
 }
 
-async fn call(source: &Source, grant: Option<&Grant>) -> Result<Token, String> {
+async fn call(source: &IssuerSource, grant: Option<&TokenRequest>) -> Result<IssuedToken, String> {
     let text = source.read(grant).await?;
     match grant {
-        Some(_) => Token::from_response(&text, clock::now()),
-        None => Token::parse(&text, clock::now()),
+        Some(_) => IssuedToken::from_response(&text, clock::now()),
+        None => IssuedToken::parse(&text, clock::now()),
     }
 }

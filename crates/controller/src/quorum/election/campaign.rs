@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use network::clock;
+use network::{backoff, clock};
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
@@ -42,21 +42,22 @@ const RECONNECT_BACKOFF: Duration = Duration::from_millis(20);
 /// A leader's heartbeat is overdue after this time. By default there is one every 200 ms.
 const HEARTBEAT_OVERDUE: Duration = Duration::from_millis(275);
 
-/// It outlasts a pause of the leader of half a second.
+/// The timeout of a probe of the leader. It outlasts a pause of the leader of half a second.
 const PROBE_TIMEOUT_MS: i64 = 700;
 
-/// After so many failed pre-votes, a voter fetches the metadata from a leader that the others know. That leader may have removed it, or
+/// After this many failed pre-votes, a voter fetches the metadata from a leader that the others know. That leader may have removed it, or
 /// may not have its address.
 const ATTEMPTS_UNTIL_OBSERVING: u32 = 3;
 
-/// How long the first pre-vote waits for the lost leader. It doubles with each attempt.
+/// The time for which the first pre-vote waits for the lost leader. It doubles with each attempt.
 const LOST_LEADER_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// The task that watches the leader, and campaigns when the leader is lost.
 pub(crate) struct Campaign {
     election: Arc<Election>,
     observer: Arc<Observer>,
     member: Member,
-    /// The failed elections since the last leader.
+    /// The number of failed elections since the last leader.
     attempts: u32,
 }
 
@@ -206,7 +207,7 @@ impl Campaign {
         self.election.state().leader_contact_at
     }
 
-    /// One attempt to be elected: a delay, the pre-vote, and the vote.
+    /// Makes one attempt to be elected, which consists of a delay, the pre-vote, and the vote.
     async fn campaign(&self) -> Outcome {
         let election = &*self.election;
         let member = &self.member;
@@ -260,8 +261,7 @@ impl Campaign {
             let mut timeout = node.timeouts().election;
             // The others may refuse because they notice the silence a moment later. The next attempt must not wait for the silent node.
             if lost_leader == Some(id) {
-                timeout = timeout
-                    .min(LOST_LEADER_TIMEOUT.saturating_mul(2u32.saturating_pow(self.attempts)));
+                timeout = backoff::delay(LOST_LEADER_TIMEOUT, timeout, self.attempts as usize);
             }
             responses.spawn(async move {
                 (id, client.send(id, RequestBody::PreVote(request), timeout).await)

@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use network::backoff;
+
 use crate::quorum::node::Timeouts;
 
 /// All voters lose a leader at the same time. They campaign in the order of their ids, this far apart.
@@ -15,21 +17,21 @@ const BACKOFF: Duration = Duration::from_millis(5);
 #[derive(Debug, Default)]
 pub(super) struct ElectionState {
     timeouts: Timeouts,
-    /// When the last request of a leader has arrived.
+    /// The time at which the last request of a leader arrived.
     pub(super) leader_contact_at: Duration,
-    /// The term whose leader has exited or timed out. Its next request takes that back.
+    /// The term whose leader has exited or timed out. That leader's next request makes it count as alive again.
     lost_term: u64,
     /// The last term whose leader has resigned. A heartbeat of that term may still arrive.
     resigned_term: u64,
-    /// When this node has voted for a candidate that has not won yet.
+    /// The time at which this node voted for a candidate that has not won yet.
     voted_at: Option<Duration>,
-    /// When this node itself has resigned.
+    /// The time at which this node itself resigned.
     resigned_at: Option<Duration>,
-    /// Apache Kafka's controllers have elected a leader since the last contact with one of sordini.
+    /// Whether Apache Kafka's controllers have elected a leader since the last contact with one of sordini.
     pub(super) is_superseded: bool,
-    /// While this node is a candidate, the first term in which it requests votes.
+    /// The first term in which this node requests votes, or `None` while it is not a candidate.
     pub(super) candidate_term_min: Option<u64>,
-    /// This node leads in no earlier term.
+    /// The first term in which this node may lead.
     pub(super) leader_term_min: u64,
 }
 
@@ -43,7 +45,7 @@ impl ElectionState {
         self.lost_term.max(self.resigned_term) < term
     }
 
-    /// Returns whether this leader had counted as lost.
+    /// Notes a request from the leader of `term`. Returns whether that leader had counted as lost.
     pub(super) fn note_leader_contact(&mut self, term: u64, now: Duration) -> bool {
         self.leader_contact_at = now;
         self.is_superseded = false;
@@ -64,7 +66,7 @@ impl ElectionState {
         self.voted_at = Some(now);
     }
 
-    /// The election in which this node has voted is won or lost.
+    /// Notes that the election in which this node has voted is won or lost.
     pub(super) fn end_election(&mut self) {
         self.voted_at = None;
     }
@@ -82,13 +84,13 @@ impl ElectionState {
         !self.time_left(self.voted_at, now).is_zero()
     }
 
-    /// How long this node waits before it campaigns. `rank` counts the voters with lower ids, and `attempts` its failed elections.
+    /// Returns how long this node waits before it campaigns. `rank` counts the voters with lower ids, and `attempts` its failed elections.
     pub(super) fn campaign_delay(&self, rank: u32, attempts: u32, now: Duration) -> Duration {
         let backoff = match attempts {
             0 => STAGGER.saturating_mul(rank),
             // The rank keeps two candidates from colliding again.
             _ => {
-                let backoff = BACKOFF.saturating_mul(2u32.saturating_pow(attempts));
+                let backoff = backoff::delay(BACKOFF, self.timeouts.backoff_max, attempts as usize);
                 backoff.saturating_add(backoff.saturating_mul(rank) / 5)
             }
         };

@@ -10,14 +10,10 @@ use serde_json::Value;
 use super::{ClaimsReader, object};
 use crate::sasl::{Secret, jaas};
 
-/// A token is renewed after this share of its life, as by default in Kafka.
+/// A token is renewed after this share of its lifetime, which is Kafka's default.
 const RENEWAL_PERCENT: i64 = 80;
 
-/// The time between two requests to an issuer. It doubles with each failure in a row.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
-
-/// The reasons for a refusal in RFC 6749, section 5.2.
+/// The error codes of a refused request in RFC 6749, section 5.2.
 const REFUSALS: [&str; 6] = [
     "invalid_request",
     "invalid_client",
@@ -29,33 +25,32 @@ const REFUSALS: [&str; 6] = [
 
 /// A request for a token.
 #[derive(Debug, Clone)]
-pub struct Grant {
-    /// The header `Authorization`.
+pub struct TokenRequest {
+    /// The value of the `Authorization` header.
     pub authorization: Secret,
-    /// The body.
+    /// The request's body, as a URL-encoded form.
     pub form: String,
 }
 
-/// The pairs that are sent with each token (KIP-342).
+/// The key-value pairs that are sent with each token (KIP-342).
 #[derive(Debug)]
-pub struct Extensions(Secret);
+pub struct SaslExtensions(Secret);
 
 #[derive(Debug)]
-pub struct Token {
+pub struct IssuedToken {
     text: Secret,
     renews_at: i64,
     expires_at: i64,
 }
 
-/// The newest token, and the failures of the issuer since.
+/// The newest token, and the issuer's last failure since that token arrived.
 #[derive(Debug, Default)]
-pub struct Cache {
-    token: Option<Token>,
+pub struct TokenCache {
+    token: Option<IssuedToken>,
     failure: Option<String>,
-    pause: Duration,
 }
 
-impl Grant {
+impl TokenRequest {
     pub fn new(client_id: &str, secret: &str, scope: Option<&str>) -> Self {
         let pair = STANDARD.encode(format!("{client_id}:{secret}"));
         let scope = scope.map(|scope| format!("&scope={}", url_encoded(scope)));
@@ -66,9 +61,9 @@ impl Grant {
     }
 }
 
-impl Extensions {
-    /// The options `extension_NAME` of a login module. Fails if RFC 7628 does not allow one of them.
-    pub fn of(entry: &jaas::Entry) -> Result<Self, String> {
+impl SaslExtensions {
+    /// Reads the options `extension_NAME` of a login module. Fails if RFC 7628 does not allow one of them.
+    pub fn of(entry: &jaas::JaasEntry) -> Result<Self, String> {
         let mut pairs = String::new();
         for (option, value) in entry.options() {
             let Some(name) = option.strip_prefix("extension_") else {
@@ -90,17 +85,17 @@ impl Extensions {
     }
 }
 
-impl Token {
-    /// Reads an issuer's response to a [`Grant`].
+impl IssuedToken {
+    /// Reads an issuer's response to a [`TokenRequest`].
     pub fn from_response(response: &str, now_ms: i64) -> Result<Self, String> {
         let response: Value = serde_json::from_str(response).unwrap_or_default();
-        // Kafka takes the second too.
+        // Kafka also accepts an `id_token`.
         let text =
             ["access_token", "id_token"].into_iter().find_map(|name| response.get(name)?.as_str());
         Self::parse(text.ok_or("the response has no access_token")?, now_ms)
     }
 
-    /// Reads only when the token ends. The server checks the rest.
+    /// Reads only the token's expiry. The server checks the rest.
     pub fn parse(text: &str, now_ms: i64) -> Result<Self, String> {
         let text = text.trim();
         let is_one_word = text.chars().all(|c| c.is_ascii_graphic());
@@ -117,48 +112,40 @@ impl Token {
     }
 
     /// Returns the first message of an authentication.
-    pub fn message(&self, extensions: &Extensions) -> Vec<u8> {
+    pub fn message(&self, extensions: &SaslExtensions) -> Vec<u8> {
         let token = self.text.reveal();
         let extensions = extensions.0.reveal();
         format!("n,,\x01auth=Bearer {token}\x01{extensions}\x01").into_bytes()
     }
 }
 
-impl Cache {
-    /// The token, until it ends.
-    pub fn token(&self, now_ms: i64) -> Option<&Token> {
+impl TokenCache {
+    /// Returns the token, unless there is none or it has expired.
+    pub fn token(&self, now_ms: i64) -> Option<&IssuedToken> {
         self.token.as_ref().filter(|it| now_ms < it.expires_at)
     }
 
-    /// Why the last request to the issuer has failed, if it has.
+    /// Returns why the last request to the issuer has failed, or `None` if it has not.
     pub fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
     }
 
-    /// How long it is until a new token is due.
+    /// Returns the time until a new token is due.
     pub fn due_in(&self, now_ms: i64) -> Duration {
         let due_at = self.token.as_ref().map_or(now_ms, |it| it.renews_at);
         Duration::from_millis(due_at.saturating_sub(now_ms).try_into().unwrap_or(0))
     }
 
-    /// How long the issuer is left alone after the last request, even if a token is due.
-    pub fn pause(&self) -> Duration {
-        self.pause.max(PAUSE_MIN)
-    }
-
-    /// Takes the outcome of a request to the issuer.
-    pub fn note(&mut self, outcome: Result<Token, String>) {
+    /// Records the outcome of a request to the issuer.
+    pub fn note(&mut self, outcome: Result<IssuedToken, String>) {
         match outcome {
-            Ok(token) => *self = Self { token: Some(token), ..Self::default() },
-            Err(why) => {
-                self.failure = Some(why);
-                self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
-            }
+            Ok(token) => *self = Self { token: Some(token), failure: None },
+            Err(why) => self.failure = Some(why),
         }
     }
 }
 
-/// Returns the standard reason in the response by which an issuer refuses a [`Grant`].
+/// Returns the standard reason in the response by which an issuer refuses a [`TokenRequest`].
 pub fn refusal(response: &str) -> Option<&'static str> {
     let response: Value = serde_json::from_str(response).ok()?;
     let error = response.get("error")?.as_str()?;
@@ -167,14 +154,7 @@ pub fn refusal(response: &str) -> Option<&'static str> {
 
 /// A value as `application/x-www-form-urlencoded` has it.
 pub fn url_encoded(text: &str) -> String {
-    let encoded = |byte: u8| match byte {
-        b' ' => "+".to_owned(),
-        _ if byte.is_ascii_alphanumeric() || b"*-._".contains(&byte) => {
-            char::from(byte).to_string()
-        }
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encoded).collect()
+    form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
 #[cfg(test)]
@@ -183,7 +163,7 @@ mod tests {
 
     #[test]
     fn a_token_is_renewed_after_four_fifths_of_its_life() {
-        let mut cache = Cache::default();
+        let mut cache = TokenCache::default();
         assert!(cache.due_in(0).is_zero());
         for now in [0, 80_000] {
             cache.note(for_100_seconds(now));
@@ -193,25 +173,22 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_used_until_it_ends_while_the_issuer_is_called_less_and_less() {
-        let mut cache = Cache::default();
+    fn a_token_is_used_until_it_ends_while_the_issuer_fails() {
+        let mut cache = TokenCache::default();
         cache.note(for_100_seconds(0));
-        for seconds in [1, 2, 4, 8, 10, 10] {
-            cache.note(Err("away".to_owned()));
-            assert_eq!(cache.pause().as_secs(), seconds);
-        }
+        cache.note(Err("away".to_owned()));
         assert!(cache.token(99_999).is_some());
         assert!(cache.token(100_000).is_none());
         assert_eq!(cache.failure(), Some("away"));
         cache.note(for_100_seconds(100_000));
-        assert_eq!((cache.failure(), cache.pause()), (None, PAUSE_MIN));
+        assert_eq!(cache.failure(), None);
     }
 
     #[test]
     fn a_response_without_a_living_token_is_a_failure() {
         let response = |token: &str| serde_json::json!({"access_token": token}).to_string();
         let endless = unsecured_token("a", 0, i64::MAX);
-        assert!(Token::from_response(&response(&endless), 5000).is_ok());
+        assert!(IssuedToken::from_response(&response(&endless), 5000).is_ok());
         for (response, why) in [
             ("<html>".to_owned(), "no access_token"),
             (response("opaque"), "no JWT"),
@@ -219,7 +196,7 @@ mod tests {
             (response("e30.e30."), "no claim exp"),
             (response(&unsecured_token("a", 0, 5000)), "has expired"),
         ] {
-            let failure = Token::from_response(&response, 5000).expect_err(why);
+            let failure = IssuedToken::from_response(&response, 5000).expect_err(why);
             assert!(failure.contains(why), "{failure}");
         }
     }
@@ -228,7 +205,7 @@ mod tests {
     fn extensions_follow_the_token() {
         let extensions = |options: &str| {
             let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
-            Extensions::of(
+            SaslExtensions::of(
                 &jaas::parse(&format!("{module} required {options};")).expect("an entry"),
             )
         };
@@ -240,7 +217,7 @@ mod tests {
         }
     }
 
-    fn for_100_seconds(now: i64) -> Result<Token, String> {
-        Token::parse(&unsecured_token("a", now, 100_000), now)
+    fn for_100_seconds(now: i64) -> Result<IssuedToken, String> {
+        IssuedToken::parse(&unsecured_token("a", now, 100_000), now)
     }
 }
