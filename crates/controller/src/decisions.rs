@@ -22,7 +22,6 @@ pub mod producer_ids;
 pub mod quotas;
 pub mod reassignments;
 pub mod recovery;
-pub(crate) mod rng;
 pub mod scram;
 #[cfg(test)]
 pub(crate) mod script;
@@ -35,8 +34,10 @@ pub mod witnesses;
 
 use cluster::ClusterImage;
 use protocol::records::metadata::MetadataRecord;
+use rand::{RngExt, rngs::SmallRng};
+use uuid::Uuid;
 
-use self::{configs::ConfigRules, rng::Rng};
+use self::configs::ConfigRules;
 use crate::error::{Reason, Refusal};
 
 /// The inputs of a decision, apart from the request.
@@ -44,8 +45,8 @@ pub struct Context<'a> {
     pub image: &'a ClusterImage,
     pub rules: &'a dyn ConfigRules,
     pub node_id: i32,
-    pub(crate) dice: &'a mut Rng,
-    /// The drained partitions, once the wait for handovers has timed out. See [`handovers::allows`].
+    pub(crate) dice: &'a mut SmallRng,
+    /// The partitions that their leaders have drained. It is set once the wait for handovers has timed out: see [`handovers::allows`].
     pub(crate) drained: Option<&'a handovers::ByLeader>,
 }
 
@@ -82,12 +83,11 @@ impl<T> Decision<T> {
         Self { records, response }
     }
 
-    /// The records and the response.
     pub fn into_parts(self) -> (Vec<MetadataRecord>, T) {
         (self.records, self.response)
     }
 
-    /// A request that only validates gets the same response, and writes nothing.
+    /// Drops the records of a request that only validates. Its response stays the same.
     fn without_records_if(mut self, validate_only: bool) -> Self {
         if validate_only {
             self.records.clear();
@@ -105,4 +105,8 @@ impl Context<'_> {
     pub(crate) fn next_offset(&self) -> i64 {
         self.image.offset + 1
     }
+}
+
+fn random_uuid(rng: &mut SmallRng) -> Uuid {
+    uuid::Builder::from_random_bytes(rng.random()).into_uuid()
 }

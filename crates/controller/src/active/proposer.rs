@@ -16,6 +16,7 @@ use openraft::{
     raft::ClientWriteResponse,
 };
 use protocol::{batch::Batch, records::metadata::MetadataRecord};
+use rand::{SeedableRng, rngs::SmallRng};
 use storage::directory::space::{LogClass, WritePurpose};
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -26,19 +27,10 @@ use uuid::Uuid;
 pub(super) use self::changes::Change;
 use super::{ControllerConfig, activation};
 use crate::{
-    decisions::{Context, Decision, recovery::unclean_elections, rng::Rng},
+    decisions::{Context, Decision, recovery::unclean_elections},
     error::Error,
-    metadata::{
-        Images,
-        batches::{record_batch, replay},
-        log::MetadataLog,
-    },
-    quorum::{
-        log::CloseSignal,
-        node::Leader,
-        raft::fatal,
-        types::{ApplyResult, Batches, Raft, TypeConfig},
-    },
+    metadata::{Images, batches::{record_batch, replay}, log::MetadataLog},
+    quorum::{log::CloseSignal, node::Leader, raft::fatal, types::{ApplyResult, Batches, Raft, TypeConfig}},
 };
 
 /// An entry of this size takes no further proposals.
@@ -83,7 +75,7 @@ struct DecidedProposal {
     responder: Responder,
 }
 
-/// Sends the decision's response to the caller, or the error if its records were not committed.
+/// A function that sends the decision's response to the caller, or the error if its records were not committed.
 type Responder = Box<dyn FnOnce(Result<(), Error>) + Send>;
 
 impl Proposal {
@@ -108,6 +100,7 @@ impl Proposal {
     }
 }
 
+/// The task that makes each decision, and proposes its records to Raft.
 pub(super) struct Proposer {
     config: ControllerConfig,
     raft: Raft,
@@ -115,14 +108,14 @@ pub(super) struct Proposer {
     log: Arc<MetadataLog>,
     journal_closed: CloseSignal,
     queue: mpsc::Receiver<Message>,
-    rng: Rng,
+    rng: SmallRng,
     snapshots: SnapshotPolicy,
     leaders: watch::Receiver<Leader>,
     /// The epoch in which this node is the active controller, or `None`.
     active: watch::Sender<Option<i32>>,
     /// The last epoch in which this node has proposed anything.
     proposed_in: i32,
-    /// Set when the proposer must stop. It notifies the caller after the shutdown.
+    /// The channel that notifies a caller after the shutdown. It is set when the proposer must stop.
     stopping: Option<oneshot::Sender<()>>,
 }
 
@@ -152,7 +145,7 @@ impl Proposer {
             log,
             journal_closed,
             queue,
-            rng: Rng::new(high ^ low),
+            rng: SmallRng::seed_from_u64(high ^ low),
             snapshots,
             stopping: None,
         }
@@ -193,7 +186,7 @@ impl Proposer {
                         next => next,
                     }
                 } => first,
-                () = self.snapshots.aged() => {
+                () = self.snapshots.wait_until_due() => {
                     self.trigger_snapshot().await;
                     continue;
                 }
@@ -297,7 +290,7 @@ impl Proposer {
         leftover
     }
 
-    /// Adds the decision's records to the draft. `None` if the caller has already received an error.
+    /// Adds the decision's records to the draft. Returns `None` if the caller has already received an error.
     fn decide(&mut self, draft: &mut Draft, proposal: Proposal) -> Option<Responder> {
         let mut ctx = Context {
             image: &draft.image,
@@ -382,7 +375,7 @@ impl Proposer {
     async fn note_growth(&mut self) {
         let size = self.log.size_since_snapshot();
         if 0 < size {
-            self.snapshots.grown();
+            self.snapshots.note_growth();
         }
         if self.snapshots.size_max <= size {
             self.trigger_snapshot().await;
@@ -390,11 +383,11 @@ impl Proposer {
     }
 
     async fn trigger_snapshot(&mut self) {
-        self.snapshots.taken();
+        self.snapshots.note_snapshot();
         // Postpone the snapshot if the disk is full, because a failed one stops the node.
         let file_system = self.log.disk().file_system(self.log.dir());
         if file_system.is_some_and(|it| !it.fits(WritePurpose::Compact(LogClass::Metadata), 0)) {
-            return self.snapshots.grown();
+            return self.snapshots.note_growth();
         }
         self.log.begin_snapshot();
         // openraft writes the snapshot in a task of its own, and stops if that fails.
@@ -468,7 +461,7 @@ impl Draft {
     }
 }
 
-/// When the next snapshot is due: after `size_max` new bytes, or `age_max` after the first of them.
+/// The rule for the next snapshot, which is due after `size_max` new bytes, or `age_max` after the first of them.
 struct SnapshotPolicy {
     size_max: u64,
     age_max: Duration,
@@ -476,15 +469,15 @@ struct SnapshotPolicy {
 }
 
 impl SnapshotPolicy {
-    fn grown(&mut self) {
+    fn note_growth(&mut self) {
         self.since.get_or_insert_with(Instant::now);
     }
 
-    fn taken(&mut self) {
+    fn note_snapshot(&mut self) {
         self.since = None;
     }
 
-    async fn aged(&self) {
+    async fn wait_until_due(&self) {
         match self.since {
             Some(since) if !self.age_max.is_zero() => {
                 tokio::time::sleep_until(since + self.age_max).await;

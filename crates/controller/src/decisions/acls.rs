@@ -6,13 +6,13 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use cluster::{METADATA_VERSION, acls};
 use protocol::records::metadata::{MetadataRecord, RemoveAccessControlEntryRecord};
-use security::acl::{Acl, CLUSTER_NAME, PatternType, Permission, ResourceType, filter::Filter};
+use security::acl::{Acl, CLUSTER_NAME, PatternType, Permission, ResourceType, filter::AclFilter};
 use uuid::Uuid;
 
-use super::{Context, Decision};
+use super::{Context, Decision, random_uuid};
 use crate::error::{Reason, Refusal};
 
-/// How many ACLs one request may create or delete.
+/// The largest number of ACLs that one request may create or delete.
 const CHANGES_MAX: usize = 10_000;
 
 /// The first metadata version that allows a CIDR range as the host: 4.4-IV1.
@@ -29,7 +29,7 @@ pub(crate) fn create(
     for acl in requested {
         let checked = check(acl, supports_cidr);
         if checked.is_ok() && !known.contains(acl) {
-            let id = ctx.dice.uuid();
+            let id = random_uuid(ctx.dice);
             let record = acls::record(id, acl);
             known.insert(id.as_u128(), acl.clone());
             records.push(MetadataRecord::AccessControlEntry(record));
@@ -47,7 +47,7 @@ pub(crate) fn create(
 /// Deletes the ACLs that match a filter. The response lists the matches of each filter.
 pub(crate) fn delete(
     ctx: &Context<'_>,
-    filters: &[Filter],
+    filters: &[AclFilter],
 ) -> Decision<Result<Vec<Vec<Arc<Acl>>>, Refusal>> {
     for filter in filters {
         let unknown = if filter.pattern_type.name() == "UNKNOWN"

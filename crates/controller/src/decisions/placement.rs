@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 
 use balancer::tasks::is_decommissioned;
 use cluster::{Broker, ClusterImage};
-
-use super::rng::Rng;
+use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::SliceRandom};
 
 /// The replication factor of a topic without one, if the cluster has that many brokers.
 pub(super) const AUTOMATIC_FACTOR: usize = 3;
@@ -16,13 +15,13 @@ pub(super) const AUTOMATIC_FACTOR: usize = 3;
 /// A controller registers with this feature if its node is a broker too.
 pub(crate) const IS_BROKER: &str = "sordini.broker";
 
-/// The number of registered brokers that hold the replicas of a topic without a replication factor. A broker that is down counts.
+/// Returns the replication factor of a topic without one, as far as the registered brokers allow. A broker that is down counts.
 pub fn automatic_factor(image: &ClusterImage) -> i16 {
     let count = usable(image).count().clamp(1, AUTOMATIC_FACTOR);
     i16::try_from(count).unwrap_or(i16::MAX)
 }
 
-/// Those of `voters` that will be brokers, but have not registered as such. A topic that is created while a new cluster starts would
+/// Returns the `voters` that will be brokers, but have not registered as such. A topic that is created while a new cluster starts would
 /// otherwise keep too few replicas. A voter without any registration is taken to have the roles of the `active` controller.
 pub(super) fn awaited_brokers(image: &ClusterImage, voters: &[i32], active: i32) -> Vec<i32> {
     let is_broker = |id: &i32| {
@@ -38,10 +37,10 @@ fn usable(image: &ClusterImage) -> impl Iterator<Item = &Broker> {
     brokers.filter(|broker| !broker.is_cordoned() && !is_decommissioned(image, broker.id))
 }
 
-/// The replicas of each of `count` partitions, or why they cannot be placed.
+/// Returns the replicas of each of `count` partitions, or the reason why they cannot be placed.
 pub(super) fn place(
     image: &ClusterImage,
-    rng: &mut Rng,
+    rng: &mut SmallRng,
     count: i32,
     factor: i16,
 ) -> Result<Vec<Vec<i32>>, String> {
@@ -59,7 +58,7 @@ pub(super) fn place(
     })
 }
 
-/// Places partitions on the given brokers (id to rack), which all count as unfenced. For tools that propose a reassignment.
+/// Places partitions on the given brokers (id to rack), which all count as unfenced. Tools use this to propose a reassignment.
 pub fn propose(
     brokers: &BTreeMap<i32, Option<String>>,
     seed: u64,
@@ -70,13 +69,13 @@ pub fn propose(
     let candidates = candidates.map(|(id, rack)| (*id, rack.as_deref(), false));
     let count = i32::try_from(count).unwrap_or(i32::MAX);
     let factor = i16::try_from(factor).unwrap_or(i16::MAX);
-    place_on(candidates, &mut Rng::new(seed), count, factor)
+    place_on(candidates, &mut SmallRng::seed_from_u64(seed), count, factor)
 }
 
-/// `candidates` are brokers with their racks, and whether they are fenced.
+/// Places `count` partitions. Each of the `candidates` is a broker's id, its rack, and whether it is fenced.
 fn place_on<'a>(
     candidates: impl Iterator<Item = (i32, Option<&'a str>, bool)>,
-    rng: &mut Rng,
+    rng: &mut SmallRng,
     count: i32,
     factor: i16,
 ) -> Result<Vec<Vec<i32>>, String> {
@@ -102,13 +101,14 @@ fn place_on<'a>(
     Ok((0..count).map(|_| racks.place(rng, factor)).collect())
 }
 
+/// The state of the round robin over the racks, from one partition to the next.
 struct Racks {
     racks: Vec<Rack>,
     /// The rack the next partition starts at.
     offset: usize,
     brokers: usize,
     unfenced: usize,
-    /// Partitions placed since the last shuffle.
+    /// The number of partitions that were placed since the last shuffle.
     placed: usize,
 }
 
@@ -129,7 +129,7 @@ struct Ring {
 impl Racks {
     fn new<'a>(
         candidates: impl Iterator<Item = (i32, Option<&'a str>, bool)>,
-        rng: &mut Rng,
+        rng: &mut SmallRng,
     ) -> Racks {
         let mut by_name: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         let mut unfenced = 0;
@@ -146,21 +146,21 @@ impl Racks {
         }
         let mut racks: Vec<Rack> = by_name.into_values().collect();
         for rack in &mut racks {
-            rack.fenced.offset = rng.below(rack.fenced.ids.len());
-            rack.unfenced.offset = rng.below(rack.unfenced.ids.len());
+            rack.fenced.offset = rng.random_range(0..rack.fenced.ids.len().max(1));
+            rack.unfenced.offset = rng.random_range(0..rack.unfenced.ids.len().max(1));
         }
-        let offset = rng.below(racks.len());
+        let offset = rng.random_range(0..racks.len().max(1));
         Racks { racks, offset, brokers, unfenced, placed: 0 }
     }
 
-    /// The caller has checked that there are `factor` brokers, one of them unfenced.
-    fn place(&mut self, rng: &mut Rng, factor: usize) -> Vec<i32> {
+    /// Returns the replicas of the next partition. The caller has checked that there are `factor` brokers, one of them unfenced.
+    fn place(&mut self, rng: &mut SmallRng, factor: usize) -> Vec<i32> {
         // Reshuffle once every unfenced broker has been first. Otherwise the same sets of brokers would share all their partitions.
         if self.placed == self.unfenced && 1 < self.unfenced {
-            rng.shuffle(&mut self.racks);
+            self.racks.shuffle(rng);
             for rack in &mut self.racks {
-                rng.shuffle(&mut rack.unfenced.ids);
-                rng.shuffle(&mut rack.fenced.ids);
+                rack.unfenced.ids.shuffle(rng);
+                rack.fenced.ids.shuffle(rng);
             }
             self.placed = 0;
         }

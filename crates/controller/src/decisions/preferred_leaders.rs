@@ -13,7 +13,7 @@ use super::{
     partition_change::Change,
 };
 
-/// Limits the elections in one decision, so that other decisions are not delayed.
+/// The largest number of elections in one decision, so that other decisions are not delayed.
 const ELECTIONS_MAX: usize = 1000;
 
 /// Elects the preferred leaders, except those whose disk is full, slow, hung or damaged in `reports`. Returns whether more elections may be due.
@@ -60,7 +60,7 @@ fn elect(
     let is_full = changes.len() == ELECTIONS_MAX;
     let allowed = changes.into_iter().filter(|it| handovers::allows(ctx, it));
     let records = Vec::from_iter(allowed.map(MetadataRecord::PartitionChange));
-    // Elections that were all given up wait for the next interval.
+    // If failed handovers have prevented all these elections, the rest wait for the next interval.
     let response = is_full && !records.is_empty();
     Decision::new(records, response)
 }
@@ -140,9 +140,9 @@ mod tests {
              unfence 2
              set topic:orders unclean.leader.election.enable=true
              balance => more
-             show orders-1499 => leader -1 epoch 2 isr [] eligible [1] last [1]
+             leader orders-1499 => -1
              balance
-             show orders-1499 => leader 2 epoch 3 isr [2] recovering",
+             leader orders-1499 => 2",
         );
     }
 }

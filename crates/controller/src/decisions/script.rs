@@ -44,12 +44,15 @@
 use std::collections::BTreeMap;
 
 use ::balancer::{Actions, Move, tasks};
-use cluster::{ClusterImage, Resource, ResourceKind, settings::TopicLimits};
+use cluster::{ClusterImage, PartitionKey, Resource, ResourceKind, settings::TopicLimits};
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
+use rand::{SeedableRng, rngs::SmallRng};
 use uuid::Uuid;
 
 use super::{
-    Context, Decision, balancer,
+    Context,
+    Decision,
+    balancer,
     brokers::{self, Registration, SupportedFeature},
     configs::{self, ConfigRules, Operation, OperationKind},
     directories::{self, Assignment},
@@ -57,14 +60,10 @@ use super::{
     features::{self, Direction, Supported, Update},
     isr::{self, IsrProposal, Member},
     leaders::{self, Election},
-    preferred_leaders, producer_ids,
+    preferred_leaders,
+    producer_ids,
     reassignments::{self, Reassignment},
-    recovery::{
-        self, BrokerReport, Intact, LogEnd, ReplicaLogReport, Reports,
-        description::{self, Description},
-        unclean_elections,
-    },
-    rng::Rng,
+    recovery::{self, BrokerReport, Intact, LogEnd, ReplicaLogReport, Reports, description::{self, Description}, unclean_elections},
     topics::{self, Defaults, MorePartitions, NewTopic, TopicRef},
 };
 use crate::error::{Reason, Refusal};
@@ -95,7 +94,7 @@ pub(super) fn check(script: &str) {
 
 struct Cluster {
     image: ClusterImage,
-    rng: Rng,
+    rng: SmallRng,
     incarnations: u128,
     /// `None` while the brokers run Apache Kafka, which does not report its logs.
     reports: Option<Reports>,
@@ -115,7 +114,7 @@ impl Cluster {
         }
         Cluster {
             image,
-            rng: Rng::new(7),
+            rng: SmallRng::seed_from_u64(7),
             incarnations: 0,
             reports: None,
             disks: disks::Reports::new(),
@@ -445,7 +444,7 @@ impl Cluster {
         self.heartbeat(id, report)
     }
 
-    fn find(&self, target: &str) -> (recovery::Key, &cluster::PartitionInfo) {
+    fn find(&self, target: &str) -> (PartitionKey, &cluster::PartitionInfo) {
         let (topic, index) = partition(target);
         let topic = self.image.topic(&topic).unwrap();
         ((topic.id, index), &topic.partitions[&index])

@@ -10,13 +10,17 @@ use cluster::{ClusterImage, Resource, Topic};
 use protocol::records::metadata::{
     MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
+use rand::rngs::SmallRng;
 use uuid::Uuid;
 
 use super::{
-    Context, Decision,
+    Context,
+    Decision,
     configs::{self, Operation},
-    directories, mirrors, placement,
-    rng::Rng,
+    directories,
+    mirrors,
+    placement,
+    random_uuid,
     topic_policy::TopicPolicy,
 };
 use crate::error::{Reason, Refusal};
@@ -27,7 +31,7 @@ const NAME_MAX: usize = 249;
 /// A broker registers with this feature if one of its log directories is on a file system that ignores case.
 pub const IGNORES_CASE: &str = "sordini.ignores.case";
 
-/// How many partitions one request may create, as in Apache Kafka.
+/// The largest number of partitions that one request may create, as in Apache Kafka.
 pub const PARTITIONS_MAX: i64 = 10_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,7 +48,7 @@ pub struct CreatedTopic {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Defaults {
     pub partition_count: i32,
-    /// With `None`, a topic gets three replicas, or one on each broker of a smaller cluster.
+    /// The default replication factor. With `None`, a topic gets three replicas, or one on each broker of a smaller cluster.
     pub replication_factor: Option<i16>,
 }
 
@@ -118,7 +122,7 @@ fn create_one(
     } else {
         manual_placements(ctx.image, topic)?
     };
-    let id = ctx.dice.topic_id();
+    let id = random_topic_id(ctx.dice);
     let created = CreatedTopic {
         name: topic.name.clone(),
         id,
@@ -132,7 +136,7 @@ fn create_one(
     };
     let mut records =
         vec![MetadataRecord::Topic(TopicRecord { name: topic.name.clone(), topic_id: id })];
-    // Kafka's order: the topic, its configs, then its partitions. So a broker knows the configs when it creates a partition's log.
+    // As in Kafka, the configs come between the topic and its partitions, so a broker knows them when it creates a partition's log.
     records.extend(configs);
     records.extend(partition_records(ctx.image, id, 0, partitions));
     Ok((created, records))
@@ -218,7 +222,7 @@ fn automatic_placements(
 
 fn place(
     image: &ClusterImage,
-    rng: &mut Rng,
+    rng: &mut SmallRng,
     count: i32,
     factor: i16,
 ) -> Result<Vec<Placement>, Refusal> {
@@ -518,7 +522,8 @@ fn check_name(
     }
 }
 
-/// Why this topic's directories would collide with those of an existing topic, or of one of `others`, on a broker that ignores case.
+/// Returns why this topic's directories would collide with those of an existing topic, or of one of `others`, on a broker that ignores
+/// case.
 pub(super) fn why_directories_collide<'a>(
     image: &'a ClusterImage,
     others: impl IntoIterator<Item = &'a str>,
@@ -533,7 +538,7 @@ pub(super) fn why_directories_collide<'a>(
     ))
 }
 
-/// Why a topic cannot have this name; `None` if it can.
+/// Returns why a topic cannot have this name, or `None` if it can.
 pub fn why_invalid(name: &str) -> Option<String> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     match name {
@@ -548,6 +553,17 @@ pub fn why_invalid(name: &str) -> Option<String> {
              and '-'"
         )),
         _ => None,
+    }
+}
+
+/// Returns a topic id whose base64 form does not start with a dash, as in Kafka. Command line tools would take it for an option.
+fn random_topic_id(rng: &mut SmallRng) -> Uuid {
+    const DASH: u8 = 62;
+    loop {
+        let id = random_uuid(rng);
+        if id.as_bytes()[0] >> 2 != DASH {
+            return id;
+        }
     }
 }
 

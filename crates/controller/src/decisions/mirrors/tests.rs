@@ -3,11 +3,11 @@
 use protocol::records::metadata::{
     BrokerFeature, ControllerFeature, RegisterBrokerRecord, RegisterControllerRecord,
 };
+use rand::{SeedableRng, rngs::SmallRng};
 
 use super::*;
 use crate::decisions::{
     brokers::{self, Registration, SupportedFeature},
-    rng::Rng,
     script::Rules,
     topics::TopicRef,
 };
@@ -224,13 +224,13 @@ fn the_patterns_are_bounded_and_a_stop_of_everything_always_fits() {
 
 struct Cluster {
     image: ClusterImage,
-    rng: Rng,
+    rng: SmallRng,
 }
 
 impl Cluster {
     /// A cluster of one broker, whose mirror selects all topics and has these, with their partition counts.
     fn mirroring(topics: &[(&str, i32)]) -> Self {
-        let mut cluster = Self { image: ClusterImage::empty("cluster"), rng: Rng::new(7) };
+        let mut cluster = Self { image: ClusterImage::empty("cluster"), rng: SmallRng::seed_from_u64(7) };
         let features = vec![BrokerFeature { name: FEATURE.to_owned(), ..Default::default() }];
         let broker =
             RegisterBrokerRecord { broker_id: 1, features, fenced: false, ..Default::default() };
