@@ -11,7 +11,7 @@
 use std::collections::HashSet;
 
 use coordinator::group::request::FetchOffsets;
-use host::{process::lock, request::Context};
+use host::request::Context;
 use kafka_protocol::{
     messages::{
         GroupId, OffsetFetchRequest, OffsetFetchResponse,
@@ -77,7 +77,7 @@ fn note_start(broker: &Broker, ctx: &Context, group_id: &str, response: &OffsetF
             .filter(|it| it.error_code == 0 && topic.partitions.contains_key(&it.partition_index));
         known.map(|it| ((topic.id, it.partition_index), it.committed_offset))
     });
-    lock(&broker.services.events.starts).note_fetch(
+    broker.services.events.starts.lock().note_fetch(
         group_id,
         (ctx.peer, ctx.port).into(),
         offsets,

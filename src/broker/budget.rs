@@ -18,16 +18,14 @@
 use std::{
     collections::VecDeque,
     pin::Pin,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering::SeqCst},
-    },
+    sync::{Arc, atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering::SeqCst}},
     task::{Context, Poll},
     time::{Duration, Instant},
 };
 
 use config::Config;
-use host::process::{lock, memory};
+use host::process::memory;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 /// The interval at which a waiting holder of memory checks whether other requests need that memory.
@@ -192,7 +190,7 @@ impl MemoryBudget {
             return Ok(self.grant(class, size));
         }
         let (grant, receiver) = oneshot::channel();
-        let mut queues = lock(&self.queues);
+        let mut queues = self.queues.lock();
         if is_first() && self.take(class, size, self.ceiling(class)) {
             return Ok(self.grant(class, size));
         }
@@ -214,7 +212,7 @@ impl MemoryBudget {
 
     pub(crate) fn usage(&self) -> BudgetUsage {
         let used = self.held.iter().map(|held| held.load(SeqCst)).sum();
-        let queues = lock(&self.queues);
+        let queues = self.queues.lock();
         let current = queues.depleted_since.map(|since| since.elapsed());
         BudgetUsage {
             used,
@@ -303,7 +301,7 @@ impl MemoryGrant {
         let budget = &self.budget;
         budget.held[self.class as usize].fetch_sub(released, SeqCst);
         if budget.waiting.load(SeqCst) != 0 {
-            budget.admit(&mut lock(&budget.queues));
+            budget.admit(&mut budget.queues.lock());
         }
     }
 }
@@ -340,7 +338,7 @@ impl Future for PendingGrant {
 
 impl Drop for PendingGrant {
     fn drop(&mut self) {
-        let mut queues = lock(&self.budget.queues);
+        let mut queues = self.budget.queues.lock();
         let queue = &mut queues.waiters[self.class as usize];
         if let Ok(at) = queue.binary_search_by_key(&self.id, |waiter| waiter.id) {
             queue.remove(at);

@@ -14,15 +14,15 @@ use std::{
     fmt,
     panic::{self, AssertUnwindSafe},
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::Arc,
     thread,
     time::{Duration, Instant},
 };
 
 use cluster::{ClusterImage, may_be_online};
 use config::Config;
-use host::process::lock;
 use network::{clock, task};
+use parking_lot::{Mutex, MutexGuard};
 use protocol::memory;
 use replication::partition::{LogLocation, Partition};
 use storage::{
@@ -216,7 +216,7 @@ impl Drop for StopGuard<'_> {
 
 impl Cleaner {
     fn state(&self) -> MutexGuard<'_, CleanerState> {
-        lock(&self.state)
+        self.state.lock()
     }
 
     /// Scans all compacted logs, and returns a job for the dirtiest one that is due.
@@ -408,7 +408,7 @@ impl Cleaner {
                 return PaceDecision::Stop;
             }
             let rate = broker.config().log_cleaner_io_max_bytes_per_second.max(1.0);
-            let wait = lock(&self.throttle).add(std::mem::take(&mut bytes), rate);
+            let wait = self.throttle.lock().add(std::mem::take(&mut bytes), rate);
             // A shorter wait is not worth a sleep. The next call makes up for it.
             if wait < Duration::from_millis(1) {
                 return PaceDecision::Continue;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use balancer::Mode;
 use cluster::{ClusterImage, MinIsr, ResourceKind, min_isr};
 use config::{CORDONED_LOG_DIRS, Config, ConfigRefusal, IgnoredValue};
-use host::{controller::warnings, process::lock};
+use host::controller::warnings;
 use tracing::{error, warn};
 
 use super::{
@@ -41,7 +41,7 @@ impl Broker {
     /// Puts the overrides of `image` in force, if they have changed.
     pub(super) fn reconfigure(&self, image: &ClusterImage) {
         let overrides = Overrides::of(image, self.fixed_config());
-        let mut applied = lock(&self.overrides);
+        let mut applied = self.overrides.lock();
         if *applied == overrides {
             return;
         }

@@ -14,14 +14,11 @@ mod session;
 use std::{
     collections::{HashMap, hash_map::Entry},
     hash::{Hash, Hasher},
-    sync::{
-        Arc, Mutex, PoisonError, RwLock, RwLockReadGuard,
-        atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed}},
 };
 
-use host::process::lock;
 use kafka_protocol::messages::TopicName;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use protocol::topic_name;
 use replication::{
     partition::{
@@ -260,7 +257,7 @@ impl FetchSessions {
             self.partitions.fetch_sub(request.positions.len(), Relaxed);
             return None;
         };
-        Some(lock(&session).plan(&session, id, false))
+        Some(session.lock().plan(&session, id, false))
     }
 
     /// Adds a session to the table, and returns its id. Returns `None` if another request has taken the last slot.
@@ -269,7 +266,7 @@ impl FetchSessions {
         session: &Arc<Mutex<FetchSession>>,
         random: impl FnMut() -> i32,
     ) -> Option<i32> {
-        let mut table = self.table.write().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.table.write();
         if self.sessions_max <= table.len() {
             return None;
         }
@@ -284,7 +281,7 @@ impl FetchSessions {
             return None;
         }
         let uses = Vec::from_iter(self.table().iter().map(|(id, session)| {
-            let session = lock(session);
+            let session = session.lock();
             (session.used_at, *id, session.reader)
         }));
         let oldest_use = uses.iter().map(|(used_at, ..)| *used_at).min()?;
@@ -303,7 +300,7 @@ impl FetchSessions {
     fn resume(&self, request: SessionRequest, now: i64) -> Result<FetchPlan, SessionError> {
         let id = request.session_id;
         let shared = self.table().get(&id).cloned().ok_or(SessionError::NotFound)?;
-        let mut session = lock(&shared);
+        let mut session = shared.lock();
         let before = session.len();
         session.update(request, now)?;
         let after = session.len();
@@ -327,28 +324,28 @@ impl FetchSessions {
         if id == 0 {
             return;
         }
-        let removed = self.table.write().unwrap_or_else(PoisonError::into_inner).remove(&id);
-        if let Some(mut session) = removed.as_deref().map(lock) {
+        let removed = self.table.write().remove(&id);
+        if let Some(mut session) = removed.as_deref().map(Mutex::lock) {
             session.is_removed = true;
             self.partitions.fetch_sub(session.len(), Relaxed);
         }
     }
 
     fn table(&self) -> RwLockReadGuard<'_, SessionTable> {
-        self.table.read().unwrap_or_else(PoisonError::into_inner)
+        self.table.read()
     }
 }
 
 impl FetchPlan {
     /// Returns the partitions that have changed while the request has waited.
     pub(crate) fn changed(&self) -> Vec<SessionEntry> {
-        let session = self.session.as_deref().map(lock);
+        let session = self.session.as_deref().map(Mutex::lock);
         session.map_or_else(Vec::new, |mut session| session.changed_entries())
     }
 
     /// Locks the session to record a response in it. Returns `None` without a session.
     pub(crate) fn recorder(&self) -> Option<StatusRecorder<'_>> {
-        let session = lock(self.session.as_deref()?);
+        let session = self.session.as_deref()?.lock();
         Some(StatusRecorder { plan: self, session })
     }
 

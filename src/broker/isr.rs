@@ -6,20 +6,17 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::{AtomicU64, Ordering::Relaxed}},
     time::Duration,
 };
 
-use host::process::lock;
 use kafka_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerId,
     alter_partition_request::{self, BrokerState, TopicData},
     alter_partition_response,
 };
 use network::clock;
+use parking_lot::Mutex;
 use protocol::error::ErrorCode;
 use replication::partition::{Partition, leading::IsrProposal};
 use tokio::{sync::Notify, time::MissedTickBehavior};
@@ -53,7 +50,7 @@ impl IsrUpdates {
     /// Queues the partition's new proposal.
     pub(crate) fn enqueue(&self, partition: &Arc<Partition>) {
         let name = partition.name();
-        let mut queued = lock(&self.queued);
+        let mut queued = self.queued.lock();
         queued.insert((name.topic_id, name.index), Arc::clone(partition));
         drop(queued);
         self.has_queued.notify_one();
@@ -65,7 +62,7 @@ impl IsrUpdates {
     }
 
     fn take(&self) -> QueuedPartitions {
-        let mut queued = lock(&self.queued);
+        let mut queued = self.queued.lock();
         let taken = std::iter::from_fn(|| queued.pop_first()).take(PARTITIONS_MAX).collect();
         if !queued.is_empty() {
             self.has_queued.notify_one();

@@ -8,15 +8,13 @@ mod watched_socket;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use cluster::Endpoint;
 use config::Config;
-use host::{process::lock, request::Role};
+use host::request::Role;
+use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
     sync::{mpsc, watch},
@@ -65,13 +63,13 @@ impl Listeners {
     }
 
     pub(crate) fn address(&self, name: &str) -> Option<SocketAddr> {
-        Some(lock(&self.open).get(name)?.address)
+        Some(self.open.lock().get(name)?.address)
     }
 
     /// Returns a signal that becomes `true` when the listener must close, or `None` if it is already closed. Drop the receiver only after
     /// the socket, because the address counts as in use until then.
     pub(crate) fn close_signal(&self, name: &str) -> Option<watch::Receiver<bool>> {
-        Some(lock(&self.open).get(name)?.close_signal.subscribe())
+        Some(self.open.lock().get(name)?.close_signal.subscribe())
     }
 
     /// The advertised endpoints of these listeners. Port 0 is replaced with the bound port.
@@ -105,7 +103,7 @@ impl Listeners {
         let all = || config.listeners.iter().chain(&config.controller_listeners);
         let is_removed = |name: &&String| all().all(|it| it.name != **name);
         let removed: Vec<(String, OpenListener)> = {
-            let mut open = lock(&self.open);
+            let mut open = self.open.lock();
             let names: Vec<String> = open.keys().filter(is_removed).cloned().collect();
             names.iter().filter_map(|name| open.remove_entry(name)).collect()
         };
@@ -130,8 +128,8 @@ impl Listeners {
             match Handle::current().block_on(Listener::bind(listener, Role::Broker, tls, config)) {
                 Ok(bound) => {
                     let open = OpenListener::at(bound.address());
-                    lock(&self.open).insert(listener.name.clone(), open);
-                    match &mut *lock(&self.reserved) {
+                    self.open.lock().insert(listener.name.clone(), open);
+                    match &mut *self.reserved.lock() {
                         Some(reserved) => reserved.push(bound),
                         None => self.listen(bound),
                     }
@@ -144,7 +142,7 @@ impl Listeners {
 
     /// Starts to listen on the ports that were added during startup. Ports that are added later listen immediately.
     pub(crate) fn begin_serving(&self) {
-        for listener in lock(&self.reserved).take().into_iter().flatten() {
+        for listener in self.reserved.lock().take().into_iter().flatten() {
             self.listen(listener);
         }
     }

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     path::PathBuf,
-    sync::{Arc, Mutex, atomic::AtomicI64},
+    sync::{Arc, atomic::AtomicI64},
 };
 
 use arc_swap::ArcSwap;
@@ -12,6 +12,7 @@ use host::{
     Host, Link, metrics::Metrics, process::log_throttle::LogThrottle, request::quotas::Quotas,
 };
 use network::oauth::jwks;
+use parking_lot::Mutex;
 use replication::{partition, partitions::Partitions};
 use storage::directory::Directory;
 use tiering::RemoteStorage;
@@ -43,7 +44,7 @@ pub(crate) struct BrokerParts {
     /// The log directories that could not be opened.
     pub(crate) unusable: Vec<PathBuf>,
     pub(crate) certificates: Arc<Certificates>,
-    pub(crate) keys: jwks::Readers,
+    pub(crate) keys: jwks::KeyRefreshTasks,
     pub(crate) outgoing: OutgoingSecurity,
     pub(crate) listeners: Listeners,
     pub(crate) connections: Connections,

@@ -5,11 +5,11 @@
 
 use std::{
     io,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
     thread,
 };
 
-use host::process::lock;
+use parking_lot::Mutex;
 use tokio::{
     runtime::{Builder, Handle, Runtime},
     sync::oneshot,
@@ -38,7 +38,7 @@ impl Probes {
     }
 
     fn thread(&self) -> io::Result<Arc<ProbeThread>> {
-        let mut current = lock(&self.0);
+        let mut current = self.0.lock();
         if let Some(thread) = current.upgrade() {
             return Ok(thread);
         }

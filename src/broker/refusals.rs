@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use host::{process::lock, request::Error};
+use host::request::Error;
 use protocol::error::ErrorCode;
 use tracing::{error, warn};
 
@@ -70,7 +70,7 @@ impl Broker {
             return;
         }
         let client_id = cut(client_id.unwrap_or_default());
-        let is_first = lock(&self.refusals).is_first(RefusalKind {
+        let is_first = self.refusals.lock().is_first(RefusalKind {
             topic: topic.to_owned(),
             client_id: client_id.to_owned(),
             code: err.code().code(),
@@ -85,7 +85,7 @@ impl Broker {
 
     /// Logs how many further batches were refused. The node calls this once a minute.
     pub(crate) fn log_refusal_counts(&self) {
-        let (kinds, others) = lock(&self.refusals).take();
+        let (kinds, others) = self.refusals.lock().take();
         for (kind, count) in kinds {
             let RefusalKind { topic, client_id, code } = kind;
             let code = ErrorCode::try_from_code(code).map(|code| format!("{code:?}"));

@@ -3,8 +3,8 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use cluster::Endpoint;
-use config::zookeeper::is_loopback;
-use host::process::{lock, paths};
+use config::is_loopback;
+use host::process::paths;
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -22,7 +22,7 @@ pub(super) async fn watch(broker: Arc<Broker>) {
         if !image.brokers.values().map(Arc::as_ptr).eq(brokers.iter().map(Arc::as_ptr)) {
             brokers = image.brokers.values().cloned().collect();
             let warnings = warnings(&broker).await;
-            let logged = std::mem::replace(&mut *lock(&broker.address_warnings), warnings.clone());
+            let logged = std::mem::replace(&mut *broker.address_warnings.lock(), warnings.clone());
             for warning in warnings.iter().filter(|it| !logged.contains(it)) {
                 warn!("{warning}");
             }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use protocol::batch::{BatchHeader, HEADER_SIZE};
 
 pub(crate) use self::checks::{BatchConstraints, DamagedRange, SegmentPart};
-use crate::{error::Error, files::OpenFile, mutex::lock, segment::Segment};
+use crate::{error::Error, files::OpenFile, segment::Segment};
 
 /// The number of bytes that are read at a time to check a batch's CRC, or to search for the next intact batch.
 const CHUNK_SIZE: usize = 1 << 20;
@@ -267,7 +267,7 @@ impl<'a> BatchWalk<'a> {
     /// Whether the batch of `size` bytes at `at` has a valid CRC. At most one chunk of it is in memory at a time.
     pub(crate) fn has_valid_crc(&mut self, at: u64, size: usize) -> Result<bool, Error> {
         let is_huge = 16 * CHUNK_SIZE < size && self.file.is_some();
-        if is_huge && *lock(&self.segment.last_corrupt_huge_batch) == (at, size) {
+        if is_huge && *self.segment.last_corrupt_huge_batch.lock() == (at, size) {
             return Ok(false);
         }
         let end = at + size as u64;
@@ -300,7 +300,7 @@ impl<'a> BatchWalk<'a> {
             position += read_size as u64;
         }
         if is_huge && stored_crc != crc {
-            *lock(&self.segment.last_corrupt_huge_batch) = (at, size);
+            *self.segment.last_corrupt_huge_batch.lock() = (at, size);
         }
         Ok(stored_crc == crc)
     }

@@ -50,14 +50,12 @@ use std::{
     collections::BTreeMap,
     io,
     path::Path,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::{AtomicBool, Ordering}},
     thread,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 pub use self::deleted::RestorableLog;
@@ -86,7 +84,6 @@ use crate::{
     error::Error,
     files::{SWAP, read_small},
     log::{Log, RecoveryInput, ShutdownKind},
-    mutex::lock,
     properties::{self, NodeIdentity},
 };
 
@@ -654,7 +651,7 @@ impl Directory {
 
     fn stop_threads(&self) {
         self.volume.stop_flushing();
-        let mut threads = lock(&self.threads);
+        let mut threads = self.threads.lock();
         for thread in threads.drain(..) {
             // The thread returns nothing, and the panic hook has already printed any panic.
             let _ = thread.join();

@@ -6,25 +6,21 @@
 
 use std::{
     collections::BTreeSet,
-    fmt, fs,
+    fmt,
+    fs,
     io::{self, IoSlice},
     num::NonZero,
-    os::{
-        fd::BorrowedFd,
-        unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
-    },
+    os::{fd::BorrowedFd, unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt}},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::UNIX_EPOCH,
 };
 
 use nix::{errno::Errno, libc};
+use parking_lot::Mutex;
 use platform::{file_system, page_cache, process::kernel_file};
 
-use crate::{
-    directory::space::{LogClass, SpaceTracker},
-    mutex::lock,
-};
+use crate::directory::space::{LogClass, SpaceTracker};
 
 /// The permissions of new directories and files, before the umask. Other users get none. The group keeps its own, because containers share
 /// volumes by a group.
@@ -429,7 +425,7 @@ static HELD_LOCKS: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
 impl RealLock {
     fn take(path: &Path) -> io::Result<RealLock> {
-        let mut held = lock(&HELD_LOCKS);
+        let mut held = HELD_LOCKS.lock();
         // This check precedes the open, because closing any descriptor of a file drops all of the process's locks on it.
         if let Ok(known) = path.canonicalize()
             && held.contains(&known)
@@ -498,7 +494,7 @@ impl DirectoryLock for RealLock {
 
 impl Drop for RealLock {
     fn drop(&mut self) {
-        let mut held = lock(&HELD_LOCKS);
+        let mut held = HELD_LOCKS.lock();
         // The file is closed before its name is released. In the other order, closing it could drop the lock of the next holder in this
         // process.
         self.file = None;

@@ -6,22 +6,21 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    fmt, io,
+    fmt,
+    io,
     ops::Deref,
     path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex, RwLock, Weak,
-        atomic::{AtomicBool, AtomicU8, Ordering},
-    },
+    sync::{Arc, Weak, atomic::{AtomicBool, AtomicU8, Ordering}},
     thread,
     time::Duration,
 };
+
+use parking_lot::{Mutex, RwLock};
 
 use crate::{
     directory::Volume,
     disk::{Disk, File, OpenMode},
     error::Error,
-    mutex::{lock, read_lock, write_lock},
 };
 
 /// The rename of a log's folder is retried this many times with this pause in between, which makes ten seconds in all.
@@ -60,7 +59,7 @@ impl FileCache {
     }
 
     fn insert(&self, file: Arc<OpenFile>) {
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         // The flag is read under the lock, so either this call sees it or `close_abandoned` finds the file.
         if file.abandoned.load(Ordering::Acquire) {
             return;
@@ -78,26 +77,26 @@ impl FileCache {
 
     /// Evicts half of the files, because the system has no descriptor left.
     pub(crate) fn evict_half(&self) {
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         let half = open.len().div_ceil(2);
         open.drain(..half);
     }
 
     fn forget(&self, file: &Arc<OpenFile>) {
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         open.retain(|other| !Arc::ptr_eq(other, file));
     }
 
     /// Closes the files of one log, each as soon as no call uses it.
     fn close_all_of(&self, folder: &LogFolder) {
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         open.retain(|file| !Arc::ptr_eq(&file.abandoned, &folder.abandoned));
     }
 
     /// Closes the files of removed logs, so that their space is freed. A reader that still holds a segment does not keep its files open,
     /// because it opens them for each call.
     pub(crate) fn close_abandoned(&self) {
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         open.retain(|file| !file.abandoned.load(Ordering::Acquire));
     }
 }
@@ -125,7 +124,7 @@ impl LogFolder {
 
     #[cold]
     pub(crate) fn mark_suspect(&self, base_offset: i64) {
-        lock(&self.suspects).insert(base_offset);
+        self.suspects.lock().insert(base_offset);
         if let Some(wake) = self.volume.on_suspect.get() {
             wake();
         }
@@ -141,11 +140,11 @@ impl LogFolder {
     }
 
     pub(crate) fn dir(&self) -> PathBuf {
-        read_lock(&self.dir).clone()
+        self.dir.read().clone()
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        read_lock(&self.dir).join(name)
+        self.dir.read().join(name)
     }
 
     pub(crate) fn disk(&self) -> &dyn Disk {
@@ -159,7 +158,7 @@ impl LogFolder {
     pub(crate) fn rename(&self, to: PathBuf) -> Result<(), Error> {
         let mut retries = 0..RENAME_RETRIES;
         loop {
-            let mut dir = write_lock(&self.dir);
+            let mut dir = self.dir.write();
             let mut renamed = self.disk().rename(&dir, &to);
             if renamed.as_ref().is_err_and(is_in_use) {
                 self.volume.files.close_all_of(self);
@@ -189,7 +188,7 @@ impl LogFolder {
         name: &str,
         call: impl FnOnce(&Path) -> io::Result<T>,
     ) -> Result<T, Error> {
-        let dir = read_lock(&self.dir);
+        let dir = self.dir.read();
         let path = dir.join(name);
         match call(&path) {
             Err(err) if is_missing(&err) && self.is_abandoned() => Err(Error::Gone { path }),
@@ -353,7 +352,7 @@ impl FileHandle {
     }
 
     fn open_as(&self, folder: &LogFolder, mode: OpenMode) -> Result<Arc<OpenFile>, Error> {
-        let mut slot = lock(&self.open);
+        let mut slot = self.open.lock();
         if let Some(open) = slot.upgrade() {
             open.was_used.store(true, Ordering::Relaxed);
             return Ok(open);
@@ -426,14 +425,14 @@ impl FileHandle {
     pub(crate) fn remove(&self, folder: &LogFolder) -> Result<(), Error> {
         self.close(folder);
         // The slot stays locked, so that no other thread opens the file meanwhile.
-        let _slot = lock(&self.open);
+        let _slot = self.open.lock();
         self.removed.store(true, Ordering::Relaxed);
         folder.remove(&self.name())
     }
 
     /// Drops the cached descriptor, so that the space of a removed file is freed.
     pub(crate) fn close(&self, folder: &LogFolder) {
-        let mut slot = lock(&self.open);
+        let mut slot = self.open.lock();
         if let Some(open) = std::mem::take(&mut *slot).upgrade() {
             folder.volume.files.forget(&open);
         }
@@ -442,7 +441,7 @@ impl FileHandle {
     /// Renames the file to a name that no segment has. Readers then treat it as deleted. A failure changes nothing.
     pub(crate) fn rename_aside(&self, name: &str, folder: &LogFolder) -> io::Result<()> {
         // The slot stays locked, so that no other thread opens the old name meanwhile.
-        let _slot = lock(&self.open);
+        let _slot = self.open.lock();
         let from = self.path(folder);
         let before = self.stage.swap(FileStage::Deleted as u8, Ordering::AcqRel);
         let renamed = folder.disk().rename(&from, &from.with_file_name(name));
@@ -452,7 +451,7 @@ impl FileHandle {
     /// Renames the file for a new stage. A file that was never created, such as a `.txnindex` without aborts, is skipped.
     pub(crate) fn rename_to(&self, stage: FileStage, folder: &LogFolder) -> Result<(), Error> {
         // The slot stays locked, so that no other thread opens the old name meanwhile.
-        let _slot = lock(&self.open);
+        let _slot = self.open.lock();
         let from = self.name();
         self.stage.store(stage as u8, Ordering::Release);
         folder.rename_file(&from, &self.name())

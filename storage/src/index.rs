@@ -4,16 +4,14 @@
 //! batches. Older entries are read from the file on demand. The files are never memory-mapped, because ten thousand partitions have more
 //! index files than a process may have mappings. Recovery rewrites the entries that a crash has lost.
 
-use std::{
-    io::IoSlice,
-    sync::{Arc, Mutex},
-};
+use std::{io::IoSlice, sync::Arc};
+
+use parking_lot::Mutex;
 
 use crate::{
     disk::write_all,
     error::Error,
     files::{FileHandle, FileKind, LogFolder, OpenFile, read_small},
-    mutex::lock,
 };
 
 /// One entry of an index file.
@@ -148,8 +146,8 @@ impl<E: IndexEntry> SparseIndex<E> {
         self.state().written_count = Some(0);
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, IndexState<E>> {
-        lock(&self.state)
+    fn state(&self) -> parking_lot::MutexGuard<'_, IndexState<E>> {
+        self.state.lock()
     }
 
     fn written_count(&self, folder: &LogFolder) -> Result<usize, Error> {

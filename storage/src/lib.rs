@@ -26,7 +26,6 @@ pub mod index;
 pub mod journal;
 pub mod lock_order;
 pub mod log;
-mod mutex;
 pub mod producers;
 pub mod properties;
 mod recovery;

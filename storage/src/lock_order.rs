@@ -1,18 +1,13 @@
 //! Locks that have a rank in the broker's one order of locks, which [`ranks`] lists.
 //!
 //! A thread takes locks in ascending order of their ranks, so no two threads can wait for each other. A debug build asserts that, and so
-//! every test and every seed of the simulation checks it. In a release build these types are the standard library's locks.
-//!
-//! The locks ignore poisoning, so that a panic in one thread does not spread to the others.
+//! every test and every seed of the simulation checks it. In a release build these types are plain locks.
 
 pub mod ranks;
 
-use std::{
-    ops::{Deref, DerefMut},
-    sync::{
-        Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError,
-    },
-};
+use std::ops::{Deref, DerefMut};
+
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// A lock's position in the order. A thread may wait for a lock only while all locks that it holds have lower ranks.
 pub type Rank = u16;
@@ -27,21 +22,16 @@ impl<T, const RANK: Rank> RankedMutex<T, RANK> {
 
     #[track_caller]
     pub fn lock(&self) -> RankedGuard<MutexGuard<'_, T>> {
-        RankedGuard::acquire(RANK, || self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        RankedGuard::acquire(RANK, || self.0.lock())
     }
 
     /// This call never waits, so it may break the order.
     pub(crate) fn try_lock(&self) -> Option<RankedGuard<MutexGuard<'_, T>>> {
-        let guard = match self.0.try_lock() {
-            Ok(guard) => guard,
-            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) => return None,
-        };
-        Some(RankedGuard { guard, _rank: HeldRank::unchecked(RANK) })
+        Some(RankedGuard { guard: self.0.try_lock()?, _rank: HeldRank::unchecked(RANK) })
     }
 
     pub fn get_mut(&mut self) -> &mut T {
-        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
+        self.0.get_mut()
     }
 }
 
@@ -55,12 +45,12 @@ impl<T, const RANK: Rank> RankedRwLock<T, RANK> {
 
     #[track_caller]
     pub(crate) fn read(&self) -> RankedGuard<RwLockReadGuard<'_, T>> {
-        RankedGuard::acquire(RANK, || self.0.read().unwrap_or_else(PoisonError::into_inner))
+        RankedGuard::acquire(RANK, || self.0.read())
     }
 
     #[track_caller]
     pub(crate) fn write(&self) -> RankedGuard<RwLockWriteGuard<'_, T>> {
-        RankedGuard::acquire(RANK, || self.0.write().unwrap_or_else(PoisonError::into_inner))
+        RankedGuard::acquire(RANK, || self.0.write())
     }
 }
 

@@ -61,11 +61,10 @@ mod writer;
 
 use std::{
     path::{Path, PathBuf},
-    sync::{
-        Arc, RwLockReadGuard, RwLockWriteGuard, Weak,
-        atomic::{AtomicI64, AtomicU64, Ordering},
-    },
+    sync::{Arc, Weak, atomic::{AtomicI64, AtomicU64, Ordering}},
 };
+
+use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
 
 pub use self::{
     append::LogAppendInfo,

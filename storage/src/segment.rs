@@ -10,12 +10,10 @@ mod writeback;
 
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::{AtomicBool, AtomicU64, Ordering}},
 };
 
+use parking_lot::Mutex;
 use protocol::batch::{Batch, BatchHeader};
 
 pub(crate) use self::active::ActiveSegment;
@@ -25,7 +23,6 @@ use crate::{
     error::Error,
     files::{FileHandle, FileKind, FileStage, LogFolder, OpenFile},
     index::{OffsetEntry, SparseIndex, TimeEntry},
-    mutex::lock,
 };
 
 /// The read-ahead in bytes for a walk from an index entry to an offset. It is the default distance between two entries.
@@ -328,7 +325,7 @@ impl Segment {
 
     /// Returns the largest timestamp so far, or -1 if there is none, and the last offset of the batch that has it.
     pub(crate) fn max_timestamp_and_offset(&self) -> Result<(i64, i64), Error> {
-        let known = *lock(&self.cached_max_timestamp);
+        let known = *self.cached_max_timestamp.lock();
         if let Some(max_so_far) = known {
             return Ok(max_so_far);
         }
@@ -347,7 +344,7 @@ impl Segment {
     }
 
     pub(crate) fn set_max_timestamp_and_offset(&self, max_so_far: (i64, i64)) {
-        *lock(&self.cached_max_timestamp) = Some(max_so_far);
+        *self.cached_max_timestamp.lock() = Some(max_so_far);
     }
 
     /// Recomputes the largest timestamp of the batches before the position `end`. It reads from the last entry of the time index on,

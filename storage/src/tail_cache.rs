@@ -10,15 +10,11 @@ use std::{
     collections::VecDeque,
     io::IoSlice,
     ops::Range,
-    sync::{
-        Mutex, MutexGuard,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicUsize, Ordering},
 };
 
 use bytes::Bytes;
-
-use crate::mutex::lock;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Logs are spread over rings, so that appends to different logs seldom wait for each other.
 const RING_COUNT: usize = 8;
@@ -129,8 +125,7 @@ impl TailCache {
     }
 
     fn ring(&self, index: usize) -> MutexGuard<'_, Ring> {
-        // Poisoning can be ignored: only a failed allocation could interrupt a change of the ring, and that aborts the process.
-        lock(&self.rings[index])
+        self.rings[index].lock()
     }
 }
 

@@ -1,15 +1,13 @@
 //! The load, from librdkafka: topics made, records produced and consumed, with its defaults unless said.
 
 use std::{
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     thread,
     time::{Duration, Instant},
 };
 
 use futures_executor::block_on;
+use parking_lot::Mutex;
 use rdkafka::{
     ClientConfig, ClientContext, Offset, TopicPartitionList,
     admin::{AdminClient, AdminOptions, NewTopic, TopicReplication},
@@ -134,7 +132,7 @@ impl ProducerContext for Refusals {
     fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
         if let Err((err, _)) = result {
             self.count.fetch_add(1, Ordering::Relaxed);
-            *self.last.lock().unwrap_or_else(PoisonError::into_inner) = err.rdkafka_error_code();
+            *self.last.lock() = err.rdkafka_error_code();
         }
     }
 }

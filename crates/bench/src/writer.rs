@@ -2,14 +2,12 @@
 
 use std::{
     mem,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     thread,
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::{
     ClientContext,
     error::KafkaError,
@@ -53,7 +51,7 @@ struct Notes(Mutex<AckSummary>);
 
 impl Notes {
     fn lock(&self) -> MutexGuard<'_, AckSummary> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Waits for so many more acknowledgements.

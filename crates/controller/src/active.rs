@@ -17,15 +17,12 @@ mod start;
 mod status;
 mod voter_records;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use cluster::{ClusterImage, Endpoint, METADATA_VERSION};
 use network::task;
+use parking_lot::Mutex;
 use protocol::{program::Part, records::metadata::UserScramCredentialRecord};
 use storage::{directory::Directory, disk::Disk};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
@@ -49,6 +46,7 @@ use crate::{
     quorum::{node::Leader, opening, raft::QuorumFailure, voters::Voters},
 };
 
+/// The settings and resources that a controller starts with.
 pub struct ControllerConfig {
     pub node_id: i32,
     /// The quorum, with this node in it.
@@ -60,13 +58,13 @@ pub struct ControllerConfig {
     pub disk: Arc<dyn Disk>,
     pub log: storage::config::LogSettings,
     pub history: History,
-    /// `metadata.log.max.record.bytes.between.snapshots`
+    /// The growth of the metadata log after which a snapshot is written (`metadata.log.max.record.bytes.between.snapshots`).
     pub snapshot_bytes: u64,
-    /// `metadata.log.max.snapshot.interval.ms`
+    /// The longest time that a record waits for a snapshot (`metadata.log.max.snapshot.interval.ms`).
     pub snapshot_interval_ms: u64,
     /// The endpoints that this controller registers.
     pub endpoints: Vec<Endpoint>,
-    /// The node is a broker too.
+    /// Whether the node is a broker too.
     pub is_broker: bool,
     /// The feature levels that this release supports.
     pub supported_features: Supported,
@@ -74,7 +72,7 @@ pub struct ControllerConfig {
     pub features: BTreeMap<String, i16>,
     /// The SCRAM credentials of a new cluster, unless its directory has bootstrap records.
     pub accounts: Vec<UserScramCredentialRecord>,
-    /// `num.partitions` and `default.replication.factor`
+    /// The defaults for new topics (`num.partitions` and `default.replication.factor`).
     pub defaults: Defaults,
     pub rules: Arc<dyn ConfigRules>,
 }
@@ -94,7 +92,7 @@ struct Shared {
     log: Arc<MetadataLog>,
     directory: Arc<Directory>,
     failed: watch::Receiver<Option<QuorumFailure>>,
-    /// Held while the voters change.
+    /// Its one permit is held while the voter set changes.
     changing: Arc<Semaphore>,
     /// The brokers' reports of their logs, for partitions without a leader.
     reports: Arc<Mutex<recovery::Reports>>,
@@ -108,7 +106,7 @@ struct Shared {
 /// The state of the quorum, as this node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quorum {
-    /// -1 if none is known.
+    /// The id of the leader, or -1 if none is known.
     pub leader: i32,
     pub epoch: i32,
     pub high_watermark: i64,
@@ -131,12 +129,12 @@ impl ControllerConfig {
 }
 
 impl Controller {
-    /// The newest image. It is immutable: call again for a newer one.
+    /// Returns the newest image. An image never changes, so call again for a newer one.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.shared.images.current()
     }
 
-    /// Where each new image is published.
+    /// Returns the channel in which each new image is published.
     pub fn images(&self) -> Arc<Images> {
         self.shared.images.clone()
     }
@@ -178,7 +176,7 @@ impl Controller {
         self.shared.log.start_epoch()
     }
 
-    /// At most `size_max` bytes of a snapshot from `position` on, and its total size. `None` if there is no such snapshot.
+    /// Returns at most `size_max` bytes of a snapshot from `position` on, and its total size. Returns `None` if there is no such snapshot.
     pub fn read_snapshot(
         &self,
         id: SnapshotId,
@@ -204,7 +202,7 @@ impl Controller {
         member.is_some_and(|it| it.last_applied() < it.log.last())
     }
 
-    /// The time since a majority of the voters last acknowledged this controller as leader. `None` if no majority ever has.
+    /// Returns the time since a majority of the voters last acknowledged this controller as leader, or `None` if no majority ever has.
     pub fn confirmed(&self) -> Option<Duration> {
         let voters = &self.shared.voters;
         let age = |id| {
@@ -236,7 +234,7 @@ impl Controller {
         &self.shared.voters
     }
 
-    /// `host:port` of another voter's controller listener. `None` for this node, and for a node that is not a voter.
+    /// Returns the `host:port` of another voter's controller listener, or `None` if `id` is this node or is not a voter.
     pub fn voter_address(&self, id: i32) -> Option<String> {
         self.shared.voters.membership.address_of(id)
     }
@@ -280,7 +278,8 @@ impl Controller {
         ActiveController::new(known)
     }
 
-    /// The epoch in which this node is the active controller, or `None`. An active controller's image has all earlier commits.
+    /// Watches the epoch in which this node is the active controller, which is `None` while it is not. An active controller's image has all
+    /// earlier commits.
     pub fn active(&self) -> watch::Receiver<Option<i32>> {
         self.shared.active.clone()
     }

@@ -4,25 +4,21 @@
 //! lead its partitions and coordinate its groups and transactions.
 
 use std::{
-    sync::{
-        Mutex,
-        atomic::{AtomicI64, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicI64, Ordering::Relaxed},
     time::Duration,
 };
 
 use network::clock;
+use parking_lot::Mutex;
 use replication::lease::Lease;
 
-use crate::process::lock;
-
-/// No heartbeat has succeeded yet. A single node sends none.
+/// The time of the last heartbeat while none has succeeded. A single node sends none.
 const NEVER: i64 = -1;
 
 #[derive(Debug)]
 pub struct Contact {
     session_ms: i64,
-    /// When the last successful heartbeat was sent, in milliseconds of the steady clock.
+    /// The time at which the last successful heartbeat was sent, in milliseconds of the steady clock.
     last_heartbeat: AtomicI64,
     lease: Mutex<Lease>,
     /// The end of `lease`, which Produce reads without a lock.
@@ -45,13 +41,13 @@ impl Contact {
         self.last_heartbeat.store(sent, Relaxed);
     }
 
-    /// When the lease expires, in milliseconds of the steady clock.
+    /// Returns the time at which the lease expires, in milliseconds of the steady clock.
     pub fn lease_end(&self) -> i64 {
         self.lease_end.load(Relaxed)
     }
 
     pub fn with_lease<T>(&self, change: impl FnOnce(&mut Lease) -> T) -> T {
-        let mut lease = lock(&self.lease);
+        let mut lease = self.lease.lock();
         let result = change(&mut lease);
         self.lease_end.store(lease.expires_at(), Relaxed);
         result

@@ -1,9 +1,9 @@
 //! The active controller, as the handlers of its APIs see it: decisions, and the sessions of brokers.
 //!
-//! Brokers register here, say again and again that they are alive, and are fenced when they fall silent. The broker of a
-//! node that is the whole quorum has no session: it lives as long as its controller.
+//! Brokers register here, send heartbeats, and are fenced when they fall silent. The broker of a node that is the whole quorum has no
+//! session: it lives as long as its controller.
 //!
-//! Of several controllers one is active. Sessions begin anew whenever that changes, and the others refuse.
+//! Only one controller is active at a time, and the others refuse these requests. All sessions begin anew when another one becomes active.
 
 mod addresses;
 mod audit;
@@ -21,7 +21,7 @@ mod silence;
 pub mod warnings;
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -38,6 +38,7 @@ use controller::{
     error::{Reason, Refusal},
 };
 use network::{clock, stream::ConnectionSecurity};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
@@ -52,30 +53,31 @@ use self::{
     silence::Reports,
 };
 use crate::{
-    process::{lock, log_throttle::LogThrottle},
+    process::log_throttle::LogThrottle,
     request::{Error, audit::AuditLog},
 };
 
 /// The pause between two probes of whether a broker's process has exited.
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
 
-/// Between looks at brokers that have not been heard yet.
-const UNHEARD_PAUSE: Duration = Duration::from_millis(50);
+/// The pause between two probes of the brokers that have sent no heartbeat to this controller yet.
+const DISCONNECTED_PAUSE: Duration = Duration::from_millis(50);
 
-/// How many times in a session it is looked for brokers that are silent.
-const LOOKS: u32 = 8;
+/// The number of checks for expired sessions within one session timeout.
+const CHECKS_PER_SESSION: u32 = 8;
 
+/// This node's controller, with the sessions, probes and tasks that it has while it is active.
 pub struct ActiveController {
     node_id: i32,
     /// The configuration at startup, without dynamic changes.
     fixed_config: Config,
     controller: Controller,
     session_timeout: Duration,
-    /// The inter-broker listener by this node's file, and how connections to it are secured. Brokers' files may name another.
+    /// The inter-broker listener in this node's config file, with its TLS and SASL settings. The brokers' files may name another listener.
     brokers: (String, ConnectionSecurity),
     addresses: Addresses,
     sessions: Mutex<Sessions>,
-    /// `None` if the operator has set the session timeout, which then holds.
+    /// The witnesses' reports. It is `None` if the operator has set the session timeout, which then decides alone.
     reports: Option<Reports>,
     fencings: Mutex<Fencings>,
     searches: Mutex<Searches>,
@@ -83,7 +85,7 @@ pub struct ActiveController {
     pub loads: Loads,
     balancing: Balancing,
     pub audit_log: Arc<AuditLog>,
-    /// Why brokers were refused. They come again soon.
+    /// The throttle for warnings that would repeat, such as the refusal of a broker that retries.
     log_throttle: LogThrottle,
 }
 
@@ -96,7 +98,7 @@ pub struct BrokerStatus {
 }
 
 impl ActiveController {
-    /// `security` is that of connections to the inter-broker listener.
+    /// Wraps this node's controller. `security` is for connections to the inter-broker listener.
     pub fn new(config: &Config, controller: Controller, security: ConnectionSecurity) -> Self {
         let session_timeout = config.broker_session_timeout;
         Self {
@@ -128,11 +130,11 @@ impl ActiveController {
     }
 
     pub fn observers(&self) -> MutexGuard<'_, Observers> {
-        lock(&self.observers)
+        self.observers.lock()
     }
 
     pub fn fencings(&self) -> Fencings {
-        lock(&self.fencings).clone()
+        self.fencings.lock().clone()
     }
 
     /// Registers a broker and returns its epoch.
@@ -144,9 +146,9 @@ impl ActiveController {
         let id = registration.broker_id;
         let known = self.image().brokers.get(&id).cloned();
         if let Some(known) = &known
-            && !self.may_succeed(known, &registration).await?
+            && !self.may_take_id(known, &registration).await?
         {
-            self.tell_of_duplicate(known, &registration);
+            self.warn_of_duplicate(known, &registration);
             return Err(brokers::duplicate().into());
         }
         let replaced = known.map(|it| it.epoch);
@@ -165,8 +167,8 @@ impl ActiveController {
         Ok(epoch)
     }
 
-    /// May the process `next` have the id of the broker `known`?
-    async fn may_succeed(&self, known: &Broker, next: &Registration) -> Result<bool, Error> {
+    /// Whether the process `next` may take over the id of the broker `known`.
+    async fn may_take_id(&self, known: &Broker, next: &Registration) -> Result<bool, Error> {
         let succession = || -> Result<Succession, Error> {
             Ok(self.sessions()?.succession(known, next, clock::steady_now()))
         };
@@ -180,7 +182,7 @@ impl ActiveController {
         Ok(is_gone && succession()? != Succession::Refused)
     }
 
-    fn tell_of_duplicate(&self, known: &Broker, refused: &Registration) {
+    fn warn_of_duplicate(&self, known: &Broker, refused: &Registration) {
         let known_at = addresses(&known.endpoints).join(", ");
         let refused_at = addresses(&refused.endpoints).join(", ");
         self.complain(format!(
@@ -189,7 +191,7 @@ impl ActiveController {
         ));
     }
 
-    /// A node that follows the metadata of another cluster was configured with this controller's address.
+    /// Logs that a node of another cluster was configured with this controller's address.
     pub fn log_foreign_cluster_id(&self, id: i32, cluster_id: &str) {
         /// A cluster's id has 22 characters.
         const SHOWN_MAX: usize = 64;
@@ -215,7 +217,7 @@ impl ActiveController {
     ) -> Result<BrokerStatus, Error> {
         let id = heartbeat.broker_id;
         let stale = || Error::from(Refusal::bare(Reason::StaleBrokerEpoch));
-        // One that is not active may not have heard of the broker yet.
+        // A controller that is not active must refuse first, because it may not know the broker yet.
         drop(self.sessions()?);
         let image = self.image();
         let broker = image.brokers.get(&id).filter(|it| it.epoch == epoch);
@@ -277,8 +279,8 @@ impl ActiveController {
         Ok(())
     }
 
-    /// The node that is the whole quorum is about to stop. Returns when other brokers, if there are any, know that they lead its
-    /// partitions: no controller can tell them afterwards.
+    /// Moves the leaderships off this node's broker, before a node that is the whole quorum stops. Returns when the other brokers know that
+    /// they lead those partitions, because no controller can tell them afterwards.
     pub async fn relieve_own_broker(&self, epoch: i64) -> Result<(), Error> {
         let id = self.node_id;
         let image = self.image();
@@ -292,7 +294,8 @@ impl ActiveController {
         Ok(())
     }
 
-    /// The connection of a broker's heartbeats has ended. If its process is gone, other brokers take over before its session expires.
+    /// Handles the end of the connection that carries a broker's heartbeats. If its process is gone, other brokers take over before its
+    /// session expires.
     pub async fn handle_broker_disconnect(&self, id: i32, epoch: i64) {
         match self.sessions() {
             Ok(mut sessions) => sessions.disconnect(id, epoch),
@@ -303,14 +306,15 @@ impl ActiveController {
             return;
         };
         if broker.fenced && self.is_disconnected(&broker) {
-            // It may have died during its start. Leaving the ISRs does no harm if it has not, and its session covers a failure here.
+            // The broker may have died during its start. Leaving the ISRs does no harm if it has not, and its session covers a failure
+            // here.
             let _ = self.controller.fence_broker(id, epoch).await;
         }
         // A process that exits closes its sockets one after the other, so its listener may still accept.
         let deadline = Instant::now() + probe::TIMEOUT;
         while self.is_disconnected(&broker) && Instant::now() < deadline {
             if self.has_ended(&broker).await {
-                return self.bury(&broker).await;
+                return self.fence_exited(&broker).await;
             } else {
                 tokio::time::sleep(PROBE_PAUSE).await
             }
@@ -318,7 +322,7 @@ impl ActiveController {
     }
 
     /// Ends the session of a broker whose process is gone and fences it, unless a heartbeat has arrived meanwhile.
-    async fn bury(&self, broker: &Broker) {
+    async fn fence_exited(&self, broker: &Broker) {
         let id = broker.id;
         let epoch = broker.epoch;
         match self.sessions() {
@@ -353,12 +357,12 @@ impl ActiveController {
             }
         };
         if served && fenced.is_ok() {
-            lock(&self.fencings).note(&self.image(), id, cause, clock::now());
+            self.fencings.lock().note(&self.image(), id, cause, clock::now());
         }
         Ok(fenced)
     }
 
-    /// While this controller is active: fences brokers that have ended before or that fall silent, and runs the balancer.
+    /// Fences the brokers that have exited or fall silent, and runs the balancer, whenever this controller is active.
     pub async fn watch_sessions(&self) {
         let mut active = self.controller.active();
         loop {
@@ -367,12 +371,12 @@ impl ActiveController {
                 return;
             };
             tokio::select! {
-                () = self.look_after_all() => (),
+                () = self.monitor_brokers() => (),
                 () = self.run_balancer() => (),
                 changed = active.wait_for(|now| *now != Some(epoch)) => if changed.is_err() { return },
             }
             self.stop_balancer();
-            lock(&self.sessions).step_down(epoch);
+            self.sessions.lock().step_down(epoch);
             self.reports.iter().for_each(Reports::forget);
         }
     }
@@ -384,43 +388,43 @@ impl ActiveController {
         };
         loop {
             tokio::time::sleep(tokens.check_interval).await;
-            // One that is not active refuses.
+            // A controller that is not active refuses the removal.
             while let Ok(1..) = self.controller.remove_expired_tokens(clock::now()).await {}
         }
     }
 
-    async fn look_after_all(&self) {
+    async fn monitor_brokers(&self) {
         let fence_silent = async {
-            let mut looks = tokio::time::interval(self.session_timeout / LOOKS);
+            let mut checks = tokio::time::interval(self.session_timeout / CHECKS_PER_SESSION);
             loop {
-                looks.tick().await;
+                checks.tick().await;
                 self.fence_silent().await;
             }
         };
-        tokio::join!(self.look_after_unheard(), fence_silent, self.fence_reported());
+        tokio::join!(self.probe_disconnected(), fence_silent, self.fence_reported());
     }
 
-    /// Looks at all brokers until their first heartbeats. The connections that told of their end were with the controller that
-    /// was active before, which may have ended with one of them.
-    async fn look_after_unheard(&self) {
+    /// Probes each broker until its first heartbeat. A broker may have exited together with the previous controller, and this one has no
+    /// connection whose end would show that.
+    async fn probe_disconnected(&self) {
         loop {
             let image = self.image();
-            let unheard = image.brokers.values().filter(|it| self.is_disconnected(it));
+            let disconnected = image.brokers.values().filter(|it| self.is_disconnected(it));
             let probe = |broker: &Arc<Broker>| {
                 let has_ended = self.has_ended(broker);
                 let broker = Arc::clone(broker);
                 async move { has_ended.await.then_some(broker) }
             };
-            let mut probes: JoinSet<_> = unheard.map(probe).collect();
+            let mut probes: JoinSet<_> = disconnected.map(probe).collect();
             if probes.is_empty() {
                 return;
             }
             while let Some(ended) = probes.join_next().await {
                 if let Ok(Some(broker)) = ended {
-                    self.bury(&broker).await;
+                    self.fence_exited(&broker).await;
                 }
             }
-            tokio::time::sleep(UNHEARD_PAUSE).await;
+            tokio::time::sleep(DISCONNECTED_PAUSE).await;
         }
     }
 
@@ -429,9 +433,9 @@ impl ActiveController {
             .is_ok_and(|it| it.is_disconnected(broker.id, broker.epoch, clock::steady_now()))
     }
 
-    /// Does an address refuse connections that the broker is known to have accepted them on?
+    /// Whether connections are refused at an address where the broker is known to have accepted them.
     ///
-    /// The address of a voter is known without a try: a quorum begins only when its voters have reached each other.
+    /// A voter's address needs no earlier probe, because a quorum begins only when its voters have reached each other.
     fn has_ended(&self, broker: &Broker) -> impl Future<Output = bool> + Send + use<> {
         let address = self.accepted_address(broker);
         let address = address.or_else(|| self.controller.voter_address(broker.id));
@@ -443,7 +447,7 @@ impl ActiveController {
         }
     }
 
-    /// Does the registered process respond at one of its addresses? A process that has not registered yet does not.
+    /// Whether the registered process responds at one of its addresses. A process that has not registered yet does not respond.
     fn responds(&self, broker: &Broker) -> impl Future<Output = bool> + Send + use<> {
         let (listener, security) = &self.brokers;
         let client_id = format!("sordini-controller-{}", self.node_id);
@@ -487,14 +491,14 @@ impl ActiveController {
         }
     }
 
-    /// Is this the broker of a node that is the whole quorum?
+    /// Whether `id` is this node's broker, and this node is the whole quorum.
     fn is_own(&self, id: i32) -> bool {
         id == self.node_id && !self.controller.is_one_of_several()
     }
 
-    /// Those of the epoch in which this controller is active.
+    /// Locks the sessions of the epoch in which this controller is active. Fails if it is not active.
     fn sessions(&self) -> Result<MutexGuard<'_, Sessions>, controller::error::Error> {
-        let mut sessions = lock(&self.sessions);
+        let mut sessions = self.sessions.lock();
         // Read under the lock, so that sessions do not begin again after this controller has stepped down.
         let epoch = *self.controller.active().borrow();
         let epoch = epoch.ok_or(controller::error::Error::NotController { leader: None })?;

@@ -1,7 +1,7 @@
 //! A node's counters and histograms, which a scrape renders for Prometheus.
 //!
-//! - Counting is an addition to an atomic: of an API, found by its number; of a listener, whose counters its
-//!   connections hold; of a topic, found by its name.
+//! - Counting is an addition to an atomic. An API's counters are found by its key, and a topic's by its name. A connection holds those of
+//!   its listener.
 //! - State is not counted: collectors that are registered with [`Metrics::on_scrape`] read it during a scrape.
 //! - [`list`] has every metric's name, unit and meaning. Only [`Scrape`] knows the text format, and it bounds the size of the text.
 //!
@@ -21,15 +21,15 @@ mod topics;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, atomic::Ordering::Relaxed},
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
 pub use histogram::{Histogram, Window};
 pub use list::Metric;
 pub use listeners::{Listener, SoftwareToken};
-use network::mutex::lock;
 pub use process::Usage;
+use parking_lot::Mutex;
 use protocol::api::ApiKey;
 pub use rate::Rate;
 pub use requests::{Api, Served, Stages};
@@ -38,7 +38,7 @@ pub use topics::{Counts, Traffic};
 
 use self::{requests::Requests, scrape::Windows, topics::Topics};
 
-/// Quantiles are those of the last one to two turns.
+/// The interval at which the windows of quantiles move on. A quantile covers the last one to two intervals.
 const TURN: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
@@ -73,7 +73,7 @@ impl Default for Scraper {
 }
 
 impl Metrics {
-    /// The counters of an API, or `None` for a key beyond all of Kafka's. Those of Fetch are for consumers.
+    /// The counters of an API, or `None` for Console and SchemaRegistry. Those of Fetch are for consumers.
     pub fn for_api(&self, key: ApiKey) -> Option<&Api> {
         self.requests.api(key)
     }
@@ -83,7 +83,7 @@ impl Metrics {
         self.requests.follower_fetches()
     }
 
-    /// Counts for a topic that exists. The one look-up by name there is: the layer that has an object for each
+    /// Calls `count` with the counters of an existing topic. They are looked up by name, because the layer that has an object for each
     /// topic knows no metrics.
     pub fn count(&self, topic: &str, count: impl FnOnce(&Counts)) {
         self.topics.count(topic, count);
@@ -99,18 +99,18 @@ impl Metrics {
         self.topics.recompressed(records);
     }
 
-    /// Forgets topics that exist no longer; what they counted stays in the sum over all.
+    /// Forgets the topics that no longer exist. Their counts stay in the sum over all topics.
     pub fn retain_topics(&self, exists: impl Fn(&str) -> bool) {
         self.topics.retain(exists);
     }
 
     /// The counters of a listener, by its name.
     pub fn listener(&self, name: &str) -> Arc<Listener> {
-        Arc::clone(lock(&self.listeners).entry(name.to_owned()).or_default())
+        Arc::clone(self.listeners.lock().entry(name.to_owned()).or_default())
     }
 
     pub fn totals(&self) -> Totals {
-        let listeners = lock(&self.listeners);
+        let listeners = self.listeners.lock();
         Totals {
             traffic: self.topics.total_traffic(),
             requests: self.requests.count(),
@@ -122,36 +122,36 @@ impl Metrics {
         self.topics.traffic(topic)
     }
 
-    /// Returns the 99th percentile of the Produce requests since the second last call with this window. `None` if there were none.
+    /// Returns the 99th percentile of the Produce requests since the second last call with this window. Returns `None` if there were none.
     pub fn produce_p99(&self, window: &mut Window) -> Option<Duration> {
         self.requests.p99(ApiKey::Produce, window)
     }
 
     /// Registers a collector, which every scrape calls to add its series.
     pub fn on_scrape(&self, collector: impl Fn(&mut Scrape<'_>) + Send + Sync + 'static) {
-        lock(&self.collectors).push(Box::new(collector));
+        self.collectors.lock().push(Box::new(collector));
     }
 
-    /// Everything, in Prometheus' text format.
+    /// Returns all metrics in Prometheus' text format.
     pub fn render(&self) -> String {
         self.render_parts(Instant::now()).concat()
     }
 
-    /// Works like [`Self::render`], in at least one part.
+    /// Works like [`Self::render`], but returns the text in one or more parts.
     pub fn render_parts(&self, now: Instant) -> Vec<String> {
-        let mut scraper = lock(&self.scraper);
+        let mut scraper = self.scraper.lock();
         let turn = TURN <= now.saturating_duration_since(scraper.turned);
         if turn {
             scraper.turned = now;
         }
         let mut scrape = Scrape::new(now, &mut scraper.windows, turn);
-        // First, because it is then that topics that are gone are forgotten.
-        for collector in lock(&self.collectors).iter() {
+        // The collectors run first, because one of them makes the counters forget deleted topics.
+        for collector in self.collectors.lock().iter() {
             collector(&mut scrape);
         }
         self.topics.scrape(&mut scrape);
         self.requests.scrape(&mut scrape);
-        for (name, listener) in lock(&self.listeners).iter() {
+        for (name, listener) in self.listeners.lock().iter() {
             listener.scrape(&mut scrape, name);
         }
         process::scrape(&mut scrape);

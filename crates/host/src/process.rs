@@ -12,6 +12,3 @@ pub mod resident;
 pub mod systemd;
 pub mod version;
 pub mod workers;
-
-// A panic ends one connection, and must not spread by poisoning.
-pub use network::mutex::lock;

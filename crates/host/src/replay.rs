@@ -2,13 +2,13 @@
 //!
 //! The coordinators have a loader of their own, because they read their own log beyond the high watermark.
 
-use std::{sync::Mutex, time::Instant};
+use std::time::Instant;
 
+use parking_lot::Mutex;
 use protocol::{batch::Batch, error::ErrorCode};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::leader::{Leader, code_of};
-use crate::process::lock;
 
 /// State that is made from the records of one partition.
 pub trait Replica {
@@ -22,21 +22,21 @@ pub trait Replica {
         leader: &Leader<'_>,
     ) -> impl Future<Output = Result<i64, Self::Error>> + Send;
 
-    /// Returns the next offset. The first batch may begin before the one so far.
+    /// Applies batches, and returns the next offset. The first batch may begin below the offset that was next so far.
     fn apply(
         &self,
         leader: &Leader<'_>,
         batches: Vec<Batch>,
     ) -> impl Future<Output = Result<i64, Self::Error>> + Send;
 
-    /// The records below `start` were deleted before they were applied.
+    /// Notes that the records below `start` were deleted before they were applied.
     fn skip_to(&self, leader: &Leader<'_>, start: i64);
 
-    /// The log ends at `end`, and has lost records that were applied. The state must start over.
+    /// Starts the state over, because the log now ends at `end` and has lost records that were applied.
     fn reset(&self, leader: &Leader<'_>, next: i64, end: i64) -> impl Future<Output = ()> + Send;
 }
 
-/// Has the callers that read one partition take turns, and share their reads.
+/// A reader of one partition, at which concurrent callers take turns and share their reads.
 pub struct Reader {
     turn: Semaphore,
     progress: Mutex<Progress>,
@@ -45,11 +45,11 @@ pub struct Reader {
 #[derive(Default)]
 struct Progress {
     is_loaded: bool,
-    /// When the last complete read from a confirmed leader began.
+    /// The time at which the last complete read from a confirmed leader began.
     current_at: Option<Instant>,
 }
 
-/// The right to change the replica.
+/// A caller's turn to change the state.
 pub struct Turn<'a> {
     reader: &'a Reader,
     _permit: SemaphorePermit<'a>,
@@ -66,19 +66,19 @@ impl Reader {
         Turn { reader: self, _permit: self.turn.acquire().await.expect("it is never closed") }
     }
 
-    /// Whether the replica has reached the end of the log at some time.
+    /// Whether the state has reached the end of the log at some time.
     pub fn is_loaded(&self) -> bool {
-        lock(&self.progress).is_loaded
+        self.progress.lock().is_loaded
     }
 
-    /// The replica has all that was committed before this time.
+    /// Returns a time such that the state has all that was committed before it.
     pub fn current_at(&self) -> Option<Instant> {
-        lock(&self.progress).current_at
+        self.progress.lock().current_at
     }
 
-    /// Notes that the replica has started over.
+    /// Notes that the state has started over.
     pub fn forget(&self) {
-        *lock(&self.progress) = Progress::default();
+        *self.progress.lock() = Progress::default();
     }
 }
 
@@ -94,7 +94,7 @@ impl Turn<'_> {
             let began = Instant::now();
             leader.confirm().await?;
             self.read_to_end(leader, replica).await?;
-            lock(&self.reader.progress).current_at = Some(began);
+            self.reader.progress.lock().current_at = Some(began);
         }
         Ok(())
     }
@@ -122,7 +122,7 @@ impl Turn<'_> {
         while next < end {
             next = match leader.fetch(next, R::FETCH_MAX_BYTES).await {
                 Ok(mut batches) => {
-                    // Later ones may not be on the disk yet.
+                    // Later batches may not be on the disk yet.
                     batches.retain(|batch| batch.header().base_offset < end);
                     if batches.is_empty() {
                         return try_again();
@@ -140,7 +140,7 @@ impl Turn<'_> {
                 Err(code) => return Err(code.into()),
             };
         }
-        lock(&self.reader.progress).is_loaded = true;
+        self.reader.progress.lock().is_loaded = true;
         Ok(())
     }
 }

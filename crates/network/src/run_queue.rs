@@ -24,11 +24,12 @@ mod turn;
 use std::{
     cell::OnceCell,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, OnceLock},
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
 use async_task::{Runnable, ScheduleInfo, Task, WithInfo};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{runtime::Handle, task::JoinHandle};
 
 pub use self::turn::yield_if_due;
@@ -36,7 +37,6 @@ use self::{
     state::{QueueState, RunnerStep},
     turn::{TurnHistory, TurnLength, wake_self},
 };
-use crate::mutex::lock;
 
 thread_local! {
     static CURRENT: OnceCell<Arc<RunQueue>> = const { OnceCell::new() };
@@ -184,7 +184,7 @@ impl RunQueue {
 
     fn state(&self) -> MutexGuard<'_, QueueState<Runnable>> {
         // No task runs under the lock.
-        lock(&self.state)
+        self.state.lock()
     }
 }
 

@@ -69,8 +69,6 @@ pub(crate) struct Thread {
     pub(crate) turn: Turn,
     pub(crate) has_exited: bool,
     pub(crate) has_timed_out: bool,
-    /// It runs before all others when its wait ends.
-    pub(crate) is_urgent: bool,
     event: Option<Event>,
     timer: Option<TimerKey>,
 }
@@ -137,7 +135,6 @@ impl Scheduler {
             turn,
             has_exited: false,
             has_timed_out: false,
-            is_urgent: false,
             event: None,
             timer: None,
         });
@@ -194,9 +191,6 @@ impl Scheduler {
 
     /// Returns for how long the running thread loses its turn now, if it does.
     pub(crate) fn preemption(&mut self) -> Option<Duration> {
-        if self.urgent().is_some() {
-            return Some(Duration::ZERO);
-        }
         let is_preempted = self.random.random_ratio(self.scheduling.preemptions, 100);
         is_preempted.then(|| match self.random.random_ratio(1, 100) {
             true => self.time_up_to(self.scheduling.stall_max),
@@ -222,7 +216,7 @@ impl Scheduler {
             }
             assert!(!self.ready.is_empty(), "deadlock: no thread can ever run");
             let any = self.random.random_range(0..self.ready.len());
-            let id = self.ready.swap_remove(self.urgent().unwrap_or(any));
+            let id = self.ready.swap_remove(any);
             let process = &mut self.processes[self.threads[id].process];
             match process.status {
                 Status::Exited => (),
@@ -233,15 +227,10 @@ impl Scheduler {
                     let turn = NOW_NS.load(Relaxed) ^ id as u64;
                     self.digest = (self.digest ^ turn).wrapping_mul(0x0100_0000_01b3);
                     self.current = id;
-                    self.thread().is_urgent = false;
                     return Step::Run(id);
                 }
             }
         }
-    }
-
-    fn urgent(&self) -> Option<usize> {
-        self.ready.iter().position(|id| self.threads[*id].is_urgent)
     }
 
     fn make_ready(&mut self, id: ThreadId, has_timed_out: bool) {

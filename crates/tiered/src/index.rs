@@ -3,7 +3,7 @@
 //! The offset up to which a metadata partition has been read is written together with the rows, and there is no write-ahead
 //! log. After a crash the index is therefore as it was at an earlier offset, and the caller reads on from there.
 //!
-//! While no disk can hold the index, the caller may keep it [in memory](Index::in_memory).
+//! While no disk can hold the index, the caller may keep it [in memory](RemoteIndex::in_memory).
 //!
 //! All calls block.
 
@@ -14,61 +14,60 @@ mod rows;
 mod tests;
 
 use std::{
-    fmt, mem,
+    fmt,
+    mem,
     ops::ControlFlow,
     path::{Path, PathBuf},
-    sync::{
-        Mutex, PoisonError, RwLock,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
 };
 
+use parking_lot::{Mutex, RwLock};
 use protocol::batch::Batch;
 use tracing::warn;
 use uuid::Uuid;
 
-use self::rows::{PendingRows, Store, Table};
-use crate::segment::{PartitionId, Segment};
+use self::rows::{PendingRows, RowStore, SegmentTable};
+use crate::segment::{PartitionId, RemoteLogSegment};
 
-/// The most segments that [`Index::unfinished`] returns.
+/// The most segments that [`RemoteIndex::unfinished`] returns.
 const UNFINISHED_MAX: usize = 1_000;
 
 /// The most bytes that a batch may decompress to. Brokers write batches of about 200 bytes.
 const DECOMPRESSED_MAX: usize = 64 << 20;
 
-/// The bytes of records after which [`Index::apply`] writes, so that its memory does not grow with its input.
+/// The bytes of records after which [`RemoteIndex::apply`] writes, so that its memory does not grow with its input.
 const PENDING_MAX: usize = 1 << 20;
 
 /// This many skipped records are logged. After them, only those whose number is a power of two are.
 const WARNINGS_MAX: u64 = 10;
 
-/// The free space that [`Index::fits_into`] requires beyond what a store needs.
+/// The free space that [`RemoteIndex::fits_into`] requires beyond what a store needs.
 #[cfg(feature = "stores")]
 const SPARE_BYTES: u64 = 16 << 20;
 
 /// The remote segments of all partitions that the applied records name.
-pub struct Index {
+pub struct RemoteIndex {
     dir: PathBuf,
-    /// Only [`Index::rebuild`] and [`Index::close`] take the write lock.
-    slot: RwLock<Slot>,
+    /// Only [`RemoteIndex::rebuild`] and [`RemoteIndex::close`] take the write lock.
+    slot: RwLock<StoreSlot>,
     /// The number of records that were skipped. The lock also lets only one call at a time change rows.
     skipped_count: Mutex<u64>,
     is_damaged: AtomicBool,
     is_in_memory: bool,
 }
 
-enum Slot {
+enum StoreSlot {
     #[cfg_attr(not(feature = "stores"), allow(dead_code, reason = "no store can be opened"))]
-    Open(Box<dyn Store>),
-    /// A rebuild has failed, and may be tried again.
+    Open(Box<dyn RowStore>),
+    /// A rebuild has removed the old files and then failed. It may be tried again.
     Removed,
-    /// The directory may belong to another [`Index`].
+    /// The index is closed, and its directory may belong to another [`RemoteIndex`] now.
     Closed,
 }
 
 /// The totals of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Summary {
+pub struct RemoteSummary {
     pub partition: PartitionId,
     pub topic: String,
     /// The size of the segments in the state `CopyFinished`, of any lineage.
@@ -80,40 +79,40 @@ pub struct Summary {
     pub deleted_end: i64,
 }
 
-/// The index cannot be read or written. [`Index::is_damaged`] says whether it needs a rebuild.
+/// The index cannot be read or written. [`RemoteIndex::is_damaged`] says whether it needs a rebuild.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the index of remote segments failed: {0}")]
 pub struct Error(String);
 
-impl Index {
+impl RemoteIndex {
     /// Opens or creates the index in `dir`, which holds nothing else. An index that cannot be opened, or has another format,
     /// is replaced by an empty one.
     ///
     /// # Errors
     /// If the index is open already, if its disk is full or failing, or in a build without tiered storage.
-    pub fn open(dir: &Path) -> Result<Index, Error> {
+    pub fn open(dir: &Path) -> Result<RemoteIndex, Error> {
         // The files are kept, because they can be used again when the disk has room.
         #[cfg(feature = "stores")]
         rocks::check_disk(dir, 0)?;
         #[cfg(feature = "stores")]
         match rocks::open(dir) {
-            Ok(store) => Ok(Index::new(dir, store)),
+            Ok(store) => Ok(RemoteIndex::new(dir, store)),
             Err(err) if rocks::is_in_use(&err) => Err(err),
             Err(err) => {
                 warn!(dir = %dir.display(), %err, "cannot open the index of remote segments: it is built again from the metadata topic");
-                Index::create(dir)
+                RemoteIndex::create(dir)
             }
         }
         #[cfg(not(feature = "stores"))]
-        Index::create(dir)
+        RemoteIndex::create(dir)
     }
 
-    /// Creates an empty index of bounded size that uses no disk. [`Index::rebuild`] tries `dir` again.
-    pub fn in_memory(dir: &Path) -> Result<Index, Error> {
+    /// Creates an empty index of bounded size that uses no disk. [`RemoteIndex::rebuild`] tries `dir` again.
+    pub fn in_memory(dir: &Path) -> Result<RemoteIndex, Error> {
         #[cfg(feature = "stores")]
-        return Ok(Index { is_in_memory: true, ..Index::new(dir, rocks::in_memory()?) });
+        return Ok(RemoteIndex { is_in_memory: true, ..RemoteIndex::new(dir, rocks::in_memory()?) });
         #[cfg(not(feature = "stores"))]
-        Index::create(dir)
+        RemoteIndex::create(dir)
     }
 
     pub fn is_in_memory(&self) -> bool {
@@ -131,7 +130,7 @@ impl Index {
         false
     }
 
-    /// Whether a call has met corruption or an IO error, or [`Index::rebuild`] was called.
+    /// Whether a call has met corruption or an IO error, or [`RemoteIndex::rebuild`] was called.
     pub fn is_damaged(&self) -> bool {
         self.is_damaged.load(Ordering::Relaxed)
     }
@@ -140,23 +139,23 @@ impl Index {
     ///
     /// Every later call on `self` fails, so that no caller takes the empty index for complete. Only a rebuild that has failed
     /// may be tried again.
-    pub fn rebuild(&self) -> Result<Index, Error> {
+    pub fn rebuild(&self) -> Result<RemoteIndex, Error> {
         self.is_damaged.store(true, Ordering::Relaxed);
-        let mut slot = self.slot.write().unwrap_or_else(PoisonError::into_inner);
-        if matches!(*slot, Slot::Closed) {
+        let mut slot = self.slot.write();
+        if matches!(*slot, StoreSlot::Closed) {
             return Err(closed());
         }
-        // Closes the files before they are removed.
-        *slot = Slot::Removed;
-        let index = Index::create(&self.dir)?;
-        *slot = Slot::Closed;
+        // This closes the files before they are removed.
+        *slot = StoreSlot::Removed;
+        let index = RemoteIndex::create(&self.dir)?;
+        *slot = StoreSlot::Closed;
         Ok(index)
     }
 
-    /// The offset from which a partition of the metadata topic is to be read; 0 if nothing of it has been applied.
+    /// Returns the offset from which a partition of the metadata topic is to be read, or 0 if nothing of it has been applied.
     ///
     /// # Errors
-    /// Also if the index was built from a topic with another id. It then needs a rebuild.
+    /// If the index cannot be read, or was built from a topic with another id. It then needs a rebuild.
     pub fn next_offset(
         &self,
         metadata_topic_id: Uuid,
@@ -166,7 +165,7 @@ impl Index {
         self.with(|store| rows::next_offset(&*store.snapshot(), source))
     }
 
-    /// Applies committed batches of a metadata partition, in their order. Records below [`Index::next_offset`] and control
+    /// Applies committed batches of a metadata partition, in their order. Records below [`RemoteIndex::next_offset`] and control
     /// batches are ignored. Records that cannot be decoded, or whose change is not allowed, are logged and skipped.
     pub fn apply(
         &self,
@@ -175,7 +174,7 @@ impl Index {
         batches: &[Batch],
     ) -> Result<(), Error> {
         let source = PartitionId { topic_id: metadata_topic_id, index: metadata_partition };
-        let mut count = self.skipped_count.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut count = self.skipped_count.lock();
         let mut skip = |offset: i64, why: &dyn fmt::Display| {
             *count += 1;
             if *count <= WARNINGS_MAX || count.is_power_of_two() {
@@ -221,30 +220,30 @@ impl Index {
         &self,
         partition: PartitionId,
         offset: i64,
-        mut visit: impl FnMut(Segment) -> ControlFlow<()>,
+        mut visit: impl FnMut(RemoteLogSegment) -> ControlFlow<()>,
     ) -> Result<(), Error> {
-        self.scan_table(Table::Segments, partition, offset, &mut visit)
+        self.scan_table(SegmentTable::Segments, partition, offset, &mut visit)
     }
 
-    /// Works like [`Index::scan`], for the segments whose `txn_index_empty` is false. The other segments cost no time.
+    /// Works like [`RemoteIndex::scan`], for the segments whose `txn_index_empty` is false. The other segments cost no time.
     pub fn scan_with_aborted(
         &self,
         partition: PartitionId,
         offset: i64,
-        mut visit: impl FnMut(Segment) -> ControlFlow<()>,
+        mut visit: impl FnMut(RemoteLogSegment) -> ControlFlow<()>,
     ) -> Result<(), Error> {
-        self.scan_table(Table::WithAborted, partition, offset, &mut visit)
+        self.scan_table(SegmentTable::WithAborted, partition, offset, &mut visit)
     }
 
-    /// `None` if the segment is unknown, or its deletion has finished.
-    pub fn segment(&self, partition: PartitionId, id: Uuid) -> Result<Option<Segment>, Error> {
+    /// Returns a segment, or `None` if it is unknown or its deletion has finished.
+    pub fn segment(&self, partition: PartitionId, id: Uuid) -> Result<Option<RemoteLogSegment>, Error> {
         self.with(|store| rows::segment(&*store.snapshot(), partition, id))
     }
 
-    /// The first 1,000 segments, by end offset, that are in the state `CopyStarted` or `DeleteStarted`.
-    pub fn unfinished(&self, partition: PartitionId) -> Result<Vec<Segment>, Error> {
+    /// Returns the first 1,000 segments, by end offset, that are in the state `CopyStarted` or `DeleteStarted`.
+    pub fn unfinished(&self, partition: PartitionId) -> Result<Vec<RemoteLogSegment>, Error> {
         let mut segments = Vec::new();
-        self.scan_table(Table::Unfinished, partition, 0, &mut |segment| {
+        self.scan_table(SegmentTable::Unfinished, partition, 0, &mut |segment| {
             segments.push(segment);
             match segments.len() {
                 UNFINISHED_MAX => ControlFlow::Break(()),
@@ -254,13 +253,13 @@ impl Index {
         Ok(segments)
     }
 
-    /// `None` if the partition has never had a segment. The summary stays after the last segment is deleted.
-    pub fn summary(&self, partition: PartitionId) -> Result<Option<Summary>, Error> {
+    /// Returns a partition's totals, or `None` if it has never had a segment. The totals stay after the last segment is deleted.
+    pub fn summary(&self, partition: PartitionId) -> Result<Option<RemoteSummary>, Error> {
         self.with(|store| rows::summary(&*store.snapshot(), partition))
     }
 
-    /// The summaries of all partitions that have a segment.
-    pub fn summaries(&self) -> Result<Vec<Summary>, Error> {
+    /// Returns the totals of all partitions that have a segment.
+    pub fn summaries(&self) -> Result<Vec<RemoteSummary>, Error> {
         self.with(|store| rows::summaries(&*store.snapshot()))
     }
 
@@ -272,18 +271,18 @@ impl Index {
     /// Flushes the index and closes its files, also if the flush fails, so that it can be opened again. Every later call fails,
     /// except `close`. It waits for calls that are running, so a visitor must not call it.
     pub fn close(&self) -> Result<(), Error> {
-        let mut slot = self.slot.write().unwrap_or_else(PoisonError::into_inner);
-        match mem::replace(&mut *slot, Slot::Closed) {
-            Slot::Open(store) => store.flush(),
-            Slot::Removed | Slot::Closed => Ok(()),
+        let mut slot = self.slot.write();
+        match mem::replace(&mut *slot, StoreSlot::Closed) {
+            StoreSlot::Open(store) => store.flush(),
+            StoreSlot::Removed | StoreSlot::Closed => Ok(()),
         }
     }
 
     #[cfg(any(feature = "stores", test))]
-    fn new(dir: &Path, store: Box<dyn Store>) -> Index {
-        Index {
+    fn new(dir: &Path, store: Box<dyn RowStore>) -> RemoteIndex {
+        RemoteIndex {
             dir: dir.to_owned(),
-            slot: RwLock::new(Slot::Open(store)),
+            slot: RwLock::new(StoreSlot::Open(store)),
             skipped_count: Mutex::new(0),
             is_damaged: AtomicBool::new(false),
             is_in_memory: false,
@@ -291,30 +290,30 @@ impl Index {
     }
 
     #[cfg(feature = "stores")]
-    fn create(dir: &Path) -> Result<Index, Error> {
-        Ok(Index::new(dir, rocks::create(dir)?))
+    fn create(dir: &Path) -> Result<RemoteIndex, Error> {
+        Ok(RemoteIndex::new(dir, rocks::create(dir)?))
     }
 
     #[cfg(not(feature = "stores"))]
-    fn create(_: &Path) -> Result<Index, Error> {
+    fn create(_: &Path) -> Result<RemoteIndex, Error> {
         Err(Error("this build lacks the feature `tiered`".to_owned()))
     }
 
     fn scan_table(
         &self,
-        table: Table,
+        table: SegmentTable,
         partition: PartitionId,
         offset: i64,
-        visit: &mut dyn FnMut(Segment) -> ControlFlow<()>,
+        visit: &mut dyn FnMut(RemoteLogSegment) -> ControlFlow<()>,
     ) -> Result<(), Error> {
         self.with(|store| rows::scan(&*store.snapshot(), table, partition, offset, visit))
     }
 
-    fn with<T>(&self, call: impl FnOnce(&dyn Store) -> Result<T, Error>) -> Result<T, Error> {
+    fn with<T>(&self, call: impl FnOnce(&dyn RowStore) -> Result<T, Error>) -> Result<T, Error> {
         // Waiting is of no use, since a writer closes the store. It would also deadlock a visitor that calls the index.
         match self.slot.try_read().as_deref() {
-            Ok(Slot::Open(store)) => call(&**store).inspect_err(|err| {
-                // A rebuild would fill the memory again.
+            Ok(StoreSlot::Open(store)) => call(&**store).inspect_err(|err| {
+                // A full memory does not count as damage, because a rebuild would fill it again.
                 if *err != memory_is_full() {
                     self.is_damaged.store(true, Ordering::Relaxed);
                 }
@@ -324,7 +323,7 @@ impl Index {
     }
 }
 
-impl fmt::Debug for Index {
+impl fmt::Debug for RemoteIndex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Index").field("dir", &self.dir).finish_non_exhaustive()
     }

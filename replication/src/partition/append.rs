@@ -4,11 +4,12 @@
 //! committed when the ISR has it, and when it is on disk if the [policy](super::flush_policy) requires that.
 
 use std::{
-    sync::{Arc, MutexGuard, atomic::Ordering::SeqCst},
+    sync::{Arc, atomic::Ordering::SeqCst},
     time::Instant,
 };
 
 use network::{run_queue::may_block, task};
+use parking_lot::MutexGuard;
 use protocol::batch::{Batch, BatchHeader};
 use storage::{
     lock_order::RankedGuard,

@@ -13,24 +13,22 @@ use std::{
     collections::{HashMap, HashSet},
     fmt,
     hash::{DefaultHasher, Hash, Hasher},
-    sync::{
-        Arc, Mutex, MutexGuard, OnceLock, Weak,
-        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
-    },
+    sync::{Arc, OnceLock, Weak, atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering}},
     time::{Duration, Instant},
 };
 
 use arc_swap::ArcSwap;
-use cluster::NO_LEADER;
+use cluster::{NO_LEADER, PartitionKey};
 pub use cluster::settings::Limits;
-use network::{clock, mutex::lock, stream::ConnectionSecurity};
+use network::{clock, stream::ConnectionSecurity};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tracing::error;
 
 use super::{
     cache_releaser::UnreleasedBytes,
     fetcher,
-    follower::{PartitionKey, PartitionRequest},
+    follower::PartitionRequest,
     move_budget::MoveBudget,
     throttle::Throttle,
 };
@@ -108,12 +106,12 @@ impl FetcherContext {
 
     /// Records that the connection to a leader has broken, or that a new one was refused.
     pub(super) fn record_lost_connection(&self, broker: i32) {
-        lock(&self.lost_connections).insert(broker, Instant::now());
+        self.lost_connections.lock().insert(broker, Instant::now());
     }
 
     /// Records that the leader responds again.
     pub(super) fn clear_lost_connection(&self, broker: i32) {
-        lock(&self.lost_connections).remove(&broker);
+        self.lost_connections.lock().remove(&broker);
     }
 
     /// Counts the bytes that were fetched for a partition. If they exceed the replication quota, returns the time at which the partition
@@ -125,7 +123,7 @@ impl FetcherContext {
         if bytes == 0 || !(self.settings.is_throttled)(name) {
             return None;
         }
-        let mut throttle = lock(&self.throttle);
+        let mut throttle = self.throttle.lock();
         throttle.record(bytes, limit, self.now())
     }
 
@@ -261,7 +259,7 @@ impl PartitionTransfer {
         let Some(shared_state) = self.0.upgrade() else {
             return false;
         };
-        let mut state = lock(&shared_state);
+        let mut state = shared_state.lock();
         let Some(assignment) = state
             .assignments
             .get(&key)
@@ -454,7 +452,7 @@ impl Fetchers {
         let context = &self.context;
         let now = context.now();
         let move_due = context.move_rate(partition).and_then(|rate| {
-            let mut budget = lock(&context.move_budget);
+            let mut budget = context.move_budget.lock();
             budget.spend(bytes as u64, rate, now);
             budget.throttled_until(now)
         });
@@ -469,13 +467,13 @@ impl Fetchers {
 
     /// Forgets the lost connections to the brokers for which `keep` returns `false`.
     pub(crate) fn retain_lost_connections(&self, keep: impl Fn(i32) -> bool) {
-        lock(&self.context.lost_connections).retain(|broker, _| keep(*broker));
+        self.context.lost_connections.lock().retain(|broker, _| keep(*broker));
     }
 
     /// Returns the leaders to which a fetcher has lost its connection within the last `period`. A loss is forgotten when the broker is
     /// fenced or registers again.
     pub fn disconnected_leaders(&self, period: Duration) -> Vec<i32> {
-        let lost_connections = lock(&self.context.lost_connections);
+        let lost_connections = self.context.lost_connections.lock();
         lost_connections
             .iter()
             .filter(|(_, at)| at.elapsed() < period)
@@ -512,13 +510,13 @@ impl Fetchers {
 
     fn lock(&self) -> MutexGuard<'_, FetchersState> {
         // A panic cannot leave the state half changed, because each change is one statement.
-        lock(self.state())
+        self.state().lock()
     }
 
     /// Locks the state, or returns `None` if no partition has ever followed another broker.
     fn lock_if_created(&self) -> Option<MutexGuard<'_, FetchersState>> {
         let state = self.state.get()?;
-        Some(lock(state))
+        Some(state.lock())
     }
 }
 

@@ -9,13 +9,14 @@ mod stall;
 mod strays;
 
 use std::sync::{
-    Arc, Mutex,
+    Arc,
     atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
 };
 
 use balancer::load::Stray;
 use controller::decisions::disks::DiskHealthReport;
 use host::Host;
+use parking_lot::Mutex;
 use storage::directory::Directory;
 use tokio::sync::{Notify, watch};
 
@@ -23,12 +24,12 @@ pub struct Disks {
     host: Arc<Host>,
     /// The hung and full directories, for the heartbeats.
     report: watch::Sender<DiskHealthReport>,
-    /// Changes whenever a directory begins to hang.
+    /// Signals each time that a directory begins to hang.
     hang_began: watch::Sender<()>,
-    /// The active controller's newest metadata, by its last response to a heartbeat.
+    /// The offset of the active controller's newest metadata, according to its last response to a heartbeat.
     newest_offset: AtomicI64,
     is_metadata_stale: AtomicBool,
-    /// The active controller has requested a report of the load.
+    /// Notified when the active controller requests a report of the load.
     load_wanted: Notify,
     /// The stray logs, as they were last measured.
     strays: Mutex<Vec<Stray>>,
@@ -47,7 +48,7 @@ impl Disks {
         }
     }
 
-    /// The log directories, and a controller's separate `metadata.log.dir`.
+    /// Returns the log directories, and a controller's separate `metadata.log.dir`.
     pub fn all_directories(&self) -> impl Iterator<Item = &Arc<Directory>> {
         let directories = self.host.partitions().directories();
         let is_apart = |it: &&Arc<Directory>| directories.iter().all(|one| !Arc::ptr_eq(one, it));
@@ -76,7 +77,7 @@ impl Disks {
         self.is_metadata_stale.load(Relaxed)
     }
 
-    /// Returns when the next directory begins to hang. A task that waits for a disk must not be waited for any longer then.
+    /// Returns when the next directory begins to hang. A caller then stops waiting for any task that uses a disk.
     pub fn next_hang(&self) -> impl Future<Output = ()> + use<> {
         let mut began = self.hang_began.subscribe();
         async move {
@@ -86,7 +87,7 @@ impl Disks {
         }
     }
 
-    /// `None` on a node without a controller, which keeps the metadata in memory.
+    /// Returns the directory of the metadata log, or `None` on a node without a controller, which keeps the metadata in memory.
     fn metadata_directory(&self) -> Option<&Arc<Directory>> {
         Some(self.host.link().own()?.decisions().directory())
     }

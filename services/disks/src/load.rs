@@ -7,11 +7,12 @@ use std::{
 };
 
 use balancer::{
-    Key, Mode,
+    Mode,
     load::{Disk, LoadReport, Replica, WriteRate},
 };
+use cluster::PartitionKey;
 use futures_util::future::BoxFuture;
-use host::{Host, process::lock};
+use host::Host;
 use kafka_protocol::messages::{AssignReplicasToDirsRequest, BrokerId};
 use network::{clock, task};
 use protocol::extensions::tag;
@@ -26,15 +27,15 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The results of the last sample.
 #[derive(Default)]
-struct Samples {
+struct LoadSamples {
     at: Option<Instant>,
-    logs: HashMap<Key, Sample>,
-    /// [`Disk::other_bytes`] as it was last measured, and when, by the first directory of each disk.
+    logs: HashMap<PartitionKey, LogSample>,
+    /// The last measured [`Disk::other_bytes`] and the time of that measurement, by the id of each disk's first directory.
     other_bytes: HashMap<Uuid, (u64, Instant)>,
 }
 
 #[derive(Clone, Copy)]
-struct Sample {
+struct LogSample {
     size_bytes: u64,
     local_start_offset: i64,
     is_in_isr: bool,
@@ -42,13 +43,13 @@ struct Sample {
 }
 
 /// The online directories on one file system.
-type Directories = Vec<Arc<Directory>>;
+type DiskDirectories = Vec<Arc<Directory>>;
 
 impl Disks {
-    /// Runs for as long as it is polled.
+    /// Samples the load, and reports it on request, for as long as it is polled.
     pub fn measure_load(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let mut samples = Samples::default();
+            let mut samples = LoadSamples::default();
             let mut ticks = tokio::time::interval_at(
                 (Instant::now() + SAMPLE_INTERVAL).into(),
                 SAMPLE_INTERVAL,
@@ -105,9 +106,9 @@ impl Disks {
         }
     }
 
-    /// The controller repeats its request if the report does not arrive.
+    /// Sends the report to the active controller, which repeats its request if the report does not arrive.
     async fn send_load(&self, report: LoadReport) {
-        let report = report.with_strays(lock(&self.strays).clone());
+        let report = report.with_strays(self.strays.lock().clone());
         let request = AssignReplicasToDirsRequest::default()
             .with_broker_id(BrokerId(self.host.node_id()))
             .with_broker_epoch(self.host.epoch())
@@ -118,14 +119,14 @@ impl Disks {
     }
 
     /// Moves one replica at a time off a disk that is above the limit.
-    fn relieve_own_disk(&self, report: &LoadReport, disks: &[Directories]) {
+    fn relieve_own_disk(&self, report: &LoadReport, disks: &[DiskDirectories]) {
         let config = self.host.config();
         let image = self.host.image();
         let partitions = self.host.partitions();
         if config.balancer().mode < Mode::Heal || !partitions.relocations().is_empty() {
             return;
         }
-        let find = |(id, index): Key| {
+        let find = |(id, index): PartitionKey| {
             let topic = image.topic_by_id(id)?;
             let is_idle = !topic.partitions.get(&index)?.is_reassigning()
                 && !config.balancer().excludes(&topic.name);
@@ -150,7 +151,7 @@ impl Disks {
     }
 }
 
-impl Samples {
+impl LoadSamples {
     /// Updates the write rates. A log's growth counts only if it has neither caught up nor lost segments meanwhile.
     fn take(&mut self, host: &Host) {
         let elapsed = self.at.replace(Instant::now()).map_or(Duration::ZERO, |at| at.elapsed());
@@ -158,7 +159,7 @@ impl Samples {
         let sample = |partition: Arc<Partition>| {
             let log = partition.log();
             let earlier = self.logs.get(&key(&partition));
-            let mut sample = Sample {
+            let mut sample = LogSample {
                 size_bytes: log.size(),
                 local_start_offset: log.local_start_offset(),
                 is_in_isr: partition.leadership().isr.contains(&host.node_id()),
@@ -177,10 +178,10 @@ impl Samples {
         self.logs = host.partitions().all().into_iter().map(sample).collect();
     }
 
-    /// The report, and the directories of each of its disks.
-    fn report(&mut self, host: &Host) -> (LoadReport, Vec<Directories>) {
+    /// Returns the report, and the directories of each of its disks.
+    fn report(&mut self, host: &Host) -> (LoadReport, Vec<DiskDirectories>) {
         let partitions = host.partitions();
-        let mut disks: Vec<Directories> = Vec::new();
+        let mut disks: Vec<DiskDirectories> = Vec::new();
         for directory in partitions.directories().iter().filter(|it| !it.is_offline()) {
             let file_system = |it: &Directory| it.file_system().map(Arc::as_ptr);
             match disks.iter_mut().find(|it| file_system(&it[0]) == file_system(directory)) {
@@ -190,7 +191,7 @@ impl Samples {
         }
         let all = partitions.all();
         let relocations = partitions.relocations();
-        let mut disk = |directories: &Directories| {
+        let mut disk = |directories: &DiskDirectories| {
             let is_here = |directory: &Arc<Directory>| {
                 directories.iter().any(|it| Arc::ptr_eq(it, directory))
             };
@@ -229,6 +230,6 @@ fn takes_replicas(host: &Host, directory: &Directory) -> bool {
     !is_cordoned && !directory.is_hung() && directory.file_system().is_none_or(|it| !it.is_full())
 }
 
-fn key(partition: &Partition) -> Key {
+fn key(partition: &Partition) -> PartitionKey {
     (partition.name().topic_id, partition.name().index)
 }

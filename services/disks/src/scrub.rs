@@ -20,13 +20,14 @@ mod requests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::Arc,
 };
 
 use client::scrub::{Progress, Status};
 use futures_util::future::BoxFuture;
-use host::{Host, process::lock};
+use host::Host;
 use network::{clock, task};
+use parking_lot::{Mutex, MutexGuard};
 use replication::partition::Partition;
 use serde::{Deserialize, Serialize};
 use storage::{
@@ -40,36 +41,36 @@ use tokio::sync::Notify;
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use self::{copies::FailedCopy, repairs::Repair};
+use self::{copies::FailedCopy, repairs::PendingRepair};
 
-/// A report names at most so many damaged files, and so many ranges of each.
+/// The limit on the damaged files that a report names, and on the offset ranges of each file.
 const NAMED_MAX: usize = 20;
 
 /// A topic id, a partition index and a base offset.
 type SegmentId = (Uuid, i32, i64);
 
-pub struct Scrub(Vec<Arc<Scrubber>>);
+pub struct Scrub(Vec<Arc<DirectoryScrubber>>);
 
 /// The scrub of one log directory.
-struct Scrubber {
+struct DirectoryScrubber {
     host: Arc<Host>,
     tiering: Option<Tiering>,
     directory: Arc<Directory>,
     repair_wanted: Arc<Notify>,
     copy_wanted: Arc<Notify>,
     check_requested: Notify,
-    state: Mutex<State>,
-    /// Held while the note is written.
+    state: Mutex<ScrubberState>,
+    /// Held while the scrub note is written.
     saving: Mutex<()>,
 }
 
 #[derive(Default)]
-struct State {
-    note: Note,
+struct ScrubberState {
+    note: ScrubNote,
     checked_bytes: u64,
     found: u64,
     repaired: u64,
-    repairs: BTreeMap<SegmentId, Repair>,
+    repairs: BTreeMap<SegmentId, PendingRepair>,
     /// The log that is being copied.
     copying: Option<SegmentId>,
     failed_copies: BTreeMap<SegmentId, FailedCopy>,
@@ -81,8 +82,8 @@ struct State {
 /// The state that outlasts a restart. Times are in ms since the epoch.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Note {
-    /// Where the pass in progress goes on.
+struct ScrubNote {
+    /// The segment at which the pass in progress goes on.
     position: Option<SegmentId>,
     last_pass_ms: Option<i64>,
     next_pass_ms: i64,
@@ -91,7 +92,7 @@ struct Note {
 
 impl Scrub {
     pub fn new(host: &Arc<Host>, tiering: Option<&Tiering>) -> Self {
-        let scrubber = |directory: &Arc<Directory>| Scrubber {
+        let scrubber = |directory: &Arc<Directory>| DirectoryScrubber {
             host: Arc::clone(host),
             tiering: tiering.cloned(),
             directory: Arc::clone(directory),
@@ -108,16 +109,16 @@ impl Scrub {
     pub fn run(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let tasks = self.0.iter().map(async |it| {
-                it.blocking(Scrubber::resume).await;
+                it.blocking(DirectoryScrubber::resume).await;
                 tokio::join!(it.run_passes(), it.run_requests(), it.run_repairs(), it.run_copies());
             });
             futures_util::future::join_all(tasks).await;
         })
     }
 
-    /// The partitions that another broker should lead, by topic id and index.
+    /// Returns the partitions with a damaged segment, which another broker should lead, by topic id and index.
     pub fn damaged_logs(&self) -> BTreeSet<(Uuid, i32)> {
-        let of = |it: &Arc<Scrubber>| {
+        let of = |it: &Arc<DirectoryScrubber>| {
             Vec::from_iter(it.state().repairs.keys().map(|&(id, index, _)| (id, index)))
         };
         self.0.iter().flat_map(of).collect()
@@ -144,19 +145,20 @@ impl Scrub {
     }
 }
 
-impl Scrubber {
+impl DirectoryScrubber {
     fn resume(&self) {
         let wanted = [&self.repair_wanted, &self.copy_wanted].map(Arc::clone);
         self.directory.when_segment_suspected(move || wanted.iter().for_each(|it| it.notify_one()));
         let note = self.directory.scrub_note().and_then(|it| serde_json::from_slice(&it).ok());
-        let note: Note = note.unwrap_or_default();
+        let note: ScrubNote = note.unwrap_or_default();
         for &id in &note.damaged {
             self.partition(id).inspect(|it| it.log().mark_suspect(id.2));
         }
         self.state().note = note;
     }
 
-    /// Checks a segment, and schedules its repair if it needs one. `Ok(None)` if `pace` has stopped that, or the segment has changed.
+    /// Checks a segment, and schedules its repair if it needs one. Returns `Ok(None)` if `pace` has stopped the check, or the segment has
+    /// changed.
     fn check(
         &self,
         partition: &Partition,
@@ -165,7 +167,7 @@ impl Scrubber {
     ) -> Result<Option<Arc<SegmentFindings>>, Error> {
         let mut pace = |bytes| {
             self.state().checked_bytes += bytes as u64;
-            if self.flow() == PaceDecision::Stop { PaceDecision::Stop } else { pace(bytes) }
+            if self.stop_or_continue() == PaceDecision::Stop { PaceDecision::Stop } else { pace(bytes) }
         };
         let findings = match partition.log().scrub_segment(base_offset, clock::now(), &mut pace) {
             Ok(Some(findings)) => Arc::new(findings),
@@ -191,7 +193,7 @@ impl Scrubber {
     }
 
     fn save(&self) {
-        let _one = lock(&self.saving);
+        let _one = self.saving.lock();
         let mut state = self.state();
         state.note.damaged = state.repairs.keys().copied().collect();
         let note = serde_json::to_vec(&state.note).expect("it has no map");
@@ -202,7 +204,7 @@ impl Scrubber {
         }
     }
 
-    /// In the order of their ids.
+    /// Returns the directory's partitions, in the order of their ids.
     fn partitions(&self) -> Vec<Arc<Partition>> {
         let mut all = self.host.partitions().all();
         all.retain(|it| self.has(it));
@@ -218,7 +220,7 @@ impl Scrubber {
         Arc::ptr_eq(&partition.location().directory, &self.directory)
     }
 
-    fn flow(&self) -> PaceDecision {
+    fn stop_or_continue(&self) -> PaceDecision {
         if self.host.is_stopping() || self.directory.is_hung() || self.directory.is_offline() {
             PaceDecision::Stop
         } else {
@@ -233,8 +235,8 @@ impl Scrubber {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
+    fn state(&self) -> MutexGuard<'_, ScrubberState> {
+        self.state.lock()
     }
 }
 

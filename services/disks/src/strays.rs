@@ -3,7 +3,6 @@
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use balancer::load::Stray;
-use host::process::lock;
 use network::{clock, task};
 use protocol::error::ErrorCode;
 use replication::partitions::MovedLog;
@@ -15,7 +14,7 @@ use super::Disks;
 const INTERVAL: Duration = Duration::from_secs(5);
 
 impl Disks {
-    /// Runs for as long as it is polled.
+    /// Deletes the logs that were moved away, and measures the other stray logs, for as long as it is polled.
     pub async fn watch_strays(&self) {
         let mut unconfirmed = Vec::new();
         let mut named = BTreeSet::new();
@@ -31,12 +30,12 @@ impl Disks {
                 }
                 strays.push(stray);
             }
-            *lock(&self.strays) = strays;
+            *self.strays.lock() = strays;
             tokio::time::sleep(INTERVAL).await;
         }
     }
 
-    /// Returns the logs for which no leader has responded yet.
+    /// Deletes the logs whose records the cluster has. Returns those for which no leader has responded yet.
     async fn delete_confirmed(&self, logs: Vec<MovedLog>) -> Vec<MovedLog> {
         let mut unconfirmed = Vec::new();
         for log in logs {

@@ -17,18 +17,17 @@ mod locator;
 mod target;
 mod uncommitted;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use client::mirrors::PartitionProgress;
 use cluster::{
     ClusterImage,
+    PartitionKey,
     mirrors::{Connection, Mark, Mirror, MirrorState, MirroredTopic},
 };
-use host::{Host, process::lock};
+use host::Host;
 use network::clock;
+use parking_lot::Mutex;
 use replication::partition::{FetchIsolation, Partition};
 use tokio::{sync::watch, task::JoinSet};
 use uuid::Uuid;
@@ -38,11 +37,8 @@ use self::{
     target::{Status, Target},
 };
 
-/// The id of a topic at the source, and a partition index.
-type SourceKey = (Uuid, i32);
-
-/// The partitions that one copier writes.
-type Targets = BTreeMap<SourceKey, Arc<Target>>;
+/// The partitions that one copier writes. All keys of a copier have the topic ids of the source.
+type Targets = BTreeMap<PartitionKey, Arc<Target>>;
 
 /// By our topic id, the partition index and our leader epoch. A status thus outlives its copier, but not the epoch.
 type Statuses = BTreeMap<(Uuid, i32, i32), Arc<Mutex<Status>>>;
@@ -109,13 +105,13 @@ impl Copying {
             running.targets.send_replace(targets);
             copiers.insert(mirror.name.clone(), running);
         }
-        *lock(&self.statuses) = statuses;
+        *self.statuses.lock() = statuses;
         copiers
     }
 
     /// The partitions of a mirror that this broker leads and that have not failed. Adds the statuses of all that it leads to `statuses`.
     fn targets(&self, image: &ClusterImage, mirror: &Mirror, statuses: &mut Statuses) -> Targets {
-        let known = lock(&self.statuses);
+        let known = self.statuses.lock();
         let mut targets = Targets::new();
         for topic in image.mirrored_topics(&mirror.name).filter(|it| it.is_mirroring()) {
             let partitions =
@@ -174,8 +170,8 @@ impl Copying {
                 Some(partition.log().end_offset_for_epoch(stop_epoch - 1).1).filter(|it| 0 <= *it)
             }
         };
-        let status = lock(&self.statuses).get(&(topic.topic_id, index, leader_epoch)).cloned();
-        let status = status.map(|it| lock(&it).clone()).unwrap_or_default();
+        let status = self.statuses.lock().get(&(topic.topic_id, index, leader_epoch)).cloned();
+        let status = status.map(|it| it.lock().clone()).unwrap_or_default();
         let error = match topic.marks.get(&index) {
             Some(Mark::Failed(why)) if topic.is_mirroring() => Some(why.clone()),
             _ => status.error.as_deref().map(str::to_owned),

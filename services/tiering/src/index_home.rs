@@ -1,4 +1,4 @@
-//! The place of the index of remote segments: a log directory that can hold it, or else memory.
+//! The location of the index of remote segments: a log directory that can hold it, or else memory.
 //!
 //! The index is a cache, so its disk never stops the broker. Local retention needs the index in order to free a full disk.
 
@@ -8,8 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use host::process::lock;
-use tiered::{index::Index, metadata::TOPIC};
+use tiered::{index::RemoteIndex, metadata::TOPIC};
 use tracing::{info, warn};
 
 use super::{Error, INDEX_DIR, Tiering};
@@ -17,7 +16,7 @@ use super::{Error, INDEX_DIR, Tiering};
 /// An index that fails twice within this time leaves its disk, and stays in memory for at least this time.
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 
-pub(super) struct Home {
+pub(super) struct IndexHome {
     /// The log directory that has the index, or that had it last.
     log_dir: PathBuf,
     damaged_at: Option<Instant>,
@@ -25,13 +24,13 @@ pub(super) struct Home {
     given_up_at: Option<Instant>,
 }
 
-impl Home {
+impl IndexHome {
     pub(super) fn new(log_dir: &Path) -> Self {
         Self { log_dir: log_dir.to_owned(), damaged_at: None, given_up_at: None }
     }
 
-    /// An empty index in the place of `old`, unless that place keeps failing. Blocks.
-    fn rebuild(&mut self, old: &Index) -> Result<Index, Error> {
+    /// Returns an empty index in the place of `old`, or an error if that place keeps failing. Blocks.
+    fn rebuild(&mut self, old: &RemoteIndex) -> Result<RemoteIndex, Error> {
         let fails_again = old.is_damaged() && is_recent(self.damaged_at.replace(Instant::now()));
         let new = old.rebuild()?;
         if fails_again {
@@ -46,26 +45,26 @@ impl Home {
 }
 
 /// Opens the index in `log_dir`, or else in memory. Blocks.
-pub(super) fn open(log_dir: &Path) -> Result<Index, Error> {
-    Index::open(&log_dir.join(INDEX_DIR)).or_else(|err| in_memory(log_dir, &err.into()))
+pub(super) fn open(log_dir: &Path) -> Result<RemoteIndex, Error> {
+    RemoteIndex::open(&log_dir.join(INDEX_DIR)).or_else(|err| in_memory(log_dir, &err.into()))
 }
 
 impl Tiering {
     /// Replaces `old` with an empty index, unless another task has done so.
-    pub(super) async fn rebuild(&self, old: Arc<Index>) {
+    pub(super) async fn rebuild(&self, old: Arc<RemoteIndex>) {
         let remote = Arc::clone(&self.remote);
         let directories = self.host.partitions().directories().to_vec();
         let rebuilt = self.blocking(move || {
-            let mut home = lock(&remote.index_home);
+            let mut home = remote.index_home.lock();
             if !Arc::ptr_eq(&remote.index(), &old) {
                 return Ok(());
             }
             let mut new = home.rebuild(&old);
-            // Its disk may have failed, and the partitions on the others need an index.
+            // The index's disk may have failed, and the partitions on the other disks need an index.
             for other in directories.iter().filter(|it| !it.is_offline()) {
                 if new.is_err()
                     && other.path() != home.log_dir
-                    && let Ok(index) = Index::open(&other.path().join(INDEX_DIR))
+                    && let Ok(index) = RemoteIndex::open(&other.path().join(INDEX_DIR))
                 {
                     other.path().clone_into(&mut home.log_dir);
                     new = Ok(index);
@@ -88,7 +87,7 @@ impl Tiering {
         let remote = Arc::clone(&self.remote);
         let directories = self.host.partitions().directories().to_vec();
         let moved = self.blocking(move || {
-            let mut home = lock(&remote.index_home);
+            let mut home = remote.index_home.lock();
             let old = remote.index();
             if is_recent(home.given_up_at) {
                 return Ok(());
@@ -99,7 +98,7 @@ impl Tiering {
             let Some(log_dir) = fitting.map(|it| it.path()) else {
                 return Ok(());
             };
-            let new = Index::open(&log_dir.join(INDEX_DIR));
+            let new = RemoteIndex::open(&log_dir.join(INDEX_DIR));
             let new = new.inspect_err(|_| home.given_up_at = Some(Instant::now()))?;
             // A task that still has the old index must fail, because no record is applied to that any more.
             old.close()?;
@@ -114,8 +113,8 @@ impl Tiering {
     }
 }
 
-fn in_memory(log_dir: &Path, cause: &Error) -> Result<Index, Error> {
-    let index = Index::in_memory(&log_dir.join(INDEX_DIR))?;
+fn in_memory(log_dir: &Path, cause: &Error) -> Result<RemoteIndex, Error> {
+    let index = RemoteIndex::in_memory(&log_dir.join(INDEX_DIR))?;
     warn!("{cause}. It is kept in memory until a log directory can hold it");
     Ok(index)
 }

@@ -9,11 +9,12 @@
 //! - Every step may be repeated, so the next round or the next leader completes what a crash has left.
 //! - A record is committed before the step that it announces.
 //! - A log is copied as far as an unbroken chain of its own remote segments reaches from the local start offset. That offset is
-//!   computed from the index each time, and is not stored. Local retention deletes nothing above it, and only what has the same batches as its copy.
+//!   computed from the index each time, and is not stored. Local retention deletes nothing above it, and only segments that have the same
+//!   batches as their copies.
 //! - A log that may have lost records is compared with the bucket before it takes a write (`resumption`).
 //! - An object is deleted only for a recorded reason: its topic was deleted or its tiering turned off (`sweep`), retention or
-//!   DeleteRecords has passed it (`tiered::retention`), or its copy has failed (`tiered::deletion`). What is merely unknown stays, because
-//!   the metadata may be an old copy.
+//!   DeleteRecords has passed it (`tiered::retention`), or its copy has failed (`tiered::deletion`). An object that is merely unknown
+//!   stays, because the metadata may be an old copy.
 //! - The log start offset is on disk before a remote segment is deleted. Otherwise a leader raises it only on evidence: the record of a
 //!   deletion, or leader epochs that begin later together with a bucket without earlier objects.
 //! - A fetcher passes OFFSET_MOVED_TO_TIERED_STORAGE to another task. A ListOffsets by time delays the later requests of its
@@ -40,33 +41,30 @@ use std::{
     collections::{BTreeMap, HashMap, HashSet},
     ops::ControlFlow,
     path::Path,
-    sync::{Arc, Mutex, atomic::AtomicU64},
+    sync::{Arc, atomic::AtomicU64},
 };
 
 use arc_swap::ArcSwap;
 use cluster::ClusterImage;
 use config::TieringConfig;
 use futures_util::future::BoxFuture;
-use host::{
-    Host,
-    process::{lock, log_throttle::LogThrottle},
-    request::Error as RequestError,
-};
+use host::{Host, process::log_throttle::LogThrottle, request::Error as RequestError};
 use network::{clock, task};
+use parking_lot::Mutex;
 use protocol::batch::BatchHeader;
 use replication::partition::{self, Partition};
 use storage::log::Log;
 use tiered::{
     bucket::{self, Bucket},
-    index::{self, Index},
+    index::{self, RemoteIndex},
     lineage::Lineage,
-    segment::{PartitionId, Segment},
+    segment::{PartitionId, RemoteLogSegment},
 };
 use tokio::sync::Semaphore;
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use self::{limits::Limits, metadata::ReplayedIndex, pending_reads::PendingReads, stats::Stats};
+use self::{limits::TieringLimits, metadata::ReplayedIndex, pending_reads::PendingReads, stats::TieringStats};
 pub use self::{
     offsets::offset_for_timestamp, pending_reads::RemoteRead, remote_records::RemoteRecords,
 };
@@ -75,7 +73,7 @@ pub use self::{
 /// directory, and within that a name that begins with an offset and a segment id.
 const INDEX_DIR: &str = "remote-log-index-cache/0_AAAAAAAAAAAAAAAAAAAAAA.sordini";
 
-/// Threads that read the index at a time. Without a limit, each round would start one for each partition.
+/// The most threads that read the index at a time. Without a limit, each round would start one for each partition.
 const INDEX_THREADS: usize = 8;
 
 /// The bucket is searched for objects without metadata in one of this many rounds, because that lists all objects of a partition.
@@ -86,39 +84,39 @@ pub struct RemoteStorage {
     /// The configuration at startup, without dynamic changes.
     fixed_config: TieringConfig,
     bucket: Bucket,
-    /// Replaced when it is damaged.
+    /// The index, which is replaced when it is damaged.
     index: ArcSwap<ReplayedIndex>,
     index_threads: Semaphore,
     /// The lock keeps a second task from destroying an index that was just rebuilt.
-    index_home: Mutex<index_home::Home>,
+    index_home: Mutex<index_home::IndexHome>,
     pending: PendingReads,
-    limits: Limits,
-    running: Mutex<HashSet<Task>>,
+    limits: TieringLimits,
+    running: Mutex<HashSet<TieringTask>>,
     /// The offset of each replica below which this broker has found the copies of its local segments in the bucket.
     found_ends: Mutex<HashMap<PartitionId, i64>>,
     /// When this process has opened remote storage, in ms since the epoch.
     opened_at: i64,
     /// How many logs have been compared with the bucket.
     comparison_count: AtomicU64,
-    /// The partitions of restores that were given up, and whose objects are deleted.
+    /// The partitions of abandoned restores whose objects have been deleted.
     swept_restores: Mutex<HashSet<PartitionId>>,
-    /// By topic id, the size of the segments that are kept although their topic is unknown or not tiered.
+    /// The size, by topic id, of the segments that are kept although their topic is unknown or not tiered.
     unowned_bytes: Mutex<BTreeMap<Uuid, u64>>,
-    stats: Stats,
-    /// Separate from the host's throttle, which an unreachable bucket would fill.
+    stats: TieringStats,
+    /// This is separate from the host's throttle, which an unreachable bucket would fill.
     log_throttle: LogThrottle,
 }
 
-/// The service. A broker has it with `remote.log.storage.system.enable`.
+/// The service of tiered storage. A broker has it if `remote.log.storage.system.enable` is set.
 #[derive(Clone)]
 pub struct Tiering {
     host: Arc<Host>,
     remote: Arc<RemoteStorage>,
 }
 
-/// Work of which only one instance runs at a time.
+/// A background task, of which only one instance runs at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Task {
+enum TieringTask {
     Resume(PartitionId),
     Lead(PartitionId),
     Follow(PartitionId),
@@ -152,32 +150,32 @@ impl RemoteStorage {
             bucket: Bucket::open(&config.bucket)?,
             index: ArcSwap::from_pointee(index_home::open(log_dir)?.into()),
             index_threads: Semaphore::new(INDEX_THREADS),
-            index_home: Mutex::new(index_home::Home::new(log_dir)),
+            index_home: Mutex::new(index_home::IndexHome::new(log_dir)),
             pending: PendingReads::default(),
-            limits: Limits::new(config),
+            limits: TieringLimits::new(config),
             running: Mutex::default(),
             found_ends: Mutex::default(),
             opened_at: clock::now(),
             comparison_count: AtomicU64::new(0),
             swept_restores: Mutex::default(),
             unowned_bytes: Mutex::default(),
-            stats: Stats::default(),
+            stats: TieringStats::default(),
             log_throttle: LogThrottle::default(),
             fixed_config: config.clone(),
         })
     }
 
-    fn index(&self) -> Arc<Index> {
+    fn index(&self) -> Arc<RemoteIndex> {
         Arc::clone(&self.index.load().index)
     }
 
-    pub fn stats(&self) -> &Stats {
+    pub fn stats(&self) -> &TieringStats {
         &self.stats
     }
 
-    /// Returns the unowned bytes of the metadata partitions that this broker leads.
+    /// Returns the size of the segments of unknown or untiered topics, in the metadata partitions that this broker leads.
     pub fn unowned_bytes(&self) -> u64 {
-        lock(&self.unowned_bytes).values().sum()
+        self.unowned_bytes.lock().values().sum()
     }
 
     pub fn cached_bytes(&self) -> u64 {
@@ -216,18 +214,18 @@ impl Tiering {
             for round in 1..u64::MAX {
                 self.remote.pending.forget_unclaimed();
                 self.forget_stats();
-                self.spawn(Task::ReadMetadata, Self::sweep);
+                self.spawn(TieringTask::ReadMetadata, Self::sweep);
                 for partition in self.host.partitions().all() {
                     self.resume_if_due(&partition);
                     if self.leads_tiered(&partition) {
                         let id = id_of(&partition);
                         if round % ROUNDS_BETWEEN_LISTINGS == 0 {
                             let partition = Arc::clone(&partition);
-                            self.spawn(Task::FindUnknownObjects(id), |it| {
+                            self.spawn(TieringTask::FindUnknownObjects(id), |it| {
                                 it.find_unknown_objects(partition)
                             });
                         }
-                        self.spawn(Task::Lead(id), |tiering| tiering.lead(partition));
+                        self.spawn(TieringTask::Lead(id), |tiering| tiering.lead(partition));
                     }
                 }
                 tokio::time::sleep(self.remote.fixed_config.task_interval).await;
@@ -245,7 +243,7 @@ impl Tiering {
                 return;
             };
             if image.has_tiering_ended_since(&before) {
-                self.spawn(Task::ReadMetadata, Self::sweep);
+                self.spawn(TieringTask::ReadMetadata, Self::sweep);
             }
             let changed = image.topics_changed_since(&before);
             for topic in changed.iter().filter_map(|it| partitions.topic_by_id(it.id)) {
@@ -259,7 +257,7 @@ impl Tiering {
 
     fn resume_if_due(&self, partition: &Arc<Partition>) {
         if resumption::is_due(partition) {
-            self.spawn(Task::Resume(id_of(partition)), |tiering| {
+            self.spawn(TieringTask::Resume(id_of(partition)), |tiering| {
                 tiering.resume(Arc::clone(partition))
             });
         }
@@ -269,13 +267,13 @@ impl Tiering {
         partition.check_epoch(-1).is_ok() && partition.log().settings().tiering.is_some()
     }
 
-    /// At most `max` remote segments that end at or after `offset`. The index may be behind its topic, so they must decide nothing.
+    /// Returns at most `max` remote segments that end at or after `offset`. The index may be behind its topic, so they must decide nothing.
     pub async fn known_segments(
         &self,
         partition: PartitionId,
         offset: i64,
         max: usize,
-    ) -> Result<Vec<Segment>, Error> {
+    ) -> Result<Vec<RemoteLogSegment>, Error> {
         let index = self.remote.index();
         let scan = move || {
             let mut segments = Vec::new();
@@ -292,7 +290,7 @@ impl Tiering {
         self.blocking(scan).await
     }
 
-    /// A setting in force, dynamic changes included.
+    /// Returns the current value of a setting, with dynamic changes.
     pub fn setting<T>(&self, read: impl FnOnce(&TieringConfig) -> T) -> T {
         let config = self.host.config();
         read(config.tiering.as_ref().unwrap_or(&self.remote.fixed_config))
@@ -309,19 +307,19 @@ impl Tiering {
     }
 
     /// Starts the task, unless it still runs.
-    fn spawn<F>(&self, task: Task, work: impl FnOnce(Self) -> F)
+    fn spawn<F>(&self, task: TieringTask, work: impl FnOnce(Self) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        struct Running(Arc<RemoteStorage>, Task);
+        struct Running(Arc<RemoteStorage>, TieringTask);
 
         impl Drop for Running {
             fn drop(&mut self) {
-                lock(&self.0.running).remove(&self.1);
+                self.0.running.lock().remove(&self.1);
             }
         }
 
-        if lock(&self.remote.running).insert(task) {
+        if self.remote.running.lock().insert(task) {
             let running = Running(Arc::clone(&self.remote), task);
             let work = work(self.clone());
             self.host.spawn(async move {
@@ -345,7 +343,7 @@ impl Tiering {
     fn report(&self, action: &str, topic: &str, index: i32, err: &Error) {
         let subject = match err {
             Error::Superseded => return,
-            // The text of these differs with each attempt.
+            // These are throttled by topic, because their text differs with each attempt.
             Error::Unavailable(_) | Error::NoSegment(_) => topic,
             Error::Damaged(object) => object,
         };
@@ -360,7 +358,7 @@ pub fn id_of(partition: &Partition) -> PartitionId {
     PartitionId { topic_id, index }
 }
 
-/// The header of the local batch that holds `offset` or follows it. `None` if it cannot be read. Blocks.
+/// Returns the header of the local batch that holds `offset` or follows it, or `None` if it cannot be read. Blocks.
 fn batch_at(log: &Log, offset: i64) -> Option<BatchHeader> {
     let bytes = log.read(offset, 1, true, log.end_offset()).and_then(|it| it.read());
     BatchHeader::parse(&bytes.ok()?).ok()
@@ -372,9 +370,9 @@ fn lineage_of(log: &Log) -> Lineage {
     Lineage { end_offset, epochs: log.epochs() }
 }
 
-/// The end of the unbroken chain of copies that begins at `offset`. Blocks.
+/// Returns the end of the unbroken chain of copies that begins at `offset`. Blocks.
 fn copied_end(
-    index: &Index,
+    index: &RemoteIndex,
     id: PartitionId,
     lineage: &Lineage,
     offset: i64,
@@ -387,7 +385,7 @@ fn copied_end(
     Ok(end)
 }
 
-/// Ends a scan of the index.
+/// Returns the result of a visitor that ends a scan of the index if `is_done`.
 fn stop_if(is_done: bool) -> ControlFlow<()> {
     if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
 }

@@ -1,42 +1,42 @@
 //! The limits of tiered storage: concurrent tasks, and bytes per second (KIP-956). Both follow dynamic configuration.
 
-use std::{sync::Mutex, time::Duration};
+use std::time::Duration;
 
 use config::{RemoteQuota, TieringConfig};
-use host::process::lock;
 use network::clock;
+use parking_lot::Mutex;
 use replication::replica::throttle::Throttle;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-pub(super) struct Limits {
-    pub(super) copiers: Pool,
-    pub(super) expirers: Pool,
-    pub(super) followers: Pool,
-    pub(super) readers: Pool,
-    pub(super) copy_quota: Quota,
-    pub(super) fetch_quota: Quota,
+pub(super) struct TieringLimits {
+    pub(super) copiers: PermitPool,
+    pub(super) expirers: PermitPool,
+    pub(super) followers: PermitPool,
+    pub(super) readers: PermitPool,
+    pub(super) copy_quota: ByteRateQuota,
+    pub(super) fetch_quota: ByteRateQuota,
 }
 
-impl Limits {
+impl TieringLimits {
     pub(super) fn new(config: &TieringConfig) -> Self {
         Self {
-            copiers: Pool::new(),
-            expirers: Pool::new(),
-            followers: Pool::new(),
-            readers: Pool::new(),
-            copy_quota: Quota::new(config.copy_quota),
-            fetch_quota: Quota::new(config.fetch_quota),
+            copiers: PermitPool::new(),
+            expirers: PermitPool::new(),
+            followers: PermitPool::new(),
+            readers: PermitPool::new(),
+            copy_quota: ByteRateQuota::new(config.copy_quota),
+            fetch_quota: ByteRateQuota::new(config.fetch_quota),
         }
     }
 }
 
 /// A resizable semaphore in place of one of Apache Kafka's thread pools.
-pub(super) struct Pool {
+pub(super) struct PermitPool {
     permits: Semaphore,
     size: Mutex<usize>,
 }
 
-impl Pool {
+impl PermitPool {
     fn new() -> Self {
         Self { permits: Semaphore::new(0), size: Mutex::new(0) }
     }
@@ -49,7 +49,7 @@ impl Pool {
         loop {
             self.grow(wanted_size().max(1));
             let permit = self.permits.acquire().await.ok()?;
-            let mut size = lock(&self.size);
+            let mut size = self.size.lock();
             if *size <= wanted_size().max(1) {
                 return Some(permit);
             }
@@ -59,15 +59,15 @@ impl Pool {
     }
 
     fn grow(&self, wanted: usize) {
-        let mut size = lock(&self.size);
+        let mut size = self.size.lock();
         self.permits.add_permits(wanted.saturating_sub(*size));
         *size = wanted.max(*size);
     }
 }
 
-pub(super) struct Quota(Mutex<Throttle>);
+pub(super) struct ByteRateQuota(Mutex<Throttle>);
 
-impl Quota {
+impl ByteRateQuota {
     fn new(quota: RemoteQuota) -> Self {
         let window_ms = clock::millis(quota.window);
         Self(Mutex::new(Throttle::new(window_ms, quota.window_count)))
@@ -80,7 +80,7 @@ impl Quota {
             let part = bytes.min(limit.max(1));
             let now = clock::steady_now();
             bytes -= part;
-            let until = lock(&self.0).record(part, limit, now);
+            let until = self.0.lock().record(part, limit, now);
             if let Some(until) = until {
                 tokio::time::sleep(Duration::from_millis(until.abs_diff(now))).await;
             }
@@ -99,7 +99,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_pool_grows_and_shrinks_while_it_is_in_use() {
-        let pool = Pool::new();
+        let pool = PermitPool::new();
         let has_room = |size| {
             pin!(pool.enter(|| size)).poll(&mut Context::from_waker(Waker::noop())).is_ready()
         };

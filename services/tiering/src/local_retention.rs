@@ -6,16 +6,15 @@
 
 use std::{collections::HashSet, ops::ControlFlow, sync::Arc};
 
-use host::process::lock;
 use network::clock;
 use replication::partition::Partition;
 use tiered::{
     history,
-    index::Index,
-    segment::{Segment, State},
+    index::RemoteIndex,
+    segment::{RemoteLogSegment, SegmentState},
 };
 
-use super::{Error, Task, Tiering, batch_at, copied_end, id_of, lineage_of};
+use super::{Error, TieringTask, Tiering, batch_at, copied_end, id_of, lineage_of};
 
 impl Tiering {
     /// Applies local retention every `log.retention.check.interval.ms`. Never returns.
@@ -26,9 +25,9 @@ impl Tiering {
             let mut tiered = self.host.partitions().all();
             tiered.retain(|it| it.log().settings().tiering.is_some());
             let ids: HashSet<_> = tiered.iter().map(|it| id_of(it)).collect();
-            lock(&self.remote.found_ends).retain(|id, _| ids.contains(id));
+            self.remote.found_ends.lock().retain(|id, _| ids.contains(id));
             for partition in tiered {
-                self.spawn(Task::Retain(id_of(&partition)), |tiering| async move {
+                self.spawn(TieringTask::Retain(id_of(&partition)), |tiering| async move {
                     let retained = tiering.retain(&partition).await;
                     tiering.check("apply local retention", &partition, retained);
                 });
@@ -37,7 +36,7 @@ impl Tiering {
     }
 
     /// Advances the offset below which the partition's copies were found in the bucket.
-    async fn find_copies(&self, index: Arc<Index>, partition: &Partition) -> Result<(), Error> {
+    async fn find_copies(&self, index: Arc<RemoteIndex>, partition: &Partition) -> Result<(), Error> {
         let id = id_of(partition);
         let log = partition.log();
         let mut end = self.found_end(partition).max(log.local_start_offset());
@@ -57,13 +56,14 @@ impl Tiering {
                 return Err(self.why_missing(&copy).await?);
             }
             self.check_origin(&copy, partition).await?;
-            lock(&self.remote.found_ends).insert(id, copy.next_offset());
+            self.remote.found_ends.lock().insert(id, copy.next_offset());
         }
         Ok(())
     }
 
-    /// After a restore from a backup, a segment of the lost records can have the same offsets and leader epochs as this log.
-    async fn check_origin(&self, copy: &Segment, partition: &Partition) -> Result<(), Error> {
+    /// Checks that the copy has this log's records. After a restore from a backup, a segment of the lost records can have the same offsets
+    /// and leader epochs as this log.
+    async fn check_origin(&self, copy: &RemoteLogSegment, partition: &Partition) -> Result<(), Error> {
         if copy.broker_id == self.host.node_id() && self.remote.opened_at <= copy.event_timestamp_ms
         {
             return Ok(());
@@ -81,8 +81,8 @@ impl Tiering {
         }
     }
 
-    async fn why_missing(&self, copy: &Segment) -> Result<Error, Error> {
-        if self.state_of(copy).await? != Some(State::CopyFinished) {
+    async fn why_missing(&self, copy: &RemoteLogSegment) -> Result<Error, Error> {
+        if self.state_of(copy).await? != Some(SegmentState::CopyFinished) {
             return Ok(Error::Superseded);
         }
         Ok(Error::Damaged(format!(
@@ -112,6 +112,6 @@ impl Tiering {
     }
 
     fn found_end(&self, partition: &Partition) -> i64 {
-        lock(&self.remote.found_ends).get(&id_of(partition)).copied().unwrap_or(0)
+        self.remote.found_ends.lock().get(&id_of(partition)).copied().unwrap_or(0)
     }
 }

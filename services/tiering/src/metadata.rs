@@ -3,27 +3,23 @@
 //! Nothing follows the topic all the time. A caller that needs the newest state reads one partition to its end, and callers that
 //! come meanwhile share the next such read.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex},
-    time::Instant,
-};
+use std::{collections::HashMap, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use host::{
     leader::Leader,
-    process::lock,
     replay::{Reader, Replica},
 };
 use network::clock;
+use parking_lot::Mutex;
 use protocol::{
     batch::{Batch, BatchBuilder},
     error::ErrorCode,
 };
 use tiered::{
-    index::Index,
+    index::RemoteIndex,
     metadata::{self, TOPIC},
-    segment::{PartitionId, Segment, State},
+    segment::{PartitionId, RemoteLogSegment, SegmentState},
 };
 use tracing::warn;
 
@@ -31,13 +27,13 @@ use super::{Error, Tiering, segment_deletion::BATCH_MAX};
 
 /// The index with the readers that feed it. They are replaced together, so no reader's progress is taken for that of another index.
 pub(super) struct ReplayedIndex {
-    pub(super) index: Arc<Index>,
-    /// By metadata partition.
+    pub(super) index: Arc<RemoteIndex>,
+    /// The reader of each metadata partition.
     readers: Mutex<HashMap<i32, Arc<Reader>>>,
 }
 
-impl From<Index> for ReplayedIndex {
-    fn from(index: Index) -> Self {
+impl From<RemoteIndex> for ReplayedIndex {
+    fn from(index: RemoteIndex) -> Self {
         Self { index: Arc::new(index), readers: Mutex::default() }
     }
 }
@@ -45,30 +41,30 @@ impl From<Index> for ReplayedIndex {
 /// The index as a replica of the metadata partitions.
 struct IndexReplica<'a> {
     tiering: &'a Tiering,
-    index: Arc<Index>,
+    index: Arc<RemoteIndex>,
 }
 
-/// Why one attempt failed.
-enum Failure {
+/// Why one attempt to read or write the metadata topic has failed.
+enum MetadataFailure {
     Refused(ErrorCode),
     Index(Error),
 }
 
-impl From<ErrorCode> for Failure {
+impl From<ErrorCode> for MetadataFailure {
     fn from(code: ErrorCode) -> Self {
         Self::Refused(code)
     }
 }
 
 impl Tiering {
-    /// The index, with all of the partition's metadata that was committed before the call.
-    pub(super) async fn current_index(&self, id: PartitionId) -> Result<Arc<Index>, Error> {
+    /// Returns the index, with all of the partition's metadata that was committed before the call.
+    pub(super) async fn current_index(&self, id: PartitionId) -> Result<Arc<RemoteIndex>, Error> {
         let since = Some(Instant::now());
         self.retry(|| async { self.read_to_end(self.metadata_partition(id)?, since).await }).await
     }
 
     /// Works like [`Self::current_index`], and waits for the records that were written but not committed before the call.
-    pub(super) async fn settled_index(&self, id: PartitionId) -> Result<Arc<Index>, Error> {
+    pub(super) async fn settled_index(&self, id: PartitionId) -> Result<Arc<RemoteIndex>, Error> {
         self.retry(|| async {
             let leader = self.host.leader(TOPIC, self.metadata_partition(id)?)?;
             if leader.log_end_offset().await? <= leader.end_offset().await? {
@@ -80,21 +76,21 @@ impl Tiering {
         .await
     }
 
-    /// The committed state of a segment. `None` if it is unknown, or its deletion has finished.
-    pub(super) async fn state_of(&self, segment: &Segment) -> Result<Option<State>, Error> {
+    /// Returns the committed state of a segment, or `None` if it is unknown or its deletion has finished.
+    pub(super) async fn state_of(&self, segment: &RemoteLogSegment) -> Result<Option<SegmentState>, Error> {
         let partition = segment.partition;
         let id = segment.id;
         let index = self.current_index(partition).await?;
         self.blocking(move || Ok(index.segment(partition, id)?.map(|it| it.state))).await
     }
 
-    /// The index, after at least one complete read of the partition's metadata. It may be stale.
-    pub(super) async fn loaded_index(&self, id: PartitionId) -> Result<Arc<Index>, Error> {
+    /// Returns the index, after at least one complete read of the partition's metadata. It may be stale.
+    pub(super) async fn loaded_index(&self, id: PartitionId) -> Result<Arc<RemoteIndex>, Error> {
         self.retry(|| async { self.read_to_end(self.metadata_partition(id)?, None).await }).await
     }
 
     /// Reads all metadata partitions that have a leader, and saves the index. Returns it with the partitions that were read to their end.
-    pub(super) async fn read_all(&self) -> Result<(Arc<Index>, Vec<i32>), Error> {
+    pub(super) async fn read_all(&self) -> Result<(Arc<RemoteIndex>, Vec<i32>), Error> {
         let count = self.retry(|| self.create_topic()).await?;
         self.move_index_to_disk().await;
         let index = self.remote.index();
@@ -111,7 +107,8 @@ impl Tiering {
         Ok((index, read))
     }
 
-    /// Whether the metadata topic describes any segment. `None` if the readable part describes none, and another part is unreadable.
+    /// Whether the metadata topic describes any segment. Returns `None` if the readable part describes none, and another part is
+    /// unreadable.
     pub async fn has_segments(&self) -> Option<bool> {
         let (index, read) = self.read_all().await.ok()?;
         let summaries = self.blocking(move || Ok(index.summaries()?)).await.ok()?;
@@ -123,14 +120,14 @@ impl Tiering {
     }
 
     /// Commits a new segment, and reads it back.
-    pub(super) async fn record_start(&self, segment: &Segment) -> Result<(), Error> {
+    pub(super) async fn record_start(&self, segment: &RemoteLogSegment) -> Result<(), Error> {
         let values = [metadata::started(segment)];
         self.retry(|| self.write(segment.partition, &values)).await?;
         self.current_index(segment.partition).await.map(drop)
     }
 
     /// Commits the new state of segments of one partition, and reads it back. The index drops a change that is not allowed.
-    pub(super) async fn record(&self, segments: &[Segment], state: State) -> Result<(), Error> {
+    pub(super) async fn record(&self, segments: &[RemoteLogSegment], state: SegmentState) -> Result<(), Error> {
         let Some(first) = segments.first() else {
             return Ok(());
         };
@@ -140,7 +137,7 @@ impl Tiering {
     }
 
     /// Commits whole segments of one partition that were found in the bucket, the newest last, and reads them back.
-    pub(super) async fn record_found(&self, segments: &[&Segment]) -> Result<(), Error> {
+    pub(super) async fn record_found(&self, segments: &[&RemoteLogSegment]) -> Result<(), Error> {
         for batch in segments.chunks(BATCH_MAX) {
             let values = Vec::from_iter(batch.iter().flat_map(|it| metadata::found(it)));
             self.retry(|| self.write(batch[0].partition, &values)).await?;
@@ -153,8 +150,8 @@ impl Tiering {
     pub(super) async fn record_at_once(
         &self,
         id: PartitionId,
-        segments: &[Segment],
-        state: State,
+        segments: &[RemoteLogSegment],
+        state: SegmentState,
     ) -> Result<(), Error> {
         Ok(self.write(id, &self.updates(segments, state)).await?)
     }
@@ -170,7 +167,7 @@ impl Tiering {
     }
 
     /// Creates the topic unless it exists. Returns the number of its partitions.
-    async fn create_topic(&self) -> Result<i32, Failure> {
+    async fn create_topic(&self) -> Result<i32, MetadataFailure> {
         if let Err(refusal) = self.host.create_internal_topic(TOPIC).await
             && self.remote.log_throttle.should_log(TOPIC)
         {
@@ -181,13 +178,13 @@ impl Tiering {
         Ok(self.partition_count()?)
     }
 
-    fn updates(&self, segments: &[Segment], state: State) -> Vec<Bytes> {
+    fn updates(&self, segments: &[RemoteLogSegment], state: SegmentState) -> Vec<Bytes> {
         let updated =
             |segment| metadata::updated(segment, state, self.host.node_id(), clock::now());
         segments.iter().map(updated).collect()
     }
 
-    async fn write(&self, id: PartitionId, values: &[Bytes]) -> Result<(), Failure> {
+    async fn write(&self, id: PartitionId, values: &[Bytes]) -> Result<(), MetadataFailure> {
         let leader = self.host.leader(TOPIC, self.metadata_partition(id)?)?;
         let mut builder = BatchBuilder::new();
         for value in values {
@@ -199,14 +196,14 @@ impl Tiering {
         }
     }
 
-    /// The index, with all that was committed in a metadata partition before `since`. `None` accepts any complete read.
+    /// Returns the index, with all that was committed in a metadata partition before `since`. `None` accepts any complete read.
     async fn read_to_end(
         &self,
         partition: i32,
         since: Option<Instant>,
-    ) -> Result<Arc<Index>, Failure> {
+    ) -> Result<Arc<RemoteIndex>, MetadataFailure> {
         let replayed = self.remote.index.load_full();
-        let reader = Arc::clone(lock(&replayed.readers).entry(partition).or_default());
+        let reader = Arc::clone(replayed.readers.lock().entry(partition).or_default());
         let replica = IndexReplica { tiering: self, index: Arc::clone(&replayed.index) };
         let is_enough = || since.is_none() && reader.is_loaded();
         let mut read = Ok(());
@@ -229,11 +226,11 @@ impl Tiering {
     /// Repeats an attempt until `rlmm.config.remote.log.metadata.consume.wait.ms` has passed.
     async fn retry<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, Error>
     where
-        F: Future<Output = Result<T, Failure>>,
+        F: Future<Output = Result<T, MetadataFailure>>,
     {
-        let is_retriable = |failure: &Failure| match failure {
-            Failure::Refused(code) => code.is_retriable(),
-            Failure::Index(_) => true,
+        let is_retriable = |failure: &MetadataFailure| match failure {
+            MetadataFailure::Refused(code) => code.is_retriable(),
+            MetadataFailure::Index(_) => true,
         };
         let timeout = self.remote.fixed_config.metadata_timeout;
         Ok(self.host.router().retry(timeout, is_retriable, attempt).await?)
@@ -241,15 +238,15 @@ impl Tiering {
 }
 
 impl Replica for IndexReplica<'_> {
-    type Error = Failure;
+    type Error = MetadataFailure;
 
     const FETCH_MAX_BYTES: i32 = 1 << 20;
 
-    async fn next_offset(&self, leader: &Leader<'_>) -> Result<i64, Failure> {
+    async fn next_offset(&self, leader: &Leader<'_>) -> Result<i64, MetadataFailure> {
         self.apply(leader, Vec::new()).await
     }
 
-    async fn apply(&self, leader: &Leader<'_>, batches: Vec<Batch>) -> Result<i64, Failure> {
+    async fn apply(&self, leader: &Leader<'_>, batches: Vec<Batch>) -> Result<i64, MetadataFailure> {
         let index = Arc::clone(&self.index);
         let topic_id = leader.topic_id;
         let partition = leader.index;
@@ -259,7 +256,7 @@ impl Replica for IndexReplica<'_> {
             }
             Ok(index.next_offset(topic_id, partition)?)
         });
-        applied.await.map_err(Failure::Index)
+        applied.await.map_err(MetadataFailure::Index)
     }
 
     fn skip_to(&self, leader: &Leader<'_>, start: i64) {
@@ -284,18 +281,18 @@ impl Replica for IndexReplica<'_> {
     }
 }
 
-impl From<Failure> for Error {
-    fn from(failure: Failure) -> Self {
+impl From<MetadataFailure> for Error {
+    fn from(failure: MetadataFailure) -> Self {
         match failure {
-            Failure::Refused(code @ ErrorCode::TopicAuthorizationFailed) => {
+            MetadataFailure::Refused(code @ ErrorCode::TopicAuthorizationFailed) => {
                 Self::Unavailable(format!(
                     "{code:?}: this broker's principal needs READ and WRITE on the topic {TOPIC}"
                 ))
             }
-            Failure::Refused(code) => {
+            MetadataFailure::Refused(code) => {
                 Self::Unavailable(format!("{TOPIC} is not available: {code:?}"))
             }
-            Failure::Index(err) => err,
+            MetadataFailure::Index(err) => err,
         }
     }
 }

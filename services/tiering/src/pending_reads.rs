@@ -7,11 +7,11 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
-use host::process::lock;
+use parking_lot::Mutex;
 use replication::partition::{FetchIsolation, Partition};
 use tiered::segment::PartitionId;
 
@@ -24,18 +24,18 @@ const UNCLAIMED_MAX: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Copy)]
 pub struct RemoteRead {
     pub offset: i64,
-    /// The first batch may be larger.
+    /// The size limit of the result, which only its first batch may exceed.
     pub max_bytes: usize,
     pub isolation: FetchIsolation,
 }
 
 #[derive(Default)]
-pub(super) struct PendingReads(Mutex<HashMap<Key, ReadState>>);
+pub(super) struct PendingReads(Mutex<HashMap<ReadKey, ReadState>>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-struct Key {
+struct ReadKey {
     partition: PartitionId,
-    /// Another leader may have other records at the offset.
+    /// The epoch is part of the key, because another leader may have other records at the offset.
     leader_epoch: i32,
     offset: i64,
     is_committed: bool,
@@ -48,13 +48,13 @@ enum ReadState {
 
 impl PendingReads {
     pub(super) fn forget_unclaimed(&self) {
-        lock(&self.0).retain(
+        self.0.lock().retain(
             |_, read| !matches!(read, ReadState::Done(at, _) if UNCLAIMED_MAX < at.elapsed()),
         );
     }
 
     fn len(&self) -> usize {
-        lock(&self.0).len()
+        self.0.lock().len()
     }
 }
 
@@ -67,7 +67,7 @@ impl Tiering {
         wanted: RemoteRead,
     ) -> Result<Option<RemoteRecords>, Error> {
         let key = key(partition, wanted);
-        let mut reads = lock(&self.remote.pending.0);
+        let mut reads = self.remote.pending.0.lock();
         match reads.get(&key) {
             Some(ReadState::Running) => Ok(None),
             Some(ReadState::Done(_, Ok(records))) if !records.bytes.is_empty() => {
@@ -92,7 +92,7 @@ impl Tiering {
 
     /// Drops the records that a response has taken. With `next_offset`, starts the next read while the response is sent.
     pub fn claim(&self, partition: &Arc<Partition>, wanted: RemoteRead, next_offset: Option<i64>) {
-        let (key, mut reads) = (key(partition, wanted), lock(&self.remote.pending.0));
+        let (key, mut reads) = (key(partition, wanted), self.remote.pending.0.lock());
         // Another client at the same offset may have claimed them, and begun a new read.
         if let Some(ReadState::Done(..)) = reads.get(&key) {
             reads.remove(&key);
@@ -107,9 +107,9 @@ impl Tiering {
         }
     }
 
-    /// The number of reads that run or wait for a reader thread.
+    /// Returns the number of reads that run or wait for a reader thread.
     pub fn running_reads(&self) -> usize {
-        let reads = lock(&self.remote.pending.0);
+        let reads = self.remote.pending.0.lock();
         reads.values().filter(|it| matches!(it, ReadState::Running)).count()
     }
 
@@ -119,7 +119,7 @@ impl Tiering {
         if pending_max <= pending.len() {
             pending.forget_unclaimed();
         }
-        let mut reads = lock(&pending.0);
+        let mut reads = pending.0.lock();
         if pending_max <= reads.len() || reads.contains_key(&key) {
             return;
         }
@@ -129,14 +129,14 @@ impl Tiering {
         let partition = Arc::clone(partition);
         self.host.spawn(async move {
             let outcome = tiering.read(&partition, wanted).await;
-            lock(&tiering.remote.pending.0).insert(key, ReadState::Done(Instant::now(), outcome));
+            tiering.remote.pending.0.lock().insert(key, ReadState::Done(Instant::now(), outcome));
             partition.wake();
         });
     }
 }
 
-fn key(partition: &Partition, wanted: RemoteRead) -> Key {
-    Key {
+fn key(partition: &Partition, wanted: RemoteRead) -> ReadKey {
+    ReadKey {
         partition: id_of(partition),
         leader_epoch: partition.leadership().leader_epoch,
         offset: wanted.offset,

@@ -1,14 +1,14 @@
 //! The statistics of tiered storage, for metrics.
 
-use std::{collections::HashMap, sync::Mutex};
+use std::collections::HashMap;
 
-use host::process::lock;
+use parking_lot::Mutex;
 use tiered::segment::PartitionId;
 
 use super::Error;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Operation {
+pub enum RemoteOperation {
     Copy,
     Fetch,
     Delete,
@@ -18,18 +18,18 @@ pub enum Operation {
 
 /// The outcomes of one kind of operation.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Counts {
+pub struct OperationCounts {
     pub requests: u64,
     pub errors: u64,
     pub bytes: u64,
 }
 
-/// Indexed by [`Operation`].
-pub type AllCounts = [Counts; 4];
+/// The counts of all operations, indexed by [`RemoteOperation`].
+pub type AllCounts = [OperationCounts; 4];
 
 /// The state of a partition at its leader's last round.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Gauges {
+pub struct TieringGauges {
     /// The size of the sealed segments that have no copy.
     pub copy_lag_bytes: u64,
     pub copy_lag_segments: u64,
@@ -45,19 +45,19 @@ pub struct Gauges {
 }
 
 #[derive(Default)]
-pub struct Stats {
+pub struct TieringStats {
     /// The sums over all topics are under the empty name, so that they do not shrink with a deleted topic.
     by_topic: Mutex<HashMap<String, AllCounts>>,
-    by_partition: Mutex<HashMap<PartitionId, Gauges>>,
+    by_partition: Mutex<HashMap<PartitionId, TieringGauges>>,
 }
 
-impl Stats {
+impl TieringStats {
     /// Counts an operation and its bytes, unless it was superseded, for example by a change of leader.
-    pub(super) fn count(&self, topic: &str, operation: Operation, outcome: Result<u64, &Error>) {
+    pub(super) fn count(&self, topic: &str, operation: RemoteOperation, outcome: Result<u64, &Error>) {
         if let Err(Error::Superseded) = outcome {
             return;
         }
-        let mut by_topic = lock(&self.by_topic);
+        let mut by_topic = self.by_topic.lock();
         for name in [topic, ""] {
             let counts = &mut by_topic.entry(name.to_owned()).or_default()[operation as usize];
             counts.requests += 1;
@@ -66,8 +66,8 @@ impl Stats {
         }
     }
 
-    pub(super) fn set(&self, partition: PartitionId, gauges: Gauges) {
-        lock(&self.by_partition).insert(partition, gauges);
+    pub(super) fn set(&self, partition: PartitionId, gauges: TieringGauges) {
+        self.by_partition.lock().insert(partition, gauges);
     }
 
     /// Drops the statistics of deleted topics, and of partitions that this broker does not lead.
@@ -76,16 +76,16 @@ impl Stats {
         exists: impl Fn(&str) -> bool,
         is_led: impl Fn(&PartitionId) -> bool,
     ) {
-        lock(&self.by_topic).retain(|topic, _| topic.is_empty() || exists(topic));
-        lock(&self.by_partition).retain(|partition, _| is_led(partition));
+        self.by_topic.lock().retain(|topic, _| topic.is_empty() || exists(topic));
+        self.by_partition.lock().retain(|partition, _| is_led(partition));
     }
 
-    /// The counts of a topic, or with the empty name of all topics.
+    /// Returns the counts of a topic, or with the empty name those of all topics.
     pub fn counts(&self, topic: &str) -> AllCounts {
-        lock(&self.by_topic).get(topic).copied().unwrap_or_default()
+        self.by_topic.lock().get(topic).copied().unwrap_or_default()
     }
 
-    pub fn gauges(&self, partition: PartitionId) -> Option<Gauges> {
-        lock(&self.by_partition).get(&partition).copied()
+    pub fn gauges(&self, partition: PartitionId) -> Option<TieringGauges> {
+        self.by_partition.lock().get(&partition).copied()
     }
 }

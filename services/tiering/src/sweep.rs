@@ -7,9 +7,9 @@
 //! While a deleted topic can come back, its segments stay. The broker's note of the deletion is the reason afterwards, because a snapshot
 //! may have replaced the record by then.
 //!
-//! The copies of a restore have no metadata until it is complete. They go if its topic is deleted before that.
+//! The copies of a restore have no metadata until it is complete. They are deleted if its topic is deleted before that.
 //!
-//! Whatever else has no owner is reported, and stays until an operator removes it.
+//! Any other data without an owner is reported, and stays until an operator removes it.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -19,20 +19,19 @@ use std::{
 
 use cluster::{ClusterImage, TieringEnd, TopicRemoval, is_tiered};
 use controller::quorum::recover::keeps_remote_segments;
-use host::process::lock;
 use network::clock;
 use replication::partition::Partition;
 use storage::properties::encode_uuid;
 use tiered::{
-    index::{Index, Summary},
+    index::{RemoteIndex, RemoteSummary},
     metadata::TOPIC,
     restoring::NO_WRITES,
-    segment::{PartitionId, Segment, State},
+    segment::{PartitionId, RemoteLogSegment, SegmentState},
 };
 use tracing::{info, warn};
 use uuid::Uuid;
 
-use super::{Error, Task, Tiering, id_of, segment_deletion::BATCH_MAX, stop_if};
+use super::{Error, TieringTask, Tiering, id_of, segment_deletion::BATCH_MAX, stop_if};
 
 /// A restore that still runs may add objects for this long after the deletion of its topic, in milliseconds.
 const RESTORE_LINGER_MS: i64 = 10 * 60 * 1000;
@@ -51,7 +50,7 @@ impl Tiering {
         }
         self.report_unowned(&unowned);
         // The deletion can take hours, and the index must stay up to date meanwhile.
-        self.spawn(Task::DeleteUntiered, |tiering| async move {
+        self.spawn(TieringTask::DeleteUntiered, |tiering| async move {
             for summary in untiered {
                 let deleted = tiering.finish_deletion(&summary).await;
                 tiering.check_sweep(&summary, deleted);
@@ -84,8 +83,8 @@ impl Tiering {
         }
     }
 
-    /// The partitions whose topics are unknown or not tiered, among those whose metadata partition this broker leads.
-    async fn untiered(&self) -> Result<Vec<Summary>, Error> {
+    /// Returns the partitions whose topics are unknown or not tiered, among those whose metadata partition this broker leads.
+    async fn untiered(&self) -> Result<Vec<RemoteSummary>, Error> {
         let (index, read) = self.read_all().await?;
         let mut summaries = self.blocking(move || Ok(index.summaries()?)).await?;
         let image = self.host.image();
@@ -99,30 +98,30 @@ impl Tiering {
     }
 
     /// Writes DELETE_SEGMENT_STARTED for the segments that a record allows to delete. Returns the summary if finished ones remain.
-    async fn start_deletion(&self, id: PartitionId) -> Result<Option<Summary>, Error> {
+    async fn start_deletion(&self, id: PartitionId) -> Result<Option<RemoteSummary>, Error> {
         let mut from = 0;
         while let Some(end) = self.recorded_end(&self.host.image(), id) {
             let index = self.current_index(id).await?;
-            let is_due = move |it: &Segment| it.state != State::DeleteStarted && ends(end, it);
+            let is_due = move |it: &RemoteLogSegment| it.state != SegmentState::DeleteStarted && ends(end, it);
             let segments = self.blocking(move || next_batch(&index, id, from, is_due)).await?;
             let Some(last) = segments.last() else {
                 break;
             };
             from = last.end_offset;
             self.confirm(id, end).await?;
-            self.record_at_once(id, &segments, State::DeleteStarted).await?;
+            self.record_at_once(id, &segments, SegmentState::DeleteStarted).await?;
         }
         let index = self.remote.index();
         let summary = self.blocking(move || Ok(index.summary(id)?)).await?;
         Ok(summary.filter(|it| 0 < it.finished_count))
     }
 
-    async fn finish_deletion(&self, summary: &Summary) -> Result<(), Error> {
+    async fn finish_deletion(&self, summary: &RemoteSummary) -> Result<(), Error> {
         let id = summary.partition;
         loop {
             let index = self.remote.index();
             let mut segments = self.blocking(move || Ok(index.unfinished(id)?)).await?;
-            segments.retain(|it| it.state == State::DeleteStarted);
+            segments.retain(|it| it.state == SegmentState::DeleteStarted);
             if segments.is_empty() {
                 break;
             }
@@ -134,7 +133,7 @@ impl Tiering {
         self.delete_all_objects(&summary.topic, id).await.map(drop)
     }
 
-    /// Does nothing, and returns `false`, unless the deletion of the topic allows it.
+    /// Deletes all objects of a partition whose topic is deleted for good. Otherwise does nothing, and returns `false`.
     async fn delete_all_objects(&self, topic: &str, id: PartitionId) -> Result<bool, Error> {
         if self.recorded_end(&self.host.image(), id) != Some(TieringEnd::Deleted) {
             return Ok(false);
@@ -153,7 +152,7 @@ impl Tiering {
         let is_restore = |it: &&Arc<TopicRemoval>| {
             it.configs.get(NO_WRITES.0).is_some_and(|it| it == NO_WRITES.1)
         };
-        lock(&self.remote.swept_restores).retain(|it| image.removal(it.topic_id).is_some());
+        self.remote.swept_restores.lock().retain(|it| image.removal(it.topic_id).is_some());
         for TopicRemoval { topic, timestamp, .. } in
             image.removals_since(&none).filter(is_restore).map(|it| &**it)
         {
@@ -161,12 +160,12 @@ impl Tiering {
             for &index in topic.partitions.keys() {
                 let id = PartitionId { topic_id: topic.id, index };
                 if !self.leads_metadata_of(&image, id)
-                    || lock(&self.remote.swept_restores).contains(&id)
+                    || self.remote.swept_restores.lock().contains(&id)
                 {
                     continue;
                 }
                 match self.delete_all_objects(&topic.name, id).await {
-                    Ok(true) if is_final => drop(lock(&self.remote.swept_restores).insert(id)),
+                    Ok(true) if is_final => drop(self.remote.swept_restores.lock().insert(id)),
                     Ok(_) => (),
                     Err(err) => self.report(
                         "delete the copies of a restore that was given up",
@@ -184,7 +183,7 @@ impl Tiering {
         partition.is_some_and(|it| it.leader == self.host.node_id())
     }
 
-    /// The record that allows the deletion of a partition's segments now.
+    /// Returns the metadata record that allows the deletion of a partition's segments now, or `None` if they must stay.
     fn recorded_end(&self, image: &ClusterImage, id: PartitionId) -> Option<TieringEnd> {
         // The configuration lags the image by a moment.
         let is_kept =
@@ -202,7 +201,8 @@ impl Tiering {
         end.filter(|_| !is_kept && !has_tiered(image, id))
     }
 
-    /// A topic that is undeleted or tiered again relies on its segments, and this broker may not know that yet.
+    /// Checks with the controller that `end` still holds. A topic that is undeleted or tiered again relies on its segments, and this broker
+    /// may not know that yet.
     async fn confirm(&self, id: PartitionId, end: TieringEnd) -> Result<(), Error> {
         let is_final = end == TieringEnd::Deleted && self.is_kept_for_undelete(id).is_none();
         if is_final && self.recorded_end(&self.host.image(), id) == Some(end) {
@@ -219,13 +219,13 @@ impl Tiering {
         self.host.partitions().keeps_remote_segments(id.topic_id)
     }
 
-    /// The end of the unbroken chain of finished segments that begins at `offset`.
+    /// Returns the end of the unbroken chain of finished segments that begins at `offset`.
     pub async fn kept_end(&self, id: PartitionId, offset: i64) -> Result<i64, Error> {
         let index = self.settled_index(id).await?;
         let scan = move || {
             let mut end = offset;
             index.scan(id, offset, |segment| {
-                if segment.state == State::CopyFinished && segment.start_offset <= end {
+                if segment.state == SegmentState::CopyFinished && segment.start_offset <= end {
                     end = end.max(segment.next_offset());
                 }
                 ControlFlow::Continue(())
@@ -236,10 +236,10 @@ impl Tiering {
     }
 
     /// Sets the gauge, and logs each topic once.
-    fn report_unowned(&self, unowned: &[Summary]) {
+    fn report_unowned(&self, unowned: &[RemoteSummary]) {
         let mut topics = BTreeMap::<Uuid, u64>::new();
-        let mut reported = lock(&self.remote.unowned_bytes);
-        for Summary { partition, topic, finished_bytes, .. } in unowned {
+        let mut reported = self.remote.unowned_bytes.lock();
+        for RemoteSummary { partition, topic, finished_bytes, .. } in unowned {
             let id = partition.topic_id;
             if !reported.contains_key(&id) && !topics.contains_key(&id) {
                 warn!(
@@ -253,7 +253,7 @@ impl Tiering {
         *reported = topics;
     }
 
-    fn check_sweep<T>(&self, summary: &Summary, outcome: Result<T, Error>) -> Option<T> {
+    fn check_sweep<T>(&self, summary: &RemoteSummary, outcome: Result<T, Error>) -> Option<T> {
         let action = "delete the remote segments of a topic that is deleted or no longer tiered";
         outcome
             .inspect_err(|err| self.report(action, &summary.topic, summary.partition.index, err))
@@ -283,21 +283,21 @@ fn has_tiered(image: &ClusterImage, id: PartitionId) -> bool {
     image.topic_by_id(id.topic_id).is_some_and(|topic| is_tiered(image, topic))
 }
 
-/// Whether the record is about this segment. In restored metadata, tiering may be off although later segments exist.
-fn ends(end: TieringEnd, segment: &Segment) -> bool {
+/// Whether `end` applies to this segment. In restored metadata, tiering may be off although later segments exist.
+fn ends(end: TieringEnd, segment: &RemoteLogSegment) -> bool {
     match end {
         TieringEnd::Deleted => true,
         TieringEnd::Disabled(time) => segment.event_timestamp_ms <= time,
     }
 }
 
-/// At most [`BATCH_MAX`] of the segments that end at or after `from`.
+/// Returns at most [`BATCH_MAX`] of the due segments that end at or after `from`.
 fn next_batch(
-    index: &Index,
+    index: &RemoteIndex,
     id: PartitionId,
     from: i64,
-    is_due: impl Fn(&Segment) -> bool,
-) -> Result<Vec<Segment>, Error> {
+    is_due: impl Fn(&RemoteLogSegment) -> bool,
+) -> Result<Vec<RemoteLogSegment>, Error> {
     let mut segments = Vec::new();
     index.scan(id, from, |segment| {
         segments.extend(Some(segment).filter(&is_due));

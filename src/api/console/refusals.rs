@@ -6,8 +6,8 @@ use console::reports::{
     Refusal,
     refusals::{RefusalReport, Refusals, RefusedRequest, Resource},
 };
-use host::{process::lock, request::Context};
-use security::acl::access::Access;
+use host::request::Context;
+use security::acl::access::RequestAccess;
 
 use super::topics::describe_cluster;
 use crate::broker::Broker;
@@ -18,7 +18,7 @@ pub(super) async fn handle(
     query: Refusals,
 ) -> Result<RefusalReport, Refusal> {
     describe_cluster(ctx)?;
-    let mut report = lock(&broker.services.events.refusals).report(&query);
+    let mut report = broker.services.events.refusals.lock().report(&query);
     report.refusals.retain_mut(|it| {
         redact(&mut it.item, &ctx.access);
         query.selects(&it.item)
@@ -27,10 +27,10 @@ pub(super) async fn handle(
 }
 
 /// Removes what the user may not see. The error itself stays, or its client would look healthy.
-fn redact(refused: &mut RefusedRequest, access: &Access) {
+fn redact(refused: &mut RefusedRequest, access: &RequestAccess) {
     let is_visible = match &refused.resource {
         // A message may name anything.
-        Resource::Unnamed => !access.is_guarded(),
+        Resource::Unnamed => !access.has_authorizer(),
         Resource::Topic(name) => access.sees_topic(name),
         Resource::Group(id) => access.sees_group(id),
         Resource::TransactionalId(id) => access.sees_transactional_id(id),

@@ -6,12 +6,10 @@
 //! The cost of a fetch depends on the traffic, not on the number of partitions. A partition is read only if it is due: the request names
 //! it, it has changed since its last read, or that read left something to report. The response would omit all others anyway.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use kafka_protocol::messages::TopicName;
+use parking_lot::{Mutex, MutexGuard};
 use replication::partition::readers::{ChangedPartitions, ReadSubscription};
 
 use super::{

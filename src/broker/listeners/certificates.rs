@@ -1,16 +1,11 @@
 //! The certificates of this node's listeners and of its outgoing connections, which are reloaded while it runs.
 
-use std::{
-    collections::BTreeMap,
-    path::Path,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use config::{Config, METRICS};
-use host::process::lock;
 use network::{clock, task};
+use parking_lot::Mutex;
 use security::tls;
 use tokio::{sync::watch, time::timeout};
 use tracing::{error, info, warn};
@@ -22,19 +17,19 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(crate) struct Certificates {
     servers: ArcSwap<Servers>,
-    clients: BTreeMap<String, Arc<tls::Client>>,
+    clients: BTreeMap<String, Arc<tls::TlsClient>>,
     /// By listener: the revocation list expiry that was last logged, so that each is logged once.
     expired_lists: Mutex<BTreeMap<String, u64>>,
 }
 
-type Servers = BTreeMap<String, Arc<tls::Server>>;
+type Servers = BTreeMap<String, Arc<tls::TlsServer>>;
 
 /// The reason why the TLS settings of a listener cannot be used, to serve or to connect.
 #[derive(Debug, thiserror::Error)]
 #[error("the listener {listener} has no TLS: {cause}")]
 pub struct CertificateError {
     listener: String,
-    cause: tls::Error,
+    cause: tls::TlsError,
 }
 
 impl CertificateError {
@@ -57,19 +52,19 @@ impl Certificates {
             expired_lists: Mutex::default(),
         };
         for (listener, server) in &**certificates.servers.load() {
-            warn_of_expiry(listener, server.ends_at());
+            warn_of_expiry(listener, server.expires_at());
         }
         certificates.warn_of_expired_lists();
         Ok(certificates)
     }
 
     /// The TLS endpoint that accepts this listener's connections. `None` if the listener is not encrypted.
-    pub(crate) fn server(&self, listener: &str) -> Option<Arc<tls::Server>> {
+    pub(crate) fn server(&self, listener: &str) -> Option<Arc<tls::TlsServer>> {
         self.servers.load().get(listener).cloned()
     }
 
     /// The TLS endpoint for connections to this listener of other nodes.
-    pub(crate) fn client(&self, listener: &str) -> Option<Arc<tls::Client>> {
+    pub(crate) fn client(&self, listener: &str) -> Option<Arc<tls::TlsClient>> {
         self.clients.get(listener).cloned()
     }
 
@@ -77,7 +72,7 @@ impl Certificates {
     pub(crate) fn ends(&self) -> Vec<(String, u64)> {
         let servers = self.servers.load();
         let ends = servers.iter();
-        ends.filter_map(|(name, server)| Some((name.clone(), server.ends_at()?))).collect()
+        ends.filter_map(|(name, server)| Some((name.clone(), server.expires_at()?))).collect()
     }
 
     /// Opens the stores of listeners that the configuration has added, and drops those of removed ones. Reads files.
@@ -116,7 +111,7 @@ impl Certificates {
         for (listener, server) in &**self.servers.load() {
             if exchange(config, listener, server) {
                 info!(listener, "the listener has a new certificate or new settings for TLS");
-                warn_of_expiry(listener, server.ends_at());
+                warn_of_expiry(listener, server.expires_at());
             }
         }
         for (listener, client) in &self.clients {
@@ -154,7 +149,7 @@ impl Certificates {
     }
 
     fn warn_of_expired_lists(&self) {
-        let mut warned = lock(&self.expired_lists);
+        let mut warned = self.expired_lists.lock();
         for (listener, at) in self.list_expiries() {
             if at < now() && warned.insert(listener.clone(), at) != Some(at) {
                 warn!(
@@ -174,13 +169,13 @@ fn served(config: &Config) -> impl Iterator<Item = &str> {
     names.chain([METRICS])
 }
 
-fn open<'a, C: tls::Side>(
+fn open<'a, C: tls::TlsSide>(
     config: &Config,
     listeners: impl Iterator<Item = &'a str>,
-) -> Result<BTreeMap<String, Arc<tls::Endpoint<C>>>, CertificateError> {
+) -> Result<BTreeMap<String, Arc<tls::TlsEndpoint<C>>>, CertificateError> {
     let encrypted = listeners.filter_map(|name| Some((name, config.tls.get(name)?)));
     let opened = encrypted.map(|(name, settings)| {
-        let endpoint = tls::Endpoint::open(settings.clone())
+        let endpoint = tls::TlsEndpoint::open(settings.clone())
             .map_err(|cause| CertificateError { listener: name.to_owned(), cause })?;
         Ok((name.to_owned(), Arc::new(endpoint)))
     });
@@ -188,14 +183,14 @@ fn open<'a, C: tls::Side>(
 }
 
 /// Reloads the endpoint if its settings or files have changed. Returns whether it now uses new ones.
-fn exchange<C: tls::Side>(config: &Config, listener: &str, endpoint: &tls::Endpoint<C>) -> bool {
+fn exchange<C: tls::TlsSide>(config: &Config, listener: &str, endpoint: &tls::TlsEndpoint<C>) -> bool {
     let Some(settings) = config.tls.get(listener) else {
         return false;
     };
     if !endpoint.is_outdated(settings, now()) {
         return false;
     }
-    match endpoint.exchange(settings.clone(), now()) {
+    match endpoint.reload(settings.clone(), now()) {
         Ok(()) => true,
         Err(err) => {
             error!(

@@ -12,12 +12,12 @@
 
 use std::{
     collections::HashMap,
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
 use cluster::{self, ClusterImage};
-use host::{process::lock, request::Software};
+use host::request::Software;
+use parking_lot::Mutex;
 
 use crate::broker::Broker;
 
@@ -45,13 +45,13 @@ impl Departures {
         let served = |id: &i32| before.brokers.get(id).is_some_and(|it| !it.fenced);
         for (id, broker) in &after.brokers {
             if !broker.fenced {
-                lock(&self.0).remove(id);
+                self.0.lock().remove(id);
             } else if served(id) {
                 let departure = Departure {
                     fenced_at: now,
                     is_controlled_shutdown: broker.in_controlled_shutdown,
                 };
-                lock(&self.0).insert(*id, departure);
+                self.0.lock().insert(*id, departure);
             }
         }
     }
@@ -84,7 +84,7 @@ impl Broker {
         if !broker.fenced {
             return true;
         }
-        let departure = lock(&self.membership.departures.0).get(&broker.id).copied();
+        let departure = self.membership.departures.0.lock().get(&broker.id).copied();
         departure.is_some_and(|it| {
             (!it.is_controlled_shutdown || software == Software::Librdkafka)
                 && it.fenced_at.elapsed() < self.fixed_config().broker_session_timeout

@@ -1,11 +1,9 @@
 //! Partitions that this broker fetches from others, and how far it is behind.
 
-use std::{collections::HashMap, sync::Mutex};
+use std::collections::HashMap;
 
-use host::{
-    metrics::{Rate, Scrape, list},
-    process::lock,
-};
+use host::metrics::{Rate, Scrape, list};
+use parking_lot::Mutex;
 use replication::replica::fetchers::Fetchers;
 
 use crate::broker::Broker;
@@ -23,7 +21,7 @@ pub(super) struct FetchRates(Mutex<HashMap<String, Rate>>);
 impl FetchRates {
     /// The rate of the slowest fetcher; 0 if there is none.
     fn min(&self, fetchers: &Fetchers, to: &Scrape<'_>) -> f64 {
-        let mut known = lock(&self.0);
+        let mut known = self.0.lock();
         let mut before = std::mem::take(&mut *known);
         let rates = fetchers.activity().into_iter().map(|fetcher| {
             let rate = before.remove(&fetcher.name);

@@ -1,11 +1,12 @@
 //! The longest recent stalls, by their place: in a log directory, in the run queue, or in the whole process.
 
-use std::{sync::Mutex, time::Instant};
+use std::time::Instant;
 
 use host::{
     metrics::{Scrape, list},
-    process::{lock, peak::Peak, workers},
+    process::{peak::Peak, workers},
 };
+use parking_lot::Mutex;
 
 use crate::broker::Broker;
 
@@ -22,7 +23,7 @@ impl Stalls {
 
     pub(super) fn scrape(&self, broker: &Broker, to: &mut Scrape<'_>) {
         let directories = broker.partitions().directories().iter();
-        for (directory, peak) in directories.zip(lock(&self.appends).iter_mut()) {
+        for (directory, peak) in directories.zip(self.appends.lock().iter_mut()) {
             peak.record(directory.take_longest_append(), to.now());
             let labels = [("logDirectory", &*directory.path().to_string_lossy())];
             to.gauge(&list::LONGEST_APPEND, &labels, peak.longest().as_secs_f64());

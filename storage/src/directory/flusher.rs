@@ -7,15 +7,14 @@
 //!   batches. It also keeps the unflushed bytes of all logs below a limit, so that a start after a power cut has little to check.
 
 use std::{
-    sync::{
-        Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, OnceLock, Weak, atomic::{AtomicU64, Ordering}},
     time::{Duration, Instant},
 };
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
 use super::{Volume, group_commit::JournalCheckpoint};
-use crate::{error::Error, log::Log, mutex::lock, segment::Segment};
+use crate::{error::Error, log::Log, segment::Segment};
 
 /// The limit on the unflushed bytes in all logs of a directory. Above it, the write-back thread flushes logs until half is left.
 ///
@@ -148,7 +147,7 @@ impl Volume {
                 if queue.is_closed {
                     return;
                 }
-                queue = wait(&self.flusher.commit_queued, queue);
+                self.flusher.commit_queued.wait(&mut queue);
             }
             queue.is_committing = true;
             let requests = std::mem::take(&mut queue.commits);
@@ -171,7 +170,7 @@ impl Volume {
                 if queue.is_closed {
                     return;
                 }
-                queue = wait(&self.flusher.flush_queued, queue);
+                self.flusher.flush_queued.wait(&mut queue);
             }
             let mut requests = std::mem::take(&mut queue.flushes);
             drop(queue);
@@ -198,7 +197,7 @@ impl Volume {
                 && queue.checkpoint.is_none()
                 && !queue.is_closed
             {
-                queue = wait(&self.flusher.writeback_queued, queue);
+                self.flusher.writeback_queued.wait(&mut queue);
             }
             if queue.is_closed {
                 return;
@@ -308,7 +307,7 @@ impl Volume {
 
 impl Flusher {
     fn queue(&self) -> MutexGuard<'_, FlushQueue> {
-        lock(&self.queue)
+        self.queue.lock()
     }
 }
 
@@ -316,7 +315,7 @@ impl Flusher {
 pub(super) fn in_parallel<T: Send>(items: Vec<T>, work: impl Fn(T) + Sync) {
     let extra_threads = items.len().min(THREADS_MAX).saturating_sub(1);
     let items = Mutex::new(items.into_iter());
-    let next = || lock(&items).next();
+    let next = || items.lock().next();
     let run = || std::iter::from_fn(next).for_each(&work);
     std::thread::scope(|scope| {
         for _ in 0..extra_threads {
@@ -325,10 +324,6 @@ pub(super) fn in_parallel<T: Send>(items: Vec<T>, work: impl Fn(T) + Sync) {
         }
         run();
     });
-}
-
-fn wait<'a, T>(condition: &Condvar, guard: MutexGuard<'a, T>) -> MutexGuard<'a, T> {
-    condition.wait(guard).unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -13,12 +13,10 @@ pub(super) mod replay;
 
 use std::{
     io::IoSlice,
-    sync::{
-        Arc, Mutex, MutexGuard,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::{AtomicU64, Ordering}},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 use self::format::BLOCK;
@@ -29,7 +27,6 @@ use crate::{
     disk::{File, OpenMode, write_all},
     error::Error,
     log::Log,
-    mutex::lock,
 };
 
 /// The largest number of new bytes that the journal takes from one log in a commit. With more, the log's own file is synced, which costs
@@ -235,8 +232,8 @@ impl Volume {
 
 impl CommitJournal {
     fn files(&self) -> MutexGuard<'_, JournalFiles> {
-        let _turnstile = lock(&self.turnstile);
-        lock(&self.files)
+        let _turnstile = self.turnstile.lock();
+        self.files.lock()
     }
 }
 

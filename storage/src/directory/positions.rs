@@ -5,10 +5,9 @@
 //!
 //! A high watermark that was not lowered before a truncation would, after a crash, count the replacing records as committed.
 
-use std::{
-    io,
-    sync::{Arc, MutexGuard},
-};
+use std::{io, sync::Arc};
+
+use parking_lot::MutexGuard;
 
 use super::{
     Volume,
@@ -18,7 +17,6 @@ use crate::{
     checkpoint::{self, OffsetsByLog},
     error::Error,
     log::{Log, RecoveryInput, ShutdownKind},
-    mutex::lock,
 };
 
 /// Below this many logs, a new log is added to the checkpoint of high watermarks at once, because Apache Kafka reads only that file, and
@@ -341,7 +339,7 @@ impl Volume {
         select: CheckpointSelector,
         needed: impl FnOnce(&OffsetCheckpoint) -> bool,
     ) -> Result<(), Error> {
-        let _writer = lock(&self.checkpoint_writer);
+        let _writer = self.checkpoint_writer.lock();
         let (file, offsets) = {
             let mut positions = self.positions();
             let standalone = positions.standalone;
@@ -376,6 +374,6 @@ impl Volume {
     }
 
     fn positions(&self) -> MutexGuard<'_, CheckpointedOffsets> {
-        lock(&self.positions)
+        self.positions.lock()
     }
 }

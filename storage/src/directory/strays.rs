@@ -4,29 +4,29 @@
 use std::{io, path::PathBuf};
 
 use super::{Directory, FolderState, names::live_name};
-use crate::{error::Error, mutex::lock};
+use crate::error::Error;
 
 impl Directory {
     /// Whether [`Self::strays`] may find any. Never waits for the disk.
     pub fn has_strays(&self) -> bool {
-        !lock(&self.strays).is_empty()
+        !self.strays.lock().is_empty()
     }
 
     /// Returns the path and the size in bytes of each stray log that still exists. Blocks.
     pub fn strays(&self) -> Vec<(PathBuf, u64)> {
         let disk = &*self.volume.disk;
-        let known = lock(&self.strays).clone();
+        let known = self.strays.lock().clone();
         let measure = |(folder, size_bytes): (String, Option<u64>)| {
             let path = self.path().join(&folder);
             if disk.size(&path).is_err_and(|it| it.kind() == io::ErrorKind::NotFound) {
-                lock(&self.strays).remove(&folder);
+                self.strays.lock().remove(&folder);
                 return None;
             }
             let size_bytes = size_bytes.or_else(|| {
                 let files = disk.list(&path).ok()?;
                 Some(files.iter().filter_map(|it| disk.size(&path.join(&it.name)).ok()).sum())
             });
-            lock(&self.strays).insert(folder, size_bytes);
+            self.strays.lock().insert(folder, size_bytes);
             Some((path, size_bytes.unwrap_or(0)))
         };
         known.into_iter().filter_map(measure).collect()
@@ -46,6 +46,6 @@ impl Directory {
     }
 
     pub(super) fn add_stray(&self, folder: &str) {
-        lock(&self.strays).insert(folder.to_owned(), None);
+        self.strays.lock().insert(folder.to_owned(), None);
     }
 }

@@ -2,15 +2,14 @@
 
 use std::{
     collections::HashMap,
-    fmt, io,
+    fmt,
+    io,
     path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex, MutexGuard, Once, OnceLock, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
+    sync::{Arc, Once, OnceLock, Weak, atomic::{AtomicBool, AtomicU64, Ordering}},
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 use super::{
@@ -23,7 +22,6 @@ use crate::{
     error::Error,
     files::{FileCache, LogFolder, read_small},
     log::Log,
-    mutex::lock,
     properties::{self, NodeIdentity},
     tail_cache::TailCache,
 };
@@ -294,11 +292,11 @@ impl Volume {
     }
 
     pub(crate) fn pending_logs(&self) -> MutexGuard<'_, Vec<Weak<Log>>> {
-        lock(&self.pending)
+        self.pending.lock()
     }
 
     pub(super) fn logs(&self) -> MutexGuard<'_, OpenedLogs> {
-        lock(&self.logs)
+        self.logs.lock()
     }
 }
 

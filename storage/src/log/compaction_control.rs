@@ -1,9 +1,8 @@
 //! The switches by which other threads exclude, end or restrict the compaction of a log.
 
-use std::sync::{
-    MutexGuard,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::MutexGuard;
 
 use super::removal_guard::RemovalGuard;
 use crate::lock_order::{RankedGuard, RankedMutex, ranks};

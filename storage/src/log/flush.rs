@@ -1,9 +1,11 @@
 //! Flushes, which make a log's own files survive a power cut. Appends go on while the disk syncs.
 
 use std::sync::{
-    Arc, MutexGuard,
+    Arc,
     atomic::{AtomicU64, Ordering},
 };
+
+use parking_lot::MutexGuard;
 
 use super::{Log, removal_guard::RemovalGuard};
 use crate::{

@@ -1,6 +1,6 @@
 //! The lock that keeps a log's segments in place, with the work that depends on it. Appends go on while it is held.
 
-use std::sync::MutexGuard;
+use parking_lot::MutexGuard;
 
 use super::{Log, producer_snapshots::SnapshotFile};
 use crate::{

@@ -25,7 +25,6 @@ use crate::{
     batch_walk::{BatchConstraints, BatchWalk, DamagedRange, SegmentPart},
     compaction::{PaceCallback, PaceDecision},
     error::Error,
-    mutex::lock,
     producers::ProducerTable,
     recovery::EPOCHS_FILE,
     segment::Segment,
@@ -228,7 +227,7 @@ impl<'a> SegmentScrub<'a> {
             return;
         };
         segment.close();
-        *lock(&segment.last_corrupt_huge_batch) = (0, 0);
+        *segment.last_corrupt_huge_batch.lock() = (0, 0);
         if let Ok(size) = folder.disk().size(&segment.log.path(folder))
             && is_sealed
             && segment.size() < size

@@ -1,12 +1,8 @@
 //! The writer of a log: the guard that lets one thread at a time append, roll or truncate.
 
-use std::{
-    io::IoSlice,
-    mem,
-    ops::Range,
-    sync::{Arc, MutexGuard},
-};
+use std::{io::IoSlice, mem, ops::Range, sync::Arc};
 
+use parking_lot::MutexGuard;
 use protocol::batch::BatchHeader;
 
 use super::{

@@ -11,7 +11,6 @@ use crate::{
     disk::write_all,
     error::{Error, WRONG_ABORTED},
     files::{FileHandle, OpenFile},
-    mutex::lock,
 };
 
 /// The content of a segment's index.
@@ -108,7 +107,7 @@ impl Segment {
     /// Adds an aborted transaction, unless the index has it already, as it may during recovery. Returns whether the file was created, in
     /// which case its name is durable only after the folder is synced.
     pub(crate) fn add_aborted(&self, entry: &AbortedTxn) -> Result<bool, Error> {
-        let mut end = lock(&self.txn_index_end);
+        let mut end = self.txn_index_end.lock();
         let (count, last_offset) = match *end {
             Some(end) => end,
             None => self.read_aborted()?.end(),
@@ -139,7 +138,7 @@ impl Segment {
         let index = self.read_aborted()?;
         let kept = index.entries.partition_point(|entry| entry.last_offset < end);
         if index.fails_checksum && kept == index.entries.len() {
-            *lock(&self.txn_index_end) = Some(index.end());
+            *self.txn_index_end.lock() = Some(index.end());
             self.folder.mark_suspect(self.base_offset);
             return Ok(());
         }
@@ -148,7 +147,7 @@ impl Segment {
 
     /// Truncates the index after these entries. A torn checksum goes too, because the next one would pad it with zeros to a wrong one.
     pub(crate) fn truncate_txn_index_to(&self, entries: &[AbortedTxn]) -> Result<(), Error> {
-        *lock(&self.txn_index_end) =
+        *self.txn_index_end.lock() =
             Some((entries.len(), entries.last().map_or(-1, |entry| entry.last_offset)));
         for (handle, file, entry_size) in [
             (&self.txn_checksums, self.open_checksums()?, CHECKSUM_SIZE),

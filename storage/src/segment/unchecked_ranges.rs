@@ -2,9 +2,9 @@
 //!
 //! Bytes that this process has written or checked stay as they are while the page cache has them.
 
-use std::{ops::Range, sync::Mutex};
+use std::ops::Range;
 
-use crate::mutex::lock;
+use parking_lot::Mutex;
 
 /// The limit on the number of ranges. Each consumer of a backlog splits one range. At the limit no range is split, so further consumers
 /// check some batches twice.
@@ -17,17 +17,17 @@ pub(crate) struct UncheckedRanges(Mutex<Vec<Range<u64>>>);
 impl UncheckedRanges {
     /// Marks the first `size` bytes as unchecked again.
     pub(crate) fn reset(&self, size: u64) {
-        *lock(&self.0) = Vec::from_iter((0 < size).then_some(0..size));
+        *self.0.lock() = Vec::from_iter((0 < size).then_some(0..size));
     }
 
     pub(crate) fn overlaps(&self, range: &Range<u64>) -> bool {
-        lock(&self.0)
+        self.0.lock()
             .iter()
             .any(|unchecked| unchecked.start < range.end && range.start < unchecked.end)
     }
 
     pub(crate) fn remove(&self, checked: Range<u64>) {
-        let mut ranges = lock(&self.0);
+        let mut ranges = self.0.lock();
         let parts = ranges.iter().flat_map(|range| {
             [range.start..range.end.min(checked.start), range.start.max(checked.end)..range.end]
         });

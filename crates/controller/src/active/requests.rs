@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use ::balancer::Actions;
 use cluster::{ClusterImage, Resource};
-use network::{clock, mutex::lock};
+use network::clock;
 use protocol::records::metadata::{
     DelegationTokenRecord, PartitionChangeRecord, RegisterControllerRecord,
 };
-use security::acl::{Acl, filter::Filter};
+use security::acl::{Acl, filter::AclFilter};
 use storage::directory::space::{LogClass, WritePurpose};
 
 use super::Controller;
@@ -90,7 +90,7 @@ impl Controller {
     ) -> Result<Result<usize, Refusal>, Error> {
         let has_unhealthy = report.has_unhealthy();
         let reports = {
-            let (mut reports, image) = (lock(&self.shared.disks), self.image());
+            let (mut reports, image) = (self.shared.disks.lock(), self.image());
             reports.retain(|known, _| *known != id && image.brokers.contains_key(known));
             reports.extend((report != disks::DiskHealthReport::default()).then_some((id, report)));
             if !has_unhealthy {
@@ -130,7 +130,7 @@ impl Controller {
     /// Deletes the ACLs that each filter matches, and returns them.
     pub async fn delete_acls(
         &self,
-        filters: Vec<Filter>,
+        filters: Vec<AclFilter>,
     ) -> Result<Result<Vec<Vec<Arc<Acl>>>, Refusal>, Error> {
         self.propose(move |ctx| acls::delete(ctx, &filters)).await
     }
@@ -174,7 +174,8 @@ impl Controller {
             .await
     }
 
-    /// Replaces a broker's log reports, and makes the changes that have waited for them. Returns its [`Reports::deletions`].
+    /// Replaces a broker's log reports, and makes the changes that have waited for them. Returns the start offsets to which the broker must
+    /// advance its logs before they lead ([`Reports::deletions`]).
     pub async fn report_logs(
         &self,
         id: i32,
@@ -183,12 +184,12 @@ impl Controller {
     ) -> Result<BrokerReport, Error> {
         let image = self.image();
         let reports = Arc::clone(&self.shared.reports);
-        lock(&reports).note(&image, id, epoch, report);
-        let deletions = lock(&reports).deletions(&image, id);
-        if !lock(&reports).allow_change(&image) {
+        reports.lock().note(&image, id, epoch, report);
+        let deletions = reports.lock().deletions(&image, id);
+        if !reports.lock().allow_change(&image) {
             return Ok(deletions);
         }
-        let decided = self.propose(move |ctx| recovery::decide(ctx, &lock(&reports)));
+        let decided = self.propose(move |ctx| recovery::decide(ctx, &reports.lock()));
         for elected in decided.await? {
             let partition = elected.partition;
             let leader = elected.leader;
@@ -297,7 +298,7 @@ impl Controller {
     ) -> Result<Result<Vec<Result<LeaderAndIsr, Refusal>>, Refusal>, Error> {
         let reports = Arc::clone(&self.shared.disks);
         self.propose_with_handovers(move |ctx| {
-            isr::alter(ctx, broker_id, broker_epoch, &proposals, &lock(&reports))
+            isr::alter(ctx, broker_id, broker_epoch, &proposals, &reports.lock())
         })
         .await
     }
@@ -320,7 +321,7 @@ impl Controller {
             return self.propose(|ctx| with_elected(find_leaders(ctx))).await;
         }
         let reports = Arc::clone(&self.shared.disks);
-        self.propose_with_handovers(move |ctx| with_elected(prefer(ctx, &lock(&reports)))).await
+        self.propose_with_handovers(move |ctx| with_elected(prefer(ctx, &reports.lock()))).await
     }
 
     /// Starts or cancels partition reassignments.
@@ -335,14 +336,14 @@ impl Controller {
         .await
     }
 
-    /// Returns the actions that were still valid.
+    /// Carries out the balancer's actions, and returns those that were still valid.
     pub async fn apply_balancing(
         &self,
         actions: Actions,
     ) -> Result<Result<Actions, Refusal>, Error> {
         let reports = Arc::clone(&self.shared.disks);
         self.propose_with_handovers(move |ctx| {
-            balancer::decide(ctx, actions.clone(), &lock(&reports))
+            balancer::decide(ctx, actions.clone(), &reports.lock())
         })
         .await
     }
@@ -431,7 +432,7 @@ impl Controller {
     ) -> Result<Vec<TopicElectionResult>, Error> {
         let reports = Arc::clone(&self.shared.reports);
         self.propose_with_handovers(move |ctx| {
-            leaders::elect(ctx, election, &targets, replica, &lock(&reports))
+            leaders::elect(ctx, election, &targets, replica, &reports.lock())
         })
         .await
     }
@@ -444,6 +445,6 @@ impl Controller {
         if self.active().borrow().is_none() {
             return Err(Error::NotController { leader: None });
         }
-        Ok(read(&self.image(), &lock(&self.shared.reports)))
+        Ok(read(&self.image(), &self.shared.reports.lock()))
     }
 }

@@ -23,15 +23,13 @@ mod state;
 
 use std::{
     collections::BTreeSet,
-    sync::{
-        Arc, Mutex, MutexGuard,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::{AtomicBool, Ordering::Relaxed}},
     time::Duration,
 };
 
-use network::{mutex::lock, task};
+use network::task;
 use openraft::raft::{VoteRequest, VoteResponse};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::watch, time::Instant};
 
 use self::state::ElectionState;
@@ -50,6 +48,7 @@ use super::{
 /// A disk counts as stalled after this many fetch timeouts.
 pub(super) const DISK_STALL_FACTOR: u32 = 5;
 
+/// This node's part in elections, which its tasks and the handlers of other voters' requests share.
 pub(crate) struct Election {
     node: Arc<LocalNode>,
     peers: Arc<Peers>,
@@ -57,7 +56,7 @@ pub(crate) struct Election {
     identities: Arc<IdentityStore>,
     client: Arc<Client>,
     state: Mutex<ElectionState>,
-    /// The zero of the times in `state`.
+    /// The instant from which the times in `state` are counted.
     started_at: Instant,
     rejections: watch::Sender<Rejections>,
     are_probes_enabled: AtomicBool,
@@ -89,7 +88,7 @@ impl Election {
         self.are_probes_enabled.store(true, Relaxed);
     }
 
-    /// The leader, if it is another node that counts as alive, or this node with a majority.
+    /// Returns the leader, if it is another node that counts as alive, or if it is this node and has a majority.
     pub(super) fn leader(&self, member: &Member) -> Option<NodeId> {
         let vote = member.vote();
         let leader = vote.committed.then_some(vote.leader_id.voted_for)?;
@@ -145,7 +144,7 @@ impl Election {
         Ok(response)
     }
 
-    /// A request of the leader with this vote has arrived.
+    /// Notes that a request has arrived from the leader with this vote.
     pub(super) fn note_leader_contact(&self, vote: &Vote) {
         let is_back = self.state().note_leader_contact(vote.leader_id.term, self.now());
         if is_back {
@@ -169,7 +168,7 @@ impl Election {
         });
     }
 
-    /// Apache Kafka's controllers have elected a leader after sordini's last one. Returns whether that is new.
+    /// Notes that Apache Kafka's controllers have elected a leader after sordini's last one. Returns whether that is new.
     pub(super) fn note_superseded(&self) -> bool {
         !std::mem::replace(&mut self.state().is_superseded, true)
     }
@@ -183,7 +182,7 @@ impl Election {
         self.state().candidate_term_min.is_some_and(|min| min <= term)
     }
 
-    /// This node has stepped down from all earlier terms.
+    /// Returns the first term in which this node may lead. It has stepped down from all earlier ones.
     pub(super) fn leader_term_min(&self) -> u64 {
         self.state().leader_term_min
     }
@@ -213,7 +212,7 @@ impl Election {
         let _ = tokio::time::timeout(timeout, stepped_down).await;
         for id in self.membership.others() {
             let client = self.client.clone();
-            // A voter that misses it times out.
+            // A voter that misses the resignation starts an election after its timeout.
             task::spawn(
                 async move { client.send(id, RequestBody::Resign { term }, timeout).await },
             );
@@ -230,7 +229,7 @@ impl Election {
         matches!(tokio::time::timeout(self.node.timeouts().election, voted).await, Ok(Some(_)))
     }
 
-    /// Raft takes this node for the leader. The other nodes may not.
+    /// Whether the local Raft takes this node for the leader. The other nodes may not.
     fn is_elected(&self, member: &Member) -> bool {
         member.elected() == Some(self.node.id)
     }
@@ -241,13 +240,13 @@ impl Election {
             && !self.state().awaits_candidate(self.now())
     }
 
-    /// CheckQuorum: whether a majority has lately voted for this node or followed it.
+    /// Whether a majority has lately voted for this node or followed it (CheckQuorum).
     fn has_quorum(&self) -> bool {
         let voter_set = self.membership.voter_set();
         voter_set.is_majority(|id| id == self.node.id || self.has_acknowledged(id))
     }
 
-    /// The window is longer than a follower waits for a silent leader.
+    /// Whether node `id` has lately acknowledged this leader. That time is longer than a follower waits for a silent leader.
     fn has_acknowledged(&self, id: NodeId) -> bool {
         let acknowledged_at = self.peers.progress(id).acknowledged_at;
         acknowledged_at.is_some_and(|at| at.elapsed() < self.node.timeouts().fetch.mul_f32(1.5))
@@ -259,7 +258,7 @@ impl Election {
     }
 
     fn state(&self) -> MutexGuard<'_, ElectionState> {
-        lock(&self.state)
+        self.state.lock()
     }
 
     fn now(&self) -> Duration {

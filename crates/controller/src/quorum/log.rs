@@ -25,18 +25,16 @@ use std::{
     io,
     ops::{Bound, RangeBounds},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
-use network::{
-    disk_lock::{DiskLock, MutexGuard},
-    mutex::lock,
-};
+use network::disk_lock::{DiskLock, MutexGuard};
 use openraft::{
     EntryPayload, LogIdOptionExt, LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
+use parking_lot::Mutex;
 use storage::{disk::Disk, journal::PendingSync};
 use tokio::{
     sync::{oneshot, watch},
@@ -78,6 +76,7 @@ pub(crate) enum Start {
     Learner(LogId),
 }
 
+/// A handle on the Raft log. Clones share it.
 #[derive(Clone)]
 pub(crate) struct RaftLog {
     shared: Arc<Shared>,
@@ -86,10 +85,10 @@ pub(crate) struct RaftLog {
 /// An open Raft log.
 pub(crate) type OpenedLog = (RaftLog, CloseSignal);
 
-/// Resolves, with an error, once the last handle on the journal is gone and it is closed.
+/// A channel that resolves, with an error, once the last handle on the journal is gone and it is closed.
 pub(crate) type CloseSignal = oneshot::Receiver<()>;
 
-/// The cause of the first failure, once there is one.
+/// A watch on the cause of the Raft log's first failure, which is `None` until then.
 pub(crate) type Failure = watch::Receiver<Option<String>>;
 
 struct Shared {
@@ -99,12 +98,12 @@ struct Shared {
     failed: watch::Sender<Option<String>>,
     /// The start time of each fsync in progress.
     syncing: Mutex<Vec<Instant>>,
-    /// Dropped after the journal.
+    /// The sender of the [`CloseSignal`]. It is the last field, so that it is dropped after the journal.
     _closed: oneshot::Sender<()>,
 }
 
 impl RaftLog {
-    /// Opens the Raft log in `dir`, and converts one of format version 1. `None` if there is neither.
+    /// Opens the Raft log in `dir`, and converts one of format version 1. Returns `None` if there is neither.
     pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Option<OpenedLog>, Error> {
         let path = dir.join(JOURNAL);
         let state = match State::open(&*disk, &path)? {
@@ -232,7 +231,7 @@ impl RaftLog {
         }
     }
 
-    /// The last entry.
+    /// Returns the id of the last entry.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.state().content.last()
     }
@@ -265,7 +264,7 @@ impl RaftLog {
         self.state().content.membership()
     }
 
-    /// Where the metadata log would end if all entries were applied. Reads every entry after the base.
+    /// Returns where the metadata log would end if all entries were applied. Reads every entry after the base.
     pub(crate) fn position(&self) -> Result<Position, Error> {
         let end = self.end(&self.base(), i64::MAX)?;
         Ok(Position {
@@ -297,7 +296,7 @@ impl RaftLog {
         removed.map_err(|source| Error::io("remove", path, source))
     }
 
-    /// The last entry that a lost Raft log of this node may have held. `None` once this log has reached it.
+    /// Returns the last entry that a lost Raft log of this node may have held, or `None` once this log has reached it.
     pub(crate) fn lost_end(&self) -> Option<LogId> {
         let state = self.state();
         let lost = state.content.lost;
@@ -346,7 +345,8 @@ impl RaftLog {
         Ok((end, with_records))
     }
 
-    /// How many offsets of the metadata log the entries from `after` (exclusive) to `last` take. `None` if some of them have been purged.
+    /// Returns how many offsets of the metadata log the entries from `after` (exclusive) to `last` take, or `None` if some of them have
+    /// been purged.
     pub(crate) fn span(
         &self,
         after: Option<LogId>,
@@ -389,17 +389,17 @@ impl RaftLog {
 
     fn sync(&self, appended: &PendingSync) -> Result<(), Error> {
         let began = Instant::now();
-        lock(&self.shared.syncing).push(began);
+        self.shared.syncing.lock().push(began);
         let synced = appended.sync();
-        lock(&self.shared.syncing).retain(|it| *it != began);
+        self.shared.syncing.lock().retain(|it| *it != began);
         self.fail_on_error(synced.map_err(Error::from))?;
         self.state().journal.note_synced(appended);
         Ok(())
     }
 
-    /// How long the oldest fsync in progress has taken so far. Zero if there is none.
+    /// Returns how long the oldest fsync in progress has taken so far, or zero if there is none.
     pub(crate) fn sync_wait(&self) -> Duration {
-        lock(&self.shared.syncing).first().map_or(Duration::ZERO, Instant::elapsed)
+        self.shared.syncing.lock().first().map_or(Duration::ZERO, Instant::elapsed)
     }
 
     /// Passes `result` on, and reports an error as the failure of the Raft log.
@@ -524,7 +524,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         }
         let purged = move || {
             let mut state = log.state();
-            // No fsync: a purge that is lost in a crash does no harm.
+            // A purge needs no fsync, because its loss in a crash does no harm.
             log.fail_on_error(state.append(vec![Record::Purge(log_id)]))?;
             let obsolete_size = state.obsolete_size();
             if OBSOLETE_SIZE_MAX < obsolete_size && state.journal.size() / 2 < obsolete_size {
@@ -540,7 +540,7 @@ fn damaged(what: &str) -> Error {
     Error::Corrupt(format!("the controller's journal holds a damaged {what}"))
 }
 
-/// The owner, as the journal stores it.
+/// Returns the name of a node and its cluster, as the journal stores its owner.
 pub(crate) fn owner(node_id: NodeId, cluster_id: &str) -> String {
     format!("node {node_id} of cluster {cluster_id}")
 }

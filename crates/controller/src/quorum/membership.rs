@@ -2,14 +2,11 @@
 
 pub(crate) mod voter_set;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use cluster::ClusterImage;
-use network::mutex::lock;
 use openraft::{async_runtime::WatchReceiver, metrics::RaftServerMetrics};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use self::voter_set::VoterSet;
@@ -20,13 +17,14 @@ use super::{
 };
 use crate::error::Error;
 
+/// The current voter set, with channels that announce its changes.
 pub(crate) struct MembershipState {
     node: Arc<LocalNode>,
     peers: Arc<Peers>,
     voter_set: watch::Sender<Arc<VoterSet>>,
-    /// The quorum has other nodes, or has had some since this process started.
+    /// Whether the quorum has other nodes, or has had some since this process started.
     has_peers: watch::Sender<bool>,
-    /// Keeps an older voter set from replacing a newer one.
+    /// The lock that keeps an older voter set from replacing a newer one.
     refreshing: Mutex<()>,
 }
 
@@ -78,7 +76,7 @@ impl MembershipState {
         ids.filter(|id| *id != self.node.id).collect()
     }
 
-    /// `host:port` of another voter or learner.
+    /// Returns the `host:port` of another voter or learner, if it is known.
     pub(crate) fn address_of(&self, id: NodeId) -> Option<String> {
         let address = (self.peers).effective_address(id, self.voter_set().addresses.get(&id)?);
         (id != self.node.id && !address.is_empty()).then_some(address)
@@ -86,7 +84,7 @@ impl MembershipState {
 
     pub(super) fn override_addresses(&self, addresses: BTreeMap<NodeId, String>) {
         if self.peers.set_overrides(addresses) {
-            let _alone = lock(&self.refreshing);
+            let _alone = self.refreshing.lock();
             self.connect_to(&self.voter_set());
             self.wake_watchers();
         }
@@ -104,11 +102,11 @@ impl MembershipState {
     }
 
     pub(super) async fn wait_for_peers(&self) {
-        // The sender is in `self`.
+        // The wait cannot fail, because `self` owns the sender.
         let _ = self.has_peers.subscribe().wait_for(|it| *it).await;
     }
 
-    /// The quorum has other nodes from now on. Returns whether it had any before.
+    /// Notes that the quorum has other nodes from now on. Returns whether it had any before.
     pub(super) fn note_peers(&self) -> bool {
         self.has_peers.send_replace(true)
     }
@@ -124,7 +122,7 @@ impl MembershipState {
     /// Reads the newest membership from the Raft log, if Raft runs.
     pub(crate) fn refresh(&self) {
         if let Some(member) = self.node.member() {
-            let _alone = lock(&self.refreshing);
+            let _alone = self.refreshing.lock();
             let membership = member.log.membership();
             let image = member.images.current();
             self.set(VoterSet::new(&self.node.settings, &membership, image.voter_nodes()));

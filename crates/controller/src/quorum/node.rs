@@ -2,15 +2,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{
-        Arc, Mutex, OnceLock,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, OnceLock, atomic::{AtomicBool, Ordering::Relaxed}},
     time::Duration,
 };
 
-use network::{mutex::lock, stream::ConnectionSecurity};
+use network::stream::ConnectionSecurity;
 use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
 use protocol::records::control::VoterNode;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -27,35 +25,35 @@ use crate::{
     metadata::{Images, Monitor},
 };
 
-/// Peers choose the text of some warnings, so the number of different ones is bounded.
+/// The largest number of different warnings that are logged. Peers choose the text of some, so there must be a limit.
 const WARNINGS_MAX: usize = 100;
 
-/// How a controller finds its quorum.
+/// The settings by which a controller finds its quorum.
 #[derive(Debug, Clone, Default)]
 pub struct Settings {
     pub node_id: i32,
-    /// `None` until the node has learned it from the other controllers.
+    /// The cluster id, or `None` until the node has learned it from the other controllers.
     pub cluster_id: Option<String>,
-    /// `controller.quorum.voters`, as `host:port`. If there are any, this node is among them.
+    /// The `host:port` of each voter in `controller.quorum.voters`. If there are any, this node is among them.
     pub voters: BTreeMap<i32, String>,
     /// The initial controllers of a dynamic quorum. Without these and `voters`, a node that has no metadata is an observer.
     pub initial: Vec<VoterNode>,
-    /// `controller.quorum.bootstrap.servers`
+    /// The addresses at which an observer looks for the leader (`controller.quorum.bootstrap.servers`).
     pub bootstrap_servers: Vec<String>,
     /// The first of `controller.listener.names`. Without one, the first endpoint of each voter is used.
     pub listener: Option<String>,
-    /// `controller.quorum.auto.join.enable`
+    /// Whether an observer adds itself to the voters (`controller.quorum.auto.join.enable`).
     pub auto_join: bool,
     pub timeouts: Timeouts,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
-    /// `controller.quorum.election.timeout.ms`: how long an election may take before the next one starts.
+    /// The time that an election may take before the next one starts (`controller.quorum.election.timeout.ms`).
     pub election: Duration,
-    /// `controller.quorum.fetch.timeout.ms`: how long a leader may be silent before an election starts.
+    /// The time for which a leader may be silent before an election starts (`controller.quorum.fetch.timeout.ms`).
     pub fetch: Duration,
-    /// `controller.quorum.election.backoff.max.ms`: the longest pause after a failed election.
+    /// The longest pause after a failed election (`controller.quorum.election.backoff.max.ms`).
     pub backoff_max: Duration,
 }
 
@@ -66,6 +64,7 @@ pub struct Leader {
     pub epoch: i32,
 }
 
+/// The state of this node that all components of the quorum share.
 pub(crate) struct LocalNode {
     pub(crate) id: NodeId,
     pub(crate) settings: Settings,
@@ -74,7 +73,7 @@ pub(crate) struct LocalNode {
     pub(crate) monitor: Monitor,
     cluster_id: OnceLock<String>,
     directory_id: OnceLock<Uuid>,
-    /// A thread may then be stuck with the lock of the Raft log.
+    /// Whether the metadata directory hangs. A thread may then be stuck with the lock of the Raft log.
     is_disk_hung: AtomicBool,
     state: Mutex<NodeState>,
     leader: watch::Sender<Leader>,
@@ -82,7 +81,7 @@ pub(crate) struct LocalNode {
     warnings: Mutex<BTreeSet<String>>,
 }
 
-/// It decides which requests of other controllers this node serves.
+/// The stage that this node has reached in the quorum. It decides which requests of other controllers the node serves.
 #[derive(Clone)]
 pub(super) enum NodeState {
     /// It has not opened its directory yet.
@@ -100,18 +99,20 @@ pub(super) enum NodeState {
     Stopped,
 }
 
+/// The resources of a node that waits for the takeover from Apache Kafka.
 #[derive(Clone)]
 pub(super) struct Waiting {
     pub(super) inherited: Arc<InheritedQuorum>,
     pub(super) snapshots: Arc<SnapshotTransfer>,
 }
 
+/// The resources of a node on which Raft runs.
 #[derive(Clone)]
 pub(crate) struct Member {
     pub(super) raft: Raft,
     pub(super) images: Arc<Images>,
     pub(super) snapshots: Arc<SnapshotTransfer>,
-    /// The last field, because a shutdown waits until it is dropped.
+    /// The Raft log. It is the last field, because a shutdown waits until it is dropped.
     pub(crate) log: RaftLog,
 }
 
@@ -136,7 +137,7 @@ impl LocalNode {
         self.settings.timeouts
     }
 
-    /// Empty while it is not known, as on the wire.
+    /// Returns the cluster id. It is empty while it is not known, as on the wire.
     pub(super) fn cluster_id(&self) -> &str {
         self.cluster_id.get().map_or("", String::as_str)
     }
@@ -171,22 +172,22 @@ impl LocalNode {
     }
 
     pub(super) fn state(&self) -> NodeState {
-        lock(&self.state).clone()
+        self.state.lock().clone()
     }
 
     pub(super) fn set_state(&self, state: NodeState) {
-        *lock(&self.state) = state;
+        *self.state.lock() = state;
     }
 
-    /// `None` unless Raft runs.
+    /// Returns the running Raft with its log, or `None` if Raft does not run.
     pub(crate) fn member(&self) -> Option<Member> {
-        match &*lock(&self.state) {
+        match &*self.state.lock() {
             NodeState::Member(member) => Some(member.clone()),
             _ => None,
         }
     }
 
-    /// The candidate of the vote in the Raft log.
+    /// Returns the candidate that has this node's vote, according to the Raft log.
     pub(crate) fn voted_for(&self) -> Option<NodeId> {
         let vote = self.member()?.log.vote_unless(|| self.is_disk_hung());
         Some(vote?.leader_id.voted_for)
@@ -196,7 +197,7 @@ impl LocalNode {
         self.leader.subscribe()
     }
 
-    /// Returns whether the leader or the term has changed.
+    /// Publishes the leader, and returns whether the leader or the term has changed.
     pub(super) fn set_leader(&self, id: Option<NodeId>, term: u64) -> bool {
         let epoch = i32::try_from(term).unwrap_or(i32::MAX);
         let new = Leader { id, epoch };
@@ -208,7 +209,7 @@ impl LocalNode {
         self.leader.send_modify(|_| ());
     }
 
-    /// From now on this node serves no request, and does not lead.
+    /// Stops this node's part in the quorum. From now on it serves no request, and does not lead.
     pub(crate) fn stop(&self) {
         self.set_state(NodeState::Stopped);
         self.leader.send_modify(|leader| leader.id = None);
@@ -220,7 +221,7 @@ impl LocalNode {
     }
 
     pub(super) async fn stopped(&self) {
-        // The sender is in `self`.
+        // The wait cannot fail, because `self` owns the sender.
         let _ = self.has_stopped.subscribe().wait_for(|it| *it).await;
     }
 
@@ -233,7 +234,7 @@ impl LocalNode {
 
     /// Whether to log a warning that each retry would repeat.
     pub(super) fn is_new_warning(&self, text: &str) -> bool {
-        let mut warnings = lock(&self.warnings);
+        let mut warnings = self.warnings.lock();
         warnings.len() < WARNINGS_MAX && warnings.insert(text.to_owned())
     }
 }
@@ -259,7 +260,7 @@ impl Member {
         self.vote().leader_id.term
     }
 
-    /// The leader of the current term by Raft's state. It may be gone.
+    /// Returns the leader of the current term according to Raft's state. That leader may be gone.
     pub(super) fn elected(&self) -> Option<NodeId> {
         let vote = self.vote();
         vote.committed.then_some(vote.leader_id.voted_for)

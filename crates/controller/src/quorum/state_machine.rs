@@ -7,18 +7,16 @@
 //! - The Raft log is purged only up to a [`Base`], a position up to which the metadata log is synced. Each snapshot advances it.
 //! - A voter that lags too far gets the leader's snapshot, and its metadata log restarts with that snapshot's [tail](crate::metadata::tail).
 
-use std::{
-    io,
-    sync::{Arc, Mutex},
-};
+use std::{io, sync::Arc};
 
 use cluster::ClusterImage;
 use futures_util::{Stream, TryStreamExt};
-use network::{mutex::lock, run_queue::may_block};
+use network::run_queue::may_block;
 use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder,
     storage::{EntryResponder, RaftStateMachine},
 };
+use parking_lot::Mutex;
 
 use super::{
     log::{Base, RaftLog, error_chain},
@@ -30,6 +28,7 @@ use crate::{
     metadata::{Images, batches::replay, log::MetadataLog, snapshot::SnapshotFile},
 };
 
+/// The state machine to which Raft applies the committed entries.
 pub(crate) struct State {
     log: Arc<MetadataLog>,
     raft_log: RaftLog,
@@ -215,11 +214,11 @@ impl RaftStateMachine<TypeConfig> for State {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        Ok(lock(&self.snapshot).clone())
+        Ok(self.snapshot.lock().clone())
     }
 }
 
-/// Writes a snapshot of the image that it was created with, while Raft applies further entries.
+/// A builder that writes a snapshot of the image that it was created with, while Raft applies further entries.
 pub(crate) struct Builder {
     log: Arc<MetadataLog>,
     raft_log: RaftLog,
@@ -264,7 +263,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 
 /// Keeps the newer snapshot: one from the leader may have been installed while this node was writing its own.
 fn keep_newest(known: &Mutex<Option<Snapshot>>, snapshot: &Snapshot) {
-    let mut known = lock(known);
+    let mut known = known.lock();
     let last = known.as_ref().and_then(|known| known.meta.last_log_id);
     if last <= snapshot.meta.last_log_id {
         *known = Some(snapshot.clone());

@@ -6,47 +6,53 @@ mod logging;
 
 use std::{
     collections::{BTreeSet, HashSet},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use balancer::{
-    Actions, Balancer, Input, Key, Settings,
+    Actions,
+    Balancer,
+    Input,
+    Settings,
     status::{Call, Status},
     tasks::Update,
 };
-use cluster::{ClusterImage, Configs, Resource, ResourceKind};
+use cluster::{ClusterImage, Configs, PartitionKey, Resource, ResourceKind};
 use config::Config;
 use controller::{
     decisions::configs::{Operation, OperationKind},
     error::{Error as ControllerError, Refusal},
 };
 use network::{clock, task};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 
 use self::logging::LoggedObstacles;
 use super::{ActiveController, internal_topics, loads::AGE_MAX_MS};
-use crate::{process::lock, request::Error};
+use crate::request::Error;
 
-/// While the balancer has work, it requests reports this often (ms).
+/// The interval in ms at which the balancer requests reports while it has work.
 const REPORT_INTERVAL_MS: i64 = 10_000;
 
-/// The same while a client follows the progress (ms).
+/// The interval in ms at which the balancer requests reports while a client follows its progress.
 const WATCHED_INTERVAL_MS: i64 = 2000;
 
 /// A call that plans waits for reports of at most this age (ms).
 const FRESH_MS: i64 = 500;
 
-/// The pause after a round is at least this long, and so many times as long as the round. A change of the metadata then starts the next.
+/// The shortest pause after a round. A change of the metadata starts the next round once the pause is over.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
+/// The pause is also at least this many times as long as the round.
 const PAUSE_FACTOR: u32 = 4;
 
-/// Without a change, the next round starts after a time in this range, and so many times the length of the last.
+/// The shortest and the longest time until the next round, if the metadata does not change.
 const INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+/// Within that range, the time is this many times as long as the last round.
 const INTERVAL_FACTOR: u32 = 200;
 
-/// So many calls wait in the queue. Further ones wait in their handlers.
+/// The capacity of the queue of calls. Further calls wait in their handlers.
 const CALLS_MAX: usize = 16;
 
 type QueuedCall = (Call, oneshot::Sender<Result<Status, Error>>);
@@ -54,27 +60,27 @@ type QueuedCall = (Call, oneshot::Sender<Result<Status, Error>>);
 /// The state that handlers share with the task.
 #[derive(Default)]
 pub(super) struct Balancing {
-    /// `None` while this controller is not active.
+    /// The queue of clients' calls, or `None` while this controller is not active.
     calls: Mutex<Option<mpsc::Sender<QueuedCall>>>,
     /// Partitions that operators have reassigned since the last round.
-    reassigned: Mutex<HashSet<Key>>,
-    /// The status of the last round. `None` without work.
+    reassigned: Mutex<HashSet<PartitionKey>>,
+    /// The status of the last round, or `None` if the balancer has no work.
     status: Mutex<Option<Arc<Status>>>,
 }
 
 struct Runner<'a> {
     controller: &'a ActiveController,
     balancer: Balancer,
-    /// The controller's configuration with these dynamic values of the cluster.
+    /// The cluster's dynamic configs, and the controller's configuration with them applied.
     config: (Configs, Arc<Config>),
     logged: LoggedObstacles,
 }
 
 impl ActiveController {
-    /// Returns the status after the call.
+    /// Passes a client's call to the balancer, and returns the status after it.
     pub async fn call_balancer(&self, call: Call) -> Result<Status, Error> {
         let inactive = || ControllerError::NotController { leader: None };
-        let calls = lock(&self.balancing.calls).clone().ok_or_else(inactive)?;
+        let calls = self.balancing.calls.lock().clone().ok_or_else(inactive)?;
         match call {
             Call::Cancel | Call::Recommission { .. } => (),
             Call::Describe => {
@@ -88,20 +94,20 @@ impl ActiveController {
         outcome.await.map_err(|_| inactive())?
     }
 
-    /// Call this before an operator's reassignment is decided, so that the balancer does not undo it.
-    pub fn note_reassignments(&self, keys: impl IntoIterator<Item = Key>) {
-        lock(&self.balancing.reassigned).extend(keys);
+    /// Notes an operator's reassignments, so that the balancer does not undo them. Call it before they are decided.
+    pub fn note_reassignments(&self, keys: impl IntoIterator<Item = PartitionKey>) {
+        self.balancing.reassigned.lock().extend(keys);
     }
 
-    /// The status after the last round. `None` if the balancer has no work, or this controller is not active.
+    /// Returns the status after the last round, or `None` if the balancer has no work or this controller is not active.
     pub fn balancer_status(&self) -> Option<Arc<Status>> {
-        lock(&self.balancing.status).clone()
+        self.balancing.status.lock().clone()
     }
 
-    /// Runs until it is dropped, which [`Self::stop_balancer`] must follow.
+    /// Runs the balancer until the future is dropped. The caller must then call [`Self::stop_balancer`].
     pub(super) async fn run_balancer(&self) {
         let (sender, mut calls) = mpsc::channel(CALLS_MAX);
-        *lock(&self.balancing.calls) = Some(sender);
+        *self.balancing.calls.lock() = Some(sender);
         let mut images = self.controller.watch();
         let mut runner = Runner {
             controller: self,
@@ -136,7 +142,7 @@ impl ActiveController {
                         let started = Instant::now();
                         let is_change = call.is_change();
                         let _ = outcome.send(runner.call(call).await);
-                        // Clients that only look get half of a core at most.
+                        // This pause limits read-only calls to half of a core.
                         if !is_change {
                             tokio::time::sleep(started.elapsed()).await;
                         }
@@ -147,12 +153,12 @@ impl ActiveController {
     }
 
     pub(super) fn stop_balancer(&self) {
-        *lock(&self.balancing.calls) = None;
-        *lock(&self.balancing.status) = None;
+        *self.balancing.calls.lock() = None;
+        *self.balancing.status.lock() = None;
         self.loads.forget();
     }
 
-    /// The fenced brokers whose sessions have ended. A voter is expected back.
+    /// Returns the fenced brokers whose sessions have ended. Voters are left out, because they are expected back.
     fn ended_brokers(&self, image: &ClusterImage) -> BTreeSet<i32> {
         let Ok(sessions) = self.sessions() else {
             return BTreeSet::new();
@@ -167,12 +173,12 @@ impl ActiveController {
 }
 
 impl Runner<'_> {
-    /// Returns how long the plan took, or `None` if the balancer has no work.
+    /// Runs one round. Returns how long its planning took, or `None` if the balancer has no work.
     async fn round(&mut self) -> Option<Duration> {
         let controller = self.controller;
         let (image, config) = self.follow();
         if !self.balancer.observe(&image, config.balancer(), clock::steady_now()) {
-            *lock(&controller.balancing.status) = None;
+            *controller.balancing.status.lock() = None;
             self.logged.status(&Status::default());
             return None;
         }
@@ -183,7 +189,7 @@ impl Runner<'_> {
         let took = started.elapsed();
         if let Some(round) = round {
             self.logged.status(&round.status);
-            *lock(&controller.balancing.status) = Some(Arc::new(round.status));
+            *controller.balancing.status.lock() = Some(Arc::new(round.status));
             let applied = async {
                 self.raise_min_isr(&round.actions).await?;
                 self.apply(round.actions).await
@@ -207,7 +213,7 @@ impl Runner<'_> {
         Ok(round.status)
     }
 
-    /// `None` if the node stops, or if the balancer has panicked. It then begins anew.
+    /// Runs `plan` on a blocking thread. Returns `None` if the node stops, or if the balancer has panicked, which resets it.
     async fn plan<T: Send + 'static>(
         &mut self,
         plan: impl FnOnce(&mut Balancer, Input<'_>) -> T + Send + 'static,
@@ -232,11 +238,11 @@ impl Runner<'_> {
         Some(outcome)
     }
 
-    /// The newest image, and the configuration by it.
+    /// Returns the newest image, and the configuration with that image's dynamic configs.
     fn follow(&mut self) -> (Arc<ClusterImage>, Arc<Config>) {
-        // The image comes first: it has no reassignment that is not noted yet.
+        // The image is read first, so that every reassignment in it has been noted already.
         let image = self.controller.image();
-        for key in lock(&self.controller.balancing.reassigned).drain() {
+        for key in self.controller.balancing.reassigned.lock().drain() {
             self.balancer.leave_alone(key, clock::steady_now());
         }
         let dynamic = image
@@ -259,8 +265,8 @@ impl Runner<'_> {
         Ok(applied.map(|actions| logging::actions(&image, &actions)))
     }
 
-    /// An internal topic from a single node has `min.insync.replicas=1`. Once it has its new replicas, it gets the value of a cluster. This
-    /// precedes the end of the task, so a crash between the two repeats it.
+    /// Raises the `min.insync.replicas` of internal topics. One that a single node has created has `min.insync.replicas=1`. Once it has its
+    /// new replicas, it gets the value of a cluster. This precedes the end of the task, so a crash between the two repeats it.
     async fn raise_min_isr(&self, actions: &Actions) -> Result<(), ControllerError> {
         let image = self.controller.image();
         for update in &actions.updates {

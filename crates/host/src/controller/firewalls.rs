@@ -22,7 +22,6 @@ use super::{
     ActiveController, addresses,
     probe::{self, Connection},
 };
-use crate::process::lock;
 
 /// The first pause between tries. A broker listens a moment after it was unfenced.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
@@ -31,7 +30,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(2);
 const STALE_NAME_MAX: Duration = Duration::from_secs(60);
 const STALE_NAME_PAUSE: Duration = Duration::from_millis(500);
 
-/// By broker id.
+/// The searches, by broker id.
 pub(super) type Searches = BTreeMap<i32, Search>;
 
 /// The search for an address of one process. It begins anew whenever the broker is unfenced, because the network may have changed.
@@ -39,14 +38,14 @@ pub(super) struct Search {
     broker: Arc<Broker>,
     begun: Instant,
     accepted: Arc<OnceLock<SocketAddr>>,
-    /// `None` since the broker was fenced.
+    /// The task that searches, or `None` once the broker is fenced.
     task: Option<AbortHandle>,
 }
 
 impl ActiveController {
-    /// An address at which this process of the broker has accepted a connection of this controller.
+    /// Returns an address at which the broker's registered process has accepted a connection from this controller, if there is one.
     pub(super) fn accepted_address(&self, broker: &Broker) -> Option<String> {
-        let searches = lock(&self.searches);
+        let searches = self.searches.lock();
         let search = searches.get(&broker.id).filter(|it| it.is_of(broker))?;
         search.accepted.get().map(SocketAddr::to_string)
     }
@@ -57,7 +56,7 @@ impl ActiveController {
         let deadline = Instant::now() + STALE_NAME_MAX;
         while Instant::now() < deadline {
             let mut probes: JoinSet<Connection> = {
-                let searches = lock(&self.searches);
+                let searches = self.searches.lock();
                 let new = searches
                     .values()
                     .filter(|it| it.task.is_some() && it.begun.elapsed() < STALE_NAME_MAX);
@@ -91,7 +90,7 @@ impl ActiveController {
     }
 
     fn update_searches(&self, image: &ClusterImage, tasks: &mut JoinSet<()>) {
-        let mut searches = lock(&self.searches);
+        let mut searches = self.searches.lock();
         searches.retain(|id, search| {
             let broker = image.brokers.get(id).filter(|it| search.is_of(it));
             if let Some(task) = search.task.take_if(|_| broker.is_none_or(|it| it.fenced)) {
@@ -156,7 +155,7 @@ async fn find_address(
     session_timeout: Duration,
 ) -> SocketAddr {
     let begun = Instant::now();
-    // Since when a controller has been active, which fences a dead broker within a session.
+    // A controller has been active since this time, and would have fenced a dead broker within a session.
     let mut watched_since = begun;
     let mut needs_warning = controller.voter_address(broker.id).is_none();
     loop {

@@ -1,31 +1,26 @@
 //! The brokers' reports of their load. The active controller requests them only while the balancer needs them.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use balancer::load::{FEATURE, LoadReport, Reports};
 use cluster::ClusterImage;
 use network::clock;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use crate::process::lock;
-
-/// An older report does not count (ms).
+/// The greatest age of a report that counts, in ms.
 pub(super) const AGE_MAX_MS: i64 = 60_000;
 
-/// Brokers hear of a request with their next heartbeat, which by default is due within two seconds.
+/// The longest wait for reports. Brokers hear of a request with their next heartbeat, which by default is due within two seconds.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub struct Loads {
-    /// By broker id.
+    /// The last report of each broker, by broker id.
     received: watch::Sender<BTreeMap<i32, ReceivedReport>>,
-    /// Reports from before this time (ms) are to be replaced.
+    /// The time in ms before which reports are to be replaced.
     wanted_since: Mutex<Option<i64>>,
-    /// Notifies the broker of this node, which may send no heartbeats.
+    /// The signal for the broker of this node, which may send no heartbeats.
     requested: Notify,
 }
 
@@ -38,7 +33,7 @@ struct ReceivedReport {
 impl Loads {
     /// Whether the response to a heartbeat requests a report from this broker.
     pub fn wants(&self, id: i32, broker_epoch: i64) -> bool {
-        let since = *lock(&self.wanted_since);
+        let since = *self.wanted_since.lock();
         since.is_some_and(|since| !is_since(self.received.borrow().get(&id), broker_epoch, since))
     }
 
@@ -47,7 +42,7 @@ impl Loads {
         self.requested.notified().await;
     }
 
-    /// The caller has checked that the broker is registered in this epoch.
+    /// Stores a broker's report. The caller has checked that the broker is registered in this epoch.
     pub fn take(&self, id: i32, broker_epoch: i64, report: LoadReport) {
         let at = clock::steady_now();
         let report = Arc::new(report);
@@ -58,7 +53,7 @@ impl Loads {
 
     /// Requests new reports in place of those that are older than `age_ms`.
     pub(super) fn request(&self, age_ms: i64) {
-        let mut since = lock(&self.wanted_since);
+        let mut since = self.wanted_since.lock();
         *since = since.max(Some(clock::steady_now() - age_ms));
         self.requested.notify_one();
     }
@@ -78,7 +73,7 @@ impl Loads {
         let _ = tokio::time::timeout(WAIT_MAX, self.received.subscribe().wait_for(are_fresh)).await;
     }
 
-    /// The reports that count. Forgets the others.
+    /// Returns the reports that still count, and forgets the others.
     pub(super) fn current(&self, image: &ClusterImage) -> Reports {
         let since = clock::steady_now() - AGE_MAX_MS;
         self.received.send_if_modified(|all| {
@@ -93,7 +88,7 @@ impl Loads {
     }
 
     pub(super) fn forget(&self) {
-        *lock(&self.wanted_since) = None;
+        *self.wanted_since.lock() = None;
         self.received.send_replace(BTreeMap::new());
     }
 }

@@ -1,14 +1,14 @@
 //! Fences brokers that their witnesses report as silent. [`controller::decisions::witnesses`] has the rules.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use controller::decisions::witnesses::{Evidence, WitnessReport};
 use network::{clock, task};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::warn;
 
 use super::{ActiveController, fencings::Cause};
-use crate::process::lock;
 
 #[derive(Debug, Default)]
 pub(super) struct Reports {
@@ -17,9 +17,9 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    /// Evidence counts only while the controller stays active.
+    /// Forgets the evidence, which counts only while the controller stays active.
     pub(super) fn forget(&self) {
-        *lock(&self.evidence) = Evidence::default();
+        *self.evidence.lock() = Evidence::default();
     }
 }
 
@@ -32,7 +32,7 @@ impl ActiveController {
         let Some(own) = self.reports.as_ref().filter(|_| is_wanted) else {
             return false;
         };
-        let suspects = lock(&own.evidence).take(&image, id, reports, clock::steady_now());
+        let suspects = own.evidence.lock().take(&image, id, reports, clock::steady_now());
         for suspect in suspects {
             let id = suspect.id;
             let responds = self.responds(suspect);
@@ -40,7 +40,7 @@ impl ActiveController {
             // The probe has a timeout.
             task::spawn(async move {
                 if responds.await {
-                    lock(&evidence).note_heartbeat(id, clock::steady_now());
+                    evidence.lock().note_heartbeat(id, clock::steady_now());
                 }
             });
         }
@@ -50,14 +50,14 @@ impl ActiveController {
         true
     }
 
-    /// Runs while this controller is active.
+    /// Fences the brokers that the witnesses find silent. Runs while this controller is active.
     pub(super) async fn fence_reported(&self) {
         let Some(reports) = &self.reports else { return };
         loop {
             reports.arrived.notified().await;
             let image = self.image();
             let now = clock::steady_now();
-            let verdicts = lock(&reports.evidence).verdicts(&image, self.node_id, now);
+            let verdicts = reports.evidence.lock().verdicts(&image, self.node_id, now);
             for verdict in verdicts {
                 let broker = verdict.broker_id;
                 let epoch = verdict.broker_epoch;

@@ -2,16 +2,14 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::{AtomicU64, Ordering::Relaxed}},
     time::Duration,
 };
 
-use security::sasl::Mechanism;
+use parking_lot::Mutex;
+use security::sasl::SaslMechanism;
 
-use super::{Scrape, list, lock, micros, rate::Rate};
+use super::{Scrape, list, micros, rate::Rate};
 
 /// The most pairs of software name and version with a series of their own. Further ones share [`OTHERS`].
 const SOFTWARE_MAX: usize = 100;
@@ -30,11 +28,11 @@ pub struct Listener {
     pub closed: AtomicU64,
     /// The number of connections that were closed because they were idle for too long.
     pub expired: AtomicU64,
-    /// Turned away before they were counted as created.
+    /// The number of connections that were refused. They do not count as created.
     pub refused: AtomicU64,
-    /// Authentications by mechanism. The last element counts the failures without a mechanism.
-    authentications: [AuthenticationCounts; Mechanism::ALL.len() + 1],
-    /// By name and version. Each connection holds a clone of its software's token.
+    /// The authentications by mechanism. The last element counts the failures without a mechanism.
+    authentications: [AuthenticationCounts; SaslMechanism::ALL.len() + 1],
+    /// A token for each name and version of a client's software. Each connection holds a clone of its software's token.
     software: Mutex<BTreeMap<(String, String), SoftwareToken>>,
     blocked_micros: AtomicU64,
     creation_rate: Rate,
@@ -42,12 +40,12 @@ pub struct Listener {
     blocked_rate: Rate,
 }
 
-/// Counts a connection under its client's software, until it is dropped.
+/// A token that counts a connection under its client's software, until it is dropped.
 #[derive(Debug, Clone, Default)]
 pub struct SoftwareToken(Arc<()>);
 
 impl SoftwareToken {
-    /// The listener's own clone is no connection.
+    /// Returns the number of clones that connections hold. The listener's own clone does not count.
     fn connections(&self) -> u64 {
         Arc::strong_count(&self.0) as u64 - 1
     }
@@ -60,14 +58,14 @@ struct AuthenticationCounts {
 }
 
 impl Listener {
-    /// Counts a connection under the software that its client has named in ApiVersions. `None` if it has named none.
+    /// Counts a connection under the software that its client has named in ApiVersions. Returns `None` if it has named none.
     pub fn count_software(&self, name: &str, version: &str) -> Option<SoftwareToken> {
         if name.is_empty() || name == UNKNOWN {
             return None;
         }
         let shown = |text: &str| text.chars().take(SOFTWARE_NAME_MAX).collect::<String>();
         let mut key = (shown(name), shown(version));
-        let mut software = lock(&self.software);
+        let mut software = self.software.lock();
         if !software.contains_key(&key) {
             software.retain(|_, token| 0 < token.connections());
             if SOFTWARE_MAX <= software.len() {
@@ -82,24 +80,24 @@ impl Listener {
         self.blocked_micros.fetch_add(micros(time), Relaxed);
     }
 
-    pub fn count_authentication(&self, mechanism: Mechanism) {
+    pub fn count_authentication(&self, mechanism: SaslMechanism) {
         let authentications = self.authentications(Some(mechanism));
         authentications.successful.fetch_add(1, Relaxed);
     }
 
     /// Counts a failed authentication. There is no mechanism if the client has chosen none that is offered.
-    pub fn count_failed_authentication(&self, mechanism: Option<Mechanism>) {
+    pub fn count_failed_authentication(&self, mechanism: Option<SaslMechanism>) {
         self.authentications(mechanism).failed.fetch_add(1, Relaxed);
     }
 
-    fn authentications(&self, mechanism: Option<Mechanism>) -> &AuthenticationCounts {
-        let mut known = Mechanism::ALL.iter();
+    fn authentications(&self, mechanism: Option<SaslMechanism>) -> &AuthenticationCounts {
+        let mut known = SaslMechanism::ALL.iter();
         let place = known.position(|it| Some(*it) == mechanism);
-        &self.authentications[place.unwrap_or(Mechanism::ALL.len())]
+        &self.authentications[place.unwrap_or(SaslMechanism::ALL.len())]
     }
 
     fn scrape_authentications(&self, to: &mut Scrape<'_>, name: &str) {
-        let mechanisms = Mechanism::ALL.into_iter().map(Some).chain([None]);
+        let mechanisms = SaslMechanism::ALL.into_iter().map(Some).chain([None]);
         for mechanism in mechanisms {
             let AuthenticationCounts { successful, failed } = self.authentications(mechanism);
             let successful = successful.load(Relaxed);
@@ -107,7 +105,7 @@ impl Listener {
             if successful + failed == 0 {
                 continue;
             }
-            let mechanism = mechanism.map_or("", Mechanism::name);
+            let mechanism = mechanism.map_or("", SaslMechanism::name);
             let labels = [("listener", name), ("mechanism", mechanism)];
             to.counter(&list::AUTHENTICATIONS_SUCCESSFUL, &labels, successful as f64);
             to.counter(&list::AUTHENTICATIONS_FAILED, &labels, failed as f64);
@@ -124,7 +122,7 @@ impl Listener {
             to.gauge(&list::CONNECTIONS_BY_SOFTWARE, &labels, count as f64);
         };
         let mut unnamed = open;
-        for ((name, version), token) in lock(&self.software).iter() {
+        for ((name, version), token) in self.software.lock().iter() {
             let count = token.connections();
             if 0 < count {
                 show(name, version, count);
@@ -137,7 +135,7 @@ impl Listener {
     pub(super) fn scrape(&self, to: &mut Scrape<'_>, name: &str) {
         self.scrape_authentications(to, name);
         let labels = [("listener", name)];
-        // Closed first: a connection counted meanwhile must not make the difference negative.
+        // The closed connections are read first, so that one that is counted meanwhile cannot make the difference negative.
         let closed = self.closed.load(Relaxed);
         let created = self.created.load(Relaxed);
         let open = created.saturating_sub(closed);

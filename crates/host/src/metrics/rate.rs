@@ -3,12 +3,9 @@
 //! Only scrapes take samples, so counting costs no more than for a counter. A rate covers the last 30 to 60 seconds, as in Kafka. If
 //! scrapes are further apart, it covers the time since the last but one.
 
-use std::{
-    sync::Mutex,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use super::lock;
+use parking_lot::Mutex;
 
 /// The shortest time between two samples.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
@@ -29,9 +26,9 @@ impl Rate {
         Rate(Mutex::new([(at, total); 2]))
     }
 
-    /// By how much the total has lately grown in a second. Never negative.
+    /// Returns by how much the total has lately grown in a second. The result is never negative.
     pub fn per_second(&self, now: Instant, total: f64) -> f64 {
-        let mut samples = lock(&self.0);
+        let mut samples = self.0.lock();
         if SAMPLE_INTERVAL <= now.saturating_duration_since(samples[1].0) {
             *samples = [samples[1], (now, total)];
         }

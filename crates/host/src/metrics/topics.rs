@@ -2,15 +2,14 @@
 
 use std::{
     collections::HashMap,
-    sync::{
-        PoisonError, RwLock,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
+
+use parking_lot::RwLock;
 
 use super::{Metric, Scrape, list};
 
-/// The counters of each topic.
+/// The counters of one topic.
 #[derive(Debug, Default)]
 pub struct Counts {
     pub bytes_in: AtomicU64,
@@ -46,7 +45,7 @@ struct ByName {
 }
 
 impl Counts {
-    /// Records were appended for a producer.
+    /// Counts records that were appended for a producer.
     pub fn appended(&self, records: u64, bytes: usize) {
         self.messages_in.fetch_add(records, Relaxed);
         self.bytes_in.fetch_add(bytes as u64, Relaxed);
@@ -92,22 +91,22 @@ impl ByName {
 
 impl Topics {
     pub(super) fn count(&self, topic: &str, count: impl FnOnce(&Counts)) {
-        let topics = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
+        let topics = self.by_name.read();
         if let Some(counts) = topics.live.get(topic) {
             return count(counts);
         }
         drop(topics);
-        let mut topics = self.by_name.write().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.by_name.write();
         count(topics.live.entry(topic.to_owned()).or_default());
     }
 
     pub(super) fn traffic(&self, topic: &str) -> Traffic {
-        let topics = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
+        let topics = self.by_name.read();
         topics.live.get(topic).map(Counts::traffic).unwrap_or_default()
     }
 
     pub(super) fn total_traffic(&self) -> Traffic {
-        let topics = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
+        let topics = self.by_name.read();
         topics.sum().traffic()
     }
 
@@ -120,7 +119,7 @@ impl Topics {
     }
 
     pub(super) fn retain(&self, exists: impl Fn(&str) -> bool) {
-        let mut topics = self.by_name.write().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.by_name.write();
         let ByName { live, gone } = &mut *topics;
         live.retain(|name, counts| {
             let keep = exists(name);
@@ -132,7 +131,7 @@ impl Topics {
     }
 
     pub(super) fn scrape(&self, to: &mut Scrape<'_>) {
-        let topics = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
+        let topics = self.by_name.read();
         for (topic, counts) in &topics.live {
             for (metric, count) in counts.rows() {
                 to.counter(metric, &[("topic", topic)], count.load(Relaxed) as f64);

@@ -1,11 +1,10 @@
 //! A throttle for log messages about refusals that show nowhere else. It limits repeats and the number of distinct messages,
 //! because a refused client retries ten times a second and may request anything.
 
-use std::{collections::BTreeSet, sync::Mutex};
+use std::collections::BTreeSet;
 
 use network::clock;
-
-use super::lock;
+use parking_lot::Mutex;
 
 /// The interval after which a message may be repeated, to remind an operator who has not fixed its cause.
 const AGAIN_MS: i64 = 600_000;
@@ -29,7 +28,7 @@ impl LogThrottle {
     }
 
     fn should_log_at(&self, message: &str, now_ms: i64) -> bool {
-        let Interval { since_ms, logged } = &mut *lock(&self.0);
+        let Interval { since_ms, logged } = &mut *self.0.lock();
         if AGAIN_MS <= now_ms - *since_ms {
             *since_ms = now_ms;
             logged.clear();

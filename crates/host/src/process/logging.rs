@@ -14,11 +14,12 @@ mod modules;
 use std::{
     fmt,
     io::{self, IsTerminal},
-    sync::{LazyLock, Mutex, MutexGuard},
+    sync::LazyLock,
 };
 
 use levels::Levels;
-use security::escape::Escaping;
+use parking_lot::{Mutex, MutexGuard};
+use security::escape::EscapingWriter;
 use tracing_subscriber::{
     EnvFilter,
     field::RecordFields,
@@ -28,19 +29,17 @@ use tracing_subscriber::{
     },
 };
 
-use super::lock;
-
-/// The audit log has a level of its own, so that it goes on when an operator raises that of `root`.
+/// The default filter. The audit log has a level of its own, so that it goes on when an operator raises that of `root`.
 const DEFAULT: &str = "info,openraft=off,object_store=warn,sordini::audit=info";
 
-/// The process has one log, and so has `tracing`.
+/// The state of the logging. It is global, as that of `tracing` is.
 static CURRENT: LazyLock<Mutex<Log>> = LazyLock::new(|| Mutex::new(Log::of(DEFAULT.to_owned())));
 
 struct Log {
     /// The filter from the environment, in the syntax of `tracing`. It may hold more than levels.
     filter: String,
     levels: Levels,
-    /// Replaces the active filter; `None` unless [`init`] has set up logging.
+    /// The function that replaces the active filter, or `None` until [`init`] has set up logging.
     reload: Option<Box<dyn Fn(EnvFilter) + Send>>,
 }
 
@@ -51,10 +50,10 @@ impl Log {
 }
 
 fn log() -> MutexGuard<'static, Log> {
-    lock(&CURRENT)
+    CURRENT.lock()
 }
 
-/// Starts logging; once, before anything logs.
+/// Starts logging. Call it once, before anything logs.
 pub fn init() {
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let (filter, refused) = filter(variable);
@@ -88,7 +87,7 @@ struct EscapedFields;
 
 impl<'w> FormatFields<'w> for EscapedFields {
     fn format_fields<R: RecordFields>(&self, writer: Writer<'w>, fields: R) -> fmt::Result {
-        DefaultFields::new().format_fields(Writer::new(&mut Escaping(writer)), fields)
+        DefaultFields::new().format_fields(Writer::new(&mut EscapingWriter(writer)), fields)
     }
 }
 
@@ -123,7 +122,8 @@ fn filter(variable: impl Fn(&str) -> Option<String>) -> (String, Option<String>)
     (from_log4j(&level.unwrap_or_default()), None)
 }
 
-/// In Apache's image the root level does not hide the lines of a start, and Testcontainers waits for those.
+/// Converts a log4j level into a filter. In Apache's image the root level does not hide the lines of a start, and Testcontainers waits for
+/// those.
 fn from_log4j(level: &str) -> String {
     let quiet = |level| format!("{level},openraft=off,sordini::node::start=info");
     match level.to_ascii_uppercase().as_str() {

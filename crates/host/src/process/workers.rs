@@ -12,15 +12,16 @@
 
 use std::{
     io,
-    sync::{Arc, Mutex},
+    sync::Arc,
     thread,
     time::{Duration, Instant},
 };
 
 use network::run_queue::{self, RunQueue};
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 
-use super::{lock, peak::Peak};
+use super::peak::Peak;
 
 /// A write into the page cache can stall when the kernel throttles dirty pages, so there are more workers than cores.
 const WORKERS_PER_CORE: usize = 2;
@@ -29,7 +30,7 @@ const WORKERS_PER_CORE: usize = 2;
 const BUSY_PAUSE: Duration = Duration::from_millis(5);
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
 
-/// `None` in a process without a watchdog.
+/// The recent delays, or `None` in a process without a watchdog.
 static DELAYS: Mutex<Option<SchedulingDelays>> = Mutex::new(None);
 
 /// The longest recent delays in this process.
@@ -41,15 +42,15 @@ pub struct SchedulingDelays {
     pub watchdog: Peak,
 }
 
-/// `None` if the runtime is that of a program that embeds the broker.
+/// Returns the recent delays, or `None` if the runtime belongs to a program that embeds the broker.
 pub fn delays() -> Option<SchedulingDelays> {
-    *lock(&DELAYS)
+    *DELAYS.lock()
 }
 
 /// Starts the workers. The watchdog runs until the process exits.
 ///
 /// # Errors
-/// If threads cannot be started.
+/// Fails if threads cannot be started.
 pub fn start() -> io::Result<Runtime> {
     start_for(None)
 }
@@ -112,14 +113,14 @@ fn watch(runtime: &Handle, queue: &Arc<RunQueue>) {
 }
 
 fn record_delays(queue: &RunQueue, due: Instant, now: Instant) {
-    let mut delays = lock(&DELAYS);
+    let mut delays = DELAYS.lock();
     let delays =
         delays.get_or_insert(SchedulingDelays { task: Peak::new(now), watchdog: Peak::new(now) });
     delays.task.record(queue.take_longest_delay(), now);
     delays.watchdog.record(now - due, now);
 }
 
-/// `count` says how often a worker has fallen asleep or woken up.
+/// Whether a worker is parked. `count` says how often it has parked or woken up.
 fn is_resting(count: u64) -> bool {
     count % 2 == 1
 }

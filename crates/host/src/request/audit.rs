@@ -9,13 +9,14 @@
 mod recent;
 mod refusal_limit;
 
-use std::{net::IpAddr, sync::Mutex};
+use std::net::IpAddr;
 
 use cluster::ResourceKind;
 use config::Config;
 use console::reports::audit::Entry;
 pub use console::reports::audit::{Caller, Outcome};
-use network::{clock, mutex::lock};
+use network::clock;
+use parking_lot::Mutex;
 use protocol::error::ErrorCode;
 use tracing::info;
 
@@ -49,29 +50,29 @@ pub struct Change<'a> {
 impl AuditLog {
     /// Logs a change, and keeps it for the console.
     pub fn record(&self, caller: &Caller, change: Change<'_>, outcome: &Outcome) {
-        if matches!(outcome, Outcome::Refused(_)) && !lock(&self.refusal_limit).admit(caller) {
+        if matches!(outcome, Outcome::Refused(_)) && !self.refusal_limit.lock().admit(caller) {
             return;
         }
         for entry in entries(caller, change, outcome, clock::now()) {
             write(&entry);
-            lock(&self.recent).push(entry);
+            self.recent.lock().push(entry);
         }
     }
 
     /// Keeps a change for the console that another node has logged.
     pub fn keep(&self, caller: &Caller, change: Change<'_>, outcome: &Outcome) {
         for entry in entries(caller, change, outcome, clock::now()) {
-            lock(&self.recent).push(entry);
+            self.recent.lock().push(entry);
         }
     }
 
     pub fn recent(&self) -> Vec<Entry> {
-        lock(&self.recent).to_vec()
+        self.recent.lock().to_vec()
     }
 
     /// Logs how many refusals were left out, and admits new ones. The node calls this once a minute.
     pub fn end_interval(&self) {
-        let limit = std::mem::take(&mut *lock(&self.refusal_limit));
+        let limit = std::mem::take(&mut *self.refusal_limit.lock());
         for (client, omitted) in limit.omitted() {
             let principal = client.map(|(principal, _)| principal.as_str());
             let client_address =

@@ -15,10 +15,7 @@ mod usage;
 use std::{
     collections::BTreeMap,
     net::IpAddr,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::{AtomicBool, Ordering::Relaxed}},
     time::Duration,
 };
 
@@ -26,10 +23,11 @@ use arc_swap::ArcSwap;
 use cluster::{ClusterImage, Map, QuotaEntity};
 use config::QuotaWindows;
 use kafka_protocol::protocol::StrBytes;
-use network::{clock, mutex::lock};
+use network::clock;
+use parking_lot::Mutex;
 use security::{
     principal::Principal,
-    quotas::{buckets::Buckets, key::Key, rate::Rate, rules::Rules, tokens::Tokens},
+    quotas::{buckets::QuotaBuckets, key::QuotaKey, rate::SampledRate, rules::QuotaRules, tokens::TokenBucket},
 };
 
 use self::stats::ThrottleStats;
@@ -49,14 +47,14 @@ pub struct Quotas {
     has_addresses: AtomicBool,
     applied: ArcSwap<AppliedQuotas>,
     windows: QuotaWindows,
-    produce_bytes: Mutex<Buckets<Rate>>,
-    fetch_bytes: Mutex<Buckets<Rate>>,
+    produce_bytes: Mutex<QuotaBuckets<SampledRate>>,
+    fetch_bytes: Mutex<QuotaBuckets<SampledRate>>,
     /// The thread time that clients have used, for `request_percentage`.
-    thread_time: Mutex<Buckets<Rate>>,
-    mutations: Mutex<Buckets<Tokens>>,
-    address_connections: Mutex<Buckets<Rate>>,
+    thread_time: Mutex<QuotaBuckets<SampledRate>>,
+    mutations: Mutex<QuotaBuckets<TokenBucket>>,
+    address_connections: Mutex<QuotaBuckets<SampledRate>>,
     /// The rate of new connections from all addresses.
-    broker_connections: Mutex<Rate>,
+    broker_connections: Mutex<SampledRate>,
     stats: Mutex<ThrottleStats>,
 }
 
@@ -64,7 +62,7 @@ pub struct Quotas {
 #[derive(Default)]
 struct AppliedQuotas {
     quotas: Map<QuotaEntity, BTreeMap<String, f64>>,
-    rules: Rules,
+    rules: QuotaRules,
 }
 
 impl Quotas {
@@ -94,8 +92,8 @@ impl Quotas {
         for (entity, _, limits) in changes {
             rules.set(entity, limits.unwrap_or(&BTreeMap::new()));
         }
-        let of_clients = |key: &Key| !key.is_of_addresses() && rules.has(*key);
-        let has_clients = Key::ALL.iter().any(of_clients);
+        let of_clients = |key: &QuotaKey| !key.applies_to_addresses() && rules.has(*key);
+        let has_clients = QuotaKey::ALL.iter().any(of_clients);
         let has_addresses = rules.has_addresses();
         self.applied.store(Arc::new(AppliedQuotas { quotas: quotas.clone(), rules }));
         self.has_clients.store(has_clients, Relaxed);
@@ -119,9 +117,9 @@ impl Quotas {
 
     /// Records a client's bytes against one quota, and returns the throttle time.
     #[expect(clippy::cast_precision_loss, reason = "bytes of a request")]
-    fn charge_bytes(&self, key: Key, client: &QuotaClient, bytes: usize) -> Duration {
+    fn charge_bytes(&self, key: QuotaKey, client: &QuotaClient, bytes: usize) -> Duration {
         let buckets = match key {
-            Key::ProducerByteRate => &self.produce_bytes,
+            QuotaKey::ProducerByteRate => &self.produce_bytes,
             _ => &self.fetch_bytes,
         };
         self.charge(key, buckets, client, bytes as f64, i64::MAX)
@@ -133,14 +131,14 @@ impl Quotas {
         let percent = time.as_secs_f64() * 100.0;
         let longest_ms =
             if may_throttle { THROTTLE_SPANS_MAX * self.windows.clients.span_ms } else { 0 };
-        let key = Key::RequestPercentage;
+        let key = QuotaKey::RequestPercentage;
         self.charge(key, &self.thread_time, client, percent, longest_ms)
     }
 
     fn charge(
         &self,
-        key: Key,
-        buckets: &Mutex<Buckets<Rate>>,
+        key: QuotaKey,
+        buckets: &Mutex<QuotaBuckets<SampledRate>>,
         client: &QuotaClient,
         amount: f64,
         longest_ms: i64,
@@ -154,7 +152,7 @@ impl Quotas {
         let window = self.windows.clients;
         let now = clock::steady_now();
         let throttle_ms = {
-            let mut buckets = lock(buckets);
+            let mut buckets = buckets.lock();
             let rate = buckets.of((rule.user, rule.client_id), now, window);
             rate.record(amount, rule.limit, now, window).min(longest_ms)
         };
@@ -164,7 +162,7 @@ impl Quotas {
     /// Refunds the bytes of a Fetch response that was not sent.
     #[expect(clippy::cast_precision_loss, reason = "bytes of a response")]
     fn refund_fetch(&self, client: &QuotaClient, bytes: usize) {
-        let key = Key::ConsumerByteRate;
+        let key = QuotaKey::ConsumerByteRate;
         self.charge(key, &self.fetch_bytes, client, -(bytes as f64), 0);
     }
 
@@ -173,7 +171,7 @@ impl Quotas {
         let applied = self.applied.load();
         let user = client.user.name();
         let id = &*client.id;
-        let rule = applied.rules.of(Key::ConsumerByteRate, user, id)?;
+        let rule = applied.rules.of(QuotaKey::ConsumerByteRate, user, id)?;
         let seconds = Duration::from_millis(self.windows.clients.shortest_ms().unsigned_abs());
         #[expect(
             clippy::cast_possible_truncation,
@@ -195,14 +193,14 @@ impl Quotas {
     ) -> Duration {
         let applied = self.applied.load();
         let id = client_id.map_or("", |id| &**id);
-        let key = Key::ControllerMutationRate;
+        let key = QuotaKey::ControllerMutationRate;
         let Some(rule) = applied.rules.of(key, principal.name(), id) else {
             return Duration::ZERO;
         };
         let window = self.windows.mutations;
         let now = clock::steady_now();
         let throttle_ms = {
-            let mut buckets = lock(&self.mutations);
+            let mut buckets = self.mutations.lock();
             let tokens = buckets.of((rule.user, rule.client_id), now, window);
             let before_ms = tokens.wait_ms(rule.limit, now, window);
             if before_ms == 0 || is_permissive {
@@ -226,7 +224,7 @@ impl Quotas {
         let window = self.windows.clients;
         let now = clock::steady_now();
         let longest_ms = THROTTLE_SPANS_MAX * window.span_ms;
-        let mut buckets = lock(&self.address_connections);
+        let mut buckets = self.address_connections.lock();
         let rate = buckets.of(address, now, window);
         let throttle_ms = rate.record(1.0, limit, now, window).min(longest_ms);
         if 0 < throttle_ms {
@@ -240,7 +238,7 @@ impl Quotas {
         if let Some(limit) = self.applied.load().rules.of_address(address) {
             let window = self.windows.clients;
             let now = clock::steady_now();
-            let mut buckets = lock(&self.address_connections);
+            let mut buckets = self.address_connections.lock();
             let rate = buckets.of(address, now, window);
             rate.record(-1.0, limit, now, window);
         }
@@ -248,11 +246,11 @@ impl Quotas {
 
     /// Charges a new connection to the whole broker's `limit` of connections per second. Returns the time for which to accept no other.
     pub fn charge_broker_connection(&self, limit: f64) -> Duration {
-        self.charge_listener_connection(&mut lock(&self.broker_connections), limit)
+        self.charge_listener_connection(&mut self.broker_connections.lock(), limit)
     }
 
     /// Charges a new connection to one listener's `limit` of connections per second. `rate` counts that listener's connections.
-    pub fn charge_listener_connection(&self, rate: &mut Rate, limit: f64) -> Duration {
+    pub fn charge_listener_connection(&self, rate: &mut SampledRate, limit: f64) -> Duration {
         let window = self.windows.clients;
         let now = clock::steady_now();
         let longest_ms = THROTTLE_SPANS_MAX * window.span_ms;
@@ -263,7 +261,7 @@ impl Quotas {
     /// Records a throttle time in the statistics, and returns it as a duration.
     fn record_throttle(
         &self,
-        key: Key,
+        key: QuotaKey,
         user: Option<&str>,
         client_id: Option<&str>,
         throttle_ms: i64,
@@ -271,14 +269,14 @@ impl Quotas {
     ) -> Duration {
         let throttle_time = milliseconds(throttle_ms);
         if !throttle_time.is_zero() {
-            lock(&self.stats).add(key, user, client_id, throttle_time, now);
+            self.stats.lock().add(key, user, client_id, throttle_time, now);
         }
         throttle_time
     }
 
     /// Returns the clients that were throttled recently, with their total throttle times.
     pub fn throttled_clients(&self) -> Vec<ThrottledClient> {
-        lock(&self.stats).all(clock::steady_now())
+        self.stats.lock().all(clock::steady_now())
     }
 }
 

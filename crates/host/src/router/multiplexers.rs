@@ -2,7 +2,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -10,9 +10,8 @@ use network::{
     peer::{self, Peer, multiplexer::Multiplexer},
     stream::Caller,
 };
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
-
-use crate::process::lock;
 
 /// After a broker has declined to multiplex, it is not tried again for this long. It may have moved from Apache Kafka to sordini by then.
 const DECLINED_FOR: Duration = Duration::from_secs(60);
@@ -34,7 +33,7 @@ impl Multiplexers {
         Self { caller, attempts: Mutex::default() }
     }
 
-    /// `None` if the broker at `address` does not multiplex.
+    /// Returns the connection to the broker at `address`, or `None` if that broker does not multiplex.
     pub(super) async fn get(
         &self,
         address: &str,
@@ -48,10 +47,10 @@ impl Multiplexers {
         }
     }
 
-    /// The attempt that is under way or still holds, or else a new one.
+    /// Returns the attempt to connect that is under way or still holds, or else a new one.
     fn attempt(&self, address: &str) -> Arc<OnceCell<Outcome>> {
         let holds = |attempt: &OnceCell<Outcome>| attempt.get().is_none_or(Outcome::holds);
-        let mut attempts = lock(&self.attempts);
+        let mut attempts = self.attempts.lock();
         if let Some(attempt) = attempts.get(address).filter(|it| holds(it)) {
             return Arc::clone(attempt);
         }
@@ -72,7 +71,7 @@ impl Multiplexers {
 }
 
 impl Outcome {
-    /// Whether it applies to a call that begins now.
+    /// Whether this outcome applies to a call that begins now.
     fn holds(&self) -> bool {
         match self {
             Self::Connected(multiplexer) => !multiplexer.has_ended(),

@@ -5,7 +5,6 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
@@ -13,8 +12,7 @@ use network::{
     peer::{self, Peer},
     stream::Caller,
 };
-
-use crate::process::lock;
+use parking_lot::Mutex;
 
 /// The idle connections to one address beyond this number are closed after [`SURPLUS_TIMEOUT`].
 const USUAL_COUNT: usize = 4;
@@ -22,7 +20,7 @@ const SURPLUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Pool {
     caller: Caller,
-    /// By address, each with the end of its last call. The longest idle one is first.
+    /// The idle connections by address, each with the end of its last call. The one that has been idle longest is first.
     idle: Mutex<HashMap<String, VecDeque<(Peer, Instant)>>>,
 }
 
@@ -31,7 +29,7 @@ impl Pool {
         Self { caller, idle: Mutex::default() }
     }
 
-    /// An idle connection, or else a new one.
+    /// Returns an idle connection, or else a new one.
     pub(super) async fn take(&self, address: &str, timeout: Duration) -> Result<Peer, peer::Error> {
         match self.take_idle(address) {
             Some(peer) => Ok(peer),
@@ -41,14 +39,14 @@ impl Pool {
 
     /// Takes back a connection whose call is complete.
     pub(super) fn keep(&self, peer: Peer) {
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock();
         let peers = idle.entry(peer.address().to_owned()).or_default();
         peers.push_back((peer, Instant::now()));
     }
 
     /// Closes the connections that have ended or are surplus. Nodes that have gone leave nothing behind.
     pub(super) fn expire(&self) {
-        lock(&self.idle).retain(|_, peers| {
+        self.idle.lock().retain(|_, peers| {
             while let (count, Some((peer, idle_since))) = (peers.len(), peers.front_mut())
                 && (peer.has_ended()
                     || USUAL_COUNT < count && SURPLUS_TIMEOUT <= idle_since.elapsed())
@@ -60,7 +58,7 @@ impl Pool {
     }
 
     fn take_idle(&self, address: &str) -> Option<Peer> {
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock();
         let peers = idle.get_mut(address)?;
         std::iter::from_fn(|| peers.pop_back()).find_map(|(peer, _)| peer.if_open())
     }

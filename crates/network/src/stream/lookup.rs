@@ -4,15 +4,10 @@
 //! its caller gives up, and later callers share it. Its result is cached for twice as long as it took. Names that resolve quickly are
 //! therefore hardly ever cached, and a host that moves is found at once.
 
-use std::{
-    collections::BTreeMap,
-    net::SocketAddr,
-    sync::{Mutex, MutexGuard},
-};
+use std::{collections::BTreeMap, net::SocketAddr};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::watch, time::Instant};
-
-use crate::mutex::lock;
 
 /// The addresses of a host, or the reason why there are none.
 type LookupResult = Result<Vec<SocketAddr>, String>;
@@ -59,7 +54,7 @@ async fn shared(
 }
 
 fn current() -> MutexGuard<'static, Lookups> {
-    let mut lookups = lock(&LOOKUPS);
+    let mut lookups = LOOKUPS.lock();
     lookups.retain(|_, result| result.has_changed().is_ok());
     lookups
 }

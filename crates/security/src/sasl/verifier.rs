@@ -4,39 +4,37 @@
 //! as a keyed hash of the password together with the credential. A changed or deleted account matches no such hash, so nothing has to
 //! expire.
 
-use std::{
-    collections::HashSet,
-    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
-};
+use std::{collections::HashSet, sync::OnceLock};
 
 use aws_lc_rs::{constant_time, hmac};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{
     Secret,
-    scram::{self, Credential, Hash},
+    scram::{self, ScramCredential, ScramHash},
 };
 
-/// More successes than this empty the cache.
+/// The cache is emptied when it has this many successes.
 const REMEMBERED_MAX: usize = 10_000;
 
 #[derive(Debug, Default)]
-pub struct Verifier {
-    /// Made at first use: seeding the random generator would delay the start.
+pub struct PasswordVerifier {
+    /// The key is created at its first use, because seeding the random generator would delay the start.
     key: OnceLock<hmac::Key>,
     verified: Mutex<HashSet<Vec<u8>>>,
 }
 
-impl Verifier {
+impl PasswordVerifier {
     /// Whether [`Self::verify`] has accepted this pair. It takes microseconds.
-    pub fn remembers(&self, credential: &Credential, password: &Secret) -> bool {
+    pub fn remembers(&self, credential: &ScramCredential, password: &Secret) -> bool {
         let tag = self.tag(credential, password);
         self.verified().contains(&tag)
     }
 
-    /// Whether the credential was made of this password. It takes milliseconds.
-    pub fn verify(&self, hash: Hash, credential: &Credential, password: &Secret) -> bool {
+    /// Whether the credential was derived from this password. It takes milliseconds.
+    pub fn verify(&self, hash: ScramHash, credential: &ScramCredential, password: &Secret) -> bool {
         let salt = credential.salt.clone();
-        let derived = Credential::new(hash, password, salt, credential.iterations);
+        let derived = ScramCredential::new(hash, password, salt, credential.iterations);
         let ours = &credential.stored_key;
         let theirs = &derived.stored_key;
         if constant_time::verify_slices_are_equal(ours, theirs).is_err() {
@@ -51,7 +49,7 @@ impl Verifier {
         true
     }
 
-    fn tag(&self, credential: &Credential, password: &Secret) -> Vec<u8> {
+    fn tag(&self, credential: &ScramCredential, password: &Secret) -> Vec<u8> {
         let new_key = || hmac::Key::new(hmac::HMAC_SHA256, &scram::new_salt());
         let mut tag = hmac::Context::with_key(self.key.get_or_init(new_key));
         tag.update(&credential.stored_key.len().to_be_bytes());
@@ -61,7 +59,7 @@ impl Verifier {
     }
 
     fn verified(&self) -> MutexGuard<'_, HashSet<Vec<u8>>> {
-        self.verified.lock().unwrap_or_else(PoisonError::into_inner)
+        self.verified.lock()
     }
 }
 
@@ -72,11 +70,11 @@ mod tests {
     #[test]
     fn only_a_right_password_is_remembered_and_only_for_its_credential() {
         let [right, wrong] = ["right", "wrong"].map(Secret::new);
-        let of = |password| Credential::new(Hash::Sha256, password, b"salt".to_vec(), 1);
-        let verifier = Verifier::default();
+        let of = |password| ScramCredential::new(ScramHash::Sha256, password, b"salt".to_vec(), 1);
+        let verifier = PasswordVerifier::default();
         assert!(!verifier.remembers(&of(&right), &right));
-        assert!(!verifier.verify(Hash::Sha256, &of(&right), &wrong));
-        assert!(verifier.verify(Hash::Sha256, &of(&right), &right));
+        assert!(!verifier.verify(ScramHash::Sha256, &of(&right), &wrong));
+        assert!(verifier.verify(ScramHash::Sha256, &of(&right), &right));
         assert!(verifier.remembers(&of(&right), &right));
         assert!(!verifier.remembers(&of(&right), &wrong));
         assert!(!verifier.remembers(&of(&wrong), &right));

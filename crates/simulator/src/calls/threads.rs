@@ -91,12 +91,7 @@ pub(super) unsafe fn futex(
         }
         _ if AtomicU32::from_ptr(word).load(Relaxed) != value => return Err(Errno::EAGAIN),
         libc::FUTEX_WAIT_BITSET => timeout.as_ref().map(|it| time::at(libc::CLOCK_MONOTONIC, it)),
-        libc::FUTEX_WAIT => {
-            // This is parking_lot. It decides by a lock's address whether to hand the lock to the waiter, or to let it compete. Both have
-            // the same outcome if the waiter runs first.
-            kernel::with(|it| it.scheduler.thread().is_urgent = true);
-            timeout.as_ref().map(time::after)
-        }
+        libc::FUTEX_WAIT => timeout.as_ref().map(time::after),
         other => panic!("futex operation {other} is not simulated"),
     };
     match kernel::wait(Some(event), deadline) {

@@ -11,11 +11,12 @@ use std::{
     collections::BTreeMap,
     ops::Deref,
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use futures_util::FutureExt;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore, watch},
     task::unconstrained,
@@ -23,7 +24,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{Error, Settings};
+use super::{Error, BucketSettings};
 
 /// How long an entry is protected. A consumer that pauses for longer may lose what was read ahead for it.
 pub(super) const PROTECTION: Duration = Duration::from_secs(10);
@@ -33,7 +34,7 @@ const UNIT: usize = 1024;
 
 /// A cached part of a segment. Each part has one type of value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Part {
+pub(super) enum CachedPart {
     Manifest,
     Offsets,
     Times,
@@ -41,33 +42,33 @@ pub(super) enum Part {
     Block(u64),
 }
 
-/// The segment's id, and the part.
-pub(super) type Key = (Uuid, Part);
+/// A segment's id, and one of its parts.
+pub(super) type CacheKey = (Uuid, CachedPart);
 
-pub(super) struct Cache {
+pub(super) struct DownloadCache {
     room: Arc<Semaphore>,
     units: u32,
-    state: Mutex<State>,
-    /// A download has ended, so there is something new to evict.
+    state: Mutex<CacheContents>,
+    /// Notified when a download ends, because there is then something new to evict.
     settled: Notify,
     retention: Option<Duration>,
     timeout: Duration,
 }
 
 #[derive(Default)]
-struct State {
-    entries: BTreeMap<Key, Entry>,
+struct CacheContents {
+    entries: BTreeMap<CacheKey, CacheEntry>,
     /// The finished entries in the order of eviction: by the end of their protection, and their number.
-    order: BTreeMap<(Instant, u64), Key>,
+    order: BTreeMap<(Instant, u64), CacheKey>,
     entry_count: u64,
     has_sweeper: bool,
 }
 
-struct Entry {
+struct CacheEntry {
     outcome: PendingEntry,
-    /// Tells the entry from a later one with the same key.
+    /// The number distinguishes the entry from a later one with the same key.
     number: u64,
-    /// `None` during the download.
+    /// The end of the entry's protection, or `None` during its download.
     protected_until: Option<Instant>,
 }
 
@@ -77,25 +78,25 @@ pub(super) struct CachedValue<T> {
     _room: Option<OwnedSemaphorePermit>,
 }
 
-type Outcome = Option<Result<Arc<dyn Any + Send + Sync>, Error>>;
+type DownloadOutcome = Option<Result<Arc<dyn Any + Send + Sync>, Error>>;
 
 /// The readers' end of an entry.
 #[derive(Clone)]
-pub(super) struct PendingEntry(watch::Receiver<Outcome>);
+pub(super) struct PendingEntry(watch::Receiver<DownloadOutcome>);
 
 /// The download's end of an entry. Dropping it without a value removes the entry.
-pub(super) struct Promise {
-    cache: Arc<Cache>,
-    key: Key,
+pub(super) struct EntryPromise {
+    cache: Arc<DownloadCache>,
+    key: CacheKey,
     number: u64,
     room: Option<OwnedSemaphorePermit>,
-    outcome: watch::Sender<Outcome>,
+    outcome: watch::Sender<DownloadOutcome>,
 }
 
-impl Cache {
-    pub(super) fn new(settings: &Settings, capacity_bytes: u64) -> Arc<Cache> {
+impl DownloadCache {
+    pub(super) fn new(settings: &BucketSettings, capacity_bytes: u64) -> Arc<DownloadCache> {
         let units = u32::try_from(capacity_bytes / UNIT as u64).unwrap_or(u32::MAX);
-        Arc::new(Cache {
+        Arc::new(DownloadCache {
             room: Arc::new(Semaphore::new(units as usize)),
             units,
             state: Mutex::default(),
@@ -113,12 +114,12 @@ impl Cache {
         self.capacity_bytes() - (self.room.available_permits() * UNIT) as u64
     }
 
-    /// Returns the entry, and the duty to download it if no reader has begun to. Waits for room for `size` bytes in that case.
+    /// Returns the entry. If no reader has begun its download, waits for room for `size` bytes, and also returns the promise to fulfil.
     pub(super) async fn demand(
         self: &Arc<Self>,
-        key: Key,
+        key: CacheKey,
         size: usize,
-    ) -> Result<(PendingEntry, Option<Promise>), Error> {
+    ) -> Result<(PendingEntry, Option<EntryPromise>), Error> {
         if let Some(pending) = self.state().touch(key, Instant::now() + PROTECTION) {
             return Ok((pending, None));
         }
@@ -126,8 +127,8 @@ impl Cache {
         Ok(self.insert(key, room))
     }
 
-    /// The duty to download the entry, if it is absent and there is room without evicting a protected entry.
-    pub(super) fn offer(self: &Arc<Self>, key: Key, size: usize) -> Option<Promise> {
+    /// Returns the promise of a new entry, or `None` if the entry exists or there is no room without evicting a protected one.
+    pub(super) fn offer(self: &Arc<Self>, key: CacheKey, size: usize) -> Option<EntryPromise> {
         if self.contains(key) {
             return None;
         }
@@ -140,28 +141,28 @@ impl Cache {
         }
     }
 
-    pub(super) fn contains(&self, key: Key) -> bool {
+    pub(super) fn contains(&self, key: CacheKey) -> bool {
         self.state().entries.contains_key(&key)
     }
 
     /// Ends the entry's protection, because its reader has consumed it.
-    pub(super) fn release(&self, key: Key) {
+    pub(super) fn release(&self, key: CacheKey) {
         self.state().touch(key, Instant::now());
     }
 
     /// Removes the segment's entries. Downloads in flight still reach the readers that wait for them.
     pub(super) fn forget(&self, segment_id: Uuid) {
-        let all = (segment_id, Part::Manifest)..=(segment_id, Part::Block(u64::MAX));
+        let all = (segment_id, CachedPart::Manifest)..=(segment_id, CachedPart::Block(u64::MAX));
         let mut state = self.state();
         while let Some((&key, _)) = state.entries.range(all.clone()).next() {
             state.remove(key);
         }
     }
 
-    /// Readers get room in the order of their calls. The timeout begins again whenever a download ends.
+    /// Waits for room, which readers get in the order of their calls. The timeout begins again whenever a download ends.
     async fn reserve(&self, size: usize) -> Result<OwnedSemaphorePermit, Error> {
         let acquire = Arc::clone(&self.room).acquire_many_owned(self.units_of(size));
-        // A task that has used up its budget would take that for a full cache, and evict everything.
+        // Without `unconstrained`, a task that has used up its tokio budget would see a full cache, and evict everything.
         let mut acquire = pin!(unconstrained(acquire));
         let full =
             || Error::Unavailable("the cache is full of downloads that do not finish".into());
@@ -179,8 +180,8 @@ impl Cache {
         }
     }
 
-    /// A value that is too large for the cache exceeds the bound, rather than being unreadable. It cannot wait for all the room,
-    /// because its reader holds a manifest.
+    /// Returns the permits for `size` bytes. A value that is too large for the cache exceeds the bound, rather than being unreadable. It
+    /// cannot wait for all the room, because its reader holds a manifest.
     fn units_of(&self, size: usize) -> u32 {
         let units = u32::try_from(size.div_ceil(UNIT) + 1).unwrap_or(u32::MAX);
         units.min(self.units / 4 * 3)
@@ -188,9 +189,9 @@ impl Cache {
 
     fn insert(
         self: &Arc<Self>,
-        key: Key,
+        key: CacheKey,
         room: OwnedSemaphorePermit,
-    ) -> (PendingEntry, Option<Promise>) {
+    ) -> (PendingEntry, Option<EntryPromise>) {
         let mut state = self.state();
         if let Some(entry) = state.entries.get(&key) {
             return (entry.outcome.clone(), None);
@@ -199,24 +200,24 @@ impl Cache {
         state.entry_count += 1;
         let number = state.entry_count;
         let entry =
-            Entry { outcome: PendingEntry(receiver.clone()), number, protected_until: None };
+            CacheEntry { outcome: PendingEntry(receiver.clone()), number, protected_until: None };
         state.entries.insert(key, entry);
         if let Some(retention) = self.retention.filter(|_| !state.has_sweeper) {
             state.has_sweeper = true;
             tokio::spawn(sweep(Arc::downgrade(self), retention));
         }
         let promise =
-            Promise { cache: Arc::clone(self), key, number, room: Some(room), outcome: sender };
+            EntryPromise { cache: Arc::clone(self), key, number, room: Some(room), outcome: sender };
         (PendingEntry(receiver), Some(promise))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, CacheContents> {
+        self.state.lock()
     }
 }
 
 /// Gives the memory of unused entries back. Ends when the cache is empty, so that an idle broker has no timer.
-async fn sweep(cache: Weak<Cache>, retention: Duration) {
+async fn sweep(cache: Weak<DownloadCache>, retention: Duration) {
     loop {
         sleep((retention / 4).clamp(Duration::from_millis(100), PROTECTION)).await;
         let Some(cache) = cache.upgrade() else {
@@ -233,8 +234,8 @@ async fn sweep(cache: Weak<Cache>, retention: Duration) {
     }
 }
 
-impl State {
-    fn touch(&mut self, key: Key, protected_until: Instant) -> Option<PendingEntry> {
+impl CacheContents {
+    fn touch(&mut self, key: CacheKey, protected_until: Instant) -> Option<PendingEntry> {
         let entry = self.entries.get_mut(&key)?;
         if let Some(until) = &mut entry.protected_until {
             self.order.remove(&(*until, entry.number));
@@ -244,7 +245,7 @@ impl State {
         Some(entry.outcome.clone())
     }
 
-    /// Removes the first entry in the order, unless it is protected beyond `limit`.
+    /// Evicts the first entry in `order`, unless it is protected beyond `limit`. Returns whether it has evicted one.
     fn evict(&mut self, limit: Option<Instant>) -> bool {
         match self.order.first_key_value() {
             Some((&(until, _), &key)) if limit.is_none_or(|limit| until <= limit) => {
@@ -255,7 +256,7 @@ impl State {
         }
     }
 
-    fn remove(&mut self, key: Key) {
+    fn remove(&mut self, key: CacheKey) {
         if let Some(entry) = self.entries.remove(&key)
             && let Some(until) = entry.protected_until
         {
@@ -275,7 +276,7 @@ impl PendingEntry {
     }
 }
 
-impl Promise {
+impl EntryPromise {
     /// Corrects the reserved room, once the value's size is known.
     pub(super) async fn resize(&mut self, size: usize) -> Result<(), Error> {
         let units = self.cache.units_of(size) as usize;
@@ -287,7 +288,7 @@ impl Promise {
         Ok(())
     }
 
-    /// An error reaches the readers that wait, and is not cached.
+    /// Delivers the download's result to the waiting readers. An error is not cached.
     pub(super) fn settle<T: Send + Sync + 'static>(mut self, result: Result<T, Error>) {
         let mut state = self.cache.state();
         let entry = state.entries.get_mut(&self.key);
@@ -307,7 +308,7 @@ impl Promise {
     }
 }
 
-impl Drop for Promise {
+impl Drop for EntryPromise {
     fn drop(&mut self) {
         let mut state = self.cache.state();
         let entry = state.entries.get(&self.key);

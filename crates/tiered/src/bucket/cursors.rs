@@ -1,40 +1,38 @@
-//! Where recent reads began and ended.
+//! The positions at which recent reads began and ended.
 //!
 //! A read that continues an earlier one needs no index, and earns more reading ahead. The number of cursors tells how many
 //! readers share the cache.
 
-use std::{
-    ops::RangeInclusive,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::ops::RangeInclusive;
 
+use parking_lot::{Mutex, MutexGuard};
 use protocol::batch::BatchHeader;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::cache::PROTECTION;
 
-/// Further readers use the index.
+/// The most cursors that are kept. Further readers use the index.
 const COUNT_MAX: usize = 1024;
 
 #[derive(Default)]
-pub(super) struct Cursors(Mutex<Vec<(Cursor, Instant)>>);
+pub(super) struct ReadCursors(Mutex<Vec<(ReadCursor, Instant)>>);
 
 #[derive(Debug, Clone)]
-pub(super) struct Cursor {
+pub(super) struct ReadCursor {
     pub(super) segment_id: Uuid,
     /// The range from the last read's requested offset to the one that follows its result.
     pub(super) offsets: RangeInclusive<i64>,
     /// The two ends of that result. A caller may use only a part of it, and come back for the rest.
-    pub(super) from: Place,
-    pub(super) to: Place,
-    /// How much the reader has read in a row.
+    pub(super) from: BatchStart,
+    pub(super) to: BatchStart,
+    /// The bytes that the reader has read without a jump.
     pub(super) streak_bytes: u64,
 }
 
 /// The beginning of a batch, with what is known about that batch from outside of it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Place {
+pub(super) struct BatchStart {
     pub(super) position: u64,
     /// The batch's base offset, unless compaction has left a gap.
     pub(super) next_offset: i64,
@@ -44,15 +42,15 @@ pub(super) struct Place {
     pub(super) indexed_offset: Option<i64>,
 }
 
-impl Cursors {
-    pub(super) fn find(&self, segment_id: Uuid, offset: i64) -> Option<Cursor> {
+impl ReadCursors {
+    pub(super) fn find(&self, segment_id: Uuid, offset: i64) -> Option<ReadCursor> {
         let cursors = self.lock();
         let found = cursors.iter().find(|(it, _)| it.covers(segment_id, offset));
         found.map(|(cursor, _)| cursor.clone())
     }
 
     /// Replaces the cursor that a read at `offset` has found.
-    pub(super) fn replace(&self, segment_id: Uuid, offset: i64, new: Option<Cursor>) {
+    pub(super) fn replace(&self, segment_id: Uuid, offset: i64, new: Option<ReadCursor>) {
         let now = Instant::now();
         let mut cursors = self.lock();
         cursors.retain(|(it, used)| now < *used + PROTECTION && !it.covers(segment_id, offset));
@@ -69,14 +67,14 @@ impl Cursors {
         self.lock().retain(|(it, _)| it.segment_id != segment_id);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<(Cursor, Instant)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Vec<(ReadCursor, Instant)>> {
+        self.0.lock()
     }
 }
 
-impl Cursor {
-    /// The closest known place at or before an offset that the cursor covers.
-    pub(super) fn place(&self, offset: i64) -> Place {
+impl ReadCursor {
+    /// Returns the closest known start of a batch at or before `offset`, which the cursor must cover.
+    pub(super) fn place(&self, offset: i64) -> BatchStart {
         if offset == *self.offsets.end() { self.to } else { self.from }
     }
 
@@ -85,10 +83,10 @@ impl Cursor {
     }
 }
 
-impl Place {
-    /// The place behind the batch that begins here.
-    pub(super) fn after(&self, header: &BatchHeader) -> Place {
-        Place {
+impl BatchStart {
+    /// Returns the start of the next batch, given the header of the one that begins here.
+    pub(super) fn after(&self, header: &BatchHeader) -> BatchStart {
+        BatchStart {
             position: self.position + header.size as u64,
             next_offset: header.next_offset(),
             previous_epoch: Some(header.leader_epoch),

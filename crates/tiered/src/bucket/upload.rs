@@ -4,14 +4,11 @@
 //! a checksum that it is sent, or repeat it unchecked. Each object is therefore read back, except for a log in parts whose checksum
 //! the store has computed itself: for each part (GCS, Azure), or for the whole object (S3).
 
-use std::{
-    mem,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{mem, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{TryStreamExt, stream::BoxStream};
+use parking_lot::Mutex;
 use storage::disk::File;
 use tokio::{
     task::{JoinSet, spawn_blocking},
@@ -19,31 +16,31 @@ use tokio::{
 };
 
 use super::{
-    Error, IndexFiles, Shared,
-    batches::Checker,
-    checksum::Digest,
-    in_memory, manifest,
-    names::{Name, Names},
+    Error, IndexFiles, BucketInner,
+    batches::BatchChecker,
+    checksum::ObjectDigest,
+    to_usize, manifest,
+    names::{ObjectName, ObjectNames},
 };
-use crate::segment::Segment;
+use crate::segment::RemoteLogSegment;
 
-/// The smallest part that S3 takes. The largest segment has 410.
+/// The size of a part, which is the smallest that S3 takes. The largest segment has 410 parts.
 pub(super) const PART_SIZE: u64 = 5 << 20;
 
-/// The parts of one upload that are in memory.
+/// The most parts of one upload that are in memory.
 const PARTS_IN_FLIGHT: usize = 3;
 
 /// A piece of this size stays in the CPU's cache while it is read and checked.
 const PIECE_SIZE: usize = 256 << 10;
 
 /// The rate limit of all uploads together.
-pub(super) struct Pace {
+pub(super) struct UploadPacer {
     bytes_per_second: Option<u64>,
     free_at: Mutex<Instant>,
 }
 
 /// Where a log's bytes come from.
-pub(super) enum Source<'a> {
+pub(super) enum UploadSource<'a> {
     File(Arc<dyn File>),
     Stream {
         pieces: BoxStream<'a, Result<Bytes, Error>>,
@@ -52,24 +49,24 @@ pub(super) enum Source<'a> {
     },
 }
 
-/// Cuts a log into parts.
-struct Reader<'a> {
-    source: Source<'a>,
-    checker: Option<Checker>,
+/// A reader that cuts a log into the parts of an upload.
+struct PartReader<'a> {
+    source: UploadSource<'a>,
+    checker: Option<BatchChecker>,
     /// The digest of the parts so far.
-    digest: Digest,
-    name: &'a Name,
-    pace: &'a Pace,
+    digest: ObjectDigest,
+    name: &'a ObjectName,
+    pace: &'a UploadPacer,
     position: u64,
     size: u64,
 }
 
 pub(super) async fn upload(
-    shared: &Shared,
-    segment: &Segment,
+    shared: &BucketInner,
+    segment: &RemoteLogSegment,
     files: IndexFiles,
-    source: Source<'_>,
-    checker: Option<Checker>,
+    source: UploadSource<'_>,
+    checker: Option<BatchChecker>,
 ) -> Result<(), Error> {
     // In a checked upload, damage means that the source is damaged.
     let names = shared.layout.names(segment).map_err(|err| match checker {
@@ -80,14 +77,14 @@ pub(super) async fn upload(
         return Err(failed(&names.log, why));
     }
     let size = segment.size_bytes;
-    // Kafka's metadata and the manifest have 31 bits for it.
+    // Kafka's metadata and the manifest have 31 bits for the size.
     if i32::try_from(size).is_err() {
         return Err(failed(&names.log, "the segment has 2 GiB or more"));
     }
-    let reader = Reader {
+    let reader = PartReader {
         source,
         checker,
-        digest: Digest::new(),
+        digest: ObjectDigest::new(),
         name: &names.log,
         pace: &shared.pace,
         position: 0,
@@ -109,10 +106,10 @@ pub(super) async fn upload(
     manifest::Manifest::decode(&manifest, segment).map_err(|why| failed(&names.manifest, why))?;
     let indexes: Vec<Bytes> = indexes.into_iter().flatten().collect();
     let store = &shared.store;
-    let of_indexes = Digest::of(&indexes);
+    let of_indexes = ObjectDigest::of(&indexes);
     store.put(&names.indexes, indexes).await?;
     store.read_back(&names.indexes, &of_indexes).await?;
-    let of_manifest = Digest::of(&[&manifest]);
+    let of_manifest = ObjectDigest::of(&[&manifest]);
     store.put(&names.manifest, vec![manifest]).await?;
     let confirmed = confirm(shared, &names, &of_manifest, size, of_indexes.size()).await;
     if confirmed.is_err() {
@@ -122,11 +119,11 @@ pub(super) async fn upload(
     confirmed
 }
 
-/// The other objects may have been deleted while the copy had no manifest.
+/// Verifies the manifest, and that the other objects still exist. They may have been deleted while the copy had no manifest.
 async fn confirm(
-    shared: &Shared,
-    names: &Names,
-    manifest: &Digest,
+    shared: &BucketInner,
+    names: &ObjectNames,
+    manifest: &ObjectDigest,
     log_size: u64,
     indexes_size: u64,
 ) -> Result<(), Error> {
@@ -136,7 +133,7 @@ async fn confirm(
     store.confirm_size(&names.indexes, indexes_size).await
 }
 
-async fn upload_log(shared: &Shared, mut reader: Reader<'_>) -> Result<(), Error> {
+async fn upload_log(shared: &BucketInner, mut reader: PartReader<'_>) -> Result<(), Error> {
     let name = reader.name;
     let size = reader.size;
     if size <= PART_SIZE {
@@ -154,7 +151,7 @@ async fn upload_log(shared: &Shared, mut reader: Reader<'_>) -> Result<(), Error
         {
             let (sent, is_verified) = sent.map_err(|err| failed(name, err))??;
             are_parts_verified &= is_verified;
-            // A new buffer would cost a page fault for each 4 KiB.
+            // The buffer is reused, because a new one would cost a page fault for each 4 KiB.
             buffer = sent.try_into_mut().unwrap_or_default();
         }
         let part = reader.next(buffer).await?;
@@ -174,23 +171,23 @@ async fn upload_log(shared: &Shared, mut reader: Reader<'_>) -> Result<(), Error
     shared.store.read_back(name, &reader.digest).await
 }
 
-fn failed(name: &Name, why: impl std::fmt::Display) -> Error {
+fn failed(name: &ObjectName, why: impl std::fmt::Display) -> Error {
     Error::Unavailable(format!("cannot write {name}: {why}"))
 }
 
-impl Reader<'_> {
+impl PartReader<'_> {
     /// Fills the buffer with the next part.
     async fn next(&mut self, mut buffer: BytesMut) -> Result<Bytes, Error> {
         let name = self.name;
         let position = self.position;
         let size = self.size;
-        let part_size = in_memory(PART_SIZE.min(size - position));
+        let part_size = to_usize(PART_SIZE.min(size - position));
         self.position += part_size as u64;
         self.pace.wait(part_size as u64).await;
         let mut is_too_long = false;
         let file = match &mut self.source {
-            Source::File(file) => Some(Arc::clone(file)),
-            Source::Stream { pieces, rest } => {
+            UploadSource::File(file) => Some(Arc::clone(file)),
+            UploadSource::Stream { pieces, rest } => {
                 buffer.clear();
                 buffer.reserve(part_size);
                 // After the last part, the stream must end.
@@ -211,7 +208,7 @@ impl Reader<'_> {
         };
         let mut checker = self.checker.take();
         let owned_name = name.clone();
-        let mut digest = mem::replace(&mut self.digest, Digest::new());
+        let mut digest = mem::replace(&mut self.digest, ObjectDigest::new());
         let read = spawn_blocking(move || {
             if file.is_some() {
                 buffer.resize(part_size, 0);
@@ -252,18 +249,18 @@ impl Reader<'_> {
     }
 }
 
-impl Pace {
-    pub(super) fn new(bytes_per_second: Option<u64>) -> Pace {
-        Pace { bytes_per_second, free_at: Mutex::new(Instant::now()) }
+impl UploadPacer {
+    pub(super) fn new(bytes_per_second: Option<u64>) -> UploadPacer {
+        UploadPacer { bytes_per_second, free_at: Mutex::new(Instant::now()) }
     }
 
-    /// Waits until the bytes before these have had their time.
+    /// Waits until the rate allows `size` more bytes, after all that were admitted before.
     async fn wait(&self, size: u64) {
         let Some(rate) = self.bytes_per_second else {
             return;
         };
         let start = {
-            let mut free_at = self.free_at.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut free_at = self.free_at.lock();
             let start = Instant::now().max(*free_at);
             *free_at = start + Duration::from_micros(size * 1_000_000 / rate);
             start

@@ -1,14 +1,11 @@
 //! The time and the offset of a partition's next Fetch, after a response has been applied.
 
-use network::mutex::lock;
+use cluster::PartitionKey;
 
 use super::{FLUSH_CHECK_MS, Fetcher, ReceivedPartition};
 use crate::{
     partition::Partition,
-    replica::{
-        follower::{FetchPosition, PartitionKey},
-        response::FetchError,
-    },
+    replica::{follower::FetchPosition, response::FetchError},
 };
 
 impl Fetcher {
@@ -79,7 +76,7 @@ impl Fetcher {
         }
         let rate = self.context.move_rate(partition)?;
         let now = self.context.now();
-        let mut budget = lock(&self.context.move_budget);
+        let mut budget = self.context.move_budget.lock();
         budget.spend(charged_bytes, rate, now);
         budget.throttled_until(now)
     }

@@ -1,10 +1,11 @@
 //! A partition that this broker leads and a mirror writes. Opening it and appending to it may wait for the disk.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use cluster::mirrors::{Mark, MirroredTopic};
-use host::{Host, process::lock};
+use host::Host;
 use kafka_protocol::messages::fetch_response::PartitionData;
+use parking_lot::{Mutex, MutexGuard};
 use replication::partition::{AppendedBatch, Error, MirrorPosition, Partition};
 use storage::{directory::space::WritePurpose, error::Error as StorageError};
 
@@ -51,7 +52,7 @@ impl Status {
 
 impl Target {
     pub(super) fn status(&self) -> MutexGuard<'_, Status> {
-        lock(&self.status)
+        self.status.lock()
     }
 
     pub(super) fn partition(&self, host: &Host) -> Result<Arc<Partition>, Setback> {

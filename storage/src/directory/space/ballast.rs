@@ -6,16 +6,12 @@
 use std::{
     io,
     path::PathBuf,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::{AtomicU64, Ordering::Relaxed}},
 };
 
-use crate::{
-    disk::{Disk, OpenMode},
-    mutex::lock,
-};
+use parking_lot::Mutex;
+
+use crate::disk::{Disk, OpenMode};
 
 const NAME: &str = ".sordini_ballast";
 
@@ -76,7 +72,7 @@ impl Ballast {
 
     /// Grows the ballast towards `size` by at most `spare` bytes, or shrinks it if it is far larger. Returns the number of bytes added.
     pub(super) fn resize(&self, size: u64, spare: u64) -> u64 {
-        let mut files = lock(&self.files);
+        let mut files = self.files.lock();
         let size_per_file = size / files.len().max(1) as u64 / PIECE_BYTES * PIECE_BYTES;
         let mut grown = 0;
         for file in files.iter_mut().filter(|it| !it.is_unsupported) {
@@ -100,7 +96,7 @@ impl Ballast {
 
     /// Frees space for a write of `size` bytes, unless less than `kept` bytes of ballast would be left. Returns whether it has freed any.
     pub(super) fn release(&self, size: u64, kept: u64) -> bool {
-        let mut files = lock(&self.files);
+        let mut files = self.files.lock();
         let piece = size.max(1).next_multiple_of(PIECE_BYTES);
         if 0 < kept && self.size() < kept + piece {
             return false;
@@ -111,7 +107,7 @@ impl Ballast {
 
     /// Syncs the files, because some file systems reuse released blocks only after their own journal has committed.
     pub(super) fn sync_files(&self) {
-        let files = lock(&self.files);
+        let files = self.files.lock();
         for ballast_file in files.iter() {
             // The caller's next write shows whether the sync has helped.
             let _ = self.disk.open(&ballast_file.path, OpenMode::Open).and_then(|it| it.sync());

@@ -4,13 +4,12 @@
 //! takes them back before it refuses a write. Counting them costs a system call for each segment, so they are counted only when the
 //! reported space is not enough.
 
-use std::{io, ops::RangeInclusive, path::Path, sync::Mutex};
+use std::{io, ops::RangeInclusive, path::Path};
+
+use parking_lot::Mutex;
 
 use super::signed_size;
-use crate::{
-    disk::{Disk, DiskSpace},
-    mutex::lock,
-};
+use crate::disk::{Disk, DiskSpace};
 
 /// Whether `needed_bytes` are free on a file system that has `reported` its space, and that holds the log directories `roots`.
 pub fn has_room<'a>(
@@ -30,7 +29,7 @@ pub(super) struct PreallocatedCount(Mutex<Option<u64>>);
 impl PreallocatedCount {
     /// Forgets the count, so that it is repeated when it is next needed.
     pub(super) fn expire(&self) {
-        *lock(&self.0) = None;
+        *self.0.lock() = None;
     }
 
     /// Returns the range in which the free bytes lie, for a caller that needs to know whether they are below `low_bytes`.
@@ -45,7 +44,7 @@ impl PreallocatedCount {
         report_again: impl FnOnce() -> io::Result<DiskSpace>,
     ) -> io::Result<RangeInclusive<u64>> {
         let before = reported.usable;
-        Ok(match &mut *lock(&self.0) {
+        Ok(match &mut *self.0.lock() {
             _ if 2 * low_bytes <= signed_size(before) => before..=before,
             // An old count is good enough to show that the space is still low.
             Some(count) if signed_size(before + *count) < low_bytes => before..=before + *count,

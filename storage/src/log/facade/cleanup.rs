@@ -1,6 +1,8 @@
 //! The methods by which records leave the disk: retention, truncation, compaction and tiered storage.
 
-use std::{path::PathBuf, sync::MutexGuard};
+use std::path::PathBuf;
+
+use parking_lot::MutexGuard;
 
 use crate::{
     compaction::{CompactionSettings, CompactionStats, DirtyRange, PaceCallback},

@@ -7,13 +7,7 @@ use protocol::batch::Batch;
 use crate::{
     compaction::PaceCallback,
     error::Error,
-    log::{
-        Log, PurgeState, RepairError, RepairSource, SegmentFindings,
-        holes::HoleDetector,
-        repair::{LogDownload, SegmentRepair},
-        scrub::SegmentScrub,
-    },
-    mutex::lock,
+    log::{Log, PurgeState, RepairError, RepairSource, SegmentFindings, holes::HoleDetector, repair::{LogDownload, SegmentRepair}, scrub::SegmentScrub},
 };
 
 /// The scrub and repairs.
@@ -36,7 +30,7 @@ impl Log {
 
     /// Returns the base offsets of the segments in which a reader has met damage since the last call.
     pub fn take_suspects(&self) -> Vec<i64> {
-        Vec::from_iter(mem::take(&mut *lock(&self.folder.suspects)))
+        Vec::from_iter(mem::take(&mut *self.folder.suspects.lock()))
     }
 
     /// Checks the segment with this base offset. It reads past the page cache, and an unreadable sector counts as damage. Returns `None` if

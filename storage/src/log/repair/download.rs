@@ -7,14 +7,9 @@
 //! itself, but got them by copying another replica. A partial copy of such a source could bring back deleted keys, so all segments are then
 //! replaced at once.
 
-use std::{
-    collections::VecDeque,
-    mem,
-    ops::Range,
-    slice,
-    sync::{Arc, MutexGuard},
-};
+use std::{collections::VecDeque, mem, ops::Range, slice, sync::Arc};
 
+use parking_lot::MutexGuard;
 use protocol::batch::Batch;
 
 use super::{

@@ -9,12 +9,9 @@
 //! - The leader registers a learner before it promotes it.
 //! - A log that no table has, such as one from before `raft.identities`, registers itself, once it votes and has caught up.
 
-use std::{
-    path::PathBuf,
-    sync::{Arc, Mutex},
-};
+use std::{path::PathBuf, sync::Arc};
 
-use network::mutex::lock;
+use parking_lot::Mutex;
 use storage::{disk::Disk, properties::encode_uuid};
 use tracing::warn;
 use uuid::Uuid;
@@ -33,7 +30,7 @@ pub(crate) struct IdentityStore {
     node: Arc<LocalNode>,
     peers: Arc<Peers>,
     membership: Arc<MembershipState>,
-    /// Once the node has a Raft log, nothing is here before it is on disk.
+    /// The known identities. Once the node has a Raft log, a change appears here only after it is on disk.
     current: Mutex<Arc<Identities>>,
     /// The folder of the metadata log. The lock is held during a change.
     folder: Mutex<Option<(Arc<dyn Disk>, PathBuf)>>,
@@ -61,7 +58,7 @@ impl IdentityStore {
         dir: PathBuf,
         has_log: bool,
     ) -> Result<(), Error> {
-        let mut folder = lock(&self.folder);
+        let mut folder = self.folder.lock();
         let mut known = Identities::default();
         if has_log {
             known = Identities::read(&*disk, &dir)?;
@@ -73,7 +70,7 @@ impl IdentityStore {
     }
 
     pub(crate) fn current(&self) -> Arc<Identities> {
-        lock(&self.current).clone()
+        self.current.lock().clone()
     }
 
     /// Whether another Raft log has taken the place of this node's. This one then never votes again.
@@ -88,7 +85,7 @@ impl IdentityStore {
 
     /// Takes generation 0 unless the node has an identity. A single voter needs no file until there are others.
     pub(crate) fn init_own(&self) {
-        let mut known = lock(&self.current);
+        let mut known = self.current.lock();
         Arc::make_mut(&mut known).own.get_or_insert(self.first_identity());
     }
 
@@ -111,7 +108,7 @@ impl IdentityStore {
 
     /// Writes what [`Self::renew_after`] will, so that no crash leaves the Raft log without it. No message carries it yet. Blocks.
     pub(crate) fn prepare_renewal_after(&self, term: u64) -> Result<(), Error> {
-        let folder = lock(&self.folder);
+        let folder = self.folder.lock();
         let mut known = Identities::clone(&self.current());
         self.choose_own(&mut known, true, generation_in(term.saturating_add(1)));
         folder.iter().try_for_each(|(disk, dir)| known.write(&**disk, dir))
@@ -188,14 +185,15 @@ impl IdentityStore {
         }
     }
 
-    /// The ids that a full table keeps.
+    /// Returns a test for the ids that a full table must keep.
     fn is_needed(&self) -> impl Fn(NodeId) -> bool {
         let own = self.node.id;
         let voter_set = self.membership.voter_set();
         move |id| id == own || voter_set.addresses.contains_key(&id)
     }
 
-    /// An update that changes nothing does not wait for the disk. One that cannot be written stops the controller.
+    /// Changes the identities durably. An update that changes nothing does not wait for the disk. One that cannot be written stops the
+    /// controller.
     async fn update(
         self: &Arc<Self>,
         update: impl Fn(&Self, &mut Identities) + Send + 'static,
@@ -211,8 +209,8 @@ impl IdentityStore {
         }
         let store = self.clone();
         let written = blocking(move || {
-            let folder = lock(&store.folder);
-            // The next process may have the folder.
+            let folder = store.folder.lock();
+            // After the stop, the next process may already own the folder.
             if store.node.has_stopped() {
                 return Err(Error::Stopped);
             }
@@ -235,7 +233,7 @@ impl IdentityStore {
         let id = self.node.id;
         let was_replaced = self.is_replaced();
         let successor = known.successor(id);
-        *lock(&self.current) = Arc::new(known);
+        *self.current.lock() = Arc::new(known);
         if let Some(successor) = successor.filter(|_| !was_replaced) {
             warn!(
                 "this metadata of node {id} has been replaced by a newer one, in the directory {}: this controller is only an observer. \

@@ -1,14 +1,14 @@
-//! How much of the metadata log a controller has seen committed while it waits for the takeover.
+//! The part of the metadata log that a controller has seen committed while it waits for the takeover.
 //!
 //! The node follows the active controller by Fetch, but does not append to its own log. A takeover relies on the other voters' logs for the
 //! records that were committed meanwhile, and a log that was restored from a backup lacks them.
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, OnceLock},
 };
 
-use network::mutex::lock;
+use parking_lot::Mutex;
 use storage::disk::Disk;
 
 use super::quorum_state::read_file;
@@ -48,7 +48,7 @@ impl CommittedMetadata {
         let _ = self.images.set(images);
     }
 
-    /// The end of what this process has fetched.
+    /// Returns the end of the metadata that this process has fetched.
     pub(crate) fn fetched(&self) -> Position {
         let image = self.images.get().map(|images| images.current());
         image.map_or_else(Position::default, |image| Position {
@@ -57,9 +57,9 @@ impl CommittedMetadata {
         })
     }
 
-    /// Works like [`Self::fetched`], but including what was saved before a restart.
+    /// Works like [`Self::fetched`], but also counts the position that was saved before a restart.
     pub(crate) fn position(&self) -> Position {
-        let (saved, fetched) = (*lock(&self.saved), self.fetched());
+        let (saved, fetched) = (*self.saved.lock(), self.fetched());
         Position {
             epoch: saved.epoch.max(fetched.epoch),
             end_offset: saved.end_offset.max(fetched.end_offset),
@@ -69,11 +69,11 @@ impl CommittedMetadata {
     /// Writes the position to disk if it has moved, and returns it. Blocks. Only one task calls it.
     pub(crate) fn save(&self) -> Result<Position, Error> {
         let position = self.position();
-        if position != *lock(&self.saved) {
+        if position != *self.saved.lock() {
             let line = format!("{} {} {}\n", self.cluster_id, position.epoch, position.end_offset);
             let written = storage::checkpoint::replace(&*self.disk, &self.path, line.as_bytes());
             written.map_err(|err| Error::io("write", &self.path, err))?;
-            *lock(&self.saved) = position;
+            *self.saved.lock() = position;
         }
         Ok(position)
     }

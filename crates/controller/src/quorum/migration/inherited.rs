@@ -3,10 +3,11 @@
 //! Every step leaves files that Apache Kafka interprets the same way, so either sordini or Apache Kafka may start after a crash. Each step
 //! blocks, and does nothing if the log or the vote has changed since the caller read them. See [`super::takeover`] for their order.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use cluster::ClusterImage;
-use network::{clock::now, mutex::lock};
+use network::clock::now;
+use parking_lot::Mutex;
 use tracing::info;
 
 use super::{
@@ -32,14 +33,14 @@ pub(crate) struct InheritedQuorum {
     log: Arc<MetadataLog>,
     /// The voters, as this log or the configuration names them.
     membership: Membership,
-    /// `None` once there is a Raft log.
+    /// This node's term and the end of its log, or `None` once there is a Raft log.
     vote_state: Mutex<Option<VoteState>>,
     committed: CommittedMetadata,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct VoteState {
-    /// This node grants no more votes in epochs up to this one, and accepts no snapshot of an earlier epoch.
+    /// The epoch of this node's last vote. It grants no more votes up to this epoch, and accepts no snapshot of an earlier one.
     term: u64,
     position: Position,
 }
@@ -51,7 +52,7 @@ pub(crate) struct Offer {
 }
 
 impl InheritedQuorum {
-    /// `image` has the whole log, and `term` is the epoch in `quorum-state`.
+    /// Takes over the log that Apache Kafka has left. `image` has the whole log, and `term` is the epoch in `quorum-state`.
     pub(crate) fn new(
         node_id: NodeId,
         log: Arc<MetadataLog>,
@@ -77,9 +78,9 @@ impl InheritedQuorum {
         &self.committed
     }
 
-    /// The term and the end of the log. `None` once there is a Raft log.
+    /// Returns the term and the end of the log, or `None` once there is a Raft log.
     pub(crate) fn vote_state(&self) -> Option<(u64, Position)> {
-        lock(&self.vote_state).map(|it| (it.term, it.position))
+        self.vote_state.lock().map(|it| (it.term, it.position))
     }
 
     /// Votes for a candidate whose log ends at `position`, by Raft's election restriction. Returns whether the vote was granted.
@@ -89,7 +90,7 @@ impl InheritedQuorum {
         candidate: NodeId,
         position: Position,
     ) -> Result<bool, Error> {
-        let mut vote_state = lock(&self.vote_state);
+        let mut vote_state = self.vote_state.lock();
         let Some(own) = vote_state
             .as_mut()
             .filter(|it| it.term < term && it.position <= position)
@@ -103,7 +104,7 @@ impl InheritedQuorum {
 
     /// Starts `term` in the log, as its elected leader. Returns the whole log as a snapshot.
     pub(crate) fn lead(&self, term: u64) -> Result<Option<Offer>, Error> {
-        let mut vote_state = lock(&self.vote_state);
+        let mut vote_state = self.vote_state.lock();
         let (Some(own), Ok(epoch)) =
             (vote_state.as_mut().filter(|it| it.term == term), i32::try_from(term))
         else {
@@ -117,7 +118,8 @@ impl InheritedQuorum {
         }
         self.log.flush()?;
         own.position = position(epoch, image.offset + 1);
-        // Above every index of an earlier Raft log, which a voter may still have. openraft would take a lower one for a known entry.
+        // This index is above every index of an earlier Raft log, which a voter may still have. openraft would take a lower one for a known
+        // entry.
         let applied = Some(log_id(term, (term << 32) + image.offset.unsigned_abs()));
         Ok(Some(Offer {
             snapshot_file: SnapshotFile::write_temporary(self.log.disk(), self.log.dir(), &image)?,
@@ -141,7 +143,7 @@ impl InheritedQuorum {
         leader: NodeId,
         snapshot_file: &SnapshotFile,
     ) -> Result<bool, Error> {
-        let mut vote_state = lock(&self.vote_state);
+        let mut vote_state = self.vote_state.lock();
         let offered = position(snapshot_file.epoch, snapshot_file.end_offset);
         let Some(own) = vote_state
             .as_mut()
@@ -166,7 +168,7 @@ impl InheritedQuorum {
         base: &Base,
         snapshot_file: Option<&SnapshotFile>,
     ) -> Result<Option<OpenedLog>, Error> {
-        let mut vote_state = lock(&self.vote_state);
+        let mut vote_state = self.vote_state.lock();
         let Some(own) = vote_state.filter(|it| Some(it.position) == position_of(base)) else {
             return Ok(None);
         };
@@ -187,7 +189,7 @@ impl InheritedQuorum {
         last: LogId,
         position: Position,
     ) -> Result<Option<OpenedLog>, Error> {
-        let mut vote_state = lock(&self.vote_state);
+        let mut vote_state = self.vote_state.lock();
         let own = vote_state.take_if(|it| it.position <= position);
         let start = Start::Rejoin(last, self.membership.clone());
         own.map(|own| self.discard_log(own, start)).transpose()
@@ -195,7 +197,7 @@ impl InheritedQuorum {
 
     /// Discards an observer's log, because the leader is adding this node.
     pub(crate) fn replace_as_learner(&self, committed: LogId) -> Result<Option<OpenedLog>, Error> {
-        let mut vote_state = lock(&self.vote_state);
+        let mut vote_state = self.vote_state.lock();
         vote_state.take().map(|own| self.discard_log(own, Start::Learner(committed))).transpose()
     }
 

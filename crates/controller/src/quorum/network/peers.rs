@@ -1,17 +1,12 @@
 //! The other nodes of the quorum: the connections to each, the program that it runs, and its replication progress.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use network::{
-    mutex::lock,
     peer::{self, Peer, wire::Wire},
     stream::Caller,
 };
+use parking_lot::Mutex;
 use protocol::program::Program;
 use tokio::time::Instant;
 use tracing::info;
@@ -26,13 +21,13 @@ use crate::{
     },
 };
 
-/// Idle connections that are kept to each node.
+/// The largest number of idle connections that are kept to each node.
 const IDLE_MAX: usize = 4;
 
-/// Cluster ids that are remembered for each node. More than two mean that several nodes are misconfigured.
+/// The largest number of cluster ids that are remembered for each node. More than two mean that several nodes are misconfigured.
 const CLUSTER_IDS_MAX: usize = 8;
 
-/// How long a node's program counts as known. A JVM needs longer to start.
+/// The time for which a node's program counts as known. A JVM needs longer to start.
 const PROGRAM_TTL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Peers {
@@ -44,7 +39,7 @@ pub(crate) struct Peers {
 }
 
 pub(crate) struct RemoteNode {
-    /// `host:port`
+    /// The address as `host:port`.
     pub(crate) address: String,
     caller: Caller,
     idle: Mutex<Vec<PeerConnection>>,
@@ -90,11 +85,11 @@ pub(crate) struct PeerConnection {
 /// The progress of another node, as a candidate or a leader knows it.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Progress {
-    /// When the last request was sent whose response accepted this node as the leader.
+    /// The time of sending of the last request whose response accepted this node as the leader.
     pub(crate) acknowledged_at: Option<Instant>,
     /// The last entry that is known to be replicated there: Raft's `matchIndex`.
     pub(crate) matched: Option<LogId>,
-    /// When it last had the leader's whole log.
+    /// The time at which the node last had the leader's whole log.
     pub(crate) caught_up_at: Option<Instant>,
 }
 
@@ -108,9 +103,9 @@ impl Peers {
         }
     }
 
-    /// A new address (`host:port`) discards all that is known of the node. An empty one is ignored.
+    /// Sets a node's `host:port`. A new address discards all that is known of the node, and an empty one is ignored.
     pub(crate) fn set_address(&self, id: NodeId, address: &str) {
-        let mut nodes = lock(&self.nodes);
+        let mut nodes = self.nodes.lock();
         let address = self.effective_address(id, address);
         let is_known = nodes.get(&id).is_some_and(|it| it.address == address);
         if !is_known && id != self.node_id && !address.is_empty() {
@@ -124,24 +119,24 @@ impl Peers {
         }
     }
 
-    /// Where node `id` is reached, if the quorum has `recorded` this address for it.
+    /// Returns the address at which node `id` is reached. That is its override if it has one, and otherwise the `recorded` address.
     pub(crate) fn effective_address(&self, id: NodeId, recorded: &str) -> String {
-        let overridden = lock(&self.overrides).get(&id).cloned();
+        let overridden = self.overrides.lock().get(&id).cloned();
         overridden.unwrap_or_else(|| recorded.to_owned())
     }
 
-    /// Returns whether they have changed. They apply from the next [`Self::set_address`].
+    /// Replaces the overrides, and returns whether they have changed. They apply from the next [`Self::set_address`].
     pub(crate) fn set_overrides(&self, overrides: BTreeMap<NodeId, String>) -> bool {
-        let mut known = lock(&self.overrides);
+        let mut known = self.overrides.lock();
         std::mem::replace(&mut *known, overrides) != *known
     }
 
     pub(crate) fn remove(&self, id: NodeId) {
-        lock(&self.nodes).remove(&id);
+        self.nodes.lock().remove(&id);
     }
 
     pub(crate) fn get(&self, id: NodeId) -> io::Result<Arc<RemoteNode>> {
-        let node = lock(&self.nodes).get(&id).cloned();
+        let node = self.nodes.lock().get(&id).cloned();
         node.ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "its address is not known"))
     }
 
@@ -165,7 +160,7 @@ impl Peers {
 
     pub(super) fn note_request(&self, sender: NodeId, cluster_id: &str) {
         let Ok(node) = self.get(sender) else { return };
-        let mut state = lock(&node.state);
+        let mut state = node.state.lock();
         // Apache Kafka sends none of these requests.
         if state.is_kafka() {
             state.program = None;
@@ -180,12 +175,12 @@ impl Peers {
 
     fn read<T: Default>(&self, id: NodeId, read: impl FnOnce(&RemoteState) -> T) -> T {
         let node = self.get(id);
-        node.map(|it| read(&lock(&it.state))).unwrap_or_default()
+        node.map(|it| read(&it.state.lock())).unwrap_or_default()
     }
 }
 
 impl RemoteNode {
-    /// Fails with `InvalidData` if the node runs Apache Kafka.
+    /// Opens a connection for the quorum's RPCs. Fails with `InvalidData` if the node runs Apache Kafka.
     pub(crate) async fn connect(&self, timeout: Duration) -> io::Result<PeerConnection> {
         self.check_program(timeout).await?;
         let wire = Wire::connect(&self.address, &self.caller, timeout).await;
@@ -195,15 +190,15 @@ impl RemoteNode {
         })
     }
 
-    /// A connection for Kafka's requests.
+    /// Opens a connection for Kafka's requests.
     pub(crate) async fn connect_as_kafka(&self, timeout: Duration) -> Result<Peer, peer::Error> {
         Peer::connect(&self.address, &self.caller, timeout).await
     }
 
-    /// An idle connection, or else a new one.
+    /// Returns an idle connection, or else a new one.
     pub(super) async fn take_connection(&self, timeout: Duration) -> io::Result<PeerConnection> {
         loop {
-            let idle = lock(&self.idle).pop();
+            let idle = self.idle.lock().pop();
             let Some(mut connection) = idle else {
                 return self.connect(timeout).await;
             };
@@ -214,33 +209,34 @@ impl RemoteNode {
     }
 
     pub(super) fn return_connection(&self, connection: PeerConnection) {
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock();
         if idle.len() < IDLE_MAX {
             idle.push(connection);
         }
     }
 
-    /// The node has accepted this one as the leader, in the response to a request from `sent_at`.
+    /// Notes that the node has accepted this one as the leader, in the response to a request that was sent at `sent_at`.
     pub(crate) fn note_acknowledgement(&self, sent_at: Instant) {
         self.update_progress(|it| it.acknowledged_at = it.acknowledged_at.max(Some(sent_at)));
     }
 
     pub(super) fn update_progress(&self, update: impl FnOnce(&mut Progress)) {
-        update(&mut lock(&self.state).progress);
+        update(&mut self.state.lock().progress);
     }
 
     pub(super) fn set_identity(&self, identity: Option<Identity>) {
-        lock(&self.state).identity = identity;
+        self.state.lock().identity = identity;
     }
 
-    /// `None` after a failed request: the process may have exited, and another program may follow it.
+    /// Notes which program the node runs. Pass `None` after a failed request: the process may have exited, and another program may follow
+    /// it.
     pub(super) fn set_program(&self, program: Option<Software>) {
-        lock(&self.state).program = program.map(|it| (it, Instant::now()));
+        self.state.lock().program = program.map(|it| (it, Instant::now()));
     }
 
-    /// Returns whether the outcome is news. A misconfigured node that restarts is not.
+    /// Notes the outcome of a request, and returns whether it is worth a log line. The restart of a misconfigured node is not.
     pub(super) fn note_reachability(&self, outcome: Reachability) -> bool {
-        let known = &mut lock(&self.state).reachability;
+        let known = &mut self.state.lock().reachability;
         let is_news = *known < outcome || outcome == Reachability::Responds && *known != outcome;
         if is_news {
             *known = outcome;
@@ -249,14 +245,14 @@ impl RemoteNode {
     }
 
     pub(super) fn is_kafka(&self) -> bool {
-        lock(&self.state).is_kafka()
+        self.state.lock().is_kafka()
     }
 
     /// Fails if Apache Kafka runs at the address, or nothing does. ApiVersions comes first, because Apache Kafka logs an error for each
     /// request with an unknown key.
     async fn check_program(&self, timeout: Duration) -> io::Result<()> {
         let is_kafka = || io::Error::new(io::ErrorKind::InvalidData, "it runs Apache Kafka");
-        let before = lock(&self.state).program;
+        let before = self.state.lock().program;
         match before.filter(|(_, seen_at)| seen_at.elapsed() < PROGRAM_TTL) {
             Some((Software::Kafka, _)) => return Err(is_kafka()),
             Some(_) => return Ok(()),

@@ -1,47 +1,45 @@
 //! Timeouts that begin again whenever bytes move.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep_until};
 
 use crate::bucket::upload::PART_SIZE;
 
-/// Written bytes may wait in the buffers of the kernel or of a proxy, where we cannot see them move. This many get one more timeout.
+/// Written bytes may wait unseen in the buffers of the kernel or of a proxy. For each this many bytes, one more timeout is allowed.
 const BUFFERED_BYTES_PER_TIMEOUT: u64 = 512 << 10;
 
 tokio::task_local! {
     /// The library has no parameter by which a call's progress could reach its HTTP requests.
-    static CURRENT: Progress;
+    static CURRENT: ProgressClock;
 }
 
 /// The time from which a timeout counts. It lies in the future while written bytes may be in buffers.
 #[derive(Debug, Clone)]
-pub(super) struct Progress(Arc<Mutex<Instant>>);
+pub(super) struct ProgressClock(Arc<Mutex<Instant>>);
 
-impl Progress {
-    pub(super) fn new() -> Progress {
-        Progress(Arc::new(Mutex::new(Instant::now())))
+impl ProgressClock {
+    pub(super) fn new() -> ProgressClock {
+        ProgressClock(Arc::new(Mutex::new(Instant::now())))
     }
 
-    /// The progress of the enclosing [`limit`].
-    pub(super) fn current() -> Progress {
-        let current = CURRENT.try_with(Progress::clone);
-        current.unwrap_or_else(|_| Progress::new())
+    /// Returns the progress of the enclosing [`limit`].
+    pub(super) fn current() -> ProgressClock {
+        let current = CURRENT.try_with(ProgressClock::clone);
+        current.unwrap_or_else(|_| ProgressClock::new())
     }
 
     pub(super) fn note(&self) {
         self.allow(Duration::ZERO);
     }
 
-    /// Lets the timeout begin after `time`.
+    /// Notes progress, and postpones the start of the timeout by `time`.
     pub(super) fn allow(&self, time: Duration) {
         *self.since() = Instant::now() + time;
     }
 
-    /// The result of `work`, or `None` after `timeout` without progress.
+    /// Returns the result of `work`, or `None` after `timeout` without progress.
     pub(super) async fn watch<T>(
         &self,
         timeout: Duration,
@@ -50,7 +48,7 @@ impl Progress {
         let stalled = async {
             let mut deadline = Instant::now() + timeout;
             while Instant::now() < deadline {
-                // An allowance may end early.
+                // The sleep is short, because later progress can bring a postponed deadline forward.
                 sleep_until(deadline.min(Instant::now() + timeout)).await;
                 deadline = *self.since() + timeout;
             }
@@ -63,17 +61,17 @@ impl Progress {
     }
 
     fn since(&self) -> MutexGuard<'_, Instant> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
-/// Works like [`Progress::watch`], with a progress of its own that `work` finds by [`Progress::current`].
+/// Works like [`ProgressClock::watch`], with a progress of its own that `work` finds by [`ProgressClock::current`].
 pub(super) async fn limit<T>(timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
-    let progress = Progress::new();
+    let progress = ProgressClock::new();
     progress.watch(timeout, CURRENT.scope(progress.clone(), work)).await
 }
 
-/// How long `size` written bytes may take to leave the buffers: at most ten timeouts.
+/// Returns how long `size` written bytes may take to leave the buffers, which is at most ten timeouts.
 pub(super) fn buffer_time(size: u64, timeout: Duration) -> Duration {
     let count = size.min(PART_SIZE) / BUFFERED_BYTES_PER_TIMEOUT;
     timeout * u32::try_from(count).unwrap_or_default()

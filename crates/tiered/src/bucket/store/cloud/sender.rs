@@ -4,7 +4,7 @@
 
 use std::{
     io,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -12,10 +12,11 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
 use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 use crate::bucket::{
-    store::progress::{Progress, buffer_time, timed_out},
+    store::progress::{ProgressClock, buffer_time, timed_out},
     upload::PART_SIZE,
 };
 
@@ -24,7 +25,7 @@ pub(super) const PIECE_SIZE: usize = 128 << 10;
 
 /// The options that the library's client has too.
 #[derive(Debug)]
-pub(super) struct Options {
+pub(super) struct SenderOptions {
     pub(super) allows_http: bool,
     pub(super) needs_no_certificates: bool,
     pub(super) allows_invalid_certificates: bool,
@@ -32,12 +33,12 @@ pub(super) struct Options {
 }
 
 #[derive(Debug)]
-pub(super) struct Sender {
-    options: Options,
-    /// Built for the first request, because it loads the system's certificates.
+pub(super) struct LargeBodySender {
+    options: SenderOptions,
+    /// The client is built for the first request, because it loads the system's certificates.
     client: OnceLock<reqwest::Client>,
-    /// The latest start of a whole part that has arrived.
-    overtaker: Mutex<Instant>,
+    /// The latest time at which a full-sized part began that has since arrived.
+    last_arrived_start: Mutex<Instant>,
 }
 
 /// How much of a body the connection has taken, and when it took the last piece.
@@ -47,9 +48,9 @@ struct UploadProgress {
     at: Instant,
 }
 
-impl Sender {
-    pub(super) fn new(options: Options) -> Sender {
-        Sender { options, client: OnceLock::new(), overtaker: Mutex::new(Instant::now()) }
+impl LargeBodySender {
+    pub(super) fn new(options: SenderOptions) -> LargeBodySender {
+        LargeBodySender { options, client: OnceLock::new(), last_arrived_start: Mutex::new(Instant::now()) }
     }
 
     pub(super) async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
@@ -63,13 +64,13 @@ impl Sender {
             pieces.extend(data.chunks(PIECE_SIZE).map(|it| data.slice_ref(it)));
         }
         let start = Instant::now();
-        let call = Progress::current();
+        let call = ProgressClock::current();
         let taken = Arc::new(Mutex::new(UploadProgress { size: 0, at: start }));
         let pieces = stream::iter(pieces).map({
             let taken = Arc::clone(&taken);
             let call = call.clone();
             move |piece| {
-                let mut taken = lock(&taken);
+                let mut taken = taken.lock();
                 taken.size += piece.len() as u64;
                 taken.at = Instant::now();
                 call.allow(buffer_time(taken.size, timeout));
@@ -89,8 +90,8 @@ impl Sender {
         call.note();
         let response = response.map_err(failed)?;
         if size >= PART_SIZE && response.status().is_success() {
-            let mut overtaker = lock(&self.overtaker);
-            *overtaker = start.max(*overtaker);
+            let mut last_arrived_start = self.last_arrived_start.lock();
+            *last_arrived_start = start.max(*last_arrived_start);
         }
         let mut converted = HttpResponse::new(Bytes::new().into());
         *converted.status_mut() = response.status();
@@ -103,10 +104,10 @@ impl Sender {
     async fn until_stalled(&self, taken: &Mutex<UploadProgress>) {
         let timeout = self.options.attempt_timeout;
         loop {
-            let UploadProgress { size, at } = *lock(taken);
+            let UploadProgress { size, at } = *taken.lock();
             let mut deadline = at + timeout;
-            // If a whole part has passed since, the link is not what holds this request up.
-            if *lock(&self.overtaker) <= at {
+            // If a later part has arrived since, a slow link is not the cause of the delay, and the buffers get no extra time.
+            if *self.last_arrived_start.lock() <= at {
                 deadline += buffer_time(size, timeout);
             }
             if deadline <= Instant::now() {
@@ -136,12 +137,9 @@ impl Sender {
     }
 }
 
-/// The library retries an interrupted request if it is idempotent, as every upload is. The URL may hold a secret.
+/// Converts an error, without its URL, which may hold a secret. The library retries an interrupted request if it is idempotent, as every
+/// upload is.
 fn failed(err: reqwest::Error) -> HttpError {
     let kind = if err.is_builder() { HttpErrorKind::Unknown } else { HttpErrorKind::Interrupted };
     HttpError::new(kind, err.without_url())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
