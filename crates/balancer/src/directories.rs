@@ -1,18 +1,22 @@
 //! Moves between the disks of one broker.
 //!
-//! The controller sees a broker's disks as one. Each broker keeps its own below `sordini.balancer.disk.max.percent`, as long as their sum is.
+//! The controller sees a broker's disks as one. Each broker keeps its own below `sordini.balancer.disk.max.percent`, as long as their sum
+//! is below that limit.
 
-use crate::{Key, Settings, load::LoadReport};
+use cluster::PartitionKey;
 
-/// A target stays this many twentieths below the limit, so that the next writes do not send the replica back.
+use crate::{Settings, load::LoadReport};
+
+/// A move fills its target to at most this many twentieths of the limit, so that the next writes do not send the replica back.
 const TARGET_TWENTIETHS: u64 = 19;
 
-/// The next replica to move off a disk that is above the limit, and the index of the disk that takes it. `may_move` leaves replicas out.
+/// Returns the next replica to move off a disk that is above the limit, and the index of the disk that takes it. Only replicas that
+/// `may_move` accepts are considered.
 pub fn relieve(
     report: &LoadReport,
     settings: &Settings,
-    may_move: impl Fn(Key) -> bool,
-) -> Option<(Key, usize)> {
+    may_move: impl Fn(PartitionKey) -> bool,
+) -> Option<(PartitionKey, usize)> {
     let disks = report.disks();
     let targets = disks.iter().enumerate().filter(|(_, it)| it.takes_replicas);
     let rooms = targets.map(|(at, it)| {
@@ -30,17 +34,17 @@ pub fn relieve(
     })
 }
 
-/// How much of a disk may be used.
+/// Returns how many bytes of a disk may be used.
 pub(crate) fn limit_bytes(total_bytes: u64, settings: &Settings) -> u64 {
     total_bytes * settings.disk_max_percent / 100
 }
 
-/// How far a disk is filled by moves that could also be left undone.
+/// Returns up to how many bytes an optional move may fill a disk.
 pub(crate) fn target_bytes(total_bytes: u64, settings: &Settings) -> u64 {
     limit_bytes(total_bytes, settings) * TARGET_TWENTIETHS / 20
 }
 
-/// Sorts the smallest replica first that ends the `excess`. If none does, the largest is first.
+/// Returns a sort key that puts the smallest replica of at least `excess` bytes first. If there is none, the largest replica is first.
 pub(crate) fn relief_order(size_bytes: u64, excess: u64) -> (bool, u64) {
     (size_bytes < excess, size_bytes.abs_diff(excess))
 }

@@ -6,11 +6,12 @@
 use std::{cmp::Reverse, collections::BTreeMap, fmt, sync::Arc};
 
 use bytes::{Buf, BufMut, Bytes};
+use cluster::PartitionKey;
 use uuid::Uuid;
 
-use crate::{Key, status::format_size};
+use crate::status::format_size;
 
-/// In a broker's registration: the broker reports its load, and throttles the balancer's moves. No controller finalizes this feature.
+/// A broker registers with this feature if it reports its load and throttles the balancer's moves. No controller finalizes it.
 pub const FEATURE: &str = "sordini.balancer";
 
 /// A write rate is the average over about this time.
@@ -21,10 +22,10 @@ const SUM_MAX: u64 = 1 << 50;
 
 const DISKS_MAX: usize = 1024;
 
-/// A report names so many stray logs.
+/// The largest number of stray logs that a report names.
 const STRAYS_MAX: usize = 10;
 
-/// The longest path of one (bytes).
+/// The longest path of a stray log, in bytes.
 const PATH_MAX: usize = 4096;
 
 /// The last reports of brokers, by their ids.
@@ -33,9 +34,9 @@ pub type Reports = BTreeMap<i32, Arc<LoadReport>>;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LoadReport {
     disks: Vec<Disk>,
-    /// The largest ones. All of them count in [`Disk::other_bytes`].
+    /// The largest stray logs. All stray logs count in [`Disk::other_bytes`].
     strays: Vec<Stray>,
-    /// How many more there are, and their size (bytes).
+    /// The number of further stray logs, and their total size in bytes.
     unnamed_strays: (u64, u64),
 }
 
@@ -52,20 +53,21 @@ pub struct Disk {
     pub total_bytes: u64,
     /// The space that is neither free, nor in `replicas`, nor in deleted logs that wait for their removal.
     pub other_bytes: u64,
-    /// False if it is full, hangs or is cordoned.
+    /// Whether the disk takes new replicas. It does not if it is full, hangs or is cordoned.
     pub takes_replicas: bool,
     pub replicas: Vec<Replica>,
 }
 
+/// The size and the write rate of one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replica {
-    pub key: Key,
-    /// On this disk. Remote segments do not count.
+    pub key: PartitionKey,
+    /// The size of the replica on this disk. Remote segments do not count.
     pub size_bytes: u64,
     pub write_rate: WriteRate,
 }
 
-/// How fast a log grows while its replica is in sync.
+/// The rate at which a log grows while its replica is in sync.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct WriteRate {
     pub bytes_per_second: u64,
@@ -74,7 +76,7 @@ pub struct WriteRate {
 }
 
 impl LoadReport {
-    /// Cuts numbers that no broker can have.
+    /// Creates a report, and caps any number that is larger than a real broker can have.
     pub fn new(mut disks: Vec<Disk>) -> Self {
         disks.truncate(DISKS_MAX);
         let cut = |value: &mut u64, left: &mut u64| {
@@ -102,7 +104,7 @@ impl LoadReport {
         self
     }
 
-    /// Sentences on the stray logs. `id` is the broker's.
+    /// Returns sentences for the operator on the stray logs of this report, which is from broker `id`.
     pub(crate) fn describe_strays(&self, id: i32) -> impl Iterator<Item = String> {
         let count = self.unnamed_strays.0;
         let size = format_size(self.unnamed_strays.1);
@@ -120,7 +122,7 @@ impl LoadReport {
         self.disks.iter().flat_map(|disk| &disk.replicas)
     }
 
-    /// The value of `tag::LOAD_REPORT`. A later release may append to it.
+    /// Encodes the report for the controller. A later release may append to the encoding.
     pub fn encode(&self) -> Bytes {
         let mut field = Vec::new();
         field.put_u64(self.disks.len() as u64);
@@ -150,7 +152,7 @@ impl LoadReport {
         field.into()
     }
 
-    /// `None` if the field ends early.
+    /// Decodes a report. Returns `None` if the bytes end early, or if a path is too long.
     pub fn decode(mut field: &[u8]) -> Option<Self> {
         let replica = |field: &mut &[u8]| {
             Some(Replica {
@@ -197,7 +199,7 @@ impl Stray {
     }
 }
 
-/// The end of a sentence that begins with "the broker keeps".
+/// Writes the end of a sentence that begins with "the broker keeps".
 impl fmt::Display for Stray {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
@@ -225,7 +227,7 @@ impl WriteRate {
         self.bytes_per_second = sum / u64::from(self.measured_ms.max(1));
     }
 
-    /// Whether a short burst can no longer dominate it.
+    /// Whether the rate has been measured for so long that a short burst cannot dominate it.
     pub(crate) fn is_settled(self) -> bool {
         WINDOW_MS <= self.measured_ms
     }

@@ -6,23 +6,26 @@ mod build;
 
 use std::{collections::BTreeMap, ops::Range};
 
-use cluster::PartitionInfo;
+use cluster::{PartitionInfo, PartitionKey};
 use uuid::Uuid;
 
 use crate::{
-    Key, Move, Reason, Settings,
+    Move,
+    Reason,
+    Settings,
     obstacles::{Cause, Goal, Obstacles},
     status::{BrokerState, Load},
 };
 
+/// The brokers, topics and partitions after all planned moves, with those moves and their obstacles.
 #[derive(Clone)]
 pub(crate) struct Model<'a> {
     pub(crate) settings: &'a Settings,
-    /// Ascending by id.
+    /// The brokers, in ascending order of their ids.
     pub(crate) brokers: Vec<Broker<'a>>,
     pub(crate) topics: Vec<Topic<'a>>,
     pub(crate) partitions: Vec<Partition<'a>>,
-    /// A broker without a rack, while others have one. Dead and decommissioned brokers do not count.
+    /// The id of a broker that has no rack while others have one. Dead and decommissioned brokers do not count.
     pub(crate) rackless_id: Option<i32>,
     /// Whether nearly all writes go to partitions whose rates have settled.
     pub(crate) knows_write_rates: bool,
@@ -39,17 +42,17 @@ pub(crate) struct Broker<'a> {
     pub(crate) state: BrokerState,
     pub(crate) is_decommissioned: bool,
     pub(crate) space: Space,
-    /// Its leaders are the preferred ones.
+    /// The load after all moves. It counts preferred leaders as leaders.
     pub(crate) load: Load,
     /// The sum of its partitions' [peaks](Partition::peak_bytes). They come from many reports, so 64 bits could overflow.
     pub(crate) peak_bytes: u128,
     /// The most by which the size of one of its partitions has varied lately.
     pub(crate) swing_bytes: u64,
-    /// By the image alone, in which a moving replica is at both ends. Its leaders are the real ones.
+    /// The load according to the image, in which a moving replica is on both brokers. It counts the actual leaders.
     pub(crate) present: Load,
 }
 
-/// A broker's disks together. All zero without a report.
+/// The space on all of a broker's disks together. All numbers are zero if the broker has not reported.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Space {
     pub(crate) size_bytes: u64,
@@ -68,7 +71,7 @@ pub(crate) struct Topic<'a> {
     /// The replication factor that an operator has requested.
     pub(crate) factor: Option<usize>,
     pub(crate) is_excluded: bool,
-    /// `sordini.leader.racks`, without the racks that no broker has.
+    /// The racks of `sordini.leader.racks`, without those that no broker has.
     pub(crate) leader_racks: Vec<usize>,
     /// The number of the topic's partitions on each broker, for each [`Role`].
     counts: [BTreeMap<usize, u32>; 2],
@@ -79,20 +82,20 @@ pub(crate) struct Partition<'a> {
     pub(crate) topic: usize,
     pub(crate) index: i32,
     pub(crate) info: &'a PartitionInfo,
-    /// The first is the preferred leader.
+    /// The brokers with a replica. The first is the preferred leader.
     pub(crate) replicas: Vec<usize>,
     /// The broker that leads. A change of the preferred leader is also an election.
     pub(crate) leader: Option<usize>,
     /// The size of its largest replica. A smaller one may still grow.
     pub(crate) size_bytes: u64,
-    /// Its greatest [size of late](crate::sizes), by which bytes are evened out.
+    /// Its greatest [recent size](crate::sizes), by which bytes are evened out.
     pub(crate) peak_bytes: u64,
     pub(crate) write_rate: u64,
-    /// An operator's reassignment is in progress.
+    /// Whether an operator's reassignment is in progress.
     pub(crate) is_reassigned: bool,
-    /// It has moved too recently to move for an even load.
+    /// Whether the partition has moved too recently to be moved again for an even load.
     pub(crate) is_resting: bool,
-    /// All replicas are in sync, and no reassignment is in progress.
+    /// Whether the partition has a leader, all replicas are in sync, and no reassignment is in progress.
     pub(crate) is_healthy: bool,
 }
 
@@ -108,7 +111,7 @@ impl Model<'_> {
         self.brokers.binary_search_by_key(&id, |it| it.id).ok()
     }
 
-    pub(crate) fn key_of(&self, partition: usize) -> Key {
+    pub(crate) fn key_of(&self, partition: usize) -> PartitionKey {
         (self.topic_of(partition).id, self.partitions[partition].index)
     }
 
@@ -116,7 +119,7 @@ impl Model<'_> {
         &self.topics[self.partitions[partition].topic]
     }
 
-    /// How many replicas besides `leaving` share the rack of `broker`.
+    /// Returns how many replicas besides `leaving` share the rack of `broker`.
     pub(crate) fn rack_mates(
         &self,
         partition: usize,
@@ -169,7 +172,7 @@ impl Model<'_> {
                 <= used_bytes_max(target.space.total_bytes, self.settings)
     }
 
-    /// Plans that `to` takes the place of `from`, or is added.
+    /// Plans a new replica on `to`. It replaces the one on `from`, if that is given.
     pub(crate) fn copy(
         &mut self,
         partition: usize,
@@ -209,13 +212,13 @@ impl Model<'_> {
             reason,
             size_bytes: if is_copy { partition.size_bytes } else { 0 },
         });
-        self.discharge(at);
+        self.remove_load(at);
         self.partitions[at].replicas = replicas;
-        self.charge(at);
+        self.add_load(at);
         self.replace_leader(at, !is_copy);
     }
 
-    /// Elects as the controller does, if the leader is no replica any more or `must_yield`.
+    /// Elects a leader as the controller would, if the present one is no longer a replica or if `must_yield` is set.
     fn replace_leader(&mut self, at: usize, must_yield: bool) {
         let Partition { leader, replicas, .. } = &self.partitions[at];
         if leader.is_some_and(|it| must_yield || !replicas.contains(&it)) {
@@ -223,12 +226,13 @@ impl Model<'_> {
         }
     }
 
+    /// Notes that `cause` keeps the partition from reaching `goal`.
     pub(crate) fn block(&mut self, goal: Goal, cause: Cause, partition: usize) {
         let Partition { topic, index, .. } = self.partitions[partition];
         self.obstacles.note_partition(goal, cause, self.topics[topic].name, index);
     }
 
-    fn charge(&mut self, at: usize) {
+    fn add_load(&mut self, at: usize) {
         let partition = &self.partitions[at];
         for (place, broker) in partition.replicas.iter().enumerate() {
             self.brokers[*broker].load.add(partition, place == 0);
@@ -239,7 +243,7 @@ impl Model<'_> {
         }
     }
 
-    fn discharge(&mut self, at: usize) {
+    fn remove_load(&mut self, at: usize) {
         let partition = &self.partitions[at];
         for (place, broker) in partition.replicas.iter().enumerate() {
             self.brokers[*broker].load.remove(partition, place == 0);
@@ -252,12 +256,12 @@ impl Model<'_> {
 }
 
 impl Broker<'_> {
-    /// Whether it may get replicas now.
+    /// Whether the broker may get replicas now.
     pub(crate) fn is_target(&self) -> bool {
         self.state == BrokerState::Active && !self.is_decommissioned
     }
 
-    /// Whether it is a target, or becomes one by a restart or an upgrade.
+    /// Whether the broker may get replicas now, or after a restart or an upgrade.
     pub(crate) fn may_be_target(&self) -> bool {
         !matches!(self.state, BrokerState::Cordoned | BrokerState::Dead) && !self.is_decommissioned
     }

@@ -2,25 +2,24 @@
 
 use std::fmt;
 
+use cluster::PartitionKey;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// A topic's id and a partition's index.
-pub type Key = (Uuid, i32);
-
-/// Adds at most one replica. Without one it elects the first replica that is in sync, which is all that it does if the lists are equal.
+/// A change of a partition's replicas that adds at most one. A move that adds none elects the first replica that is in sync. If `before`
+/// and `after` are equal, it does nothing else.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
     pub topic: String,
     pub topic_id: Uuid,
     pub index: i32,
-    /// The state that the move was planned on. The controller drops the move if the partition has changed since.
+    /// The epoch that the move was planned on. The controller drops the move if the partition has changed since.
     pub partition_epoch: i32,
     pub before: Vec<i32>,
-    /// The first is the preferred leader.
+    /// The replicas after the move. The first is the preferred leader.
     pub after: Vec<i32>,
     pub reason: Reason,
-    /// The bytes that the added replica must copy. 0 if there is none.
+    /// The bytes that the added replica must copy, or 0 if the move adds none.
     pub size_bytes: u64,
 }
 
@@ -43,7 +42,7 @@ pub enum Reason {
     Other,
 }
 
-/// The names are stored in the metadata.
+/// The names under which the metadata stores the reasons.
 const REASONS: [(Reason, &str); 10] = [
     (Reason::ReplicationFactor, "replication-factor"),
     (Reason::Decommission, "decommission"),
@@ -58,7 +57,7 @@ const REASONS: [(Reason, &str); 10] = [
 ];
 
 impl Move {
-    pub fn key(&self) -> Key {
+    pub fn key(&self) -> PartitionKey {
         (self.topic_id, self.index)
     }
 

@@ -1,11 +1,11 @@
-//! Which moves of a plan start now.
+//! Chooses the moves of a plan that start now.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use cluster::ClusterImage;
+use cluster::{ClusterImage, PartitionKey};
 
 use crate::{
-    Key, Move,
+    Move,
     directories::limit_bytes,
     model::Model,
     tasks::{OwnMove, Update},
@@ -18,10 +18,10 @@ const INSTANT_MAX: usize = 100;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Actions {
     pub start: Vec<Move>,
-    /// Reassignments that the balancer has started.
-    pub cancel: Vec<Key>,
+    /// The partitions whose moves are to be cancelled. The balancer cancels only its own.
+    pub cancel: Vec<PartitionKey>,
     pub updates: Vec<Update>,
-    /// Decommissioned brokers that have no replicas and whose process has exited.
+    /// The decommissioned brokers that have no replicas and whose process has exited.
     pub unregister: Vec<i32>,
 }
 
@@ -34,23 +34,23 @@ impl Actions {
 /// The slots that the moves in progress occupy.
 #[derive(Default)]
 struct Slots<'a> {
-    /// By broker id: the copies that it sends as the leader, or receives.
+    /// The number of copies that each broker receives, or sends as the leader, by broker id.
     copies: BTreeMap<i32, usize>,
-    /// By broker id: the bytes of the copies that start in this round.
+    /// The bytes that each broker receives for the copies that start in this round, by broker id.
     arriving_bytes: BTreeMap<i32, u64>,
     instant_count: usize,
     /// The internal topics in which a leader is about to change. Its successor must load the partition, so they change one at a time.
     reloading: BTreeSet<&'a str>,
 }
 
-/// `copying` are the balancer's reassignments that have a leader to copy from.
+/// Returns the planned moves that can start now. `copying` are the balancer's reassignments that have a leader to copy from.
 ///
 /// A repair helps whenever it starts, so one that must wait is passed over. The other moves are only known to help in the plan's order, so
 /// the first that must wait ends the round.
 pub(crate) fn startable(
     model: &Model<'_>,
     image: &ClusterImage,
-    copying: &[(Key, &OwnMove)],
+    copying: &[(PartitionKey, &OwnMove)],
 ) -> Vec<Move> {
     let mut slots = Slots::default();
     for ((topic_id, index), own) in copying {
@@ -100,7 +100,8 @@ impl<'a> Slots<'a> {
         Some(())
     }
 
-    /// The plan may count on room that other moves have yet to make.
+    /// Takes the slots for a copy, or returns `None` if it must wait. The target's room is checked again, because the plan may count on
+    /// room that other moves have yet to make.
     fn take_copy(
         &mut self,
         model: &Model<'_>,

@@ -5,15 +5,15 @@
 
 use std::collections::HashMap;
 
-use crate::Key;
+use cluster::PartitionKey;
 
 const HALF_MS: i64 = 30 * 60 * 1000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Sizes {
-    newer: HashMap<Key, Extremes>,
-    older: HashMap<Key, Extremes>,
-    /// When the newer half began (ms).
+    newer: HashMap<PartitionKey, Extremes>,
+    older: HashMap<PartitionKey, Extremes>,
+    /// The time at which the newer half began, in ms.
     since: i64,
 }
 
@@ -32,16 +32,16 @@ impl Sizes {
         }
     }
 
-    /// A size of 0 is skipped, because a partition that no broker reports has it too.
-    pub(crate) fn record(&mut self, key: Key, size_bytes: u64) {
+    /// Notes a partition's size. A size of 0 is skipped, because a partition that no broker reports has it too.
+    pub(crate) fn record(&mut self, key: PartitionKey, size_bytes: u64) {
         if 0 < size_bytes {
             let known = self.newer.entry(key).or_insert((size_bytes, size_bytes));
             *known = widen(*known, (size_bytes, size_bytes));
         }
     }
 
-    /// Returns the extremes of the window and the present size.
-    pub(crate) fn extremes(&self, key: Key, size_bytes: u64) -> Extremes {
+    /// Returns the partition's least and greatest size within the window, including its present `size_bytes`.
+    pub(crate) fn extremes(&self, key: PartitionKey, size_bytes: u64) -> Extremes {
         let known = [&self.newer, &self.older].into_iter().filter_map(|it| it.get(&key));
         known.copied().fold((size_bytes, size_bytes), widen)
     }

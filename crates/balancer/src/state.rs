@@ -6,10 +6,15 @@ mod describe;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use cluster::ClusterImage;
+use cluster::{ClusterImage, PartitionKey};
 
 use crate::{
-    Actions, Key, Mode, Move, Reason, Settings, checks,
+    Actions,
+    Mode,
+    Move,
+    Reason,
+    Settings,
+    checks,
     even::{self, Kind},
     load::Reports,
     model::{Broker, Model},
@@ -21,7 +26,7 @@ use crate::{
     tasks::{self, Decommission, OwnMove, Tasks, Update},
 };
 
-/// How long a partition that an operator has moved is left where it is, and how long the balancer's own copies count.
+/// The time for which the balancer leaves a partition where an operator has put it. It also counts its own copies over this time.
 const REST_MS: i64 = 60 * 60 * 1000;
 
 /// To even out the load, each replica of a partition is copied at most this often within [`REST_MS`]. A steady load needs fewer copies.
@@ -37,22 +42,23 @@ const TARGET_TIMEOUT_MS: i64 = 60 * 1000;
 /// A move whose copy has not grown for so long is an obstacle. It is cancelled if the target has no such log, as after a disk has failed.
 const STALL_MS: i64 = 5 * 60 * 1000;
 
-/// [`Call::Describe`] lists so many planned moves.
+/// The largest number of planned moves that [`Call::Describe`] lists.
 const DESCRIBED_MAX: usize = 20;
 
+/// The balancer's memory between two rounds.
 #[derive(Debug, Default)]
 pub struct Balancer {
-    /// By broker id (ms).
+    /// The time in ms at which each fenced broker was first seen fenced, by broker id.
     fenced_since: BTreeMap<i32, i64>,
-    rests: HashMap<Key, Rest>,
+    copy_budgets: HashMap<PartitionKey, Rest>,
     /// The progress of the copies of the moves in progress.
-    copies: HashMap<Key, Progress>,
+    copies: HashMap<PartitionKey, Progress>,
     /// The elections of this balancing, with the partition epochs that they were planned on.
-    elections: HashMap<Key, i32>,
+    elections: HashMap<PartitionKey, i32>,
     sizes: Sizes,
-    /// In the mode `continuous` (ms).
+    /// The time in ms since which each kind of load has been uneven. Only the mode `continuous` tracks it.
     uneven_since: BTreeMap<Kind, i64>,
-    /// The mode `continuous` has begun a balancing from this kind of load on, which goes on below the tolerance.
+    /// The first kind of load of a balancing that the mode `continuous` has begun. That balancing goes on below the tolerance.
     begun: Option<Kind>,
 }
 
@@ -60,23 +66,24 @@ pub struct Balancer {
 #[derive(Debug, Clone, Copy)]
 pub struct Input<'a> {
     pub image: &'a ClusterImage,
-    /// Only of registered brokers, and at most a minute old.
+    /// The load reports of registered brokers. None is older than a minute.
     pub reports: &'a Reports,
     pub settings: &'a Settings,
-    /// The fenced brokers whose process is known to have ended. Another fenced broker may be starting.
+    /// The fenced brokers whose process is known to have exited. Another fenced broker may be starting.
     pub ended: &'a BTreeSet<i32>,
-    /// In ms, on a clock that never goes back.
+    /// The time in ms, on a clock that never goes back.
     pub now: i64,
 }
 
+/// The result of a round or of a client's call.
 #[derive(Debug)]
 pub struct Round {
     pub actions: Actions,
-    /// Before the actions.
+    /// The balancer's status. That of a round does not yet show the effect of the actions.
     pub status: Status,
 }
 
-/// Keeps a load that swings from moving one partition again and again.
+/// A limit on the copies of one partition, which keeps a swinging load from moving it again and again.
 #[derive(Debug, Default)]
 struct Rest {
     /// The number of times that the partition may still be copied before `until`, to even out the load.
@@ -84,13 +91,13 @@ struct Rest {
     until: i64,
 }
 
-/// A new replica, by its broker's reports.
+/// The progress of a new replica, according to its broker's reports.
 #[derive(Debug, Clone, Copy)]
 struct Progress {
     target: i32,
-    /// `None` if the report lacks it.
+    /// The replica's size, or `None` if the report lacks the replica.
     size_bytes: Option<u64>,
-    /// When the size has last changed.
+    /// The time at which the size last changed.
     since: i64,
 }
 
@@ -102,7 +109,7 @@ impl Balancer {
         for id in image.brokers.keys().filter(|id| is_fenced(id)) {
             self.fenced_since.entry(*id).or_insert(now);
         }
-        self.rests.retain(|_, rest| now < rest.until);
+        self.copy_budgets.retain(|_, budget| now < budget.until);
         self.sizes.expire(now);
         if settings.mode != Mode::Continuous {
             self.uneven_since.clear();
@@ -121,10 +128,10 @@ impl Balancer {
         settings.mode != Mode::Off || tasks != Tasks::default() || settings.pins_leaders(image)
     }
 
-    /// An operator has reassigned the partition, or has cancelled its move. For an hour the balancer moves it only for repairs.
-    pub fn leave_alone(&mut self, key: Key, now: i64) {
+    /// Notes that an operator has reassigned the partition, or has cancelled its move. For an hour the balancer moves it only for repairs.
+    pub fn leave_alone(&mut self, key: PartitionKey, now: i64) {
         let until = now.saturating_add(REST_MS);
-        self.rests.insert(key, Rest { copies_left: 0, until });
+        self.copy_budgets.insert(key, Rest { copies_left: 0, until });
     }
 
     /// Plans, and returns what is to be done now.
@@ -144,11 +151,11 @@ impl Balancer {
         let elections = start.iter().filter(|it| it.before == it.after);
         self.elections.extend(elections.map(|it| (it.key(), it.partition_epoch)));
         for started in start.iter().filter(|it| it.reason.evens_out() && it.added().is_some()) {
-            let rest = self.rests.entry(started.key()).or_insert(Rest {
+            let budget = self.copy_budgets.entry(started.key()).or_insert(Rest {
                 copies_left: COPIES_PER_REPLICA * started.after.len(),
                 until: input.now.saturating_add(REST_MS),
             });
-            rest.copies_left = rest.copies_left.saturating_sub(1);
+            budget.copies_left = budget.copies_left.saturating_sub(1);
         }
         let is_idle = copying.is_empty()
             && model.moves.iter().all(|it| it.before == it.after && !is_election(it));
@@ -213,7 +220,7 @@ impl Balancer {
             outcome.balanced.is_some() && has_moves || tasks.is_balance_requested,
             moves_max,
         );
-        // The next ones block nothing, so a round leaves them out of the log and the metric.
+        // The following sentences block no goal, so a round leaves them out of the log and the metric.
         if matches!(call, Call::Plan { .. } | Call::Execute) && !model.obstacles.blocks(Goal::Even)
         {
             status.obstacles.extend(even::why_counts_differ(&model));
@@ -232,12 +239,12 @@ impl Balancer {
             let timeout_ms = input.settings.broker_failure_ms;
             timeout_ms.is_some_and(|it| !is_registered || self.has_been_fenced(id, it, input.now))
         };
-        let is_resting = |key| self.rests.get(&key).is_some_and(|it| it.copies_left == 0);
+        let is_resting = |key| self.copy_budgets.get(&key).is_some_and(|it| it.copies_left == 0);
         let mut model = Model::new(input, tasks, sizes, is_dead, is_resting);
         let balancing = match input.settings.mode {
             _ if tasks.is_balance_requested => Balancing::From(Kind::Bytes),
             Mode::Continuous => {
-                // The last controller may have begun one.
+                // The previous controller may have begun a balancing.
                 let is_inherited =
                     copying(input.image, tasks).iter().any(|(_, own)| own.reason.evens_out());
                 let begun = self.begun.or(is_inherited.then_some(Kind::Bytes));
@@ -276,8 +283,8 @@ impl Balancer {
         }
     }
 
-    fn note_copies(&mut self, input: Input<'_>, copying: &[(Key, &OwnMove)]) {
-        let copy = |(key, own): &(Key, &OwnMove)| {
+    fn note_copies(&mut self, input: Input<'_>, copying: &[(PartitionKey, &OwnMove)]) {
+        let copy = |(key, own): &(PartitionKey, &OwnMove)| {
             let mut reported =
                 input.reports.get(&own.target).into_iter().flat_map(|it| it.replicas());
             let size_bytes = reported.find(|it| it.key == *key).map(|it| it.size_bytes);
@@ -297,7 +304,7 @@ impl Balancer {
         self.copies = copying.iter().map(copy).collect();
     }
 
-    fn stalled(&self, key: Key, now: i64) -> Option<&Progress> {
+    fn stalled(&self, key: PartitionKey, now: i64) -> Option<&Progress> {
         self.copies.get(&key).filter(|it| STALL_MS <= now - it.since)
     }
 
@@ -323,15 +330,15 @@ fn is_election(planned: &Move) -> bool {
     planned.reason == Reason::Leaders && planned.before == planned.after
 }
 
-/// The balancer's reassignments.
-pub(crate) fn in_progress<'a>(image: &ClusterImage, tasks: &'a Tasks) -> Vec<(Key, &'a OwnMove)> {
+/// Returns the balancer's reassignments that are in progress.
+pub(crate) fn in_progress<'a>(image: &ClusterImage, tasks: &'a Tasks) -> Vec<(PartitionKey, &'a OwnMove)> {
     let moves = tasks.moves.iter().filter(|(key, _)| tasks::own_move(image, **key).is_some());
     moves.map(|(key, own)| (*key, own)).collect()
 }
 
-/// Those of them whose partitions have a leader. The others are suspended: they take no slot, and count as no progress. Only an operator
-/// cancels them, because the target's part of the log may be all that is left.
-fn copying<'a>(image: &ClusterImage, tasks: &'a Tasks) -> Vec<(Key, &'a OwnMove)> {
+/// Returns the balancer's reassignments whose partitions have a leader. The others are suspended: they take no slot, and count as no
+/// progress. Only an operator cancels them, because the target's part of the log may be all that is left.
+fn copying<'a>(image: &ClusterImage, tasks: &'a Tasks) -> Vec<(PartitionKey, &'a OwnMove)> {
     let mut moves = in_progress(image, tasks);
     moves.retain(|((topic_id, index), _)| {
         let partition = image.topic_by_id(*topic_id).and_then(|it| it.partitions.get(index));
@@ -340,7 +347,7 @@ fn copying<'a>(image: &ClusterImage, tasks: &'a Tasks) -> Vec<(Key, &'a OwnMove)
     moves
 }
 
-/// Removes the moves, factors and decommissions that are done or have lost their subject.
+/// Returns the updates that remove the moves, factors and decommissions that are done, or whose topic or broker is gone.
 fn finished(model: &Model<'_>, image: &ClusterImage, tasks: &Tasks) -> Vec<Update> {
     let moves = tasks.moves.keys().filter(|key| tasks::own_move(image, **key).is_none());
     let planned = model

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use cluster::{Broker, ClusterImage, PartitionInfo, ResourceKind};
+use cluster::{Broker, ClusterImage, PartitionInfo, PartitionKey, ResourceKind};
 use protocol::records::metadata::ConfigRecord;
 use uuid::Uuid;
 
-use crate::{Key, Move, Reason, settings::items};
+use crate::{Move, Reason, settings::items};
 
 const BALANCE: &str = "sordini:balance";
 const DECOMMISSIONS: &str = "sordini:decommissions";
@@ -18,20 +18,22 @@ const MOVES: &str = "sordini:moves";
 
 const REQUESTED: &str = "requested";
 
+/// All tasks that the metadata holds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tasks {
-    /// One balancing runs, whatever the mode.
+    /// Whether an operator has requested a balancing, which runs in any mode.
     pub(crate) is_balance_requested: bool,
-    /// By broker id.
+    /// The decommissions, by broker id.
     pub(crate) decommissions: BTreeMap<i32, Decommission>,
     /// The replication factors that topics are being given, by topic id.
     pub factors: BTreeMap<Uuid, usize>,
-    pub moves: BTreeMap<Key, OwnMove>,
+    pub moves: BTreeMap<PartitionKey, OwnMove>,
 }
 
+/// The stage of a broker's decommission.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decommission {
-    /// Holds for any broker with the id.
+    /// The broker is being emptied. This applies to any broker that registers with the id.
     Draining,
     /// The broker was unregistered, and had these log directories. It stays decommissioned if a supervisor starts it again. A broker with
     /// other directories may have its id.
@@ -53,11 +55,11 @@ pub enum Update {
     Balance(bool),
     Decommission(i32, Option<Decommission>),
     Factor(Uuid, Option<usize>),
-    Move(Key, Option<OwnMove>),
+    Move(PartitionKey, Option<OwnMove>),
 }
 
 impl Tasks {
-    /// Skips entries that it cannot read.
+    /// Reads the tasks from an image, and skips any entry that it cannot parse.
     pub fn of(image: &ClusterImage) -> Self {
         let entries =
             |kind| image.config(ResourceKind::Topic, kind).into_iter().flat_map(|it| it.iter());
@@ -85,15 +87,15 @@ pub fn is_decommissioned(image: &ClusterImage, id: i32) -> bool {
     task.is_some_and(|it| it.holds_for(image.brokers.get(&id).map(|it| &**it)))
 }
 
-/// The reassignment of a partition, if one is in progress and is the balancer's.
-pub fn own_move(image: &ClusterImage, key: Key) -> Option<OwnMove> {
+/// Returns the partition's reassignment, if one is in progress and the balancer has started it.
+pub fn own_move(image: &ClusterImage, key: PartitionKey) -> Option<OwnMove> {
     let own = OwnMove::parse(entry(image, MOVES, &name_of(key))?)?;
     let partition = image.topic_by_id(key.0)?.partitions.get(&key.1)?;
     own.is_in_progress(partition).then_some(own)
 }
 
 impl Decommission {
-    /// `broker` is the registration of its id.
+    /// Whether the decommission applies to `broker`, which is the current registration of its id.
     pub(crate) fn holds_for(&self, broker: Option<&Broker>) -> bool {
         match self {
             Self::Draining => true,
@@ -121,7 +123,7 @@ impl Decommission {
 }
 
 impl OwnMove {
-    /// `None` for a move that adds no replica, and so ends at once.
+    /// Returns the task that tracks a move, or `None` if the move adds no replica and so ends at once.
     pub fn of(started: &Move) -> Option<Self> {
         Some(Self {
             reason: started.reason,
@@ -130,7 +132,7 @@ impl OwnMove {
         })
     }
 
-    /// False once the move has ended, or an operator has replaced it.
+    /// Whether the partition is still in this move. It is not once the move has ended, or an operator has replaced it.
     pub(crate) fn is_in_progress(&self, partition: &PartitionInfo) -> bool {
         partition.adding_replicas == [self.target]
             && partition.replicas.len() == self.before.len() + 1
@@ -178,7 +180,7 @@ fn entry<'a>(image: &'a ClusterImage, kind: &str, name: &str) -> Option<&'a str>
     Some(image.config(ResourceKind::Topic, kind)?.get(name)?)
 }
 
-fn name_of((topic_id, index): Key) -> String {
+fn name_of((topic_id, index): PartitionKey) -> String {
     format!("{topic_id}:{index}")
 }
 

@@ -35,7 +35,7 @@ use protocol::records::{
     control::{KRaftVersionRecord, VoterNode, VotersRecord},
     metadata::{ProducerIdsRecord, RegisterControllerRecord},
 };
-use security::acl::list::Acls;
+use security::acl::list::AclIndex;
 use uuid::Uuid;
 
 pub use self::{
@@ -47,7 +47,7 @@ pub use self::{
     tables::PlainTables,
     tiering::is_tiered,
     topic::{
-        LOST_DIRECTORY, NO_LEADER, NewTopic, PartitionInfo, Topic, UNASSIGNED_DIRECTORY,
+        LOST_DIRECTORY, NO_LEADER, NewTopic, PartitionInfo, PartitionKey, Topic, UNASSIGNED_DIRECTORY,
         is_assigned, may_be_online,
     },
 };
@@ -64,12 +64,13 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// The feature of KIP-966. It is the only one that depends on a minimum metadata version.
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 
+/// The cluster's metadata as of one offset of the metadata log.
 #[derive(Debug, Clone)]
 pub struct ClusterImage {
     pub cluster_id: Arc<str>,
     /// The offset of the last replayed record, or -1 if there is none.
     pub offset: i64,
-    /// Leader epoch of that record.
+    /// The leader epoch of the last replayed record.
     pub epoch: i32,
     /// The timestamp of the last replayed batch, by its leader's clock.
     pub timestamp: i64,
@@ -77,20 +78,20 @@ pub struct ClusterImage {
     pub controllers: BTreeMap<i32, Arc<RegisterControllerRecord>>,
     /// The finalized feature levels. Features at level 0 are left out.
     pub features: BTreeMap<String, i16>,
-    /// The newest allocation: its `next_producer_id` is the first of the next block.
+    /// The newest allocation of a block of producer ids. Its `next_producer_id` is the first id of the next block.
     pub producer_ids: Option<ProducerIdsRecord>,
-    pub acls: Arc<Acls>,
+    pub acls: Arc<AclIndex>,
     tables: Tables,
     topics: Map<Uuid, Arc<Topic>>,
     topic_ids: Map<Arc<str>, Uuid>,
-    /// The sum over all topics. Clients can make the controller read it with each request, so it is not counted each time.
+    /// The number of partitions in all topics. Clients can make the controller read it with each request, so it is not counted each time.
     partition_count: usize,
     /// The topic names that contain a period, by their [`metric_name`].
     dotted_names: Map<Arc<str>, Vec<Arc<str>>>,
     configs: Map<Resource, Arc<Configs>>,
     /// The open metadata transaction, whose records are not applied yet.
     transaction: Option<Arc<Transaction>>,
-    /// By topic id, oldest first.
+    /// The ids of the topics whose tiering has ended, with the reasons, oldest first.
     tiering_ends: Arc<VecDeque<(Uuid, TieringEnd)>>,
     removals: Removals,
     mirror_tables: Arc<MirrorTables>,
@@ -100,6 +101,7 @@ pub struct ClusterImage {
     pub snapshot_end: i64,
 }
 
+/// The `kraft.version` and the voters, as the newest control records name them.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Quorum {
     pub version: KRaftVersionRecord,
@@ -181,7 +183,7 @@ impl ClusterImage {
         changed
     }
 
-    /// The name of a topic whose metric name collides with that of `name`.
+    /// Returns the name of an existing topic that has the same name in metrics as a topic called `name` would have.
     pub fn colliding_topic(&self, name: &str) -> Option<&Arc<str>> {
         let name = metric_name(name);
         let dotted = || self.dotted_names.get(&name)?.first();
@@ -210,18 +212,18 @@ impl ClusterImage {
         self.configs.get(resource)
     }
 
-    /// Whether a resource of this kind has other overrides than in an earlier image. It costs what has changed.
+    /// Whether a resource of this kind has other overrides than in an earlier image. The cost depends only on what has changed.
     pub fn has_changed_configs(&self, before: &Self, kind: ResourceKind) -> bool {
         let mut changes = self.configs.changes_since(&before.configs, |a, b| a == b);
         changes.any(|(it, ..)| it.kind == kind)
     }
 
-    /// Every resource with overrides.
+    /// Returns every resource that has overrides, with those overrides.
     pub fn configs(&self) -> impl Iterator<Item = (&Resource, &Arc<Configs>)> {
         self.configs.iter()
     }
 
-    /// First id of the next block of producer ids.
+    /// Returns the first id of the next block of producer ids.
     pub fn next_producer_id(&self) -> i64 {
         self.producer_ids.as_ref().map_or(0, |block| block.next_producer_id)
     }
@@ -249,12 +251,12 @@ impl ClusterImage {
         self.quorum.as_ref().map_or(0, |it| it.version.k_raft_version)
     }
 
-    /// A voter by its node id. Always `None` at `kraft.version` 0.
+    /// Returns the voter with this node id. The metadata names no voters at `kraft.version` 0.
     pub fn voter(&self, id: i32) -> Option<&VoterNode> {
         self.voter_nodes().iter().find(|it| it.voter_id == id)
     }
 
-    /// Empty at `kraft.version` 0.
+    /// Returns the node ids of the voters. The metadata names none at `kraft.version` 0.
     pub fn voter_ids(&self) -> impl Iterator<Item = i32> {
         self.voter_nodes().iter().map(|it| it.voter_id)
     }

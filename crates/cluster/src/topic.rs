@@ -5,6 +5,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use protocol::records::metadata::{PartitionChangeRecord, PartitionRecord};
 use uuid::Uuid;
 
+/// A topic id and a partition index.
+pub type PartitionKey = (Uuid, i32);
+
 /// The leader of a partition that has none.
 pub const NO_LEADER: i32 = -1;
 
@@ -17,11 +20,12 @@ pub const LOST_DIRECTORY: Uuid = Uuid::from_u128(2);
 /// The directory of a replica that was created before directory ids existed.
 const MIGRATING_DIRECTORY: Uuid = Uuid::from_u128(0);
 
-/// In a change record: the leader does not change.
+/// The leader in a change record that leaves the leader as it is.
 pub const LEADER_UNCHANGED: i32 = -2;
 
-/// The leader recovery states: after an unclean election, and once the leader has recovered.
+/// The leader recovery state after an unclean election.
 pub const RECOVERING: i8 = 1;
+/// The leader recovery state at all other times.
 pub const RECOVERED: i8 = 0;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,15 +35,16 @@ pub struct Topic {
     pub partitions: BTreeMap<i32, Arc<PartitionInfo>>,
 }
 
+/// A partition's replicas, leader and epochs, as the controller has decided them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionInfo {
-    /// The first is the preferred leader.
+    /// The ids of the brokers with a replica. The first is the preferred leader.
     pub replicas: Vec<i32>,
     pub isr: Vec<i32>,
     pub removing_replicas: Vec<i32>,
     pub adding_replicas: Vec<i32>,
     pub leader: i32,
-    /// Set by an unclean election, until the new leader reports that it has recovered.
+    /// Whether the leader comes from an unclean election, and has not yet reported that it has recovered.
     pub leader_recovering: bool,
     pub leader_epoch: i32,
     pub partition_epoch: i32,
@@ -151,11 +156,11 @@ pub fn may_be_online(directory: Uuid, online: &[Uuid]) -> bool {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NewTopic {
     pub name: String,
-    /// -1 for the default, and with `assignments`.
+    /// The number of partitions. It is -1 if the default applies, or if there are `assignments`.
     pub partition_count: i32,
-    /// -1 for the default, and with `assignments`.
+    /// The replication factor. It is -1 if the default applies, or if there are `assignments`.
     pub replication_factor: i16,
-    /// Partition index and replicas, as the client gave them.
+    /// The replicas of each partition index, if the client has chosen them.
     pub assignments: Vec<(i32, Vec<i32>)>,
     pub configs: Vec<(String, Option<String>)>,
 }

@@ -22,6 +22,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use cluster::PartitionKey;
 use protocol::batch::{Batch, BatchError, BatchHeader};
 use storage::{
     directory::{Directory, FolderState, space::WritePurpose},
@@ -30,7 +31,6 @@ use storage::{
     log::Log,
 };
 use tracing::{error, info, warn};
-use uuid::Uuid;
 
 use super::relocation_throttle::RelocationThrottle;
 use crate::partition::{LogLocation, Partition};
@@ -55,9 +55,6 @@ pub(super) struct Relocations {
     underway: RankedMutex<HashMap<PartitionKey, Arc<Relocation>>, { ranks::RELOCATIONS }>,
     throttle: RelocationThrottle,
 }
-
-/// A topic's id and a partition's index.
-type PartitionKey = (Uuid, i32);
 
 /// The move of one replica to another log directory.
 #[derive(Debug)]

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::follower::PartitionKey;
+use cluster::PartitionKey;
 
 /// The interval, in ms, between two checks for free space.
 const CHECK_INTERVAL_MS: i64 = 250;

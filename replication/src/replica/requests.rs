@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use cluster::PartitionKey;
 use kafka_protocol::messages::{
     FetchRequest,
     fetch_request::{FetchPartition, FetchTopic, ForgottenTopic},
@@ -11,7 +12,7 @@ use uuid::Uuid;
 
 use super::{
     fetchers::{FetcherId, FetcherKind, FetcherSettings},
-    follower::{PartitionKey, PartitionRequest},
+    follower::PartitionRequest,
 };
 
 /// Returns the client id and the credentials with which a fetcher connects.

@@ -6,12 +6,17 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use cluster::PartitionKey;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use protocol::{batch::Batch, error::ErrorCode};
 use storage::{directory::space::WritePurpose, error::Error as StorageError};
 
 use super::follower::{
-    self, EpochEnd, FetchPosition, FollowerSession, OutOfRangeAction, PartitionKey,
+    self,
+    EpochEnd,
+    FetchPosition,
+    FollowerSession,
+    OutOfRangeAction,
     PartitionRequest,
 };
 use crate::partition::{Error as PartitionError, Partition, following::LeaderState};

@@ -5,9 +5,9 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use cluster::PartitionKey;
 use tokio::task::JoinSet;
 
-use super::follower::PartitionKey;
 use crate::partition::{Partition, checkpoint_start_offsets};
 
 #[derive(Default)]

@@ -16,18 +16,16 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use controller::decisions::{
-    disks::{DiskHealthReport, State},
-    recovery::Key,
-};
+use cluster::PartitionKey;
+use controller::decisions::disks::{DiskHealthReport, State};
 use network::{clock, task};
 use storage::directory::{CallProgress, Directory};
 use tracing::{error, info};
 
 use super::{
     Disks,
-    room::Room,
-    stall::{SAMPLE_INTERVAL, Stall},
+    room::FullnessSampler,
+    stall::{SAMPLE_INTERVAL, StallDetector},
 };
 
 impl Disks {
@@ -37,15 +35,15 @@ impl Disks {
     /// what the broker has skipped.
     pub async fn watch_for_hangs(
         &self,
-        damaged_logs: impl Fn() -> BTreeSet<Key>,
+        damaged_logs: impl Fn() -> BTreeSet<PartitionKey>,
         while_hung: impl Fn(),
         resume: impl Fn() + Clone + Send + 'static,
     ) -> ! {
         let timeout = self.host.fixed_config().log_dir_hang_timeout;
         let directories = self.all_directories();
         let mut stalls: Vec<_> =
-            directories.map(|it| (it, Stall::new(timeout), Room::default())).collect();
-        let mut applying = Stall::new(timeout);
+            directories.map(|it| (it, StallDetector::new(timeout), FullnessSampler::default())).collect();
+        let mut applying = StallDetector::new(timeout);
         loop {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
             let mut states = Vec::new();
@@ -74,7 +72,8 @@ impl Disks {
         }
     }
 
-    /// The progress of applying images. Only a hang counts as a reason, because opening many logs takes long too.
+    /// Returns the progress of applying metadata images. A delay counts as waiting only while a directory hangs, because opening many logs
+    /// takes long too.
     fn applying(&self, any_hung: bool) -> CallProgress {
         let applied = self.host.partitions().applied_image().map_or(0, |it| it.offset);
         CallProgress {
@@ -100,7 +99,8 @@ impl Disks {
         DiskHealthReport::new(of_logs.map(|(it, state)| (it.id(), least.max(*state))))
     }
 
-    /// A node that is the whole quorum sends no heartbeats, but it may have other brokers.
+    /// Passes the report to this node's controller if that is the whole quorum. Such a node sends no heartbeats, but its cluster may have
+    /// other brokers.
     fn report_to_own_controller(&self, report: &DiskHealthReport) {
         let has_news = *report != DiskHealthReport::default() || *report != self.report();
         let can_decide = self.host.link().is_alone() && !self.host.link().is_metadata_hung();
@@ -109,7 +109,7 @@ impl Disks {
             let report = report.clone();
             self.host.spawn(async move {
                 if let Some(controller) = host.link().own() {
-                    // The next sample repeats it.
+                    // After a failure, the next sample repeats the report.
                     let _ =
                         (controller.take_disk_report(host.node_id(), host.epoch(), report)).await;
                 }

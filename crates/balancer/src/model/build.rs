@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use cluster::ClusterImage;
+use cluster::{ClusterImage, PartitionKey};
 
 use super::{Broker, Model, Partition, Space, Topic};
 use crate::{
-    Input, Key,
+    Input,
     directories::limit_bytes,
     load::{self, Disk, Reports, WriteRate},
     obstacles::Obstacles,
@@ -15,7 +15,7 @@ use crate::{
     tasks::Tasks,
 };
 
-/// Write rates count as known if at most one in so many bytes goes to a partition whose rate has not settled.
+/// Write rates count as known if at most one in this many bytes goes to a partition whose rate has not settled.
 const UNSETTLED_ONE_IN: u64 = 20;
 
 impl<'a> Model<'a> {
@@ -24,7 +24,7 @@ impl<'a> Model<'a> {
         tasks: &Tasks,
         sizes: &Sizes,
         is_dead: impl Fn(i32) -> bool,
-        is_resting: impl Fn(Key) -> bool,
+        is_resting: impl Fn(PartitionKey) -> bool,
     ) -> Self {
         let mut model = Self {
             settings: input.settings,
@@ -45,7 +45,7 @@ impl<'a> Model<'a> {
             let (least_bytes, peak_bytes) =
                 sizes.extremes(model.key_of(at), model.partitions[at].size_bytes);
             model.partitions[at].peak_bytes = peak_bytes;
-            model.charge(at);
+            model.add_load(at);
             model.replace_leader(at, false);
             let partition = &model.partitions[at];
             for id in &partition.info.replicas {
@@ -59,8 +59,8 @@ impl<'a> Model<'a> {
         model
     }
 
-    /// While only some brokers have a rack, nothing says that two of the others share one. If they counted as one rack, the first broker
-    /// that restarts with `broker.rack` would attract every partition.
+    /// Gives each broker the number of its rack. While only some brokers have a rack, nothing says that two of the others share one. If
+    /// they counted as one rack, the first broker that restarts with `broker.rack` would attract every partition.
     fn assign_racks(&mut self, image: &ClusterImage) {
         let mut staying = self.brokers.iter().filter(|it| {
             image.brokers.contains_key(&it.id)
@@ -84,7 +84,7 @@ impl<'a> Model<'a> {
         image: &'a ClusterImage,
         topic: &'a cluster::Topic,
         tasks: &Tasks,
-        is_resting: impl Fn(Key) -> bool,
+        is_resting: impl Fn(PartitionKey) -> bool,
     ) {
         let first = self.partitions.len();
         for (&index, info) in &topic.partitions {
@@ -171,7 +171,7 @@ fn brokers<'a>(input: Input<'a>, tasks: &Tasks, is_dead: impl Fn(i32) -> bool) -
         };
         let disks = report.map_or(&[][..], |it| it.disks());
         let open = disks.iter().filter(|it| it.takes_replicas);
-        // New replicas cannot use the room on a closed disk, and would overfill the open ones.
+        // The free room on a disk that takes no replicas does not count, or new replicas would overfill the other disks.
         let usable = |it: &Disk| {
             if it.takes_replicas || open.clone().next().is_none() {
                 it.total_bytes

@@ -2,15 +2,20 @@
 
 use std::collections::HashMap;
 
+use cluster::PartitionKey;
+
 use super::copying;
 use crate::{
-    Input, Key, LEADER_RACKS, Move, Settings,
+    Input,
+    LEADER_RACKS,
+    Move,
+    Settings,
     model::Model,
     status::{BrokerStatus, Load, MoveProgress, Status},
     tasks::Tasks,
 };
 
-/// It lists the first `moves_max` planned moves.
+/// Describes a plan. The status lists its first `moves_max` moves.
 pub(super) fn status(
     model: &Model<'_>,
     input: Input<'_>,
@@ -53,7 +58,7 @@ pub(super) fn status(
 }
 
 fn moving(model: &Model<'_>, input: Input<'_>, tasks: &Tasks) -> Vec<MoveProgress> {
-    let own: HashMap<Key, _> = copying(input.image, tasks).into_iter().collect();
+    let own: HashMap<PartitionKey, _> = copying(input.image, tasks).into_iter().collect();
     let partitions = model.partitions.iter().filter(|it| it.info.is_reassigning());
     let moving = partitions.filter_map(|partition| {
         let topic = &model.topics[partition.topic];
@@ -85,7 +90,7 @@ fn moving(model: &Model<'_>, input: Input<'_>, tasks: &Tasks) -> Vec<MoveProgres
     moving.collect()
 }
 
-/// DescribeConfigs leaves these out unless they are set for the whole cluster.
+/// Returns the balancer's settings with their values. DescribeConfigs leaves them out unless they are set for the whole cluster.
 fn settings(settings: &Settings) -> Vec<(String, String)> {
     let patterns = settings.exclude_topics.iter().map(|it| it.pattern.as_str());
     let own = [

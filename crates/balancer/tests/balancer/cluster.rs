@@ -6,12 +6,19 @@ use std::{
 };
 
 use balancer::{
-    Actions, Balancer, Input, Key, Mode, Move, Reason, Round, Settings,
+    Actions,
+    Balancer,
+    Input,
+    Mode,
+    Move,
+    Reason,
+    Round,
+    Settings,
     load::{Disk, FEATURE, LoadReport, Replica, Reports, WriteRate},
     status::{Call, Status},
     tasks::{self, OwnMove, Update},
 };
-use cluster::{ClusterImage, PartitionInfo, ResourceKind};
+use cluster::{ClusterImage, PartitionInfo, PartitionKey, ResourceKind};
 use protocol::records::metadata::{
     BrokerFeature, BrokerRegistrationChangeRecord, ConfigRecord, MetadataRecord,
     PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
@@ -31,7 +38,7 @@ pub(crate) struct Cluster {
     /// The size of each broker's disk. A broker without one sends no reports.
     pub(crate) disks: BTreeMap<i32, u64>,
     /// Each partition's size, and its write rate.
-    pub(crate) loads: BTreeMap<Key, (u64, u64)>,
+    pub(crate) loads: BTreeMap<PartitionKey, (u64, u64)>,
     pub(crate) ended: BTreeSet<i32>,
 }
 
@@ -151,7 +158,7 @@ impl Cluster {
     /// Gives a partition these replicas. All that are active and not being added are in sync.
     pub(crate) fn set(
         &mut self,
-        key: Key,
+        key: PartitionKey,
         replicas: Vec<i32>,
         adding: Vec<i32>,
         removing: Vec<i32>,
@@ -174,15 +181,15 @@ impl Cluster {
         }));
     }
 
-    pub(crate) fn key(&self, topic: &str, index: i32) -> Key {
+    pub(crate) fn key(&self, topic: &str, index: i32) -> PartitionKey {
         (self.image.topic(topic).unwrap().id, index)
     }
 
-    pub(crate) fn partition(&self, (id, index): Key) -> Arc<PartitionInfo> {
+    pub(crate) fn partition(&self, (id, index): PartitionKey) -> Arc<PartitionInfo> {
         Arc::clone(&self.image.topic_by_id(id).unwrap().partitions[&index])
     }
 
-    pub(crate) fn partitions(&self) -> Vec<(Key, Arc<PartitionInfo>)> {
+    pub(crate) fn partitions(&self) -> Vec<(PartitionKey, Arc<PartitionInfo>)> {
         let topics = self.image.topics();
         topics
             .flat_map(|topic| {

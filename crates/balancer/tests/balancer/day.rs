@@ -1,6 +1,7 @@
 //! The mode `continuous` over hours, under a load that swings but does not shift.
 
-use balancer::{Balancer, Key, Mode, Move, Reason};
+use balancer::{Balancer, Mode, Move, Reason};
+use cluster::PartitionKey;
 
 use crate::{
     cluster::{Cluster, GIB, MIB, MINUTE_MS},
@@ -14,7 +15,7 @@ const STEP_MS: i64 = 23_000;
 
 /// A partition under `retention.bytes`: it grows, and loses a segment once in each period.
 struct Hot {
-    key: Key,
+    key: PartitionKey,
     retained_bytes: u64,
     bytes_per_second: u64,
     period_s: u64,

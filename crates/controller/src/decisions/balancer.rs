@@ -7,9 +7,11 @@
 //! replication factor is lowered.
 
 use balancer::{
-    Actions, Key, Move,
+    Actions,
+    Move,
     tasks::{self, Decommission, OwnMove, Update},
 };
+use cluster::PartitionKey;
 use protocol::records::metadata::MetadataRecord;
 
 use super::{
@@ -18,7 +20,7 @@ use super::{
 };
 use crate::error::Refusal;
 
-/// Returns the actions that were carried out. `reports` are the brokers' disk reports.
+/// Decides the records for the balancer's actions, and returns the actions that are carried out. `reports` are the brokers' disk reports.
 ///
 /// Only an operator's new replication factor can be refused. The moves toward a factor that was accepted go on under any later limit.
 pub(crate) fn decide(
@@ -80,7 +82,7 @@ fn start(
         {
             return None;
         }
-        // The replicas are sorted by `sordini.leader.racks`, so the next one stands in best for a first one that is down.
+        // The replicas are sorted by `sordini.leader.racks`, so the first one that may lead is in the best available rack.
         None => planned.after.iter().copied().find(may_lead),
     };
     let change = Change {
@@ -97,7 +99,7 @@ fn start(
 
 /// Cancels a move that the balancer started, and restores the old replica order. A partition without a leader stays so. A target that has
 /// all committed records is never removed.
-fn cancel(ctx: &Context<'_>, key: Key) -> Option<Vec<MetadataRecord>> {
+fn cancel(ctx: &Context<'_>, key: PartitionKey) -> Option<Vec<MetadataRecord>> {
     let own = tasks::own_move(ctx.image, key)?;
     let change = change_of(ctx, key)?;
     if [&change.isr, &change.eligible, &change.last_known].iter().any(|it| it.contains(&own.target))
@@ -125,8 +127,8 @@ fn unregister(ctx: &Context<'_>, id: i32) -> Option<Vec<MetadataRecord>> {
     response.ok().map(|()| records)
 }
 
-/// `None` if the partition is gone.
-fn change_of<'a>(ctx: &'a Context<'a>, (topic_id, index): Key) -> Option<Change<'a>> {
+/// Begins a change of the partition, or returns `None` if the partition is gone.
+fn change_of<'a>(ctx: &'a Context<'a>, (topic_id, index): PartitionKey) -> Option<Change<'a>> {
     let topic = ctx.image.topic_by_id(topic_id)?;
     let partition = topic.partitions.get(&index)?;
     Some(Change::of(ctx, topic, index, partition))

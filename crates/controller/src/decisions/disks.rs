@@ -12,11 +12,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, BufMut, Bytes};
-use cluster::{PartitionInfo, Topic};
+use cluster::{PartitionInfo, PartitionKey, Topic};
 use protocol::records::metadata::PartitionChangeRecord;
 use uuid::Uuid;
 
-use super::{Context, Decision, brokers, leaders, partition_change::Change, recovery::Key};
+use super::{Context, Decision, brokers, leaders, partition_change::Change};
 use crate::error::Refusal;
 
 /// A report names at most this many directories, and as many damaged logs.
@@ -31,7 +31,7 @@ pub enum State {
     Low,
     /// The directory refuses writes from producers.
     Full,
-    /// Its replicas keep their roles, but take over from no other replica.
+    /// The directory has hung lately. Its replicas keep their roles, but take over from no other replica.
     Slow,
     /// Its replicas can follow but not lead, because a hang in another directory keeps the broker from applying metadata.
     CannotLead,
@@ -41,9 +41,10 @@ pub enum State {
 /// The health of a broker's disks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DiskHealthReport {
-    /// The states of all log directories, by their ids. Empty if all are healthy.
+    /// The states of all log directories, by their ids. The map is empty if all are healthy.
     states: BTreeMap<Uuid, State>,
-    damaged: BTreeSet<Key>,
+    /// The partitions whose logs on this broker are damaged.
+    damaged: BTreeSet<PartitionKey>,
 }
 
 /// The latest report of each broker, by broker id.
@@ -58,14 +59,14 @@ impl DiskHealthReport {
         }
     }
 
-    pub fn with_damaged(self, logs: impl IntoIterator<Item = Key>) -> Self {
+    pub fn with_damaged(self, logs: impl IntoIterator<Item = PartitionKey>) -> Self {
         let damaged = logs.into_iter().take(ENTRIES_MAX).collect();
         Self { damaged, ..self }
     }
 
-    /// The value of `tag::DAMAGED_LOGS`, if there are any: for each its topic id and its index.
+    /// Encodes the value of `tag::DAMAGED_LOGS`, which has the topic id and the index of each damaged log. Returns `None` if there is none.
     pub fn encode_damaged(&self) -> Option<Bytes> {
-        let entry = |(id, index): &Key| id.into_bytes().into_iter().chain(index.to_be_bytes());
+        let entry = |(id, index): &PartitionKey| id.into_bytes().into_iter().chain(index.to_be_bytes());
         (!self.damaged.is_empty()).then(|| self.damaged.iter().flat_map(entry).collect())
     }
 
@@ -86,7 +87,7 @@ impl DiskHealthReport {
             || states.any(|it| matches!(it, State::Full | State::CannotLead | State::Hung))
     }
 
-    /// The value of `tag::DISK_REPORT`: for each directory its id, and a byte for its state.
+    /// Encodes the value of `tag::DISK_REPORT`, which has each directory's id and a byte for its state.
     pub fn encode(&self) -> Bytes {
         let mut field = Vec::new();
         for (id, state) in &self.states {
@@ -113,7 +114,7 @@ impl DiskHealthReport {
         Self::new(std::iter::from_fn(next).take(ENTRIES_MAX))
     }
 
-    /// A replica whose directory is not known gets the best state among the broker's directories.
+    /// Returns the state of a replica's directory. If that is not known, the replica gets the best state among the broker's directories.
     fn state_of(&self, directory: Option<Uuid>) -> State {
         let known = directory.and_then(|id| self.states.get(&id));
         let state = known.or_else(|| self.states.values().min());
@@ -137,7 +138,7 @@ pub(crate) fn relieve(
     })
 }
 
-/// The state of broker `id`'s replica.
+/// Returns the state of the directory that holds the replica on broker `id`.
 pub(super) fn state_of(reports: &Reports, partition: &PartitionInfo, id: i32) -> State {
     let report = reports.get(&id);
     report.map_or(State::Healthy, |it| it.state_of(partition.directory_of(id)))

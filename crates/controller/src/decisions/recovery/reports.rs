@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, BufMut, Bytes};
-use cluster::{ClusterImage, PartitionInfo, Topic};
+use cluster::{ClusterImage, PartitionInfo, PartitionKey, Topic};
 use protocol::extensions::tag;
 use uuid::Uuid;
 
@@ -13,27 +13,24 @@ use super::{
     wants_reports,
 };
 
-/// A topic id and a partition index.
-pub type Key = (Uuid, i32);
-
 /// The log of a partition without a leader. Its end cannot change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaLogReport {
     /// The partition's leader epoch in the broker's metadata.
     pub leader_epoch: i32,
-    /// `None` if the log is gone, and no failed directory may have it.
+    /// The end of the log, or `None` if the log is gone and no failed directory may have it.
     pub log: Option<LogEnd>,
 }
 
 /// The logs that one heartbeat reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BrokerReport {
-    pub logs: BTreeMap<Key, ReplicaLogReport>,
+    pub logs: BTreeMap<PartitionKey, ReplicaLogReport>,
     /// The partition epoch in which the broker has synced each log that [awaits that](awaits_sync).
-    pub synced: BTreeMap<Key, i32>,
+    pub synced: BTreeMap<PartitionKey, i32>,
 }
 
-/// By broker id, each with its broker epoch.
+/// The last report of each broker with its broker epoch, by broker id.
 #[derive(Debug, Clone, Default)]
 pub struct Reports(BTreeMap<i32, (i64, BrokerReport)>);
 
@@ -42,7 +39,7 @@ impl Reports {
     pub fn note(&mut self, image: &ClusterImage, id: i32, epoch: i64, mut report: BrokerReport) {
         let is_registered =
             |id: &i32, epoch| image.brokers.get(id).is_some_and(|it| it.epoch == epoch);
-        let is_needed = |key: &Key| {
+        let is_needed = |key: &PartitionKey| {
             find(image, key).is_some_and(|(.., it)| wants_reports(it) && it.replicas.contains(&id))
         };
         if is_registered(&id, epoch) {
@@ -59,9 +56,9 @@ impl Reports {
             || self.comparisons(image).any(|(_, it)| it.leader().is_ok())
     }
 
-    /// The logs that broker `id` will lead as soon as they have the start offsets in the result.
+    /// Returns the logs that must delete records before broker `id` leads them, each with the start offset that it must advance to.
     pub fn deletions(&self, image: &ClusterImage, id: i32) -> BrokerReport {
-        let deletion = |(key, report): (&Key, &ReplicaLogReport)| {
+        let deletion = |(key, report): (&PartitionKey, &ReplicaLogReport)| {
             let (topic, index, partition) = find(image, key).filter(|(.., it)| !it.has_leader())?;
             let Err(Wait::Deletion { best, start_offset }) =
                 self.compare(image, topic, index, partition).leader()
@@ -101,7 +98,7 @@ impl Reports {
         offline.map(|(topic, index, it)| (index, self.compare(image, topic, index, it)))
     }
 
-    /// Only the reports from the partition's current leader epoch count.
+    /// Collects the replicas' reports on a partition. Only those from its current leader epoch count.
     pub(crate) fn compare<'a>(
         &'a self,
         image: &'a ClusterImage,
@@ -124,7 +121,7 @@ impl Reports {
         Comparison { image, topic, partition, logs, lost, missing }
     }
 
-    /// The report of the registered process.
+    /// Returns the report of broker `id`, or `None` if its registered process has sent none.
     fn of(&self, image: &ClusterImage, id: i32) -> Option<&BrokerReport> {
         let (epoch, report) = self.0.get(&id)?;
         (image.brokers.get(&id)?.epoch == *epoch).then_some(report)
@@ -132,8 +129,8 @@ impl Reports {
 }
 
 impl BrokerReport {
-    /// The tagged fields of a heartbeat, big-endian. An entry of `tag::SYNCED_LOGS` has a topic id, an index and an epoch. In
-    /// `tag::LOG_REPORTS` the [end](LogEnd::encode) follows these.
+    /// Encodes the report as tagged fields of a heartbeat, big-endian. An entry of `tag::SYNCED_LOGS` has a topic id, an index and an
+    /// epoch. In `tag::LOG_REPORTS` the [end](LogEnd::encode) follows these.
     pub fn encode(&self) -> [(i32, Bytes); 3] {
         let mut logs = Vec::new();
         let mut offsets = Vec::new();
@@ -152,7 +149,7 @@ impl BrokerReport {
         ]
     }
 
-    /// Decodes the complete entries. `None` if there is no report.
+    /// Decodes the complete entries. Returns `None` if there is no report.
     pub fn decode(fields: &BTreeMap<i32, Bytes>) -> Option<Self> {
         let mut logs = &fields.get(&tag::LOG_REPORTS)?[..];
         let [mut offsets, mut synced] = [tag::LOG_OFFSETS, tag::SYNCED_LOGS]
@@ -169,18 +166,18 @@ impl BrokerReport {
     }
 }
 
-fn find<'a>(image: &'a ClusterImage, key: &Key) -> Option<(&'a Topic, i32, &'a PartitionInfo)> {
+fn find<'a>(image: &'a ClusterImage, key: &PartitionKey) -> Option<(&'a Topic, i32, &'a PartitionInfo)> {
     let topic = image.topic_by_id(key.0)?;
     Some((topic, key.1, topic.partitions.get(&key.1)?))
 }
 
-fn put_entry(field: &mut Vec<u8>, (topic_id, index): &Key, epoch: i32) {
+fn put_entry(field: &mut Vec<u8>, (topic_id, index): &PartitionKey, epoch: i32) {
     field.put_u128(topic_id.as_u128());
     field.put_i32(*index);
     field.put_i32(epoch);
 }
 
-fn get_entry(field: &mut &[u8]) -> Option<(Key, i32)> {
+fn get_entry(field: &mut &[u8]) -> Option<(PartitionKey, i32)> {
     let topic_id = Uuid::from_u128(field.try_get_u128().ok()?);
     let key = (topic_id, field.try_get_i32().ok()?);
     Some((key, field.try_get_i32().ok()?))
