@@ -23,7 +23,8 @@ use std::{
 use cluster::{ClusterImage, Endpoint};
 use config::{
     Config, Listener,
-    zookeeper::{Quorum, ZooKeeper, is_loopback},
+    ZooKeeperQuorum, is_loopback,
+    zookeeper::ZooKeeper,
 };
 use controller::quorum::{formatted::has_had_other_voters, voters::Voters};
 use network::task;
@@ -188,12 +189,12 @@ impl Member {
     }
 
     /// The system chooses the port if none is recorded, or another program has taken it. The other nodes read it from the list.
-    async fn quorum(&self) -> Quorum {
+    async fn quorum(&self) -> ZooKeeperQuorum {
         let host = &self.entry.host;
         let recorded = self.membership.clone().unwrap_or_default();
         let is_taken =
             recorded.port != 0 && accepts(&host_and_port(host, recorded.port.into())).await;
-        Quorum {
+        ZooKeeperQuorum {
             node_id: self.node_id,
             host: host.clone(),
             port: if is_taken { 0 } else { recorded.port },

@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 use super::{CRATES, code, crate_dir, is_in_word, name, node_sources, read, root, sources};
 
 /// A crate may use every crate that a path of arrows leads to.
-const CRATE_ARROWS: [&str; 12] = [
-    "src -> activity, mirrors -> coordinators -> tiering -> host",
-    "mirrors -> undelete -> coordinators",
+const CRATE_ARROWS: [&str; 11] = [
+    "src -> activity, mirrors, undelete -> coordinators -> tiering -> host",
     "src -> disks -> tiering",
     "src -> schemas -> host -> console, coordinator, replication",
     "src -> console, tools -> client -> config -> network -> security -> protocol",

@@ -9,38 +9,17 @@ use std::collections::BTreeMap;
 use cluster::settings::{MAX_PARTITIONS, MIN_REPLICATION_FACTOR};
 
 use crate::{
-    CORDONED_LOG_DIRS, Config, Error, balancing,
+    Config,
+    balancing,
     client_metrics::Subscription,
-    dynamic::{IgnoredValue, Layer},
-    key::{Key, Update, Value},
-    open_listeners::CHANGEABLE,
-    schema_validation, table, tiering,
+    dynamic::{IgnoredValue, JUDGED_BY_THE_BROKER, Layer, check_names, is_per_broker},
+    error::{ConfigRefusal, Error, invalid, invalid_dynamic, request},
+    internal_topics::TopicChange,
+    key::{Key, Value},
+    schema_validation,
+    table::{self, topic_key},
+    tiering,
 };
-
-/// Why a change of configuration is refused.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ConfigRefusal {
-    InvalidConfig(String),
-    InvalidRequest(String),
-}
-
-/// These are set for one listener, by `listener.name.NAME.` before them.
-pub(super) const PER_LISTENER: [&str; 10] = [
-    "ssl.key.password",
-    "ssl.keystore.certificate.chain",
-    "ssl.keystore.key",
-    "ssl.keystore.location",
-    "ssl.keystore.password",
-    "ssl.keystore.type",
-    "ssl.truststore.certificates",
-    "ssl.truststore.location",
-    "ssl.truststore.password",
-    "ssl.truststore.type",
-];
-
-/// Only the broker itself can judge these keys: they must fit its static configuration.
-pub(super) const JUDGED_BY_THE_BROKER: [&str; 3] =
-    [CORDONED_LOG_DIRS, "listener.security.protocol.map", "listeners"];
 
 /// The group keys `TYPE.REST` that the broker bounds by `group.TYPE.min.REST` and `group.TYPE.max.REST`.
 const BOUNDED_GROUP_KEYS: [&str; 12] = [
@@ -72,6 +51,35 @@ const THREAD_POOLS: [&str; 9] = [
 ];
 
 impl Config {
+    /// Validates a change of the topic `name`: [`Config::check_topic`], and the rules that depend on the name or on `existing`,
+    /// the stored overrides. Those are empty for a new topic.
+    pub fn check_topic_change(
+        &self,
+        name: &str,
+        proposed: &BTreeMap<String, String>,
+        existing: &BTreeMap<String, String>,
+    ) -> Result<(), ConfigRefusal> {
+        self.check_topic(proposed)?;
+        let [new, old] = [proposed, existing].map(|values| self.resolve(values));
+        let is_tiered = new.boolean(tiering::topics::ENABLE);
+        let was_tiered = old.boolean(tiering::topics::ENABLE);
+        if was_tiered && !is_tiered && !new.boolean(topic_key!("remote.log.delete.on.disable")) {
+            return Err(ConfigRefusal::InvalidConfig(
+                "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data and \
+                 turn to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable \
+                 remote storage and delete all remote data, please set \
+                 `remote.storage.enable=false,remote.log.delete.on.disable=true`."
+                    .to_owned(),
+            ));
+        }
+        if is_tiered && !was_tiered && !self.topic_allows(name, TopicChange::Tier) {
+            return Err(ConfigRefusal::InvalidConfig(format!(
+                "The internal topic {name} cannot be tiered."
+            )));
+        }
+        self.internal_topic(name).map_or(Ok(()), |it| it.check(name, &new, proposed, existing))
+    }
+
     pub(crate) fn check_topic(
         &self,
         proposed: &BTreeMap<String, String>,
@@ -233,7 +241,7 @@ impl Config {
             } else {
                 continue;
             };
-            return dynamic(&format!(
+            return invalid_dynamic(&format!(
                 "Dynamic thread count update validation failed for {name}={new}, {why}"
             ));
         }
@@ -241,11 +249,11 @@ impl Config {
             let old = self.limit(name);
             let new = changed.limit(name);
             if new != old && new == 0 {
-                return dynamic(&format!("Invalid {name} {new}"));
+                return invalid_dynamic(&format!("Invalid {name} {new}"));
             }
         }
         tiering::topics::check_changed_defaults(&self.settings, &changed.settings)
-            .or_else(|why| dynamic(&why))
+            .or_else(|why| invalid_dynamic(&why))
     }
 
     fn limit(&self, name: &str) -> i64 {
@@ -290,34 +298,6 @@ pub(super) fn is_cluster_only(name: &str) -> bool {
     balancing::is_of_controller(name) || [MAX_PARTITIONS, MIN_REPLICATION_FACTOR].contains(&name)
 }
 
-/// Such a key cannot be set for all brokers at once. Of a listener's keys only its limits can.
-pub(super) fn is_per_broker(name: &str) -> bool {
-    table::broker(name).is_some_and(|key| key.update == Update::PerBroker)
-        || table::of_listener(name).is_some_and(|key| !CHANGEABLE.contains(&key.name))
-}
-
-/// Checks that these keys can be set while a broker runs, whatever their values.
-pub(super) fn check_names<'a>(
-    names: impl IntoIterator<Item = &'a str> + Clone,
-) -> Result<(), ConfigRefusal> {
-    let among = |is_refused: fn(&str) -> bool| -> Vec<&str> {
-        let names = names.clone().into_iter();
-        names.filter(|name| is_refused(name)).collect()
-    };
-    let fixed = among(|name| table::broker(name).is_some_and(|key| key.update == Update::ReadOnly));
-    if !fixed.is_empty() {
-        return request(format!("Cannot update these configs dynamically: [{}]", fixed.join(", ")));
-    }
-    let bare = among(|name| PER_LISTENER.contains(&name));
-    if !bare.is_empty() {
-        return request(format!(
-            "These security configs can be dynamically updated only per-listener using the listener prefix: [{}]",
-            bare.join(", ")
-        ));
-    }
-    Ok(())
-}
-
 fn parse_all(
     keys: &'static [Key],
     proposed: &BTreeMap<String, String>,
@@ -332,22 +312,6 @@ fn parse_all(
 
 fn number(proposed: &BTreeMap<String, String>, name: &str) -> Option<i64> {
     proposed.get(name)?.trim().parse().ok()
-}
-
-fn invalid(message: String) -> Result<(), ConfigRefusal> {
-    Err(ConfigRefusal::InvalidConfig(message))
-}
-
-fn request(message: String) -> Result<(), ConfigRefusal> {
-    Err(ConfigRefusal::InvalidRequest(message))
-}
-
-/// A refusal as Kafka words those that only show when the change is made.
-pub(super) fn dynamic(why: &str) -> Result<(), ConfigRefusal> {
-    request(format!(
-        "Invalid value org.apache.kafka.common.config.ConfigException: {why} \
-         for configuration Invalid dynamic configuration"
-    ))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use regex::Regex;
 
-use crate::{ConfigRefusal, key::split, settings::Reader};
+use crate::{error::ConfigRefusal, key::split, settings::Reader};
 
 /// The `interval.ms` of a subscription that sets none.
 pub const DEFAULT_INTERVAL_MS: i32 = 300_000;

@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 use crate::{
     Config,
     key::{Key, Kind, Update},
+    resolved_values,
     settings::Settings,
-    table, topic,
+    table,
 };
 
 /// One key of a response.
@@ -142,7 +143,7 @@ fn describe_resource(
                 Synonym { name: key.name.to_owned(), value: Some(value.clone()), source: own },
             );
         }
-        let inherited = || topic::inherited(settings, key).map(|text| normalised(key, &text));
+        let inherited = || resolved_values::inherited(settings, key).map(|text| normalised(key, &text));
         Entry {
             name: key.name.to_owned(),
             value: set.or_else(inherited),

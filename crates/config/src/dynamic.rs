@@ -7,10 +7,16 @@
 use std::{collections::BTreeMap, fmt};
 
 use crate::{
-    Config, Error,
-    check::{self, ConfigRefusal, JUDGED_BY_THE_BROKER},
-    table,
+    Config,
+    directories::CORDONED_LOG_DIRS,
+    error::{ConfigRefusal, Error, request},
+    key::Update,
+    table::{self, CHANGEABLE, PER_LISTENER},
 };
+
+/// Only the broker itself can judge these keys: they must fit its static configuration.
+pub(super) const JUDGED_BY_THE_BROKER: [&str; 3] =
+    [CORDONED_LOG_DIRS, "listener.security.protocol.map", "listeners"];
 
 /// The scope of a dynamic value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -126,10 +132,10 @@ impl Config {
 
 /// Why a key is no dynamic one on this layer, whatever its value.
 fn never(layer: Layer, key: &str) -> Option<String> {
-    if layer == Layer::AllBrokers && check::is_per_broker(key) {
+    if layer == Layer::AllBrokers && is_per_broker(key) {
         return Some("it can only be set for one broker".to_owned());
     }
-    match check::check_names([key]) {
+    match check_names([key]) {
         Ok(()) => None,
         Err(ConfigRefusal::InvalidRequest(why) | ConfigRefusal::InvalidConfig(why)) => Some(why),
     }
@@ -142,6 +148,34 @@ fn reason(err: Error) -> String {
         }
         other => other.to_string(),
     }
+}
+
+/// Such a key cannot be set for all brokers at once. Of a listener's keys only its limits can.
+pub(super) fn is_per_broker(name: &str) -> bool {
+    table::broker(name).is_some_and(|key| key.update == Update::PerBroker)
+        || table::of_listener(name).is_some_and(|key| !CHANGEABLE.contains(&key.name))
+}
+
+/// Checks that these keys can be set while a broker runs, whatever their values.
+pub(super) fn check_names<'a>(
+    names: impl IntoIterator<Item = &'a str> + Clone,
+) -> Result<(), ConfigRefusal> {
+    let among = |is_refused: fn(&str) -> bool| -> Vec<&str> {
+        let names = names.clone().into_iter();
+        names.filter(|name| is_refused(name)).collect()
+    };
+    let fixed = among(|name| table::broker(name).is_some_and(|key| key.update == Update::ReadOnly));
+    if !fixed.is_empty() {
+        return request(format!("Cannot update these configs dynamically: [{}]", fixed.join(", ")));
+    }
+    let bare = among(|name| PER_LISTENER.contains(&name));
+    if !bare.is_empty() {
+        return request(format!(
+            "These security configs can be dynamically updated only per-listener using the listener prefix: [{}]",
+            bare.join(", ")
+        ));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -20,11 +20,10 @@ use std::{
 
 pub(crate) use self::bitnami::FirstAccount;
 pub use self::topics::FirstTopic;
-use crate::{jaas_file::JAAS_FILE, java_options};
+use crate::{jaas_file::JAAS_FILE, java_options, settings::DEFAULT_PREFIX};
 
 const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
-pub(super) const DEFAULT_PREFIX: &str = "SORDINI_DEFAULT_";
 
 /// The `CLUSTER_ID` of Apache Kafka's image and of ours, unless the user sets another.
 pub(super) const IMAGE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";

@@ -2,9 +2,9 @@
 
 use std::{fmt, io, path::PathBuf};
 
-use crate::settings::Origin;
+use crate::settings::Problem;
 
-/// Why there is no [`Config`].
+/// Why there is no [`Config`](crate::Config).
 #[derive(Debug)]
 pub enum Error {
     Unreadable { path: PathBuf, source: io::Error },
@@ -12,14 +12,11 @@ pub enum Error {
     Invalid(Vec<Problem>),
 }
 
-/// A value that will not do.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Problem {
-    /// Names key and value, in Kafka's words where Kafka has them.
-    pub reason: String,
-    /// Where the value was set; `None` when a key is missing.
-    pub origin: Option<Origin>,
-    pub allowed: Option<String>,
+/// Why a change of configuration is refused.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ConfigRefusal {
+    InvalidConfig(String),
+    InvalidRequest(String),
 }
 
 impl fmt::Display for Error {
@@ -41,16 +38,18 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.reason)?;
-        match &self.origin {
-            Some(origin) => write!(f, " (set by {origin}")?,
-            None => f.write_str(" (not set")?,
-        }
-        if let Some(allowed) = &self.allowed {
-            write!(f, "; allowed: {allowed}")?;
-        }
-        f.write_str(")")
-    }
+pub(super) fn invalid(message: String) -> Result<(), ConfigRefusal> {
+    Err(ConfigRefusal::InvalidConfig(message))
+}
+
+pub(super) fn request(message: String) -> Result<(), ConfigRefusal> {
+    Err(ConfigRefusal::InvalidRequest(message))
+}
+
+/// A refusal as Kafka words those that only show when the change is made.
+pub(super) fn invalid_dynamic(why: &str) -> Result<(), ConfigRefusal> {
+    request(format!(
+        "Invalid value org.apache.kafka.common.config.ConfigException: {why} \
+         for configuration Invalid dynamic configuration"
+    ))
 }

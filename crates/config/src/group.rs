@@ -4,11 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use protocol::compression::Compression;
 
-use crate::{
-    Config,
-    settings::Reader,
-    table::{self, group_key},
-};
+use crate::{Config, settings::Reader, table::group_key};
 
 /// The broker's keys for groups and their offsets. A field is named after its key, dots as underscores; times are
 /// in milliseconds.
@@ -111,13 +107,6 @@ fn compression(read: &mut Reader<'_>) -> Compression {
         read.refuse(KEY, "0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd)");
         Compression::None
     })
-}
-
-/// The broker's keys that apply to groups of the consumer protocol: as defaults for groups without an override, and as bounds for
-/// the overrides.
-pub(super) fn consumer_keys() -> impl Iterator<Item = &'static str> {
-    let all = table::BROKER.iter().map(|key| key.name);
-    all.filter(|name| name.starts_with("group.consumer.") && name.ends_with(".ms"))
 }
 
 impl Config {

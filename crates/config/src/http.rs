@@ -2,7 +2,10 @@
 
 use std::net::SocketAddr;
 
-use crate::{Listener, Protocol, settings::Reader};
+use crate::{
+    listeners::{Listener, Protocol},
+    settings::Reader,
+};
 
 /// The address of an HTTP service, and where its security comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,7 +10,8 @@ use storage::properties::decode_uuid;
 use uuid::Uuid;
 
 use crate::{
-    listeners::{self, Voter},
+    address::Voter,
+    listeners,
     settings::{Origin, Reader, Setting},
 };
 

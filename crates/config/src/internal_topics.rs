@@ -8,7 +8,12 @@ use std::collections::BTreeMap;
 use protocol::topic_name;
 
 use crate::{
-    Config, ConfigRefusal, key::Key, settings::Reader, table::topic_key, topic::ResolvedValues,
+    Config,
+    error::ConfigRefusal,
+    key::Key,
+    resolved_values::ResolvedValues,
+    settings::Reader,
+    table::topic_key,
 };
 
 const POLICY: &Key = topic_key!("cleanup.policy");

@@ -4,11 +4,11 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use network::text_file;
 use security::sasl::{
-    Mechanism,
-    jaas::{self, Entry},
+    SaslMechanism,
+    jaas::{self, JaasEntry},
 };
 
-use crate::java_property;
+use crate::java_options::java_property;
 
 /// The property of Java that names it.
 pub(super) const JAAS_FILE: &str = "java.security.auth.login.config";
@@ -17,8 +17,8 @@ pub(super) const JAAS_FILE: &str = "java.security.auth.login.config";
 pub struct JaasFile {
     path: PathBuf,
     /// Or why the file cannot be read, which matters only if one of its entries is needed.
-    contexts: Result<BTreeMap<String, Vec<Entry>>, String>,
-    pub(super) zookeeper: Option<Entry>,
+    contexts: Result<BTreeMap<String, Vec<JaasEntry>>, String>,
+    pub(super) zookeeper: Option<JaasEntry>,
 }
 
 impl JaasFile {
@@ -47,19 +47,19 @@ impl JaasFile {
     pub(super) fn of_listener(
         &self,
         listener: &str,
-        mechanism: Mechanism,
-    ) -> Result<Entry, String> {
+        mechanism: SaslMechanism,
+    ) -> Result<JaasEntry, String> {
         let own = format!("{}.{}", listener.to_lowercase(), jaas::SERVER);
         let has_own = self.contexts.as_ref().is_ok_and(|it| it.contains_key(&own));
         self.entry(if has_own { &own } else { jaas::SERVER }, mechanism)
     }
 
     /// How the tools log in. Fails with a sentence that names the file.
-    pub fn of_client(&self, mechanism: Mechanism) -> Result<Entry, String> {
+    pub fn of_client(&self, mechanism: SaslMechanism) -> Result<JaasEntry, String> {
         self.entry("KafkaClient", mechanism)
     }
 
-    fn entry(&self, context: &str, mechanism: Mechanism) -> Result<Entry, String> {
+    fn entry(&self, context: &str, mechanism: SaslMechanism) -> Result<JaasEntry, String> {
         let path = self.path.display();
         let contexts = self.contexts.as_ref();
         let contexts =
@@ -68,7 +68,7 @@ impl JaasFile {
         entries
             .filter(|entry| entry.module.serves(mechanism))
             .cloned()
-            .reduce(Entry::followed_by)
+            .reduce(JaasEntry::followed_by)
             .ok_or_else(|| {
                 format!("The JAAS file {path} has no login module of {mechanism} in {context}")
             })

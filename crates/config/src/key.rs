@@ -6,7 +6,10 @@
 
 use std::fmt;
 
-use crate::listeners;
+use crate::{
+    address::{Voter, host_and_port},
+    duration::duration_ms,
+};
 
 /// One row of the table of keys.
 #[derive(Debug)]
@@ -236,12 +239,12 @@ impl Key {
                 );
             }
             match self.valid {
-                Valid::Voters if listeners::Voter::parse(item).is_none() => {
+                Valid::Voters if Voter::parse(item).is_none() => {
                     return Err(format!(
                         "Invalid configuration value for {name}. Each entry should be in the form `{{id}}@{{host}}:{{port}}`."
                     ));
                 }
-                Valid::Servers if listeners::host_and_port(item).is_none() => {
+                Valid::Servers if host_and_port(item).is_none() => {
                     return Err(format!(
                         "Failed to parse host name from {item} for the configuration {name}. \
                          Each entry should be in the form \"{{host}}:{{port}}\""
@@ -382,5 +385,5 @@ fn is_throttled_replicas(items: &[String]) -> bool {
 
 fn is_offset_reset(text: &str) -> bool {
     matches!(text, "latest" | "earliest")
-        || text.strip_prefix("by_duration:").and_then(crate::duration_ms).is_some_and(|ms| 0 <= ms)
+        || text.strip_prefix("by_duration:").and_then(duration_ms).is_some_and(|ms| 0 <= ms)
 }

@@ -9,6 +9,7 @@
 //!
 //! `table` has every key with its type, default and range. `describe` builds the entries of DescribeConfigs from them.
 
+mod address;
 mod authorizer;
 mod balancing;
 mod check;
@@ -32,6 +33,7 @@ mod java_options;
 mod key;
 mod listener_limits;
 mod listeners;
+mod listing;
 mod memory;
 mod oauthbearer;
 mod open_listeners;
@@ -39,6 +41,7 @@ pub mod properties;
 mod providers;
 mod quotas;
 mod registry;
+mod resolved_values;
 mod sasl;
 mod schema_validation;
 mod settings;
@@ -57,18 +60,19 @@ mod topic;
 mod topic_limits;
 mod transaction;
 mod unsupported;
+mod users;
 pub mod zookeeper;
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-pub use check::ConfigRefusal;
+pub use address::{Voter, is_loopback};
 pub use console::ConsoleConfig;
 pub use describe::{Entry, Source, Synonym};
 pub use directories::CORDONED_LOG_DIRS;
 pub use duration::duration_ms;
 pub use dynamic::{IgnoredValue, Layer};
 pub use environment::FirstTopic;
-pub use error::{Error, Problem};
+pub use error::{ConfigRefusal, Error};
 pub use fetching::{ReplicaFetchConfig, is_throttled};
 pub use group::{ConsumerGroupConfig, Groups, MigrationPolicy};
 pub use http::HttpListener;
@@ -77,11 +81,11 @@ pub use internal_topics::{InternalTopic, TopicChange};
 pub use jaas_file::JaasFile;
 pub use java_options::java_property;
 pub use key::{Key, Kind, Update, Value};
-pub use listeners::{Listener, Protocol, Voter};
+pub use listeners::{Listener, Protocol};
 pub use quotas::QuotaWindows;
 pub use registry::RegistryConfig;
-pub use sasl::{Offer, Sasl, Users};
-pub use settings::Origin;
+pub use sasl::{Offer, Sasl};
+pub use settings::{Origin, Problem, ZooKeeperQuorum};
 pub use share::{OffsetReset, ShareGroupConfig, ShareGroups};
 pub use sockets::Sockets;
 pub use sources::Sources;
@@ -91,11 +95,13 @@ pub use tiering::{RemoteQuota, TieringConfig};
 pub use tokens::DelegationTokens;
 pub use topic::{Compression, TopicSettings};
 pub use transaction::Transactions;
+pub use users::Users;
 
 use ::cluster::{ResourceKind, settings::TopicLimits};
 use environment::FirstAccount;
 use listener_limits::ListenerLimits;
 use listeners::Network;
+use resolved_values::ResolvedValues;
 use security::{
     acl::authorizer::Authorizer, http::AllowedCredentials, sasl::client::SaslCredentials,
 };
@@ -130,7 +136,7 @@ pub struct Config {
     pub inter_broker_credentials: Option<Arc<SaslCredentials>>,
     pub controller_credentials: Option<Arc<SaslCredentials>>,
     /// `ssl.*`, for each listener with `SSL` or `SASL_SSL` that is served, or by which others are reached.
-    pub tls: BTreeMap<String, security::tls::Settings>,
+    pub tls: BTreeMap<String, security::tls::TlsSettings>,
     pub controller_quorum_voters: Vec<Voter>,
     /// `host:port` of controllers to begin with, where the metadata log has the voters.
     pub controller_quorum_bootstrap_servers: Vec<String>,
@@ -401,6 +407,13 @@ impl Config {
         }
     }
 
+    fn resolve<'a>(
+        &'a self,
+        overrides: &'a BTreeMap<String, String>,
+    ) -> ResolvedValues<'a> {
+        ResolvedValues::new(&self.settings, overrides)
+    }
+
     fn build(settings: Settings) -> Result<Config, Error> {
         let mut read = Reader::new(&settings);
         let config = Config::read(&mut read);
@@ -432,7 +445,7 @@ impl Config {
             "SSL" => Some((METRICS, Protocol::Ssl)),
             _ => None,
         };
-        let has_others = !is_alone(read);
+        let has_others = !listeners::is_alone(read);
         let is_between_nodes = |name: &str| has_others && network.is_between_nodes(name);
         let tls = tls::read(read, network.in_use().chain(metrics), is_between_nodes);
         let uses_witnesses = !settings.is_set("broker.session.timeout.ms");
@@ -603,16 +616,6 @@ impl Config {
     }
 }
 
-/// Is this node a broker and the only controller? Other brokers may join it, but its settings name none.
-fn is_alone(read: &mut Reader<'_>) -> bool {
-    let controllers = match (&read.settings().quorum, listeners::voters(read).len()) {
-        (Some(found), _) => found.bootstrap_servers.len(),
-        (None, 0) => read.list("controller.quorum.bootstrap.servers").len(),
-        (None, voters) => voters,
-    };
-    read.list("process.roles").len() == 2 && controllers < 2
-}
-
 /// Returns this node's credentials for other brokers and for controllers. A node that is alone needs none.
 fn node_credentials(
     read: &mut Reader<'_>,
@@ -620,7 +623,7 @@ fn node_credentials(
     network: &Network,
 ) -> (Option<SaslCredentials>, Option<SaslCredentials>) {
     let roles = read.list("process.roles");
-    let is_alone = is_alone(read);
+    let is_alone = listeners::is_alone(read);
     let broker = "sasl.mechanism.inter.broker.protocol";
     let controller = "sasl.mechanism.controller.protocol";
     let name = &network.inter_broker_listener_name;

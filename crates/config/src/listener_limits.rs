@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Config, Listener, settings::Reader};
+use crate::{Config, listeners::Listener, settings::Reader};
 
 const CONNECTIONS: &str = "max.connections";
 const RATE: &str = "max.connection.creation.rate";

@@ -11,9 +11,8 @@ use dns_lookup::AddrInfoHints;
 use nix::libc;
 
 use crate::{
-    environment::DEFAULT_PREFIX,
-    settings::{Origin, Reader, Setting, Settings},
-    zookeeper::is_loopback,
+    address::{Voter, bare, is_loopback},
+    settings::{DEFAULT_PREFIX, Origin, Reader, Setting, Settings},
 };
 
 pub(super) const METRICS_LISTENER: &str = "sordini.metrics.listener";
@@ -85,39 +84,6 @@ impl fmt::Display for Listener {
         let address = protocol::address::host_and_port(&self.host, self.port.into());
         write!(f, "{}://{address}", self.name)
     }
-}
-
-/// One entry of `controller.quorum.voters`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Voter {
-    pub id: i32,
-    pub host: String,
-    pub port: u16,
-}
-
-impl Voter {
-    pub(super) fn parse(text: &str) -> Option<Voter> {
-        let (id, address) = text.split_once('@')?;
-        let (host, port) = host_and_port(address)?;
-        let id = id.parse().ok().filter(|id: &i32| *id >= 0)?;
-        Some(Voter { id, host, port })
-    }
-}
-
-pub(super) fn host_and_port(text: &str) -> Option<(String, u16)> {
-    let (host, port) = text.rsplit_once(':')?;
-    let host = bare(host)?;
-    (!host.is_empty()).then_some((host.to_owned(), port.parse().ok()?))
-}
-
-/// The host without the brackets around an IPv6 address; `None` if it cannot be a host.
-fn bare(host: &str) -> Option<&str> {
-    let host = match host.strip_prefix('[') {
-        Some(rest) => rest.strip_suffix(']')?,
-        None => host,
-    };
-    let is_host = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
-    host.chars().all(is_host).then_some(host)
 }
 
 /// `listener.security.protocol.map`: `NAME:PROTOCOL,...`
@@ -280,7 +246,7 @@ impl Network {
             .filter(|it| it.origin != Origin::BuiltIn)
             .all(|it| matches!(&it.origin, Origin::Environment(name) if name.starts_with(DEFAULT_PREFIX)));
         let advertises_localhost =
-            read.boolean("sordini.advertise.localhost") && is_default && crate::is_alone(read);
+            read.boolean("sordini.advertise.localhost") && is_default && is_alone(read);
         if advertises_localhost {
             advertised_listeners.iter_mut().for_each(|it| "localhost".clone_into(&mut it.host));
         }
@@ -334,7 +300,7 @@ pub(super) fn default_to_loopback(settings: &mut Settings) {
     let has_value = |key| settings.set_value(key).is_some_and(|it| !it.trim().is_empty());
     if LOOPBACK.iter().any(|(key, _)| settings.is_set(key))
         || ["zookeeper.connect", "controller.quorum.bootstrap.servers"].into_iter().any(has_value)
-        || !crate::is_alone(&mut Reader::new(settings))
+        || !is_alone(&mut Reader::new(settings))
     {
         return;
     }
@@ -417,6 +383,16 @@ fn canonical_name(host: &str) -> Option<String> {
 pub(super) fn voters(read: &mut Reader<'_>) -> Vec<Voter> {
     let entries = read.list("controller.quorum.voters");
     entries.iter().filter_map(|entry| Voter::parse(entry)).collect()
+}
+
+/// Is this node a broker and the only controller? Other brokers may join it, but its settings name none.
+pub(super) fn is_alone(read: &mut Reader<'_>) -> bool {
+    let controllers = match (&read.settings().quorum, voters(read).len()) {
+        (Some(found), _) => found.bootstrap_servers.len(),
+        (None, 0) => read.list("controller.quorum.bootstrap.servers").len(),
+        (None, voters) => voters,
+    };
+    read.list("process.roles").len() == 2 && controllers < 2
 }
 
 #[cfg(test)]

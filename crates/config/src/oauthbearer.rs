@@ -6,19 +6,19 @@
 use std::sync::Arc;
 
 use network::oauth::{
-    jwks::{Issuer, Times},
-    source::Source,
+    jwks::{Issuer, RefreshSchedule},
+    source::IssuerSource,
 };
 use security::{
     sasl::{
-        Mechanism,
-        jaas::Entry,
+        SaslMechanism,
+        jaas::JaasEntry,
         oauthbearer::{SignedValidator, UnsecuredValidator},
     },
     tls,
 };
 
-use crate::{Config, sasl::Users, settings::Reader};
+use crate::{Config, settings::Reader, users::Users};
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 
@@ -48,7 +48,7 @@ impl Config {
 
 pub(super) fn warnings(config: &Config) -> impl Iterator<Item = String> {
     config.sasl.iter().filter_map(|(listener, sasl)| {
-        let offer = sasl.mechanisms.get(&Mechanism::OAuthBearer)?;
+        let offer = sasl.mechanisms.get(&SaslMechanism::OAuthBearer)?;
         matches!(offer.users, Users::Unsecured(_)).then(|| format!(
             "the listener {listener} accepts unsigned tokens, so any client can authenticate as any user: outside of tests, \
              set sasl.oauthbearer.jwks.endpoint.url"
@@ -58,7 +58,7 @@ pub(super) fn warnings(config: &Config) -> impl Iterator<Item = String> {
 
 /// Must tokens be signed at this listener? `None` if an unknown class is named.
 pub(super) fn wants_signed(read: &mut Reader<'_>, listener: &str) -> Option<bool> {
-    read.of_mechanism(listener, Mechanism::OAuthBearer.name(), |read| {
+    read.of_mechanism(listener, SaslMechanism::OAuthBearer.name(), |read| {
         let has_url = read.optional_text(URL).is_some();
         let Some(class) = read.own_text(HANDLER) else {
             return Some(has_url);
@@ -71,8 +71,8 @@ pub(super) fn wants_signed(read: &mut Reader<'_>, listener: &str) -> Option<bool
 }
 
 /// Reads for the mechanism of one listener. `None`: something is wrong, and noted.
-pub(super) fn users(read: &mut Reader<'_>, listener: &str, entry: &Entry) -> Option<Users> {
-    const MECHANISM: Mechanism = Mechanism::OAuthBearer;
+pub(super) fn users(read: &mut Reader<'_>, listener: &str, entry: &JaasEntry) -> Option<Users> {
+    const MECHANISM: SaslMechanism = SaslMechanism::OAuthBearer;
     let Some(is_signed) = wants_signed(read, listener) else {
         let why = format!(
             "is not all: {HANDLER} names a Java class, which cannot be loaded. {PACKAGE}{} is known",
@@ -94,7 +94,7 @@ pub(super) fn users(read: &mut Reader<'_>, listener: &str, entry: &Entry) -> Opt
     }
 }
 
-fn issuer(read: &mut Reader<'_>, entry: &Entry) -> Option<Issuer> {
+fn issuer(read: &mut Reader<'_>, entry: &JaasEntry) -> Option<Issuer> {
     const VALIDATOR: &str = "sasl.oauthbearer.jwt.validator.class";
     const REFRESH: &str = "sasl.oauthbearer.jwks.endpoint.refresh.ms";
     let validator = read.text(VALIDATOR);
@@ -120,7 +120,7 @@ fn issuer(read: &mut Reader<'_>, entry: &Entry) -> Option<Issuer> {
             "tokens of others would be accepted. Name the issuer, or set sasl.oauthbearer.allow.unverified.issuer=true",
         );
     }
-    let times = Times {
+    let times = RefreshSchedule {
         refresh: read.duration(REFRESH),
         retry: (
             read.duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
@@ -151,7 +151,7 @@ fn issuer(read: &mut Reader<'_>, entry: &Entry) -> Option<Issuer> {
     }
 }
 
-fn source(read: &Reader<'_>, url: &str, entry: &Entry) -> Result<Source, String> {
+fn source(read: &Reader<'_>, url: &str, entry: &JaasEntry) -> Result<IssuerSource, String> {
     if url.is_empty() {
         return Err("it is to say where the keys are by which signed tokens are checked".to_owned());
     }
@@ -161,12 +161,12 @@ fn source(read: &Reader<'_>, url: &str, entry: &Entry) -> Result<Source, String>
             crate::settings::ALLOWED_URLS
         ));
     }
-    Source::parse(url, trust(entry, &read.settings().default_trust)?)
+    IssuerSource::parse(url, trust(entry, &read.settings().default_trust)?)
 }
 
 /// Returns the TLS settings for an issuer. As in Kafka, they are the `ssl.*` of the login module, and not those of the listener.
-pub(super) fn trust(entry: &Entry, default: &tls::DefaultTrust) -> Result<tls::Settings, String> {
-    let own = tls::Settings::read(|key| Some(entry.option(key)?.reveal().to_owned()));
+pub(super) fn trust(entry: &JaasEntry, default: &tls::DefaultTrust) -> Result<tls::TlsSettings, String> {
+    let own = tls::TlsSettings::read(|key| Some(entry.option(key)?.reveal().to_owned()));
     Ok(own.map_err(|err| err.to_string())?.or_trusting(default))
 }
 
@@ -256,7 +256,7 @@ mod tests {
         let all = own.iter().chain(settings);
         let all: Vec<_> =
             all.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        match Config::of(crate::tiering::Build::THIS, Vec::new(), environment, &all) {
+        match Config::of(crate::settings::Build::THIS, Vec::new(), environment, &all) {
             Ok(config) => Ok(config.issuers().count()),
             Err(Error::Invalid(problems)) => {
                 Err(problems.into_iter().map(|it| it.reason).collect())

@@ -7,14 +7,11 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    Config, Listener, Protocol,
-    check::{self, ConfigRefusal},
-    listeners, table,
+    Config,
+    error::{ConfigRefusal, invalid_dynamic},
+    listeners::{self, Listener, Protocol},
+    table::{self, CHANGEABLE, PER_LISTENER},
 };
-
-/// The keys that can be set for an open listener, besides stores of certificates.
-pub(super) const CHANGEABLE: [&str; 3] =
-    ["max.connection.creation.rate", "max.connections", "num.network.threads"];
 
 impl Config {
     /// Merges the listeners of this static configuration into `next`. Advertised listeners stay.
@@ -66,7 +63,7 @@ impl Config {
             let advertised = self.advertised_listeners.iter().map(|it| it.name.as_str());
             let advertised = advertised.collect::<Vec<_>>().join(", ");
             let named = named.join(", ");
-            return check::dynamic(&format!(
+            return invalid_dynamic(&format!(
                 "Advertised listeners '{advertised}' must be a subset of listeners '{named}'"
             ));
         }
@@ -84,7 +81,7 @@ impl Config {
         for listener in now.listeners.iter().filter(|it| named.contains(&it.name)) {
             let name = &listener.name;
             if protocols.get(name).is_some_and(|it| *it != listener.protocol) {
-                return check::dynamic(&format!(
+                return invalid_dynamic(&format!(
                     "Security protocol cannot be updated for existing listener ListenerName({name})"
                 ));
             }
@@ -92,12 +89,12 @@ impl Config {
             let is_changed = |key: &str| {
                 let own = key.strip_prefix(&prefix);
                 let is_fixed =
-                    |own| !CHANGEABLE.contains(&own) && !check::PER_LISTENER.contains(&own);
+                    |own| !CHANGEABLE.contains(&own) && !PER_LISTENER.contains(&own);
                 own.is_some_and(is_fixed)
                     && now.settings.set_value(key) != next.settings.set_value(key)
             };
             if now.settings.names().chain(next.settings.names()).any(is_changed) {
-                return check::dynamic(&format!(
+                return invalid_dynamic(&format!(
                     "Configs cannot be updated dynamically for existing listener ListenerName({name}), restart broker or create a \
                      new listener for update"
                 ));

@@ -10,8 +10,10 @@ use network::text_file;
 use regex::{Captures, Regex};
 
 use crate::{
-    Error, Problem, key, properties,
-    settings::{Reader, Setting},
+    error::Error,
+    key,
+    properties,
+    settings::{Problem, Reader, Setting},
 };
 
 /// The key that lists the providers. The keys of each begin with it.

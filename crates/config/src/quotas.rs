@@ -1,20 +1,20 @@
 //! The time window over which client quotas are measured.
 
-use security::quotas::Window;
+use security::quotas::QuotaWindow;
 
 use crate::settings::Reader;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QuotaWindows {
     /// `quota.window.num` and `quota.window.size.seconds`
-    pub clients: Window,
+    pub clients: QuotaWindow,
     /// `controller.quota.window.num` and `controller.quota.window.size.seconds`
-    pub mutations: Window,
+    pub mutations: QuotaWindow,
 }
 
 impl QuotaWindows {
     pub(super) fn read(read: &mut Reader<'_>) -> Self {
-        let mut window = |samples, seconds| Window {
+        let mut window = |samples, seconds| QuotaWindow {
             samples: read.size(samples),
             span_ms: i64::from(read.int(seconds)).saturating_mul(1000),
         };

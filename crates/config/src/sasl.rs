@@ -5,23 +5,21 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use network::oauth::jwks::Issuer;
 use security::sasl::{
-    Mechanism,
+    SaslMechanism,
     client::SaslCredentials,
     gssapi,
-    jaas::{self, Entry},
+    jaas::{self, JaasEntry},
     kerberos,
-    oauthbearer::UnsecuredValidator,
-    plain::Accounts,
+    plain::PlainAccounts,
 };
 
 use crate::{
-    Listener,
-    listeners::Network,
+    listeners::{Listener, Network},
     oauthbearer,
     settings::{Reader, Settings},
     token_credentials,
+    users::Users,
 };
 
 const JAAS: &str = "sasl.jaas.config";
@@ -35,7 +33,7 @@ const SERVICE: &str = "sasl.kerberos.service.name";
 /// The SASL settings of one listener.
 #[derive(Debug, Clone)]
 pub struct Sasl {
-    pub mechanisms: BTreeMap<Mechanism, Offer>,
+    pub mechanisms: BTreeMap<SaslMechanism, Offer>,
     /// `sasl.server.max.receive.size`.
     pub message_max: usize,
     /// How long the response to a failed authentication is delayed.
@@ -50,20 +48,6 @@ pub struct Offer {
     pub session_max: Option<Duration>,
     /// This node's credentials, where it authenticates with this mechanism itself.
     pub own: Option<SaslCredentials>,
-}
-
-/// The source of the users that may authenticate.
-#[derive(Debug, Clone)]
-pub enum Users {
-    Listed(Accounts),
-    /// SCRAM accounts, and delegation tokens.
-    InMetadata,
-    /// Unsigned tokens, which name their users themselves.
-    Unsecured(UnsecuredValidator),
-    /// Tokens that their issuer has signed.
-    Signed(Arc<Issuer>),
-    /// Any principal that has a Kerberos ticket.
-    Kerberos(gssapi::Service),
 }
 
 /// The SASL settings by listener name. Listeners without SASL have no entry.
@@ -85,8 +69,8 @@ fn of_listener(read: &mut Reader<'_>, settings: &Settings, listener: &str) -> Sa
     let names = read.of_listener(listener, |read| {
         let names = read.list(ENABLED);
         for name in &names {
-            if Mechanism::parse(name).is_none() {
-                let all = Mechanism::ALL.map(Mechanism::name).join(", ");
+            if SaslMechanism::parse(name).is_none() {
+                let all = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
                 let why = match name.as_str() {
                     "GSSAPI" => format!(
                         "the listener {listener} offers GSSAPI (Kerberos), and this program is built without it. The container image \
@@ -99,7 +83,7 @@ fn of_listener(read: &mut Reader<'_>, settings: &Settings, listener: &str) -> Sa
         }
         names
     });
-    let mechanisms = names.iter().filter_map(|name| Mechanism::parse(name));
+    let mechanisms = names.iter().filter_map(|name| SaslMechanism::parse(name));
     let offers = mechanisms
         .filter_map(|mechanism| Some((mechanism, offer(read, settings, listener, mechanism)?)));
     Sasl {
@@ -113,17 +97,17 @@ fn offer(
     read: &mut Reader<'_>,
     settings: &Settings,
     listener: &str,
-    mechanism: Mechanism,
+    mechanism: SaslMechanism,
 ) -> Option<Offer> {
     let entry = entry(read, settings, listener, mechanism);
     let users = match mechanism {
-        Mechanism::Scram(_) => Users::InMetadata,
-        Mechanism::Plain => Users::Listed(Accounts::of(wanted(read, &entry, listener, mechanism)?)),
-        Mechanism::OAuthBearer => {
+        SaslMechanism::Scram(_) => Users::InMetadata,
+        SaslMechanism::Plain => Users::Listed(PlainAccounts::of(wanted(read, &entry, listener, mechanism)?)),
+        SaslMechanism::OAuthBearer => {
             let entry = wanted(read, &entry, listener, mechanism)?;
             oauthbearer::users(read, listener, entry)?
         }
-        Mechanism::Gssapi => {
+        SaslMechanism::Gssapi => {
             let entry = wanted(read, &entry, listener, mechanism)?;
             Users::Kerberos(kerberos(read, entry, listener)?)
         }
@@ -132,7 +116,7 @@ fn offer(
         let session_max = read.duration("connections.max.reauth.ms");
         (session_max, read.own_text("sasl.server.callback.handler.class"))
     });
-    if handler.is_some_and(|class| class != PLAIN_HANDLER) && mechanism != Mechanism::OAuthBearer {
+    if handler.is_some_and(|class| class != PLAIN_HANDLER) && mechanism != SaslMechanism::OAuthBearer {
         let why = "is not all: sasl.server.callback.handler.class names a Java class, which cannot be loaded, so others could \
                    log in than it would let in";
         read.refuse_jaas(listener, mechanism, why);
@@ -146,19 +130,19 @@ fn offer(
 
 pub(super) fn kerberos(
     read: &mut Reader<'_>,
-    entry: &Entry,
+    entry: &JaasEntry,
     listener: &str,
-) -> Option<gssapi::Service> {
+) -> Option<gssapi::KerberosService> {
     const RULES: &str = "sasl.kerberos.principal.to.local.rules";
     let (service, rules) = read.of_listener(listener, |read| {
-        let rules = kerberos::Rules::parse(&read.list(RULES));
+        let rules = kerberos::KerberosNameRules::parse(&read.list(RULES));
         let rules = rules.map_err(|why| read.refuse(RULES, &why));
         (read.optional_text(SERVICE), rules.ok())
     });
-    match gssapi::Service::new(entry, service.as_deref(), rules?) {
+    match gssapi::KerberosService::new(entry, service.as_deref(), rules?) {
         Ok(service) => Some(service),
         Err(why) => {
-            read.refuse_jaas(listener, Mechanism::Gssapi, &why);
+            read.refuse_jaas(listener, SaslMechanism::Gssapi, &why);
             None
         }
     }
@@ -180,9 +164,9 @@ pub(super) fn credentials(
     if !protocol.requires_sasl() {
         return None;
     }
-    let Some(mechanism) = Mechanism::parse(&name) else {
+    let Some(mechanism) = SaslMechanism::parse(&name) else {
         if is_needed {
-            let all = Mechanism::ALL.map(Mechanism::name).join(", ");
+            let all = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
             let why = format!(
                 "the listener {listener} requires SASL, and this node can authenticate by {all}"
             );
@@ -192,7 +176,7 @@ pub(super) fn credentials(
     };
     // A node that can do without a signed token starts even if its JAAS text cannot be read.
     let is_optional = !is_needed
-        && mechanism == Mechanism::OAuthBearer
+        && mechanism == SaslMechanism::OAuthBearer
         && oauthbearer::wants_signed(read, listener) == Some(true);
     let entry = if is_optional {
         parsed_entry(read, settings, listener, mechanism).unwrap_or_default()
@@ -200,7 +184,7 @@ pub(super) fn credentials(
         entry(read, settings, listener, mechanism)
     };
     let credentials = match (&entry, mechanism) {
-        (Some(entry), Mechanism::Gssapi) => {
+        (Some(entry), SaslMechanism::Gssapi) => {
             let service = read.of_listener(listener, |read| read.optional_text(SERVICE));
             match gssapi::KerberosCredentials::new(entry, service.as_deref()) {
                 Ok(credentials) => Some(SaslCredentials::Kerberos(credentials)),
@@ -210,7 +194,7 @@ pub(super) fn credentials(
                 }
             }
         }
-        (Some(entry), Mechanism::OAuthBearer) => {
+        (Some(entry), SaslMechanism::OAuthBearer) => {
             match token_credentials::of_node(read, listener, entry) {
                 Err(why) if is_needed => {
                     read.refuse_jaas(listener, mechanism, &why);
@@ -223,8 +207,8 @@ pub(super) fn credentials(
     };
     if credentials.is_none() && is_needed && !read.has_refused_jaas(listener, mechanism) {
         let what = match mechanism {
-            Mechanism::OAuthBearer => "clientId and clientSecret, or unsecuredLoginStringClaim_sub",
-            Mechanism::Gssapi => "the keys of this node",
+            SaslMechanism::OAuthBearer => "clientId and clientSecret, or unsecuredLoginStringClaim_sub",
+            SaslMechanism::Gssapi => "the keys of this node",
             _ => "username and password",
         };
         let file = lack_of_file(settings, listener, mechanism);
@@ -238,8 +222,8 @@ fn entry(
     read: &mut Reader<'_>,
     settings: &Settings,
     listener: &str,
-    mechanism: Mechanism,
-) -> Option<Entry> {
+    mechanism: SaslMechanism,
+) -> Option<JaasEntry> {
     let parsed = parsed_entry(read, settings, listener, mechanism);
     parsed.map_err(|why| read.refuse_jaas(listener, mechanism, &why)).ok()?
 }
@@ -248,8 +232,8 @@ fn parsed_entry(
     read: &mut Reader<'_>,
     settings: &Settings,
     listener: &str,
-    mechanism: Mechanism,
-) -> Result<Option<Entry>, String> {
+    mechanism: SaslMechanism,
+) -> Result<Option<JaasEntry>, String> {
     let name = mechanism.name();
     let Some(text) = read.of_mechanism(listener, name, |read| read.own_text(JAAS)) else {
         let file = settings.jaas_file.as_deref();
@@ -265,10 +249,10 @@ fn parsed_entry(
 /// Reports a missing entry, unless an entry that cannot be read has been reported already.
 fn wanted<'a>(
     read: &mut Reader<'_>,
-    entry: &'a Option<Entry>,
+    entry: &'a Option<JaasEntry>,
     listener: &str,
-    mechanism: Mechanism,
-) -> Option<&'a Entry> {
+    mechanism: SaslMechanism,
+) -> Option<&'a JaasEntry> {
     if entry.is_none() && !read.has_refused_jaas(listener, mechanism) {
         let file = lack_of_file(read.settings(), listener, mechanism);
         let why = format!("must say who may log in by {mechanism}{file}");
@@ -278,7 +262,7 @@ fn wanted<'a>(
 }
 
 /// Why the JAAS file does not help, as a further sentence. Empty if there is no such file.
-fn lack_of_file(settings: &Settings, listener: &str, mechanism: Mechanism) -> String {
+fn lack_of_file(settings: &Settings, listener: &str, mechanism: SaslMechanism) -> String {
     let file = settings.jaas_file.as_deref();
     let why = file.and_then(|file| file.of_listener(listener, mechanism).err());
     why.map_or_else(String::new, |why| format!(". {why}"))

@@ -6,17 +6,7 @@ use std::collections::BTreeMap;
 
 use protocol::schema_validation::{Check, Strategy, Validation};
 
-use crate::{Config, key::Key, table::topic_key, topic::ResolvedValues};
-
-/// Confluent writes the name of the Java class, and Redpanda leaves out its package.
-pub(super) const STRATEGIES: &[&str] = &[
-    "TopicNameStrategy",
-    "RecordNameStrategy",
-    "TopicRecordNameStrategy",
-    "io.confluent.kafka.serializers.subject.TopicNameStrategy",
-    "io.confluent.kafka.serializers.subject.RecordNameStrategy",
-    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
-];
+use crate::{Config, key::Key, resolved_values::ResolvedValues, table::topic_key};
 
 /// The settings of keys, or of values. A pair is Confluent's name, then Redpanda's.
 struct ValidationKeys {

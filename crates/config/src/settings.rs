@@ -9,18 +9,12 @@ use std::{
     time::Duration,
 };
 
-use security::sasl::Mechanism;
+use security::sasl::SaslMechanism;
 
 use crate::{
-    Problem,
-    authorizer::{ALLOW_EVERYONE, SUPER_USERS},
-    group,
     jaas_file::JaasFile,
     key::{Key, Value},
-    providers::PROVIDERS,
-    share, streams, table,
-    tiering::{self, Build},
-    zookeeper::Quorum,
+    table,
 };
 
 /// Where a value came from.
@@ -77,10 +71,36 @@ pub(super) struct Settings {
     pub(super) default_trust: security::tls::DefaultTrust,
     pub(super) build: Build,
     /// The quorum that the node has found by ZooKeeper.
-    pub(super) quorum: Option<Quorum>,
+    pub(super) quorum: Option<ZooKeeperQuorum>,
     /// No file and no variable sets a key, and no override sets `log.dirs`.
     pub(super) is_unconfigured: bool,
 }
+
+/// Whether the program has the cargo feature `tiered`. It is a value, so that each build can test both cases.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum Build {
+    #[default]
+    Plain,
+    Tiered,
+}
+
+impl Build {
+    pub(super) const THIS: Build = if tiered::IS_BUILT { Build::Tiered } else { Build::Plain };
+}
+
+/// This node's place in the quorum of the brokers that share a ZooKeeper.
+#[derive(Debug, Clone)]
+pub struct ZooKeeperQuorum {
+    pub node_id: i32,
+    /// Where the other nodes reach this controller. Port 0 lets the system choose.
+    pub host: String,
+    pub port: u16,
+    /// `host:port` of the controllers that this node joins. Empty on the node that begins the cluster.
+    pub bootstrap_servers: Vec<String>,
+}
+
+/// A variable with this prefix sets a key only if no other source does.
+pub(super) const DEFAULT_PREFIX: &str = "SORDINI_DEFAULT_";
 
 pub(super) const FLUSH_SINGLE_REPLICA: &str = "sordini.log.flush.single.replica";
 
@@ -163,105 +183,6 @@ impl Settings {
                 names.iter().find_map(default)
             })
     }
-
-    /// Every key of the table, then the known keys outside of it that are set. Secrets are hidden.
-    pub(super) fn listing(&self) -> Vec<(&str, Option<String>, Option<&Origin>)> {
-        let known =
-            table::broker_keys().map(|key| (key.name, self.value(key), !key.is_sensitive()));
-        let others = self.fixed.iter();
-        let others = others.filter(|(name, _)| table::broker(name).is_none());
-        let others = others
-            .filter_map(|(name, it)| Some((&**name, Some(&*it.value), self.is_public(name)?)));
-        known
-            .chain(others)
-            .map(|(name, value, is_public)| {
-                let value = value.map(|it| if is_public { it } else { "[hidden]" });
-                let origin = self.fixed.get(name).map(|setting| &setting.origin);
-                (name, value.map(str::to_owned), origin)
-            })
-            .collect()
-    }
-
-    /// Whether the value of a key outside of the table may be printed. `None` if the key is unknown.
-    fn is_public(&self, name: &str) -> Option<bool> {
-        if self.is_plugin_key(name) {
-            Some(tiering::is_public(self, name))
-        } else if name.starts_with(PROVIDERS) {
-            // A provider's parameter may be a credential.
-            Some(name.ends_with(".class"))
-        } else if [SUPER_USERS, ALLOW_EVERYONE].contains(&name) {
-            Some(true)
-        } else {
-            table::of_listener(name).map(|key| !key.is_sensitive())
-        }
-    }
-
-    /// Keys of Kafka that were set dynamically and have no effect. Unknown keys are not among them, because any client can make
-    /// up any number of those.
-    pub(super) fn idle_dynamic(&self, used: &UsedKeys) -> Vec<String> {
-        let set: BTreeSet<&String> = self.cluster.keys().chain(self.broker.keys()).collect();
-        // A plug-in's key is read from the static configuration only.
-        let is_idle = |name: &&String| match table::broker(name) {
-            Some(_) => !used.contains(name.as_str()),
-            None => self.is_plugin_key(name) && self.fixed.contains_key(*name),
-        };
-        set.into_iter().filter(is_idle).cloned().collect()
-    }
-
-    fn is_plugin_key(&self, name: &str) -> bool {
-        tiering::has_plugin_prefix(self, name) && table::broker(name).is_none()
-    }
-
-    /// Unknown keys and values in quotes one by one; keys without effect in one line, since every image of Kafka brings many.
-    pub(super) fn warnings(&self, used: &UsedKeys) -> Vec<String> {
-        let mut warnings = Vec::new();
-        let mut idle = Vec::new();
-        let mut of_zookeeper = Vec::new();
-        for (name, setting) in &self.fixed {
-            if setting.origin == Origin::BuiltIn || name.starts_with(PROVIDERS) {
-                continue;
-            }
-            if used.contains(name.as_str()) {
-                // They were meant for a shell. In `log.dirs` they would name another folder, as with Apache Kafka.
-                let has_quotes = |quote| {
-                    setting.value.len() > 1
-                        && setting.value.starts_with(quote)
-                        && setting.value.ends_with(quote)
-                };
-                if has_quotes('"') || has_quotes('\'') {
-                    warnings.push(format!(
-                        "the quotes around the value of {name} ({}) are taken as part of it",
-                        setting.origin
-                    ));
-                }
-                continue;
-            }
-            if name.starts_with("zookeeper.") {
-                of_zookeeper.push(name.as_str());
-            } else if table::broker(name).is_some()
-                || name.starts_with("listener.name.")
-                || self.is_plugin_key(name)
-            {
-                idle.push(name.as_str());
-            } else {
-                warnings.push(format!(
-                    "unknown configuration key {name} ({}), ignored",
-                    setting.origin
-                ));
-            }
-        }
-        if !of_zookeeper.is_empty() {
-            warnings.push(format!(
-                "ZooKeeper holds no metadata, and these have no effect: {}",
-                of_zookeeper.join(", ")
-            ));
-        }
-        if !idle.is_empty() {
-            warnings
-                .push(format!("configuration keys that have no effect here: {}", idle.join(", ")));
-        }
-        warnings
-    }
 }
 
 /// Hours and minutes as milliseconds where the key counts those. A text that is no number stays as it is: it is
@@ -288,6 +209,30 @@ const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// A negative time never comes.
 pub(super) fn milliseconds(ms: i64) -> Duration {
     u64::try_from(ms).map_or(NEVER, |ms| Duration::from_millis(ms).min(NEVER))
+}
+
+/// A value that will not do.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Problem {
+    /// Names key and value, in Kafka's words where Kafka has them.
+    pub reason: String,
+    /// Where the value was set; `None` when a key is missing.
+    pub origin: Option<Origin>,
+    pub allowed: Option<String>,
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.reason)?;
+        match &self.origin {
+            Some(origin) => write!(f, " (set by {origin}")?,
+            None => f.write_str(" (not set")?,
+        }
+        if let Some(allowed) = &self.allowed {
+            write!(f, "; allowed: {allowed}")?;
+        }
+        f.write_str(")")
+    }
 }
 
 /// The names of all settings that were read.
@@ -327,8 +272,8 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn finish(mut self) -> (UsedKeys, Vec<Problem>) {
-        let groups = group::consumer_keys().chain(share::keys());
-        let groups = groups.chain(streams::keys());
+        let groups = table::consumer_group_keys().chain(table::share_group_keys());
+        let groups = groups.chain(table::streams_group_keys());
         let others = topic_keys().into_iter().chain(groups);
         self.used.extend(others.map(Cow::Borrowed));
         (self.used, self.problems)
@@ -395,7 +340,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Records a problem with a mechanism's JAAS text. `why` follows the name of its key, and must not show a password.
-    pub(super) fn refuse_jaas(&mut self, listener: &str, mechanism: Mechanism, why: &str) {
+    pub(super) fn refuse_jaas(&mut self, listener: &str, mechanism: SaslMechanism, why: &str) {
         self.refuse_secret(&jaas_key(listener, mechanism), why);
     }
 
@@ -414,7 +359,7 @@ impl<'a> Reader<'a> {
         self.used.insert(Cow::Owned(name.to_owned()));
     }
 
-    pub(super) fn has_refused_jaas(&self, listener: &str, mechanism: Mechanism) -> bool {
+    pub(super) fn has_refused_jaas(&self, listener: &str, mechanism: SaslMechanism) -> bool {
         let name = jaas_key(listener, mechanism);
         let mut problems = self.problems.iter();
         problems.any(|problem| problem.reason.starts_with(&name))
@@ -537,7 +482,7 @@ pub(super) fn is_listed(url: &str, allowed: &str) -> bool {
     allowed.split(',').any(|allowed| allowed.trim() == url)
 }
 
-fn jaas_key(listener: &str, mechanism: Mechanism) -> String {
+fn jaas_key(listener: &str, mechanism: SaslMechanism) -> String {
     let mechanism = mechanism.name().to_lowercase();
     format!("{}{mechanism}.sasl.jaas.config", table::prefix_of(listener))
 }

@@ -2,11 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::{
-    Config, duration_ms,
-    settings::Reader,
-    table::{self, group_key},
-};
+use crate::{Config, duration::duration_ms, settings::Reader, table::group_key};
 
 /// The broker's keys for share groups and their state. A field is named after the end of its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,12 +77,6 @@ impl ShareGroups {
             state_topic_segment_bytes: read.int("share.coordinator.state.topic.segment.bytes"),
         }
     }
-}
-
-/// The broker's keys that apply to share groups: as defaults for groups without an override, and as bounds for the overrides.
-pub(super) fn keys() -> impl Iterator<Item = &'static str> {
-    let bounds = table::BROKER.iter().map(|key| key.name);
-    bounds.filter(|name| name.starts_with("group.share.") && !name.ends_with(".assignors"))
 }
 
 impl Config {

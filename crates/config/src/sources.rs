@@ -11,15 +11,20 @@ use std::{
 use network::text_file;
 
 use crate::{
-    Config, Error, Problem,
+    Config,
     directories::{self, DEFAULT_DIR, KAFKAS_DIR},
     environment::{self, Environment},
+    error::Error,
     initial_controllers,
     jaas_file::JaasFile,
-    java_options, listeners, memory, properties, providers,
-    settings::{ALLOWED_URLS, FLUSH_SINGLE_REPLICA, Origin, Setting, Settings},
+    java_options,
+    listeners,
+    memory,
+    properties,
+    providers,
+    settings::{ALLOWED_URLS, Build, FLUSH_SINGLE_REPLICA, Origin, Problem, Setting, Settings},
     table,
-    tiering::{self, Build},
+    tiering,
 };
 
 /// The settings of a single node without any configuration.
@@ -59,7 +64,7 @@ pub struct Sources {
 impl Sources {
     /// With this process' environment, whose variables are read like the lines of a file.
     pub fn of_process(file: Option<PathBuf>, overrides: Vec<(String, String)>) -> Sources {
-        let text = |text: OsString| text_file::utf8_or_latin1(text.as_bytes());
+        let text = |text: OsString| text_file::decode_property_text(text.as_bytes()).0;
         let variables = std::env::vars_os();
         Sources {
             file,

@@ -2,11 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    Config,
-    settings::Reader,
-    table::{self, group_key},
-};
+use crate::{Config, settings::Reader, table::group_key};
 
 /// The broker's keys for streams groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,19 +37,6 @@ impl StreamsGroups {
             max_size: read.size("group.streams.max.size"),
         }
     }
-}
-
-/// The broker's keys that apply to streams groups: as defaults for groups without an override, and as bounds for the overrides.
-pub(super) fn keys() -> impl Iterator<Item = &'static str> {
-    let all = table::BROKER.iter().chain(table::INTERNAL).map(|key| key.name);
-    let is_inherited = |name: &&str| {
-        name.starts_with("group.streams.")
-            && !name.ends_with(".max.size")
-            && !name.ends_with(".plugin.class")
-            && !name.ends_with(".offload.enable")
-            && !name.ends_with(".num.warmup.replicas")
-    };
-    all.filter(is_inherited)
 }
 
 impl Config {

@@ -11,15 +11,40 @@
 //! A key of Kafka that has no meaning here is in the table too: it is accepted, checked and described. Setting it logs a warning
 //! that says so, if it is one of the broker's and not the default of a topic's.
 
-use crate::{
-    key::{
-        Key,
-        Kind::*,
-        Update::{self, *},
-        Valid::*,
-    },
-    schema_validation::STRATEGIES,
+use crate::key::{
+    Key,
+    Kind::*,
+    Update::{self, *},
+    Valid::*,
 };
+
+/// Confluent writes the name of the Java class, and Redpanda leaves out its package.
+const STRATEGIES: &[&str] = &[
+    "TopicNameStrategy",
+    "RecordNameStrategy",
+    "TopicRecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+    "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+];
+
+/// These are set for one listener, by `listener.name.NAME.` before them.
+pub(super) const PER_LISTENER: [&str; 10] = [
+    "ssl.key.password",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.key",
+    "ssl.keystore.location",
+    "ssl.keystore.password",
+    "ssl.keystore.type",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
+    "ssl.truststore.type",
+];
+
+/// The keys that can be set for an open listener, besides stores of certificates.
+pub(super) const CHANGEABLE: [&str; 3] =
+    ["max.connection.creation.rate", "max.connections", "num.network.threads"];
 
 macro_rules! keys {
     ($($name:literal: $kind:ident = $default:tt, $valid:expr $(, $update:ident)? $(=> $broker:literal)?;
@@ -1197,4 +1222,30 @@ pub(super) fn broker_synonyms(name: &str) -> &'static [&'static str] {
         "log.flush.interval.ms" => FLUSH,
         _ => broker(name).map_or(&[], |key| std::slice::from_ref(&key.name)),
     }
+}
+
+/// The broker's keys that apply to groups of the consumer protocol: as defaults for groups without an override, and as bounds for
+/// the overrides.
+pub(super) fn consumer_group_keys() -> impl Iterator<Item = &'static str> {
+    let all = BROKER.iter().map(|key| key.name);
+    all.filter(|name| name.starts_with("group.consumer.") && name.ends_with(".ms"))
+}
+
+/// The broker's keys that apply to share groups: as defaults for groups without an override, and as bounds for the overrides.
+pub(super) fn share_group_keys() -> impl Iterator<Item = &'static str> {
+    let bounds = BROKER.iter().map(|key| key.name);
+    bounds.filter(|name| name.starts_with("group.share.") && !name.ends_with(".assignors"))
+}
+
+/// The broker's keys that apply to streams groups: as defaults for groups without an override, and as bounds for the overrides.
+pub(super) fn streams_group_keys() -> impl Iterator<Item = &'static str> {
+    let all = BROKER.iter().chain(INTERNAL).map(|key| key.name);
+    let is_inherited = |name: &&str| {
+        name.starts_with("group.streams.")
+            && !name.ends_with(".max.size")
+            && !name.ends_with(".plugin.class")
+            && !name.ends_with(".offload.enable")
+            && !name.ends_with(".num.warmup.replicas")
+    };
+    all.filter(is_inherited)
 }

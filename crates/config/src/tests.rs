@@ -7,7 +7,7 @@ mod tiering;
 use security::tls::ClientAuth;
 
 use super::*;
-use crate::{settings::Setting, tiering::Build};
+use crate::settings::{Build, Setting};
 
 #[test]
 fn a_node_that_is_told_nothing_serves_plaintext_on_9092_from_the_working_directory() {

@@ -12,7 +12,7 @@ use tiered::bucket;
 
 use crate::{
     key::Value,
-    settings::{Reader, Settings, milliseconds},
+    settings::{Build, Reader, Settings, milliseconds},
     table,
 };
 
@@ -25,7 +25,7 @@ const METADATA_PREFIX: &str = "remote.log.metadata.manager.impl.prefix";
 /// The settings of a broker that has tiered storage.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TieringConfig {
-    pub bucket: bucket::Settings,
+    pub bucket: bucket::BucketSettings,
     /// How often a leader copies segments and applies remote retention.
     pub task_interval: Duration,
     /// How many partitions may copy at once. This and the next four counts are at least 1.
@@ -64,18 +64,6 @@ pub struct RemoteQuota {
     pub window: Duration,
     /// The number of samples over which the rate is measured, at least 1.
     pub window_count: usize,
-}
-
-/// Whether the program has the cargo feature `tiered`. It is a value, so that each build can test both cases.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Build {
-    #[default]
-    Plain,
-    Tiered,
-}
-
-impl Build {
-    pub(super) const THIS: Build = if tiered::IS_BUILT { Build::Tiered } else { Build::Plain };
 }
 
 impl TieringConfig {
@@ -167,14 +155,14 @@ pub(super) fn bucket_key<'a>(settings: &Settings, name: &'a str) -> Option<&'a s
 pub(super) fn is_public(settings: &Settings, name: &str) -> bool {
     let of_metadata = name.strip_prefix(text(settings, METADATA_PREFIX));
     of_metadata.is_some_and(|key| table::find(table::REMOTE_METADATA, key).is_some())
-        || bucket_key(settings, name).is_some_and(|key| !bucket::Settings::is_secret(key))
+        || bucket_key(settings, name).is_some_and(|key| !bucket::BucketSettings::is_secret(key))
 }
 
 /// The name of one of the bucket's secrets, if `before` ends with one.
 pub(super) fn secret_at_end<'a>(settings: &Settings, before: &'a str) -> Option<&'a str> {
     let name = &before[before.rfind(text(settings, STORAGE_PREFIX))?..];
     let key = bucket_key(settings, name)?;
-    (bucket::Settings::has_effect(key) && bucket::Settings::is_secret(key)).then_some(name)
+    (bucket::BucketSettings::has_effect(key) && bucket::BucketSettings::is_secret(key)).then_some(name)
 }
 
 fn is_enabled(settings: &Settings) -> bool {
@@ -188,20 +176,20 @@ fn text<'a>(settings: &'a Settings, name: &str) -> &'a str {
     set.or_else(|| table::broker(name)?.default).unwrap_or_default()
 }
 
-fn bucket(read: &mut Reader<'_>) -> Option<bucket::Settings> {
+fn bucket(read: &mut Reader<'_>) -> Option<bucket::BucketSettings> {
     let settings = read.settings();
     let prefix = read.text(STORAGE_PREFIX);
     let mut keys = BTreeMap::new();
     for (name, setting) in &settings.fixed {
         if let Some(key) = bucket_key(settings, name) {
             keys.insert(key.to_owned(), setting.value.clone());
-            if bucket::Settings::has_effect(key) {
+            if bucket::BucketSettings::has_effect(key) {
                 read.mark_used(name);
             }
         }
     }
     let class = read.optional_text(STORAGE_CLASS);
-    let parsed = bucket::Settings::parse(class.as_deref(), &keys);
+    let parsed = bucket::BucketSettings::parse(class.as_deref(), &keys);
     for invalid in parsed.as_ref().err().into_iter().flatten() {
         match invalid.key.as_str() {
             "" => read.refuse(STORAGE_CLASS, &invalid.why),

@@ -16,13 +16,13 @@ pub(super) fn read<'a>(
     read: &mut Reader<'_>,
     listeners: impl Iterator<Item = (&'a str, Protocol)>,
     is_between_nodes: impl Fn(&str) -> bool,
-) -> BTreeMap<String, tls::Settings> {
+) -> BTreeMap<String, tls::TlsSettings> {
     refuse_broken_pem(read);
     let encrypted = listeners.filter(|(_, protocol)| protocol.is_encrypted());
     let mut settings = BTreeMap::new();
     for (name, protocol) in encrypted {
         let own = read.of_listener(name, |read| {
-            let own = tls::Settings::read(|key| value(read, key, protocol));
+            let own = tls::TlsSettings::read(|key| value(read, key, protocol));
             own.map_err(|err| read.refuse(err.key, &err.reason)).ok()
         });
         if let Some(mut own) = own {
@@ -66,7 +66,7 @@ fn refuse_broken_pem(read: &mut Reader<'_>) {
 /// Warns that Java's revocation options have no effect, unless each listener that verifies clients has lists instead.
 pub(super) fn revocation_warning(options: &[String], config: &Config) -> Option<String> {
     let all = || config.tls.values();
-    let is_replaced = all().any(tls::Settings::checks_revocation)
+    let is_replaced = all().any(tls::TlsSettings::checks_revocation)
         && all().all(|it| it.checks_revocation() || it.client_auth == tls::ClientAuth::None);
     (!options.is_empty() && !is_replaced).then(|| {
         format!(

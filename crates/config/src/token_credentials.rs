@@ -4,19 +4,19 @@
 
 use std::sync::Arc;
 
-use network::oauth::{source::Source, token::TokenProvider};
+use network::oauth::{source::IssuerSource, token::TokenProvider};
 use security::{
     sasl::{
-        Mechanism,
+        SaslMechanism,
         client::SaslCredentials,
-        jaas::Entry,
-        oauthbearer::issued::{Extensions, Grant, url_encoded},
+        jaas::JaasEntry,
+        oauthbearer::issued::{SaslExtensions, TokenRequest, url_encoded},
     },
     tls::DefaultTrust,
 };
 
 use crate::{
-    java_property,
+    java_options::java_property,
     oauthbearer::{PACKAGE, trust, wants_signed},
     settings::{ALLOWED_URLS, Reader, is_listed},
 };
@@ -48,15 +48,15 @@ type Values<'a> = dyn FnMut(&'static str) -> Option<String> + 'a;
 pub(super) fn of_node(
     read: &mut Reader<'_>,
     listener: &str,
-    entry: &Entry,
+    entry: &JaasEntry,
 ) -> Result<SaslCredentials, String> {
     // A listener for unsigned tokens would refuse those of an issuer.
     if wants_signed(read, listener) != Some(true)
-        && let Some(unsecured) = SaslCredentials::of(entry, Mechanism::OAuthBearer)
+        && let Some(unsecured) = SaslCredentials::of(entry, SaslMechanism::OAuthBearer)
     {
         return Ok(unsecured);
     }
-    read.of_mechanism(listener, Mechanism::OAuthBearer.name(), |read| {
+    read.of_mechanism(listener, SaslMechanism::OAuthBearer.name(), |read| {
         let url = read.text(URL);
         if !url.is_empty() && !read.may_read_from(URL, &url) {
             return Err(not_allowed());
@@ -69,12 +69,12 @@ pub(super) fn of_node(
 
 /// A tool's credentials, with errors as for a node.
 pub fn of_tool<'a>(
-    entry: &Entry,
+    entry: &JaasEntry,
     written: impl Fn(&str) -> Option<&'a str>,
 ) -> Result<SaslCredentials, String> {
     let mut value = |key: &'static str| filled(written(key)?);
     if !value(HANDLER).is_some_and(|class| is_among(&class, &HANDLERS))
-        && let Some(unsecured) = SaslCredentials::of(entry, Mechanism::OAuthBearer)
+        && let Some(unsecured) = SaslCredentials::of(entry, SaslMechanism::OAuthBearer)
     {
         return Ok(unsecured);
     }
@@ -86,7 +86,7 @@ pub fn of_tool<'a>(
 }
 
 fn issued(
-    entry: &Entry,
+    entry: &JaasEntry,
     default_trust: &DefaultTrust,
     value: &mut Values<'_>,
 ) -> Result<SaslCredentials, String> {
@@ -102,18 +102,18 @@ fn issued(
     if value(RETRIEVER).is_some_and(|class| !is_among(&class, &RETRIEVERS)) {
         return Err(format!("{RETRIEVER} selects another grant, and {ONLY_GRANT}"));
     }
-    let source = Source::parse(&url, trust(entry, default_trust)?);
+    let source = IssuerSource::parse(&url, trust(entry, default_trust)?);
     let source = source.map_err(|why| format!("{URL} cannot be used: {why}"))?;
     let (user, grant) = match source {
-        Source::File(_) => (format!("of {source}"), None),
-        Source::Web(_) => grant(entry, value).map(|(id, grant)| (id, Some(grant)))?,
+        IssuerSource::File(_) => (format!("of {source}"), None),
+        IssuerSource::Web(_) => grant(entry, value).map(|(id, grant)| (id, Some(grant)))?,
     };
-    let tokens = Arc::new(TokenProvider::new(source, grant, Extensions::of(entry)?));
+    let tokens = Arc::new(TokenProvider::new(source, grant, SaslExtensions::of(entry)?));
     Ok(SaslCredentials::Issued { user, tokens })
 }
 
 /// The client's id, and its request. A key goes before the option of the login module, as in Kafka.
-fn grant(entry: &Entry, value: &mut Values<'_>) -> Result<(String, Grant), String> {
+fn grant(entry: &JaasEntry, value: &mut Values<'_>) -> Result<(String, TokenRequest), String> {
     if let Some(key) = ASSERTIONS.into_iter().find(|key| value(key).is_some()) {
         return Err(format!("{key} requires an assertion, and {ONLY_GRANT}"));
     }
@@ -129,7 +129,7 @@ fn grant(entry: &Entry, value: &mut Values<'_>) -> Result<(String, Grant), Strin
     let id = either(CLIENT_ID, "clientId")?;
     let secret = either(SECRET, "clientSecret")?;
     let scope = either("sasl.oauthbearer.scope", "scope").ok();
-    let grant = Grant::new(&encoded(&id), &encoded(&secret), scope.as_deref());
+    let grant = TokenRequest::new(&encoded(&id), &encoded(&secret), scope.as_deref());
     Ok((id, grant))
 }
 
@@ -208,7 +208,7 @@ mod tests {
         let all: Vec<_> = own.iter().chain(settings).map(owned).collect();
         let allowed = format!("-D{ALLOWED_URLS}={ISSUER},http://a:geheim@127.0.0.1/");
         let config = Config::of(
-            crate::tiering::Build::THIS,
+            crate::settings::Build::THIS,
             Vec::new(),
             &[owned(&("KAFKA_OPTS", &allowed))],
             &all,

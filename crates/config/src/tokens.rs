@@ -3,13 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use cluster::settings::Lifetimes;
-use security::{sasl::Secret, token::Key};
+use security::{sasl::Secret, token::DelegationTokenKey};
 
 use crate::settings::Reader;
 
 #[derive(Debug)]
 pub struct DelegationTokens {
-    pub key: Key,
+    pub key: DelegationTokenKey,
     pub lifetimes: Lifetimes,
     /// How often tokens that have expired are removed.
     pub check_interval: Duration,
@@ -24,7 +24,7 @@ pub(super) fn read(read: &mut Reader<'_>) -> Option<Arc<DelegationTokens>> {
             until_renewed: read.long("delegation.token.expiry.time.ms"),
         },
         check_interval: read.duration("delegation.token.expiry.check.interval.ms"),
-        key: Key::new(&Secret::new(secret.filter(|secret| !secret.is_empty())?)),
+        key: DelegationTokenKey::new(&Secret::new(secret.filter(|secret| !secret.is_empty())?)),
     };
     Some(Arc::new(tokens))
 }

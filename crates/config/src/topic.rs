@@ -8,9 +8,10 @@ use storage::config::LogSettings;
 
 use crate::{
     Config,
-    key::{Key, Value},
+    key::Value,
+    resolved_values::ResolvedValues,
     schema_validation,
-    settings::{Reader, Settings},
+    settings::Reader,
     table::topic_key,
     tiering,
 };
@@ -119,80 +120,15 @@ impl Config {
         let setting = self.settings.fixed.get(min_isr::KEY);
         setting.and_then(|it| it.value.trim().parse().ok()).map_or(MinIsr::Automatic, MinIsr::Fixed)
     }
-
-    pub(super) fn resolve<'a>(
-        &'a self,
-        overrides: &'a BTreeMap<String, String>,
-    ) -> ResolvedValues<'a> {
-        ResolvedValues::new(&self.settings, overrides)
-    }
 }
 
-/// The values of one topic or group: its overrides, then the broker's values, then the defaults.
-pub(super) struct ResolvedValues<'a> {
-    settings: &'a Settings,
-    overrides: &'a BTreeMap<String, String>,
-}
-
-impl<'a> ResolvedValues<'a> {
-    pub(super) fn new(settings: &'a Settings, overrides: &'a BTreeMap<String, String>) -> Self {
-        Self { settings, overrides }
-    }
-
-    /// Whether the topic or group has a value of its own.
-    pub(super) fn is_set(&self, key: &Key) -> bool {
-        self.overrides.contains_key(key.name)
-    }
-
-    fn value(&self, key: &Key) -> Option<Value> {
-        let own = self.overrides.get(key.name).and_then(|text| key.parse(text).ok());
-        own.or_else(|| key.parse(&inherited(self.settings, key)?).ok())
-    }
-
-    pub(super) fn long(&self, key: &Key) -> i64 {
-        match self.value(key) {
-            Some(Value::Integer(number)) => number,
-            _ => 0,
-        }
-    }
-
-    /// Saturates.
-    pub(super) fn int(&self, key: &Key) -> i32 {
-        i32::try_from(self.long(key)).unwrap_or(i32::MAX)
-    }
-
-    pub(super) fn size<T: TryFrom<i64> + Default>(&self, key: &Key) -> T {
-        T::try_from(self.long(key)).unwrap_or_default()
-    }
-
+impl ResolvedValues<'_> {
     /// The one for tests goes first. Kafka lets it be anything, and so does nothing but refuse records if it is
     /// less than one: as if it were one.
     fn segment_bytes(&self) -> u32 {
         match self.value(topic_key!("internal.segment.bytes")) {
             Some(Value::Integer(number)) => u32::try_from(number).unwrap_or(1).max(1),
             _ => self.size(topic_key!("segment.bytes")),
-        }
-    }
-
-    fn double(&self, key: &Key) -> f64 {
-        match self.value(key) {
-            Some(Value::Double(number)) => number,
-            _ => 0.0,
-        }
-    }
-
-    pub(super) fn boolean(&self, key: &Key) -> bool {
-        matches!(self.value(key), Some(Value::Boolean(true)))
-    }
-
-    pub(super) fn text(&self, key: &Key) -> String {
-        self.value(key).map(|value| value.to_string()).unwrap_or_default()
-    }
-
-    pub(super) fn list(&self, key: &Key) -> Vec<String> {
-        match self.value(key) {
-            Some(Value::List(items)) => items,
-            _ => Vec::new(),
         }
     }
 
@@ -211,12 +147,6 @@ impl<'a> ResolvedValues<'a> {
             _ => Compression::Producer,
         }
     }
-}
-
-/// The text a topic's key has when the topic itself says nothing.
-pub(super) fn inherited(settings: &Settings, key: &Key) -> Option<String> {
-    let from_broker = key.broker.and_then(|broker| settings.value_of_synonyms(broker));
-    from_broker.or_else(|| key.default.map(str::to_owned))
 }
 
 /// Limits on the broker's log keys that only hold once hours, minutes and milliseconds have been weighed up.

@@ -1,14 +1,16 @@
 //! The settings of a broker that names a ZooKeeper and no quorum. The node finds its quorum there while it starts.
 
-use std::{collections::BTreeMap, net::IpAddr, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use security::sasl::Secret;
 use storage::{directory, disk};
 
 use crate::{
-    Config, Error, Listener,
-    listeners::host_and_port,
-    settings::{Origin, Reader, Setting, milliseconds},
+    Config,
+    address::{host_and_port, is_loopback},
+    error::Error,
+    listeners::Listener,
+    settings::{Origin, Reader, Setting, ZooKeeperQuorum, milliseconds},
 };
 
 const CONNECT: &str = "zookeeper.connect";
@@ -43,17 +45,6 @@ pub struct ZooKeeper {
     pub own_host: String,
 }
 
-/// This node's place in the quorum of the brokers that share a ZooKeeper.
-#[derive(Debug, Clone)]
-pub struct Quorum {
-    pub node_id: i32,
-    /// Where the other nodes reach this controller. Port 0 lets the system choose.
-    pub host: String,
-    pub port: u16,
-    /// `host:port` of the controllers that this node joins. Empty on the node that begins the cluster.
-    pub bootstrap_servers: Vec<String>,
-}
-
 impl Config {
     /// `Some` if ZooKeeper is the only place where the settings expect other nodes.
     pub fn zookeeper(&self) -> Option<&ZooKeeper> {
@@ -64,7 +55,7 @@ impl Config {
     ///
     /// # Errors
     /// If the node joins others, and its settings only suffice for a single one.
-    pub fn set_quorum(&mut self, quorum: Quorum) -> Result<Vec<String>, Error> {
+    pub fn set_quorum(&mut self, quorum: ZooKeeperQuorum) -> Result<Vec<String>, Error> {
         self.set_node_id(quorum.node_id);
         quorum.apply(self);
         self.settings.quorum = Some(quorum);
@@ -144,7 +135,7 @@ impl ZooKeeper {
     }
 }
 
-impl Quorum {
+impl ZooKeeperQuorum {
     pub(super) fn apply(&self, config: &mut Config) {
         if config.controller_listeners.is_empty() {
             add_controller_listener(config, self.port);
@@ -162,11 +153,6 @@ impl Quorum {
         (config.controller_quorum_bootstrap_servers).clone_from(&self.bootstrap_servers);
         config.controller_quorum_auto_join = true;
     }
-}
-
-/// Whether a host name or an address stands for the loopback interface.
-pub fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
 }
 
 /// With ZooKeeper, `broker.id=-1` requests a generated id.

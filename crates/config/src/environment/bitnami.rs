@@ -6,7 +6,7 @@ use std::{
     io,
 };
 
-use security::sasl::{Mechanism, Secret, scram::Hash};
+use security::sasl::{SaslMechanism, Secret, scram::ScramHash};
 
 use super::{Environment, Variables, dotted};
 use crate::initial_controllers::{BITNAMI, InitialController, KEY};
@@ -24,7 +24,7 @@ const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 /// A SCRAM account with which a new cluster begins.
 #[derive(Debug, Clone)]
 pub struct FirstAccount {
-    pub hash: Hash,
+    pub hash: ScramHash,
     pub user: String,
     pub password: Secret,
 }
@@ -153,10 +153,10 @@ fn write_jaas_configs(all: &mut Environment, variables: &Variables<'_>) -> bool 
         };
         let names = all.get(&enabled).or(all.get("sasl.enabled.mechanisms"));
         let names = names.unwrap_or_default().to_owned();
-        for mechanism in list(&names).into_iter().filter_map(Mechanism::parse) {
+        for mechanism in list(&names).into_iter().filter_map(SaslMechanism::parse) {
             let entry = match mechanism {
-                Mechanism::Plain => jaas(PLAIN, own, clients.iter().copied().chain(own)),
-                Mechanism::Scram(_) => jaas(SCRAM, own, std::iter::empty()),
+                SaslMechanism::Plain => jaas(PLAIN, own, clients.iter().copied().chain(own)),
+                SaslMechanism::Scram(_) => jaas(SCRAM, own, std::iter::empty()),
                 _ => continue,
             };
             let mechanism = mechanism.name().to_lowercase();
@@ -176,7 +176,7 @@ fn scram<'a>(
 ) -> Vec<FirstAccount> {
     let mut made = Vec::new();
     for name in list(mechanisms) {
-        if let Some(Mechanism::Scram(hash)) = Mechanism::parse(name) {
+        if let Some(SaslMechanism::Scram(hash)) = SaslMechanism::parse(name) {
             made.extend(accounts.clone().map(|(user, password)| FirstAccount {
                 hash,
                 user: user.to_owned(),

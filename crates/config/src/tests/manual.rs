@@ -214,7 +214,7 @@ fn broker_default(key: &Key, [configured, bare]: &[Config; 2]) -> String {
 fn update_mode(key: &Key) -> &'static str {
     match key.update {
         Update::ReadOnly => "no",
-        _ if check::PER_LISTENER.contains(&key.name) => "listener",
+        _ if table::PER_LISTENER.contains(&key.name) => "listener",
         _ if check::is_cluster_only(key.name) => "cluster",
         Update::PerBroker => "broker",
         Update::ClusterWide => "yes",

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use storage::config::Tiering;
 
 use super::load;
-use crate::{Config, ConfigRefusal, RemoteQuota, tiering::Build};
+use crate::{Config, ConfigRefusal, RemoteQuota, settings::Build};
 
 const ON: &str = "remote.log.storage.system.enable=true\nrsm.config.storage.root=/tier\n";
 const CONTROLLER: &str = "process.roles=controller\ncontroller.quorum.voters=1@a:1\nlisteners=C://a:1\n\
@@ -147,7 +147,7 @@ fn secrets_come_from_variables_and_providers_and_are_never_shown() {
         "storage.s3.bucket.name=my-bucket storage.aws.access.key.id=hunter2-id storage.aws.secret.access.key=hunter2",
     );
     let bucket = config.tiering.as_ref().map(|it| it.bucket.clone());
-    assert_eq!(bucket, tiered::bucket::Settings::parse(None, &keys).ok());
+    assert_eq!(bucket, tiered::bucket::BucketSettings::parse(None, &keys).ok());
     let effective = format!("{:?}", config.effective());
     assert!(effective.contains("my-bucket"), "{effective}");
     let shown = format!("{config:?} {effective} {:?}", config.describe_broker());

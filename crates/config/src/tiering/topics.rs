@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 use storage::config::Tiering;
 
 use crate::{
-    Config, ConfigRefusal, TopicChange,
     key::Key,
+    resolved_values::ResolvedValues,
     settings::{Reader, Settings},
     table::topic_key,
-    topic::ResolvedValues,
 };
 
-const ENABLE: &Key = topic_key!("remote.storage.enable");
+pub(crate) const ENABLE: &Key = topic_key!("remote.storage.enable");
 const COPY_DISABLE: &Key = topic_key!("remote.log.copy.disable");
 const POLICY: &Key = topic_key!("cleanup.policy");
 
@@ -22,37 +21,6 @@ const AS_RETENTION: i64 = -2;
 const AS_LOCAL_RETENTION: i64 = -1;
 
 type Values = BTreeMap<String, String>;
-
-impl Config {
-    /// Validates a change of the topic `name`: [`Config::check_topic`], and the rules that depend on the name or on `existing`,
-    /// the stored overrides. Those are empty for a new topic.
-    pub fn check_topic_change(
-        &self,
-        name: &str,
-        proposed: &Values,
-        existing: &Values,
-    ) -> Result<(), ConfigRefusal> {
-        self.check_topic(proposed)?;
-        let [new, old] = [proposed, existing].map(|values| self.resolve(values));
-        let is_tiered = new.boolean(ENABLE);
-        let was_tiered = old.boolean(ENABLE);
-        if was_tiered && !is_tiered && !new.boolean(topic_key!("remote.log.delete.on.disable")) {
-            return Err(ConfigRefusal::InvalidConfig(
-                "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data and \
-                 turn to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable \
-                 remote storage and delete all remote data, please set \
-                 `remote.storage.enable=false,remote.log.delete.on.disable=true`."
-                    .to_owned(),
-            ));
-        }
-        if is_tiered && !was_tiered && !self.topic_allows(name, TopicChange::Tier) {
-            return Err(ConfigRefusal::InvalidConfig(format!(
-                "The internal topic {name} cannot be tiered."
-            )));
-        }
-        self.internal_topic(name).map_or(Ok(()), |it| it.check(name, &new, proposed, existing))
-    }
-}
 
 /// The storage layer's settings of a topic. `None` if it is not tiered.
 pub(crate) fn resolve(topic: &ResolvedValues<'_>) -> Option<Tiering> {
