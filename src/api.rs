@@ -4,6 +4,7 @@
 //! - A handler authorizes before it looks anything up. It gets a partition from `partition_for` or a group from `call_group_for`, which
 //!   authorize first, or it checks `ctx.access` itself. A test in `tests/broker/` calls every API with each single permission, and fails
 //!   for an API that it does not know.
+//! - For sordini's own calls, the table in `server::own_calls` authorizes instead. Most of their handlers are methods of a service.
 //! - Errors of lower layers get their codes in `request::error`. A handler names an `ErrorCode` itself where the code is a rule of its
 //!   API.
 
@@ -21,6 +22,7 @@ pub(crate) mod alter_share_group_offsets;
 pub(crate) mod alter_user_scram_credentials;
 pub(crate) mod api_versions;
 pub(crate) mod begin_quorum_epoch;
+pub(crate) mod call_balancer;
 pub(crate) mod console;
 pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;
@@ -82,6 +84,7 @@ pub(crate) mod renew_delegation_token;
 pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
 pub(crate) mod schema_registry;
+pub(crate) mod scrub_topic;
 pub(crate) mod share_acknowledge;
 pub(crate) mod share_fetch;
 pub(crate) mod share_group_describe;

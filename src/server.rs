@@ -14,6 +14,7 @@ mod health;
 mod listener;
 mod outbox;
 mod own_address;
+mod own_calls;
 mod port;
 mod relay;
 mod reply;

@@ -5,12 +5,16 @@ pub mod versions;
 use kafka_protocol::messages;
 
 macro_rules! api_keys {
-    ($($name:ident = $key:literal,)*) => {
-        /// An API of Apache Kafka 4.4, whether it is served or not, or one of [`crate::between_brokers`].
+    ($($name:ident = $key:literal,)* [$($call:ident = $call_key:literal,)*]) => {
+        /// An API of Apache Kafka 4.4, whether it is served or not, one of [`crate::between_brokers`], or an [own call](crate::own_call).
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum ApiKey {
             $($name = $key,)*
+            $($call = $call_key,)*
         }
+
+        /// The keys of sordini's [own calls](crate::own_call).
+        pub const OWN_CALLS: &[ApiKey] = &[$(ApiKey::$call,)*];
 
         impl TryFrom<i16> for ApiKey {
             type Error = ();
@@ -18,6 +22,7 @@ macro_rules! api_keys {
             fn try_from(key: i16) -> Result<Self, ()> {
                 match key {
                     $($key => Ok(Self::$name),)*
+                    $($call_key => Ok(Self::$call),)*
                     _ => Err(()),
                 }
             }
@@ -119,10 +124,40 @@ api_keys! {
     UnregisterController = 94,
     SchemaRegistry = 20_100,
     Console = 20_101,
+    [
+        // Clients send these calls.
+        ListDeletedTopics = 20_200,
+        UndeleteTopic = 20_201,
+        CallBalancer = 20_202,
+        ScrubTopic = 20_203,
+        DescribeHealth = 20_204,
+        CreateMirror = 20_205,
+        StartMirror = 20_206,
+        DrainMirror = 20_207,
+        StopMirror = 20_208,
+        DeleteMirror = 20_209,
+        DescribeMirror = 20_210,
+        ListMirrors = 20_211,
+        DescribeMirrorOrigins = 20_212,
+        // Only nodes send these calls.
+        ReportDeletedCopies = 20_300,
+        DecideUndelete = 20_301,
+        ChangeMirror = 20_302,
+        ReportMirrorProgress = 20_303,
+        ReportMirrorRounds = 20_304,
+        CommitMirroredOffsets = 20_305,
+        RaiseMirroredStarts = 20_306,
+        ReadLogTails = 20_307,
+    ]
 }
 
 impl ApiKey {
-    /// Returns the key as the `kafka-protocol` crate knows it, or `None` for an API of [`crate::between_brokers`].
+    /// Whether the key is among [`OWN_CALLS`].
+    pub fn is_own_call(self) -> bool {
+        OWN_CALLS[0] <= self
+    }
+
+    /// Returns the key as the `kafka-protocol` crate knows it, or `None` for an API that only sordini has.
     pub fn in_codec(self) -> Option<messages::ApiKey> {
         messages::ApiKey::try_from(self as i16).ok()
     }

@@ -1,6 +1,8 @@
-//! The table of sordini's own API keys and tagged fields. Their numbers are far above Apache Kafka's, and never change.
+//! The table of sordini's own tagged fields, and the API keys of its quorum. Their numbers are far above Apache Kafka's, and never change.
 
-/// Brokers also send 20100 and 20101 to each other: see [`crate::api::versions::BETWEEN_BROKERS`].
+use std::ops::RangeInclusive;
+
+/// The keys from 20100 on are in [`crate::api::ApiKey`].
 pub mod key {
     /// The first of the RPCs between controllers. It carries the messages that Raft does not see, such as pre-votes.
     pub const QUORUM_CONTROL: i16 = 20_000;
@@ -8,6 +10,9 @@ pub mod key {
     pub const QUORUM_APPEND_ENTRIES: i16 = 20_002;
     pub const QUORUM_INSTALL_SNAPSHOT: i16 = 20_003;
 }
+
+/// In 0.5.0 these tags carried the [own calls](crate::own_call). They are retired, and are not given out again.
+pub const RETIRED_CALL_TAGS: RangeInclusive<i32> = 20_102..=20_109;
 
 macro_rules! tags {
     ($($(#[$doc:meta])* $name:ident = $tag:literal in $($api:ident),+;)*) => {
@@ -67,22 +72,6 @@ tags! {
     /// The sender writes the audit log for this request, so the receiver does not. In the response to an envelope: 1 if the sender is also
     /// a broker, or else 0. Empty in the request of a broker that creates topics on demand.
     AUDITED = 20_019 in Envelope, CreateTopics;
-    /// A client's call that lists or undeletes topics, and the outcome of any call.
-    UNDELETE = 20_102 in CreateTopics;
-    /// A call between nodes during an undelete.
-    UNDELETE_BETWEEN_NODES = 20_103 in CreateTopics;
-    /// A call to the balancer, and its status.
-    BALANCER = 20_104 in AlterPartitionReassignments;
-    /// A call that checks a topic's replicas, and its progress.
-    SCRUB = 20_105 in AlterReplicaLogDirs;
-    /// In a client's request: empty, or 1 to leave out the clients. In the response: the report on the cluster's health.
-    HEALTH = 20_106 in DescribeCluster;
-    /// A client's call about mirrors, and its outcome.
-    MIRRORS = 20_107 in CreateTopics;
-    /// In a broker's request to the controller: a change of a mirror. In the response: the metadata offset that includes it.
-    MIRROR_CHANGE = 20_108 in CreateTopics;
-    /// A call between brokers about a mirror, and its outcome.
-    MIRRORS_BETWEEN_NODES = 20_109 in CreateTopics;
 }
 
 #[cfg(test)]
@@ -90,12 +79,13 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::{key::*, *};
+    use crate::api::OWN_CALLS;
 
     #[test]
     fn no_tag_is_used_twice_in_one_api() {
         let mut seen = BTreeSet::new();
         for it in TAGS {
-            assert!(seen.insert(it), "{it:?}");
+            assert!(seen.insert(it) && !RETIRED_CALL_TAGS.contains(&it.1), "{it:?}");
         }
     }
 
@@ -106,7 +96,8 @@ mod tests {
         assert!(of_quorum.is_sorted_by(|a, b| a + 1 == *b));
         let own: Vec<_> =
             (1000..i16::MAX).filter_map(|key| crate::api::ApiKey::try_from(key).ok()).collect();
-        assert_eq!(own, crate::api::versions::BETWEEN_BROKERS);
+        assert_eq!(own, [crate::api::versions::BETWEEN_BROKERS, OWN_CALLS].concat());
+        assert!(own.iter().all(|it| it.is_own_call() == OWN_CALLS.contains(it)));
         assert!(own.iter().all(|it| !of_quorum.contains(&(*it as i16))));
     }
 }

@@ -16,6 +16,7 @@ pub mod frame;
 pub mod json;
 pub mod memory;
 pub mod message;
+pub mod own_call;
 pub mod partitioner;
 pub mod principal;
 pub mod program;

@@ -16,6 +16,7 @@ use crate::{
     api::{ApiKey, versions},
     between_brokers::{ConsoleRequest, SchemaRegistryRequest},
     error::DecodeError,
+    own_call::CallRequest,
     shape::{self, BodySummary},
 };
 
@@ -48,6 +49,7 @@ pub struct DecodedRequest {
 pub enum RequestBody {
     SchemaRegistry(SchemaRegistryRequest),
     Console(ConsoleRequest),
+    OwnCall(ApiKey, CallRequest),
     /// One of Kafka's requests, as a type of the `kafka-protocol` crate.
     Codec(RequestKind),
 }
@@ -113,7 +115,7 @@ pub fn check(mut frame: Bytes) -> Result<CheckedRequest, DecodeError> {
         let skipped = frame.len() - rest.len();
         frame.advance(skipped);
     }
-    let summary = if versions::BETWEEN_BROKERS.contains(&api_key) {
+    let summary = if api_key.is_own_call() || versions::BETWEEN_BROKERS.contains(&api_key) {
         // These requests have no arrays.
         Ok(BodySummary::default())
     } else {
@@ -199,6 +201,9 @@ fn decode_body(header: &RequestHeader, mut frame: Bytes) -> Result<RequestBody, 
             SchemaRegistryRequest::decode(&mut frame, version).map(RequestBody::SchemaRegistry)
         }
         ApiKey::Console => ConsoleRequest::decode(&mut frame, version).map(RequestBody::Console),
+        _ if api_key.is_own_call() => {
+            CallRequest::decode(&mut frame, version).map(|call| RequestBody::OwnCall(api_key, call))
+        }
         _ => {
             let key = api_key.in_codec().ok_or_else(|| DecodeError::new("it has no table"))?;
             let body = RequestKind::decode(key, &mut frame, version);

@@ -1,10 +1,7 @@
 //! AlterPartitionReassignments (key 45), v0-v1: move partitions to other brokers, or cancel such a move (KIP-455).
 //!
 //! Versions: v1 may forbid that a partition gets more or fewer replicas.
-//!
-//! A request with a tagged field of sordini's own is a call to the balancer: see [`client::balancing`].
 
-use balancer::status::{Call, Status};
 use controller::{decisions::reassignments::Reassignment, error::Refusal};
 use host::request::{Context, Error};
 use kafka_protocol::messages::{
@@ -13,9 +10,7 @@ use kafka_protocol::messages::{
         ReassignablePartitionResponse, ReassignableTopicResponse,
     },
 };
-use protocol::extensions::tag;
 use security::acl::Operation;
-use tracing::info;
 
 use crate::broker::Broker;
 
@@ -28,16 +23,6 @@ pub(crate) async fn handle(
     let response = AlterPartitionReassignmentsResponse::default()
         .with_allow_replication_factor_change(may_change_factor)
         .with_error_message(None);
-    if let Some(field) = req.unknown_tagged_fields.get(&tag::BALANCER) {
-        return match ctx.within(req.timeout_ms, call_balancer(broker, ctx, field)).await.flatten() {
-            // A status has only strings and numbers, so this does not fail.
-            Ok(status) => response.with_unknown_tagged_field(
-                tag::BALANCER,
-                serde_json::to_vec(&status).unwrap_or_default().into(),
-            ),
-            Err(err) => refused(response, &err),
-        };
-    }
     if let Err(forbidden) = ctx.access.cluster(Operation::ALTER) {
         // Unlike other refusals, Apache Kafka repeats this one for every partition.
         let err = Error::from(forbidden);
@@ -79,33 +64,6 @@ pub(crate) async fn handle(
             .with_name(topic.name)
     });
     response.with_responses(topics.collect())
-}
-
-/// Reads a call to the balancer from its tagged field.
-pub(crate) fn parse_call(field: &[u8]) -> Result<Call, Error> {
-    /// The limit on the size of a call to the balancer. It holds the names of some 4,000 topics of the greatest length.
-    const CALL_BYTES_MAX: usize = 1 << 20;
-    if CALL_BYTES_MAX < field.len() {
-        return Err(Error::InvalidRequest("The call to the balancer names too many topics."));
-    }
-    serde_json::from_slice(field)
-        .map_err(|_| Error::InvalidRequest("This release of the balancer does not know the call."))
-}
-
-async fn call_balancer(broker: &Broker, ctx: &Context, field: &[u8]) -> Result<Status, Error> {
-    let call = parse_call(field)?;
-    let is_change = call.is_change();
-    ctx.access.cluster(if is_change { Operation::ALTER } else { Operation::DESCRIBE })?;
-    let controller = broker.link().active();
-    let controller = controller.ok_or(controller::error::Error::NotController { leader: None })?;
-    let described = call.to_string();
-    let status = controller.call_balancer(call).await?;
-    if is_change {
-        let principal = &ctx.principal;
-        let client_id = ctx.client_id.as_deref();
-        info!(%principal, client_address = %ctx.peer, client_id, "a client has told the balancer to {described}");
-    }
-    Ok(status)
 }
 
 fn wanted(req: &AlterPartitionReassignmentsRequest) -> Vec<Reassignment> {

@@ -5,11 +5,9 @@
 //! - A request that names the replica's current directory cancels a move that is under way.
 //! - A replica that would take the directory below its reserve is refused with KAFKA_STORAGE_ERROR.
 //! - The directory is checked before the partition, so every partition for an unknown directory gets LOG_DIR_NOT_FOUND.
-//! - A tagged field carries the calls of `sordini scrub`.
 
 use std::{path, sync::Arc};
 
-use client::scrub::{Call, Progress};
 use host::request::{Context, Error};
 use kafka_protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
@@ -18,7 +16,6 @@ use kafka_protocol::messages::{
     },
 };
 use network::clock;
-use protocol::{error::ErrorCode, extensions::tag};
 use replication::partitions::MissingPartition;
 use security::acl::Operation;
 use storage::directory::Directory;
@@ -57,22 +54,7 @@ pub(crate) fn handle(
         |result| result.topic_name.clone(),
         |first, later| first.partitions.extend(later.partitions),
     );
-    let mut response = AlterReplicaLogDirsResponse::default().with_results(results);
-    if let Some(call) = req.unknown_tagged_fields.get(&tag::SCRUB) {
-        let progress = allowed.map_err(ErrorCode::from).and_then(|()| scrub(broker, call));
-        let field = serde_json::to_vec(&progress.map_err(|it| it.code())).expect("it has no map");
-        response.unknown_tagged_fields.insert(tag::SCRUB, field.into());
-    }
-    response
-}
-
-fn scrub(broker: &Broker, call: &[u8]) -> Result<Progress, ErrorCode> {
-    let call: Call = serde_json::from_slice(call).or(Err(ErrorCode::InvalidRequest))?;
-    let topic_id = broker.image().topic(&call.topic).ok_or(ErrorCode::UnknownTopicOrPartition)?.id;
-    if call.begins {
-        broker.services.scrub.request(topic_id);
-    }
-    Ok(broker.services.scrub.progress(topic_id))
+    AlterReplicaLogDirsResponse::default().with_results(results)
 }
 
 /// Finds a log directory by the exact path that DescribeLogDirs returns. Apache Kafka does not accept an equivalent path either.

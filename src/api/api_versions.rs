@@ -8,7 +8,7 @@
 //! - A client may say which broker of which cluster it means to talk to (KIP-1242). If that is not this broker, the client is sent back to
 //!   its bootstrap servers.
 //! - A refusal carries neither keys nor features.
-//! - sordini's own tools and nodes are also told which program this is (`protocol::program`).
+//! - sordini's own tools and nodes are also told which program this is (`protocol::program`), and the keys of its own calls.
 //! - A broker's multiplexer is told that its calls are served at the same time.
 //!
 //! Versions: v3 the client's software, features as tagged fields (KIP-584); v4 also features that may be at level 0, which clients of v3
@@ -26,7 +26,7 @@ use kafka_protocol::{
 };
 use protocol::{
     api::{
-        ApiKey,
+        ApiKey, OWN_CALLS,
         versions::{self, VersionRange},
     },
     error::ErrorCode,
@@ -78,6 +78,7 @@ pub(crate) fn handle(
         return response;
     }
     if *req.client_software_name == *program::NAME {
+        response.api_keys.extend(OWN_CALLS.iter().map(|key| row(*key, versions::OF_OWN_CALLS)));
         program::tell(&mut response, broker.link().own().map(|own| own.decisions().part()));
         program::tell_voters(&mut response, broker.image().voter_ids());
     }

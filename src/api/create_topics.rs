@@ -6,13 +6,10 @@
 //! - The response is sent when the topics are in the metadata log and this broker has the partitions that it leads, so that a client can
 //!   use its new topics at once. Apache Kafka leaves that gap open.
 //! - A time-out that leaves no time is refused before anything is done.
-//! - A request with one of sordini's tagged fields is a call of [`undelete`], of [`mirrors`], or a [`mirror_change`].
 //!
 //! Versions: v4 defaults by -1 (KIP-464), v5 the topic's configuration in the response (KIP-525), v7 topic ids.
 
-mod mirror_change;
-pub(crate) mod mirrors;
-pub(crate) mod undelete;
+pub(crate) mod retired_calls;
 
 use std::sync::Arc;
 
@@ -22,7 +19,7 @@ use controller::{
 };
 use host::{
     controller::handlers::create_topics::{new_topic, refused},
-    request::{Context, Error, Role},
+    request::{Context, Error},
 };
 use kafka_protocol::{
     messages::{
@@ -32,7 +29,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use protocol::{error::ErrorCode, extensions::tag};
+use protocol::error::ErrorCode;
 use security::acl::access::NotAuthorized;
 
 use super::common::{
@@ -53,11 +50,8 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
-    if undelete::is_undelete_request(&req) {
-        return Box::pin(undelete::handle(broker, ctx, req)).await;
-    }
-    if is_mirror_request(&req) {
-        return Box::pin(serve_mirror_request(broker, ctx, req)).await;
+    if retired_calls::is_retired_call(&req) {
+        return retired_calls::refuse(ctx);
     }
     let (mut topics, repeated) = set_repeated_apart(req.topics, |topic| &topic.name);
     let forbidden = topics.extract_if(.., |topic| ctx.access.create_topic(&topic.name).is_err());
@@ -98,38 +92,6 @@ pub(crate) async fn handle(
     CreateTopicsResponse::default()
         .with_throttle_time_ms(limit.throttle_time_ms())
         .with_topics(results)
-}
-
-/// Whether the request is a call about mirrors, of a client or of another node. It is never forwarded.
-pub(crate) fn is_mirror_request(req: &CreateTopicsRequest) -> bool {
-    [tag::MIRRORS, tag::MIRROR_CHANGE, tag::MIRRORS_BETWEEN_NODES]
-        .iter()
-        .any(|tag| req.unknown_tagged_fields.contains_key(tag))
-}
-
-/// A client's call comes first, because the audit log takes any request with that tag for one.
-async fn serve_mirror_request(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    req: CreateTopicsRequest,
-) -> CreateTopicsResponse {
-    let field = |tag| req.unknown_tagged_fields.get(&tag).cloned();
-    let calls = [tag::MIRRORS, tag::MIRRORS_BETWEEN_NODES, tag::MIRROR_CHANGE].map(field);
-    match (ctx.role, calls) {
-        (Role::Broker, [Some(_), ..]) => mirrors::handle(broker, ctx, req).await,
-        (Role::Broker, [None, Some(call), _]) => match broker.admit_node(ctx) {
-            Ok(()) => broker.services.mirrors.serve_node(&call).await,
-            Err(NotAuthorized(code)) => {
-                let why = "The principal of a broker needs CLUSTER_ACTION on the cluster.";
-                client::mirrors::response::<()>(Err(client::BrokerError::new(code, why)))
-            }
-        },
-        (Role::Controller, [None, _, Some(change)]) => {
-            mirror_change::handle(broker, ctx, &change).await
-        }
-        // The response of a node that does not know the call.
-        _ => CreateTopicsResponse::default(),
-    }
 }
 
 /// The number of partitions that count toward the client's quota.

@@ -6,7 +6,6 @@
 //!   their changes on. A controller's listener names the active controller.
 //! - A controller's listener describes controllers, and all others describe brokers. A request for the other type is refused.
 //! - Another node can request a [call back](crate::broker::call_back) in a tagged field.
-//! - A client can request the cluster's health in another one, which `src/server/health.rs` serves.
 //!
 //! Versions: v1 endpoint types (KIP-919), v2 fenced brokers (KIP-1073).
 

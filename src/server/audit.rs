@@ -4,35 +4,30 @@
 //! the envelope, even if the broker runs Apache Kafka. The controller says in its response that it has logged the change. Without that
 //! [`confirmation`], the forwarding broker logs it.
 
-mod changes;
+pub(super) mod changes;
 mod outcomes;
 
-use std::{
-    collections::HashSet,
-    mem,
-    sync::{Arc, Mutex},
-};
+use std::{collections::HashSet, mem, sync::Arc};
 
 use activity::{
-    connection::Activity,
+    connection::ConnectionActivity,
     refusals::{fields, fields::ErrorFields},
 };
 use bytes::Bytes;
-use host::{
-    process::lock,
-    request::{
-        Context, audit,
-        audit::{AuditLog, Caller, Change, Outcome},
-    },
+use host::request::{
+    Context,
+    audit,
+    audit::{AuditLog, AuditCaller, Change, AuditOutcome},
 };
+use parking_lot::Mutex;
 use protocol::{
-    api::versions,
     error::ErrorCode,
     request::{DecodedRequest, RequestBody, RequestHeader},
 };
-use security::acl::{CLUSTER_NAME, Operation, ResourceType, access::Access};
+use security::acl::{CLUSTER_NAME, Operation, ResourceType, access::RequestAccess};
 
 use self::{changes::RequestedChange, outcomes::ResponseCodes};
+use super::forwarding::is_passed_on;
 use crate::broker::Broker;
 
 /// The values of [`tag::AUDITED`](protocol::extensions::tag::AUDITED) in the response to an envelope. They say whether the controller that
@@ -41,13 +36,13 @@ const BY_BROKER: &[u8] = &[1];
 const BY_PURE_CONTROLLER: &[u8] = &[0];
 
 /// [`AuditLog::record`] or [`AuditLog::keep`].
-type Recorder = fn(&AuditLog, &Caller, Change<'_>, &Outcome);
+type Recorder = fn(&AuditLog, &AuditCaller, Change<'_>, &AuditOutcome);
 
 /// The changes of a request that is being served. If it is dropped before its response, it logs them with an unknown outcome.
 pub(super) struct Attempt {
     log: Arc<AuditLog>,
-    caller: Caller,
-    access: Access,
+    caller: AuditCaller,
+    access: RequestAccess,
     operation: String,
     version: i16,
     /// The request needs the active controller, and this node has none.
@@ -62,7 +57,7 @@ impl Attempt {
         broker: &Broker,
         ctx: &Context,
         (header, body): (&RequestHeader, &RequestBody),
-        activity: Option<&Activity>,
+        activity: Option<&ConnectionActivity>,
     ) -> Option<Box<Self>> {
         let (operation, changes) = changes::of(broker, ctx, (header.api_key, body), activity)?;
         Some(Box::new(Self {
@@ -71,8 +66,7 @@ impl Attempt {
             access: ctx.access.detached(),
             operation,
             version: header.version,
-            lacks_controller: versions::PASSED_ON.contains(&header.api_key)
-                && broker.link().active().is_none(),
+            lacks_controller: is_passed_on(header.api_key) && broker.link().active().is_none(),
             changes: Mutex::new(changes),
         }))
     }
@@ -118,11 +112,11 @@ impl Attempt {
 
     /// Ends the attempt without a line, because no node has served the request.
     pub(super) fn cancel(&self) {
-        lock(&self.changes).clear();
+        self.changes.lock().clear();
     }
 
     fn report(&self, response: Option<&dyn ErrorFields>, recorder: Recorder) {
-        let mut changes = mem::take(&mut *lock(&self.changes));
+        let mut changes = mem::take(&mut *self.changes.lock());
         let codes = response.map(|it| ResponseCodes::read(it, self.version, &mut changes));
         let mut codes = codes.unwrap_or_default();
         // A small request can repeat one change many thousand times.
@@ -143,13 +137,13 @@ impl Attempt {
         }
     }
 
-    fn outcome(&self, change: Change<'_>, code: Option<i16>) -> Outcome {
+    fn outcome(&self, change: Change<'_>, code: Option<i16>) -> AuditOutcome {
         let inactive = [ErrorCode::NotController, ErrorCode::NotLeaderOrFollower];
         let was_not_proposed =
             self.lacks_controller && inactive.iter().any(|it| code == Some(it.code()));
         match code.map_or_else(audit::no_response, audit::outcome_of) {
-            Outcome::Unknown(error) if was_not_proposed || !self.may_change(change) => {
-                Outcome::Refused(error)
+            AuditOutcome::Unknown(error) if was_not_proposed || !self.may_change(change) => {
+                AuditOutcome::Refused(error)
             }
             outcome => outcome,
         }

@@ -4,12 +4,12 @@
 //! metrics, the record of refusals, the audit log, encoding and ordering happen around it. An API without a row is not in
 //! `protocol::api::versions` either, so its requests never get here.
 //!
-//! Only Produce and Fetch bypass the table. Requests that nodes send to a controller are authorized here, once for all of them. Every
-//! other handler authorizes its own request.
+//! Only Produce and Fetch bypass the table. Requests that nodes send to a controller are authorized here, once for all of them. sordini's
+//! [own calls](own_calls) have a second table, which authorizes them. Every other handler authorizes its own request.
 
 use std::sync::Arc;
 
-use activity::{connection::Activity, refusals::Inputs};
+use activity::{connection::ConnectionActivity, refusals::RequestInputs};
 use bytes::Bytes;
 use host::{
     controller::handlers::{
@@ -34,7 +34,7 @@ use protocol::{
 };
 
 use super::{
-    error_response, forwarding, health, relay,
+    error_response, forwarding, own_calls, relay,
     reply::{DispatchOutcome, HandlerCall, Reply},
 };
 use crate::{
@@ -54,7 +54,7 @@ pub(super) fn dispatch(
     broker: &Arc<Broker>,
     ctx: Context,
     request: DecodedRequest,
-    activity: Option<&Arc<Activity>>,
+    activity: Option<&Arc<ConnectionActivity>>,
     held_memory: HeldMemory,
 ) -> DispatchOutcome {
     let DecodedRequest { header, body } = request;
@@ -167,7 +167,7 @@ table! {
         Codec(Req::AlterUserScramCredentials(req)) => alter_user_scram_credentials::handle(broker, ctx, req).await,
         Codec(Req::DescribeQuorum(req)) => describe_quorum::handle(broker, ctx, req).await,
         Codec(Req::UpdateFeatures(req)) => update_features::handle(broker, ctx, req).await,
-        Codec(Req::DescribeCluster(req)) => health::describe_cluster(broker, ctx, req).await,
+        Codec(Req::DescribeCluster(req)) => describe_cluster::handle(broker, ctx, req).await,
         Codec(Req::DescribeProducers(req)) => describe_producers::handle(broker, ctx, req),
         Codec(Req::UnregisterBroker(req)) => unregister_broker::handle(broker, ctx, req).await,
         Codec(Req::DescribeTransactions(req)) => describe_transactions::handle(broker, ctx, req).await,
@@ -197,6 +197,7 @@ table! {
         Codec(Req::UnregisterController(req)) => unregister_controller::handle(broker, ctx, req).await,
         RequestBody::SchemaRegistry(req) => schema_registry::handle(broker, ctx, req).await,
         RequestBody::Console(req) => relay::serve_from_other_broker(broker, ctx, req).await,
+        RequestBody::OwnCall(key, req) => own_calls::handle(broker, ctx, key, req).await,
     }
     // Requests from other nodes to this node's controller. The macro authorizes them for all rows, and an inactive controller refuses them.
     controller {
@@ -222,13 +223,13 @@ pub(super) fn api_versions_before_authentication(
     ctx: &Context,
     header: &RequestHeader,
     req: ApiVersionsRequest,
-    activity: &Activity,
+    activity: &ConnectionActivity,
 ) -> Option<Bytes> {
     let ctx =
         Context { version: header.version, client_id: header.client_id.clone(), ..ctx.clone() };
     let req = req.with_cluster_id(None).with_node_id(ApiVersionsRequest::default().node_id);
     let response = api_versions::handle(broker, &ctx, req);
-    Reply::new(broker, (header, &Inputs::default()), Some(activity), None, response).into_bytes()
+    Reply::new(broker, (header, &RequestInputs::default()), Some(activity), None, response).into_bytes()
 }
 
 /// Appends the batches of a Produce, and decides whether the connection may serve the next request before the response is ready.
@@ -237,7 +238,7 @@ fn produce(
     ctx: &Context,
     header: RequestHeader,
     req: ProduceRequest,
-    activity: Option<&Arc<Activity>>,
+    activity: Option<&Arc<ConnectionActivity>>,
 ) -> DispatchOutcome {
     let usage = ctx.usage.clone();
     match produce::start(broker, ctx, req, activity.map(Arc::as_ref)) {
@@ -279,7 +280,7 @@ fn produce(
             let pending = Box::pin(async move {
                 let mut response = delayed.wait_and_respond(&broker).await;
                 response.throttle_time_ms = throttle_time_ms;
-                let request = (&header, &Inputs::default());
+                let request = (&header, &RequestInputs::default());
                 Reply::new(&broker, request, activity.as_deref(), None, response)
                     .with_throttling(throttling)
             });
@@ -295,13 +296,13 @@ fn produce(
 fn produce_reply(
     broker: &Broker,
     header: &RequestHeader,
-    activity: Option<&Arc<Activity>>,
+    activity: Option<&Arc<ConnectionActivity>>,
     usage: Option<&Arc<QuotaUsage>>,
     outcome: ProduceOutcome,
 ) -> Reply {
     match outcome {
         ProduceOutcome::Response(response) => {
-            let request = (header, &Inputs::default());
+            let request = (header, &RequestInputs::default());
             Reply::new(broker, request, activity.map(Arc::as_ref), usage, response)
         }
         ProduceOutcome::NoResponse => {
@@ -317,15 +318,15 @@ fn fetch(
     ctx: &Context,
     header: RequestHeader,
     req: FetchRequest,
-    activity: Option<&Arc<Activity>>,
+    activity: Option<&Arc<ConnectionActivity>>,
     held_memory: HeldMemory,
 ) -> DispatchOutcome {
     let is_follower = fetch::is_from_follower(ctx.version, &req);
     let reply =
-        move |broker: &Broker, activity: Option<&Arc<Activity>>, fetched: fetch::FetchOutcome| {
+        move |broker: &Broker, activity: Option<&Arc<ConnectionActivity>>, fetched: fetch::FetchOutcome| {
             let response = &fetched.response;
             if let Some(activity) = activity {
-                let inputs = Inputs::unnamed(is_follower);
+                let inputs = RequestInputs::unnamed(is_follower);
                 activity.record_response(broker, ApiKey::Fetch, &inputs, response);
             }
             let api = if is_follower {

@@ -6,8 +6,8 @@ use std::{
 };
 
 use activity::{
-    connection::Activity,
-    refusals::{Inputs, fields},
+    connection::ConnectionActivity,
+    refusals::{RequestInputs, fields},
 };
 use bytes::Bytes;
 use controller::metadata::Location;
@@ -26,6 +26,7 @@ use protocol::{
 use super::{
     audit::{self, Attempt},
     dispatch::{self, dispatch},
+    own_calls::{self, CallRoute},
     reply::{DispatchOutcome, HandlerCall, Reply},
 };
 use crate::{
@@ -34,6 +35,7 @@ use crate::{
         common::{
             config_resource::BROKER_LOGGER, payload_checks::NewPayloadChecks, response::Response,
         },
+        create_topics::retired_calls,
         envelope,
     },
     broker::{Broker, budget::HeldMemory},
@@ -65,12 +67,15 @@ fn is_controller_request(request: &DecodedRequest) -> bool {
             let mut resources = req.resources.iter();
             resources.all(|resource| resource.resource_type != BROKER_LOGGER)
         }
-        RequestBody::Codec(Req::CreateTopics(req)) => {
-            !api::create_topics::undelete::is_undelete_request(req)
-                && !api::create_topics::is_mirror_request(req)
-        }
-        _ => versions::PASSED_ON.contains(&request.header.api_key),
+        RequestBody::Codec(Req::CreateTopics(req)) => !retired_calls::is_retired_call(req),
+        _ => is_passed_on(request.header.api_key),
     }
+}
+
+/// Whether the requests of this API are meant for the active controller.
+pub(super) fn is_passed_on(api_key: ApiKey) -> bool {
+    versions::PASSED_ON.contains(&api_key)
+        || own_calls::route(api_key) == Some(CallRoute::ActiveController)
 }
 
 /// Whether this broker refuses a [controller request](is_controller_request), for a reason that controllers cannot see.
@@ -97,7 +102,7 @@ pub(super) fn forward(
     broker: &Arc<Broker>,
     ctx: Context,
     request: DecodedRequest,
-    activity: Option<&Arc<Activity>>,
+    activity: Option<&Arc<ConnectionActivity>>,
     frame: Bytes,
 ) -> DispatchOutcome {
     let broker = Arc::clone(broker);
@@ -174,17 +179,20 @@ async fn serve_locally(
     broker: &Arc<Broker>,
     ctx: Context,
     request: DecodedRequest,
-    activity: Option<&Arc<Activity>>,
+    activity: Option<&Arc<ConnectionActivity>>,
 ) -> Reply {
     dispatch(broker, ctx, request, activity, HeldMemory::default()).into_reply().await
 }
 
 /// Returns the time that the client allows the controllers for this request.
 fn request_timeout(request: &DecodedRequest) -> Duration {
-    let RequestBody::Codec(body) = &request.body else {
-        return CONTROLLER_TIMEOUT;
+    let in_ms = |timeout_ms: i32| Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+    let body = match &request.body {
+        RequestBody::Codec(body) => body,
+        RequestBody::OwnCall(_, req) => return in_ms(req.timeout_ms),
+        _ => return CONTROLLER_TIMEOUT,
     };
-    let timeout_ms = match body {
+    in_ms(match body {
         Req::CreateTopics(req) => req.timeout_ms,
         Req::DeleteTopics(req) => req.timeout_ms,
         Req::CreatePartitions(req) => req.timeout_ms,
@@ -194,8 +202,7 @@ fn request_timeout(request: &DecodedRequest) -> Duration {
         Req::UpdateFeatures(req) => req.timeout_ms,
         Req::AddRaftVoter(req) => req.timeout_ms,
         _ => return CONTROLLER_TIMEOUT,
-    };
-    Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
+    })
 }
 
 /// Passes a remote controller's response on unchanged. The connection is muted for at least the throttle time in it.
@@ -205,13 +212,13 @@ fn relay_response(
     broker: &Broker,
     ctx: &Context,
     header: &RequestHeader,
-    activity: Option<&Arc<Activity>>,
+    activity: Option<&Arc<ConnectionActivity>>,
     response: Bytes,
 ) -> Reply {
     if let Some(activity) = activity
         && let Some(decoded) = fields::of_forwarded(header, response.clone())
     {
-        activity.record_response(broker, header.api_key, &Inputs::default(), &*decoded);
+        activity.record_response(broker, header.api_key, &RequestInputs::default(), &*decoded);
     }
     let throttling = ctx.usage.as_ref().map(|usage| {
         let mut remote_throttle_time_ms =
@@ -246,7 +253,7 @@ async fn serve_if_active_controller(
     broker: &Arc<Broker>,
     ctx: Context,
     request: DecodedRequest,
-    activity: Option<&Arc<Activity>>,
+    activity: Option<&Arc<ConnectionActivity>>,
 ) -> Option<Reply> {
     let mut call = HandlerCall::new(broker, ctx, (request.header, &request.body), activity);
     call.should_withhold = is_from_inactive_controller;

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, process::Command};
 
-use client::undelete::{Call, Decisions};
+use client::undelete::{UndeleteDecisions, UndeleteTopic};
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterConfigsRequest, AlterUserScramCredentialsRequest,
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteGroupsRequest, DescribeGroupsRequest,
+    CreatePartitionsRequest, DeleteGroupsRequest, DescribeGroupsRequest,
     ElectLeadersRequest, FindCoordinatorRequest, GroupId, MetadataRequest, OffsetCommitRequest,
     UpdateFeaturesRequest,
     alter_client_quotas_request::{EntityData, EntryData, OpData},
@@ -16,10 +16,7 @@ use kafka_protocol::messages::{
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
     update_features_request::FeatureUpdateKey,
 };
-use protocol::{
-    api::{ApiKey, versions},
-    extensions::tag,
-};
+use protocol::api::{ApiKey, versions};
 use serde_json::Value;
 
 use crate::{
@@ -208,11 +205,10 @@ fn a_refusal_without_an_error_code_is_still_a_refusal() {
 #[test]
 fn an_undelete_that_is_too_large_to_be_read_has_no_line() {
     let nodes = lone_node();
-    let decisions = Decisions { commit: vec![0; 100_000], ..Decisions::default() };
-    let call = Call::Undelete { topic: "orders".to_owned(), topic_id: None, decisions };
-    let call = serde_json::to_vec(&call).unwrap().into();
-    let request = CreateTopicsRequest::default().with_unknown_tagged_field(tag::UNDELETE, call);
-    nodes.client(1).call(7, &request);
+    let decisions = UndeleteDecisions { commit: vec![0; 100_000], ..UndeleteDecisions::default() };
+    let call = UndeleteTopic { topic: "orders".to_owned(), topic_id: None, decisions };
+    let refusal = nodes.client(1).own_call(call).unwrap_err();
+    assert_eq!(refusal.to_string(), "The call UndeleteTopic has more than 16 KiB.");
     assert_eq!(changes(&nodes, 1, "UndeleteTopic").len(), 0);
 }
 

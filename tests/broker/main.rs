@@ -45,6 +45,7 @@ mod mirrors;
 mod mistakes;
 mod nearest;
 mod odd_requests;
+mod own_calls;
 mod produce_fetch;
 mod production;
 mod proxy;

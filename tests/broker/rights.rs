@@ -26,7 +26,6 @@ use kafka_protocol::messages::{
 };
 use protocol::{
     api::{ApiKey, versions::SERVED},
-    extensions::tag,
 };
 use regex::regex;
 use requests::{GROUP, Row, TOPIC, TRANSACTIONAL_ID};
@@ -346,8 +345,12 @@ fn essence(answer: &str) -> String {
 
 #[test]
 fn an_undelete_needs_create_and_alter_and_the_list_needs_describe() {
-    use client::undelete::{Call, DeletedTopic, UndeletedTopic, outcome, request};
-    use protocol::error::ErrorCode;
+    use client::undelete::{ListDeletedTopics, UndeleteTopic};
+    use protocol::{
+        api::OWN_CALLS,
+        error::ErrorCode,
+        own_call::{CallRequest, CallResponse, VERSION},
+    };
 
     const ALTER: (ResourceType, Operation) = (ResourceType::CLUSTER, Operation::ALTER);
     let broker = TestBroker::start_with(&AUTHORIZER);
@@ -355,9 +358,8 @@ fn an_undelete_needs_create_and_alter_and_the_list_needs_describe() {
     site.administrator.create_topic_with(TOPIC, 1, &[("file.delete.delay.ms", "3600000")]);
     crate::undelete::delete(broker.address, TOPIC);
     let mut client = Client::connect_from(IpAddr::V4(CLIENT), broker.address);
-    let mut call = |tag, call: &Call| client.call(7, &request(tag, call).with_timeout_ms(30_000));
     let undelete =
-        Call::Undelete { topic: TOPIC.to_owned(), topic_id: None, decisions: Default::default() };
+        UndeleteTopic { topic: TOPIC.to_owned(), topic_id: None, decisions: Default::default() };
     let singles = rights().into_iter().map(|right| vec![right]);
     for granted in singles.chain([vec![ALTER, (ResourceType::TOPIC, Operation::CREATE)]]) {
         let allow = |(kind, operation): &(ResourceType, Operation)| {
@@ -372,25 +374,27 @@ fn an_undelete_needs_create_and_alter_and_the_list_needs_describe() {
             Operation::ALTER,
             Operation::DESCRIBE,
         ];
-        let listed: Vec<DeletedTopic> =
-            outcome(&call(tag::UNDELETE, &Call::List), "").expect("anybody may ask");
+        let listed = client.own_call(ListDeletedTopics {}).expect("every client may list");
         assert_eq!(
             listed.len() == 1,
             kind == ResourceType::TOPIC && implying.contains(&operation),
             "{granted:?}"
         );
 
-        let of_nodes = outcome::<()>(&call(tag::UNDELETE_BETWEEN_NODES, &Call::List), "")
-            .expect_err("it is no call of a node");
-        let is_admitted = of_nodes.code != ErrorCode::ClusterAuthorizationFailed;
-        assert_eq!(is_admitted, operation == Operation::CLUSTER_ACTION, "{granted:?}");
+        let unreadable = CallRequest::default().encode(VERSION).expect("it encodes");
+        for key in OWN_CALLS.iter().filter(|key| ApiKey::ReportDeletedCopies <= **key) {
+            let response = client.call_own(*key, VERSION, &unreadable).expect("a response");
+            let code = CallResponse::decode(response, VERSION).expect("it decodes").error_code;
+            let is_admitted = code != ErrorCode::ClusterAuthorizationFailed.code();
+            assert_eq!(is_admitted, operation == Operation::CLUSTER_ACTION, "{key:?} {granted:?}");
+        }
 
         let expected = match granted[..] {
             [_, _] => None,
             [(_, Operation::CREATE)] => Some(ErrorCode::ClusterAuthorizationFailed),
             _ => Some(ErrorCode::TopicAuthorizationFailed),
         };
-        let undeleted = outcome::<UndeletedTopic>(&call(tag::UNDELETE, &undelete), "");
+        let undeleted = client.own_call(undelete.clone());
         assert_eq!(undeleted.err().map(|it| it.code), expected, "{granted:?}");
         site.revoke();
     }

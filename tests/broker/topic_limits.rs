@@ -3,6 +3,7 @@
 use std::thread;
 
 use balancer::status::Call;
+use client::balancing::CallBalancer;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, CreatePartitionsRequest, FindCoordinatorRequest,
     MetadataRequest,
@@ -10,7 +11,7 @@ use kafka_protocol::messages::{
     create_partitions_request::CreatePartitionsTopic,
     metadata_request::MetadataRequestTopic,
 };
-use protocol::{error::ErrorCode, extensions::tag};
+use protocol::error::ErrorCode;
 
 use crate::{
     common::{
@@ -119,13 +120,12 @@ fn neither_a_reassignment_nor_the_balancer_lowers_a_factor_below_the_limit() {
     let partition = ReassignablePartition::default().with_replicas(Some(vec![BrokerId(1)]));
     let topic =
         ReassignableTopic::default().with_name(topic_name("t")).with_partitions(vec![partition]);
-    let moved = client.call(0, &request.clone().with_topics(vec![topic]));
+    let moved = client.call(0, &request.with_topics(vec![topic]));
     assert_eq!(moved.responses[0].partitions[0].error_code, POLICY_VIOLATION, "{moved:?}");
 
-    let call = serde_json::to_vec(&Call::SetFactor { topics: vec!["t".to_owned()], factor: 1 });
-    let called =
-        client.call(0, &request.with_unknown_tagged_field(tag::BALANCER, call.unwrap().into()));
-    assert_eq!(called.error_code, POLICY_VIOLATION, "{called:?}");
+    let call = Call::SetFactor { topics: vec!["t".to_owned()], factor: 1 };
+    let refusal = client.own_call(CallBalancer { call }).unwrap_err();
+    assert_eq!(refusal.code.code(), POLICY_VIOLATION, "{refusal:?}");
     let lower = "topics --alter --topic t --replication-factor 1 --wait";
     assert_refused(&second, lower, "cannot be lowered to 1: sordini.min.replication.factor is 2.");
 

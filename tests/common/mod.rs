@@ -26,6 +26,10 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
+use client::{
+    BrokerError,
+    own_call::{OwnCall, OwnRequest},
+};
 use kafka_protocol::{
     messages::{
         AlterReplicaLogDirsRequest, BrokerId, CreateTopicsRequest, CreateTopicsResponse,
@@ -43,6 +47,8 @@ use kafka_protocol::{
 use protocol::{
     api::ApiKey,
     batch::{Batch, BatchBuilder},
+    message::Message,
+    own_call,
 };
 use sordini::{Config, Running, StartError};
 use storage::disk::{self, Disk};
@@ -243,6 +249,15 @@ impl Client {
     pub(crate) fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         self.send(version, request);
         self.receive::<R>(version)
+    }
+
+    /// Sends one of sordini's own calls.
+    pub(crate) fn own_call<C: OwnCall>(&mut self, call: C) -> Result<C::Response, BrokerError> {
+        let mut body = BytesMut::new();
+        let request = OwnRequest { call, timeout_ms: 30_000 };
+        request.encode_body(&mut body, own_call::VERSION).expect("the call encodes");
+        let response = self.call_own(C::KEY, own_call::VERSION, &body).expect("a response");
+        OwnRequest::<C>::decode_response(response, own_call::VERSION).expect("the response decodes")
     }
 
     /// Sends the body of a request that the codec lacks, and returns that of its answer. Both have flexible headers.

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use client::scrub::Call;
+use client::scrub::ScrubTopic;
 use kafka_protocol::messages::BrokerId;
 use network::clock;
 use protocol::batch::BatchBuilder;
@@ -154,7 +154,7 @@ impl Auditor {
             client.refresh().await.ok_or("no metadata".to_owned())
         });
         for &broker in world.setup.roles.brokers {
-            let mut call = Call { topic: topic.to_owned(), begins: true };
+            let mut call = ScrubTopic { topic: topic.to_owned(), begins: true };
             self.expect(world, now() + RECOVERY_MAX, async |client| {
                 let mut progress = client.scrub(broker, &call).await;
                 if call.begins && progress.is_some() {

@@ -18,7 +18,7 @@ use kafka_protocol::{
     protocol::Request,
 };
 use network::{peer::Peer, stream::Caller};
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, message::Message};
 use simulator::{Process, now, random};
 use tokio::{
     runtime::{Builder, Runtime},
@@ -170,7 +170,7 @@ impl Client {
         (0 <= leader).then_some(leader)
     }
 
-    async fn call<R: Request>(
+    async fn call<R: Message>(
         &mut self,
         broker: i32,
         version: i16,
@@ -189,7 +189,7 @@ impl Client {
         response.ok()
     }
 
-    async fn call_any<R: Request>(&mut self, version: i16, request: &R) -> Option<R::Response> {
+    async fn call_any<R: Message>(&mut self, version: i16, request: &R) -> Option<R::Response> {
         self.call(random::one_of(self.brokers), version, request).await
     }
 

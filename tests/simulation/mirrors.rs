@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use client::mirrors::{Call, MirrorDescription, PartitionState};
+use client::mirrors::{DrainMirror, MirrorDescription, PartitionState, StopMirror};
 use network::clock;
 use simulator::{now, random};
 use tracing::info;
@@ -219,7 +219,7 @@ impl Course {
         info!("the applications stop");
         source.clients.applications.stop();
         destination.applications.stop();
-        let drain = Call::Drain { mirror: MIRROR.to_owned(), topics: ".*".to_owned() };
+        let drain = DrainMirror { mirror: MIRROR.to_owned(), topics: ".*".to_owned() };
         match ending {
             Ending::Drain => destination.call(&mut source.world, &drain),
             _ => source.world.destroy(),
@@ -234,7 +234,7 @@ impl Course {
         destination: &mut Clients,
         ending: Ending,
     ) -> BTreeMap<String, i64> {
-        let stop = Call::Stop { mirror: MIRROR.to_owned(), topics: ".*".to_owned() };
+        let stop = StopMirror { mirror: MIRROR.to_owned(), topics: ".*".to_owned() };
         let stopped =
             destination.expect(world, &stop, |it| it.count(PartitionState::Stopping) == 0);
         let ends = stopped

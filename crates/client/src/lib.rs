@@ -10,6 +10,7 @@
 //! | `leaders` | finds the leaders of partitions |
 //! | `retry` | repeats a request or an operation after a transient error |
 //! | `fetch` | builds every Fetch, and reads its response |
+//! | `own_call` | sends the calls that only sordini serves |
 //! | `fan_out` | calls many brokers at the same time |
 //!
 //! Records take another path. The [`producer`] and the [`consumer`] have requests in flight to all leaders at once.
@@ -22,6 +23,7 @@ pub mod consumer;
 pub mod health;
 pub mod kubernetes;
 pub mod mirrors;
+pub mod own_call;
 pub mod producer;
 pub mod registry;
 pub mod scrub;

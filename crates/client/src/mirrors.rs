@@ -1,7 +1,4 @@
-//! The calls that operate mirrors, which only sordini has.
-//!
-//! A call is JSON in a tagged field of a CreateTopics request without topics, and so is its outcome in the response. Any other broker
-//! ignores the field, creates nothing, and responds without an outcome.
+//! The calls that operate mirrors.
 
 mod description;
 mod progress;
@@ -10,43 +7,38 @@ mod source;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use kafka_protocol::messages::CreateTopicsResponse;
-use protocol::extensions::tag;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 pub use self::{description::*, progress::*, rounds::*, source::*};
-pub use crate::undelete::request;
-use crate::{
-    Client, Error, BrokerError,
-    undelete::{outcome_in, response_in},
-};
+use crate::{Client, Error, own_call::OwnCall, own_calls};
 
-/// A broker that has used up the time of a call still needs this long to say what it has waited for.
+/// The client waits this long after a call's timeout, so that the broker can still report what it has waited for.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-/// `topics` and `exclude` are regular expressions for whole names. It has no `Debug`, because a connection has secrets.
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Call {
-    /// Stores or replaces the connection. Returns [`CreatedMirror`].
-    Create { mirror: String, connection: BTreeMap<String, String> },
-    /// Returns [`StartedTopics`].
-    Start { mirror: String, topics: String, exclude: Option<String> },
-    /// Changes nothing, and returns `()` once a stop would neither lose nor repeat anything. It is apart from the stop, so that an operator
-    /// who interrupts the wait causes no failover later.
-    DrainWait { mirror: String, topics: String },
-    /// Returns the [`MirrorDescription`] of these topics once they take writes, or when the time is up. It can be repeated.
-    Stop { mirror: String, topics: String },
-    /// Returns `()`.
-    Delete { mirror: String },
-    /// Returns [`MirrorDescription`].
-    Describe { mirror: String },
-    /// Returns [`MirrorSummary`]s.
-    List,
-    /// Returns the source's id for each of these topics that is being copied, by their ids. A cluster that is about to copy them sends it,
-    /// so it needs only DESCRIBE on the topics.
-    Origins { topic_ids: Vec<Uuid> },
+own_calls! {
+    /// Stores or replaces a mirror's connection to its source.
+    pub struct CreateMirror { pub mirror: String, pub connection: BTreeMap<String, String> } -> CreatedMirror;
+
+    /// Starts to copy topics. Here and in the calls below, `topics` and `exclude` are regular expressions for whole names.
+    pub struct StartMirror { pub mirror: String, pub topics: String, pub exclude: Option<String> } -> StartedTopics;
+
+    /// Changes nothing, and returns once a stop would neither lose nor repeat anything. It is apart from the stop, so that an operator who
+    /// interrupts the wait causes no failover later.
+    pub struct DrainMirror { pub mirror: String, pub topics: String } -> ();
+
+    /// Stops the copying, and describes these topics once they take writes, or when the time is up. The call can be repeated.
+    pub struct StopMirror { pub mirror: String, pub topics: String } -> MirrorDescription;
+
+    pub struct DeleteMirror { pub mirror: String } -> ();
+
+    pub struct DescribeMirror { pub mirror: String } -> MirrorDescription;
+
+    pub struct ListMirrors {} -> Vec<MirrorSummary>;
+
+    /// Returns the source's id for each of these topics that is being copied, by their ids. A cluster that is about to copy them sends the
+    /// call, so it needs only DESCRIBE on the topics.
+    pub struct DescribeMirrorOrigins { pub topic_ids: Vec<Uuid> } -> BTreeMap<Uuid, Uuid>;
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,24 +59,8 @@ pub struct StartedTopics {
 }
 
 impl Client {
-    /// Sends a call to any broker, which may take `default.api.timeout.ms` for it. Each [`Call`] names its `T`.
-    pub async fn call_mirrors<T: DeserializeOwned>(&mut self, call: &Call) -> Result<T, Error> {
-        let timeout = self.settings.api_timeout;
-        let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
-        let request = request(tag::MIRRORS, call).with_timeout_ms(timeout_ms);
-        let response = self.any_for(7, &request, timeout.saturating_add(GRACE_PERIOD)).await?;
-        Ok(outcome(&response, "The broker")?)
+    /// Sends a call to any broker, which may take `default.api.timeout.ms` for it.
+    pub async fn call_mirrors<C: OwnCall>(&mut self, call: &C) -> Result<C::Response, Error> {
+        self.call_within(call, self.settings.api_timeout, GRACE_PERIOD).await
     }
-}
-
-pub fn response<T: Serialize>(outcome: Result<T, BrokerError>) -> CreateTopicsResponse {
-    response_in(tag::MIRRORS, outcome)
-}
-
-/// `node` names the sender of the response at the start of a sentence. UNSUPPORTED_VERSION means that it does not know the call.
-pub fn outcome<T: DeserializeOwned>(
-    response: &CreateTopicsResponse,
-    node: &str,
-) -> Result<T, BrokerError> {
-    outcome_in(tag::MIRRORS, response, node, "has no mirrors")
 }

@@ -1,33 +1,28 @@
-//! The call that has a broker check its replicas of a topic, and what a broker reports of its scrub.
-//!
-//! The call and its result are JSON, in a tagged field of an AlterReplicaLogDirs that names no replica.
+//! The call that has a broker check its replicas of a topic, and a broker's reports on its scrub.
 
 use std::{fmt, ops::Range};
 
-use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
-use protocol::extensions::tag;
+use protocol::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 
-use crate::{Client, Error, refused};
+use crate::{Client, Error, own_calls};
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Call {
-    pub topic: String,
-    /// Begins a check, unless one is in progress.
-    pub begins: bool,
+own_calls! {
+    /// Reports a broker's last check of a topic. With `begins`, it first begins a check, unless one is in progress.
+    pub struct ScrubTopic { pub topic: String, pub begins: bool } -> ScrubProgress;
 }
 
 /// The progress of the last check of a topic on one broker.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Progress {
-    /// The check or a repair goes on.
+pub struct ScrubProgress {
+    /// Whether the check or a repair is still running.
     pub is_running: bool,
     pub total_bytes: u64,
     pub checked_bytes: u64,
-    /// The replicas that were checked to their ends.
+    /// The number of replicas that were checked to their ends.
     pub checked_logs: usize,
-    /// Damaged files, whether or not they are repaired.
+    /// The number of damaged files that were found, including the repaired ones.
     pub found: u64,
     pub damaged: Vec<DamagedFile>,
 }
@@ -35,52 +30,39 @@ pub struct Progress {
 /// The scrub status of one log directory, since the broker's start.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Status {
+pub struct ScrubStatus {
     pub directory: String,
     pub checked_bytes: u64,
     pub found: u64,
     pub repaired: u64,
-    /// When the last pass over all logs ended, in ms since the epoch.
+    /// The time at which the last pass over all logs ended, in ms since the epoch.
     pub last_pass_ms: Option<i64>,
     pub damaged_count: usize,
-    /// The first few of them.
+    /// The first few of the `damaged_count` files that are not repaired yet.
     pub damaged: Vec<DamagedFile>,
 }
 
-/// A file that is not repaired yet.
+/// A damaged file that is not repaired yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DamagedFile {
     pub topic: String,
     pub path: String,
     /// The first few ranges that cannot be read. An index has none.
     pub offsets: Vec<Range<i64>>,
-    /// Why the last repair has failed.
+    /// The reason why the last repair has failed, if one was tried.
     pub reason: Option<String>,
 }
 
-impl Call {
-    pub fn request(&self) -> AlterReplicaLogDirsRequest {
-        let field = serde_json::to_vec(self).expect("it has no map");
-        AlterReplicaLogDirsRequest::default().with_unknown_tagged_field(tag::SCRUB, field.into())
-    }
-}
-
-impl Progress {
-    /// Or an error code.
-    pub fn of(response: &AlterReplicaLogDirsResponse) -> Option<Result<Self, i16>> {
-        serde_json::from_slice(response.unknown_tagged_fields.get(&tag::SCRUB)?).ok()
-    }
-}
-
 impl Client {
-    /// `None` if the broker has no scrub: it runs Apache Kafka.
-    pub async fn scrub(&mut self, broker: i32, call: &Call) -> Result<Option<Progress>, Error> {
-        match Progress::of(&self.at(broker, 2, &call.request()).await?).transpose() {
-            Ok(progress) => Ok(progress),
-            Err(code) => {
-                refused(code, None)?;
-                Ok(None)
-            }
+    /// Returns `None` if the broker runs Apache Kafka, which has no scrub.
+    pub async fn scrub(
+        &mut self,
+        broker: i32,
+        call: &ScrubTopic,
+    ) -> Result<Option<ScrubProgress>, Error> {
+        match self.call_at(broker, call).await {
+            Err(Error::Refused(it)) if it.code == ErrorCode::UnsupportedVersion => Ok(None),
+            progress => progress.map(Some),
         }
     }
 }

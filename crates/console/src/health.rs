@@ -2,19 +2,19 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use client::health::{self, Report, Scope, Status};
+use client::health::{HealthFinding, HealthReport, HealthScope, HealthStatus};
 
 use crate::{
     Console,
-    context::Cx,
-    node::{Node, User},
+    context::PageContext,
+    node::{BrokerNode, ConsoleUser},
     pages::overview::Overview,
     ui::{Finding, Level},
 };
 
 /// Examines the cluster in the name of `user`, as the overview does. The node need not serve a console.
-pub async fn report(node: Arc<dyn Node>, user: User, scope: Scope) -> Report {
-    let cx = Cx::without_page(Console::new(node), user);
+pub async fn report(node: Arc<dyn BrokerNode>, user: ConsoleUser, scope: HealthScope) -> HealthReport {
+    let cx = PageContext::without_page(Console::new(node), user);
     let overview = Overview::gather(&cx, scope).await;
     let counts = Some(overview.counts(&cx));
     let is_stopping = overview.survey.brokers.values().any(|it| it.is_stopping);
@@ -27,15 +27,15 @@ pub async fn report(node: Arc<dyn Node>, user: User, scope: Scope) -> Report {
     }
     findings.sort_by_key(|it| Reverse(it.level));
     let status = match findings.first().map(|it| it.level) {
-        Some(Level::Critical | Level::Warning) => Status::Unhealthy,
+        Some(Level::Critical | Level::Warning) => HealthStatus::Unhealthy,
         // The overview only remarks on a planned stop, but a script must not go on to stop the next broker.
-        _ if is_stopping => Status::Unhealthy,
-        Some(Level::Unknown) | None => Status::Unknown,
-        Some(Level::Info | Level::Good) => Status::Healthy,
+        _ if is_stopping => HealthStatus::Unhealthy,
+        Some(Level::Unknown) | None => HealthStatus::Unknown,
+        Some(Level::Info | Level::Good) => HealthStatus::Healthy,
     };
-    let findings = findings.into_iter().map(|it| health::Finding {
+    let findings = findings.into_iter().map(|it| HealthFinding {
         level: it.level.name().to_owned(),
         message: it.sentence.to_text().trim().to_owned(),
     });
-    Report { status, findings: findings.collect(), counts }
+    HealthReport { status, findings: findings.collect(), counts }
 }

@@ -35,7 +35,7 @@ use replication::{
     partitions::{MissingPartition, Partitions},
 };
 use security::{
-    acl::access::{Access, Authorization},
+    acl::access::{RequestAccess, NodeAuthorizer},
     principal::Principal,
 };
 use tokio::sync::watch;
@@ -43,18 +43,18 @@ use tokio::sync::watch;
 pub use self::{
     contact::Contact,
     disk_reads::DiskReads,
-    link::{BACKOFF, CONTROLLER_TIMEOUT, Forwarded, Link},
+    link::{BACKOFF, CONTROLLER_TIMEOUT, ChangeMirror, Forwarded, Link},
     stop_signal::Failure,
 };
 use self::{producer_ids::ProducerIds, router::Router};
 use crate::{metrics::Metrics, process::log_throttle::LogThrottle, request::audit::AuditLog};
 
 pub struct Host {
-    /// -1 until the broker has registered.
+    /// The broker epoch, which is -1 until the broker has registered.
     epoch: Arc<AtomicI64>,
     fixed_config: Config,
     config: Arc<ArcSwap<Config>>,
-    authorization: Option<Arc<Authorization>>,
+    authorization: Option<Arc<NodeAuthorizer>>,
     link: Link,
     contact: Arc<Contact>,
     partitions: Arc<Partitions>,
@@ -62,7 +62,8 @@ pub struct Host {
     producer_ids: ProducerIds,
     metrics: Arc<Metrics>,
     log_throttle: LogThrottle,
-    /// Limits the lines about topics that cannot be created on demand. Clients choose their names, and must not silence other faults.
+    /// The throttle for the lines about topics that cannot be created on demand. Clients choose their names, and must not silence other
+    /// faults.
     creation_log_throttle: LogThrottle,
     audit_log: Arc<AuditLog>,
     stopping: watch::Sender<bool>,
@@ -70,7 +71,7 @@ pub struct Host {
 }
 
 impl Host {
-    /// `config` has no dynamic changes yet. The fetchers of `partitions` read `epoch`.
+    /// Creates the host. `config` must have no dynamic changes yet. The fetchers of `partitions` read `epoch`.
     pub fn new(
         config: Arc<ArcSwap<Config>>,
         epoch: Arc<AtomicI64>,
@@ -85,7 +86,7 @@ impl Host {
         let session = session.max(2 * fixed_config.broker_heartbeat_interval);
         Self {
             epoch,
-            authorization: Authorization::new(fixed_config.authorizer.clone()),
+            authorization: NodeAuthorizer::new(fixed_config.authorizer.clone()),
             fixed_config,
             config,
             // A node has one audit log, and its controller starts first.
@@ -107,7 +108,7 @@ impl Host {
         self.fixed_config.node_id
     }
 
-    /// The broker epoch, which tells this process from others with the same id. -1 before the registration.
+    /// The broker epoch, which tells this process from others with the same id. It is -1 before the registration.
     pub fn epoch(&self) -> i64 {
         self.epoch.load(Relaxed)
     }
@@ -142,8 +143,8 @@ impl Host {
         applied.unwrap_or_else(|| self.image())
     }
 
-    /// The applied image, after a short wait if only the newest one has all partitions of the `requested` topics. A follower confirms
-    /// records before it has applied their image completely, so a client may already have written to such a partition.
+    /// Returns the applied image, after a short wait if only the newest one has all partitions of the `requested` topics. A follower
+    /// confirms records before it has applied their image completely, so a client may already have written to such a partition.
     pub async fn image_to_describe<T>(
         &self,
         requested: &[T],
@@ -211,14 +212,14 @@ impl Host {
     }
 
     /// The authorizer of this node. `None` allows everything.
-    pub fn authorization(&self) -> Option<&Authorization> {
+    pub fn authorization(&self) -> Option<&NodeAuthorizer> {
         self.authorization.as_deref()
     }
 
     /// The permissions of a request's sender.
-    pub fn access(&self, principal: &Principal, host: IpAddr, api_key: ApiKey) -> Access {
+    pub fn access(&self, principal: &Principal, host: IpAddr, api_key: ApiKey) -> RequestAccess {
         let Some(authorization) = &self.authorization else {
-            return Access::default();
+            return RequestAccess::default();
         };
         let acls = Arc::clone(&self.image().acls);
         authorization.access_for(acls, principal.clone(), host, api_key)

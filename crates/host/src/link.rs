@@ -31,6 +31,7 @@ use kafka_protocol::messages::{
 use protocol::{error::ErrorCode, extensions::tag, principal};
 use tracing::debug;
 
+pub use self::mirrors::ChangeMirror;
 use self::request::{ControllerRequest, HandOver};
 use super::router::{Route, Router};
 use crate::{controller::ActiveController, request::Context};
@@ -38,16 +39,16 @@ use crate::{controller::ActiveController, request::Context};
 /// The pause before a request is sent again.
 pub const BACKOFF: Duration = Duration::from_millis(50);
 
-/// How long a request is tried for (`controller.socket.timeout.ms`).
+/// The time for which a request is retried (`controller.socket.timeout.ms`).
 pub const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long one of several voters that are tried in turn may take.
+/// The timeout for each of several voters that are tried in turn.
 const VOTER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result of forwarding a client's request once.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Forwarded {
-    /// `frame` is for the client. `audited` is the envelope's [`tag::AUDITED`].
+    /// The controller has responded. `frame` is for the client. `audited` is the envelope's [`tag::AUDITED`].
     Response { frame: Bytes, audited: Option<Bytes> },
     /// The controller does not take the envelope, for this reason.
     Rejected(String),
@@ -57,6 +58,7 @@ pub enum Forwarded {
     Lost,
 }
 
+/// A broker's way to the active controller, wherever that runs.
 pub struct Link {
     /// The controller of this node.
     own: Option<ActiveController>,
@@ -89,7 +91,8 @@ impl Link {
         voters.are_several().then_some(voters)
     }
 
-    /// Is this node the whole quorum? Then it lives as long as its controller, and needs no heartbeats. This ends when a voter is added.
+    /// Whether this node is the whole quorum. Its broker then lives as long as its controller, and needs no heartbeats. That ends when a
+    /// voter is added.
     pub fn is_alone(&self) -> bool {
         self.own.is_some() && self.voters().is_none()
     }
@@ -151,7 +154,7 @@ impl Link {
         None
     }
 
-    /// Where the active controller is. Waits for one until `deadline`.
+    /// Returns the location of the active controller. Waits for one until `deadline`.
     pub async fn locate(&self, deadline: Instant) -> Result<Location, Error> {
         if self.is_alone() {
             return Ok(Location::Here);
@@ -159,7 +162,7 @@ impl Link {
         before(deadline, self.router.active_controller()).await
     }
 
-    /// `None` if that controller is no longer active, or does not respond.
+    /// Calls the controller at `location`. Returns `None` if it is no longer active, or does not respond.
     async fn call_remote<R: ControllerRequest>(
         &self,
         location: &Location,
@@ -175,7 +178,7 @@ impl Link {
         None
     }
 
-    /// A block of producer ids that no other broker hands out.
+    /// Requests a block of producer ids that no other broker hands out.
     pub async fn allocate_producer_ids(
         &self,
         id: i32,
@@ -211,14 +214,14 @@ impl Link {
         Ok(refused(partitions.next().map_or(response.error_code, |it| it.error_code)))
     }
 
-    /// Notes where replicas of this broker are.
+    /// Tells the controller which directories hold replicas of this broker.
     pub async fn assign_directories(
         &self,
         id: i32,
         epoch: i64,
         places: Vec<Assignment>,
     ) -> Result<Result<(), Refusal>, Error> {
-        // What Apache Kafka's brokers send at most. Its controllers limit the records of one decision.
+        // Apache Kafka's brokers send no more at a time, because its controllers limit the records of one decision.
         const PLACES_MAX: usize = 2250;
         for places in places.chunks(PLACES_MAX) {
             if let Err(refusal) = self.assign_some(id, epoch, places).await? {
@@ -304,14 +307,15 @@ impl Link {
     }
 }
 
-/// Also fails for a future that is ready at once. A controller that never responds may stay known, and must not keep its caller.
+/// Awaits `future` until `deadline`. After the deadline it fails even if the future is ready, because a controller that never responds may
+/// stay known, and must not keep its caller.
 async fn before<T>(deadline: Instant, future: impl Future<Output = T>) -> Result<T, Error> {
     let done = tokio::time::timeout_at(deadline.into(), future).await;
     let done = done.ok().filter(|_| Instant::now() < deadline);
     done.ok_or(Error::NotController { leader: None })
 }
 
-/// The response in an envelope as it goes to the client, or why there is none.
+/// Returns the client's response from an envelope, or the reason why there is none.
 fn unwrapped(mut response: EnvelopeResponse) -> Forwarded {
     if is_not_controller::<EnvelopeRequest>(&response) {
         return Forwarded::NotServed;
@@ -338,7 +342,7 @@ fn is_not_controller<R: ControllerRequest>(response: &R::Response) -> bool {
     R::error_code(response) == ErrorCode::NotController.code()
 }
 
-/// The refusal for an error code. The response has no message.
+/// Converts an error code into a result. The refusal has no message, because the response has none.
 fn refused(code: i16) -> Result<(), Refusal> {
     let reason = match ErrorCode::try_from_code(code) {
         None if code == 0 => return Ok(()),

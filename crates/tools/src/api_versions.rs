@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 use crate::{Connection, Failure, console::Console, json_flag::JsonFlag};
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct ApiVersionsOptions {
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ApiVersionsOptions, console: &mut Console) -> Result<(), Failure> {
     options.json.apply(console);
     let mut client = options.connection.guessing().open("sordini-api-versions", console).await?;
     let metadata = client.metadata(Some(&[])).await?;
@@ -33,7 +33,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
                 "apis": apis,
             })
         };
-        // As Kafka's tool. Health checks rely on the exit code 0 where brokers advertise addresses for other networks.
+        // An unreachable broker is no failure, as in Kafka's tool. Health checks rely on exit code 0 where brokers advertise addresses for
+        // other networks.
         let versions = match client.peer(id).await {
             Ok(peer) => peer.versions(),
             Err(err) => {
@@ -52,7 +53,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     Ok(())
 }
 
-/// A line for each request that the broker serves, or that is known here and not served.
+/// Returns a line for each API that the broker serves.
 fn lines(versions: &ApiVersionsResponse) -> Vec<String> {
     let served = sorted(versions);
     let count = served.len();
@@ -84,13 +85,15 @@ fn api_json(served: &ApiVersion) -> Value {
     })
 }
 
+/// Returns the APIs by their keys. sordini's own calls are left out, because the broker lists them for no other client.
 fn sorted(versions: &ApiVersionsResponse) -> Vec<&ApiVersion> {
     let mut served: Vec<&ApiVersion> = versions.api_keys.iter().collect();
+    served.retain(|served| !ApiKey::try_from(served.api_key).is_ok_and(ApiKey::is_own_call));
     served.sort_by_key(|served| served.api_key);
     served
 }
 
-/// The newest version that both the broker and this program know.
+/// Returns the newest version that both the broker and this program know.
 fn usable(key: ApiKey, served: &ApiVersion) -> Option<i16> {
     let (min, max) = (served.min_version, served.max_version);
     let known = key.in_codec().map(|key| key.valid_versions());

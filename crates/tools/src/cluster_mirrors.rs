@@ -11,7 +11,8 @@ use clap::Args;
 use client::{
     Client,
     mirrors::{
-        Call, CreatedMirror, MirrorDescription, MirrorSummary, PartitionState, StartedTopics,
+        CreateMirror, DeleteMirror, DescribeMirror, DrainMirror, ListMirrors, PartitionState,
+        StartMirror, StopMirror,
     },
 };
 
@@ -20,7 +21,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct ClusterMirrorsOptions {
     #[command(flatten)]
     connection: Connection,
     /// The name of the mirror
@@ -60,7 +61,7 @@ pub struct Options {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ClusterMirrorsOptions, console: &mut Console) -> Result<(), Failure> {
     options.check()?;
     let only_reads = options.describe || options.list;
     options.json.apply_to("--describe, --list or --stop", only_reads || options.stop, console)?;
@@ -74,22 +75,22 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         stop(&options, client, console).await
     } else if options.delete {
         let mirror = options.mirror()?;
-        client.call_mirrors::<()>(&Call::Delete { mirror: mirror.clone() }).await?;
+        client.call_mirrors(&DeleteMirror { mirror: mirror.clone() }).await?;
         console.line(&format!("Deleted mirror {mirror}."))
     } else if options.list {
-        report::list(&client.call_mirrors::<Vec<_>>(&Call::List).await?, console)
+        report::list(&client.call_mirrors(&ListMirrors {}).await?, console)
     } else {
         describe(&options, client, console).await
     }
 }
 
-impl Options {
+impl ClusterMirrorsOptions {
     fn check(&self) -> Result<(), Failure> {
         one_action(
             &[self.create, self.start, self.stop, self.describe, self.list, self.delete],
             "--create, --start, --stop, --describe, --list or --delete",
         )?;
-        // The option, whether it is given, whether the action needs it, and whether the action takes it.
+        // Each row below has an option, whether it is given, whether the action needs it, and whether the action accepts it.
         let names_topics = self.start || self.stop;
         for (option, is_given, is_needed, is_taken) in [
             ("mirror", self.mirror.is_some(), !self.list && !self.describe, !self.list),
@@ -117,28 +118,28 @@ impl Options {
 }
 
 async fn create(
-    options: &Options,
+    options: &ClusterMirrorsOptions,
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
     let mirror = options.mirror()?;
     let connection = config_file::read(required(options.mirror_config.as_ref(), "mirror-config")?)?;
-    let call = Call::Create { mirror: mirror.clone(), connection };
-    let created: CreatedMirror = client.call_mirrors(&call).await?;
+    let call = CreateMirror { mirror: mirror.clone(), connection };
+    let created = client.call_mirrors(&call).await?;
     let done = if created.was_replaced { "Replaced the connection of" } else { "Created" };
     console.line(&format!("{done} mirror {mirror}."))?;
     warn(&created.warnings, console)
 }
 
 async fn start(
-    options: &Options,
+    options: &ClusterMirrorsOptions,
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
     let mirror = options.mirror()?;
     let exclude = options.exclude.as_deref().map(alternatives);
-    let call = Call::Start { mirror: mirror.clone(), topics: options.topics()?, exclude };
-    let started: StartedTopics = client.call_mirrors(&call).await?;
+    let call = StartMirror { mirror: mirror.clone(), topics: options.topics()?, exclude };
+    let started = client.call_mirrors(&call).await?;
     console.line(&format!("Started mirror {mirror}."))?;
     for (topics, how) in [(&started.new, "from the start"), (&started.resumed, "from the end here")]
     {
@@ -151,7 +152,7 @@ async fn start(
 }
 
 async fn stop(
-    options: &Options,
+    options: &ClusterMirrorsOptions,
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
@@ -159,10 +160,10 @@ async fn stop(
     if options.drain {
         console.notice("Waiting until the source is idle and everything is copied.")?;
         console.flush()?;
-        let call = Call::Drain { mirror: mirror.clone(), topics: topics.clone() };
-        client.call_mirrors::<()>(&call).await?;
+        let call = DrainMirror { mirror: mirror.clone(), topics: topics.clone() };
+        client.call_mirrors(&call).await?;
     }
-    let stopped: MirrorDescription = client.call_mirrors(&Call::Stop { mirror, topics }).await?;
+    let stopped = client.call_mirrors(&StopMirror { mirror, topics }).await?;
     console.document(&report::json(&stopped));
     report::stop(&stopped, console)?;
     match stopped.partitions.len() - stopped.count(PartitionState::Stopped) {
@@ -174,19 +175,19 @@ async fn stop(
 }
 
 async fn describe(
-    options: &Options,
+    options: &ClusterMirrorsOptions,
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
     let names = match &options.mirror {
         Some(name) => vec![name.clone()],
         None => {
-            let all: Vec<MirrorSummary> = client.call_mirrors(&Call::List).await?;
+            let all = client.call_mirrors(&ListMirrors {}).await?;
             all.into_iter().map(|it| it.name).collect()
         }
     };
     for (at, mirror) in names.into_iter().enumerate() {
-        let description = client.call_mirrors(&Call::Describe { mirror }).await?;
+        let description = client.call_mirrors(&DescribeMirror { mirror }).await?;
         if 0 < at {
             console.line("")?;
         }
@@ -200,7 +201,8 @@ fn warn(warnings: &[String], console: &mut Console) -> Result<(), Failure> {
     warnings.iter().try_for_each(|it| console.line(&format!("WARNING: {it}")))
 }
 
-/// Commas separate alternatives, except in a repetition such as `{1,3}` or a class such as `[,]`. Spaces around an alternative are dropped.
+/// Replaces the commas between alternatives by `|`, and drops the spaces around each alternative. A comma in a repetition such as `{1,3}`
+/// or in a class such as `[,]` stays.
 fn alternatives(pattern: &str) -> String {
     let mut is_enclosed = false;
     let is_separator = |c: char| {

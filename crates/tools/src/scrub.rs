@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use clap::Args;
 use client::{
     refused,
-    scrub::{Call, DamagedFile, Progress},
+    scrub::{DamagedFile, ScrubProgress, ScrubTopic},
 };
 use serde_json::{Value, json};
 
@@ -14,7 +14,7 @@ use crate::{Connection, Failure, console::Console, json_flag::JsonFlag, required
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct ScrubOptions {
     #[command(flatten)]
     connection: Connection,
     /// The topic to check
@@ -24,7 +24,7 @@ pub struct Options {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ScrubOptions, console: &mut Console) -> Result<(), Failure> {
     options.connection.require_servers()?;
     let topic = required(options.topic.as_ref(), "topic")?.clone();
     let mut client = options.connection.open("sordini-scrub", console).await?;
@@ -40,7 +40,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let mut active = Vec::from_iter(
         metadata.brokers.iter().map(|it| it.node_id.0).filter(|id| replicas.contains_key(id)),
     );
-    let mut call = Call { topic, begins: true };
+    let mut call = ScrubTopic { topic, begins: true };
     let mut shown = None;
     let mut brokers = BTreeMap::new();
     loop {
@@ -59,7 +59,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         if !brokers.values().any(|it| it.is_running) {
             break;
         }
-        let sum = |part: fn(&Progress) -> u64| brokers.values().map(part).sum::<u64>();
+        let sum = |part: fn(&ScrubProgress) -> u64| brokers.values().map(part).sum::<u64>();
         let total = sum(|it| it.total_bytes);
         let percent = (100 * sum(|it| it.checked_bytes) / total.max(1)).min(100);
         if shown.replace(percent) != Some(percent) {
@@ -72,7 +72,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let mut is_whole = true;
     let mut results = Vec::new();
     for (id, count) in replicas {
-        let Progress { checked_logs, checked_bytes, found, damaged, .. } =
+        let ScrubProgress { checked_logs, checked_bytes, found, damaged, .. } =
             brokers.remove(&id).unwrap_or_default();
         console.line(&format!("Broker {id}: {checked_logs} of {count} replicas checked, {checked_bytes} bytes. Damaged files found: {found}."))?;
         for file in &damaged {

@@ -6,7 +6,7 @@
 //! [`OF_CONTROLLERS`] lists the APIs of a controller's listener. `docs/compatibility.md` has this table for users, and a test compares the
 //! two.
 
-use crate::{api::ApiKey, between_brokers};
+use crate::{api::ApiKey, between_brokers, own_call};
 
 /// The versions from `min` to `max`, both included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,6 +119,9 @@ pub const SERVED: &[(ApiKey, VersionRange)] = &[
 /// The requests of [`between_brokers`]. They are served, but not advertised.
 pub const BETWEEN_BROKERS: &[ApiKey] = &[ApiKey::SchemaRegistry, ApiKey::Console];
 
+/// The versions in which each [own call](own_call) is served.
+pub const OF_OWN_CALLS: VersionRange = versions(own_call::VERSION, own_call::VERSION);
+
 /// The calls that brokers make for each transaction or acknowledgement, and that may therefore share a multiplexed connection. Their
 /// responses are hardly larger than the requests, and a caller repeats one that gets no response.
 pub const MULTIPLEXED: &[ApiKey] = &[
@@ -207,6 +210,9 @@ pub const PASSED_ON: &[ApiKey] = &[
 
 /// Returns the versions in which `key` is served, or `None` if it is not served.
 pub fn served(key: ApiKey) -> Option<VersionRange> {
+    if key.is_own_call() {
+        return Some(OF_OWN_CALLS);
+    }
     SERVED.iter().find(|(served, _)| *served == key).map(|(_, range)| *range).or_else(|| {
         let only = versions(between_brokers::VERSION, between_brokers::VERSION);
         BETWEEN_BROKERS.contains(&key).then_some(only)

@@ -23,7 +23,7 @@ use std::{
     sync::Arc,
 };
 
-use client::scrub::{Progress, Status};
+use client::scrub::{ScrubProgress, ScrubStatus};
 use futures_util::future::BoxFuture;
 use host::Host;
 use network::{clock, task};
@@ -76,7 +76,7 @@ struct ScrubberState {
     failed_copies: BTreeMap<SegmentId, FailedCopy>,
     has_waiting_copies: bool,
     /// The last requested check of each topic.
-    requests: BTreeMap<Uuid, Progress>,
+    requests: BTreeMap<Uuid, ScrubProgress>,
 }
 
 /// The state that outlasts a restart. Times are in ms since the epoch.
@@ -124,10 +124,10 @@ impl Scrub {
         self.0.iter().flat_map(of).collect()
     }
 
-    pub fn statuses(&self) -> impl Iterator<Item = Status> {
+    pub fn statuses(&self) -> impl Iterator<Item = ScrubStatus> {
         self.0.iter().map(|it| {
             let state = it.state();
-            Status {
+            ScrubStatus {
                 directory: it.directory.path().display().to_string(),
                 checked_bytes: state.checked_bytes,
                 found: state.found,

@@ -9,7 +9,7 @@
 
 mod comparison;
 mod copying;
-mod nodes;
+pub mod nodes;
 mod operations;
 mod rounds;
 mod source;
@@ -21,7 +21,6 @@ use coordinator::group::GroupCoordinator;
 use coordinators::{runtime::CoordinatorRuntime, share::ShareService};
 use futures_util::future::BoxFuture;
 use host::Host;
-use kafka_protocol::messages::CreateTopicsResponse;
 
 use self::{copying::Copying, rounds::Rounds};
 
@@ -59,10 +58,5 @@ impl Mirrors {
     /// The mirrors whose rounds run on this broker, each with its recovery point in ms since the epoch.
     pub fn recovery_points(&self) -> Vec<(String, Option<i64>)> {
         self.rounds.recovery_points()
-    }
-
-    /// Serves a call of another broker. The caller has authorized it.
-    pub async fn serve_node(&self, call: &[u8]) -> CreateTopicsResponse {
-        nodes::serve(self, call).await
     }
 }

@@ -7,45 +7,49 @@ use std::{
 
 use client::{
     BrokerError,
-    mirrors::{PartitionProgress, outcome, request, response},
+    mirrors::{PartitionProgress, RoundStatus},
+    own_call::{OwnCall, OwnRequest},
+    own_calls,
 };
 use futures_util::future::join_all;
 use host::router::Route;
-use kafka_protocol::messages::CreateTopicsResponse;
-use protocol::{error::ErrorCode, extensions::tag};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use protocol::error::ErrorCode;
 use tokio::time::timeout;
 use uuid::Uuid;
 
+pub use super::operations::log_tails::LogTail;
 use super::{
     Mirrors,
+    operations::log_tails::read_log_tails,
     rounds::{
         commits,
         round::{GroupCommit, NewStart},
     },
 };
 
-/// A broker that takes longer counts as not available.
+/// A broker that takes longer to respond counts as not available.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Call {
-    /// Returns [`PartitionProgress`] for each partition that the broker leads.
-    Progress { mirror: String },
-    /// Returns the status of the mirror's rounds, if the broker runs them.
-    RoundStatus { mirror: String },
-    /// To the coordinator of these groups.
-    CommitOffsets(Vec<GroupCommit>),
-    /// To the leader of these partitions.
-    RaiseStarts(Vec<NewStart>),
-    /// Returns the tails of the first of these logs, which the broker leads.
-    LogTails { partitions: Vec<client::TopicPartition> },
+own_calls! {
+    /// Has a broker report the progress of each partition that it leads.
+    pub struct ReportMirrorProgress { pub mirror: String } -> Vec<PartitionProgress>;
+
+    /// Has a broker report the status of the mirror's rounds. The result is `None` unless that broker runs them.
+    pub struct ReportMirrorRounds { pub(crate) mirror: String } -> Option<RoundStatus>;
+
+    /// Has the coordinator of these groups commit their offsets.
+    pub struct CommitMirroredOffsets { pub(crate) commits: Vec<GroupCommit> } -> ();
+
+    /// Has the leader of these partitions raise their start offsets.
+    pub struct RaiseMirroredStarts { pub(crate) starts: Vec<NewStart> } -> ();
+
+    /// Has the leader of these partitions read their tails. It may stop after the first few.
+    pub struct ReadLogTails { pub(crate) partitions: Vec<client::TopicPartition> } -> Vec<LogTail>;
 }
 
-/// The progress of a mirror's partitions, by our topic id and the index.
+/// Returns the progress of a mirror's partitions, by this cluster's topic id and the index.
 ///
-/// A partition is missing if it has no leader, if that does not respond, or if that is in an older epoch than this broker knows.
+/// A partition is missing if it has no leader, or if its leader does not report, or is in an older epoch than this broker knows.
 pub(super) async fn progress(
     mirrors: &Mirrors,
     mirror: &str,
@@ -58,8 +62,8 @@ pub(super) async fn progress(
         if id == mirrors.host.node_id() {
             return mirrors.progress(mirror);
         }
-        let query = Call::Progress { mirror: mirror.to_owned() };
-        call(mirrors, id, &query).await.unwrap_or_default()
+        let query = ReportMirrorProgress { mirror: mirror.to_owned() };
+        call(mirrors, id, query).await.unwrap_or_default()
     };
     let mut reports = join_all(leaders.into_iter().map(query)).await.concat();
     let image = mirrors.host.image();
@@ -74,33 +78,36 @@ pub(super) async fn progress(
 }
 
 /// Sends a call to another broker, once.
-pub(super) async fn call<T: DeserializeOwned>(
+pub(super) async fn call<C: OwnCall>(
     mirrors: &Mirrors,
     broker: i32,
-    call: &Call,
-) -> Result<T, BrokerError> {
-    let request = request(tag::MIRRORS_BETWEEN_NODES, call);
+    call: C,
+) -> Result<C::Response, BrokerError> {
+    let request = OwnRequest::from(call);
     let calling = mirrors.host.router().call(Route::Broker(broker), &request);
     let why = match timeout(CALL_TIMEOUT, calling).await {
-        Ok(Ok(response)) => return outcome(&response, &format!("Broker {broker}")),
+        Ok(Ok(response)) => return response,
         Ok(Err(err)) => format!("Broker {broker} cannot be reached: {err}."),
         Err(_) => format!("Broker {broker} has not responded in time."),
     };
     Err(BrokerError::new(ErrorCode::BrokerNotAvailable, why))
 }
 
-pub(super) async fn serve(mirrors: &Mirrors, call: &[u8]) -> CreateTopicsResponse {
-    match serde_json::from_slice(call) {
-        Ok(Call::Progress { mirror }) => response(Ok(mirrors.progress(&mirror))),
-        Ok(Call::LogTails { partitions }) => {
-            response(super::operations::read_log_tails(&mirrors.host, &partitions).await)
-        }
-        Ok(Call::RoundStatus { mirror }) => response(Ok(mirrors.rounds.status(&mirror))),
-        Ok(Call::CommitOffsets(offsets)) => response(commits::commit_here(mirrors, &offsets).await),
-        Ok(Call::RaiseStarts(starts)) => {
-            response(commits::raise_starts_here(mirrors, starts).await)
-        }
-        // A newer release has sent it.
-        Err(_) => CreateTopicsResponse::default(),
+/// The handlers of the calls. The caller has authorized their sender.
+impl Mirrors {
+    pub fn report_rounds(&self, call: &ReportMirrorRounds) -> Option<RoundStatus> {
+        self.rounds.status(&call.mirror)
+    }
+
+    pub async fn commit_offsets(&self, call: CommitMirroredOffsets) -> Result<(), BrokerError> {
+        commits::commit_here(self, &call.commits).await
+    }
+
+    pub async fn raise_starts(&self, call: RaiseMirroredStarts) -> Result<(), BrokerError> {
+        commits::raise_starts_here(self, call.starts).await
+    }
+
+    pub async fn read_log_tails(&self, call: ReadLogTails) -> Result<Vec<LogTail>, BrokerError> {
+        read_log_tails(&self.host, &call.partitions).await
     }
 }

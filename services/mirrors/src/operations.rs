@@ -3,7 +3,7 @@
 //! Only a start that takes existing topics needs the source. A stop needs the active controller, and nothing else.
 
 mod description;
-mod log_tails;
+pub(super) mod log_tails;
 mod start;
 mod takeover;
 
@@ -21,14 +21,12 @@ use cluster::{
     mirrors::{Mirror, Pattern, Rule},
 };
 use controller::decisions::mirrors::MirrorChange;
-use host::request::Context;
+use host::request::{Context, error::refusal};
 use network::backoff;
 use protocol::error::ErrorCode;
 use tokio::time::{sleep, timeout};
-use undelete::refusal;
 use uuid::Uuid;
 
-pub(super) use self::log_tails::read_log_tails;
 use super::{Mirrors, nodes, source};
 
 const DRAIN_INTERVAL: Duration = Duration::from_millis(250);
@@ -202,7 +200,7 @@ impl Operations<'_> {
             let why = "The controllers have not confirmed the change. It may still take effect.";
             BrokerError::new(ErrorCode::RequestTimedOut, why)
         })?;
-        decided.map_err(refusal)?.map_err(refusal)
+        decided.map_err(refusal)?
     }
 
     /// Gives requests to the source half of the time, so that a silent source leaves some for the change.

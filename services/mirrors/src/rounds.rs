@@ -38,7 +38,7 @@ use uuid::Uuid;
 use self::runner::Runner;
 use super::{
     Mirrors,
-    nodes::{self, Call},
+    nodes::{self, ReportMirrorRounds},
 };
 
 /// The pause between two attempts to create `__consumer_offsets`.
@@ -131,8 +131,8 @@ impl Mirrors {
         let reported = match self.rounds.groups.leader_of(mirror).map(|it| it.id) {
             Some(id) if id == self.host.node_id() => Ok(self.rounds.status(mirror)),
             Some(id) => {
-                let call = Call::RoundStatus { mirror: mirror.to_owned() };
-                nodes::call(self, id, &call).await.map_err(|refusal| refusal.to_string())
+                let call = ReportMirrorRounds { mirror: mirror.to_owned() };
+                nodes::call(self, id, call).await.map_err(|refusal| refusal.to_string())
             }
             None => Err(format!(
                 "No broker runs the rounds, because {OFFSETS} is missing or has no leader."

@@ -3,25 +3,24 @@
 //! The broker that receives a client's call serves it, because only brokers can reach each other. It collects the copies of all brokers,
 //! and has them hold those only if the undelete can succeed.
 
-mod nodes;
+pub mod nodes;
 mod transactions;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use client::{
     BrokerError,
-    undelete::{Decisions, DeletedTopic, UndeletedTopic},
+    undelete::{UndeleteDecisions, DeletedTopic, UndeletedTopic},
 };
 use cluster::ClusterImage;
 use controller::decisions::undelete::{
     check, is_outdated,
-    plan::{Choice, Deletion, HOLD_MS, Plan, TransactionEnding, choose},
+    plan::{Choice, DeletedCopiesReport, Deletion, HOLD_MS, Plan, TransactionEnding, choose},
 };
 use host::{
     Host,
-    request::{Context, Error, Role},
+    request::{Context, error::refusal},
 };
-use kafka_protocol::messages::CreateTopicsResponse;
 use network::clock;
 use protocol::error::ErrorCode;
 use storage::properties::encode_uuid;
@@ -31,7 +30,7 @@ use tokio::sync::Mutex;
 use tracing::info;
 use uuid::Uuid;
 
-use self::nodes::Survey;
+use self::nodes::{ReportDeletedCopies, DeletedCopiesSurvey};
 
 /// The most partitions that a warning names.
 const NAMED_MAX: usize = 10;
@@ -49,10 +48,12 @@ impl Undelete {
     }
 
     /// Returns the deleted topics that the client may describe.
-    pub async fn list(&self, ctx: &Context) -> Vec<DeletedTopic> {
+    pub async fn list(&self, ctx: &Context) -> Result<Vec<DeletedTopic>, BrokerError> {
         let (host, _alone) = (&self.host, self.listing.lock().await);
         let image = host.image();
         let survey = nodes::survey(host, &image, None).await;
+        // An older sordini may have the only copies of a topic. `tiered clean` would delete the segments of an unlisted topic.
+        survey.outdated.clone().map_or(Ok(()), Err)?;
         let image = host.image();
         let visible =
             deletions(&image, &survey).into_iter().filter(|it| ctx.access.sees_topic(&it.topic));
@@ -75,7 +76,7 @@ impl Undelete {
                     .map(|it| it.to_string()),
             }
         };
-        visible.map(describe).collect()
+        Ok(visible.map(describe).collect())
     }
 
     /// Undeletes a topic. The caller has authorized the client.
@@ -84,7 +85,7 @@ impl Undelete {
         ctx: &Context,
         name: &str,
         topic_id: Option<Uuid>,
-        decisions: &Decisions,
+        decisions: &UndeleteDecisions,
         timeout_ms: i32,
     ) -> Result<UndeletedTopic, BrokerError> {
         let host = &self.host;
@@ -96,8 +97,9 @@ impl Undelete {
             )
         })?;
         let survey = nodes::survey(host, &image, Some(name)).await;
+        survey.outdated.clone().map_or(Ok(()), Err)?;
         let deletion = pick(&image, &survey, name, topic_id)?;
-        let choose = async |survey: &Survey| {
+        let choose = async |survey: &DeletedCopiesSurvey| {
             let mut choices = assess(host, &image, deletion, survey)?;
             if deletion.is_tiered() {
                 check_remote(self.tiering.as_ref(), deletion, &mut choices).await?;
@@ -150,14 +152,17 @@ impl Undelete {
         Ok(undeleted)
     }
 
-    /// Serves a call of another node. The caller has authorized it.
-    pub async fn serve_node(&self, role: Role, call: &[u8]) -> CreateTopicsResponse {
-        nodes::serve(&self.host, role, call).await
+    /// Reports this broker's copies to the broker that serves a client's call.
+    pub async fn report(
+        &self,
+        call: ReportDeletedCopies,
+    ) -> Result<Vec<DeletedCopiesReport>, BrokerError> {
+        nodes::report(&self.host, call).await
     }
 }
 
 /// Returns the last deletion of each topic id, sorted by name and then by age.
-fn deletions<'a>(image: &ClusterImage, survey: &'a Survey) -> Vec<&'a Deletion> {
+fn deletions<'a>(image: &ClusterImage, survey: &'a DeletedCopiesSurvey) -> Vec<&'a Deletion> {
     let all = survey.reports.iter().map(|it| &it.deletion);
     let last: BTreeMap<Uuid, &Deletion> = all.map(|it| (it.topic_id, it)).collect();
     let mut deletions: Vec<&Deletion> =
@@ -170,7 +175,7 @@ fn deletions<'a>(image: &ClusterImage, survey: &'a Survey) -> Vec<&'a Deletion> 
 /// created automatically.
 fn pick<'a>(
     image: &ClusterImage,
-    survey: &'a Survey,
+    survey: &'a DeletedCopiesSurvey,
     name: &str,
     topic_id: Option<Uuid>,
 ) -> Result<&'a Deletion, BrokerError> {
@@ -208,7 +213,7 @@ fn assess(
     host: &Host,
     image: &ClusterImage,
     deletion: &Deletion,
-    survey: &Survey,
+    survey: &DeletedCopiesSurvey,
 ) -> Result<Vec<Choice>, BrokerError> {
     let invalid = |why: &str| BrokerError::new(ErrorCode::InvalidRequest, why);
     let reports = survey.reports_of(deletion.topic_id);
@@ -309,9 +314,4 @@ fn warnings(
 fn record_count(choices: &[Choice]) -> i64 {
     let counts = choices.iter().map(|it| it.copy.end_offset.saturating_sub(it.copy.start_offset));
     counts.fold(0, i64::saturating_add)
-}
-
-pub fn refusal(err: impl Into<Error>) -> BrokerError {
-    let err = err.into();
-    BrokerError { code: err.code(), message: err.message_or_default() }
 }

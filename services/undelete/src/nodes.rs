@@ -5,25 +5,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use client::{
-    BrokerError,
-    undelete::{outcome, request, response},
-};
+use client::{BrokerError, own_call::OwnRequest, own_calls};
 use cluster::ClusterImage;
 use controller::{
     decisions::undelete::plan::{DeletedCopiesReport, Deletion, Plan},
     metadata::Location,
 };
 use futures_util::future::join_all;
-use host::{BACKOFF, Host, request::Role, router::Route};
-use kafka_protocol::messages::CreateTopicsResponse;
+use host::{BACKOFF, Host, request::error::refusal, router::Route};
 use network::{clock, task};
-use protocol::{error::ErrorCode, extensions::tag};
-use serde::{Deserialize, Serialize};
+use protocol::error::ErrorCode;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
-
-use super::refusal;
 
 /// A broker that takes longer to report counts as not available.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,37 +26,35 @@ const HOLD_TIMEOUT: Duration = Duration::from_secs(20);
 
 const DECIDE_TIMEOUT: Duration = Duration::from_secs(20);
 
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Call {
-    /// To a broker. Returns [`Report`]s.
-    Report(Query),
-    /// To the active controller. Brokers of 0.5.0 use the alias for some plans.
-    #[serde(alias = "decide_with_marks")]
-    Decide(Plan),
-}
+own_calls! {
+    /// Has a broker report its copies of deleted topics.
+    pub struct ReportDeletedCopies {
+        /// The broker applies the metadata up to this offset before it reports.
+        offset: i64,
+        /// The topic to report, or `None` for all topics.
+        topic: Option<String>,
+        /// The topic whose copies the broker must hold, which keeps them from being removed.
+        hold: Option<Uuid>,
+    } -> Vec<DeletedCopiesReport>;
 
-#[derive(Clone, Serialize, Deserialize)]
-struct Query {
-    /// The broker applies the metadata up to here first.
-    offset: i64,
-    /// `None` for all topics.
-    topic: Option<String>,
-    /// The topic whose copies the broker holds first.
-    hold: Option<Uuid>,
+    /// Has the active controller bring a topic back.
+    pub struct DecideUndelete { plan: Plan } -> ();
 }
 
 /// The copies that the brokers have of deleted topics.
 #[derive(Default)]
-pub(super) struct Survey {
-    /// By topic id, and then by the age of the deletion.
+pub(super) struct DeletedCopiesSurvey {
+    /// The reports, sorted by topic id and then by the age of the deletion.
     pub(super) reports: Vec<DeletedCopiesReport>,
+    /// The ids of the brokers that have reported.
     pub(super) responding: Vec<i32>,
-    /// Set if a broker does not know the call.
+    /// The refusal of a broker that runs Apache Kafka, if there is one.
     pub(super) unsupported: Option<BrokerError>,
+    /// The refusal of a broker that runs an older sordini, if there is one.
+    pub(super) outdated: Option<BrokerError>,
 }
 
-impl Survey {
+impl DeletedCopiesSurvey {
     pub(super) fn reports_of(&self, topic_id: Uuid) -> &[DeletedCopiesReport] {
         let start = self.reports.partition_point(|it| it.deletion.topic_id < topic_id);
         let end = self.reports.partition_point(|it| it.deletion.topic_id <= topic_id);
@@ -71,9 +62,9 @@ impl Survey {
     }
 }
 
-/// Queries all brokers that may lead.
-pub(super) async fn survey(host: &Arc<Host>, image: &ClusterImage, topic: Option<&str>) -> Survey {
-    let query = Query { offset: image.offset, topic: topic.map(str::to_owned), hold: None };
+/// Collects the reports of all brokers that may lead partitions.
+pub(super) async fn survey(host: &Arc<Host>, image: &ClusterImage, topic: Option<&str>) -> DeletedCopiesSurvey {
+    let query = ReportDeletedCopies { offset: image.offset, topic: topic.map(str::to_owned), hold: None };
     let ids: Vec<i32> = image.brokers.keys().copied().filter(|id| image.is_active(*id)).collect();
     gather(host, &ids, &query, REPORT_TIMEOUT).await.0
 }
@@ -81,10 +72,10 @@ pub(super) async fn survey(host: &Arc<Host>, image: &ClusterImage, topic: Option
 /// Has the brokers of a survey hold their copies. Fails unless all do, because the one that has not may have the best copy.
 pub(super) async fn hold(
     host: &Arc<Host>,
-    survey: &Survey,
+    survey: &DeletedCopiesSurvey,
     deletion: &Deletion,
-) -> Result<Survey, BrokerError> {
-    let query = Query {
+) -> Result<DeletedCopiesSurvey, BrokerError> {
+    let query = ReportDeletedCopies {
         offset: deletion.offset,
         topic: Some(deletion.topic.clone()),
         hold: Some(deletion.topic_id),
@@ -103,15 +94,12 @@ pub(super) async fn hold(
 /// Sends the plan to the active controller, and again if another one becomes active.
 pub(super) async fn decide(host: &Host, plan: Plan) -> Result<(), BrokerError> {
     let deadline = Instant::now() + DECIDE_TIMEOUT;
-    let call = request(tag::UNDELETE_BETWEEN_NODES, &Call::Decide(plan.clone()));
+    let request = OwnRequest::from(DecideUndelete { plan });
     let attempts = async {
         while let Ok(location) = host.link().locate(deadline).await {
             let decided = match location {
-                Location::Here => Some(decide_here(host, plan.clone()).await),
-                location => {
-                    let response = host.router().call(Route::Controller(&location), &call).await;
-                    response.ok().map(|it| outcome(&it, "The active controller"))
-                }
+                Location::Here => Some(decide_here(host, request.call.clone()).await),
+                location => host.router().call(Route::Controller(&location), &request).await.ok(),
             };
             match decided {
                 Some(Err(refusal)) if refusal.code == ErrorCode::NotController => (),
@@ -127,34 +115,23 @@ pub(super) async fn decide(host: &Host, plan: Plan) -> Result<(), BrokerError> {
     decided.unwrap_or_else(|| Err(BrokerError::new(ErrorCode::RequestTimedOut, why)))
 }
 
-pub(super) async fn serve(host: &Arc<Host>, role: Role, call: &[u8]) -> CreateTopicsResponse {
-    match (serde_json::from_slice(call), role) {
-        (Ok(Call::Report(query)), Role::Broker) => response(report(host, query).await),
-        (Ok(Call::Decide(plan)), Role::Controller) => response(decide_here(host, plan).await),
-        // A newer release has sent it, or a broker that does not know it has forwarded it.
-        _ => CreateTopicsResponse::default(),
-    }
-}
-
-/// Also returns the first broker that has failed.
+/// Sends the query to these brokers. Returns their reports, and the first broker that has failed.
 async fn gather(
     host: &Arc<Host>,
     ids: &[i32],
-    query: &Query,
+    query: &ReportDeletedCopies,
     limit: Duration,
-) -> (Survey, Option<(i32, BrokerError)>) {
-    let call = &request(tag::UNDELETE_BETWEEN_NODES, &Call::Report(query.clone()));
+) -> (DeletedCopiesSurvey, Option<(i32, BrokerError)>) {
+    let request = &OwnRequest::from(query.clone());
     let query = |id: i32| async move {
         if id == host.node_id() {
             return report(host, query.clone()).await;
         }
-        let response = host.router().call(Route::Broker(id), call).await;
-        let response = response
-            .map_err(|_| BrokerError::new(ErrorCode::BrokerNotAvailable, "it cannot be reached"))?;
-        outcome(&response, &format!("Broker {id}"))
+        let response = host.router().call(Route::Broker(id), request).await;
+        response.map_err(|_| BrokerError::new(ErrorCode::BrokerNotAvailable, "it cannot be reached"))?
     };
     let outcomes = join_all(ids.iter().map(|id| timeout(limit, query(*id)))).await;
-    let mut survey = Survey::default();
+    let mut survey = DeletedCopiesSurvey::default();
     let mut failure = None;
     for (&id, outcome) in ids.iter().zip(outcomes) {
         match outcome.unwrap_or_else(|_| {
@@ -165,8 +142,10 @@ async fn gather(
                 survey.responding.push(id);
             }
             Err(refusal) => {
-                if refusal.code == ErrorCode::UnsupportedVersion {
-                    survey.unsupported.get_or_insert(refusal.clone());
+                match refusal.code {
+                    ErrorCode::UnsupportedVersion => survey.unsupported = Some(refusal.clone()),
+                    ErrorCode::InvalidRequest => survey.outdated = Some(refusal.clone()),
+                    _ => (),
                 }
                 failure.get_or_insert((id, refusal));
             }
@@ -176,7 +155,10 @@ async fn gather(
     (survey, failure)
 }
 
-async fn report(host: &Arc<Host>, query: Query) -> Result<Vec<DeletedCopiesReport>, BrokerError> {
+pub(super) async fn report(
+    host: &Arc<Host>,
+    query: ReportDeletedCopies,
+) -> Result<Vec<DeletedCopiesReport>, BrokerError> {
     let applied =
         timeout(HOLD_TIMEOUT, host.partitions().wait_for_metadata_offset(query.offset)).await;
     applied.map_err(|_| BrokerError::new(ErrorCode::RequestTimedOut, "its metadata is behind"))?;
@@ -191,7 +173,8 @@ async fn report(host: &Arc<Host>, query: Query) -> Result<Vec<DeletedCopiesRepor
     reports.await.map_err(|err| BrokerError::new(ErrorCode::UnknownServerError, err.to_string()))?
 }
 
-async fn decide_here(host: &Host, plan: Plan) -> Result<(), BrokerError> {
-    let decided = host.link().decisions().map_err(refusal)?.undelete_topic(plan).await;
+/// Lets this node's controller decide. Fails with NOT_CONTROLLER unless that controller is active.
+pub async fn decide_here(host: &Host, call: DecideUndelete) -> Result<(), BrokerError> {
+    let decided = host.link().decisions().map_err(refusal)?.undelete_topic(call.plan).await;
     decided.map_err(refusal)?.map_err(refusal)
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use client::{BrokerError, undelete::Decisions};
+use client::{BrokerError, undelete::UndeleteDecisions};
 use controller::decisions::undelete::plan::{Choice, Deletion, OpenTransaction, TransactionEnding};
 use coordinator::{
     ProducerIdAndEpoch,
@@ -20,7 +20,7 @@ pub(super) async fn endings(
     host: &Host,
     deletion: &Deletion,
     choices: &[Choice],
-    decisions: &Decisions,
+    decisions: &UndeleteDecisions,
 ) -> Result<Vec<TransactionEnding>, BrokerError> {
     let invalid = |why: String| BrokerError::new(ErrorCode::InvalidRequest, why);
     let open: Vec<(&Choice, OpenTransaction)> = choices

@@ -111,6 +111,8 @@ impl ErrorFields for NodesOnly {
 
 impl_response!(NodesOnly, quota: exempt, errors: []);
 
+impl_response!(protocol::own_call::CallResponse, quota: throttled, errors: [error_code], own_schema);
+
 #[cfg(test)]
 mod tests {
     use kafka_protocol::messages::{

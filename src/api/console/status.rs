@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use console::reports::{
-    Refusal,
+    QueryError,
     status::{
-        AddressWarnings, AffectedPartitions, Directory, FullDirectories, HungDirectories,
-        NodeStatus, Scrubs, Space, Status,
+        AddressWarningsQuery, AffectedPartitions, DirectoryReport, FullDirectoriesQuery,
+        HungDirectoriesQuery, NodeStatus, ReportedSpace, ScrubsQuery, StatusQuery,
     },
 };
 use host::{process::version::Build, request::Context};
 use network::clock;
 use replication::partition::{Partition, PartitionName};
-use security::acl::access::Access;
+use security::acl::access::RequestAccess;
 
 use super::{
     blocking,
@@ -26,8 +26,8 @@ use crate::broker::{
 pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
-    _: Status,
-) -> Result<NodeStatus, Refusal> {
+    _: StatusQuery,
+) -> Result<NodeStatus, QueryError> {
     describe_cluster(ctx)?;
     blocking(broker, ctx, |broker, access| status(broker, access)).await
 }
@@ -35,20 +35,20 @@ pub(super) async fn handle(
 pub(super) async fn full_directories(
     broker: &Arc<Broker>,
     ctx: &Context,
-    _: FullDirectories,
-) -> Result<Vec<String>, Refusal> {
+    _: FullDirectoriesQuery,
+) -> Result<Vec<String>, QueryError> {
     describe_cluster(ctx)?;
     let directories = broker.partitions().directories().iter();
     let full = directories.filter(|it| it.file_system().is_some_and(|it| it.is_full()));
     Ok(full.map(|it| it.path().to_string_lossy().into_owned()).collect())
 }
 
-/// Unlike the status, it makes no call that such a directory could block.
+/// Unlike the status, this query makes no call that a hung directory could block.
 pub(super) async fn hung_directories(
     broker: &Arc<Broker>,
     ctx: &Context,
-    _: HungDirectories,
-) -> Result<Vec<String>, Refusal> {
+    _: HungDirectoriesQuery,
+) -> Result<Vec<String>, QueryError> {
     describe_cluster(ctx)?;
     let hung = broker.disks().all_directories().filter(|it| it.is_hung());
     Ok(hung.map(|it| it.path().to_string_lossy().into_owned()).collect())
@@ -57,8 +57,8 @@ pub(super) async fn hung_directories(
 pub(super) async fn address_warnings(
     broker: &Arc<Broker>,
     ctx: &Context,
-    _: AddressWarnings,
-) -> Result<Vec<String>, Refusal> {
+    _: AddressWarningsQuery,
+) -> Result<Vec<String>, QueryError> {
     describe_cluster(ctx)?;
     Ok(host::process::lock(&broker.address_warnings).clone())
 }
@@ -66,8 +66,8 @@ pub(super) async fn address_warnings(
 pub(super) async fn scrubs(
     broker: &Arc<Broker>,
     ctx: &Context,
-    _: Scrubs,
-) -> Result<Vec<client::scrub::Status>, Refusal> {
+    _: ScrubsQuery,
+) -> Result<Vec<client::scrub::ScrubStatus>, QueryError> {
     describe_cluster(ctx)?;
     let mut statuses = Vec::from_iter(broker.services.scrub.statuses());
     for status in &mut statuses {
@@ -76,7 +76,7 @@ pub(super) async fn scrubs(
     Ok(statuses)
 }
 
-fn status(broker: &Broker, access: &Access) -> NodeStatus {
+fn status(broker: &Broker, access: &RequestAccess) -> NodeStatus {
     let partitions = broker.partitions().all();
     let now = clock::now();
     let registry = &broker.fixed_config().registry;
@@ -125,15 +125,15 @@ fn status(broker: &Broker, access: &Access) -> NodeStatus {
     status
 }
 
-fn directories(broker: &Broker, partitions: &[Arc<Partition>]) -> Vec<Directory> {
+fn directories(broker: &Broker, partitions: &[Arc<Partition>]) -> Vec<DirectoryReport> {
     let image = broker.image();
     let opened = broker.partitions().directories().iter().map(|directory| {
         let homes = partitions.iter().map(|partition| partition.location());
         let here = homes.filter(|home| Arc::ptr_eq(&home.directory, directory));
         let space = directory.estimated_space();
-        Directory {
+        DirectoryReport {
             path: directory.path().to_string_lossy().into_owned(),
-            space: (!directory.is_offline()).then_some(Space {
+            space: (!directory.is_offline()).then_some(ReportedSpace {
                 total_bytes: space.map_or(0, |it| it.total),
                 usable_bytes: space.map_or(0, |it| it.usable),
             }),
@@ -141,9 +141,9 @@ fn directories(broker: &Broker, partitions: &[Arc<Partition>]) -> Vec<Directory>
             is_cordoned: image.has_cordoned(broker.node_id(), directory.id()),
         }
     });
-    let unusable = broker.partitions().unusable_directories().iter().map(|path| Directory {
+    let unusable = broker.partitions().unusable_directories().iter().map(|path| DirectoryReport {
         path: path.to_string_lossy().into_owned(),
-        ..Directory::default()
+        ..DirectoryReport::default()
     });
     opened.chain(unusable).collect()
 }

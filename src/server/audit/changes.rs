@@ -3,14 +3,11 @@
 //! No secret leaves this file: it reads neither salts nor salted passwords, names a token by its id, and passes every setting through
 //! [`audit::setting`].
 
+pub(in crate::server) mod own_calls;
+
 use std::{fmt::Display, sync::Arc};
 
-use activity::connection::Activity;
-use balancer::status::Call as BalancerCall;
-use client::{
-    mirrors::{BOOTSTRAP_SERVERS, Call as MirrorCall, GROUPS_EXCLUDE, GROUPS_INCLUDE, SOURCE_KEYS},
-    undelete::Call as UndeleteCall,
-};
+use activity::connection::ConnectionActivity;
 use cluster::ResourceKind;
 use controller::decisions::recovery::description::{DRY_RUN, NAMED_REPLICA};
 use host::{
@@ -22,8 +19,7 @@ use host::{
 };
 use kafka_protocol::{
     messages::{
-        AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, ElectLeadersRequest,
-        RequestKind as Req, alter_client_quotas_request::EntryData,
+        BrokerId, ElectLeadersRequest, RequestKind as Req, alter_client_quotas_request::EntryData,
     },
     protocol::StrBytes,
 };
@@ -34,12 +30,11 @@ use uuid::Uuid;
 
 use crate::{
     api::{
-        alter_partition_reassignments,
         common::{config_resource, tokens},
-        create_topics,
         incremental_alter_configs::{APPEND, DELETE, SUBTRACT},
     },
     broker::Broker,
+    server::own_calls::audited,
 };
 
 /// The client ids of tools that reset offsets. The first is the default of Java's `Admin`.
@@ -47,7 +42,7 @@ const TOOL_IDS: [&str; 3] = ["adminclient-", "sordini-groups", "sordini-streams-
 
 /// The change of one resource.
 #[derive(Debug)]
-pub(super) struct RequestedChange {
+pub(in crate::server) struct RequestedChange {
     pub(super) resource_type: &'static str,
     pub(super) resource: StrBytes,
     pub(super) key: ResultKey,
@@ -73,7 +68,7 @@ pub(super) fn of(
     broker: &Broker,
     ctx: &Context,
     (api_key, body): (ApiKey, &RequestBody),
-    activity: Option<&Activity>,
+    activity: Option<&ConnectionActivity>,
 ) -> Option<(String, Vec<RequestedChange>)> {
     if let Some(activity) = activity {
         match body {
@@ -90,21 +85,8 @@ pub(super) fn of(
         return None;
     }
     let changes = match body {
-        RequestBody::Codec(Req::CreateTopics(req))
-            if create_topics::undelete::is_undelete_request(req) =>
-        {
-            return Some(("UndeleteTopic".to_owned(), vec![undelete(req)?]));
-        }
-        RequestBody::Codec(Req::CreateTopics(req))
-            if req.unknown_tagged_fields.contains_key(&tag::MIRRORS) =>
-        {
-            let (operation, change) = mirror_call(create_topics::mirrors::client_call(req)?)?;
-            return Some((operation.to_owned(), vec![change]));
-        }
-        RequestBody::Codec(Req::AlterPartitionReassignments(req))
-            if req.unknown_tagged_fields.contains_key(&tag::BALANCER) =>
-        {
-            return balancer_call(req).map(|(operation, changes)| (operation.to_owned(), changes));
+        RequestBody::OwnCall(key, req) => {
+            return audited(*key, req).map(|(operation, changes)| (operation.to_owned(), changes));
         }
         RequestBody::Codec(Req::OffsetCommit(req))
             if !is_reset(ctx, req.generation_id_or_member_epoch, activity) =>
@@ -130,7 +112,7 @@ pub(super) fn of(
     Some((format!("{api_key:?}"), changes))
 }
 
-/// Whether a request of this API can be an administrative change. The match has no wildcard, so that a new API must be classified.
+/// Whether a request of this API can be an administrative change. The match names each of Kafka's APIs, so that a new one gets classified.
 #[rustfmt::skip]
 fn can_be_change(api_key: ApiKey) -> bool {
     use ApiKey::*;
@@ -160,6 +142,12 @@ fn can_be_change(api_key: ApiKey) -> bool {
         AllocateProducerIds | AlterPartition | AssignReplicasToDirs | BeginQuorumEpoch | BrokerHeartbeat | BrokerRegistration
         | ControllerRegistration | DeleteShareGroupState | EndQuorumEpoch | FetchSnapshot | InitializeShareGroupState
         | ReadShareGroupState | ReadShareGroupStateSummary | UpdateRaftVoter | Vote | WriteShareGroupState => false,
+
+        // The table of own calls says which of them are audited.
+        own_call => {
+            debug_assert!(own_call.is_own_call(), "{own_call:?} is not classified");
+            true
+        }
     }
 }
 
@@ -169,12 +157,12 @@ fn can_be_change(api_key: ApiKey) -> bool {
 /// A consumer that assigns its own partitions also commits as a non-member, but it never describes its group, and every tool does that
 /// first. Each description makes only one commit a reset, so an application that describes and commits on one connection has no more
 /// commits in the audit log than it has sent descriptions.
-fn is_reset(ctx: &Context, generation: i32, activity: Option<&Activity>) -> bool {
+fn is_reset(ctx: &Context, generation: i32, activity: Option<&ConnectionActivity>) -> bool {
     let client_id = ctx.client_id.as_deref().unwrap_or_default();
     generation < 0
         && (ctx.is_relayed
             || TOOL_IDS.iter().any(|id| client_id.starts_with(id))
-            || activity.is_some_and(Activity::take_described_group))
+            || activity.is_some_and(ConnectionActivity::take_described_group))
 }
 
 /// Whether transaction markers come from a coordinator of sordini or of Apache Kafka, and not from an operator.
@@ -314,72 +302,6 @@ fn of_codec(broker: &Broker, ctx: &Context, req: &Req) -> Option<Vec<RequestedCh
         Req::RemoveRaftVoter(req) => vec![voter(req.voter_id, req.voter_directory_id)],
         Req::UnregisterController(req) => vec![node("controller", req.controller_id)],
         _ => return None,
-    })
-}
-
-fn undelete(req: &CreateTopicsRequest) -> Option<RequestedChange> {
-    let UndeleteCall::Undelete { topic: name, topic_id, decisions } =
-        create_topics::undelete::client_call(req)?
-    else {
-        return None;
-    };
-    let change = topic(&name.into())
-        .values(topic_id.map(|id| format!("topic.id={}", encode_uuid(id))))
-        .values(decisions.is_partial.then(|| "partial=true".to_owned()))
-        .values(decisions.commit.iter().map(|id| format!("commit producer {id}")))
-        .values(decisions.abort.iter().map(|id| format!("abort producer {id}")));
-    Some(change)
-}
-
-fn mirror_call(call: MirrorCall) -> Option<(&'static str, RequestedChange)> {
-    let change = |name: String| RequestedChange::new("mirror", &name.into());
-    Some(match call {
-        MirrorCall::Create { mirror, connection } => {
-            let settings = connection.iter().filter_map(|(key, value)| source_setting(key, value));
-            ("CreateMirror", change(mirror).values(settings))
-        }
-        MirrorCall::Start { mirror, topics, exclude } => {
-            let change = change(mirror).values([pair("topics", &topics)]);
-            ("StartMirror", change.values(exclude.map(|it| pair("exclude", &it))))
-        }
-        MirrorCall::Stop { mirror, topics } => {
-            ("StopMirror", change(mirror).values([pair("topics", &topics)]))
-        }
-        MirrorCall::Delete { mirror } => ("DeleteMirror", change(mirror)),
-        MirrorCall::Drain { .. }
-        | MirrorCall::Describe { .. }
-        | MirrorCall::List
-        | MirrorCall::Origins { .. } => return None,
-    })
-}
-
-/// An unknown key is left out, because it may be a line of a private key that a properties file has broken up.
-fn source_setting(key: &str, value: &str) -> Option<String> {
-    match key {
-        BOOTSTRAP_SERVERS | GROUPS_INCLUDE | GROUPS_EXCLUDE | "security.protocol"
-        | "sasl.mechanism" => Some(pair(key, value)),
-        _ => SOURCE_KEYS.contains(&key).then(|| format!("{key}=[hidden]")),
-    }
-}
-
-fn balancer_call(
-    req: &AlterPartitionReassignmentsRequest,
-) -> Option<(&'static str, Vec<RequestedChange>)> {
-    let field = req.unknown_tagged_fields.get(&tag::BALANCER)?;
-    Some(match alter_partition_reassignments::parse_call(field).ok()? {
-        BalancerCall::Describe | BalancerCall::Plan { .. } => return None,
-        BalancerCall::Execute => ("StartBalancing", vec![cluster()]),
-        BalancerCall::Cancel => ("CancelBalancing", vec![cluster()]),
-        BalancerCall::Decommission { id, ignores_racks } => {
-            let change = node("broker", id).values([format!("ignore.racks={ignores_racks}")]);
-            ("DecommissionBroker", vec![change])
-        }
-        BalancerCall::Recommission { id } => ("RecommissionBroker", vec![node("broker", id)]),
-        BalancerCall::SetFactor { topics, factor } => {
-            let change =
-                |name: String| topic(&name.into()).values([format!("replication.factor={factor}")]);
-            ("SetReplicationFactor", topics.into_iter().map(change).collect())
-        }
     })
 }
 

@@ -8,8 +8,6 @@ use std::{
 use activity::refusals::fields::{ErrorFields, NamedResource};
 use host::request::audit::pair;
 use kafka_protocol::{messages::*, protocol::StrBytes};
-use protocol::{error::ErrorCode, extensions::tag};
-use serde::de::IgnoredAny;
 
 use super::changes::{self, RequestedChange, ResultKey};
 
@@ -45,17 +43,7 @@ impl ResponseCodes {
             };
         }
         by_type! {
-            CreateTopicsResponse(it) => {
-                // The response to an undelete, or to a call about mirrors, has no topics.
-                if it.topics.is_empty() {
-                    let outcome = match it.unknown_tagged_fields.contains_key(&tag::MIRRORS) {
-                        true => client::mirrors::outcome::<IgnoredAny>(it, ""),
-                        false => client::undelete::outcome(it, ""),
-                    };
-                    codes.whole = Some(outcome.map_or_else(|refusal| refusal.code.code(), |_| 0));
-                }
-                codes.add_all(it.topics.iter().map(|it| (name(&it.name), it.error_code)))
-            },
+            CreateTopicsResponse(it) => codes.add_all(it.topics.iter().map(|it| (name(&it.name), it.error_code))),
             CreatePartitionsResponse(it) => codes.add_all(it.results.iter().map(|it| (name(&it.name), it.error_code))),
             DeleteTopicsResponse(it) => {
                 codes.add_all(it.responses.iter().map(|it| (ResultKey::TopicId(it.topic_id), it.error_code)));
@@ -69,9 +57,7 @@ impl ResponseCodes {
                 add_elected(it, changes)
             },
             AlterPartitionReassignmentsResponse(it) => {
-                // A controller without the balancer ignores a call to it, and reports no error. The call is then logged as refused.
-                let is_ignored = it.error_code == 0 && it.responses.is_empty() && !it.unknown_tagged_fields.contains_key(&tag::BALANCER);
-                codes.whole = Some(if is_ignored { ErrorCode::UnsupportedVersion.code() } else { it.error_code });
+                codes.whole = Some(it.error_code);
                 partitions!(&it.responses, name, partitions, partition_index)
             },
             AlterReplicaLogDirsResponse(it) => partitions!(&it.results, topic_name, partitions, partition_index),

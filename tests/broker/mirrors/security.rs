@@ -2,8 +2,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use client::mirrors::{Call, CreatedMirror, outcome, request};
-use protocol::extensions::tag;
+use client::mirrors::CreateMirror;
 
 use super::site::{Site, assert_has, assert_refused, run_at};
 use crate::{
@@ -104,10 +103,8 @@ fn a_broker_refuses_the_path_of_a_store() {
             (key, store("server-all.pem")),
         ];
         let connection = BTreeMap::from(connection.map(|(key, value)| (key.to_owned(), value)));
-        let response = site
-            .client()
-            .call(7, &request(tag::MIRRORS, &Call::Create { mirror: "m".to_owned(), connection }));
-        let refusal = outcome::<CreatedMirror>(&response, "The broker").expect_err("it is refused");
+        let call = CreateMirror { mirror: "m".to_owned(), connection };
+        let refusal = site.client().own_call(call).expect_err("it is refused");
         assert_has(&refusal.to_string(), &format!("no setting {key}"));
     }
     assert_refused(site.try_mirror("--describe"), "There is no mirror 'm'");

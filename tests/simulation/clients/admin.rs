@@ -3,7 +3,11 @@
 use std::{mem, time::Duration};
 
 use balancer::status::Call;
-use client::{mirrors, scrub};
+use client::{
+    balancing::CallBalancer,
+    own_call::{OwnCall, OwnRequest},
+    scrub,
+};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId,
     CreatePartitionsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeQuorumRequest,
@@ -16,8 +20,7 @@ use kafka_protocol::messages::{
     elect_leaders_request::TopicPartitions,
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
-use protocol::{error::ErrorCode, extensions::tag};
-use serde::de::DeserializeOwned;
+use protocol::{error::ErrorCode, own_call::VERSION};
 
 use super::{Client, Coordinator};
 use crate::{
@@ -73,16 +76,12 @@ impl Client {
         [0, ErrorCode::InvalidPartitions.code()].contains(&code).then_some(())
     }
 
-    pub(crate) async fn call_mirrors<T: DeserializeOwned>(
-        &mut self,
-        call: &mirrors::Call,
-    ) -> Result<T, String> {
+    pub(crate) async fn call_mirrors<C: OwnCall>(&mut self, call: &C) -> Result<C::Response, String> {
         let usual = mem::replace(&mut self.timeout, MIRROR_TIMEOUT);
-        let request =
-            mirrors::request(tag::MIRRORS, call).with_timeout_ms(self.timeout_ms() - 1000);
-        let response = self.call_any(7, &request).await;
+        let request = OwnRequest { call: call.clone(), timeout_ms: self.timeout_ms() - 1000 };
+        let response = self.call_any(VERSION, &request).await;
         self.timeout = usual;
-        mirrors::outcome(&response.ok_or("no response")?, "The broker").map_err(|it| it.to_string())
+        response.ok_or("no response")?.map_err(|it| it.to_string())
     }
 
     pub(crate) async fn delete_topic(&mut self, name: &str) -> Option<()> {
@@ -152,16 +151,14 @@ impl Client {
     pub(crate) async fn scrub(
         &mut self,
         broker: i32,
-        call: &scrub::Call,
-    ) -> Option<scrub::Progress> {
-        scrub::Progress::of(&self.call(broker, 2, &call.request()).await?)?.ok()
+        call: &scrub::ScrubTopic,
+    ) -> Option<scrub::ScrubProgress> {
+        self.call(broker, VERSION, &OwnRequest::from(call.clone())).await?.ok()
     }
 
     pub(crate) async fn call_balancer(&mut self, call: &Call) -> Option<()> {
-        let field = serde_json::to_vec(call).unwrap().into();
-        let request = AlterPartitionReassignmentsRequest::default()
-            .with_unknown_tagged_field(tag::BALANCER, field);
-        succeeded(self.call_any(0, &request).await?.error_code)
+        let request = OwnRequest { call: CallBalancer { call: call.clone() }, timeout_ms: 60_000 };
+        self.call_any(VERSION, &request).await?.ok().map(drop)
     }
 
     pub(crate) async fn move_replica(

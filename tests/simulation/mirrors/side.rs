@@ -2,8 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use client::mirrors::{Call, CreatedMirror, MirrorDescription, StartedTopics};
-use serde::de::DeserializeOwned;
+use client::{
+    mirrors::{CreateMirror, DescribeMirror, MirrorDescription, StartMirror},
+    own_call::OwnCall,
+};
 use simulator::{Link, now};
 use tracing::info;
 
@@ -49,7 +51,7 @@ impl Side {
 impl Clients {
     pub(super) fn start_mirror(&mut self, world: &mut World, source: Site) {
         self.create_mirror(world, source);
-        self.call::<StartedTopics>(world, &start());
+        self.call(world, &start());
     }
 
     /// As the manual says, the operator deletes the topics that cannot go on from their ends, but only those for which `may_delete` holds.
@@ -62,7 +64,7 @@ impl Clients {
         self.create_mirror(world, source);
         let (deadline, mut deleted) = (now() + COMMAND_MAX, BTreeSet::new());
         while let Err(why) = self.operator.expect(world, deadline, async |client| {
-            Ok(client.call_mirrors::<StartedTopics>(&start()).await)
+            Ok(client.call_mirrors(&start()).await)
         }) {
             assert!(now() < deadline, "unavailable: {why}");
             for (name, _) in TOPICS {
@@ -85,10 +87,10 @@ impl Clients {
             world.setup.roles.brokers.iter().map(|id| source.address(*id).to_string()),
         );
         let connection = [("bootstrap.servers".to_owned(), servers.join(","))].into();
-        self.call::<CreatedMirror>(world, &Call::Create { mirror: MIRROR.to_owned(), connection });
+        self.call(world, &CreateMirror { mirror: MIRROR.to_owned(), connection });
     }
 
-    pub(super) fn call<T: DeserializeOwned>(&mut self, world: &mut World, call: &Call) -> T {
+    pub(super) fn call<C: OwnCall>(&mut self, world: &mut World, call: &C) -> C::Response {
         self.operator
             .expect(world, now() + COMMAND_MAX, async |client| client.call_mirrors(call).await)
     }
@@ -97,7 +99,7 @@ impl Clients {
     pub(super) fn expect(
         &mut self,
         world: &mut World,
-        call: &Call,
+        call: &impl OwnCall<Response = MirrorDescription>,
         is_wanted: impl Fn(&MirrorDescription) -> bool,
     ) -> MirrorDescription {
         self.operator.expect(world, now() + COMMAND_MAX, async |client| {
@@ -127,12 +129,12 @@ impl Clients {
     }
 }
 
-pub(super) fn describe() -> Call {
-    Call::Describe { mirror: MIRROR.to_owned() }
+pub(super) fn describe() -> DescribeMirror {
+    DescribeMirror { mirror: MIRROR.to_owned() }
 }
 
 /// It gives the exact names, so that a failback takes the topics over.
-fn start() -> Call {
+fn start() -> StartMirror {
     let topics = TOPICS.map(|(name, _)| name).join("|");
-    Call::Start { mirror: MIRROR.to_owned(), topics, exclude: None }
+    StartMirror { mirror: MIRROR.to_owned(), topics, exclude: None }
 }

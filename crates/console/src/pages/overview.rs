@@ -5,56 +5,56 @@
 use std::collections::BTreeSet;
 
 use axum::{Router, routing::get};
-use client::health::{Counts, Scope};
+use client::health::{ClusterCounts, HealthScope};
 use maud::{Html, html};
 use security::acl::ResourceType;
 
 use super::{
     clients, events,
-    groups::{self, MissingReports, list::Listing},
+    groups::{self, MissingReports, list::GroupListing},
     nodes::{
         disk::{self, Disk},
         findings,
-        survey::{Quorum, Survey},
+        survey::{NodeSurvey, QuorumView},
     },
-    topics::{self, checks::Checks, command},
+    topics::{self, checks::TopicChecks, command},
     transactions,
-    words::{count, counted, finding, known},
+    words::{count, counted, finding, or_dash},
 };
 use crate::{
-    context::Cx,
+    context::PageContext,
     reports::{
-        events::Events,
-        history::{BYTES_IN, BYTES_OUT, Line, PRODUCE_P99, RECORDS_IN},
+        events::EventsQuery,
+        history::{BYTES_IN, BYTES_OUT, MetricLine, PRODUCE_P99, RECORDS_IN},
     },
-    ui::{self, Failure, Finding, Level, Page, Section, Unit, fmt},
+    ui::{self, ChartUnit, Finding, Level, Page, PageResult, Section, fmt},
 };
 
 const EVENTS_MAX: usize = 8;
 
 /// The findings on the whole cluster, and the facts that the page shows beside them.
 pub(crate) struct Overview {
-    /// Never empty.
+    /// The findings, of which there is at least one.
     pub(crate) findings: Vec<Finding>,
     /// The resources on which the user lacks DESCRIBE. The findings leave them out.
     pub(crate) missing_permissions: Vec<&'static str>,
-    pub(crate) survey: Survey,
-    listing: Listing,
+    pub(crate) survey: NodeSurvey,
+    listing: GroupListing,
 }
 
 impl Overview {
-    pub(crate) async fn gather(cx: &Cx, scope: Scope) -> Self {
+    pub(crate) async fn gather(cx: &PageContext, scope: HealthScope) -> Self {
         let (survey, listing, checks, (of_transactions, silent), clients) = tokio::join!(
-            Survey::take(cx),
-            Listing::examined(cx, None),
-            Checks::gather(cx, None),
+            NodeSurvey::take(cx),
+            GroupListing::examined(cx, None),
+            TopicChecks::gather(cx, None),
             transactions::headlines(cx),
             clients::findings(cx)
         );
         let missing_permissions = missing_permissions(cx, &survey, scope);
         let mut findings = findings::of_cluster(&survey);
         findings.extend(checks.headlines(cx));
-        if scope == Scope::Everything {
+        if scope == HealthScope::Everything {
             findings.extend(of_transactions);
             findings.extend(listing.headlines_without_refusals());
             findings.extend(clients);
@@ -68,7 +68,7 @@ impl Overview {
         Self { findings, missing_permissions, survey, listing }
     }
 
-    pub(crate) fn counts(&self, cx: &Cx) -> Counts {
+    pub(crate) fn counts(&self, cx: &PageContext) -> ClusterCounts {
         let image = cx.image();
         let config = cx.config();
         let access = cx.access();
@@ -78,7 +78,7 @@ impl Overview {
             own.fold((0, 0), |(topics, sum), it| (topics + 1, sum + it.partitions.len()));
         let brokers = &self.survey.brokers;
         let running = brokers.values().filter(|it| !it.is_fenced && it.silence.is_none());
-        Counts { brokers: brokers.len(), running_brokers: running.count(), topics, partitions }
+        ClusterCounts { brokers: brokers.len(), running_brokers: running.count(), topics, partitions }
     }
 }
 
@@ -86,17 +86,17 @@ pub(super) fn routes() -> Router {
     Router::new().route("/", get(page))
 }
 
-async fn page(cx: Cx) -> Result<Page, Failure> {
-    let latest = Events { group: None, topic: None, limit: EVENTS_MAX };
+async fn page(cx: PageContext) -> PageResult<Page> {
+    let latest = EventsQuery { group: None, topic: None, limit: EVENTS_MAX };
     let (overview, events) =
-        tokio::join!(Overview::gather(&cx, Scope::Everything), events::card(&cx, &latest));
-    let Counts { brokers, running_brokers, topics: topic_count, partitions } = overview.counts(&cx);
+        tokio::join!(Overview::gather(&cx, HealthScope::Everything), events::card(&cx, &latest));
+    let ClusterCounts { brokers, running_brokers, topics: topic_count, partitions } = overview.counts(&cx);
     let Overview { findings, survey, listing, .. } = overview;
     let internal = survey.health.partitions.saturating_sub(partitions);
     let [bytes_in, bytes_out, records_in] =
         [BYTES_IN, BYTES_OUT, RECORDS_IN].map(|metric| survey.sum(metric));
-    let p99 = Line::combine(survey.lines(PRODUCE_P99), f32::max);
-    let rate = |line: &Line| known(line.last().map(|it| fmt::byte_rate(it.into())));
+    let p99 = MetricLine::combine(survey.lines(PRODUCE_P99), f32::max);
+    let rate = |line: &MetricLine| or_dash(line.last().map(|it| fmt::byte_rate(it.into())));
     let disks = survey.brokers.iter().flat_map(|(id, broker)| Disk::all(*id, broker));
     let disks: Vec<Disk<'_>> = disks.collect();
 
@@ -116,9 +116,9 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
         @if !disks.is_empty() {
             @if 0 < topic_count {
                 (ui::grid(html! {
-                    (ui::chart("Traffic", Unit::ByteRate, &[("In", &bytes_in), ("Out", &bytes_out)]))
-                    (ui::chart("Records", Unit::Rate, &[("In", &records_in)]))
-                    (ui::chart("Produce latency", Unit::Millis, &[("p99, slowest node", &p99)]))
+                    (ui::chart("Traffic", ChartUnit::ByteRate, &[("In", &bytes_in), ("Out", &bytes_out)]))
+                    (ui::chart("Records", ChartUnit::Rate, &[("In", &records_in)]))
+                    (ui::chart("Produce latency", ChartUnit::Millis, &[("p99, slowest node", &p99)]))
                 }))
                 @if bytes_in.values.contains(&None) { p.muted { "The charts have gaps where a broker's part is unknown." } }
             }
@@ -140,16 +140,16 @@ fn unreported(missing: &[&MissingReports]) -> Option<Finding> {
 
 /// Brokers leave hidden groups and transactions out of their reports. Only the names in ACLs can have other permissions than all the rest,
 /// so those names and the wildcard show whether any can be hidden.
-fn missing_permissions(cx: &Cx, survey: &Survey, scope: Scope) -> Vec<&'static str> {
+fn missing_permissions(cx: &PageContext, survey: &NodeSurvey, scope: HealthScope) -> Vec<&'static str> {
     let image = cx.image();
     let access = cx.access();
     let sees_all = |kind: ResourceType, sees: &dyn Fn(&str) -> bool| {
         let named = image.acls.iter().filter(|it| it.resource_type == kind).map(|it| &*it.name);
-        scope == Scope::WithoutClients
+        scope == HealthScope::WithoutClients
             || BTreeSet::from_iter(named.chain(["*"])).into_iter().all(sees)
     };
     let permissions = [
-        ("the cluster", !matches!(survey.quorum, Quorum::Forbidden)),
+        ("the cluster", !matches!(survey.quorum, QuorumView::Forbidden)),
         ("all topics", image.topics().all(|it| access.sees_topic(&it.name))),
         ("all groups", sees_all(ResourceType::GROUP, &|id| access.sees_group(id))),
         (
@@ -161,9 +161,9 @@ fn missing_permissions(cx: &Cx, survey: &Survey, scope: Scope) -> Vec<&'static s
 }
 
 /// Says only what was checked, which depends on the user's permissions.
-fn all_is_well(survey: &Survey, missing_permissions: &[&str], scope: Scope) -> Finding {
+fn all_is_well(survey: &NodeSurvey, missing_permissions: &[&str], scope: HealthScope) -> Finding {
     let subjects =
-        if scope == Scope::Everything { ", topic, group or transaction" } else { " or topic" };
+        if scope == HealthScope::Everything { ", topic, group or transaction" } else { " or topic" };
     let brokers = counted(survey.brokers.len(), "broker responds", "brokers respond");
     let sentence = match missing_permissions {
         [] => sentence! {
@@ -173,14 +173,14 @@ fn all_is_well(survey: &Survey, missing_permissions: &[&str], scope: Scope) -> F
         },
         _ => sentence! {
             (brokers) ", and every partition that you may see is in sync. No topic"
-            [if scope == Scope::Everything => ", group or transaction"]
+            [if scope == HealthScope::Everything => ", group or transaction"]
             " that you may see has a warning."
         },
     };
     finding(Level::Good, sentence)
 }
 
-fn first_steps(cx: &Cx) -> Html {
+fn first_steps(cx: &PageContext) -> Html {
     let produce = format!("echo hello | {}", command(cx, "produce", "--topic greetings"));
     let body = html! {
         p { (topics::no_topics(cx)) " Create one, write a record and read it back. Any Kafka client can connect to the same address." }

@@ -4,38 +4,36 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Query;
-
-/// So many partitions of an [`AffectedPartitions`] are named.
+/// The most partitions that an [`AffectedPartitions`] names.
 const NAMED_MAX: usize = 3;
 
 /// The [`NodeStatus::version`] of a broker that runs Apache Kafka. Its status has only its directories.
 pub const APACHE_KAFKA: &str = "Apache Kafka";
 
-/// Needs DESCRIBE on the cluster.
+/// Requests a broker's [`NodeStatus`]. It needs DESCRIBE on the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Status;
+pub struct StatusQuery;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeStatus {
     pub version: String,
-    pub directories: Vec<Directory>,
+    pub directories: Vec<DirectoryReport>,
     /// Each TLS listener, and when its certificate expires, in milliseconds since the epoch.
     pub certificates: Vec<(String, i64)>,
-    /// When brokers were fenced that still are, in milliseconds since the epoch. It lacks fencings before this broker's start.
+    /// The time at which each fenced broker was fenced, in milliseconds since the epoch. Fencings before this broker's start are missing.
     pub fenced_at: BTreeMap<i32, i64>,
     /// No controller has responded to a heartbeat for a whole session.
     pub is_cut_off: bool,
-    /// Replicas whose log is missing or cannot be used.
+    /// The number of replicas whose log is missing or cannot be used.
     pub offline_replicas: usize,
     pub failed_fetchers: AffectedPartitions,
     pub uncleanable: AffectedPartitions,
-    /// With a transaction that has outlived `transaction.max.timeout.ms`.
+    /// The partitions with a transaction that has outlived `transaction.max.timeout.ms`.
     pub late_transactions: AffectedPartitions,
-    /// With a segment that has long waited for its copy to remote storage.
+    /// The partitions with a segment that has long waited for its copy to remote storage.
     pub late_copies: AffectedPartitions,
-    /// The milliseconds since the schema registry last had all records of its topic. `None` if it has never read them.
+    /// The milliseconds since the schema registry last had all records of its topic, or `None` if it has never read them.
     pub registry_age_ms: Option<i64>,
     /// The registry is served here and has a topic, which it has not read yet.
     pub is_registry_unread: bool,
@@ -44,18 +42,17 @@ pub struct NodeStatus {
 /// A log directory.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Directory {
+pub struct DirectoryReport {
     pub path: String,
-    /// `None` if the directory has failed.
-    pub space: Option<Space>,
-    /// The size of its replicas.
+    /// The space of the directory's file system, or `None` if the directory has failed.
+    pub space: Option<ReportedSpace>,
+    /// The size of the replicas in the directory.
     pub log_bytes: u64,
     pub is_cordoned: bool,
 }
 
-/// The space of a file system.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub struct Space {
+pub struct ReportedSpace {
     pub total_bytes: u64,
     pub usable_bytes: u64,
 }
@@ -64,50 +61,25 @@ pub struct Space {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct AffectedPartitions {
     pub count: usize,
-    /// The first few of those that the user may see.
+    /// The first few of the partitions that the user may see.
     pub named: Vec<(String, i32)>,
 }
 
-/// The paths of the log directories that refuse producers for lack of space. Needs DESCRIBE on the cluster.
+/// Requests the paths of the log directories that refuse producers for lack of space. It needs DESCRIBE on the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct FullDirectories;
+pub struct FullDirectoriesQuery;
 
-impl Query for FullDirectories {
-    const NAME: &'static str = "full-directories";
-    type Report = Vec<String>;
-}
-
-/// The paths of the broker's directories that hang. Needs DESCRIBE on the cluster.
+/// Requests the paths of the broker's directories that hang. It needs DESCRIBE on the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct HungDirectories;
+pub struct HungDirectoriesQuery;
 
-impl Query for HungDirectories {
-    const NAME: &'static str = "hung-directories";
-    type Report = Vec<String>;
-}
-
-/// A sentence for each advertised address that does not lead to the broker. Needs DESCRIBE on the cluster.
+/// Requests a sentence for each advertised address that does not lead to the broker. It needs DESCRIBE on the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct AddressWarnings;
+pub struct AddressWarningsQuery;
 
-impl Query for AddressWarnings {
-    const NAME: &'static str = "address-warnings";
-    type Report = Vec<String>;
-}
-
-/// The scrub of each of the broker's directories. Needs DESCRIBE on the cluster.
+/// Requests the scrub of each of the broker's directories. It needs DESCRIBE on the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Scrubs;
-
-impl Query for Scrubs {
-    const NAME: &'static str = "scrubs";
-    type Report = Vec<client::scrub::Status>;
-}
-
-impl Query for Status {
-    const NAME: &'static str = "status";
-    type Report = NodeStatus;
-}
+pub struct ScrubsQuery;
 
 impl AffectedPartitions {
     /// Counts a partition. `is_visible` tells whether the user may see a topic.

@@ -1,4 +1,4 @@
-//! Requests by API: how many, their errors, their sizes, and where their time goes.
+//! The metrics of requests by API: their numbers, their errors, their sizes, and where their time goes.
 //!
 //! A Fetch is recorded once, as a consumer's or a follower's. Apache Kafka also shows both together, so a scrape adds them up.
 
@@ -12,26 +12,26 @@ use std::{
 };
 
 use kafka_protocol::ResponseError;
-use protocol::api::ApiKey;
+use protocol::api::{ApiKey, OWN_CALLS};
 
 use super::{Histogram, Scrape, Window, histogram::Snapshot, list, micros, rate::Rate};
 
-/// More than any API key of Kafka.
-const API_COUNT: usize = 128;
-/// More than any version of an API.
+/// A bound above every API key of Kafka.
+const KAFKA_API_COUNT: usize = 128;
+/// A bound above every version of an API.
 const VERSION_COUNT: usize = 24;
-/// More than any error code, and one for -1.
+/// A bound above every error code, with one more place for -1.
 const ERROR_COUNT: usize = 160;
 
 pub(super) struct Requests {
-    /// By API key. An API without requests costs a word.
-    apis: [OnceLock<Box<Api>>; API_COUNT],
+    /// The metrics of Kafka's APIs by key, and then those of sordini's own calls. An API without requests costs one word of memory.
+    apis: [OnceLock<Box<Api>>; KAFKA_API_COUNT + OWN_CALLS.len()],
     follower_fetches: OnceLock<Box<Api>>,
     request_queue: Rate,
     response_queue: Rate,
 }
 
-/// One API's requests.
+/// The counters and histograms of one API's requests.
 pub struct Api {
     requests: [AtomicU64; VERSION_COUNT],
     errors: [AtomicU64; ERROR_COUNT],
@@ -60,11 +60,11 @@ pub struct Served {
 /// More parts of [`Served::total`]. The rest of it is local time.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Stages {
-    /// From the last byte of the request until its handler begins.
+    /// The time from the last byte of the request until its handler begins.
     pub request_queue: Duration,
-    /// The response was ready, and earlier ones of its connection were not.
+    /// The time for which the finished response waited behind earlier ones of its connection.
     pub response_queue: Duration,
-    /// Until the socket has taken the last byte of the response.
+    /// The time until the socket has taken the last byte of the response.
     pub response_send: Duration,
 }
 
@@ -81,8 +81,13 @@ impl Default for Requests {
 
 impl Requests {
     pub(super) fn api(&self, key: ApiKey) -> Option<&Api> {
-        let place = self.apis.get(usize::try_from(key as i16).ok()?)?;
-        Some(place.get_or_init(Api::new))
+        Some(self.slot(key)?.get_or_init(Api::new))
+    }
+
+    fn slot(&self, key: ApiKey) -> Option<&OnceLock<Box<Api>>> {
+        let (of_kafka, of_own_calls) = self.apis.split_at(KAFKA_API_COUNT);
+        let of_own_call = || of_own_calls.get(OWN_CALLS.iter().position(|it| *it == key)?);
+        of_kafka.get(key as usize).or_else(of_own_call)
     }
 
     pub(super) fn follower_fetches(&self) -> &Api {
@@ -95,7 +100,7 @@ impl Requests {
     }
 
     pub(super) fn p99(&self, key: ApiKey, window: &mut Window) -> Option<Duration> {
-        let api = self.apis.get(usize::try_from(key as i16).ok()?)?.get()?;
+        let api = self.slot(key)?.get()?;
         let times = Snapshot::of([&api.total_time]);
         let [micros] = window.look(&times, [0.99], true).quantiles?;
         Some(Duration::from_micros(micros))
@@ -108,7 +113,8 @@ impl Requests {
 
     pub(super) fn scrape(&self, to: &mut Scrape<'_>) {
         let follower = self.follower_fetches.get().map(|api| &**api);
-        for (key, api) in (0_i16..).zip(&self.apis) {
+        let keys = (0_i16..).take(KAFKA_API_COUNT).chain(OWN_CALLS.iter().map(|key| *key as i16));
+        for (key, api) in keys.zip(&self.apis) {
             let api = api.get().map(|api| &**api);
             match ApiKey::try_from(key) {
                 Ok(ApiKey::Fetch) => {
@@ -185,7 +191,7 @@ impl Api {
 
     /// Counts the error codes of a response, which `codes` passes to its argument.
     pub fn count_error_codes(&self, codes: impl FnOnce(&mut dyn FnMut(i16))) {
-        // Successes are many and counted in one addition.
+        // Most codes are successes, so they are counted in one addition.
         let mut fine = 0;
         codes(&mut |code| match code {
             0 => fine += 1,

@@ -78,13 +78,14 @@ pub enum Role {
 }
 
 impl Role {
-    /// Whether a listener with this role serves the API.
+    /// Whether a listener with this role serves the API. Every listener takes an own call, and refuses it if its route leads to another.
     pub fn serves(self, key: ApiKey) -> bool {
         match self {
             Self::Broker => !versions::OF_CONTROLLERS_ALONE.contains(&key),
             Self::Controller => {
                 versions::OF_CONTROLLERS.contains(&key)
                     || versions::OF_CONTROLLERS_ALONE.contains(&key)
+                    || key.is_own_call()
             }
         }
     }

@@ -11,9 +11,9 @@ use protocol::{
     error::ErrorCode,
     validate::{self, RecordErrors, RecordReason},
 };
-use registry::validation::Fault;
+use registry::validation::RecordFault;
 use replication::{admission::BatchRefusal, partition, partitions::MissingPartition};
-use security::acl::access::Forbidden;
+use security::acl::access::NotAuthorized;
 use storage::error::Error as StorageError;
 
 /// The most record errors that an error message lists, as in Apache Kafka. Further ones are left out.
@@ -46,7 +46,7 @@ pub enum Error {
     NoAuthorizer,
     /// The client is not authorized for the operation.
     #[error("the client is not authorized: {:?}", .0.0)]
-    Forbidden(Forbidden),
+    Forbidden(NotAuthorized),
     /// A request has transactional records but no transactional id, or one that the client may not use.
     #[error("a transaction without a transactional id that the client may use")]
     NoTransactionalId,
@@ -111,7 +111,7 @@ pub enum Error {
     /// A transaction's coordinator has refused this; the text is for the client.
     #[error(fmt = fmt_transaction)]
     Transaction(ErrorCode, Option<String>),
-    /// `delete.topic.enable=false`.
+    /// The broker has `delete.topic.enable=false`.
     #[error("topics cannot be deleted (delete.topic.enable)")]
     TopicDeletionDisabled,
     /// The topic is only compacted and keeps the newest record of each key, so no records may be deleted from it.
@@ -139,7 +139,7 @@ pub enum Error {
     Partition(#[from] partition::Error),
     /// The first records of a batch that fail the topic's schema validation, by their index. Never empty.
     #[error(fmt = fmt_violations)]
-    SchemaViolations(Vec<(i32, Fault)>),
+    SchemaViolations(Vec<(i32, RecordFault)>),
     /// The broker does not know a record's schema, and cannot catch up with the registry's log.
     #[error(
         "the broker does not know a record's schema, and cannot read the schema registry's topic: {0:?}"
@@ -170,8 +170,8 @@ pub enum Error {
     Controller(#[from] controller::error::Error),
 }
 
-impl From<Forbidden> for Error {
-    fn from(forbidden: Forbidden) -> Self {
+impl From<NotAuthorized> for Error {
+    fn from(forbidden: NotAuthorized) -> Self {
         Self::Forbidden(forbidden)
     }
 }
@@ -216,7 +216,7 @@ impl Error {
             Self::NoRemoteSegment => ErrorCode::OffsetOutOfRange,
             Self::InvalidRequiredAcks(_) => ErrorCode::InvalidRequiredAcks,
             Self::NoAuthorizer => ErrorCode::SecurityDisabled,
-            Self::Forbidden(Forbidden(code)) => *code,
+            Self::Forbidden(NotAuthorized(code)) => *code,
             Self::InconsistentTopicId => ErrorCode::InconsistentTopicId,
             Self::NoTransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
             Self::UnknownTransactionalProducer => ErrorCode::InvalidProducerIdMapping,
@@ -497,6 +497,12 @@ impl Error {
     }
 }
 
+/// Returns an error as the refusal of one of sordini's own calls.
+pub fn refusal(err: impl Into<Error>) -> client::BrokerError {
+    let err = err.into();
+    client::BrokerError { code: err.code(), message: err.message_or_default() }
+}
+
 fn controller_refusal_code(reason: Reason) -> ErrorCode {
     match reason {
         Reason::BrokerIdNotRegistered => ErrorCode::BrokerIdNotRegistered,
@@ -548,8 +554,8 @@ fn batch_refusal_code(refusal: &BatchRefusal) -> ErrorCode {
     }
 }
 
-/// Apache Kafka distinguishes damaged bytes (CORRUPT_MESSAGE: the client may retry) from bytes that are not one batch of the current format
-/// (INVALID_RECORD: it should not).
+/// Returns the code for a malformed batch. Apache Kafka distinguishes damaged bytes (CORRUPT_MESSAGE: the client may retry) from bytes that
+/// are not one batch of the current format (INVALID_RECORD: it should not).
 fn malformed_batch_code(err: &BatchError) -> ErrorCode {
     match err {
         BatchError::Crc { .. } | BatchError::Length(_) | BatchError::Garbage(_) => {
@@ -584,7 +590,7 @@ fn fmt_partition(err: &partition::Error, f: &mut fmt::Formatter<'_>) -> fmt::Res
     if err.is_no_room() { f.write_str("the partition's disk is full") } else { write!(f, "{err}") }
 }
 
-fn fmt_violations(faults: &[(i32, Fault)], f: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn fmt_violations(faults: &[(i32, RecordFault)], f: &mut fmt::Formatter<'_>) -> fmt::Result {
     f.write_str("schema validation has failed")?;
     for (index, fault) in faults.iter().take(RECORD_ERRORS_SHOWN) {
         // A reason may quote the payload, which must not begin a line of the log.

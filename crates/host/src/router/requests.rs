@@ -2,17 +2,51 @@
 
 use std::time::Duration;
 
-use kafka_protocol::messages as codec;
+use client::own_call::{OwnCall, OwnRequest, check_served, response};
+use kafka_protocol::messages::{self as codec, ApiVersionsResponse};
 use protocol::{
     between_brokers::{self, ConsoleRequest, SchemaRegistryRequest},
     message::Message,
+    own_call, request,
 };
+
+use super::Route;
 
 pub trait Outbound: Message {
     /// The newest version that this broker sends.
     const NEWEST: i16;
     /// How long a node that keeps its route may take to accept a connection, and then to respond.
     const TIMEOUT: Duration;
+
+    /// Returns a refusal in place of the response, if the request is or holds an own call that is missing from the node's ApiVersions.
+    /// The request is then not sent.
+    fn refusal_by(&self, _: Route<'_>, _: &ApiVersionsResponse) -> Option<Self::Response> {
+        None
+    }
+}
+
+impl<C: OwnCall> Outbound for OwnRequest<C> {
+    const NEWEST: i16 = own_call::VERSION;
+    const TIMEOUT: Duration = Duration::from_secs(30);
+
+    fn refusal_by(&self, node: Route<'_>, versions: &ApiVersionsResponse) -> Option<Self::Response> {
+        check_served(C::KEY, versions, node).err().map(Err)
+    }
+}
+
+impl Outbound for codec::EnvelopeRequest {
+    const NEWEST: i16 = 0;
+    const TIMEOUT: Duration = Duration::from_secs(30);
+
+    /// The controller would reject the whole envelope, and the client would see only a closed connection.
+    fn refusal_by(&self, node: Route<'_>, versions: &ApiVersionsResponse) -> Option<Self::Response> {
+        let (key, _) = request::peek(&self.request_data).filter(|(key, _)| key.is_own_call())?;
+        let refusal = check_served(key, versions, node).err()?;
+        let request = request::check(self.request_data.clone()).ok()?;
+        let frame = response(Err(refusal)).to_frame(request.header()).ok()?.head;
+        let without_size = frame.slice(size_of::<i32>()..);
+        Some(codec::EnvelopeResponse::default().with_response_data(Some(without_size)))
+    }
 }
 
 macro_rules! outbound {
@@ -63,5 +97,4 @@ outbound! {
     codec::BrokerHeartbeatRequest: 2, 4_500;
     codec::BrokerRegistrationRequest: 4, 30_000;
     codec::CreateTopicsRequest: 7, 30_000;
-    codec::EnvelopeRequest: 0, 30_000;
 }

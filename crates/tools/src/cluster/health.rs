@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, value_parser};
 use client::{
     Client, Error, ClientSettings,
-    health::{Report, Scope, Status},
+    health::{HealthReport, HealthScope, HealthStatus},
 };
 use tokio::time::{sleep, timeout};
 
@@ -48,12 +48,12 @@ pub(super) async fn run(options: HealthOptions, console: &mut Console) -> Result
     let limit = options.timeout.map_or(settings.api_timeout, |ms| Duration::from_millis(ms.into()));
     let servers = connection.announce_servers(console)?;
 
-    let scope = if options.ignore_clients { Scope::WithoutClients } else { Scope::Everything };
+    let scope = if options.ignore_clients { HealthScope::WithoutClients } else { HealthScope::Everything };
     let mut last = None;
     let checks = async {
         loop {
             let report = check(&servers, &settings, scope).await?;
-            let is_done = report.status == Status::Healthy || !waits;
+            let is_done = report.status == HealthStatus::Healthy || !waits;
             if !is_done && last.is_none() {
                 let why = report.findings.first().map_or("", |it| &it.message);
                 console.error(&format!("Waiting for up to {} ms. {why}", limit.as_millis()));
@@ -67,35 +67,35 @@ pub(super) async fn run(options: HealthOptions, console: &mut Console) -> Result
     };
     timeout(limit, checks).await.unwrap_or(Ok(()))?;
     let report = last.unwrap_or_else(|| {
-        Report::unknown(format!("No broker has reported within {} ms.", limit.as_millis()))
+        HealthReport::unknown(format!("No broker has reported within {} ms.", limit.as_millis()))
     });
 
     let printed = print(&report, console).and_then(|()| console.flush());
     // A reader that closes standard output early, as `head` does, must not turn a failure into exit code 0.
     match report.status {
-        Status::Healthy => printed,
-        Status::Unknown => Err(Failure::Said(1)),
-        Status::Unhealthy => Err(Failure::Said(3)),
+        HealthStatus::Healthy => printed,
+        HealthStatus::Unknown => Err(Failure::Said(1)),
+        HealthStatus::Unhealthy => Err(Failure::Said(3)),
     }
 }
 
 /// Fails only for a mistake in the options. A cluster that is starting may lack its address, its listener or the caller's account.
-async fn check(servers: &str, settings: &ClientSettings, scope: Scope) -> Result<Report, Error> {
+async fn check(servers: &str, settings: &ClientSettings, scope: HealthScope) -> Result<HealthReport, Error> {
     let report =
         async { Client::connect(servers, settings.clone(), |_| ()).await?.health(scope).await };
     match report.await {
         Err(err @ (Error::Address(_) | Error::Setting(_))) => Err(err),
-        Err(err) => Ok(Report::unknown(err.to_string())),
+        Err(err) => Ok(HealthReport::unknown(err.to_string())),
         report => report,
     }
 }
 
-fn print(report: &Report, console: &mut Console) -> Result<(), Failure> {
-    console.document(&String::from_utf8_lossy(&report.encode()));
+fn print(report: &HealthReport, console: &mut Console) -> Result<(), Failure> {
+    console.document(&String::from_utf8_lossy(&client::own_call::to_json(report)));
     let status = match report.status {
-        Status::Healthy => "healthy",
-        Status::Unhealthy => "unhealthy",
-        Status::Unknown => "unknown",
+        HealthStatus::Healthy => "healthy",
+        HealthStatus::Unhealthy => "unhealthy",
+        HealthStatus::Unknown => "unknown",
     };
     console.line(&format!("Status: {status}"))?;
     if let Some(counts) = report.counts {

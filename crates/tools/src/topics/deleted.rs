@@ -3,21 +3,21 @@
 use chrono::{DateTime, SecondsFormat};
 use client::{
     Client,
-    undelete::{Decisions, DeletedTopic},
+    undelete::{UndeleteDecisions, DeletedTopic},
 };
 use storage::properties::{decode_uuid, encode_uuid};
 
-use super::Options;
+use super::TopicsOptions;
 use crate::{
     Failure,
     console::Console,
     required,
-    table::{Cell, cells, fixed, growing, json_only, or_dash},
+    table::{TableCell, cells, fixed, growing, json_only, or_dash},
     topic_filter::TopicFilter,
 };
 
 pub(super) async fn list(
-    options: &Options,
+    options: &TopicsOptions,
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
@@ -33,7 +33,7 @@ pub(super) async fn list(
             topic.record_count,
             time(topic.deleted_at),
             time(topic.kept_until),
-            Cell::new(verdict, topic.obstacle.is_none()),
+            TableCell::new(verdict, topic.obstacle.is_none()),
             topic.obstacle,
         ])
     };
@@ -51,7 +51,7 @@ pub(super) async fn list(
 }
 
 pub(super) async fn undelete(
-    options: &Options,
+    options: &TopicsOptions,
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
@@ -60,7 +60,7 @@ pub(super) async fn undelete(
         decode_uuid(id).ok_or_else(|| Failure::Refused(format!("'{id}' is not a topic id")))
     };
     let topic_id = options.topic_id.as_deref().map(decode).transpose()?;
-    let decisions = Decisions {
+    let decisions = UndeleteDecisions {
         is_partial: options.partial,
         commit: options.commit_producers.clone(),
         abort: options.abort_producers.clone(),
@@ -74,9 +74,9 @@ pub(super) async fn undelete(
     done.warnings.iter().try_for_each(|it| console.line(&format!("WARNING: {it}")))
 }
 
-/// A time beyond the calendar is a retention without end.
-fn time(ms: i64) -> Cell {
+/// Formats a time. One beyond the calendar stands for unlimited retention, and is shown as a dash.
+fn time(ms: i64) -> TableCell {
     let time = DateTime::from_timestamp_millis(ms);
     let text = or_dash(time.map(|it| it.to_rfc3339_opts(SecondsFormat::Secs, true)));
-    Cell::new(text, time.map(|_| ms))
+    TableCell::new(text, time.map(|_| ms))
 }

@@ -12,6 +12,7 @@ use protocol::{
     between_brokers::{ConsoleResponse, SchemaRegistryResponse},
     error::ErrorCode,
     fetch::FetchResponse as OwnFetchResponse,
+    own_call::CallResponse,
     request::RequestHeader,
     share_fetch::ShareFetchResponse,
 };
@@ -66,14 +67,14 @@ macro_rules! walk {
 
 table! {
     AddOffsetsToTxnResponse, AddRaftVoterResponse, AllocateProducerIdsResponse, ApiVersionsResponse, BrokerHeartbeatResponse,
-    BrokerRegistrationResponse, ConsoleResponse, ConsumerGroupHeartbeatResponse, ControllerRegistrationResponse,
+    BrokerRegistrationResponse, CallResponse, ConsoleResponse, ConsumerGroupHeartbeatResponse, ControllerRegistrationResponse,
     CreateDelegationTokenResponse, DescribeAclsResponse, DescribeClientQuotasResponse, DescribeClusterResponse,
-    DescribeDelegationTokenResponse, EndTxnResponse, EnvelopeResponse, ExpireDelegationTokenResponse,
-    GetTelemetrySubscriptionsResponse, HeartbeatResponse, InitProducerIdResponse, JoinGroupResponse, ListConfigResourcesResponse,
-    ListGroupsResponse, ListPartitionReassignmentsResponse, ListTransactionsResponse, PushTelemetryResponse, RemoveRaftVoterResponse,
-    RenewDelegationTokenResponse, SaslAuthenticateResponse, SaslHandshakeResponse, SchemaRegistryResponse,
-    ShareGroupHeartbeatResponse, StreamsGroupHeartbeatResponse, StreamsGroupTopologyDescriptionUpdateResponse, SyncGroupResponse,
-    UnregisterBrokerResponse, UnregisterControllerResponse, UpdateRaftVoterResponse => { error_code }
+    DescribeDelegationTokenResponse, EndTxnResponse, EnvelopeResponse, ExpireDelegationTokenResponse, GetTelemetrySubscriptionsResponse,
+    HeartbeatResponse, InitProducerIdResponse, JoinGroupResponse, ListConfigResourcesResponse, ListGroupsResponse,
+    ListPartitionReassignmentsResponse, ListTransactionsResponse, PushTelemetryResponse, RemoveRaftVoterResponse,
+    RenewDelegationTokenResponse, SaslAuthenticateResponse, SaslHandshakeResponse, SchemaRegistryResponse, ShareGroupHeartbeatResponse,
+    StreamsGroupHeartbeatResponse, StreamsGroupTopologyDescriptionUpdateResponse, SyncGroupResponse, UnregisterBrokerResponse,
+    UnregisterControllerResponse, UpdateRaftVoterResponse => { error_code }
 
     // Topics.
     ProduceResponse => { responses(topic: name, topic_id) { partition_responses { error_code } } }
@@ -163,6 +164,7 @@ pub fn of_forwarded(header: &RequestHeader, mut frame: Bytes) -> Option<Box<dyn 
         ($($api:ident: $response:ident),+) => {
             match header.api_key {
                 $(ApiKey::$api => Box::new($response::decode(&mut frame, version).ok()?),)+
+                key if key.is_own_call() => Box::new(CallResponse::decode(frame, version).ok()?),
                 _ => return None,
             }
         };

@@ -9,6 +9,8 @@ pub(super) fn of_kafka(api_key: ApiKey, code: ErrorCode, is_from_node: bool) -> 
     use ApiKey as A;
     use ErrorCode as E;
     match (api_key, code) {
+        // The tool or the mirror that has sent the call reports the refusal itself.
+        _ if api_key.is_own_call() => Expected,
         // The client finds out what the broker supports. It tries the description of each type of group in turn.
         (
             A::ApiVersions

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use client::scrub::Progress;
+use client::scrub::ScrubProgress;
 use replication::partition::Partition;
 use storage::compaction::PaceDecision;
 use uuid::Uuid;
 
-use super::{NAMED_MAX, Scrub, Scrubber};
+use super::{NAMED_MAX, Scrub, DirectoryScrubber};
 
 impl Scrub {
     /// Begins a check in each directory that has none of this topic in progress.
@@ -18,17 +18,17 @@ impl Scrub {
             requests.retain(|id, it| {
                 it.is_running || *id != topic_id && image.topic_by_id(*id).is_some()
             });
-            requests.entry(topic_id).or_insert(Progress {
+            requests.entry(topic_id).or_insert(ScrubProgress {
                 is_running: true,
                 total_bytes,
-                ..Progress::default()
+                ..ScrubProgress::default()
             });
             scrubber.check_requested.notify_one();
         }
     }
 
-    pub fn progress(&self, topic_id: Uuid) -> Progress {
-        let mut sum = Progress::default();
+    pub fn progress(&self, topic_id: Uuid) -> ScrubProgress {
+        let mut sum = ScrubProgress::default();
         for state in self.0.iter().map(|it| it.state()) {
             let Some(part) = state.requests.get(&topic_id) else {
                 continue;
@@ -46,7 +46,7 @@ impl Scrub {
     }
 }
 
-impl Scrubber {
+impl DirectoryScrubber {
     pub(super) async fn run_requests(self: &Arc<Self>) {
         while let Some(()) = self.host.until_stop(self.check_requested.notified()).await {
             self.blocking(Self::check_topics).await;
@@ -69,7 +69,7 @@ impl Scrubber {
             self.update(topic_id, |it| it.checked_bytes += bytes as u64);
             PaceDecision::Continue
         };
-        while self.flow() == PaceDecision::Continue {
+        while self.stop_or_continue() == PaceDecision::Continue {
             let Some(base_offset) =
                 partition.log().next_segment_to_scrub(offsets.clone(), i64::MAX)
             else {
@@ -86,7 +86,7 @@ impl Scrubber {
         false
     }
 
-    fn update(&self, topic_id: Uuid, change: impl FnOnce(&mut Progress)) {
+    fn update(&self, topic_id: Uuid, change: impl FnOnce(&mut ScrubProgress)) {
         self.state().requests.entry(topic_id).and_modify(change);
     }
 

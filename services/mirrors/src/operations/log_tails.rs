@@ -16,8 +16,9 @@ const RESPONSE_SIZE: usize = 4 << 20;
 /// The leader epoch of a reader that knows none.
 const ANY_EPOCH: i32 = -1;
 
+/// The offsets of a log, and its last batch.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct LogTail {
+pub struct LogTail {
     pub(super) leader_epoch: i32,
     pub(super) start_offset: i64,
     pub(super) last_stable_offset: i64,
@@ -42,8 +43,8 @@ pub(super) async fn query(
     let tails = if leader == mirrors.host.node_id() {
         read_log_tails(&mirrors.host, partitions).await?
     } else {
-        let call = nodes::Call::LogTails { partitions: partitions.to_vec() };
-        nodes::call(mirrors, leader, &call).await?
+        let call = nodes::ReadLogTails { partitions: partitions.to_vec() };
+        nodes::call(mirrors, leader, call).await?
     };
     if !(1..=partitions.len()).contains(&tails.len()) {
         let why = format!("Broker {leader} has reported other partitions than those requested.");

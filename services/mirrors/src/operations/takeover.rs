@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use client::{Client, EARLIEST, FETCH_BY_NAME, FetchedPartition, LATEST, TopicPartition, PartitionFetch, BrokerError, fetch_request, fetched_partitions, mirrors::Call, refused};
+use client::{Client, EARLIEST, FETCH_BY_NAME, FetchedPartition, LATEST, TopicPartition, PartitionFetch, BrokerError, fetch_request, fetched_partitions, mirrors::DescribeMirrorOrigins, refused};
 use cluster::Topic;
 use controller::decisions::mirrors::Takeover;
 use kafka_protocol::messages::{FetchRequest, metadata_response::MetadataResponseTopic};
@@ -138,7 +138,7 @@ async fn origins(
     // A call has a size limit.
     for candidates in candidates.chunks(5_000) {
         let topic_ids = candidates.iter().map(|it| it.theirs.topic_id).collect();
-        match client.call_mirrors::<BTreeMap<Uuid, Uuid>>(&Call::Origins { topic_ids }).await {
+        match client.call_mirrors(&DescribeMirrorOrigins { topic_ids }).await {
             Ok(found) => origins.extend(found),
             // Apache Kafka copies nothing.
             Err(client::Error::Refused(it)) if it.code == ErrorCode::UnsupportedVersion => break,

@@ -25,7 +25,10 @@ use storage::producers::VerificationGuard;
 use tokio::time::timeout;
 
 use super::round::{GroupCommit, NewStart, OffsetCommit};
-use crate::{Mirrors, nodes, nodes::Call};
+use crate::{
+    Mirrors,
+    nodes::{self, CommitMirroredOffsets, RaiseMirroredStarts},
+};
 
 /// The offsets in one call. A coordinator must write them within the call's timeout, and those of a share group one by one.
 const OFFSETS_PER_CALL: usize = 1_000;
@@ -58,7 +61,7 @@ async fn commit_at(
         if broker == mirrors.host.node_id() {
             commit_here(mirrors, &commits).await?;
         } else {
-            nodes::call::<()>(mirrors, broker, &Call::CommitOffsets(commits)).await?;
+            nodes::call(mirrors, broker, CommitMirroredOffsets { commits }).await?;
         }
     }
     Ok(())
@@ -195,7 +198,7 @@ pub(super) async fn raise_starts(mirrors: &Mirrors, starts: Vec<NewStart>) -> Re
             if leader == mirrors.host.node_id() {
                 return raise_starts_here(mirrors, starts).await;
             }
-            nodes::call(mirrors, leader, &Call::RaiseStarts(starts)).await
+            nodes::call(mirrors, leader, RaiseMirroredStarts { starts }).await
         });
     }
     let outcome: Result<(), BrokerError> = join_all(calls).await.into_iter().collect();

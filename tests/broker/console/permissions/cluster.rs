@@ -1,6 +1,6 @@
 //! A broker that has one of each fact, and a user for each set of ACLs.
 
-use client::mirrors::{BOOTSTRAP_SERVERS, Call, CreatedMirror, outcome, request};
+use client::mirrors::{BOOTSTRAP_SERVERS, CreateMirror};
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, AlterClientQuotasRequest, ApiVersionsRequest, CreateAclsRequest,
     FindCoordinatorRequest, GroupId, InitProducerIdRequest, OffsetCommitRequest, ProducerId,
@@ -10,7 +10,6 @@ use kafka_protocol::messages::{
     create_acls_request::AclCreation,
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
 };
-use protocol::extensions::tag;
 use security::{
     acl::{CLUSTER_NAME, PatternType, Permission, ResourceType},
     sasl::oauthbearer::unsecured_token,
@@ -132,9 +131,8 @@ fn set_quota(client: &mut Client) {
 /// The mirror has no topics, so any source will do.
 fn create_mirror(client: &mut Client, source: &TestBroker) {
     let connection = [(BOOTSTRAP_SERVERS.to_owned(), source.address.to_string())].into();
-    let call = Call::Create { mirror: "the-mirror".to_owned(), connection };
-    let response = client.call(7, &request(tag::MIRRORS, &call).with_timeout_ms(30_000));
-    outcome::<CreatedMirror>(&response, "The broker").expect("it is created");
+    let call = CreateMirror { mirror: "the-mirror".to_owned(), connection };
+    client.own_call(call).expect("it is created");
 }
 
 fn commit(client: &mut Client) {

@@ -2,26 +2,26 @@
 
 use std::time::Duration;
 
-use client::undelete::Decisions;
+use client::undelete::UndeleteDecisions;
 use storage::properties::encode_uuid;
 
 use super::{
-    Action,
-    command::Command,
+    ChangeKind,
+    command::ToolCommand,
     form::Field,
-    plan::{Back, Plan, counted, invalid},
+    plan::{BackLink, ChangePlan, counted, invalid},
     topics::TOPIC,
 };
 use crate::{
-    context::{Cx, Params},
+    context::{PageContext, Params},
     pages::topics::deleted,
-    ui::{Failure, Section, fmt},
+    ui::{PageResult, Section, fmt},
 };
 
-/// The brokers check and sync the logs first.
+/// An undelete takes longer than other changes, because the brokers check and sync the logs first.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) const UNDELETE: Action = Action {
+pub(super) const UNDELETE: ChangeKind = ChangeKind {
     name: "undelete-topic",
     title: "Undelete topic",
     section: Section::Topics,
@@ -32,7 +32,7 @@ pub(super) const UNDELETE: Action = Action {
     plan: |cx, form| Box::pin(undelete(cx, form)),
 };
 
-async fn undelete(cx: Cx, form: Params) -> Result<Plan, Failure> {
+async fn undelete(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     let name = form.get("topic").to_owned();
     let id = form.get("id");
     let mut found = deleted::all(&cx).await?;
@@ -55,16 +55,16 @@ async fn undelete(cx: Cx, form: Params) -> Result<Plan, Failure> {
         "Groups get their offsets back, unless they have committed to another topic of this name since. Their consumers go on at once."
     };
     let id = topic.topic_id;
-    let command = Command::new(&cx, "topics")
+    let command = ToolCommand::new(&cx, "topics")
         .words("--undelete")
         .option("topic", &name)
         .option("topic-id", encode_uuid(id));
-    let back = Back::to("the topics", "/topics", &[]);
+    let back = BackLink::to("the topics", "/topics", &[]);
     let user = cx.clone();
-    let plan = Plan::new(&cx, command, back, move |_, _| async move {
+    let plan = ChangePlan::new(&cx, command, back, move |_, _| async move {
         let done = user
             .client_within(TIMEOUT)
-            .undelete_topic(&name, Some(id), Decisions::default())
+            .undelete_topic(&name, Some(id), UndeleteDecisions::default())
             .await?;
         Ok(format!("Undeleted the topic {name}. {}", done.warnings.join(" ")))
     });

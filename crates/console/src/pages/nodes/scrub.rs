@@ -1,6 +1,6 @@
 //! The results of a node's scrub: the data that it has checked, found damaged and repaired (pure).
 
-use client::scrub::Status;
+use client::scrub::ScrubStatus;
 use maud::{Html, ToHtml, html};
 
 use crate::{
@@ -8,10 +8,10 @@ use crate::{
     ui::{self, Finding, Level, fmt},
 };
 
-/// The node's page names more.
+/// The most damaged files that a finding names. The node's page names more.
 const NAMED_MAX: usize = 3;
 
-pub(super) fn finding_of(id: i32, status: &Status) -> Option<Finding> {
+pub(super) fn finding_of(id: i32, status: &ScrubStatus) -> Option<Finding> {
     let sentence = sentence! {
         (node(id)) " has " (counted(status.damaged_count, "damaged segment", "damaged segments")) "."
         [for file in status.damaged.iter().take(NAMED_MAX) => " " (file) "."]
@@ -19,8 +19,8 @@ pub(super) fn finding_of(id: i32, status: &Status) -> Option<Finding> {
     (0 < status.damaged_count).then(|| finding(Level::Critical, sentence))
 }
 
-pub(super) fn card(statuses: &[Status]) -> Html {
-    let of = |status: &Status| {
+pub(super) fn card(statuses: &[ScrubStatus]) -> Html {
+    let of = |status: &ScrubStatus| {
         html! {
             (ui::facts(&[
                 ("Directory", html! { code { (status.directory) } }),

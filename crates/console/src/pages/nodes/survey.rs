@@ -14,56 +14,56 @@ use kafka_protocol::messages::{
 use network::clock;
 use security::acl::Operation;
 
-use super::coverage::{Coverage, NodeTimes};
+use super::coverage::{NodeTimes, SampleCoverage};
 use crate::{
-    context::{Cx, TIMEOUT},
-    pages::topics::health::Health,
+    context::{PageContext, TIMEOUT},
+    pages::topics::health::HealthSummary,
     reports::{
-        Refusal,
-        history::{History, Line, Lines, Subject},
-        last_state::{LastState, LastStates},
+        QueryError,
+        history::{HistoryQuery, HistorySubject, MetricLine, MetricLines},
+        last_state::{LastState, LastStatesQuery},
         status::{
-            APACHE_KAFKA, AddressWarnings, FullDirectories, HungDirectories, NodeStatus, Scrubs,
-            Status,
+            APACHE_KAFKA, AddressWarningsQuery, FullDirectoriesQuery, HungDirectoriesQuery,
+            NodeStatus, ScrubsQuery, StatusQuery,
         },
     },
 };
 
-/// A voter that is silent for less is not called away, however short `controller.quorum.fetch.timeout.ms` is.
+/// A voter that is silent for less than this does not count as away, however short `controller.quorum.fetch.timeout.ms` is.
 const SILENCE_MIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(crate) struct Survey {
-    /// Milliseconds since the epoch.
+pub(crate) struct NodeSurvey {
+    /// The time of the survey, in milliseconds since the epoch.
     pub(crate) now: i64,
-    pub(crate) brokers: BTreeMap<i32, Broker>,
-    pub(crate) quorum: Quorum,
+    pub(crate) brokers: BTreeMap<i32, SurveyedBroker>,
+    pub(crate) quorum: QuorumView,
     /// The health of the topics that the user may see.
-    pub(crate) health: Health,
+    pub(crate) health: HealthSummary,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Broker {
+pub(crate) struct SurveyedBroker {
     pub(crate) is_fenced: bool,
     pub(crate) is_stopping: bool,
-    /// The sentence that says why it has not responded.
+    /// The sentence that says why the broker has not responded.
     pub(crate) silence: Option<String>,
-    /// `None` and empty without a response, or without DESCRIBE on the cluster.
+    /// The broker's status, or `None` if it has not responded or the user lacks DESCRIBE on the cluster.
     pub(crate) status: Option<NodeStatus>,
-    /// With the values that its earlier processes have left with other brokers.
-    pub(crate) lines: Lines,
-    /// The last state of its last process that has stopped, or is fenced.
+    /// The broker's metrics, with the values that its earlier processes have left with other brokers.
+    pub(crate) lines: MetricLines,
+    /// The last state of the broker's newest process that has stopped or is fenced.
     pub(crate) last_state: Option<LastState>,
     pub(crate) full_directories: Vec<String>,
     pub(crate) hung_directories: Vec<String>,
     pub(crate) address_warnings: Vec<String>,
-    pub(crate) scrubs: Vec<client::scrub::Status>,
-    /// It has not said whether a directory is full, or whether one hangs.
+    pub(crate) scrubs: Vec<client::scrub::ScrubStatus>,
+    /// The broker has not reported whether a directory is full, or whether one hangs.
     pub(crate) lacks_directories: bool,
 }
 
 #[derive(Debug, Default)]
-pub(crate) enum Quorum {
+pub(crate) enum QuorumView {
     /// The user lacks DESCRIBE on the cluster.
     #[default]
     Forbidden,
@@ -81,26 +81,26 @@ pub(crate) enum Quorum {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Voter {
     pub(crate) id: i32,
-    /// The committed records that it lacks, if that is known.
+    /// The number of committed records that the voter lacks, if that is known.
     pub(crate) lag: Option<i64>,
-    /// When it last responded, in milliseconds since the epoch. `None` if not since the election.
+    /// The time of the voter's last response, in milliseconds since the epoch, or `None` if it has not responded since the election.
     pub(crate) heard_at: Option<i64>,
     pub(crate) is_silent: bool,
-    /// It has not had all records for longer than an election timeout.
+    /// The voter has lacked records for longer than an election timeout.
     pub(crate) is_behind: bool,
 }
 
-impl Survey {
-    pub(crate) async fn take(cx: &Cx) -> Self {
-        let history = History { subject: Subject::Node };
+impl NodeSurvey {
+    pub(crate) async fn take(cx: &PageContext) -> Self {
+        let history = HistoryQuery { subject: HistorySubject::Node };
         let (statuses, full, hung, addresses, scrubs, histories, quorum, last_states) = tokio::join!(
-            cx.query_all(&Status),
-            cx.query_all(&FullDirectories),
-            cx.query_all(&HungDirectories),
-            cx.query_all(&AddressWarnings),
-            cx.query_all(&Scrubs),
+            cx.query_all(&StatusQuery),
+            cx.query_all(&FullDirectoriesQuery),
+            cx.query_all(&HungDirectoriesQuery),
+            cx.query_all(&AddressWarningsQuery),
+            cx.query_all(&ScrubsQuery),
             cx.query_all(&history),
-            Quorum::describe(cx),
+            QuorumView::describe(cx),
             last_states(cx)
         );
         let image = cx.image();
@@ -120,13 +120,13 @@ impl Survey {
                 let line = lines.get(metric).map_or_else(|| earlier.clone(), |it| it.or(earlier));
                 lines.insert(metric.clone(), line);
             }
-            let broker = Broker {
+            let broker = SurveyedBroker {
                 last_state: states.clone().next().cloned(),
                 is_fenced: registered.fenced,
                 is_stopping: registered.in_controlled_shutdown,
                 silence: match refusals.remove(id) {
-                    Some(Refusal::Failed(why)) => Some(why),
-                    Some(Refusal::Forbidden(_)) | None => None,
+                    Some(QueryError::Failed(why)) => Some(why),
+                    Some(QueryError::Forbidden(_)) | None => None,
                 },
                 lacks_directories: !(full.contains_key(id) && hung.contains_key(id)),
                 status: statuses_by_id.remove(id),
@@ -143,7 +143,7 @@ impl Survey {
             now: clock::now(),
             brokers: brokers.collect(),
             quorum,
-            health: Health::of(&image, &config, visible.map(|it| &**it)),
+            health: HealthSummary::of(&image, &config, visible.map(|it| &**it)),
         }
     }
 
@@ -151,31 +151,31 @@ impl Survey {
     pub(crate) fn node_ids(&self) -> BTreeSet<i32> {
         let mut ids: BTreeSet<i32> = self.brokers.keys().copied().collect();
         match &self.quorum {
-            Quorum::Led { voters, .. } => ids.extend(voters.iter().map(|it| it.id)),
-            Quorum::Silent(voters) => ids.extend(voters),
-            Quorum::Forbidden => (),
+            QuorumView::Led { voters, .. } => ids.extend(voters.iter().map(|it| it.id)),
+            QuorumView::Silent(voters) => ids.extend(voters),
+            QuorumView::Forbidden => (),
         }
         ids
     }
 
-    /// The lines of one metric, of the brokers that have it.
-    pub(crate) fn lines<'a>(&'a self, metric: &'a str) -> impl Iterator<Item = &'a Line> {
+    /// Returns the lines of one metric, of the brokers that have it.
+    pub(crate) fn lines<'a>(&'a self, metric: &'a str) -> impl Iterator<Item = &'a MetricLine> {
         self.brokers.values().filter_map(move |it| it.lines.get(metric))
     }
 
-    /// The sum of a metric over all of sordini's brokers.
-    pub(crate) fn sum(&self, metric: &str) -> Line {
+    /// Returns the sum of a metric over all of sordini's brokers.
+    pub(crate) fn sum(&self, metric: &str) -> MetricLine {
         let brokers = self.brokers.iter().filter(|(_, it)| !it.is_kafka());
         let known = brokers.clone().map(|(id, broker)| {
-            let since_ms = broker.lines.get(metric).map(Line::start_ms);
+            let since_ms = broker.lines.get(metric).map(MetricLine::start_ms);
             // A fencing that no broker has seen happened before all samples.
             let fenced_ms = broker.is_fenced.then(|| self.fenced_at(*id).unwrap_or(i64::MIN));
             (*id, NodeTimes { since_ms, fenced_ms })
         });
-        Coverage(known.collect()).sum(brokers.map(|(id, it)| (*id, it.lines.get(metric))))
+        SampleCoverage(known.collect()).sum(brokers.map(|(id, it)| (*id, it.lines.get(metric))))
     }
 
-    /// When a fenced broker was fenced, if another one has seen that.
+    /// Returns when a fenced broker was fenced, if another one has seen that.
     pub(crate) fn fenced_at(&self, id: i32) -> Option<i64> {
         let statuses = self.brokers.values().filter_map(|it| it.status.as_ref());
         statuses.filter_map(|it| it.fenced_at.get(&id).copied()).min()
@@ -183,19 +183,19 @@ impl Survey {
 
     pub(crate) fn voter(&self, id: i32) -> Option<&Voter> {
         match &self.quorum {
-            Quorum::Led { voters, .. } => voters.iter().find(|it| it.id == id),
-            Quorum::Forbidden | Quorum::Silent(_) => None,
+            QuorumView::Led { voters, .. } => voters.iter().find(|it| it.id == id),
+            QuorumView::Forbidden | QuorumView::Silent(_) => None,
         }
     }
 
-    /// The notice for a page, if the user may not see the nodes' state.
-    pub(crate) fn missing(&self) -> Vec<(i32, Refusal)> {
-        let refusal = Refusal::Forbidden("DESCRIBE on the cluster".to_owned());
-        Vec::from_iter(matches!(self.quorum, Quorum::Forbidden).then_some((-1, refusal)))
+    /// Returns the notice for a page, if the user may not see the nodes' state.
+    pub(crate) fn missing(&self) -> Vec<(i32, QueryError)> {
+        let refusal = QueryError::Forbidden("DESCRIBE on the cluster".to_owned());
+        Vec::from_iter(matches!(self.quorum, QuorumView::Forbidden).then_some((-1, refusal)))
     }
 }
 
-impl Broker {
+impl SurveyedBroker {
     pub(crate) fn is_kafka(&self) -> bool {
         (self.status.as_ref()).is_some_and(|it| it.version == APACHE_KAFKA)
     }
@@ -206,8 +206,8 @@ impl Broker {
     }
 }
 
-impl Quorum {
-    async fn describe(cx: &Cx) -> Self {
+impl QuorumView {
+    async fn describe(cx: &PageContext) -> Self {
         if !cx.access().has_cluster(Operation::DESCRIBE) {
             return Self::Forbidden;
         }
@@ -262,9 +262,9 @@ impl Quorum {
     }
 }
 
-/// The states that brokers have left with the others, newest first.
-pub(crate) async fn last_states(cx: &Cx) -> Vec<LastState> {
-    let reports = cx.query_all(&LastStates).await.reports.into_iter();
+/// Returns the states that brokers have left with the others, newest first.
+pub(crate) async fn last_states(cx: &PageContext) -> Vec<LastState> {
+    let reports = cx.query_all(&LastStatesQuery).await.reports.into_iter();
     let mut states: Vec<_> = reports.flat_map(|(_, states)| states).collect();
     states.sort_by_key(|it| Reverse((it.node, it.epoch, it.failure.is_some(), it.at_ms)));
     states.dedup_by_key(|it| (it.node, it.epoch));

@@ -3,23 +3,24 @@
 use std::time::Duration;
 
 use client::mirrors::{
-    Call, MirrorDescription, MirrorSummary, PartitionDescription, PartitionMark, PartitionState,
+    DescribeMirror, ListMirrors, MirrorDescription, PartitionDescription, PartitionMark,
+    PartitionState,
 };
 use maud::{Html, html};
 use network::clock;
 
 use super::command;
 use crate::{
-    context::Cx,
-    pages::words::{count, counted, finding, known, list},
-    ui::{self, Failure, Finding, Level, Page, Section, Table, fmt, link},
+    context::PageContext,
+    pages::words::{count, counted, finding, list, or_dash},
+    ui::{self, Finding, Level, Page, PageResult, Section, Table, fmt, link},
 };
 
-/// The broker waits some seconds for each of the others.
+/// A call takes longer than a query, because the broker waits some seconds for each of the others.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) async fn all(cx: Cx) -> Result<Page, Failure> {
-    let mirrors: Vec<MirrorSummary> = cx.client().call_mirrors(&Call::List).await?;
+pub(super) async fn all(cx: PageContext) -> PageResult<Page> {
+    let mirrors = cx.client().call_mirrors(&ListMirrors {}).await?;
     let create = command(&cx, "cluster-mirrors", "--create --mirror NAME --mirror-config FILE");
     let table = Table::new(&cx, "", mirrors)
         .search(|row| &row.name)
@@ -33,9 +34,9 @@ pub(super) async fn all(cx: Cx) -> Result<Page, Failure> {
     Ok(Page::new(&cx, Section::Topics, "Mirrors").subtitle(subtitle).body(table))
 }
 
-pub(super) async fn one(cx: Cx) -> Result<Page, Failure> {
-    let call = Call::Describe { mirror: cx.params.get("name").to_owned() };
-    let mirror: MirrorDescription = cx.client_within(TIMEOUT).call_mirrors(&call).await?;
+pub(super) async fn one(cx: PageContext) -> PageResult<Page> {
+    let call = DescribeMirror { mirror: cx.params.get("name").to_owned() };
+    let mirror = cx.client_within(TIMEOUT).call_mirrors(&call).await?;
     let patterns = mirror.patterns.iter().map(|it| {
         sentence! {
             (if it.is_start { "started for " } else { "stopped for " }) [Code: (it.topics)]
@@ -50,9 +51,9 @@ pub(super) async fn one(cx: Cx) -> Result<Page, Failure> {
     let body = html! {
         (ui::findings(findings(&mirror)))
         (ui::stats(&[
-            ("Recovery point", known(mirror.recovery_point_ms.map(fmt::time))),
-            ("Its age", known(mirror.recovery_point_ms.map(age))),
-            ("Lag", known(total_lag(&mirror).map(fmt::count))),
+            ("Recovery point", or_dash(mirror.recovery_point_ms.map(fmt::time))),
+            ("Its age", or_dash(mirror.recovery_point_ms.map(age))),
+            ("Lag", or_dash(total_lag(&mirror).map(fmt::count))),
             ("Partitions", html! { (count(mirror.partitions.len())) }),
         ]))
         (table(&cx, &mirror))
@@ -77,13 +78,13 @@ fn findings(mirror: &MirrorDescription) -> Vec<Finding> {
     findings
 }
 
-/// `None` if nothing is being copied, or if any lag is unknown.
+/// Returns the sum of the partitions' lags, or `None` if nothing is being copied or any lag is unknown.
 fn total_lag(mirror: &MirrorDescription) -> Option<i64> {
     let copied = mirror.partitions.iter().filter(|it| it.state == PartitionState::Mirroring);
     copied.map(|it| it.lag).reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
 }
 
-fn table(cx: &Cx, mirror: &MirrorDescription) -> Html {
+fn table(cx: &PageContext, mirror: &MirrorDescription) -> Html {
     let start = format!("--start --mirror {} --topics '.*'", mirror.name);
     let start = command(cx, "cluster-mirrors", &start);
     Table::new(cx, "", Vec::from_iter(&mirror.partitions))
@@ -91,11 +92,11 @@ fn table(cx: &Cx, mirror: &MirrorDescription) -> Html {
         .column("Partition", |row| link::partition(&row.topic, row.index))
         .column("State", |row| state(row))
         .sorted_by(|row| (row.mark, row.error.is_some(), row.state))
-        .number("Source's end", |row| known(row.source_end_offset.map(fmt::count)))
-        .number("End", |row| known(row.end_offset.map(fmt::count)))
-        .number("Lag", |row| known(row.lag.map(fmt::count)))
+        .number("Source's end", |row| or_dash(row.source_end_offset.map(fmt::count)))
+        .number("End", |row| or_dash(row.end_offset.map(fmt::count)))
+        .number("Lag", |row| or_dash(row.lag.map(fmt::count)))
         .sorted_by(|row| row.lag)
-        .number("Missed", |row| known(row.missed_offsets.map(count)))
+        .number("Missed", |row| or_dash(row.missed_offsets.map(count)))
         .sorted_by(|row| row.missed_offsets)
         .column("Error", |row| html! { .sentence { (row.error.as_deref().unwrap_or_default()) } })
         .empty(ui::empty(html! { "The mirror has no topics yet." }, Some(&start)))

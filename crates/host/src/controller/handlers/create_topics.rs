@@ -1,6 +1,6 @@
 //! CreateTopics from a broker itself, which needs no permission and has no quota. The handler for clients shares the conversions.
 
-use controller::{active::Controller, decisions::topics::NewTopic, error::Refusal};
+use controller::{decisions::topics::NewTopic, error::Refusal};
 use kafka_protocol::{
     messages::{
         CreateTopicsRequest, CreateTopicsResponse, TopicName,
@@ -8,7 +8,6 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use protocol::extensions::tag;
 
 use crate::{controller::ActiveController, request::Error};
 
@@ -16,9 +15,6 @@ pub async fn handle(
     controller: &ActiveController,
     req: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
-    if let Some(change) = req.unknown_tagged_fields.get(&tag::MIRROR_CHANGE) {
-        return change_mirror(controller.decisions(), change).await;
-    }
     let new = req.topics.iter().map(new_topic).collect();
     let topics = req.topics.iter().map(|topic| &topic.name);
     let results = match controller.decisions().create_topics(new, false).await {
@@ -65,27 +61,4 @@ pub fn refused(name: &TopicName, err: &Error) -> CreatableTopicResult {
         .with_error_message(err.message().map(StrBytes::from))
         .with_num_partitions(-1)
         .with_replication_factor(-1)
-}
-
-/// Serves the change of a mirror whose sender is authorized.
-pub async fn change_mirror(controller: &Controller, change: &[u8]) -> CreateTopicsResponse {
-    if let Err(err) = decide(controller, change).await {
-        return refused_mirror_change(&err);
-    }
-    let offset = controller.image().offset.to_be_bytes().to_vec();
-    CreateTopicsResponse::default()
-        .with_topics(vec![CreatableTopicResult::default()])
-        .with_unknown_tagged_field(tag::MIRROR_CHANGE, offset.into())
-}
-
-async fn decide(controller: &Controller, change: &[u8]) -> Result<(), Error> {
-    // The parser's message could quote a password.
-    let unreadable =
-        |_| Refusal::invalid_request("The controller cannot read the mirror's change.");
-    let change = serde_json::from_slice(change).map_err(unreadable)?;
-    Ok(controller.change_mirror(change).await??)
-}
-
-pub fn refused_mirror_change(err: &Error) -> CreateTopicsResponse {
-    CreateTopicsResponse::default().with_topics(vec![refused(&TopicName::default(), err)])
 }

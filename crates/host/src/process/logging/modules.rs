@@ -1,6 +1,6 @@
 //! The modules that log, as the lines of the log name them.
 
-/// `tests/tidy.rs` compares this list with the sources.
+/// The paths of the modules that log. `tests/tidy.rs` compares this list with the sources.
 pub(super) const MODULES: &[&str] = &[
     "controller::active::handovers",
     "controller::active::membership",
@@ -38,8 +38,8 @@ pub(super) const MODULES: &[&str] = &[
     "network::peer::multiplexer",
     "openraft",
     "sordini",
-    "sordini::api::alter_partition_reassignments",
     "sordini::api::alter_replica_log_dirs",
+    "sordini::api::call_balancer",
     "sordini::api::common::loggers",
     "sordini::api::delete_topics",
     "sordini::api::describe_quorum",
