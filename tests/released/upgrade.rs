@@ -1,10 +1,11 @@
-//! A running cluster of 0.5.0 takes this version node by node under load, and goes back in the same way.
+//! A running cluster of 0.5.0 takes this version node by node under load, and goes back in the same way. It mirrors a topic meanwhile.
 //!
 //! `make upgrade` builds 0.5.0 and names its binary in `SORDINI_RELEASED`.
 
 use std::{
-    env, mem,
-    path::PathBuf,
+    env, fs, mem,
+    path::{Path, PathBuf},
+    process::Command,
     sync::{
         atomic::{AtomicUsize, Ordering::Relaxed},
         mpsc::{self, TryRecvError},
@@ -13,13 +14,17 @@ use std::{
 };
 
 use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
+use serde_json::Value;
 
 use crate::common::{
+    TestBroker,
     nodes::{Nodes, brokers},
     roaming::{Producer, Reader, Transactions, are_in_sync},
+    wait::until_ok,
 };
 
 const REPLICAS: &[&str] = &[
+    "default.replication.factor=3",
     "offsets.topic.replication.factor=3",
     "offsets.topic.num.partitions=5",
     "transaction.state.log.replication.factor=3",
@@ -54,21 +59,33 @@ fn replace_and_go_back(released: PathBuf) {
     let mut transactions = Transactions::begin(&bootstrap, "upgrade", "transactional");
     // The coordinators' topics are created while all brokers serve.
     transactions.run_one();
+    let source = TestBroker::start();
+    source.client().create_topic("mirrored", 1);
+    let mut source_producer = Producer::new(&[(1, source.address)].into(), "mirrored");
+    start_mirror(&cluster, &source);
     let rounds = AtomicUsize::new(0);
 
-    cluster.program = new;
+    cluster.program = new.clone();
     thread::scope(|scope| {
         // The load ends when the sender is dropped, also by a panic.
         let (_upgrading, upgraded) = mpsc::channel::<()>();
         let (producer, transactions, rounds) = (&mut producer, &mut transactions, &rounds);
+        let source_producer = &mut source_producer;
         scope.spawn(move || {
             while upgraded.try_recv() == Err(TryRecvError::Empty) {
                 producer.write();
                 transactions.run_one();
+                source_producer.write();
                 rounds.fetch_add(1, Relaxed);
             }
         });
-        restart_all(&mut cluster, "upgraded", rounds);
+        let mut copy = Reader::new(&bootstrap, "mirrored");
+        restart(&mut cluster, 1, "upgraded", rounds, &mut copy);
+        if new != released {
+            assert_calls_are_refused(&cluster, &new, &released);
+        }
+        (2..=3).for_each(|id| restart(&mut cluster, id, "upgraded", rounds, &mut copy));
+        until_recovery_point_advances(&cluster);
         // The release finds the files that are kept for an undelete.
         let name = "upgraded-1";
         let request = DeleteTopicsRequest::default()
@@ -77,34 +94,90 @@ fn replace_and_go_back(released: PathBuf) {
         let deleted = cluster.client(1).call(5, &request);
         assert_eq!(deleted.responses[0].error_code, 0, "{deleted:?}");
         cluster.program = released;
-        restart_all(&mut cluster, "back", rounds);
+        (1..=3).for_each(|id| restart(&mut cluster, id, "back", rounds, &mut copy));
+        until_recovery_point_advances(&cluster);
         cluster.create(name, 1);
     });
 
-    let written: Vec<_> = (0..producer.next).map(|it| it.to_string()).collect();
-    for (topic, written) in [("plain", written), ("transactional", transactions.committed)] {
+    let written_by = |it: &Producer| Vec::from_iter((0..it.next).map(|it| it.to_string()));
+    for (topic, written) in [
+        ("plain", written_by(&producer)),
+        ("transactional", transactions.committed),
+        ("mirrored", written_by(&source_producer)),
+    ] {
         let mut reader = Reader::new(&bootstrap, topic);
         reader.read_all(written.len());
         assert_eq!(reader.read, written, "{topic}");
     }
     let logs: Vec<_> = cluster.ids().map(|id| cluster.log_of(id, "plain-0")).collect();
     assert!(logs[0] == logs[1] && logs[1] == logs[2], "equal logs");
+    for id in cluster.ids() {
+        assert!(!cluster.log(id).contains("unknown API key"), "{}", cluster.log(id));
+    }
 }
 
-/// Restarts each node with `cluster.program`. The clients must complete `rounds` while it is down, and after its return.
-fn restart_all(cluster: &mut Nodes, topic_prefix: &str, rounds: &AtomicUsize) {
-    for id in cluster.ids() {
-        let other = id % 3 + 1;
-        let goes_on = |cluster: &Nodes| {
-            let end = rounds.load(Relaxed) + 20;
-            cluster.until("clients go on", other, |_| end <= rounds.load(Relaxed));
-        };
-        cluster.stop(id);
-        goes_on(cluster);
-        cluster.start_but(id, REPLICAS);
-        cluster.until("all replicas are in sync", id, are_in_sync);
-        // The mixed quorum decides.
-        cluster.create(&format!("{topic_prefix}-{id}"), other);
-        goes_on(cluster);
+/// Restarts a node with `cluster.program`. The clients must complete `rounds` while it is down, and after its return. The mirror must copy
+/// the record of each round.
+fn restart(
+    cluster: &mut Nodes,
+    id: i32,
+    topic_prefix: &str,
+    rounds: &AtomicUsize,
+    copy: &mut Reader,
+) {
+    let other = id % 3 + 1;
+    let mut goes_on = |cluster: &Nodes| {
+        let end = rounds.load(Relaxed) + 20;
+        cluster.until("clients go on", other, |_| end <= rounds.load(Relaxed));
+        cluster.until("the mirror goes on", other, |_| {
+            while copy.read() && copy.read.len() < end {}
+            end <= copy.read.len()
+        });
+    };
+    cluster.stop(id);
+    goes_on(cluster);
+    cluster.start_but(id, REPLICAS);
+    cluster.until("all replicas are in sync", id, are_in_sync);
+    // The mixed quorum decides.
+    cluster.create(&format!("{topic_prefix}-{id}"), other);
+    goes_on(cluster);
+}
+
+fn start_mirror(cluster: &Nodes, source: &TestBroker) {
+    let file = cluster.home(1).join("mirror.properties");
+    fs::write(&file, format!("bootstrap.servers={}", source.address)).expect("a file");
+    for words in [&format!("--create --mirror-config {}", file.display()), "--start --topics mirrored"] {
+        let command = format!("cluster-mirrors --mirror m {words}");
+        tool(&cluster.program, cluster, 1, &command).expect(words);
+    }
+    until_recovery_point_advances(cluster);
+}
+
+/// A mirror's rounds need calls between the nodes, so all nodes must run `cluster.program`.
+fn until_recovery_point_advances(cluster: &Nodes) {
+    let now = network::clock::now();
+    until_ok(|| {
+        let shown = tool(&cluster.program, cluster, 1, "cluster-mirrors --describe --json")?;
+        let mirrors: Value = serde_json::from_str(&shown).expect("JSON");
+        if Some(now) < mirrors[0]["recovery_point_ms"].as_i64() { Ok(()) } else { Err(shown) }
+    });
+}
+
+/// Only node 1 is upgraded. No tool may get an empty list, or a closed connection, from a node of the other version.
+fn assert_calls_are_refused(cluster: &Nodes, new: &Path, released: &Path) {
+    for (program, id) in [(new, 1), (new, 2), (released, 1)] {
+        let refusal = tool(program, cluster, id, "topics --list --deleted").unwrap_err();
+        assert!(refusal.contains("when all nodes are upgraded"), "{refusal}");
+    }
+}
+
+/// Runs a tool against the node `id`. Returns its output, or its errors if it fails.
+fn tool(program: &Path, cluster: &Nodes, id: i32, command: &str) -> Result<String, String> {
+    let line = format!("{command} -b {}", cluster.addresses(id)[0]);
+    let output = Command::new(program).args(line.split(' ')).env_clear().output().expect("it runs");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    match output.status.success() {
+        true => Ok(text(&output.stdout)),
+        false => Err(text(&output.stdout) + &text(&output.stderr)),
     }
 }
