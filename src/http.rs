@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use ::console::node::Visitor;
+use ::console::node::HttpVisitor;
 use axum::Router;
 use bytes::Bytes;
 use host::process::log_throttle::LogThrottle;
@@ -79,9 +79,9 @@ pub(crate) struct Endpoint(pub(crate) TcpListener);
 #[derive(Debug, Default)]
 pub(crate) struct Access {
     /// `None`: connections are not encrypted.
-    pub tls: Option<Arc<tls::Server>>,
+    pub tls: Option<Arc<tls::TlsServer>>,
     /// The clients that may scrape. Probes are open to all.
-    pub readers: monitoring::Readers,
+    pub readers: monitoring::MetricsReaders,
 }
 
 /// The address of this machine that a request has arrived at. Every request has it as an extension.
@@ -106,7 +106,7 @@ impl Endpoint {
     pub(crate) async fn serve_routes(
         self,
         routes: Router,
-        tls: Option<Arc<tls::Server>>,
+        tls: Option<Arc<tls::TlsServer>>,
         limits: Limits,
     ) {
         let mut tasks = JoinSet::new();
@@ -184,7 +184,7 @@ async fn expired(mut last_request_at: watch::Receiver<Option<Instant>>, request_
 async fn serve(
     socket: TcpStream,
     address: SocketAddr,
-    tls: Option<Arc<tls::Server>>,
+    tls: Option<Arc<tls::TlsServer>>,
     routes: Router,
     limits: Limits,
     requested: watch::Sender<Option<Instant>>,
@@ -208,7 +208,7 @@ async fn serve(
             (tls.principal(stream.certificates()), stream)
         }
     };
-    let visitor = Visitor { address, principal };
+    let visitor = HttpVisitor { address, principal };
     let routes = TowerToHyperService::new(routes);
     let service = service_fn(|mut request: Request<_>| {
         requested.send_replace(Some(Instant::now()));
@@ -238,7 +238,7 @@ mod tests {
     #[tokio::test]
     async fn only_a_get_of_a_probe_needs_no_credentials() {
         let credentials = AllowedCredentials::new(None, Some("t0ken"));
-        let readers = monitoring::Readers { credentials, open_at: None };
+        let readers = monitoring::MetricsReaders { credentials, open_at: None };
         let late = |_| async { Err("late".to_owned()) };
         let address = start(monitoring::routes(Arc::default(), readers, late)).await;
         let token = "Authorization: Bearer t0ken\r\n";

@@ -17,7 +17,7 @@ use activity::{
     last_states::{LastStates, LastStateSources},
     telemetry::ClientTelemetry,
 };
-use console::slots::Slots;
+use console::slots::FairSlots;
 use coordinator::group::{GroupCoordinator, stats::GroupStats};
 use disks::{Disks, scrub::Scrub};
 use host::Host;
@@ -50,8 +50,8 @@ pub(crate) struct Services {
     pub(crate) events: Arc<RecentEvents>,
     pub(crate) history: Arc<MetricHistory>,
     pub(crate) last_states: LastStates,
-    pub(crate) scans: Slots,
-    pub(crate) health_checks: Slots,
+    pub(crate) scans: FairSlots,
+    pub(crate) health_checks: FairSlots,
     following: Mutex<()>,
 }
 
@@ -85,8 +85,8 @@ impl Services {
             events,
             history: Arc::default(),
             last_states: LastStates::default(),
-            scans: Slots::new(SCANS_MAX),
-            health_checks: Slots::new(HEALTH_CHECKS_MAX),
+            scans: FairSlots::new(SCANS_MAX),
+            health_checks: FairSlots::new(HEALTH_CHECKS_MAX),
             following: Mutex::default(),
         }
     }

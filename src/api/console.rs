@@ -22,22 +22,23 @@ mod transactions;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use console::reports::{self, Query, Refusal};
+use console::reports::{self, BrokerQuery, QueryError};
 use host::request::Context;
 use network::task;
 use protocol::{between_brokers::ConsoleResponse, error::ErrorCode};
-use security::acl::access::Access;
+use security::acl::access::RequestAccess;
 use serde::Serialize;
 
 use crate::broker::Broker;
 
-/// Runs the handler that has the query `$name`. A row is a query, and its handler: `async fn($at, &Context, Q) -> Result<Q::Report, Refusal>`.
+/// Runs the handler that has the query `$name`. A row is a query, and its handler: `async fn($at, &Context, Q) -> Result<Q::Report,
+/// Refusal>`.
 macro_rules! table {
     ($at:expr, $ctx:expr, $name:expr, $body:expr; { $($query:ty => $handler:path,)* } else $otherwise:expr) => {
         match $name {
             $(<$query>::NAME => {
                 let query: $query = serde_json::from_slice($body).or(Err(ErrorCode::InvalidRequest))?;
-                encode::<<$query as Query>::Report>(&Box::pin($handler($at, $ctx, query)).await)
+                encode::<<$query as BrokerQuery>::Report>(&Box::pin($handler($at, $ctx, query)).await)
             })*
             _ => $otherwise,
         }
@@ -54,39 +55,39 @@ pub(crate) async fn handle(
     broker.services.history.queried.notify_one();
     table! {
         broker, ctx, name, body; {
-            reports::audit::RecentChanges => audit::handle,
-            reports::history::History => history::handle,
-            reports::records::Bounds => records::bounds,
-            reports::records::Scan => records::scan,
-            reports::records::ScanAs => records::scan,
-            reports::records::ScanNested => records::scan,
-            reports::records::Encode => encode::handle,
-            reports::records::Sample => encode::sample,
-            reports::connections::Connections => connections::handle,
-            reports::events::Events => events::handle,
-            reports::refusals::Refusals => refusals::handle,
-            reports::history::Sampling => history::sampling,
-            reports::last_state::LastStates => events::last_states,
-            reports::status::AddressWarnings => status::address_warnings,
-            reports::status::FullDirectories => status::full_directories,
-            reports::status::Status => status::handle,
-            reports::status::HungDirectories => status::hung_directories,
-            reports::status::Scrubs => status::scrubs,
-            reports::telemetry::Telemetry => telemetry::handle,
-            reports::topics::Check => topics::check,
-            reports::telemetry::Summaries => telemetry::summaries,
-            reports::topics::DiskUsage => disk_usage::handle,
-            reports::topics::Logs => topics::logs,
-            reports::topics::RemoteSegments => topics::remote_segments,
-            reports::topics::Topics => topics::load,
-            reports::groups::Groups => groups::list,
-            reports::groups::Group => groups::detail,
-            reports::groups::Examine => groups::examine,
-            reports::groups::Offsets => groups::offsets,
-            reports::groups::Queues => groups::queues,
-            reports::groups::Inspect => inspect::handle,
-            reports::transactions::Failures => transactions::failures,
-            reports::transactions::Transactions => transactions::handle,
+            reports::audit::AuditQuery => audit::handle,
+            reports::history::HistoryQuery => history::handle,
+            reports::records::BoundsQuery => records::bounds,
+            reports::records::ScanQuery => records::scan,
+            reports::records::DecodingScanQuery => records::scan,
+            reports::records::NestedScanQuery => records::scan,
+            reports::records::EncodeQuery => encode::handle,
+            reports::records::SampleQuery => encode::sample,
+            reports::connections::ConnectionsQuery => connections::handle,
+            reports::events::EventsQuery => events::handle,
+            reports::refusals::RefusalsQuery => refusals::handle,
+            reports::history::SamplingQuery => history::sampling,
+            reports::last_state::LastStatesQuery => events::last_states,
+            reports::status::AddressWarningsQuery => status::address_warnings,
+            reports::status::FullDirectoriesQuery => status::full_directories,
+            reports::status::StatusQuery => status::handle,
+            reports::status::HungDirectoriesQuery => status::hung_directories,
+            reports::status::ScrubsQuery => status::scrubs,
+            reports::telemetry::TelemetryQuery => telemetry::handle,
+            reports::topics::TopicCheckQuery => topics::check,
+            reports::telemetry::TelemetrySummaryQuery => telemetry::summaries,
+            reports::topics::DiskUsageQuery => disk_usage::handle,
+            reports::topics::TopicLogsQuery => topics::logs,
+            reports::topics::RemoteSegmentsQuery => topics::remote_segments,
+            reports::topics::TopicLoadQuery => topics::load,
+            reports::groups::GroupsQuery => groups::list,
+            reports::groups::GroupQuery => groups::detail,
+            reports::groups::EvidenceQuery => groups::examine,
+            reports::groups::ReadersQuery => groups::offsets,
+            reports::groups::QueuesQuery => groups::queues,
+            reports::groups::InspectQuery => inspect::handle,
+            reports::transactions::AbortsQuery => transactions::failures,
+            reports::transactions::TransactionsQuery => transactions::handle,
         }
         // The console is of a newer release.
         else Err(ErrorCode::UnsupportedVersion)
@@ -105,22 +106,22 @@ pub(crate) async fn handle_for_kafka(
         "Node {id} runs Apache Kafka, which does not report its clients, events, charts and transactions."
     );
     table! {
-        &kafka::Kafka { broker: Arc::clone(broker), id }, ctx, name, body; {
-            reports::groups::Examine => kafka::groups::examine,
-            reports::groups::Group => kafka::groups::detail,
-            reports::groups::Groups => kafka::groups::list,
-            reports::groups::Inspect => kafka::logs::inspect,
-            reports::groups::Offsets => kafka::groups::offsets,
-            reports::groups::Queues => kafka::nothing,
-            reports::records::Bounds => kafka::logs::bounds,
-            reports::records::Scan => records::scan_kafka,
-            reports::records::ScanAs => records::scan_kafka,
-            reports::records::ScanNested => records::scan_kafka,
-            reports::status::Status => kafka::disks::status,
-            reports::topics::DiskUsage => kafka::disks::usage,
-            reports::topics::Logs => kafka::logs::of_topic,
-            reports::topics::Topics => kafka::disks::load,
-        } else encode::<()>(&Err(Refusal::Failed(unreported)))
+        &kafka::KafkaBroker { broker: Arc::clone(broker), id }, ctx, name, body; {
+            reports::groups::EvidenceQuery => kafka::groups::examine,
+            reports::groups::GroupQuery => kafka::groups::detail,
+            reports::groups::GroupsQuery => kafka::groups::list,
+            reports::groups::InspectQuery => kafka::logs::inspect,
+            reports::groups::ReadersQuery => kafka::groups::offsets,
+            reports::groups::QueuesQuery => kafka::nothing,
+            reports::records::BoundsQuery => kafka::logs::bounds,
+            reports::records::ScanQuery => records::scan_kafka,
+            reports::records::DecodingScanQuery => records::scan_kafka,
+            reports::records::NestedScanQuery => records::scan_kafka,
+            reports::status::StatusQuery => kafka::disks::status,
+            reports::topics::DiskUsageQuery => kafka::disks::usage,
+            reports::topics::TopicLogsQuery => kafka::logs::of_topic,
+            reports::topics::TopicLoadQuery => kafka::disks::load,
+        } else encode::<()>(&Err(QueryError::Failed(unreported)))
     }
 }
 
@@ -128,15 +129,15 @@ pub(crate) async fn handle_for_kafka(
 async fn blocking<R: Send + 'static>(
     broker: &Arc<Broker>,
     ctx: &Context,
-    report: impl FnOnce(&Arc<Broker>, &Access) -> R + Send + 'static,
-) -> Result<R, Refusal> {
+    report: impl FnOnce(&Arc<Broker>, &RequestAccess) -> R + Send + 'static,
+) -> Result<R, QueryError> {
     let broker = Arc::clone(broker);
     let access = ctx.access.clone();
     let made = task::spawn_blocking(move || report(&broker, &access)).await;
-    made.map_err(|err| Refusal::Failed(err.to_string()))
+    made.map_err(|err| QueryError::Failed(err.to_string()))
 }
 
-fn encode<R: Serialize>(report: &Result<R, Refusal>) -> Result<Bytes, ErrorCode> {
+fn encode<R: Serialize>(report: &Result<R, QueryError>) -> Result<Bytes, ErrorCode> {
     let encoded = serde_json::to_vec(report).or(Err(ErrorCode::UnknownServerError))?;
     Ok(encoded.into())
 }

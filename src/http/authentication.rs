@@ -11,7 +11,7 @@ use std::sync::Arc;
 use activity::connection::ConnectionActivity;
 use cluster::ClusterImage;
 use config::{HttpListener, Sasl, Users};
-use console::node::Visitor;
+use console::node::HttpVisitor;
 use network::{clock, task};
 use security::{
     http::HttpCredentials,
@@ -31,7 +31,7 @@ pub(crate) struct Authenticator {
     /// The SASL settings from the start: a Kafka listener that is removed later must not leave this one open.
     sasl: Option<Arc<Sasl>>,
     verifier: Arc<PasswordVerifier>,
-    /// One key derivation at a time, so that wrong passwords cannot take more than one processor.
+    /// Admits one key derivation at a time, so that wrong passwords cannot take more than one CPU.
     deriving: Arc<Semaphore>,
 }
 
@@ -53,7 +53,7 @@ impl Authenticator {
     /// Wrong credentials are counted, logged, and refused after `connection.failed.authentication.delay.ms`.
     pub(crate) async fn authenticate(
         &self,
-        client: &Visitor,
+        client: &HttpVisitor,
         credentials: Option<HttpCredentials>,
     ) -> Result<Identity, Unauthenticated> {
         let checked = match (&self.sasl, credentials) {
@@ -72,7 +72,8 @@ impl Authenticator {
         let listener = &self.listener;
         let peer = client.address;
         self.broker.metrics().listener(listener).count_failed_authentication(None);
-        let activity = ConnectionActivity::new(&self.broker.services.events, peer, &listener.as_str().into());
+        let activity =
+            ConnectionActivity::new(&self.broker.services.events, peer, &listener.as_str().into());
         activity.record_failed_authentication("HTTP", &why);
         if self.broker.should_log(peer.ip(), &why) {
             info!(%peer, listener, "the authentication of an HTTP request has failed: {why}");
@@ -83,7 +84,7 @@ impl Authenticator {
         Err(Unauthenticated)
     }
 
-    /// The stored state of the SCRAM account or the delegation token `name`. It changes with the password, and when either ends.
+    /// Returns the stored state of the SCRAM account or the delegation token `name`. It changes with the password, and when either ends.
     pub(crate) fn account(&self, name: &str) -> impl PartialEq + Send + Sync + use<> {
         let image = self.broker.image();
         let accounts = self.accounts(&image);

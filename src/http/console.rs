@@ -9,16 +9,16 @@ use axum::{
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
 };
-use console::node::Node;
+use console::node::BrokerNode;
 
-use super::origin::{self, Hosts};
+use super::origin::{self, AllowedHosts};
 
-pub(crate) fn routes(node: Arc<dyn Node>) -> Router {
-    let hosts = Arc::new(Hosts::new(&node.config(), node.listener()));
+pub(crate) fn routes(node: Arc<dyn BrokerNode>) -> Router {
+    let hosts = Arc::new(AllowedHosts::new(&node.config(), node.listener()));
     console::routes(node).layer(from_fn_with_state(hosts, guard))
 }
 
-async fn guard(hosts: State<Arc<Hosts>>, request: Request, next: Next) -> Response {
+async fn guard(hosts: State<Arc<AllowedHosts>>, request: Request, next: Next) -> Response {
     if !hosts.allow(request.headers()) {
         let why = "The broker does not know the name in the Host header. Add it to sordini.console.hosts.\n";
         return (StatusCode::MISDIRECTED_REQUEST, why).into_response();

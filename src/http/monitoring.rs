@@ -12,7 +12,7 @@ use axum::{
     routing::get,
 };
 use bytes::Bytes;
-use console::node::Visitor;
+use console::node::HttpVisitor;
 use futures_util::stream;
 use host::metrics::Metrics;
 use network::task;
@@ -24,10 +24,10 @@ use super::{LocalAddress, with_permit};
 const LIVE: &str = "/health/live";
 
 /// A probe that can fail, its path, and its response if it passes.
-const PROBES: [(Probe, &str, &str); 3] = [
-    (Probe::Ready, "/health/ready", "ready\n"),
-    (Probe::Rollout, "/health/rollout", "the rollout may go on\n"),
-    (Probe::Restart, "/health/restart", "the node may be restarted\n"),
+const PROBES: [(HealthProbe, &str, &str); 3] = [
+    (HealthProbe::Ready, "/health/ready", "ready\n"),
+    (HealthProbe::Rollout, "/health/rollout", "the rollout may go on\n"),
+    (HealthProbe::Restart, "/health/restart", "the node may be restarted\n"),
 ];
 
 /// Each scrape holds its whole response in memory. Further scrapes wait.
@@ -36,7 +36,7 @@ const SCRAPES_MAX: usize = 8;
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Probe {
+pub(crate) enum HealthProbe {
     /// Clients can use the node.
     Ready,
     /// The node is back after a restart.
@@ -47,7 +47,7 @@ pub(crate) enum Probe {
 
 /// The clients that may read the metrics. The default admits all.
 #[derive(Debug, Default)]
-pub(crate) struct Readers {
+pub(crate) struct MetricsReaders {
     pub(crate) credentials: AllowedCredentials,
     /// The addresses of this machine at which other machines are admitted. `None` stands for all, as an unspecified address does.
     pub(crate) open_at: Option<Vec<IpAddr>>,
@@ -56,8 +56,8 @@ pub(crate) struct Readers {
 /// The error of `check` is one line that says why the probe fails.
 pub(crate) fn routes<F: Future<Output = Result<(), String>> + Send>(
     metrics: Arc<Metrics>,
-    readers: Readers,
-    check: impl Fn(Probe) -> F + Clone + Send + Sync + 'static,
+    readers: MetricsReaders,
+    check: impl Fn(HealthProbe) -> F + Clone + Send + Sync + 'static,
 ) -> Router {
     let mut router = Router::new();
     for (probe, path, passed) in PROBES {
@@ -76,7 +76,7 @@ pub(crate) fn routes<F: Future<Output = Result<(), String>> + Send>(
         .with_state((metrics, Arc::new(Semaphore::new(SCRAPES_MAX))))
 }
 
-impl Readers {
+impl MetricsReaders {
     fn admits_peer(&self, peer: IpAddr, local: IpAddr) -> bool {
         let is_open = |it: &IpAddr| it.is_unspecified() || it.to_canonical() == local;
         peer.is_loopback()
@@ -87,8 +87,8 @@ impl Readers {
 
 /// Passes on only GET requests, and without credentials only those for a probe.
 async fn authenticate(
-    readers: State<Arc<Readers>>,
-    Extension(visitor): Extension<Visitor>,
+    readers: State<Arc<MetricsReaders>>,
+    Extension(visitor): Extension<HttpVisitor>,
     Extension(LocalAddress(local)): Extension<LocalAddress>,
     request: Request,
     next: Next,
@@ -150,7 +150,7 @@ mod tests {
             (&["::"], "192.0.2.2", true),
         ] {
             let open_at = Some(open_at.iter().copied().map(ip).collect());
-            let readers = Readers { open_at, ..Readers::default() };
+            let readers = MetricsReaders { open_at, ..MetricsReaders::default() };
             assert_eq!(readers.admits_peer(ip(peer), ip("192.0.2.1")), is_admitted, "{readers:?}");
         }
     }

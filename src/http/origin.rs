@@ -10,25 +10,25 @@ const PRIVATE_DOMAINS: [&str; 6] =
     [".localhost", ".local", ".internal", ".svc", ".home.arpa", ".localdomain"];
 
 /// The names that a request may have in `Host`. A page that points its own name at this address (DNS rebinding) has another.
-pub(super) struct Hosts {
+pub(super) struct AllowedHosts {
     names: Vec<String>,
     allows_private: bool,
 }
 
-impl Hosts {
-    /// IP addresses, `localhost`, the node's advertised names, and those in the listener's settings.
+impl AllowedHosts {
+    /// Allows IP addresses, `localhost`, the node's advertised names, and those in the listener's settings.
     pub(super) fn new(config: &Config, listener: &HttpListener) -> Self {
         let advertised = config.advertised_listeners.iter().map(|it| &it.host);
         let names = advertised.chain(&listener.hosts);
         Self { names: names.map(|name| name.to_ascii_lowercase()).collect(), allows_private: false }
     }
 
-    /// Also the names that public DNS cannot hold, such as a container's alias or a Kubernetes service.
+    /// Also allows the names that public DNS cannot hold, such as a container's alias or a Kubernetes service.
     pub(super) fn with_private_names(self) -> Self {
         Self { allows_private: true, ..self }
     }
 
-    /// A request without the header is allowed: browsers send one.
+    /// Whether the request's `Host` is allowed. A request without the header is allowed too, because browsers always send one.
     pub(super) fn allow(&self, headers: &HeaderMap) -> bool {
         let Some(value) = headers.get(header::HOST) else {
             return true;
@@ -47,7 +47,7 @@ impl Hosts {
     }
 }
 
-/// Whether a page of this origin has caused the request. `None` if the client does not say, as only browsers do.
+/// Returns whether a page of this origin has caused the request, or `None` if the client does not say. Only browsers say it.
 pub(super) fn is_same_origin(headers: &HeaderMap) -> Option<bool> {
     if let Some(site) = headers.get("sec-fetch-site") {
         return Some(site == "same-origin");
@@ -64,7 +64,8 @@ mod tests {
 
     #[test]
     fn a_public_name_must_be_known() {
-        let hosts = Hosts { names: vec!["kafka.example.com".to_owned()], allows_private: true };
+        let hosts =
+            AllowedHosts { names: vec!["kafka.example.com".to_owned()], allows_private: true };
         for (host, is_allowed) in [
             ("KAFKA.example.com.:8081", true),
             ("schema-registry:8081", true),

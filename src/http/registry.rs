@@ -12,7 +12,7 @@ use axum::{
 };
 use bytes::Bytes;
 use config::HttpListener;
-use console::node::Visitor;
+use console::node::HttpVisitor;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use registry::rest::{BODY_SIZE_MAX, Error};
 use schemas::RegistryCall;
@@ -21,7 +21,7 @@ use tokio::{sync::Semaphore, time::timeout};
 
 use super::{
     authentication::Authenticator,
-    origin::{self, Hosts},
+    origin::{self, AllowedHosts},
     with_permit,
 };
 use crate::broker::Broker;
@@ -34,10 +34,10 @@ const SMALL_RESPONSE_MAX: usize = 2 * BODY_SIZE_MAX;
 /// Clients that do not read can keep no more large lists than this in memory.
 const LARGE_RESPONSES_MAX: usize = 8;
 
-struct Service {
+struct RegistryListener {
     broker: Arc<Broker>,
     listener: Arc<str>,
-    hosts: Hosts,
+    hosts: AllowedHosts,
     authenticator: Authenticator,
     large_responses: Arc<Semaphore>,
 }
@@ -57,10 +57,10 @@ struct ErrorBody {
 }
 
 pub(crate) fn routes(broker: &Arc<Broker>, listener: &HttpListener) -> Router {
-    let service = Service {
+    let service = RegistryListener {
         broker: Arc::clone(broker),
         listener: listener.security.name.as_str().into(),
-        hosts: Hosts::new(broker.fixed_config(), listener).with_private_names(),
+        hosts: AllowedHosts::new(broker.fixed_config(), listener).with_private_names(),
         authenticator: Authenticator::new(broker, listener),
         large_responses: Arc::new(Semaphore::new(LARGE_RESPONSES_MAX)),
     };
@@ -68,8 +68,8 @@ pub(crate) fn routes(broker: &Arc<Broker>, listener: &HttpListener) -> Router {
 }
 
 async fn handle(
-    State(service): State<Arc<Service>>,
-    Extension(client): Extension<Visitor>,
+    State(service): State<Arc<RegistryListener>>,
+    Extension(client): Extension<HttpVisitor>,
     request: Request,
 ) -> Response {
     let (head, mut body) = request.into_parts();
@@ -93,10 +93,10 @@ async fn handle(
     response.map(Body::from)
 }
 
-impl Service {
+impl RegistryListener {
     async fn serve(
         &self,
-        client: &Visitor,
+        client: &HttpVisitor,
         head: Parts,
         body: &mut Body,
         known: &mut RequestFacts,
@@ -131,7 +131,7 @@ impl Service {
     /// Reads the error from the response, which may be that of the registry's leader on another broker.
     fn record_error(
         &self,
-        client: &Visitor,
+        client: &HttpVisitor,
         known: &RequestFacts,
         is_read: bool,
         response: &Response<Bytes>,
@@ -140,7 +140,8 @@ impl Service {
             error_code: response.status().as_u16().into(),
             message: String::new(),
         });
-        let activity = ConnectionActivity::new(&self.broker.services.events, client.address, &self.listener);
+        let activity =
+            ConnectionActivity::new(&self.broker.services.events, client.address, &self.listener);
         if let Some(principal) = &known.principal {
             activity.set_principal(principal);
         }

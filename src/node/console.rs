@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use config::HttpListener;
-use console::node::{Login, Visitor};
-use security::http::Credentials;
+use console::node::{Login, HttpVisitor};
+use security::http::HttpCredentials;
 
 use crate::{broker::Broker, http::authentication::Authenticator, server::ConsoleNode};
 
@@ -21,11 +21,11 @@ pub(super) fn node(broker: &Arc<Broker>, listener: &HttpListener) -> ConsoleNode
 
 async fn log_in(
     authenticator: Arc<Authenticator>,
-    visitor: Visitor,
-    credentials: Option<Credentials>,
+    visitor: HttpVisitor,
+    credentials: Option<HttpCredentials>,
 ) -> Option<Login> {
     let user = match &credentials {
-        Some(Credentials::Password { user, .. }) => Some(user.clone()),
+        Some(HttpCredentials::Password { user, .. }) => Some(user.clone()),
         _ => None,
     };
     // Before the check: a password that changes meanwhile must end this login.

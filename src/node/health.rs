@@ -18,7 +18,7 @@ use tracing::info;
 
 use crate::{
     broker::{Broker, STOPPING},
-    http::monitoring::Probe,
+    http::monitoring::HealthProbe,
 };
 
 /// How long the result of a probe holds if it calls other nodes. Probes need no credentials, so this bounds what they can cause.
@@ -73,7 +73,7 @@ impl Health {
     }
 
     /// The error says why the probe fails.
-    pub(super) async fn check(self: Arc<Self>, probe: Probe) -> Result<(), String> {
+    pub(super) async fn check(self: Arc<Self>, probe: HealthProbe) -> Result<(), String> {
         let broker = self.broker()?;
         broker.readiness()?;
         if self.is_split.load(Relaxed) {
@@ -82,9 +82,9 @@ impl Health {
             );
         }
         match probe {
-            Probe::Ready => Ok(()),
-            Probe::Restart => self.restart.or_else(broker.check_restart()).await,
-            Probe::Rollout => {
+            HealthProbe::Ready => Ok(()),
+            HealthProbe::Restart => self.restart.or_else(broker.check_restart()).await,
+            HealthProbe::Rollout => {
                 let result = self.rollout.or_else(broker.check_rollout()).await;
                 // Kubernetes shows only the status of a failed probe.
                 if let Err(why) = &result

@@ -18,26 +18,26 @@ use serde_json::Value;
 use crate::{
     Console,
     login::AdmittedUser,
-    node::{Node, Request, User, Visitor},
-    reports::{Query, Refusal},
+    node::{BrokerNode, ConsoleUser, HttpVisitor, UserRequest},
+    reports::{BrokerQuery, QueryError},
     slots::Slot,
-    ui::Failure,
+    ui::{PageError, PageResult},
 };
 
 /// The console's `client.id`, for quotas and logs.
 const CLIENT_ID: &str = "sordini-console";
 
-/// A broker that is silent for longer is named, and the page is shown without it.
+/// The longest wait for a broker. A page names a broker that is silent for longer, and is shown without its data.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The extractor of every page behind the login.
+/// The user and the URL of a request for a page. Every handler behind the login takes it as an extractor.
 #[derive(Clone)]
-pub(crate) struct Cx {
+pub(crate) struct PageContext {
     console: Arc<Console>,
     session: Option<String>,
-    pub(crate) user: User,
+    pub(crate) user: ConsoleUser,
     pub(crate) path: String,
-    /// Those of the URL.
+    /// The parameters in the URL's query.
     pub(crate) params: Params,
 }
 
@@ -48,29 +48,29 @@ pub(crate) struct Params(pub(crate) Vec<(String, String)>);
 /// The reports of all brokers.
 #[derive(Debug)]
 pub(crate) struct BrokerReports<R> {
-    /// By ascending broker id.
+    /// Each broker's id and its report, in ascending order of the ids.
     pub(crate) reports: Vec<(i32, R)>,
     /// The brokers without a report, and the reasons.
-    pub(crate) missing: Vec<(i32, Refusal)>,
+    pub(crate) missing: Vec<(i32, QueryError)>,
 }
 
 /// Carries a Kafka client's requests to brokers, as one user's.
 #[derive(Debug)]
-struct UsersRelay {
-    node: Arc<dyn Node>,
-    user: User,
+struct UserRelay {
+    node: Arc<dyn BrokerNode>,
+    user: ConsoleUser,
 }
 
-impl Cx {
+impl PageContext {
     pub(crate) fn new(
         console: Arc<Console>,
         admitted: AdmittedUser,
-        visitor: &Visitor,
+        visitor: &HttpVisitor,
         uri: &Uri,
     ) -> Self {
         Self {
             console,
-            user: User {
+            user: ConsoleUser {
                 principal: admitted.login.principal.clone(),
                 address: visitor.address,
                 by_token: admitted.login.by_token,
@@ -81,8 +81,8 @@ impl Cx {
         }
     }
 
-    /// The context of a client that a Kafka listener has authenticated.
-    pub(crate) fn without_page(console: Arc<Console>, user: User) -> Self {
+    /// Returns the context of a client that a Kafka listener has authenticated.
+    pub(crate) fn without_page(console: Arc<Console>, user: ConsoleUser) -> Self {
         Self { console, session: None, user, path: "/".to_owned(), params: Params::default() }
     }
 
@@ -90,12 +90,12 @@ impl Cx {
         self.console.node.config()
     }
 
-    /// All metadata. A page shows only what [`Self::access`] allows.
+    /// Returns all metadata. A page shows only what [`Self::access`] allows.
     pub(crate) fn image(&self) -> Arc<ClusterImage> {
         self.console.node.image()
     }
 
-    /// The user's permissions by the ACLs of this moment.
+    /// Returns the user's permissions by the ACLs of this moment.
     pub(crate) fn access(&self) -> RequestAccess {
         self.console.node.access(&self.user)
     }
@@ -105,28 +105,28 @@ impl Cx {
         self.session.is_some()
     }
 
-    /// A stream checks this before each step, because it outlasts its request.
+    /// Whether the user's session has ended. A stream checks this before each step, because it outlasts its request.
     pub(crate) fn is_logged_out(&self) -> bool {
         self.session.as_ref().is_some_and(|id| self.console.login(id).is_none())
     }
 
-    /// A response that outlasts its handler holds this.
-    pub(crate) fn stream_slot(&self) -> Result<Slot, Failure> {
+    /// Takes a slot for a response that outlasts its handler. Fails if the user or the node has too many such responses.
+    pub(crate) fn stream_slot(&self) -> PageResult<Slot> {
         let slot = self.console.streams.try_acquire(&self.user.principal, self.user.address.ip());
         let why = "You or this node have too many searches, tails and exports. Close one, and reload the page.";
-        slot.ok_or_else(|| Failure::new(StatusCode::SERVICE_UNAVAILABLE, why))
+        slot.ok_or_else(|| PageError::new(StatusCode::SERVICE_UNAVAILABLE, why))
     }
 
     pub(crate) fn is_read_only(&self) -> bool {
         self.config().console.is_read_only
     }
 
-    /// The address of a broker on the Kafka listener whose security the console has.
+    /// Returns the address of a broker on the Kafka listener whose security the console has.
     pub(crate) fn address_of(&self, broker: i32) -> Option<String> {
         address_of(&*self.console.node, &self.image(), broker)
     }
 
-    /// The URL of this broker's schema registry, if it is on.
+    /// Returns the URL of this broker's schema registry, if it is on.
     pub(crate) fn registry_url(&self) -> Option<String> {
         let listener = self.console.node.registry_listener()?;
         let is_encrypted = listener.security.protocol.is_encrypted();
@@ -139,17 +139,17 @@ impl Cx {
         Some(format!("{scheme}://{host}:{}", listener.address.port()))
     }
 
-    /// The transport of a Kafka client that acts as the user. An empty address is this broker.
+    /// Returns the transport of a Kafka client that acts as the user. An empty address is this broker.
     pub(crate) fn relay(&self) -> Arc<dyn Relay> {
-        Arc::new(UsersRelay { node: Arc::clone(&self.console.node), user: self.user.clone() })
+        Arc::new(UserRelay { node: Arc::clone(&self.console.node), user: self.user.clone() })
     }
 
-    /// A Kafka client that acts as the user. It gives up after [`TIMEOUT`], and cannot fetch.
+    /// Returns a Kafka client that acts as the user. It gives up after [`TIMEOUT`], and cannot fetch.
     pub(crate) fn client(&self) -> Client {
         self.client_within(TIMEOUT)
     }
 
-    /// Like [`Self::client`], with another timeout.
+    /// Returns a client like that of [`Self::client`], with another timeout.
     pub(crate) fn client_within(&self, timeout: Duration) -> Client {
         let mut settings = ClientSettings::new(CLIENT_ID);
         settings.api_timeout = timeout;
@@ -158,15 +158,15 @@ impl Cx {
         Client::relayed(self.relay(), settings)
     }
 
-    pub(crate) async fn query<Q: Query>(
+    pub(crate) async fn query<Q: BrokerQuery>(
         &self,
         broker: i32,
         query: &Q,
-    ) -> Result<Q::Report, Refusal> {
+    ) -> Result<Q::Report, QueryError> {
         let failed = |why: &dyn std::fmt::Display| {
-            Refusal::Failed(format!("Node {broker} does not respond: {why}"))
+            QueryError::Failed(format!("Node {broker} does not respond: {why}"))
         };
-        let request = Request::Query {
+        let request = UserRequest::Query {
             name: Q::NAME.to_owned(),
             body: serde_json::to_vec(query).map_err(|err| failed(&err))?.into(),
         };
@@ -180,12 +180,12 @@ impl Cx {
     }
 
     /// Queries all brokers at once. No page waits for a fenced one.
-    pub(crate) async fn query_all<Q: Query>(&self, query: &Q) -> BrokerReports<Q::Report> {
+    pub(crate) async fn query_all<Q: BrokerQuery>(&self, query: &Q) -> BrokerReports<Q::Report> {
         let image = self.image();
         let own_id = self.config().node_id;
         let queries = image.brokers.iter().map(|(&id, broker)| async move {
             if broker.fenced && id != own_id {
-                (id, Err(Refusal::Failed(format!("Node {id} does not respond: it is fenced."))))
+                (id, Err(QueryError::Failed(format!("Node {id} does not respond: it is fenced."))))
             } else {
                 (id, self.query(id, query).await)
             }
@@ -207,22 +207,22 @@ impl Cx {
         method: Method,
         target: &str,
         body: Option<&Value>,
-    ) -> Result<Value, Failure> {
+    ) -> PageResult<Value> {
         let body = body.map_or_else(Bytes::new, |body| body.to_string().into());
         let request = http::Request::builder().method(method).uri(target);
         let request = request.header(http::header::USER_AGENT, CLIENT_ID).body(body);
-        let request = request.map_err(|err| Failure::new(StatusCode::BAD_REQUEST, err))?;
+        let request = request.map_err(|err| PageError::new(StatusCode::BAD_REQUEST, err))?;
         let response = self.console.node.registry(&self.user, request).await;
         let body: Value = serde_json::from_slice(response.body())
-            .map_err(|err| Failure::new(StatusCode::BAD_GATEWAY, err))?;
+            .map_err(|err| PageError::new(StatusCode::BAD_GATEWAY, err))?;
         match response.status() {
             StatusCode::OK => Ok(body),
-            status => Err(Failure::new(status, body["message"].as_str().unwrap_or_default())),
+            status => Err(PageError::new(status, body["message"].as_str().unwrap_or_default())),
         }
     }
 }
 
-impl<S: Sync> FromRequestParts<S> for Cx {
+impl<S: Sync> FromRequestParts<S> for PageContext {
     type Rejection = StatusCode;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, StatusCode> {
@@ -239,17 +239,17 @@ impl Params {
         Self::parse(uri.query().unwrap_or_default().as_bytes())
     }
 
-    /// The first value. Empty if there is none.
+    /// Returns the first value of the parameter, or an empty text if there is none.
     pub(crate) fn get(&self, name: &str) -> &str {
         let found = self.0.iter().find(|(other, _)| other == name);
         found.map_or("", |(_, value)| value)
     }
 
-    /// `None` if the value is missing or empty.
-    pub(crate) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Failure> {
+    /// Parses the parameter as a number. Returns `None` if it is missing or empty.
+    pub(crate) fn number<T: FromStr>(&self, name: &str) -> PageResult<Option<T>> {
         let text = self.get(name).trim();
         let invalid = |_| {
-            Failure::new(
+            PageError::new(
                 StatusCode::BAD_REQUEST,
                 format_args!("The {name} \"{text}\" is not a valid number."),
             )
@@ -258,7 +258,7 @@ impl Params {
     }
 }
 
-impl Relay for UsersRelay {
+impl Relay for UserRelay {
     fn call<'a>(&'a self, address: &'a str, request: Bytes) -> relay::Response<'a> {
         Box::pin(async move {
             let node = &*self.node;
@@ -270,12 +270,12 @@ impl Relay for UsersRelay {
             };
             let broker =
                 broker.ok_or_else(|| io::Error::other("no broker advertises this address"))?;
-            node.call(&self.user, broker, Request::Kafka(request)).await
+            node.call(&self.user, broker, UserRequest::Kafka(request)).await
         })
     }
 }
 
-fn address_of(node: &dyn Node, image: &ClusterImage, broker: i32) -> Option<String> {
+fn address_of(node: &dyn BrokerNode, image: &ClusterImage, broker: i32) -> Option<String> {
     let endpoint = image.brokers.get(&broker)?.endpoint(&node.listener().security.name)?;
     Some(endpoint.address())
 }

@@ -14,13 +14,13 @@ use tokio::time::timeout;
 
 use crate::{
     Console,
-    context::Cx,
+    context::PageContext,
     login,
-    node::{User, Visitor},
-    ui::{self, Failure},
+    node::{ConsoleUser, HttpVisitor},
+    ui::{self, PageError, PageResult},
 };
 
-/// In bytes. It has room for a large schema.
+/// The largest form, in bytes. It has room for a large schema.
 const FORM_SIZE_MAX: usize = 2 << 20;
 
 /// The longest wait for a request's body, and again for its turn.
@@ -38,10 +38,10 @@ const HEADERS: [(HeaderName, &str); 5] = [
     (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
 ];
 
-/// Gives the request its [`Cx`], or sends the browser to the login.
+/// Gives the request its [`PageContext`], or sends the browser to the login.
 pub(crate) async fn admit(
     State(console): State<Arc<Console>>,
-    Extension(visitor): Extension<Visitor>,
+    Extension(visitor): Extension<HttpVisitor>,
     mut request: Request,
     next: Next,
 ) -> Response {
@@ -50,47 +50,47 @@ pub(crate) async fn admit(
         let url = ui::url("/login", &[("next", target.map_or("/", |it| it.as_str()))]);
         return Redirect::to(&url).into_response();
     };
-    let cx = Cx::new(Arc::clone(&console), login, &visitor, request.uri());
+    let cx = PageContext::new(Arc::clone(&console), login, &visitor, request.uri());
     if !request.method().is_safe() && cx.is_read_only() {
         return ui::failure_page(&cx, &read_only());
     }
     request.extensions_mut().insert(cx.clone());
     let mut response = in_turn(&console, &cx.user, request, next).await.into_response();
-    match response.extensions_mut().remove::<Failure>() {
+    match response.extensions_mut().remove::<PageError>() {
         Some(failure) => ui::failure_page(&cx, &failure),
         None => response,
     }
 }
 
-/// The body is read before the turn is taken, so that a slow sender delays no other request.
+/// Serves the request once it has a slot. The body is read first, so that a slow sender delays no other request.
 async fn in_turn(
     console: &Console,
-    user: &User,
+    user: &ConsoleUser,
     request: Request,
     next: Next,
-) -> Result<Response, Failure> {
+) -> PageResult<Response> {
     let (head, body) = request.into_parts();
     let body = timeout(WAIT_MAX, to_bytes(body, FORM_SIZE_MAX)).await;
     let Ok(Ok(body)) = body else {
         let why = "The form is too large, or has not arrived in time.";
-        return Err(Failure::new(StatusCode::BAD_REQUEST, why));
+        return Err(PageError::new(StatusCode::BAD_REQUEST, why));
     };
     let Ok(_turn) =
         timeout(WAIT_MAX, console.pages.acquire(&user.principal, user.address.ip())).await
     else {
         let why = "The console is busy with other pages. Try again.";
-        return Err(Failure::new(StatusCode::SERVICE_UNAVAILABLE, why));
+        return Err(PageError::new(StatusCode::SERVICE_UNAVAILABLE, why));
     };
     Ok(next.run(Request::from_parts(head, body.into())).await)
 }
 
-pub(crate) fn read_only() -> Failure {
+pub(crate) fn read_only() -> PageError {
     let why =
         "This console changes nothing, because the broker has sordini.console.read.only=true.";
-    Failure::new(StatusCode::FORBIDDEN, why)
+    PageError::new(StatusCode::FORBIDDEN, why)
 }
 
-/// A header that the response has already stays.
+/// Adds the headers that restrict the browser, except for those that the response already has.
 pub(crate) async fn add_headers(mut response: Response) -> Response {
     for (name, value) in HEADERS {
         let entry = response.headers_mut().entry(name);

@@ -1,13 +1,13 @@
 //! The web console: a Kafka client without a socket, which renders what it learns as HTML.
 //!
 //! It has no account and no permissions. Each request to a broker carries the principal of the person at the browser, and the broker
-//! authorizes it as any client's. [`Node`] is all that the console knows of the process that it runs in.
+//! authorizes it as any client's. [`BrokerNode`] is all that the console knows of the process that it runs in.
 //!
 //! ```text
 //! guard     the login, the read-only mode, the content security policy
 //! pages     a file for each section: facts in, findings and HTML out
 //! health    the overview's findings as text, for `sordini cluster health`
-//! ui        the parts of pages
+//! ui        the parts of pages, and the sentences of findings as data
 //! context   a page's requests to the cluster, all in its user's name
 //! slots     the shares of users in pages, streams and scans
 //! reports   the queries for what only a broker knows, and their reports
@@ -48,24 +48,24 @@ use std::sync::Arc;
 use axum::{Router, middleware::from_fn_with_state};
 use parking_lot::Mutex;
 
-use self::{node::Node, sessions::Sessions, slots::Slots};
+use self::{node::BrokerNode, sessions::Sessions, slots::FairSlots};
 
-/// So many pages are made at a time. Further requests wait, so that browsers cannot take the processors from producers.
+/// The most pages that are rendered at a time. Further requests wait, so that browsers cannot take the CPUs from producers.
 const PAGES_MAX: usize = 8;
 
-/// So many searches, tails and exports stream at a time. Further ones are refused.
+/// The most searches, tails and exports that stream at a time. Further ones are refused.
 const STREAMS_MAX: usize = 16;
 
 /// The state of one node's console.
 struct Console {
-    node: Arc<dyn Node>,
+    node: Arc<dyn BrokerNode>,
     sessions: Mutex<Sessions>,
-    pages: Slots,
-    streams: Slots,
+    pages: FairSlots,
+    streams: FairSlots,
 }
 
-/// The console's routes. Every request needs a [`node::Visitor`] as an extension. The caller refuses foreign hosts and origins.
-pub fn routes(node: Arc<dyn Node>) -> Router {
+/// Returns the console's routes. Every request needs a [`node::HttpVisitor`] as an extension. The caller refuses foreign hosts and origins.
+pub fn routes(node: Arc<dyn BrokerNode>) -> Router {
     let console = Console::new(node);
     pages::routes()
         .layer(from_fn_with_state(Arc::clone(&console), guard::admit))
@@ -75,12 +75,12 @@ pub fn routes(node: Arc<dyn Node>) -> Router {
 }
 
 impl Console {
-    fn new(node: Arc<dyn Node>) -> Arc<Self> {
+    fn new(node: Arc<dyn BrokerNode>) -> Arc<Self> {
         Arc::new(Self {
             node,
             sessions: Mutex::default(),
-            pages: Slots::new(PAGES_MAX),
-            streams: Slots::new(STREAMS_MAX),
+            pages: FairSlots::new(PAGES_MAX),
+            streams: FairSlots::new(STREAMS_MAX),
         })
     }
 }

@@ -21,12 +21,12 @@ use security::{
 use crate::{
     Console,
     context::Params,
-    node::{Login, Visitor},
+    node::{HttpVisitor, Login},
     sessions::Sessions,
     ui,
 };
 
-/// Room for a large token, in bytes.
+/// The largest login form, in bytes. It has room for a large token.
 const FORM_SIZE_MAX: usize = 64 << 10;
 
 /// The script sets this header on the requests that it sends by itself. They do not keep a session alive.
@@ -36,7 +36,7 @@ const REFRESH: &str = "sordini-refresh";
 #[derive(Clone)]
 pub(crate) struct AdmittedUser {
     pub(crate) login: Arc<Login>,
-    /// `None` where the listener has no SASL.
+    /// The id of the session, or `None` if the listener has no SASL.
     pub(crate) session: Option<String>,
 }
 
@@ -47,10 +47,10 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
         .layer(DefaultBodyLimit::max(FORM_SIZE_MAX))
 }
 
-/// `None` if the visitor has to log in.
+/// Returns the user who has sent a request, or `None` if the visitor has to log in.
 pub(crate) async fn of_request(
     console: &Console,
-    visitor: &Visitor,
+    visitor: &HttpVisitor,
     headers: &HeaderMap,
 ) -> Option<AdmittedUser> {
     if !console.has_logins() {
@@ -67,7 +67,7 @@ pub(crate) async fn of_request(
 
 async fn show(
     State(console): State<Arc<Console>>,
-    Extension(visitor): Extension<Visitor>,
+    Extension(visitor): Extension<HttpVisitor>,
     uri: Uri,
 ) -> Response {
     let params = Params::of_uri(&uri);
@@ -82,7 +82,7 @@ async fn show(
 
 async fn log_in(
     State(console): State<Arc<Console>>,
-    Extension(visitor): Extension<Visitor>,
+    Extension(visitor): Extension<HttpVisitor>,
     body: Bytes,
 ) -> Response {
     if console.refusal(&visitor).is_some() || !console.has_logins() {
@@ -144,7 +144,7 @@ fn form(console: &Console, status: StatusCode, params: &Params, error: Option<&s
     ui::bare_page(status, "Log in", body)
 }
 
-/// The page after the login. Only a path of this console passes: browsers read `//host` and `/\host` as other sites.
+/// Returns the page after the login. Only a path of this console passes: browsers read `//host` and `/\host` as other sites.
 fn next(params: &Params) -> &str {
     let next = params.get("next");
     let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
@@ -152,7 +152,7 @@ fn next(params: &Params) -> &str {
 }
 
 impl Console {
-    /// The login of a session that has not ended.
+    /// Returns the login of a session that has not ended.
     pub(crate) fn login(&self, session: &str) -> Option<Arc<Login>> {
         let login = self.sessions().find(session, clock::steady_now())?;
         if (login.is_valid)() {
@@ -171,8 +171,8 @@ impl Console {
             || self.node.config().console.is_behind_tls_proxy
     }
 
-    /// Why this visitor cannot log in at all.
-    fn refusal(&self, visitor: &Visitor) -> Option<String> {
+    /// Returns why this visitor cannot log in at all.
+    fn refusal(&self, visitor: &HttpVisitor) -> Option<String> {
         if !self.has_logins() {
             return visitor.principal.clone().err();
         }

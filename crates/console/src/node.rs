@@ -9,49 +9,49 @@ use config::{Config, HttpListener};
 use futures_util::future::BoxFuture;
 use security::{acl::access::RequestAccess, http::HttpCredentials, principal::Principal};
 
-/// A broker. The calls that take a [`User`] are authorized where they are served.
-pub trait Node: fmt::Debug + Send + Sync {
-    /// The configuration in force.
+/// The broker that the console runs in. A call that takes a [`ConsoleUser`] is authorized by the broker that serves it.
+pub trait BrokerNode: fmt::Debug + Send + Sync {
+    /// Returns the configuration in force.
     fn config(&self) -> Arc<Config>;
 
-    /// The console's own listener.
+    /// Returns the console's own listener.
     fn listener(&self) -> &HttpListener;
 
-    /// Returns all metadata, regardless of the user. A page shows only what [`Node::access`] allows.
+    /// Returns all metadata, regardless of the user. A page shows only what [`BrokerNode::access`] allows.
     fn image(&self) -> Arc<ClusterImage>;
 
-    /// The user's permissions by the ACLs of this moment.
-    fn access(&self, user: &User) -> RequestAccess;
+    /// Returns the user's permissions by the ACLs of this moment.
+    fn access(&self, user: &ConsoleUser) -> RequestAccess;
 
-    /// `None` if the credentials are wrong, or missing where the listener has SASL. A failure is counted, logged and delayed.
+    /// Returns `None` if the credentials are wrong, or missing where the listener has SASL. A failure is counted, logged and delayed.
     fn authenticate<'a>(
         &'a self,
-        visitor: &'a Visitor,
+        visitor: &'a HttpVisitor,
         credentials: Option<HttpCredentials>,
     ) -> BoxFuture<'a, Option<Login>>;
 
     /// Has a broker of the cluster serve a request, and returns the response.
     fn call<'a>(
         &'a self,
-        user: &'a User,
+        user: &'a ConsoleUser,
         broker: i32,
-        request: Request,
+        request: UserRequest,
     ) -> BoxFuture<'a, io::Result<Bytes>>;
 
-    /// The listener of the schema registry, if it is on.
+    /// Returns the listener of the schema registry, if it is on.
     fn registry_listener(&self) -> Option<&HttpListener>;
 
     /// Serves a request to the schema registry's REST API. A broker without the registry's listener only reads.
     fn registry<'a>(
         &'a self,
-        user: &'a User,
+        user: &'a ConsoleUser,
         request: http::Request<Bytes>,
     ) -> BoxFuture<'a, http::Response<Bytes>>;
 }
 
 /// The other end of an HTTP connection.
 #[derive(Debug, Clone)]
-pub struct Visitor {
+pub struct HttpVisitor {
     pub address: SocketAddr,
     /// The principal of the certificate, or anonymous without one. The error says why the certificate maps to no principal.
     pub principal: Result<Principal, String>,
@@ -59,10 +59,10 @@ pub struct Visitor {
 
 /// The person on whose behalf the console acts.
 #[derive(Debug, Clone)]
-pub struct User {
+pub struct ConsoleUser {
     pub principal: Principal,
     pub address: SocketAddr,
-    /// The login was by a delegation token.
+    /// Whether the user has logged in with a delegation token.
     pub by_token: bool,
 }
 
@@ -75,9 +75,9 @@ pub struct Login {
 }
 
 #[derive(Debug, Clone)]
-pub enum Request {
-    /// A frame of Kafka's protocol without its size. So is the response.
+pub enum UserRequest {
+    /// A frame of Kafka's protocol without its size. The response has the same form.
     Kafka(Bytes),
-    /// A [`crate::reports::Query`] as JSON. The response is a `Result` of its report and a [`crate::reports::Refusal`], as JSON.
+    /// A [`crate::reports::BrokerQuery`] as JSON. The response is a `Result` of its report and a [`crate::reports::QueryError`], as JSON.
     Query { name: String, body: Bytes },
 }

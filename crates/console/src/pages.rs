@@ -21,7 +21,7 @@ mod words;
 
 use axum::{Router, http::StatusCode};
 
-use crate::ui::Failure;
+use crate::ui::PageError;
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -37,5 +37,5 @@ pub(crate) fn routes() -> Router {
         .merge(queues::routes())
         .merge(transactions::routes())
         .merge(records::routes())
-        .fallback(async || Failure::new(StatusCode::NOT_FOUND, "There is no such page."))
+        .fallback(async || PageError::new(StatusCode::NOT_FOUND, "There is no such page."))
 }

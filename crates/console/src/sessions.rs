@@ -9,10 +9,10 @@ use crate::node::Login;
 const IDLE_MAX_MS: i64 = 30 * 60 * 1000;
 const AGE_MAX_MS: i64 = 12 * 60 * 60 * 1000;
 
-/// One more login ends the principal's stalest one, so that no account can push out the sessions of others.
+/// The most sessions of one principal. One more login ends its stalest, so that no account can push out the sessions of others.
 const OF_PRINCIPAL_MAX: usize = 20;
 
-/// One more login ends the stalest of all.
+/// The most sessions of a node. One more login ends the stalest of all.
 const COUNT_MAX: usize = 2000;
 
 #[derive(Default)]
@@ -33,7 +33,7 @@ impl Sessions {
         self.0.insert(id, session);
     }
 
-    /// The login, unless it has timed out.
+    /// Returns the login of a session, or `None` if there is no such session or it has timed out.
     pub(crate) fn find(&self, id: &str, now: i64) -> Option<Arc<Login>> {
         let session = self.0.get(id).filter(|it| it.is_alive(now))?;
         Some(Arc::clone(&session.login))

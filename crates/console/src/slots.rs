@@ -10,25 +10,25 @@ use parking_lot::Mutex;
 use security::principal::Principal;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Anonymous users are told apart by their addresses.
-type Owner = (String, Option<IpAddr>);
+/// The user who holds a slot. Anonymous users are told apart by their addresses.
+type SlotOwner = (String, Option<IpAddr>);
 
 #[derive(Debug)]
-pub struct Slots {
+pub struct FairSlots {
     all: Arc<Semaphore>,
     share: usize,
     /// The shares of the users who hold a slot or wait for one.
-    shares: Mutex<HashMap<Owner, Weak<Semaphore>>>,
+    shares: Mutex<HashMap<SlotOwner, Weak<Semaphore>>>,
 }
 
-/// Frees its slot when it is dropped.
+/// A taken slot, which is freed when this is dropped.
 #[derive(Debug)]
 pub struct Slot {
     _permits: [OwnedSemaphorePermit; 2],
 }
 
-impl Slots {
-    /// `count` is at least 2.
+impl FairSlots {
+    /// Creates `count` slots. There must be at least 2.
     pub fn new(count: usize) -> Self {
         Self { all: Arc::new(Semaphore::new(count)), share: count / 2, shares: Mutex::default() }
     }
@@ -42,7 +42,7 @@ impl Slots {
         Slot { _permits: [own, acquire(Arc::clone(&self.all)).await] }
     }
 
-    /// `None` if all slots are taken, or the user's share of them.
+    /// Takes a slot without waiting. Returns `None` if all slots are taken, or the user's share of them.
     pub(crate) fn try_acquire(&self, principal: &Principal, address: IpAddr) -> Option<Slot> {
         let own = self.share(principal, address).try_acquire_owned().ok()?;
         Some(Slot { _permits: [own, Arc::clone(&self.all).try_acquire_owned().ok()?] })
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn one_user_leaves_half_to_the_others() {
-        let slots = Slots::new(2);
+        let slots = FairSlots::new(2);
         let take =
             |principal: &Principal, host: u8| slots.try_acquire(principal, [10, 0, 0, host].into());
         let alice = Principal::user("alice");

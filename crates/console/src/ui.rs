@@ -19,8 +19,8 @@ mod table;
 mod visible;
 
 pub(crate) use self::{
-    chart::{Unit, chart, sparkline},
-    failure::{Failure, failure_page},
+    chart::{ChartUnit, chart, sparkline},
+    failure::{PageError, PageResult, failure_page},
     link::url,
     page::{Page, Section, bare_page, topic_page},
     parts::{
@@ -29,7 +29,7 @@ pub(crate) use self::{
     },
     sentence::{Sentence, TextStyle, page_only},
     table::{
-        Order::{Ascending, Descending},
+        SortOrder::{Ascending, Descending},
         Table,
     },
     visible::fragment,

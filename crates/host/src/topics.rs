@@ -17,11 +17,11 @@ use crate::{
     controller::{internal_topics, warnings},
     request::{
         self,
-        audit::{self, Caller, Change, Outcome},
+        audit::{self, AuditCaller, Change, AuditOutcome},
     },
 };
 
-/// How long a request waits for topics that are being created. The connection's next requests wait too.
+/// The longest time that a request waits for topics that are being created. The connection's next requests wait too.
 pub(super) const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Host {
@@ -29,12 +29,12 @@ impl Host {
     pub async fn create_topics(
         &self,
         topics: Vec<NewTopic>,
-        caller: &Caller,
+        caller: &AuditCaller,
     ) -> Result<Vec<Result<(), Refusal>>, Error> {
         let created = Box::pin(self.create_unless_mirrored(&topics)).await;
         for (at, topic) in topics.iter().enumerate() {
             let outcome = match created.as_ref().map(|outcomes| outcomes.get(at)) {
-                Ok(Some(Ok(()))) => Outcome::Succeeded,
+                Ok(Some(Ok(()))) => AuditOutcome::Succeeded,
                 Ok(Some(Err(refusal))) if refusal.reason != Reason::TopicAlreadyExists => {
                     audit::outcome_of(request::Error::from(refusal.clone()).code().code())
                 }
@@ -42,7 +42,7 @@ impl Host {
                 Err(err) => audit::outcome_of_failure(err),
             };
             // Clients retry many times a second.
-            if outcome == Outcome::Succeeded
+            if outcome == AuditOutcome::Succeeded
                 || self.creation_log_throttle.should_log(&format!("{}: {outcome:?}", topic.name))
             {
                 let change = Change {
@@ -81,7 +81,7 @@ impl Host {
     /// Creates a topic that a service needs. The caller finds out from the image whether it exists.
     ///
     /// # Errors
-    /// If the controller refuses it for another reason than that it exists.
+    /// Fails if the controller refuses the topic for another reason than that it exists.
     pub async fn create_topic(&self, topic: NewTopic) -> Result<(), Refusal> {
         let outcomes = self.create_topics(vec![topic], &audit::component("broker")).await;
         match outcomes.into_iter().flatten().next() {
@@ -90,7 +90,7 @@ impl Host {
         }
     }
 
-    /// Like [`Self::create_topic`], for an internal topic that the image lacks.
+    /// Works like [`Self::create_topic`], for an internal topic that the image lacks.
     pub async fn create_internal_topic(&self, name: &str) -> Result<(), Refusal> {
         if self.image().topic(name).is_some() {
             return Ok(());
@@ -102,8 +102,9 @@ impl Host {
         }
     }
 
-    /// Like [`Self::create_missing`], and returns when this broker has applied the topics that were not refused, or after a short timeout.
-    pub async fn create_missing_and_wait(self: &Arc<Self>, names: Vec<String>, caller: Caller) {
+    /// Works like [`Self::create_missing`], and returns when this broker has applied the topics that were not refused, or after a short
+    /// timeout.
+    pub async fn create_missing_and_wait(self: &Arc<Self>, names: Vec<String>, caller: AuditCaller) {
         let applied = async {
             let creation = self.create_missing(names, caller)?;
             // Without an active controller, each request would hold up the writes to other topics on its connection.
@@ -121,7 +122,7 @@ impl Host {
     pub fn create_missing(
         self: &Arc<Self>,
         names: Vec<String>,
-        caller: Caller,
+        caller: AuditCaller,
     ) -> Option<JoinHandle<Vec<String>>> {
         let config = self.config();
         let image = self.image();
@@ -146,7 +147,7 @@ impl Host {
         (!topics.is_empty()).then(|| task::spawn(Arc::clone(self).create_and_log(topics, caller)))
     }
 
-    async fn create_and_log(self: Arc<Self>, topics: Vec<NewTopic>, caller: Caller) -> Vec<String> {
+    async fn create_and_log(self: Arc<Self>, topics: Vec<NewTopic>, caller: AuditCaller) -> Vec<String> {
         let outcomes = self.create_topics(topics.clone(), &caller).await;
         let outcomes = outcomes.unwrap_or_else(|err| {
             warn!(%err, "topics cannot be created automatically");
@@ -191,7 +192,8 @@ impl Host {
     }
 }
 
-/// A streams application chooses the settings of its topics, so the value of an unknown key is hidden as in any other request.
+/// Returns a topic's size and configs for the audit log. A streams application chooses the settings of its topics, so the value of an
+/// unknown key is hidden as in any other request.
 fn audited_values(topic: &NewTopic) -> Vec<String> {
     let settings = topic
         .configs

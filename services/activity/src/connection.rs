@@ -14,8 +14,8 @@ use std::{
 };
 
 use console::reports::{
-    connections::{Connection, LastError, Throttling, TopicWrites, Traffic},
-    events::Client,
+    connections::{ClientConnection, LastError, Throttling, TopicWrites, Traffic},
+    events::EventClient,
 };
 use network::clock;
 use parking_lot::Mutex;
@@ -162,11 +162,11 @@ impl ConnectionActivity {
     pub(super) fn with_client(
         &self,
         key: impl Hash,
-        record: impl FnOnce(&RecentEvents, u64, &dyn Fn() -> Client),
+        record: impl FnOnce(&RecentEvents, u64, &dyn Fn() -> EventClient),
     ) {
         let (state, host) = (self.state.lock(), self.address.ip());
         let key = (&state.client_id, &state.principal, host, key);
-        record(&self.events, self.events.hasher.hash_one(key), &|| Client {
+        record(&self.events, self.events.hasher.hash_one(key), &|| EventClient {
             id: state.client_id.to_string(),
             principal: cut(state.principal.as_str(), TEXT_MAX),
             host,
@@ -227,7 +227,7 @@ impl ConnectionActivity {
         &self,
         topic_name: impl Fn(u64) -> Option<String>,
         now: i64,
-    ) -> Option<Connection> {
+    ) -> Option<ClientConnection> {
         let totals = Some(self.totals()).filter(|totals| 0 < totals.requests)?;
         let topics = self.topics.iter().filter_map(|slot| {
             Some(TopicWrites {
@@ -243,7 +243,7 @@ impl ConnectionActivity {
         let (since_ms, before) = state.samples[0];
         let seconds = (now - since_ms).max(1000) as f64 / 1000.0;
         let rate = |total: u64, before: u64| total.saturating_sub(before) as f64 / seconds;
-        Some(Connection {
+        Some(ClientConnection {
             client_id: state.client_id.to_string(),
             principal: state.principal.to_string(),
             address: self.address,

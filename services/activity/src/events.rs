@@ -9,7 +9,7 @@ use std::{
     mem::{self, Discriminant},
 };
 
-use console::reports::events::{Event, Kind, Reason};
+use console::reports::events::{Event, EventKind, RefusalReason};
 use coordinator::group::rebalance::{RebalanceCause, Rebalance};
 use network::clock;
 use parking_lot::Mutex;
@@ -27,14 +27,14 @@ pub(super) const TEXT_MAX: usize = 512;
 pub struct RecentEvents {
     /// The hasher of event keys. Its seed is random, so that a client cannot make its key collide with another event's.
     pub(super) hasher: RandomState,
-    ring: Mutex<SeriesRing<Kind>>,
+    ring: Mutex<SeriesRing<EventKind>>,
     pub refusals: Mutex<RecentRefusals>,
     pub starts: Mutex<ConsumerStarts>,
 }
 
 impl RecentEvents {
     /// Records an event, or a repeat of an equal one.
-    pub fn record(&self, kind: Kind) {
+    pub fn record(&self, kind: EventKind) {
         self.record_keyed(self.hasher.hash_one(&kind), || kind);
     }
 
@@ -44,7 +44,7 @@ impl RecentEvents {
             let host = it.client_host.trim_start_matches('/');
             format!("{} at {host}", it.client_id)
         });
-        self.record(Kind::Rebalance {
+        self.record(EventKind::Rebalance {
             group: rebalance.group_id.to_string(),
             member: member.unwrap_or_default(),
             cause: rebalance.cause,
@@ -52,12 +52,12 @@ impl RecentEvents {
     }
 
     /// Records an event, or a repeat of the one with this `key`. Most repeats do not call `describe`, and allocate nothing.
-    pub(super) fn record_keyed(&self, key: u64, describe: impl FnOnce() -> Kind) {
+    pub(super) fn record_keyed(&self, key: u64, describe: impl FnOnce() -> EventKind) {
         self.ring.lock().record(key, || with_cut_texts(describe()), clock::now());
     }
 
     /// Returns at most `count` of the events that `is_wanted` selects, newest first.
-    pub fn newest(&self, is_wanted: impl Fn(&Kind) -> bool, count: usize) -> Vec<Event> {
+    pub fn newest(&self, is_wanted: impl Fn(&EventKind) -> bool, count: usize) -> Vec<Event> {
         let ring = self.ring.lock();
         let wanted = ring.newest_first().filter(|it| is_wanted(&it.item));
         let events = wanted.take(count).map(|it| Event {
@@ -70,7 +70,7 @@ impl RecentEvents {
     }
 }
 
-impl RingItem for Kind {
+impl RingItem for EventKind {
     const PAUSE_MAX_MS: i64 = 300_000;
 
     type Class = Discriminant<Self>;
@@ -88,25 +88,25 @@ pub(super) fn cut(text: &str, max: usize) -> String {
     format!("{}…", &text[..text.floor_char_boundary(max)])
 }
 
-fn with_cut_texts(mut kind: Kind) -> Kind {
+fn with_cut_texts(mut kind: EventKind) -> EventKind {
     let (client, mut texts) = match &mut kind {
-        Kind::RefusedBatch { client, topic, reason, .. } => match reason {
-            Reason::SchemaViolation(Some(message)) | Reason::Other { message, .. } => {
+        EventKind::RefusedBatch { client, topic, reason, .. } => match reason {
+            RefusalReason::SchemaViolation(Some(message)) | RefusalReason::Other { message, .. } => {
                 (Some(client), vec![topic, message])
             }
             _ => (Some(client), vec![topic]),
         },
-        Kind::OversizedRequest { client, .. } => (Some(client), Vec::new()),
-        Kind::InvalidRequest { client, reason, .. } => (Some(client), vec![reason]),
-        Kind::FailedAuthentication { client, reason, .. } => (Some(client), vec![reason]),
-        Kind::Denial { client, resource_name, rule, .. } => match rule {
+        EventKind::OversizedRequest { client, .. } => (Some(client), Vec::new()),
+        EventKind::InvalidRequest { client, reason, .. } => (Some(client), vec![reason]),
+        EventKind::FailedAuthentication { client, reason, .. } => (Some(client), vec![reason]),
+        EventKind::Denial { client, resource_name, rule, .. } => match rule {
             Some(rule) => {
                 (Some(client), vec![resource_name, &mut rule.resource_name, &mut rule.principal])
             }
             None => (Some(client), vec![resource_name]),
         },
-        Kind::Rebalance { group, member, cause } => (None, vec![group, member, cause]),
-        Kind::LeaderChange { .. } | Kind::IsrChange { .. } | Kind::Fencing { .. } => {
+        EventKind::Rebalance { group, member, cause } => (None, vec![group, member, cause]),
+        EventKind::LeaderChange { .. } | EventKind::IsrChange { .. } | EventKind::Fencing { .. } => {
             (None, Vec::new())
         }
     };
@@ -125,8 +125,8 @@ mod tests {
 
     use super::*;
 
-    fn rebalance(cause: &str) -> Kind {
-        Kind::Rebalance {
+    fn rebalance(cause: &str) -> EventKind {
+        EventKind::Rebalance {
             group: "billing".to_owned(),
             member: String::new(),
             cause: cause.to_owned(),
@@ -140,7 +140,7 @@ mod tests {
         ring.record(2, || rebalance("other"), 1);
         ring.record(1, || unreachable!("a quick repeat is not described"), 2);
         ring.record(1, || rebalance("renewed"), 1500);
-        ring.record(1, || rebalance("later"), 1501 + Kind::PAUSE_MAX_MS);
+        ring.record(1, || rebalance("later"), 1501 + EventKind::PAUSE_MAX_MS);
         let events = ring.newest_first();
         let events: Vec<_> = events.map(|it| (it.item.clone(), it.count)).collect();
         let expected = [("later", 1), ("renewed", 3), ("other", 1)];
@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn a_flood_of_one_kind_displaces_only_its_own_oldest_events() {
         let events = RecentEvents::default();
-        let fencing = Kind::Fencing { node: 2, is_fenced: true };
+        let fencing = EventKind::Fencing { node: 2, is_fenced: true };
         events.record(fencing.clone());
         (0..3000).for_each(|cause| events.record(rebalance(&cause.to_string())));
         let kept = events.newest(|_| true, usize::MAX);

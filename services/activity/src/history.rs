@@ -13,7 +13,7 @@ use std::{
 };
 
 use cluster::ClusterImage;
-use console::reports::history::{Line, Lines, STEP_MS, Subject, VALUES_MAX};
+use console::reports::history::{MetricLine, MetricLines, STEP_MS, HistorySubject, VALUES_MAX};
 use coordinator::group::GroupCoordinator;
 use coordinators::runtime::CoordinatorRuntime;
 use network::{clock, task};
@@ -140,11 +140,11 @@ impl MetricHistory {
         Some(node.end_ms - (values.len() as i64 - 1) * STEP_MS)
     }
 
-    pub fn lines(&self, subject: &Subject) -> Lines {
+    pub fn lines(&self, subject: &HistorySubject) -> MetricLines {
         match subject {
-            Subject::Node => self.node.lock().lines(),
-            Subject::Topic(name) => self.topics.lines(name),
-            Subject::Group(id) => self.groups.lines(id),
+            HistorySubject::Node => self.node.lock().lines(),
+            HistorySubject::Topic(name) => self.topics.lines(name),
+            HistorySubject::Group(id) => self.groups.lines(id),
         }
     }
 }
@@ -198,7 +198,7 @@ impl BusiestSubjects {
         SUBJECTS_MAX <= self.0.lock().len()
     }
 
-    pub fn lines(&self, name: &str) -> Lines {
+    pub fn lines(&self, name: &str) -> MetricLines {
         let tracked = self.0.lock();
         let lines = tracked.get(name).map(|subject| subject.rings.lines());
         lines.unwrap_or_default()
@@ -247,8 +247,8 @@ impl SubjectLines {
         }
     }
 
-    fn lines(&self) -> Lines {
-        let line = |ring: &VecDeque<f32>| Line {
+    fn lines(&self) -> MetricLines {
+        let line = |ring: &VecDeque<f32>| MetricLine {
             end_ms: self.end_ms,
             values: ring.iter().map(|it| it.is_finite().then_some(*it)).collect(),
         };

@@ -6,9 +6,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use cluster::ClusterImage;
 use console::reports::{
-    history::Subject,
+    history::HistorySubject,
     last_state::LastState,
-    status::{Directory, Space},
+    status::{DirectoryReport, ReportedSpace},
 };
 use futures_util::future::join_all;
 use host::{Host, router::Route};
@@ -97,7 +97,7 @@ fn state(sources: LastStateSources<'_>, failure: Option<String>) -> LastState {
         at_ms: clock::now(),
         failure,
         events: sources.events.newest(|_| true, EVENTS_MAX),
-        lines: sources.history.lines(&Subject::Node),
+        lines: sources.history.lines(&HistorySubject::Node),
         ..LastState::default()
     };
     for directory in sources.host.partitions().directories() {
@@ -106,11 +106,11 @@ fn state(sources: LastStateSources<'_>, failure: Option<String>) -> LastState {
         let is_full = directory.file_system().is_some_and(|it| it.is_full());
         state.full_directories.extend(is_full.then(|| path.clone()));
         state.hung_directories.extend(directory.is_hung().then(|| path.clone()));
-        let space = (!directory.is_offline()).then_some(Space {
+        let space = (!directory.is_offline()).then_some(ReportedSpace {
             total_bytes: space.map_or(0, |it| it.total),
             usable_bytes: space.map_or(0, |it| it.usable),
         });
-        state.directories.push(Directory { path, space, ..Directory::default() });
+        state.directories.push(DirectoryReport { path, space, ..DirectoryReport::default() });
     }
     state
 }

@@ -10,8 +10,8 @@ mod severity;
 use std::hash::Hash;
 
 use console::reports::{
-    events::Client,
-    refusals::{self, Error, RefusalReport, RefusedRequest, Resource, Series, Severity},
+    events::EventClient,
+    refusals::{self, RefusalCode, RefusalReport, RefusedRequest, RefusedResource, EventSeries, Severity},
 };
 use host::Host;
 use network::clock;
@@ -36,13 +36,13 @@ pub struct RecentRefusals {
 }
 
 impl RecentRefusals {
-    pub fn report(&self, query: &refusals::Refusals) -> RefusalReport {
+    pub fn report(&self, query: &refusals::RefusalsQuery) -> RefusalReport {
         let selected = (self.ring.newest_first()).filter(|it| query.selects(&it.item));
         RefusalReport { refusals: selected.cloned().collect(), dropped_ms: self.dropped_ms }
     }
 
     fn record(&mut self, key: u64, describe: impl FnOnce() -> RefusedRequest, now: i64) {
-        if let Some(Series { last_ms, item, .. }) = self.ring.record(key, describe, now)
+        if let Some(EventSeries { last_ms, item, .. }) = self.ring.record(key, describe, now)
             && item.severity == Severity::Lasting
         {
             self.dropped_ms = self.dropped_ms.max(last_ms);
@@ -58,9 +58,9 @@ impl RingItem for RefusedRequest {
 
     fn class(&self) -> i64 {
         match self.error {
-            Error::Kafka { code, .. } => code.into(),
-            Error::Registry(code) => code.into(),
-            Error::Throttled { .. } => 0,
+            RefusalCode::Kafka { code, .. } => code.into(),
+            RefusalCode::Registry(code) => code.into(),
+            RefusalCode::Throttled { .. } => 0,
         }
     }
 }
@@ -89,7 +89,7 @@ impl ConnectionActivity {
         let now = clock::now();
         self.set_last_error(api_key, first.code(), now);
         for (code, names) in errors {
-            let error = Error::Kafka { api_key: api_key as i16, code: code.code() };
+            let error = RefusalCode::Kafka { api_key: api_key as i16, code: code.code() };
             for named in names {
                 let describe = |client| RefusedRequest {
                     client,
@@ -111,13 +111,13 @@ impl ConnectionActivity {
         subject: Option<&str>,
         is_read: bool,
     ) {
-        let error = Error::Registry(code);
+        let error = RefusalCode::Registry(code);
         let severity = severity::of_registry(code, is_read);
         let describe = |client| RefusedRequest {
             client,
             error,
             severity,
-            resource: subject.map_or(Resource::Unnamed, |it| Resource::Subject(cut(it, TEXT_MAX))),
+            resource: subject.map_or(RefusedResource::Unnamed, |it| RefusedResource::Subject(cut(it, TEXT_MAX))),
             settings: Vec::new(),
             message: cut(message, TEXT_MAX),
         };
@@ -125,12 +125,12 @@ impl ConnectionActivity {
     }
 
     pub(super) fn record_throttling(&self, api_key: ApiKey, now: i64) {
-        let error = Error::Throttled { api_key: api_key as i16 };
+        let error = RefusalCode::Throttled { api_key: api_key as i16 };
         let describe = |client| RefusedRequest {
             client,
             error,
             severity: Severity::Expected,
-            resource: Resource::Unnamed,
+            resource: RefusedResource::Unnamed,
             settings: Vec::new(),
             message: String::new(),
         };
@@ -140,7 +140,7 @@ impl ConnectionActivity {
     fn record_refused(
         &self,
         key: impl Hash,
-        describe: impl FnOnce(Client) -> RefusedRequest,
+        describe: impl FnOnce(EventClient) -> RefusedRequest,
         now: i64,
     ) {
         if self.is_node() {
@@ -152,16 +152,16 @@ impl ConnectionActivity {
     }
 }
 
-fn resource(host: &Host, named: NamedResource<'_>) -> Resource {
+fn resource(host: &Host, named: NamedResource<'_>) -> RefusedResource {
     match named {
-        NamedResource::Nothing | NamedResource::Topic("") => Resource::Unnamed,
-        NamedResource::Topic(name) => Resource::Topic(cut(name, TEXT_MAX)),
+        NamedResource::Nothing | NamedResource::Topic("") => RefusedResource::Unnamed,
+        NamedResource::Topic(name) => RefusedResource::Topic(cut(name, TEXT_MAX)),
         NamedResource::TopicId(id) => match host.image().topic_by_id(id) {
-            Some(topic) => Resource::Topic(topic.name.to_string()),
-            None => Resource::Unnamed,
+            Some(topic) => RefusedResource::Topic(topic.name.to_string()),
+            None => RefusedResource::Unnamed,
         },
-        NamedResource::Group(id) => Resource::Group(cut(id, TEXT_MAX)),
-        NamedResource::TransactionalId(id) => Resource::TransactionalId(cut(id, TEXT_MAX)),
+        NamedResource::Group(id) => RefusedResource::Group(cut(id, TEXT_MAX)),
+        NamedResource::TransactionalId(id) => RefusedResource::TransactionalId(cut(id, TEXT_MAX)),
     }
 }
 
@@ -173,14 +173,14 @@ mod tests {
 
     fn refused(code: u32, severity: Severity) -> RefusedRequest {
         RefusedRequest {
-            client: Client {
+            client: EventClient {
                 id: String::new(),
                 principal: String::new(),
                 host: [10, 0, 0, 1].into(),
             },
-            error: Error::Registry(code),
+            error: RefusalCode::Registry(code),
             severity,
-            resource: Resource::Unnamed,
+            resource: RefusedResource::Unnamed,
             settings: Vec::new(),
             message: String::new(),
         }
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn a_flood_displaces_no_other_error_and_the_report_admits_a_lost_refusal() {
-        let (mut refusals, all) = (RecentRefusals::default(), refusals::Refusals::default());
+        let (mut refusals, all) = (RecentRefusals::default(), refusals::RefusalsQuery::default());
         refusals.record(0, || refused(409, Severity::Lasting), 1);
         for key in 1..2000 {
             refusals.record(key, || refused(404, Severity::Transient), 2);

@@ -4,7 +4,7 @@
 
 use std::{collections::VecDeque, fmt::Debug};
 
-use console::reports::{events::EVENTS_MAX, refusals::Series};
+use console::reports::{events::EVENTS_MAX, refusals::EventSeries};
 
 /// A repeat updates the details of its item at most this often.
 const RENEWAL_MS: i64 = 1000;
@@ -28,7 +28,7 @@ struct KeyedSeries<T: RingItem> {
     key: u64,
     class: T::Class,
     /// The series is boxed, so that a search by key reads little memory.
-    series: Box<Series<T>>,
+    series: Box<EventSeries<T>>,
 }
 
 impl<T: RingItem> Default for SeriesRing<T> {
@@ -45,7 +45,7 @@ impl<T: RingItem> SeriesRing<T> {
         key: u64,
         describe: impl FnOnce() -> T,
         now: i64,
-    ) -> Option<Series<T>> {
+    ) -> Option<EventSeries<T>> {
         let known = self.0.iter().rposition(|entry| entry.key == key);
         let known = known.filter(|at| now - self.0[*at].series.last_ms <= T::PAUSE_MAX_MS);
         if let Some(mut entry) = known.and_then(|at| self.0.remove(at)) {
@@ -63,17 +63,17 @@ impl<T: RingItem> SeriesRing<T> {
         self.0.push_back(KeyedSeries {
             key,
             class: item.class(),
-            series: Box::new(Series { first_ms: now, last_ms: now, count: 1, item }),
+            series: Box::new(EventSeries { first_ms: now, last_ms: now, count: 1, item }),
         });
         evicted
     }
 
-    pub(super) fn newest_first(&self) -> impl Iterator<RingItem = &Series<T>> {
+    pub(super) fn newest_first(&self) -> impl Iterator<RingItem = &EventSeries<T>> {
         self.0.iter().rev().map(|entry| &*entry.series)
     }
 
     /// If the ring is full, drops the oldest item of the most numerous class.
-    fn make_room(&mut self) -> Option<Series<T>> {
+    fn make_room(&mut self) -> Option<EventSeries<T>> {
         if self.0.len() < EVENTS_MAX {
             return None;
         }

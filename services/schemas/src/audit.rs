@@ -2,10 +2,10 @@
 
 use host::request::{
     audit,
-    audit::{AuditLog, Caller, Change, Outcome, pair, word},
+    audit::{AuditLog, AuditCaller, Change, AuditOutcome, pair, word},
 };
 use hyper::http::{StatusCode, header};
-use registry::state::State;
+use registry::state::RegistryState;
 use serde_json::Value;
 
 use super::{RegistryCall, Response};
@@ -25,16 +25,16 @@ const SHOWN: [&str; 8] = [
 /// A change that is being made. It is logged when it is dropped, so the log has it even if the client disconnects meanwhile.
 pub(super) struct AuditedChange<'a> {
     log: &'a AuditLog,
-    caller: Caller,
+    caller: AuditCaller,
     operation: &'static str,
     subject: String,
     values: Vec<String>,
-    outcome: Outcome,
+    outcome: AuditOutcome,
 }
 
 impl<'a> AuditedChange<'a> {
     /// Returns `None` for a request that only reads.
-    pub(super) fn begin(log: &'a AuditLog, call: &RegistryCall, state: &State) -> Option<Self> {
+    pub(super) fn begin(log: &'a AuditLog, call: &RegistryCall, state: &RegistryState) -> Option<Self> {
         let (operation, subject, mut values) = call.request.change(state)?;
         let body: Value = serde_json::from_slice(call.http.body()).unwrap_or_default();
         let fields = body.as_object().into_iter().flatten();
@@ -58,9 +58,9 @@ impl<'a> AuditedChange<'a> {
         let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
         let error = || body["error_code"].to_string();
         self.outcome = match status {
-            StatusCode::OK | StatusCode::NO_CONTENT => Outcome::Succeeded,
-            _ if status.is_server_error() => Outcome::Unknown(error()),
-            _ => Outcome::Refused(error()),
+            StatusCode::OK | StatusCode::NO_CONTENT => AuditOutcome::Succeeded,
+            _ if status.is_server_error() => AuditOutcome::Unknown(error()),
+            _ => AuditOutcome::Refused(error()),
         };
         self.values.extend(body["id"].as_i64().map(|id| format!("schema.id={id}")));
     }

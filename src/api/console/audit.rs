@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use console::reports::{
-    Refusal,
-    audit::{Entry, RecentChanges},
+    QueryError,
+    audit::{AuditEntry, AuditQuery},
 };
 use host::request::Context;
 use security::acl::Operation;
@@ -15,9 +15,9 @@ use crate::broker::Broker;
 pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
-    _: RecentChanges,
-) -> Result<Vec<Entry>, Refusal> {
-    let forbidden = |_| Refusal::Forbidden("DESCRIBE_CONFIGS on the cluster".to_owned());
+    _: AuditQuery,
+) -> Result<Vec<AuditEntry>, QueryError> {
+    let forbidden = |_| QueryError::Forbidden("DESCRIBE_CONFIGS on the cluster".to_owned());
     ctx.access.cluster(Operation::DESCRIBE_CONFIGS).map_err(forbidden)?;
     Ok(broker.audit_log().recent())
 }

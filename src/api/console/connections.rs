@@ -4,12 +4,12 @@ use std::{collections::HashMap, sync::Arc};
 
 use activity::connection::topic_key;
 use console::reports::{
-    Refusal,
-    connections::{Connection, ConnectionReport, Connections, LISTED_MAX},
+    QueryError,
+    connections::{ClientConnection, ConnectionReport, ConnectionsQuery, LISTED_MAX},
 };
 use host::request::Context;
 use network::clock;
-use security::acl::access::Access;
+use security::acl::access::RequestAccess;
 
 use super::{blocking, topics::describe_cluster};
 use crate::broker::Broker;
@@ -17,13 +17,13 @@ use crate::broker::Broker;
 pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: Connections,
-) -> Result<ConnectionReport, Refusal> {
+    query: ConnectionsQuery,
+) -> Result<ConnectionReport, QueryError> {
     describe_cluster(ctx)?;
     blocking(broker, ctx, move |broker, access| report(broker, access, &query)).await
 }
 
-fn report(broker: &Broker, access: &Access, query: &Connections) -> ConnectionReport {
+fn report(broker: &Broker, access: &RequestAccess, query: &ConnectionsQuery) -> ConnectionReport {
     let image = broker.image();
     let now = clock::now();
     let names = image.topics().map(|it| (topic_key(it.id), &*it.name));
@@ -32,7 +32,7 @@ fn report(broker: &Broker, access: &Access, query: &Connections) -> ConnectionRe
         let name = names.get(&key).filter(|name| access.sees_topic(name))?;
         Some((*name).to_owned())
     };
-    let is_wanted = |it: &Connection| {
+    let is_wanted = |it: &ClientConnection| {
         let client = query.client.as_ref();
         let topic = query.topic.as_ref();
         client.is_none_or(|(id, principal)| *id == it.client_id && *principal == it.principal)
@@ -41,9 +41,9 @@ fn report(broker: &Broker, access: &Access, query: &Connections) -> ConnectionRe
     let activities = broker.connections.activities();
     let connections =
         activities.iter().filter(|it| !it.is_node()).filter_map(|it| it.report(topic_name, now));
-    let mut connections: Vec<Connection> = connections.filter(is_wanted).collect();
+    let mut connections: Vec<ClientConnection> = connections.filter(is_wanted).collect();
     connections.sort_by(|a, b| {
-        let bytes = |it: &Connection| it.rates.bytes_in + it.rates.bytes_out;
+        let bytes = |it: &ClientConnection| it.rates.bytes_in + it.rates.bytes_out;
         let by_throttling = b.throttling.is_some().cmp(&a.throttling.is_some());
         by_throttling.then(bytes(b).total_cmp(&bytes(a)))
     });

@@ -3,9 +3,9 @@
 use std::{cmp::Reverse, mem::discriminant, sync::Arc};
 
 use console::reports::{
-    Refusal,
-    history::{Line, SIZE},
-    topics::{Cause, DiskUsage, Obstacle, TopicUsage},
+    QueryError,
+    history::{MetricLine, SIZE},
+    topics::{CleanupObstacle, DiskUsageQuery, ObstacleCause, TopicUsage},
 };
 use host::request::Context;
 use network::clock;
@@ -22,17 +22,17 @@ use super::{
 };
 use crate::broker::Broker;
 
-/// A report has so many of the fastest topics, and so many of the largest others.
+/// A report has this many of the fastest growing topics, and as many of the largest others.
 const TOPICS_MAX: usize = 20;
 
-/// So many of a topic's largest replicas are examined, which may read their indexes.
+/// This many of a topic's largest replicas are examined, which may read their indexes.
 const EXAMINED_MAX: usize = 16;
 
 pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
-    DiskUsage { topic }: DiskUsage,
-) -> Result<Vec<TopicUsage>, Refusal> {
+    DiskUsageQuery { topic }: DiskUsageQuery,
+) -> Result<Vec<TopicUsage>, QueryError> {
     describe_cluster(ctx)?;
     blocking(broker, ctx, move |broker, access| {
         let is_wanted = |name: &str| topic.as_deref().is_none_or(|topic| topic == name);
@@ -40,7 +40,13 @@ pub(super) async fn handle(
         let sizes =
             sizes.filter(|(name, size)| 0 < *size && is_wanted(name) && access.sees_topic(name));
         let usages = sizes.map(|(name, size_bytes)| TopicUsage {
-            growth: broker.services.history.topics.lines(&name).get(SIZE).and_then(Line::trend),
+            growth: broker
+                .services
+                .history
+                .topics
+                .lines(&name)
+                .get(SIZE)
+                .and_then(MetricLine::trend),
             name: name.to_string(),
             size_bytes,
             obstacles: Vec::new(),
@@ -64,26 +70,26 @@ fn fastest_and_largest(mut usages: Vec<TopicUsage>) -> Vec<TopicUsage> {
     usages
 }
 
-pub(super) fn obstacles(broker: &Broker, topic: &str) -> Vec<Obstacle> {
+pub(super) fn obstacles(broker: &Broker, topic: &str) -> Vec<CleanupObstacle> {
     let Some(replicas) = broker.partitions().topic(topic) else {
         return Vec::new();
     };
     let mut replicas: Vec<&Arc<Partition>> = replicas.iter().collect();
     replicas.sort_by_cached_key(|partition| Reverse(partition.log().size()));
-    let mut obstacles: Vec<Obstacle> = Vec::new();
+    let mut obstacles: Vec<CleanupObstacle> = Vec::new();
     for partition in replicas.into_iter().take(EXAMINED_MAX) {
         for cause in causes(broker, partition, clock::now()) {
             let mut known = obstacles.iter().map(|it| discriminant(&it.cause));
             if !known.any(|kind| kind == discriminant(&cause)) {
                 let partition = partition.name().index;
-                obstacles.push(Obstacle { partition, cause });
+                obstacles.push(CleanupObstacle { partition, cause });
             }
         }
     }
     obstacles
 }
 
-fn causes(broker: &Broker, partition: &Partition, now: i64) -> Vec<Cause> {
+fn causes(broker: &Broker, partition: &Partition, now: i64) -> Vec<ObstacleCause> {
     let log = partition.log();
     let config = log.settings();
     // A log that cannot be read is in a directory that has failed, which has a finding of its own.
@@ -91,10 +97,10 @@ fn causes(broker: &Broker, partition: &Partition, now: i64) -> Vec<Cause> {
     let open_from = log.oldest_transaction().map(|it| it.first_offset);
     let mut causes = causes_in_log(&config, &segments, open_from, now);
     if broker.cleaner.is_uncleanable(partition) {
-        causes.push(Cause::Uncleanable);
+        causes.push(ObstacleCause::Uncleanable);
     }
     if config.compact && (!broker.config().log_cleaner_enable || broker.cleaner.is_dead()) {
-        causes.push(Cause::CleanerStopped);
+        causes.push(ObstacleCause::CleanerStopped);
     }
     causes.extend(late_copies(broker, partition, now));
     causes
@@ -106,7 +112,7 @@ fn causes_in_log(
     segments: &[LocalSegment],
     open_from: Option<i64>,
     now: i64,
-) -> Vec<Cause> {
+) -> Vec<ObstacleCause> {
     let (Some(oldest), Some(active)) = (segments.first(), segments.last()) else {
         return Vec::new();
     };
@@ -118,13 +124,13 @@ fn causes_in_log(
     };
     let mut causes = Vec::new();
     if !config.compact && retention_ms < 0 && retention_bytes < 0 {
-        causes.push(Cause::UnlimitedRetention);
+        causes.push(ObstacleCause::UnlimitedRetention);
     }
     let outlives_retention = (0..config.segment_ms).contains(&retention_ms)
         || u64::try_from(retention_bytes).is_ok_and(|limit| limit < active.size_bytes);
     if segments.len() == 1 && 0 < active.size_bytes && (config.compact || outlives_retention) {
         let segment_bytes = config.segment_bytes;
-        causes.push(Cause::ActiveSegment { segment_bytes });
+        causes.push(ObstacleCause::ActiveSegment { segment_bytes });
     }
     let candidate = RetentionCandidate {
         size: oldest.size_bytes,
@@ -133,12 +139,12 @@ fn causes_in_log(
     };
     if copied.is_none() && is_postponed_by_timestamp(&candidate, config, now) {
         let timestamp = oldest.largest_timestamp;
-        causes.push(Cause::FutureTimestamp { timestamp });
+        causes.push(ObstacleCause::FutureTimestamp { timestamp });
     }
     if let Some(first_offset) = open_from.filter(|offset| *offset < active.base_offset)
         && (config.compact || copied.is_some())
     {
-        causes.push(Cause::OpenTransaction { first_offset });
+        causes.push(ObstacleCause::OpenTransaction { first_offset });
     }
     causes
 }
@@ -154,7 +160,7 @@ mod tests {
         change: fn(&mut LogSettings),
         timestamps: &[i64],
         open_from: Option<i64>,
-    ) -> Vec<Cause> {
+    ) -> Vec<ObstacleCause> {
         let mut config = LogSettings { segment_bytes: 4096, ..LogSettings::default() };
         change(&mut config);
         let segment = |(at, largest_timestamp): (i64, &i64)| LocalSegment {
@@ -170,13 +176,16 @@ mod tests {
     #[test]
     fn a_cause_is_named_only_where_it_holds_back_the_topics_policy() {
         let compact: fn(&mut LogSettings) = |it| (it.compact, it.delete) = (true, false);
-        let active = Cause::ActiveSegment { segment_bytes: 4096 };
-        let future = Cause::FutureTimestamp { timestamp: 2 * NOW };
-        let open = Cause::OpenTransaction { first_offset: 5 };
+        let active = ObstacleCause::ActiveSegment { segment_bytes: 4096 };
+        let future = ObstacleCause::FutureTimestamp { timestamp: 2 * NOW };
+        let open = ObstacleCause::OpenTransaction { first_offset: 5 };
         for (found, expected) in [
             (causes(|_| (), &[NOW], None), None),
             (causes(|_| (), &[NOW, NOW], Some(5)), None),
-            (causes(|it| it.retention_ms = -1, &[NOW], None), Some(Cause::UnlimitedRetention)),
+            (
+                causes(|it| it.retention_ms = -1, &[NOW], None),
+                Some(ObstacleCause::UnlimitedRetention),
+            ),
             (causes(|it| it.retention_ms = 1000, &[NOW], None), Some(active)),
             (causes(|it| it.retention_ms = 1000, &[NOW, NOW], None), None),
             (causes(|it| it.retention_bytes = 99, &[NOW], None), Some(active)),

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use console::reports::{
-    Refusal,
-    records::{Encode, EncodedPayload, Sample},
+    QueryError,
+    records::{EncodeQuery, EncodedPayload, SampleQuery},
 };
 use host::request::Context;
 use registry::{
     framing::{SchemaId, prefix},
-    schema::{Format, Schema},
+    schema::{ParsedSchema, SchemaType},
 };
 use schemas::{ReadableSchemas, UnreadableSchema};
 use security::acl::Operation;
@@ -21,19 +21,19 @@ use crate::broker::Broker;
 pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: Encode,
-) -> Result<EncodedPayload, Refusal> {
+    query: EncodeQuery,
+) -> Result<EncodedPayload, QueryError> {
     let topic = query.topic.clone();
     let encoded = with_registry(broker, ctx, &topic, move |registry| encode(registry, &query));
-    encoded.await?.map_err(Refusal::Failed)
+    encoded.await?.map_err(QueryError::Failed)
 }
 
-/// That of Protobuf is of the first message.
+/// Returns a sample of a schema as JSON. The sample of a Protobuf schema is that of its first message.
 pub(super) async fn sample(
     broker: &Arc<Broker>,
     ctx: &Context,
-    Sample { topic, part, schema_id }: Sample,
-) -> Result<Option<String>, Refusal> {
+    SampleQuery { topic, part, schema_id }: SampleQuery,
+) -> Result<Option<String>, QueryError> {
     let subject = format!("{topic}-{part}");
     with_registry(broker, ctx, &topic, move |registry| {
         let schema = registry.schema(&subject, SchemaId::Id(schema_id)).ok()?;
@@ -48,9 +48,9 @@ async fn with_registry<R: Send + 'static>(
     ctx: &Context,
     topic: &str,
     work: impl FnOnce(&ReadableSchemas) -> R + Send + 'static,
-) -> Result<R, Refusal> {
+) -> Result<R, QueryError> {
     let allowed = ctx.access.topic(Operation::WRITE, topic);
-    allowed.map_err(|_| Refusal::Forbidden(format!("WRITE on the topic {topic}")))?;
+    allowed.map_err(|_| QueryError::Forbidden(format!("WRITE on the topic {topic}")))?;
     // If the registry is not available, the schemas that this broker knows are still right.
     let _ = timeout(WAIT_MAX, broker.services.registry.catch_up()).await;
     blocking(broker, ctx, move |broker, access| {
@@ -59,8 +59,8 @@ async fn with_registry<R: Send + 'static>(
     .await
 }
 
-fn encode(registry: &ReadableSchemas, query: &Encode) -> Result<EncodedPayload, String> {
-    let Encode { topic, part, schema: name, message, json } = query;
+fn encode(registry: &ReadableSchemas, query: &EncodeQuery) -> Result<EncodedPayload, String> {
+    let EncodeQuery { topic, part, schema: name, message, json } = query;
     let id = name.parse().map(SchemaId::Id).or_else(|_| name.parse().map(SchemaId::Guid));
     let id = id.map_err(|_| format!("\"{name}\" is neither the id nor the GUID of a schema."))?;
     let schema = registry.schema(&format!("{topic}-{part}"), id).map_err(|err| match err {
@@ -82,11 +82,11 @@ fn encode(registry: &ReadableSchemas, query: &Encode) -> Result<EncodedPayload, 
     })
 }
 
-fn indexes(schema: &Schema, message: &str) -> Option<Vec<u32>> {
+fn indexes(schema: &ParsedSchema, message: &str) -> Option<Vec<u32>> {
     match (schema.format(), message) {
-        (Format::Protobuf, "") => Some(vec![0]),
-        (Format::Protobuf, _) => (schema.indexes_of(message))
+        (SchemaType::Protobuf, "") => Some(vec![0]),
+        (SchemaType::Protobuf, _) => (schema.indexes_of(message))
             .or_else(|| message.split('.').map(|it| it.parse().ok()).collect()),
-        (Format::Avro | Format::Json, _) => message.is_empty().then(Vec::new),
+        (SchemaType::Avro | SchemaType::Json, _) => message.is_empty().then(Vec::new),
     }
 }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use console::reports::{
-    Refusal,
-    events::{EVENTS_MAX, Event, Events, Kind, Reason},
-    last_state::{LastState, LastStates},
+    QueryError,
+    events::{EVENTS_MAX, Event, EventKind, EventsQuery, RefusalReason},
+    last_state::{LastState, LastStatesQuery},
 };
 use host::request::Context;
-use security::acl::{Operation, ResourceType, access::Access};
+use security::acl::{Operation, ResourceType, access::RequestAccess};
 
 use super::topics::describe_cluster;
 use crate::broker::Broker;
@@ -16,8 +16,8 @@ use crate::broker::Broker;
 pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: Events,
-) -> Result<Vec<Event>, Refusal> {
+    query: EventsQuery,
+) -> Result<Vec<Event>, QueryError> {
     describe_cluster(ctx)?;
     let mut events = broker.services.events.newest(|kind| query.selects(kind), EVENTS_MAX);
     events.retain_mut(|event| redact(&mut event.kind, &ctx.access));
@@ -28,8 +28,8 @@ pub(super) async fn handle(
 pub(super) async fn last_states(
     broker: &Arc<Broker>,
     ctx: &Context,
-    _: LastStates,
-) -> Result<Vec<LastState>, Refusal> {
+    _: LastStatesQuery,
+) -> Result<Vec<LastState>, QueryError> {
     describe_cluster(ctx)?;
     let mut states = broker.services.last_states.of_stopped(&broker.image(), ctx.now);
     for state in &mut states {
@@ -40,27 +40,27 @@ pub(super) async fn last_states(
 
 /// Removes what the user may not see, and returns whether anything is left. A denial names its resource, as the ACLs do that the same
 /// permission shows.
-fn redact(kind: &mut Kind, access: &Access) -> bool {
+fn redact(kind: &mut EventKind, access: &RequestAccess) -> bool {
     match kind {
-        Kind::RefusedBatch { topic, reason, .. } => {
+        EventKind::RefusedBatch { topic, reason, .. } => {
             let read = 1 << Operation::READ.0;
-            if let Reason::SchemaViolation(fault) = reason
+            if let RefusalReason::SchemaViolation(fault) = reason
                 && access.operations(read, ResourceType::TOPIC, topic) == 0
             {
                 *fault = None;
             }
             access.sees_topic(topic)
         }
-        Kind::Rebalance { group, .. } => access.sees_group(group),
-        Kind::LeaderChange { partitions, .. } | Kind::IsrChange { partitions, .. } => {
+        EventKind::Rebalance { group, .. } => access.sees_group(group),
+        EventKind::LeaderChange { partitions, .. } | EventKind::IsrChange { partitions, .. } => {
             let named = &mut partitions.named;
             named.retain(|(topic, _)| access.sees_topic(topic));
             !named.is_empty()
         }
-        Kind::OversizedRequest { .. }
-        | Kind::InvalidRequest { .. }
-        | Kind::Denial { .. }
-        | Kind::FailedAuthentication { .. }
-        | Kind::Fencing { .. } => true,
+        EventKind::OversizedRequest { .. }
+        | EventKind::InvalidRequest { .. }
+        | EventKind::Denial { .. }
+        | EventKind::FailedAuthentication { .. }
+        | EventKind::Fencing { .. } => true,
     }
 }

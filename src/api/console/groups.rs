@@ -11,20 +11,21 @@ use std::{
 
 use activity::{
     lag,
-    lag::{LogExtents, ExtentFetcher},
+    lag::{ExtentFetcher, LogExtents},
 };
 use console::reports::{
-    Refusal,
-    events::{EVENTS_MAX, Kind},
+    QueryError,
+    events::{EVENTS_MAX, EventKind},
     groups::{
-        Commit, Departure, Detail, EXAMINED_MAX, Evidence, Examine, Group, Groups, INSPECTED_MAX,
-        List, Member, Offsets, Outcomes, Position, QueuePartition, QueueParts, Queues, Reader,
-        Rebalance, Restart, SHARE, Summary,
+        EXAMINED_MAX, EvidenceQuery, GroupDetail, GroupEvidence, GroupList, GroupQuery,
+        GroupSummary, GroupsQuery, INSPECTED_MAX, LastCommit, LogPosition, MemberExit,
+        PartitionReader, QueueOutcomes, QueuePartition, QueueParts, QueuesQuery, ReadersQuery,
+        Rebalance, RepeatedStart, ReportedMember, SHARE,
     },
 };
 use coordinator::group::{
     rebalance::RebalanceCause,
-    stats::{self, GroupView, MemberView, CoordinatorView},
+    stats::{self, CoordinatorView, GroupView, MemberView},
 };
 use host::request::Context;
 use security::acl::{Operation, access::RequestAccess};
@@ -42,8 +43,8 @@ const ROWS_MAX: usize = 50_000;
 pub(super) async fn list(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: Groups,
-) -> Result<List, Refusal> {
+    query: GroupsQuery,
+) -> Result<GroupList, QueryError> {
     blocking(broker, ctx, move |broker, access| {
         let (mut view, states) = lag::view(broker.groups());
         view.left_out += states.loading + states.failed;
@@ -52,13 +53,13 @@ pub(super) async fn list(
     .await
 }
 
-/// Blocks until the leaders have told their offsets.
+/// Lists the groups of `view` that the user may see, with their lags. It blocks until the leaders have told their offsets.
 pub(super) fn list_of(
     broker: &Arc<Broker>,
     access: &RequestAccess,
     mut view: CoordinatorView,
-    query: &Groups,
-) -> List {
+    query: &GroupsQuery,
+) -> GroupList {
     let image = broker.image();
     view.groups.retain_mut(|group| {
         let is_queue = group.kind == SHARE;
@@ -76,7 +77,7 @@ pub(super) fn list_of(
     });
     let ends = LogExtents::of(&view, &broker.host, &ExtentFetcher::for_console());
     let mut groups: Vec<_> = view.groups.iter().map(|it| (summary(it, &ends), it)).collect();
-    let total = |it: &Summary| it.topics.iter().map(|it| i128::from(it.1)).sum::<i128>();
+    let total = |it: &GroupSummary| it.topics.iter().map(|it| i128::from(it.1)).sum::<i128>();
     groups.sort_by_cached_key(|(summary, _)| Reverse(total(summary)));
 
     let (progress, mut room) = (broker.services.history.progress.lock(), LAGGING_MAX);
@@ -90,14 +91,14 @@ pub(super) fn list_of(
         }
         summary
     });
-    List { groups: groups.collect(), is_partial: 0 < view.left_out }
+    GroupList { groups: groups.collect(), is_partial: 0 < view.left_out }
 }
 
 pub(super) async fn detail(
     broker: &Arc<Broker>,
     ctx: &Context,
-    Group { id }: Group,
-) -> Result<Option<Detail>, Refusal> {
+    GroupQuery { id }: GroupQuery,
+) -> Result<Option<GroupDetail>, QueryError> {
     describe_group(ctx, &id)?;
     blocking(broker, ctx, move |broker, access| {
         let image = broker.image();
@@ -108,7 +109,7 @@ pub(super) async fn detail(
         let Some(group) = found else {
             return match states.loading + states.failed {
                 0 => Ok(None),
-                _ => Err(Refusal::Failed("Some of its groups are not loaded.".to_owned())),
+                _ => Err(QueryError::Failed("Some of its groups are not loaded.".to_owned())),
             };
         };
         Ok(Some(detail_of(broker, access, &id, group)))
@@ -116,29 +117,29 @@ pub(super) async fn detail(
     .await?
 }
 
-/// Leaves out what the user may not see.
+/// Reports on a group, without the topics that the user may not see.
 pub(super) fn detail_of(
     broker: &Broker,
     access: &RequestAccess,
     id: &str,
     group: stats::DetailedGroupView,
-) -> Detail {
+) -> GroupDetail {
     let image = broker.image();
     let commits = group.commits.iter().filter(|it| 0 <= it.offset);
     let commits = commits.filter(|it| image.topic(&it.topic).is_some());
     let sees_all = commits.clone().all(|it| access.sees_topic(&it.topic));
     let commits = commits.filter(|it| sees_all || access.sees_topic(&it.topic));
-    let commits = commits.take(ROWS_MAX).map(|it| Commit {
+    let commits = commits.take(ROWS_MAX).map(|it| LastCommit {
         position: position(&it.topic, it.partition, it.offset),
         time_ms: it.timestamp,
-        ..Commit::default()
+        ..LastCommit::default()
     });
-    let mut detail = Detail {
+    let mut detail = GroupDetail {
         kind: group.kind.to_owned(),
         state: group.state.to_owned(),
         commits: commits.collect(),
         members: group.members.into_iter().map(|it| member(it, access)).collect(),
-        ..Detail::default()
+        ..GroupDetail::default()
     };
     if let Some(progress) = broker.services.history.progress.lock().get(id) {
         progress.complete(&mut detail);
@@ -155,8 +156,8 @@ pub(super) fn detail_of(
 pub(super) async fn examine(
     broker: &Arc<Broker>,
     ctx: &Context,
-    Examine { ids }: Examine,
-) -> Result<Vec<Evidence>, Refusal> {
+    EvidenceQuery { ids }: EvidenceQuery,
+) -> Result<Vec<GroupEvidence>, QueryError> {
     blocking(broker, ctx, move |broker, access| {
         let image = broker.image();
         let mut rebalances = rebalances(broker, access);
@@ -179,12 +180,16 @@ pub(super) async fn examine(
             let mut detail = detail_of(broker, access, &id, group);
             detail.lines.clear();
             subscribed.retain(|topic| access.sees_topic(topic));
-            let skips = broker.services.history.progress.lock()
+            let skips = broker
+                .services
+                .history
+                .progress
+                .lock()
                 .get(&*id)
                 .map(|it| it.skips(&detail.commits));
             let mut skips = skips.unwrap_or_default();
             skips.retain(|it| access.sees_topic(&it.position.topic));
-            all.push(Evidence {
+            all.push(GroupEvidence {
                 restarts: restarts_of(broker, access, &id),
                 rebalances: rebalances.remove(&id).unwrap_or_default(),
                 id,
@@ -202,33 +207,34 @@ pub(super) async fn examine(
     .await
 }
 
-/// By group, newest first. They are events, which need DESCRIBE on the cluster.
+/// Returns each group's rebalances, newest first. They are events, which need DESCRIBE on the cluster.
 fn rebalances(broker: &Broker, access: &RequestAccess) -> HashMap<String, Vec<Rebalance>> {
     let mut by_group: HashMap<_, Vec<_>> = HashMap::new();
     if !access.has_cluster(Operation::DESCRIBE) {
         return by_group;
     }
     let events =
-        broker.services.events.newest(|it| matches!(it, Kind::Rebalance { .. }), EVENTS_MAX);
+        broker.services.events.newest(|it| matches!(it, EventKind::Rebalance { .. }), EVENTS_MAX);
     for (group, mut rebalance) in events.into_iter().filter_map(Rebalance::of) {
         rebalance.departure = RebalanceCause::of(&rebalance.cause).and_then(|cause| match cause {
             RebalanceCause::Join | RebalanceCause::Rejoin | RebalanceCause::Replacement => None,
-            RebalanceCause::Leave => Some(Departure::Left),
-            RebalanceCause::PollTimeout | RebalanceCause::SessionTimeout | RebalanceCause::SyncTimeout | RebalanceCause::Removal => {
-                Some(Departure::TimedOut)
-            }
+            RebalanceCause::Leave => Some(MemberExit::Left),
+            RebalanceCause::PollTimeout
+            | RebalanceCause::SessionTimeout
+            | RebalanceCause::SyncTimeout
+            | RebalanceCause::Removal => Some(MemberExit::TimedOut),
         });
         by_group.entry(group).or_default().push(rebalance);
     }
     by_group
 }
 
-fn restarts_of(broker: &Broker, access: &RequestAccess, id: &str) -> Vec<Restart> {
+fn restarts_of(broker: &Broker, access: &RequestAccess, id: &str) -> Vec<RepeatedStart> {
     let (image, starts) = (broker.image(), broker.services.events.starts.lock().repeated(id));
     let restarts = starts.into_iter().filter_map(|((topic_id, index), start)| {
         let topic = image.topic_by_id(topic_id).filter(|it| access.sees_topic(&it.name))?;
         let [since_ms, .., last_ms] = start.times_ms;
-        Some(Restart {
+        Some(RepeatedStart {
             position: position(&topic.name, index, start.offset),
             count: start.count,
             since_ms,
@@ -241,8 +247,8 @@ fn restarts_of(broker: &Broker, access: &RequestAccess, id: &str) -> Vec<Restart
 pub(super) async fn offsets(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: Offsets,
-) -> Result<Vec<Reader>, Refusal> {
+    query: ReadersQuery,
+) -> Result<Vec<PartitionReader>, QueryError> {
     blocking(broker, ctx, move |broker, access| {
         let mut wanted: HashMap<&str, HashSet<i32>> = HashMap::new();
         for (topic, index) in &query.partitions {
@@ -253,7 +259,7 @@ pub(super) async fn offsets(
         let mut add = |group: &str, is_queue, topic: &str, index, offset| {
             let is_wanted = wanted.get(topic).is_some_and(|it| it.contains(&index));
             if is_wanted && 0 <= offset && readers.len() < ROWS_MAX && access.sees_group(group) {
-                readers.push(Reader {
+                readers.push(PartitionReader {
                     group: group.to_owned(),
                     is_queue,
                     position: position(topic, index, offset),
@@ -284,8 +290,8 @@ pub(super) async fn offsets(
 pub(super) async fn queues(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: Queues,
-) -> Result<QueueParts, Refusal> {
+    query: QueuesQuery,
+) -> Result<QueueParts, QueryError> {
     blocking(broker, ctx, move |broker, access| {
         let is_wanted = |group: &str, topic: &str| {
             is_chosen(query.id.as_deref(), group)
@@ -293,9 +299,13 @@ pub(super) async fn queues(
                 && access.sees_group(group)
                 && access.sees_topic(topic)
         };
-        let partitions =
-            lag::share_lags(&broker.host, broker.shares(), &ExtentFetcher::for_console(), is_wanted)
-                .into_iter();
+        let partitions = lag::share_lags(
+            &broker.host,
+            broker.shares(),
+            &ExtentFetcher::for_console(),
+            is_wanted,
+        )
+        .into_iter();
         let partitions = partitions.take(ROWS_MAX).map(|it| QueuePartition {
             group: it.group.to_string(),
             start: position(&it.topic, it.index, it.start_offset),
@@ -305,7 +315,7 @@ pub(super) async fn queues(
         let stats = stats.filter(|((group, topic), _)| is_wanted(group, topic));
         let outcomes = stats.take(ROWS_MAX).map(|((group, topic), (locked, counts))| {
             let read = |count: &AtomicU64| count.load(Relaxed).cast_signed();
-            let outcomes = Outcomes {
+            let outcomes = QueueOutcomes {
                 locked,
                 accepted: read(&counts.accepted),
                 released: read(&counts.released),
@@ -322,13 +332,13 @@ pub(super) async fn queues(
     .await
 }
 
-fn summary(group: &GroupView, ends: &LogExtents) -> Summary {
-    let mut summary = Summary {
+fn summary(group: &GroupView, ends: &LogExtents) -> GroupSummary {
+    let mut summary = GroupSummary {
         id: group.id.to_string(),
         kind: group.kind.to_owned(),
         state: group.state.to_owned(),
         member_count: group.member_count,
-        ..Summary::default()
+        ..GroupSummary::default()
     };
     for topic in &group.topics {
         let mut sum = 0_i64;
@@ -346,8 +356,8 @@ fn summary(group: &GroupView, ends: &LogExtents) -> Summary {
     summary
 }
 
-/// The `count` partitions with the largest lag.
-fn lagging(group: &GroupView, ends: &LogExtents, count: usize) -> Vec<Position> {
+/// Returns the `count` partitions with the largest lag.
+fn lagging(group: &GroupView, ends: &LogExtents, count: usize) -> Vec<LogPosition> {
     let mut lagging = Vec::new();
     for topic in &group.topics {
         for &(index, offset) in &topic.offsets {
@@ -361,9 +371,9 @@ fn lagging(group: &GroupView, ends: &LogExtents, count: usize) -> Vec<Position> 
     largest.collect()
 }
 
-fn member(mut member: MemberView, access: &RequestAccess) -> Member {
+fn member(mut member: MemberView, access: &RequestAccess) -> ReportedMember {
     member.assignment.retain(|(topic, indexes)| !indexes.is_empty() && access.sees_topic(topic));
-    Member {
+    ReportedMember {
         id: member.id.to_string(),
         instance_id: member.instance_id,
         client_id: member.client_id,
@@ -373,15 +383,15 @@ fn member(mut member: MemberView, access: &RequestAccess) -> Member {
     }
 }
 
-pub(super) fn position(topic: &str, partition: i32, offset: i64) -> Position {
-    Position { topic: topic.to_owned(), partition, offset }
+pub(super) fn position(topic: &str, partition: i32, offset: i64) -> LogPosition {
+    LogPosition { topic: topic.to_owned(), partition, offset }
 }
 
-pub(super) fn describe_group(ctx: &Context, id: &str) -> Result<(), Refusal> {
+pub(super) fn describe_group(ctx: &Context, id: &str) -> Result<(), QueryError> {
     if ctx.access.sees_group(id) {
         Ok(())
     } else {
-        Err(Refusal::Forbidden(format!("DESCRIBE on the group {id}")))
+        Err(QueryError::Forbidden(format!("DESCRIBE on the group {id}")))
     }
 }
 

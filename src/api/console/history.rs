@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use console::reports::{
-    Refusal,
-    history::{History, Lines, SIZE, Sampling, SamplingReport, Subject},
+    QueryError,
+    history::{HistoryQuery, HistorySubject, MetricLines, SIZE, SamplingQuery, SamplingReport},
 };
 use host::request::Context;
 
@@ -17,14 +17,14 @@ use crate::broker::Broker;
 pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
-    History { subject }: History,
-) -> Result<Lines, Refusal> {
+    HistoryQuery { subject }: HistoryQuery,
+) -> Result<MetricLines, QueryError> {
     let cluster = describe_cluster(ctx);
     let sees_cluster = cluster.is_ok();
     match &subject {
-        Subject::Node => cluster?,
-        Subject::Topic(name) => describe_topic(ctx, name)?,
-        Subject::Group(id) => describe_group(ctx, id)?,
+        HistorySubject::Node => cluster?,
+        HistorySubject::Topic(name) => describe_topic(ctx, name)?,
+        HistorySubject::Group(id) => describe_group(ctx, id)?,
     }
     let mut lines = broker.services.history.lines(&subject);
     // The permission is the same as for DescribeLogDirs.
@@ -37,8 +37,8 @@ pub(super) async fn handle(
 pub(super) async fn sampling(
     broker: &Arc<Broker>,
     _: &Context,
-    _: Sampling,
-) -> Result<SamplingReport, Refusal> {
+    _: SamplingQuery,
+) -> Result<SamplingReport, QueryError> {
     let history = &broker.services.history;
     Ok(SamplingReport { since_ms: history.since_ms(), fenced_at: history.fenced_at() })
 }

@@ -6,13 +6,13 @@ use std::{
 };
 
 use console::reports::{
-    Refusal,
-    groups::{INSPECTED_MAX, Inspect, Log, Next, Position},
+    QueryError,
+    groups::{INSPECTED_MAX, InspectQuery, InspectedLog, LogPosition, NextRecord},
 };
 use host::request::Context;
 use network::clock;
 use protocol::batch::{BatchHeader, HEADER_SIZE};
-use security::acl::access::Access;
+use security::acl::access::RequestAccess;
 use storage::log;
 
 use super::blocking;
@@ -27,8 +27,8 @@ const SKIPPED_MAX: usize = 64;
 pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: Inspect,
-) -> Result<Vec<Option<Log>>, Refusal> {
+    query: InspectQuery,
+) -> Result<Vec<Option<InspectedLog>>, QueryError> {
     let deadline = Instant::now() + READING_TIMEOUT;
     blocking(broker, ctx, move |broker, access| {
         let positions = query.positions.iter().take(INSPECTED_MAX);
@@ -37,7 +37,12 @@ pub(super) async fn handle(
     .await
 }
 
-fn inspect(broker: &Broker, access: &Access, at: &Position, deadline: Instant) -> Option<Log> {
+fn inspect(
+    broker: &Broker,
+    access: &RequestAccess,
+    at: &LogPosition,
+    deadline: Instant,
+) -> Option<InspectedLog> {
     let partition = broker.partition(&at.topic, at.partition).ok()?;
     if partition.leadership().leader != broker.node_id() || !access.sees_topic(&at.topic) {
         return None;
@@ -65,28 +70,28 @@ fn inspect(broker: &Broker, access: &Access, at: &Position, deadline: Instant) -
         // The last stable offset may have to be loaded from the disk too.
         false => (high_watermark, None),
     };
-    Some(Log {
+    Some(InspectedLog {
         start_offset,
         last_stable_offset,
         high_watermark,
-        next: next.unwrap_or(Next::Unknown),
+        next: next.unwrap_or(NextRecord::Unknown),
         retention_ms: limit(config.retention_ms),
         retention_records,
     })
 }
 
-/// Reads only headers. A consumer that is up to date may have committed the offset of a marker or of an aborted record.
-fn next_record(log: &log::Log, mut offset: i64, end: i64) -> Option<Next> {
+/// Finds the first record from `offset` on by headers alone. A consumer may have committed the offset of a marker or an aborted record.
+fn next_record(log: &log::Log, mut offset: i64, end: i64) -> Option<NextRecord> {
     for _ in 0..SKIPPED_MAX {
         if end <= offset {
-            return Some(Next::Nothing);
+            return Some(NextRecord::Nothing);
         }
         let mut bytes = [0; HEADER_SIZE];
         let slice = log.read(offset, HEADER_SIZE, true, end).ok()?;
         let size = slice.copy(0, &mut bytes).ok()?;
         let header = BatchHeader::parse(&bytes[..size]).ok()?;
         if !header.is_control() && 0 < header.record_count && !is_aborted(log, &header)? {
-            return Some(Next::Record {
+            return Some(NextRecord::Record {
                 offset: offset.max(header.base_offset),
                 timestamp: header.max_timestamp,
             });

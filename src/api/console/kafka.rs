@@ -9,7 +9,7 @@ pub(super) mod logs;
 
 use std::sync::Arc;
 
-use console::reports::{Query, Refusal};
+use console::reports::{BrokerQuery, QueryError};
 use host::{
     request::Context,
     router,
@@ -21,35 +21,36 @@ use crate::broker::Broker;
 
 /// A broker of Apache Kafka.
 #[derive(Clone)]
-pub(super) struct Kafka {
-    /// The one that stands in.
+pub(super) struct KafkaBroker {
+    /// This broker, which stands in for the broker `id`.
     pub(super) broker: Arc<Broker>,
     pub(super) id: i32,
 }
 
-impl Kafka {
-    async fn call<R: Outbound>(&self, request: &R) -> Result<R::Response, Refusal> {
+impl KafkaBroker {
+    async fn call<R: Outbound>(&self, request: &R) -> Result<R::Response, QueryError> {
         let response = self.broker.router().call(Route::Broker(self.id), request).await;
-        response.map_err(|err| Refusal::Failed(format!("Node {} does not respond: {err}", self.id)))
+        response
+            .map_err(|err| QueryError::Failed(format!("Node {} does not respond: {err}", self.id)))
     }
 
-    fn check(&self, code: i16) -> Result<(), Refusal> {
+    fn check(&self, code: i16) -> Result<(), QueryError> {
         router::check(code).map_err(|code| self.refusal(code))
     }
 
-    fn refusal(&self, code: ErrorCode) -> Refusal {
-        Refusal::Failed(format!(
+    fn refusal(&self, code: ErrorCode) -> QueryError {
+        QueryError::Failed(format!(
             "Node {} runs Apache Kafka, and refuses a request of this broker: {code:?}",
             self.id
         ))
     }
 }
 
-/// The empty report.
-pub(super) async fn nothing<Q: Query<Report: Default>>(
-    _: &Kafka,
+/// Serves a query with the empty report.
+pub(super) async fn nothing<Q: BrokerQuery<Report: Default>>(
+    _: &KafkaBroker,
     _: &Context,
     _: Q,
-) -> Result<Q::Report, Refusal> {
+) -> Result<Q::Report, QueryError> {
     Ok(Q::Report::default())
 }

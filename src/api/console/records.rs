@@ -13,14 +13,15 @@ use std::{
 use bytes::Bytes;
 use console::{
     records::{
-        decoding::Schemas,
-        filter::Filter,
-        scan::{self, READ_SIZE, ScanResult, Scanner},
+        decoding::ScanSchemas,
+        filter::RecordFilter,
+        scan::{self, READ_SIZE, RecordScanner, ScanResult},
     },
     reports::{
-        Refusal,
+        QueryError,
         records::{
-            Bounds, BoundsReport, Decoders, Hit, Outcome, Scan, ScanAs, ScanReport, Span, Surplus,
+            BoundsQuery, BoundsReport, Decoders, DecodingScanQuery, HitOutcome, OffsetSpan,
+            ScanQuery, ScanReport, SearchHit, SurplusHits,
         },
     },
     slots::Slot,
@@ -37,7 +38,7 @@ use storage::{aborted::AbortedTxn, error::Error as StorageError};
 use tiering::{RemoteRead, RemoteRecords, offset_for_timestamp};
 use tokio::time::{sleep, timeout};
 
-use super::kafka::Kafka;
+use super::kafka::KafkaBroker;
 use crate::broker::Broker;
 
 /// The time for which one step searches.
@@ -57,20 +58,20 @@ const ANY_EPOCH: i32 = -1;
 /// The state that a step shares with its blocking thread.
 struct SearchStep {
     broker: Arc<Broker>,
-    /// The leader, unless this broker is.
-    kafka: Option<Kafka>,
+    /// The leader if it runs Apache Kafka, or `None` if this broker leads.
+    kafka: Option<KafkaBroker>,
     access: RequestAccess,
-    query: Scan,
-    filter: Filter,
+    query: ScanQuery,
+    filter: RecordFilter,
     decoders: Decoders,
     deadline: Instant,
-    /// The thread holds it too, because a thread goes on when the query is dropped.
+    /// The step's slot. The thread holds it too, because a thread goes on when the query is dropped.
     _turn: Slot,
 }
 
 /// The state of this broker's copy of the registry.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Freshness {
+enum RegistryFreshness {
     Unknown,
     Current,
     Unavailable,
@@ -79,8 +80,8 @@ enum Freshness {
 pub(super) async fn bounds(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: Bounds,
-) -> Result<BoundsReport, Refusal> {
+    query: BoundsQuery,
+) -> Result<BoundsReport, QueryError> {
     authorize(ctx, &query.topic)?;
     let mut bounded = BoundsReport::default();
     for index in query.partitions {
@@ -97,7 +98,7 @@ pub(super) async fn bounds(
                     first.map_or(end, |it| it.offset)
                 }
             };
-            Ok(Span::new(index, start, end))
+            Ok(OffsetSpan::new(index, start, end))
         };
         match span.await {
             Ok(span) => bounded.spans.push(span),
@@ -110,25 +111,25 @@ pub(super) async fn bounds(
 pub(super) async fn scan(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: impl Into<ScanAs>,
-) -> Result<ScanReport, Refusal> {
+    query: impl Into<DecodingScanQuery>,
+) -> Result<ScanReport, QueryError> {
     step(broker, None, ctx, query.into()).await
 }
 
 pub(super) async fn scan_kafka(
-    kafka: &Kafka,
+    kafka: &KafkaBroker,
     ctx: &Context,
-    query: impl Into<ScanAs>,
-) -> Result<ScanReport, Refusal> {
+    query: impl Into<DecodingScanQuery>,
+) -> Result<ScanReport, QueryError> {
     step(&kafka.broker, Some(kafka), ctx, query.into()).await
 }
 
 async fn step(
     broker: &Arc<Broker>,
-    kafka: Option<&Kafka>,
+    kafka: Option<&KafkaBroker>,
     ctx: &Context,
-    ScanAs { scan: mut query, decoders }: ScanAs,
-) -> Result<ScanReport, Refusal> {
+    DecodingScanQuery { scan: mut query, decoders }: DecodingScanQuery,
+) -> Result<ScanReport, QueryError> {
     authorize(ctx, &query.topic)?;
     query.hits_max = query.hits_max.min(HITS_MAX);
     let mut scanned =
@@ -136,8 +137,8 @@ async fn step(
     let turn = timeout(WAIT_MAX, broker.services.scans.acquire(&ctx.principal, ctx.peer)).await;
     if let Ok(turn) = turn {
         // Regular expressions can take long to compile.
-        let filter = block_in_place(|| Filter::parse(&query.filter));
-        let filter = filter.map_err(|err| Refusal::Failed(err.to_string()))?;
+        let filter = block_in_place(|| RecordFilter::parse(&query.filter));
+        let filter = filter.map_err(|err| QueryError::Failed(err.to_string()))?;
         let step = SearchStep {
             broker: Arc::clone(broker),
             kafka: kafka.cloned(),
@@ -156,14 +157,14 @@ async fn step(
 impl SearchStep {
     /// Reads the partition that has come least far in time, again and again. So the hits of all partitions come in one order.
     async fn run(self: Arc<Self>, scanned: &mut ScanReport) {
-        let Scan { order, hits_max, surplus, .. } = self.query;
-        let rank = |span: &Span| span.reached_ms.map(|time| order.rank(time));
+        let ScanQuery { order, hits_max, surplus, .. } = self.query;
+        let rank = |span: &OffsetSpan| span.reached_ms.map(|time| order.rank(time));
         let spans = scanned.spans.iter().enumerate();
         let mut queue: BinaryHeap<_> = spans.map(|(at, it)| Reverse((rank(it), at))).collect();
-        let mut freshness = Freshness::Unknown;
+        let mut freshness = RegistryFreshness::Unknown;
         let mut finished = HashSet::new();
         while let Some(Reverse((next_rank, at))) = queue.pop() {
-            let is_settled = surplus == Surplus::Keep
+            let is_settled = surplus == SurplusHits::Keep
                 && hits_max <= scanned.hits.len()
                 && (scanned.hits.last()).map(|it| order.rank(it.timestamp_ms)) <= next_rank;
             if is_settled || self.is_late() {
@@ -198,18 +199,18 @@ impl SearchStep {
         scanned.lag = lags.sum();
     }
 
-    /// Searches one read of the span. `None` if there is nothing to read now.
+    /// Searches one read of the span. Returns `None` if there is nothing to read now.
     async fn advance(
         self: &Arc<Self>,
-        span: &mut Span,
-        freshness: &mut Freshness,
+        span: &mut OffsetSpan,
+        freshness: &mut RegistryFreshness,
     ) -> Result<Option<ScanResult>, Error> {
         let partition = led(&self.broker, &self.query.topic, span.partition)?;
         let log = partition.log();
         let high_watermark = partition.high_watermark();
         // Retention may have passed the search.
         span.start = span.start.max(log.start_offset());
-        if self.query.surplus == Surplus::Keep && high_watermark < span.end {
+        if self.query.surplus == SurplusHits::Keep && high_watermark < span.end {
             if !partition.is_high_watermark_current() {
                 return Ok(None);
             }
@@ -250,13 +251,13 @@ impl SearchStep {
         }
     }
 
-    /// Like [`Self::advance`], with a read from a broker of Apache Kafka.
+    /// Works like [`Self::advance`], with a read from a broker of Apache Kafka.
     async fn advance_at(
         self: &Arc<Self>,
-        kafka: &Kafka,
-        span: &mut Span,
-        freshness: &mut Freshness,
-    ) -> Result<Option<ScanResult>, Refusal> {
+        kafka: &KafkaBroker,
+        span: &mut OffsetSpan,
+        freshness: &mut RegistryFreshness,
+    ) -> Result<Option<ScanResult>, QueryError> {
         if span.is_empty() {
             return Ok(None);
         }
@@ -268,7 +269,7 @@ impl SearchStep {
                 return Ok(None);
             }
         };
-        if self.query.surplus == Surplus::Keep {
+        if self.query.surplus == SurplusHits::Keep {
             span.end = span.end.min(read.high_watermark);
         }
         // Also below the high watermark, Kafka may return nothing: from remote storage, or under a quota.
@@ -286,14 +287,14 @@ impl SearchStep {
                 read.mark_transactions(&mut found.hits);
                 Some(found)
             });
-            match searched.await.map_err(|err| Refusal::Failed(err.to_string()))? {
+            match searched.await.map_err(|err| QueryError::Failed(err.to_string()))? {
                 None => *freshness = self.catch_up().await,
                 found => return Ok(found),
             }
         }
     }
 
-    /// `None` if the records have not come by the end of the step.
+    /// Reads from remote storage. Returns `None` if the records have not come by the end of the step.
     async fn read_remote(
         &self,
         partition: &Arc<Partition>,
@@ -316,13 +317,13 @@ impl SearchStep {
         Ok(None)
     }
 
-    /// Blocks. `None` if a record names a schema that a current registry may have.
+    /// Searches the span's next batches, and blocks meanwhile. Returns `None` if a record names a schema that a current registry may have.
     fn search(
         &self,
         partition: &Partition,
-        span: Span,
+        span: OffsetSpan,
         remote: Option<RemoteRecords>,
-        freshness: Freshness,
+        freshness: RegistryFreshness,
     ) -> Result<Option<ScanResult>, partition::Error> {
         let (bytes, aborted, high_watermark) = match remote {
             Some(it) => (it.bytes, Some(it.aborted), partition.high_watermark()),
@@ -341,10 +342,10 @@ impl SearchStep {
     /// Does the part of [`Self::search`] that follows the read.
     fn search_bytes(
         &self,
-        span: Span,
+        span: OffsetSpan,
         bytes: Bytes,
         high_watermark: i64,
-        freshness: Freshness,
+        freshness: RegistryFreshness,
     ) -> Option<ScanResult> {
         // A slow read or a wait for the registry must not leave each step a single record.
         let deadline = self.deadline.max(Instant::now() + STEP / 4);
@@ -357,30 +358,30 @@ impl SearchStep {
                 (UnreadableSchema::Forbidden, _) => {
                     "reading it needs DESCRIBE on the topic of its subject".to_owned()
                 }
-                (UnreadableSchema::Unknown, Freshness::Current) => {
+                (UnreadableSchema::Unknown, RegistryFreshness::Current) => {
                     "the registry does not have it".to_owned()
                 }
                 (UnreadableSchema::Unknown, _) => {
-                    is_stale.set(freshness == Freshness::Unknown);
+                    is_stale.set(freshness == RegistryFreshness::Unknown);
                     "the registry is not available".to_owned()
                 }
             })
         };
-        let scanner = Scanner {
+        let scanner = RecordScanner {
             query: &self.query,
             filter: &self.filter,
-            schemas: &Schemas::new(&look_up).with_decoders(self.decoders),
+            schemas: &ScanSchemas::new(&look_up).with_decoders(self.decoders),
             is_late: &|| is_stale.get() || deadline <= Instant::now(),
         };
         let scanned = scanner.scan(span, bytes, high_watermark);
         (!is_stale.get()).then_some(scanned)
     }
 
-    /// The next batches of the span, and the high watermark. Blocks.
+    /// Reads the next batches of the span, and returns them with the high watermark. It blocks.
     fn read_local(
         &self,
         partition: &Partition,
-        span: &Span,
+        span: &OffsetSpan,
     ) -> Result<(Bytes, i64), partition::Error> {
         let offset = scan::next_read(span, self.query.order);
         let reader = (FetchIsolation::ReadUncommitted, ReadSource::Leader);
@@ -389,10 +390,10 @@ impl SearchStep {
         Ok((bytes.unwrap_or_default(), read.high_watermark))
     }
 
-    async fn catch_up(&self) -> Freshness {
+    async fn catch_up(&self) -> RegistryFreshness {
         match timeout(WAIT_MAX, self.broker.services.registry.catch_up()).await {
-            Ok(Ok(_)) => Freshness::Current,
-            Ok(Err(_)) | Err(_) => Freshness::Unavailable,
+            Ok(Ok(_)) => RegistryFreshness::Current,
+            Ok(Err(_)) | Err(_) => RegistryFreshness::Unavailable,
         }
     }
 
@@ -401,9 +402,9 @@ impl SearchStep {
     }
 }
 
-pub(super) fn authorize(ctx: &Context, topic: &str) -> Result<(), Refusal> {
+pub(super) fn authorize(ctx: &Context, topic: &str) -> Result<(), QueryError> {
     let allowed = ctx.access.topic(Operation::READ, topic);
-    allowed.map_err(|_| Refusal::Forbidden(format!("READ on the topic {topic}")))
+    allowed.map_err(|_| QueryError::Forbidden(format!("READ on the topic {topic}")))
 }
 
 fn led(broker: &Broker, topic: &str, index: i32) -> Result<Arc<Partition>, Error> {
@@ -412,9 +413,9 @@ fn led(broker: &Broker, topic: &str, index: i32) -> Result<Arc<Partition>, Error
     Ok(partition)
 }
 
-/// Sets the outcome of the hits of transactions. `aborted` is known for remote records. Blocks.
+/// Sets the outcome of the hits of transactions. `aborted` is known for remote records. It blocks.
 fn mark_transactions(
-    hits: &mut [Hit],
+    hits: &mut [SearchHit],
     partition: &Partition,
     aborted: Option<Vec<AbortedTxn>>,
 ) -> Result<(), partition::Error> {
@@ -438,9 +439,9 @@ fn mark_transactions(
             it.producer_id == producer_id && (it.first_offset..it.last_offset).contains(&offset)
         };
         if aborted.iter().any(has_hit) {
-            hit.transaction = Some(Outcome::Aborted);
+            hit.transaction = Some(HitOutcome::Aborted);
         } else if (open.iter()).any(|(id, start)| *id == producer_id && *start <= offset) {
-            hit.transaction = Some(Outcome::Open);
+            hit.transaction = Some(HitOutcome::Open);
         }
     }
     Ok(())

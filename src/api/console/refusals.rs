@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use console::reports::{
-    Refusal,
-    refusals::{RefusalReport, Refusals, RefusedRequest, Resource},
+    QueryError,
+    refusals::{RefusalReport, RefusalsQuery, RefusedRequest, RefusedResource},
 };
 use host::request::Context;
 use security::acl::access::RequestAccess;
@@ -15,8 +15,8 @@ use crate::broker::Broker;
 pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: Refusals,
-) -> Result<RefusalReport, Refusal> {
+    query: RefusalsQuery,
+) -> Result<RefusalReport, QueryError> {
     describe_cluster(ctx)?;
     let mut report = broker.services.events.refusals.lock().report(&query);
     report.refusals.retain_mut(|it| {
@@ -30,14 +30,14 @@ pub(super) async fn handle(
 fn redact(refused: &mut RefusedRequest, access: &RequestAccess) {
     let is_visible = match &refused.resource {
         // A message may name anything.
-        Resource::Unnamed => !access.has_authorizer(),
-        Resource::Topic(name) => access.sees_topic(name),
-        Resource::Group(id) => access.sees_group(id),
-        Resource::TransactionalId(id) => access.sees_transactional_id(id),
-        Resource::Subject(name) => access.sees_topic(registry::rest::topic_of(name)),
+        RefusedResource::Unnamed => !access.has_authorizer(),
+        RefusedResource::Topic(name) => access.sees_topic(name),
+        RefusedResource::Group(id) => access.sees_group(id),
+        RefusedResource::TransactionalId(id) => access.sees_transactional_id(id),
+        RefusedResource::Subject(name) => access.sees_topic(registry::rest::topic_of(name)),
     };
     if !is_visible {
-        refused.resource = Resource::Unnamed;
+        refused.resource = RefusedResource::Unnamed;
         refused.settings.clear();
         refused.message.clear();
     }

@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use activity::telemetry::instances::TelemetryPush;
 use console::reports::{
-    Refusal,
+    QueryError,
     telemetry::{
-        ByClient, INSTANCES_MAX, Instance, SUMMARIZED, SUMMARIZED_MAX, Summaries, Telemetry,
-        TelemetryReport,
+        INSTANCES_MAX, InstanceMetrics, SUMMARIZED, SUMMARIZED_MAX, TelemetryByClient,
+        TelemetryQuery, TelemetryReport, TelemetrySummaryQuery,
     },
 };
 use host::request::Context;
@@ -22,10 +22,10 @@ const VALUES_MAX: usize = 200;
 pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: Telemetry,
-) -> Result<TelemetryReport, Refusal> {
+    query: TelemetryQuery,
+) -> Result<TelemetryReport, QueryError> {
     describe_cluster(ctx)?;
-    let Telemetry { client_id, principal } = query;
+    let TelemetryQuery { client_id, principal } = query;
     blocking(broker, ctx, move |broker, _| {
         let pushes = broker.services.telemetry.instances().pushes().into_iter();
         let pushes = pushes.filter(|it| it.client_id == client_id && *it.principal == *principal);
@@ -49,8 +49,8 @@ pub(super) async fn handle(
 pub(super) async fn summaries(
     broker: &Arc<Broker>,
     ctx: &Context,
-    _: Summaries,
-) -> Result<ByClient, Refusal> {
+    _: TelemetrySummaryQuery,
+) -> Result<TelemetryByClient, QueryError> {
     describe_cluster(ctx)?;
     blocking(broker, ctx, |broker, _| {
         let mut clients: BTreeMap<(String, String), TelemetryReport> = BTreeMap::new();
@@ -66,7 +66,7 @@ pub(super) async fn summaries(
                 note_time(report, activity.address.ip(), ms);
             }
         }
-        ByClient {
+        TelemetryByClient {
             clients: clients.into_iter().collect(),
             unlisted: pushes.len().saturating_sub(SUMMARIZED_MAX),
         }
@@ -79,7 +79,7 @@ fn note_time(report: &mut TelemetryReport, host: IpAddr, request_ms: f64) {
     *slowest = slowest.max(request_ms);
 }
 
-fn instance(push: &TelemetryPush, is_wanted: fn(&str) -> bool) -> Instance {
+fn instance(push: &TelemetryPush, is_wanted: fn(&str) -> bool) -> InstanceMetrics {
     let values =
         push.points.iter().filter(|it| it.labels().next().is_none() && is_wanted(it.name()));
     let latencies =
@@ -87,7 +87,7 @@ fn instance(push: &TelemetryPush, is_wanted: fn(&str) -> bool) -> Instance {
     let latencies = latencies.filter_map(|it| {
         Some((it.labels().find(|label| label.0 == "node_id")?.1.parse().ok()?, it.value))
     });
-    Instance {
+    InstanceMetrics {
         id: encode_uuid(push.instance_id),
         host: push.host,
         received_ms: push.received_ms,

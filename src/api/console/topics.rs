@@ -6,23 +6,24 @@ use std::{
 };
 
 use console::reports::{
-    Refusal,
-    history::{BYTES_IN, BYTES_OUT, Line, RECORDS_IN},
+    QueryError,
+    history::{BYTES_IN, BYTES_OUT, MetricLine, RECORDS_IN},
     topics::{
-        Cause, Check, Load, Log, Logs, Rates, RemoteSegment, RemoteSegments, SEGMENTS_MAX,
-        SKEWED_PARTITIONS_MIN, TieringStatus, TopicCheck, TopicCheckReport, TopicLogs, Topics,
+        LeaderLog, ObstacleCause, RemoteSegment, RemoteSegmentsQuery, SEGMENTS_MAX,
+        SKEWED_PARTITIONS_MIN, TieringStatus, TopicCheck, TopicCheckQuery, TopicCheckReport,
+        TopicLoadQuery, TopicLoadReport, TopicLogs, TopicLogsQuery, TopicRates,
     },
 };
 use host::request::Context;
 use replication::partition::Partition;
 use security::acl::Operation;
-use tiered::segment::{Segment, State};
-use tiering::{id_of, stats::Gauges};
+use tiered::segment::{RemoteLogSegment, SegmentState};
+use tiering::{id_of, stats::TieringGauges};
 
 use super::{blocking, disk_usage::obstacles};
 use crate::broker::Broker;
 
-/// The values of a sparkline: ten minutes.
+/// The number of values in a sparkline, which covers ten minutes.
 const RECENT_VALUES: usize = 60;
 
 /// A segment's copy is late after this wait, as in `prometheus/tiered-alerts.yml`.
@@ -31,9 +32,13 @@ const LATE_COPY_MS: i64 = 15 * 60_000;
 /// After this time no more topics are checked, so that a slow disk does not make the broker look silent.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) async fn load(broker: &Arc<Broker>, ctx: &Context, _: Topics) -> Result<Load, Refusal> {
+pub(super) async fn load(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    _: TopicLoadQuery,
+) -> Result<TopicLoadReport, QueryError> {
     blocking(broker, ctx, |broker, access| {
-        let mut load = Load::default();
+        let mut load = TopicLoadReport::default();
         if access.has_cluster(Operation::DESCRIBE) {
             let sizes = broker.topic_sizes().into_iter();
             let sizes = sizes.filter(|(name, size)| 0 < *size && access.sees_topic(name));
@@ -46,9 +51,9 @@ pub(super) async fn load(broker: &Arc<Broker>, ctx: &Context, _: Topics) -> Resu
             let mut bytes_in = lines.remove(BYTES_IN).unwrap_or_default();
             let older = bytes_in.values.len().saturating_sub(RECENT_VALUES);
             bytes_in.values.drain(..older);
-            let last = |metric: &str| lines.get(metric).and_then(Line::last).unwrap_or(0.0);
+            let last = |metric: &str| lines.get(metric).and_then(MetricLine::last).unwrap_or(0.0);
             let rates =
-                Rates { bytes_in, bytes_out: last(BYTES_OUT), records_in: last(RECORDS_IN) };
+                TopicRates { bytes_in, bytes_out: last(BYTES_OUT), records_in: last(RECORDS_IN) };
             load.rates.insert(name.to_string(), rates);
         }
         load
@@ -59,8 +64,8 @@ pub(super) async fn load(broker: &Arc<Broker>, ctx: &Context, _: Topics) -> Resu
 pub(super) async fn logs(
     broker: &Arc<Broker>,
     ctx: &Context,
-    Logs { topic }: Logs,
-) -> Result<TopicLogs, Refusal> {
+    TopicLogsQuery { topic }: TopicLogsQuery,
+) -> Result<TopicLogs, QueryError> {
     describe_topic(ctx, &topic)?;
     blocking(broker, ctx, move |broker, access| {
         let sees_sizes = access.has_cluster(Operation::DESCRIBE);
@@ -75,7 +80,7 @@ pub(super) async fn logs(
                 continue;
             }
             let gauges = gauges(broker, partition).filter(|_| sees_sizes);
-            led.push(Log {
+            led.push(LeaderLog {
                 index: partition.name().index,
                 start_offset: log.start_offset(),
                 high_watermark: partition.high_watermark(),
@@ -96,8 +101,8 @@ pub(super) async fn logs(
 pub(super) async fn check(
     broker: &Arc<Broker>,
     ctx: &Context,
-    Check { topic: only }: Check,
-) -> Result<TopicCheckReport, Refusal> {
+    TopicCheckQuery { topic: only }: TopicCheckQuery,
+) -> Result<TopicCheckReport, QueryError> {
     let deadline = Instant::now() + CHECK_TIMEOUT;
     let now = ctx.now;
     blocking(broker, ctx, move |broker, access| {
@@ -143,11 +148,11 @@ pub(super) async fn check(
 pub(super) async fn remote_segments(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: RemoteSegments,
-) -> Result<Vec<RemoteSegment>, Refusal> {
+    query: RemoteSegmentsQuery,
+) -> Result<Vec<RemoteSegment>, QueryError> {
     describe_topic(ctx, &query.topic)?;
     describe_cluster(ctx)?;
-    let failed = |why: &str| Refusal::Failed(format!("Node {} {why}.", broker.node_id()));
+    let failed = |why: &str| QueryError::Failed(format!("Node {} {why}.", broker.node_id()));
     let tiering = broker.tiering();
     let tiering = tiering.ok_or_else(|| failed("has no tiered storage"))?;
     let partition = broker.partition(&query.topic, query.partition);
@@ -155,45 +160,49 @@ pub(super) async fn remote_segments(
     let segments = tiering.known_segments(id_of(&partition), query.offset, SEGMENTS_MAX);
     let segments = (segments.await)
         .map_err(|err| failed(&format!("cannot read its index of remote segments: {err}")))?;
-    let shown = |segment: Segment| RemoteSegment {
+    let shown = |segment: RemoteLogSegment| RemoteSegment {
         start_offset: segment.start_offset,
         end_offset: segment.end_offset,
         size_bytes: segment.size_bytes,
         max_timestamp_ms: segment.max_timestamp_ms,
         state: match segment.state {
-            State::CopyStarted => "copying",
-            State::CopyFinished => "copied",
-            State::DeleteStarted | State::DeleteFinished => "deleting",
+            SegmentState::CopyStarted => "copying",
+            SegmentState::CopyFinished => "copied",
+            SegmentState::DeleteStarted | SegmentState::DeleteFinished => "deleting",
         }
         .to_owned(),
     };
     Ok(segments.into_iter().map(shown).collect())
 }
 
-/// `None` unless this broker leads the partition, and its oldest segment without a copy has waited too long.
-pub(super) fn late_copies(broker: &Broker, partition: &Partition, now: i64) -> Option<Cause> {
+/// Returns an obstacle if this broker leads the partition, and its oldest segment without a copy has waited too long.
+pub(super) fn late_copies(
+    broker: &Broker,
+    partition: &Partition,
+    now: i64,
+) -> Option<ObstacleCause> {
     let gauges = gauges(broker, partition)?;
     let bytes = gauges.copy_lag_bytes;
     let since = gauges.waiting_since_ms?;
-    (LATE_COPY_MS < now.saturating_sub(since)).then_some(Cause::LateCopies { bytes, since })
+    (LATE_COPY_MS < now.saturating_sub(since)).then_some(ObstacleCause::LateCopies { bytes, since })
 }
 
-fn gauges(broker: &Broker, partition: &Partition) -> Option<Gauges> {
+fn gauges(broker: &Broker, partition: &Partition) -> Option<TieringGauges> {
     broker.tiering()?.remote_storage().stats().gauges(id_of(partition))
 }
 
-pub(super) fn describe_cluster(ctx: &Context) -> Result<(), Refusal> {
+pub(super) fn describe_cluster(ctx: &Context) -> Result<(), QueryError> {
     if ctx.access.has_cluster(Operation::DESCRIBE) {
         Ok(())
     } else {
-        Err(Refusal::Forbidden("DESCRIBE on the cluster".to_owned()))
+        Err(QueryError::Forbidden("DESCRIBE on the cluster".to_owned()))
     }
 }
 
-pub(super) fn describe_topic(ctx: &Context, name: &str) -> Result<(), Refusal> {
+pub(super) fn describe_topic(ctx: &Context, name: &str) -> Result<(), QueryError> {
     if ctx.access.sees_topic(name) {
         Ok(())
     } else {
-        Err(Refusal::Forbidden(format!("DESCRIBE on the topic {name}")))
+        Err(QueryError::Forbidden(format!("DESCRIBE on the topic {name}")))
     }
 }

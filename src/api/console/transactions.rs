@@ -3,8 +3,11 @@
 use std::{cmp::Reverse, sync::Arc};
 
 use console::reports::{
-    Refusal,
-    transactions::{Failure, Failures, Hold, Transaction, TransactionReport, Transactions},
+    QueryError,
+    transactions::{
+        AbortingProducer, AbortsQuery, PartitionHold, Transaction, TransactionReport,
+        TransactionsQuery,
+    },
 };
 use coordinator::transaction::state::{TxnState, TxnStatus};
 use host::request::Context;
@@ -20,17 +23,17 @@ const ROWS_MAX: usize = 5000;
 /// The most partitions whose producers are read, which takes each partition's write lock for a moment.
 const PARTITIONS_MAX: usize = 1000;
 
-/// An older abort is history.
+/// An abort that is older than this is not reported.
 const RECENT_MS: i64 = 300_000;
 
-/// A producer that restarts aborts once. So many aborts in a row are a failure.
+/// This many aborts in a row are a failure. A producer that restarts aborts only once.
 const ABORTS_MIN: u32 = 3;
 
 pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: Transactions,
-) -> Result<TransactionReport, Refusal> {
+    query: TransactionsQuery,
+) -> Result<TransactionReport, QueryError> {
     blocking(broker, ctx, move |broker, access| {
         let is_wanted = |id: &str, state: &TxnState| match &query.id {
             Some(wanted) => wanted == id,
@@ -58,8 +61,8 @@ pub(super) async fn handle(
 pub(super) async fn failures(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: Failures,
-) -> Result<Vec<Failure>, Refusal> {
+    query: AbortsQuery,
+) -> Result<Vec<AbortingProducer>, QueryError> {
     blocking(broker, ctx, move |broker, access| {
         let since_ms = clock::now() - RECENT_MS;
         let mut found = Vec::new();
@@ -70,7 +73,7 @@ pub(super) async fn failures(
                 if (has_timed_out || keeps_aborting)
                     && query.id.as_deref().is_none_or(|it| it == &**id)
                 {
-                    found.push(Failure {
+                    found.push(AbortingProducer {
                         id: id.to_string(),
                         count: aborts.count,
                         last_ms: aborts.last_ms,
@@ -108,8 +111,8 @@ fn transaction(id: &str, state: &TxnState, access: &RequestAccess) -> Transactio
     }
 }
 
-/// Skips a log whose producer state has not been loaded since it was opened, because that log holds back no consumer.
-fn holds(broker: &Broker, access: &RequestAccess) -> Vec<Hold> {
+/// Returns the open transactions of the led partitions. A log whose producer state is not loaded holds back no consumer, and is skipped.
+fn holds(broker: &Broker, access: &RequestAccess) -> Vec<PartitionHold> {
     let led = broker.partitions().all().into_iter();
     let led = led.filter(|it| it.leadership().leader == broker.node_id() && !it.is_suspended());
     let held = led.filter_map(|it| Some((it.log().oldest_transaction()?.last_timestamp, it)));
@@ -120,7 +123,7 @@ fn holds(broker: &Broker, access: &RequestAccess) -> Vec<Hold> {
     let holds = held.iter().take(PARTITIONS_MAX).flat_map(|(_, partition)| {
         let producers = partition.log().producers(clock::now()).unwrap_or_default();
         producers.into_iter().filter_map(move |(producer_id, producer)| {
-            Some(Hold {
+            Some(PartitionHold {
                 start_offset: producer.current_txn_first_offset?,
                 topic: partition.name().topic.to_string(),
                 partition: partition.name().index,

@@ -222,7 +222,7 @@ pub(super) fn metrics_access(
     let open_at = is_default.then(|| open.map(|it| it.address().ip()).collect());
     http::Access {
         tls: certificates.server(config::METRICS),
-        readers: http::monitoring::Readers { credentials, open_at },
+        readers: http::monitoring::MetricsReaders { credentials, open_at },
     }
 }
 

@@ -11,9 +11,9 @@ use security::acl::{Operation, WILDCARD};
 
 pub(super) use self::quotas::limit;
 use crate::{
-    context::Cx,
+    context::PageContext,
     reports::events::AclEntry,
-    ui::{self, Failure, Page, Section, Sentence, link},
+    ui::{self, Page, PageError, PageResult, Section, Sentence, link},
 };
 
 /// A link to the form of a change, with its fields filled in.
@@ -34,15 +34,15 @@ pub(super) fn routes() -> Router {
 }
 
 /// Fails with 403 unless the user may do `operation` on the cluster.
-pub(super) fn require(cx: &Cx, operation: Operation) -> Result<(), Failure> {
+pub(super) fn require(cx: &PageContext, operation: Operation) -> PageResult<()> {
     if cx.access().has_cluster(operation) {
         Ok(())
     } else {
-        Err(Failure::forbidden(format!("{operation} on the cluster")))
+        Err(PageError::forbidden(format!("{operation} on the cluster")))
     }
 }
 
-/// Reads `the topic orders`. `kind` is Kafka's constant.
+/// Names a resource, as in `the topic orders`. `kind` is Kafka's constant.
 pub(super) fn resource(kind: &str, name: &str) -> Sentence {
     match kind {
         "CLUSTER" => sentence! { "the cluster" },
@@ -52,7 +52,7 @@ pub(super) fn resource(kind: &str, name: &str) -> Sentence {
     }
 }
 
-/// Reads `DENY User:alice WRITE on TOPIC orders`, and links to the principal's ACLs.
+/// Describes an ACL, as in `DENY User:alice WRITE on TOPIC orders`, with a link to the principal's ACLs.
 pub(super) fn entry(acl: &AclEntry) -> Sentence {
     sentence! {
         [Link(ui::url("/access/acls", &[("principal", &acl.principal)])):
@@ -84,8 +84,8 @@ impl Remedy {
         Self::of_acl("Remove the ACL".to_owned(), "remove-acl", acl.clone())
     }
 
-    /// Nothing on a read-only console.
-    pub(super) fn button(&self, cx: &Cx) -> Html {
+    /// Renders the button that leads to the form. A read-only console has none.
+    pub(super) fn button(&self, cx: &PageContext) -> Html {
         let params = self.params.iter().map(|(name, value)| (*name, &**value));
         ui::action(cx, &self.label, self.action, &params.collect::<Vec<_>>())
     }
@@ -104,7 +104,7 @@ impl Remedy {
     }
 }
 
-pub(super) fn frame(cx: &Cx) -> Page {
+pub(super) fn frame(cx: &PageContext) -> Page {
     Page::new(cx, Section::Access, "Access").tabs(&[
         ("Users", "/access".to_owned()),
         ("ACLs", "/access/acls".to_owned()),

@@ -7,14 +7,14 @@ use security::acl::Operation;
 
 use super::access;
 use crate::{
-    context::Cx,
-    reports::audit::{ENTRIES_MAX, Entry, Outcome, RecentChanges},
-    ui::{self, Failure, Level, Page, Table, fmt, link},
+    context::PageContext,
+    reports::audit::{AuditEntry, AuditOutcome, AuditQuery, ENTRIES_MAX},
+    ui::{self, Level, Page, PageResult, Table, fmt, link},
 };
 
-pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     access::require(&cx, Operation::DESCRIBE_CONFIGS)?;
-    let brokers = cx.query_all(&RecentChanges).await;
+    let brokers = cx.query_all(&AuditQuery).await;
     let mut rows = Vec::new();
     for (node, entries) in brokers.reports {
         rows.extend(entries.into_iter().map(|entry| (node, entry)));
@@ -27,8 +27,8 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(access::frame(&cx).subtitle(subtitle).missing(&brokers.missing).body(table(&cx, rows)))
 }
 
-/// A link to the changes of the resource `name`. It is empty if the user may not see them.
-pub(super) fn link_to_changes(cx: &Cx, name: &str) -> Html {
+/// Renders a link to the changes of the resource `name`. It is empty if the user may not see them.
+pub(super) fn link_to_changes(cx: &PageContext, name: &str) -> Html {
     html! {
         @if cx.access().has_cluster(Operation::DESCRIBE_CONFIGS) {
             p { a href=(ui::url("/access/audit", &[("q", name)])) { "Recent changes" } }
@@ -36,7 +36,7 @@ pub(super) fn link_to_changes(cx: &Cx, name: &str) -> Html {
     }
 }
 
-fn table(cx: &Cx, rows: Vec<(i32, Entry)>) -> Html {
+fn table(cx: &PageContext, rows: Vec<(i32, AuditEntry)>) -> Html {
     Table::new(cx, "", rows)
         .search(|(_, entry)| &entry.caller.principal)
         .search(|(_, entry)| entry.caller.client_id.as_deref().unwrap_or_default())
@@ -46,7 +46,7 @@ fn table(cx: &Cx, rows: Vec<(i32, Entry)>) -> Html {
         .search(|(_, entry)| entry.outcome.name())
         .column("Time", |(_, entry)| fmt::time(entry.at_ms))
         .sorted_by(|(_, entry)| entry.at_ms)
-        .column("Caller", |(_, Entry { caller, .. })| {
+        .column("Caller", |(_, AuditEntry { caller, .. })| {
             html! {
                 div { (caller.principal) }
                 @if let Some(address) = caller.address {
@@ -67,11 +67,11 @@ fn table(cx: &Cx, rows: Vec<(i32, Entry)>) -> Html {
         .render()
 }
 
-fn outcome(outcome: &Outcome) -> Html {
+fn outcome(outcome: &AuditOutcome) -> Html {
     let level = match outcome {
-        Outcome::Succeeded => Level::Good,
-        Outcome::Refused(_) => Level::Warning,
-        Outcome::Unknown(_) => Level::Unknown,
+        AuditOutcome::Succeeded => Level::Good,
+        AuditOutcome::Refused(_) => Level::Warning,
+        AuditOutcome::Unknown(_) => Level::Unknown,
     };
     html! { (ui::badge(level, outcome.name())) @if let Some(error) = outcome.error() { .muted { (error) } } }
 }

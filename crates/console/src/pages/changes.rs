@@ -1,7 +1,7 @@
 //! `/change/ACTION`: the three steps of every change. They are the form, the preview and the result.
 //!
-//! An [`Action`] turns the form's values into a [`Plan`]. The preview shows the plan and drops it. The confirmation makes the plan anew,
-//! and runs it only if its basis is still that of the preview. The node keeps nothing between the steps.
+//! A [`ChangeKind`] turns the form's values into a [`ChangePlan`]. The preview shows the plan and drops it. The confirmation makes the
+//! plan anew, and runs it only if its basis is still that of the preview. The node keeps nothing between the steps.
 //!
 //! A change is made of Kafka's own requests, or of the registry's, so the broker authorizes and audits it as any client's.
 
@@ -33,15 +33,15 @@ use security::sasl::Secret;
 
 use self::{
     form::Field,
-    plan::{BASIS, Plan, invalid},
+    plan::{BASIS, ChangePlan, invalid},
 };
 use crate::{
-    context::{Cx, Params},
+    context::{PageContext, Params},
     pages::words::finding,
-    ui::{self, Failure, Level, Page, Section},
+    ui::{self, Level, Page, PageError, PageResult, Section},
 };
 
-const ACTIONS: [&Action; 25] = [
+const ACTIONS: [&ChangeKind; 25] = [
     &topics::CREATE,
     &topics::DELETE,
     &undelete::UNDELETE,
@@ -69,16 +69,16 @@ const ACTIONS: [&Action; 25] = [
     &subjects::SET_COMPATIBILITY,
 ];
 
-/// A kind of change.
-struct Action {
+/// A kind of change, with its form and the function that plans it.
+struct ChangeKind {
     /// The last segment of its path.
     name: &'static str,
     /// An imperative, which also labels the button that confirms.
     title: &'static str,
     section: Section,
     fields: &'static [Field],
-    /// Changes nothing. It gets values that [`form::check`] has passed.
-    plan: fn(Cx, Params) -> BoxFuture<'static, Result<Plan, Failure>>,
+    /// Plans the change without making it. The values have passed [`form::check`].
+    plan: fn(PageContext, Params) -> BoxFuture<'static, PageResult<ChangePlan>>,
 }
 
 pub(crate) fn routes() -> Router {
@@ -86,14 +86,14 @@ pub(crate) fn routes() -> Router {
         .route("/change/new-record", get(records::new))
         .route("/change/edit-record", get(records::edit));
     ACTIONS.into_iter().fold(filled_forms, |router, action| {
-        let show = move |cx: Cx| async move { action.show(&cx) };
-        let submit = move |cx: Cx, body: Bytes| action.submit(cx, body);
+        let show = move |cx: PageContext| async move { action.show(&cx) };
+        let submit = move |cx: PageContext, body: Bytes| action.submit(cx, body);
         router.route(&action.path(), get(show).post(submit))
     })
 }
 
-impl Action {
-    fn show(&self, cx: &Cx) -> Result<Response, Failure> {
+impl ChangeKind {
+    fn show(&self, cx: &PageContext) -> PageResult<Response> {
         if cx.is_read_only() {
             return Err(crate::guard::read_only());
         }
@@ -101,7 +101,7 @@ impl Action {
         Ok(self.form(cx, &values, None))
     }
 
-    async fn submit(&self, cx: Cx, body: Bytes) -> Response {
+    async fn submit(&self, cx: PageContext, body: Bytes) -> Response {
         let sent = Params::parse(&body);
         // One encoded field carries the previewed values, because pages and browsers rewrite control characters in others.
         let previewed = Params::parse(sent.get("previewed").as_bytes());
@@ -119,23 +119,23 @@ impl Action {
         response.unwrap_or_else(|failure| self.form(&cx, &values, Some(failure)))
     }
 
-    /// `basis` is empty before the first preview.
-    async fn plan(&self, cx: &Cx, values: &Params, basis: &str) -> Result<Plan, Failure> {
+    /// Checks the values, and plans the change. `basis` is empty before the first preview.
+    async fn plan(&self, cx: &PageContext, values: &Params, basis: &str) -> PageResult<ChangePlan> {
         form::check(self.fields, values)?;
         (self.plan)(cx.clone(), with_basis(values, basis)).await
     }
 
     async fn apply(
         &self,
-        cx: &Cx,
+        cx: &PageContext,
         values: &Params,
         basis: &str,
         sent: &Params,
-    ) -> Result<Response, Failure> {
+    ) -> PageResult<Response> {
         let plan = self.plan(cx, values, basis).await?;
         if plan.basis != basis {
             let why = "Nothing was changed, because the cluster is no longer as the preview showed it. This is the effect now.";
-            let conflict = Failure::new(StatusCode::CONFLICT, why);
+            let conflict = PageError::new(StatusCode::CONFLICT, why);
             let plan = self.plan(cx, values, "").await?;
             return Ok(self.preview(cx, values, plan, Some(conflict)));
         }
@@ -152,10 +152,10 @@ impl Action {
         }
         // A change of several requests is finished, also if the browser has gone.
         let outcome = tokio::spawn((plan.run)(Secret::new(secret))).await;
-        let outcome = outcome.map_err(|err| Failure::new(StatusCode::INTERNAL_SERVER_ERROR, err));
+        let outcome = outcome.map_err(|err| PageError::new(StatusCode::INTERNAL_SERVER_ERROR, err));
         let (status, result) = match outcome.and_then(|it| it) {
             Ok(done) => (StatusCode::OK, finding(Level::Good, sentence! { (done) })),
-            Err(Failure { status, message }) => {
+            Err(PageError { status, message }) => {
                 let verdict = if status.is_server_error() {
                     "The change is not confirmed, and may still have been made."
                 } else {
@@ -173,12 +173,18 @@ impl Action {
         Ok((status, self.page(cx, "Result", body)).into_response())
     }
 
-    fn form(&self, cx: &Cx, values: &Params, failure: Option<Failure>) -> Response {
+    fn form(&self, cx: &PageContext, values: &Params, failure: Option<PageError>) -> Response {
         let body = ui::card("Change", form::render(&self.path(), self.fields, values));
         self.step(cx, "The next step shows the effect.", &body, failure)
     }
 
-    fn preview(&self, cx: &Cx, values: &Params, plan: Plan, failure: Option<Failure>) -> Response {
+    fn preview(
+        &self,
+        cx: &PageContext,
+        values: &Params,
+        plan: ChangePlan,
+        failure: Option<PageError>,
+    ) -> Response {
         let previewed = form_urlencoded::Serializer::new(String::new())
             .extend_pairs(with_basis(values, &plan.basis).0)
             .finish();
@@ -217,7 +223,13 @@ impl Action {
         self.step(cx, "Preview. Nothing has changed yet.", &body, failure)
     }
 
-    fn step(&self, cx: &Cx, subtitle: &str, body: &Html, failure: Option<Failure>) -> Response {
+    fn step(
+        &self,
+        cx: &PageContext,
+        subtitle: &str,
+        body: &Html,
+        failure: Option<PageError>,
+    ) -> Response {
         let status = failure.as_ref().map_or(StatusCode::OK, |it| it.status);
         let body = html! {
             @if let Some(failure) = failure { p.error role="alert" { (failure.message) } }
@@ -226,7 +238,7 @@ impl Action {
         (status, self.page(cx, subtitle, body)).into_response()
     }
 
-    fn page(&self, cx: &Cx, subtitle: &str, body: Html) -> Page {
+    fn page(&self, cx: &PageContext, subtitle: &str, body: Html) -> Page {
         Page::new(cx, self.section, self.title).subtitle(html! { (subtitle) }).body(body)
     }
 

@@ -15,8 +15,8 @@ use protocol::error::ErrorCode;
 
 pub(super) use self::of_groups::GroupRefusals;
 use self::{
-    diagnosis::Cause,
-    survey::{Client, Survey},
+    diagnosis::Diagnosis,
+    survey::{ClientSurvey, SurveyedClient},
 };
 use super::{
     changes::client_metrics::is_subscribed,
@@ -24,9 +24,9 @@ use super::{
     words::{self, counted},
 };
 use crate::{
-    context::Cx,
-    reports::connections::{Connection, LastError, Traffic},
-    ui::{self, Failure, Finding, Level, Page, Section, Sentence, Table, fmt, link},
+    context::PageContext,
+    reports::connections::{ClientConnection, LastError, Traffic},
+    ui::{self, Finding, Level, Page, PageResult, Section, Sentence, Table, fmt, link},
 };
 
 /// The most findings about clients on one page.
@@ -40,14 +40,14 @@ pub(super) fn tabs() -> [(&'static str, String); 2] {
     [("Clients", "/clients".into()), ("Events", "/events".into())]
 }
 
-/// The troubles of all clients, for Overview. None if the user may not see them.
-pub(super) async fn findings(cx: &Cx) -> Vec<Finding> {
-    let survey = Survey::take(cx, None).await;
+/// Returns the troubles of all clients for the overview, or nothing if the user may not see them.
+pub(super) async fn findings(cx: &PageContext) -> Vec<Finding> {
+    let survey = ClientSurvey::take(cx, None).await;
     survey.map_or_else(|_| Vec::new(), |it| troubles(cx, &it.clients))
 }
 
 /// Each client's worst trouble comes before the second of any other, so that one client cannot hide the rest.
-fn troubles(cx: &Cx, clients: &[Client]) -> Vec<Finding> {
+fn troubles(cx: &PageContext, clients: &[SurveyedClient]) -> Vec<Finding> {
     let mut troubles = Vec::from_iter(clients.iter().flat_map(|it| it.troubles().enumerate()));
     troubles.sort_by_key(|(rank, it)| (*rank, Reverse(it.level)));
     let shown = troubles.iter().take(FINDINGS_MAX);
@@ -58,8 +58,8 @@ fn troubles(cx: &Cx, clients: &[Client]) -> Vec<Finding> {
     findings
 }
 
-async fn list(cx: Cx) -> Result<Page, Failure> {
-    let Survey { mut clients, unlisted, missing } = Survey::take(&cx, None).await?;
+async fn list(cx: PageContext) -> PageResult<Page> {
+    let ClientSurvey { mut clients, unlisted, missing } = ClientSurvey::take(&cx, None).await?;
     // The bits of floats that are not negative have the order of their values.
     clients.sort_by_cached_key(|it| {
         let level = it.troubles().next().map(|it| it.level);
@@ -79,9 +79,9 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         .sorted_by(|it| it.id.clone())
         .column("Principal", |it| principal(&it.principal))
         .sorted_by(|it| it.principal.clone())
-        .column("State", Client::state)
-        .column("Host", |it| few(it.hosts()))
-        .column("Software", |it| few(it.software_names()))
+        .column("State", SurveyedClient::state)
+        .column("Host", |it| first_and_rest(it.hosts()))
+        .column("Software", |it| first_and_rest(it.software_names()))
         .number("Connections", |it| it.connections.len())
         .sorted_by(|it| it.connections.len())
         .number("Requests", |it| fmt::rate(it.rates().requests))
@@ -99,10 +99,10 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         .body(html! { (findings) (table) (unlisted_note(unlisted)) }))
 }
 
-async fn one(cx: Cx) -> Result<Page, Failure> {
+async fn one(cx: PageContext) -> PageResult<Page> {
     let id = cx.params.get("id");
     let name = cx.params.get("principal");
-    let survey = Survey::take(&cx, Some((id.to_owned(), name.to_owned()))).await?;
+    let survey = ClientSurvey::take(&cx, Some((id.to_owned(), name.to_owned()))).await?;
     let mut clients = survey.clients.into_iter();
     let client = clients.find(|it| it.id == id && it.principal == name);
     let client = client.unwrap_or_default();
@@ -149,10 +149,10 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
         .body(body))
 }
 
-impl Client {
-    /// A badge for each kind of trouble, or else for the first finding of the client's page.
+impl SurveyedClient {
+    /// Renders a badge for each kind of trouble, or else for the first finding of the client's page.
     fn state(&self) -> Html {
-        let mut causes: Vec<&Cause> = Vec::new();
+        let mut causes: Vec<&Diagnosis> = Vec::new();
         for cause in self.causes.iter().take(1).chain(self.troubles()) {
             if causes.iter().all(|it| it.label != cause.label) {
                 causes.push(cause);
@@ -182,7 +182,7 @@ impl Client {
         distinct(hosts.map(|host| host.to_string()))
     }
 
-    /// Without their versions.
+    /// Returns the names of the client's libraries, without their versions.
     fn software_names(&self) -> Vec<String> {
         let software = self.connections.iter().map(|(_, it)| it.software.as_str());
         let names = software.filter_map(|it| it.split(' ').next());
@@ -194,7 +194,7 @@ impl Client {
     }
 }
 
-fn connections(cx: &Cx, connections: Vec<(i32, Connection)>) -> Html {
+fn connections(cx: &PageContext, connections: Vec<(i32, ClientConnection)>) -> Html {
     let now = clock::now();
     let traffic = |rate: f64, total: u64| html! { (fmt::byte_rate(rate)) br; span.muted { (fmt::bytes(total)) } };
     Table::new(cx, "", connections)
@@ -225,7 +225,7 @@ fn last_error(error: &LastError) -> Html {
     html! { (name.unwrap_or_default()) br; span.muted { (error.request) ", " (fmt::time(error.at_ms)) } }
 }
 
-fn finding(cx: &Cx, cause: &Cause) -> Finding {
+fn finding(cx: &PageContext, cause: &Diagnosis) -> Finding {
     let has_remedies = !cause.remedies.is_empty() && !cx.is_read_only();
     let buttons =
         html! { @if has_remedies { .remedies { @for it in &cause.remedies { (it.button(cx)) } } } };
@@ -240,8 +240,8 @@ fn unlisted_note(count: usize) -> Html {
     html! { @if 0 < count { p.muted { "The " (count) " least busy connections are left out." } } }
 }
 
-/// The first text, and how many more there are.
-fn few(texts: Vec<String>) -> Sentence {
+/// Names the first text, and counts the others.
+fn first_and_rest(texts: Vec<String>) -> Sentence {
     sentence! {
         [if let [first, more @ ..] = &texts[..] =>
             (first) [if !more.is_empty() => [Muted: " and " (more.len()) " more"]]

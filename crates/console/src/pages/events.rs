@@ -12,12 +12,12 @@ use security::acl::Operation;
 use self::sentence::{label, repeats, sentence};
 use super::nodes::survey::last_states;
 use crate::{
-    context::{BrokerReports, Cx},
+    context::{BrokerReports, PageContext},
     reports::{
-        Refusal,
-        events::{EVENTS_MAX, Event, Events, Kind},
+        QueryError,
+        events::{EVENTS_MAX, Event, EventKind, EventsQuery},
     },
-    ui::{self, Failure, Page, Section, Table, fmt, link},
+    ui::{self, Page, PageResult, Section, Table, fmt, link},
 };
 
 /// Brokers apply a change of the metadata within this time of each other.
@@ -30,8 +30,8 @@ pub(super) fn routes() -> Router {
     Router::new().route("/events", get(page))
 }
 
-/// The latest events as a card. Nothing if the user may not see events.
-pub(crate) async fn card(cx: &Cx, query: &Events) -> Html {
+/// Renders the latest events as a card, or nothing if the user may not see events.
+pub(crate) async fn card(cx: &PageContext, query: &EventsQuery) -> Html {
     if !cx.access().has_cluster(Operation::DESCRIBE) {
         return Html::default();
     }
@@ -54,8 +54,11 @@ pub(crate) async fn card(cx: &Cx, query: &Events) -> Html {
     ui::card("Latest events", body)
 }
 
-/// The events of all brokers, newest first, and the brokers without a report.
-pub(super) async fn gather(cx: &Cx, query: &Events) -> (Vec<BrokerEvent>, Vec<(i32, Refusal)>) {
+/// Returns the events of all brokers, newest first, and the brokers without a report.
+pub(super) async fn gather(
+    cx: &PageContext,
+    query: &EventsQuery,
+) -> (Vec<BrokerEvent>, Vec<(i32, QueryError)>) {
     let (BrokerReports { mut reports, missing }, states) =
         tokio::join!(cx.query_all(query), last_states(cx));
     let image = cx.image();
@@ -70,7 +73,7 @@ pub(super) async fn gather(cx: &Cx, query: &Events) -> (Vec<BrokerEvent>, Vec<(i
     (merged(reports), missing)
 }
 
-pub(super) fn table(cx: &Cx, id: &str, events: Vec<BrokerEvent>, empty: Html) -> Html {
+pub(super) fn table(cx: &PageContext, id: &str, events: Vec<BrokerEvent>, empty: Html) -> Html {
     Table::new(cx, id, events)
         .search(|(_, event)| label(&event.kind).1)
         .search(|(_, event)| event.kind.client().map_or("", |it| &it.id))
@@ -91,10 +94,10 @@ pub(super) fn table(cx: &Cx, id: &str, events: Vec<BrokerEvent>, empty: Html) ->
         .render()
 }
 
-async fn page(cx: Cx) -> Result<Page, Failure> {
+async fn page(cx: PageContext) -> PageResult<Page> {
     super::access::require(&cx, Operation::DESCRIBE)?;
     let param = |name| Some(cx.params.get(name).to_owned()).filter(|it| !it.is_empty());
-    let query = Events { group: param("group"), topic: param("topic"), limit: EVENTS_MAX };
+    let query = EventsQuery { group: param("group"), topic: param("topic"), limit: EVENTS_MAX };
     let (events, missing) = gather(&cx, &query).await;
     let subtitle = html! {
         "Each broker remembers its last " (fmt::count(EVENTS_MAX as i64)) " events. When it stops, two others keep the last 100."
@@ -112,15 +115,15 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
         .body(table(&cx, "", events, ui::empty(empty, None))))
 }
 
-/// Every broker records a fencing and a lost leader. Only one copy is kept.
+/// Merges the brokers' events, newest first. Every broker records a fencing and a lost leader, so only one copy of those is kept.
 fn merged(reports: Vec<(i32, Vec<Event>)>) -> Vec<BrokerEvent> {
     let by_node = reports.into_iter();
     let events = by_node.flat_map(|(node, events)| events.into_iter().map(move |it| (node, it)));
     let mut events: Vec<BrokerEvent> = events.collect();
     events.sort_by_key(|(_, event)| Reverse(event.last_ms));
-    let mut kept_at: HashMap<Kind, i64> = HashMap::new();
+    let mut kept_at: HashMap<EventKind, i64> = HashMap::new();
     events.retain(|(_, event)| match event.kind {
-        Kind::Fencing { .. } | Kind::LeaderChange { to: NO_LEADER, .. } => {
+        EventKind::Fencing { .. } | EventKind::LeaderChange { to: NO_LEADER, .. } => {
             let newer = kept_at.insert(event.kind.clone(), event.last_ms);
             newer.is_none_or(|ms| SAME_CHANGE_MS < ms.abs_diff(event.last_ms))
         }
@@ -129,13 +132,13 @@ fn merged(reports: Vec<(i32, Vec<Event>)>) -> Vec<BrokerEvent> {
     events
 }
 
-/// The name of the topic, the group or the other resource that an event is about.
-pub(super) fn resource(kind: &Kind) -> &str {
+/// Returns the name of the topic, the group or the other resource that an event is about.
+pub(super) fn resource(kind: &EventKind) -> &str {
     match kind {
-        Kind::RefusedBatch { topic, .. } => topic,
-        Kind::Denial { resource_name, .. } => resource_name,
-        Kind::Rebalance { group, .. } => group,
-        Kind::LeaderChange { partitions, .. } | Kind::IsrChange { partitions, .. } => {
+        EventKind::RefusedBatch { topic, .. } => topic,
+        EventKind::Denial { resource_name, .. } => resource_name,
+        EventKind::Rebalance { group, .. } => group,
+        EventKind::LeaderChange { partitions, .. } | EventKind::IsrChange { partitions, .. } => {
             partitions.named.first().map_or("", |(topic, _)| topic)
         }
         _ => "",
@@ -152,7 +155,7 @@ mod tests {
             first_ms: last_ms,
             last_ms,
             count: 1,
-            kind: Kind::Fencing { node: 3, is_fenced: true },
+            kind: EventKind::Fencing { node: 3, is_fenced: true },
         };
         let reports = vec![
             (1, vec![fencing(900_000), fencing(1000)]),

@@ -15,25 +15,28 @@ use axum::{Router, http::StatusCode, routing::get};
 use futures_util::future::join_all;
 use maud::{Html, html};
 
-use self::list::Listing;
+use self::list::GroupListing;
 use super::{topics::command, words};
 use crate::{
-    context::{BrokerReports, Cx},
+    context::{BrokerReports, PageContext},
     reports::{
-        Refusal,
-        groups::{Detail, INSPECTED_MAX, Inspect, Log, Offsets, Position, Reader},
+        QueryError,
+        groups::{
+            GroupDetail, INSPECTED_MAX, InspectQuery, InspectedLog, LogPosition, PartitionReader,
+            ReadersQuery,
+        },
     },
-    ui::{self, Failure, Level, Page, Section, Sentence, Table, fmt, link},
+    ui::{self, Level, Page, PageError, PageResult, Section, Sentence, Table, fmt, link},
 };
 
-/// How many groups the overview names.
+/// The most groups that the overview names.
 const FURTHEST_COUNT: usize = 5;
 
-/// How many groups a sentence about a record names.
+/// The most groups that a sentence about a record names.
 const READERS_NAMED: usize = 20;
 
 /// The brokers without a report, and the reasons.
-pub(super) type MissingReports = Vec<(i32, Refusal)>;
+pub(super) type MissingReports = Vec<(i32, QueryError)>;
 
 pub(super) fn routes() -> Router {
     Router::new()
@@ -42,31 +45,31 @@ pub(super) fn routes() -> Router {
         .route("/topic/groups", get(of_topic))
 }
 
-async fn all(cx: Cx) -> Page {
-    let listing = Listing::examined(&cx, None).await;
+async fn all(cx: PageContext) -> Page {
+    let listing = GroupListing::examined(&cx, None).await;
     let page = Page::new(&cx, Section::Groups, "Groups").live();
     let empty = html! { "There are no groups that you may see. A consumer creates its group when it joins." };
     let empty = ui::empty(empty, Some(&consume_command(&cx, "TOPIC")));
     page.missing(&listing.missing).body(listing.table(&cx, empty))
 }
 
-async fn of_topic(cx: Cx) -> Result<Page, Failure> {
+async fn of_topic(cx: PageContext) -> PageResult<Page> {
     let name = cx.params.get("name");
     let page = ui::topic_page(&cx, name)?.live();
-    let listing = Listing::examined(&cx, Some(name)).await;
+    let listing = GroupListing::examined(&cx, Some(name)).await;
     let empty = html! { "No group that you may see has committed an offset in this topic." };
     let empty = ui::empty(empty, Some(&consume_command(&cx, name)));
     Ok(page.missing(&listing.missing).body(listing.table(&cx, empty)))
 }
 
-fn consume_command(cx: &Cx, topic: &str) -> String {
+fn consume_command(cx: &PageContext, topic: &str) -> String {
     command(cx, "consume", &format!("--topic {topic} --group my-group"))
 }
 
 /// Returns for each topic with offsets how many groups read it, and the sum of their lags in records.
-pub(crate) async fn of_topics(cx: &Cx) -> HashMap<String, (usize, i64)> {
+pub(crate) async fn of_topics(cx: &PageContext) -> HashMap<String, (usize, i64)> {
     let mut topics: HashMap<String, (usize, i64)> = HashMap::new();
-    let rows = Listing::new(cx, None).await.rows;
+    let rows = GroupListing::new(cx, None).await.rows;
     for (topic, lag) in rows.into_iter().flat_map(|row| row.group.topics) {
         let (count, sum) = topics.entry(topic).or_default();
         *count += 1;
@@ -75,8 +78,8 @@ pub(crate) async fn of_topics(cx: &Cx) -> HashMap<String, (usize, i64)> {
     topics
 }
 
-/// A card with the groups that have the largest lag. Nothing if none has any.
-pub(super) fn furthest_behind(cx: &Cx, listing: Listing) -> Html {
+/// Renders a card with the groups that have the largest lag, or nothing if no group has a lag.
+pub(super) fn furthest_behind(cx: &PageContext, listing: GroupListing) -> Html {
     let mut rows = listing.rows;
     rows.retain(|row| Some(0) < row.lag() || 0 < row.uncommitted);
     rows.sort_by_cached_key(|row| Reverse((row.lag(), row.uncommitted)));
@@ -85,24 +88,24 @@ pub(super) fn furthest_behind(cx: &Cx, listing: Listing) -> Html {
         return Html::default();
     }
     let table = Table::new(cx, "behind", rows)
-        .column("Group", list::Row::link)
-        .column("Health", list::Row::health_cell)
-        .number("Lag", list::Row::lag_cell)
+        .column("Group", list::GroupRow::link)
+        .column("Health", list::GroupRow::health_cell)
+        .number("Lag", list::GroupRow::lag_cell)
         .number("Lag in time", |row| row.age.cell());
     ui::card("Groups furthest behind", table.render())
 }
 
-/// The sentences about the groups that have passed the record at this offset, and those that have not.
-pub(crate) async fn passed(cx: &Cx, topic: &str, partition: i32, offset: i64) -> Sentence {
+/// Returns the sentences about the groups that have passed the record at this offset, and those that have not.
+pub(crate) async fn passed(cx: &PageContext, topic: &str, partition: i32, offset: i64) -> Sentence {
     let partitions = vec![(topic.to_owned(), partition)];
-    let BrokerReports { reports, missing } = cx.query_all(&Offsets { partitions }).await;
-    let mut readers: Vec<Reader> = reports.into_iter().flat_map(|(_, it)| it).collect();
+    let BrokerReports { reports, missing } = cx.query_all(&ReadersQuery { partitions }).await;
+    let mut readers: Vec<PartitionReader> = reports.into_iter().flat_map(|(_, it)| it).collect();
     readers.sort_unstable_by(|a, b| a.group.cmp(&b.group));
     let (beyond, mut before): (Vec<_>, Vec<_>) =
         readers.iter().partition(|it| offset < it.position.offset);
     // A queue finishes records in any order, so it may have finished one beyond its start offset.
     before.retain(|it| !it.is_queue);
-    let names = |readers: &[&Reader]| {
+    let names = |readers: &[&PartitionReader]| {
         let (noun, verb) = if readers.len() == 1 { ("group", "has") } else { ("groups", "have") };
         let links = some_of(readers.iter().map(|it| reader_link(it)), READERS_NAMED);
         sentence! { "The " (noun) " " (links) " " (verb) }
@@ -115,11 +118,11 @@ pub(crate) async fn passed(cx: &Cx, topic: &str, partition: i32, offset: i64) ->
     }
 }
 
-pub(super) fn reader_link(reader: &Reader) -> Sentence {
+pub(super) fn reader_link(reader: &PartitionReader) -> Sentence {
     if reader.is_queue { link::queue(&reader.group) } else { link::group(&reader.group) }
 }
 
-/// Never green: Kafka also calls a group stable that is stuck.
+/// Renders a group's state. It is never green, because Kafka also calls a group stable that is stuck.
 pub(super) fn state_badge(state: &str) -> Html {
     let level = match state {
         "Stable" | "Empty" => Level::Info,
@@ -133,31 +136,33 @@ pub(super) fn topic_links<'a>(topics: impl ExactSizeIterator<Item = &'a str>) ->
     some_of(topics.map(link::topic), 3)
 }
 
-/// The first `count` items with commas, and how many more there are.
+/// Lists the first `count` items, and counts the others.
 pub(super) fn some_of(items: impl ExactSizeIterator<Item = Sentence>, count: usize) -> Sentence {
     let more = items.len().saturating_sub(count);
     sentence! { (words::list(items.take(count))) [if 0 < more => " and " (more) " more"] }
 }
 
-/// `1 record`, `1,234 records`.
+/// Formats a number of records, as in `1 record` or `1,234 records`.
 pub(super) fn records(count: i64) -> String {
     let plural = if count == 1 { "" } else { "s" };
     format!("{} record{plural}", fmt::count(count))
 }
 
-/// The coordinator's id and its report, from the reports of all brokers.
+/// Returns the coordinator's id and its report, from the reports of all brokers.
 pub(super) fn coordinator_of(
     id: &str,
-    gathered: BrokerReports<Option<Detail>>,
-) -> Result<(i32, Detail, MissingReports), Failure> {
+    gathered: BrokerReports<Option<GroupDetail>>,
+) -> PageResult<(i32, GroupDetail, MissingReports)> {
     let BrokerReports { reports, missing } = gathered;
     if let Some((node, detail)) = reports.into_iter().find_map(|(node, it)| Some((node, it?))) {
         return Ok((node, detail, missing));
     }
     Err(match missing.first() {
-        None => Failure::new(StatusCode::NOT_FOUND, format!("The group \"{id}\" does not exist.")),
-        Some((_, refusal @ Refusal::Forbidden(_))) => refusal.clone().into(),
-        Some((node, why)) => Failure::new(
+        None => {
+            PageError::new(StatusCode::NOT_FOUND, format!("The group \"{id}\" does not exist."))
+        }
+        Some((_, refusal @ QueryError::Forbidden(_))) => refusal.clone().into(),
+        Some((node, why)) => PageError::new(
             StatusCode::SERVICE_UNAVAILABLE,
             format!("The group \"{id}\" was not found, but node {node} may have it. {why}"),
         ),
@@ -167,10 +172,10 @@ pub(super) fn coordinator_of(
 /// Has the leaders look at these positions, and returns their reports in the same order. It does not wait again for a broker in
 /// `missing`, and adds those that fail now.
 pub(super) async fn inspect(
-    cx: &Cx,
-    positions: &[&Position],
+    cx: &PageContext,
+    positions: &[&LogPosition],
     missing: &mut MissingReports,
-) -> Vec<Option<Log>> {
+) -> Vec<Option<InspectedLog>> {
     let image = cx.image();
     let mut by_leader: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
     for (at, position) in positions.iter().enumerate() {
@@ -183,7 +188,7 @@ pub(super) async fn inspect(
     let queries = by_leader.into_iter().map(|(leader, places)| async move {
         let chosen = places.iter().take(INSPECTED_MAX);
         let positions = chosen.map(|at| positions[*at].clone()).collect();
-        (leader, cx.query(leader, &Inspect { positions }).await, places)
+        (leader, cx.query(leader, &InspectQuery { positions }).await, places)
     });
     let mut logs = vec![None; positions.len()];
     for (leader, report, places) in join_all(queries.collect::<Vec<_>>()).await {

@@ -18,25 +18,27 @@ use super::{
     clients::GroupRefusals,
     groups::{
         coordinator_of, inspect,
-        list::{Age, Listing, Row, age_cell, age_ms},
+        list::{GroupListing, GroupRow, LagAge, age_cell, age_ms},
         members, records, state_badge,
     },
     topics::command,
     verdicts::{Verdict, sentences},
-    words::known,
+    words::or_dash,
 };
 use crate::{
-    context::Cx,
-    reports::groups::{Group, Log, Next, Outcomes, QueuePartition, Queues, SHARE},
-    ui::{self, Descending, Failure, Finding, Level, Page, Section, Table, fmt, link},
+    context::PageContext,
+    reports::groups::{
+        GroupQuery, InspectedLog, NextRecord, QueueOutcomes, QueuePartition, QueuesQuery, SHARE,
+    },
+    ui::{self, Descending, Finding, Level, Page, PageResult, Section, Table, fmt, link},
 };
 
 const COUNTS_NOTE: &str = "Each leader counts outcomes from its start, and forgets them an hour after the queue's last consumer.";
 
 /// A queue's partition, and the age of its oldest unfinished record in milliseconds.
-struct Partition {
+struct QueueRow {
     queued: QueuePartition,
-    log: Option<Log>,
+    log: Option<InspectedLog>,
     age_ms: Option<i64>,
 }
 
@@ -44,8 +46,8 @@ pub(super) fn routes() -> Router {
     Router::new().route("/queues", get(all)).route("/queue", get(one))
 }
 
-async fn all(cx: Cx) -> Page {
-    let listing = Listing::of_queues(&cx).await;
+async fn all(cx: PageContext) -> Page {
+    let listing = GroupListing::of_queues(&cx).await;
     let page = Page::new(&cx, Section::Queues, "Queues").missing(&listing.missing).live();
     let note = listing.note();
     let has_rows = !listing.rows.is_empty();
@@ -54,15 +56,15 @@ async fn all(cx: Cx) -> Page {
     let empty = html! { "There are no queues that you may see. A queue is a share group: its members take records one by one, and acknowledge each." };
     let table = Table::new(&cx, "", listing.rows)
         .search(|row| &row.group.id)
-        .column("Queue", Row::link)
+        .column("Queue", GroupRow::link)
         .sorted_by(|row| row.group.id.clone())
-        .column("Health", Row::health_cell)
+        .column("Health", GroupRow::health_cell)
         .sorted_by(|row| Reverse(row.level()))
-        .column("Topics", Row::topics_cell)
+        .column("Topics", GroupRow::topics_cell)
         .number("Members", |row| row.group.member_count)
         .sorted_by(|row| row.group.member_count)
-        .number("Length", Row::lag_cell)
-        .sorted_by(Row::lag)
+        .number("Length", GroupRow::lag_cell)
+        .sorted_by(GroupRow::lag)
         .number("Oldest", |row| row.age.cell())
         .sorted_by(|row| row.age.ms())
         .number("Locked", |row| fmt::count(row.outcomes.locked))
@@ -78,10 +80,10 @@ async fn all(cx: Cx) -> Page {
     )
 }
 
-async fn one(cx: Cx) -> Result<Response, Failure> {
+async fn one(cx: PageContext) -> PageResult<Response> {
     let id = cx.params.get("id");
-    let group = Group { id: id.to_owned() };
-    let queues = Queues { id: Some(id.to_owned()), topic: None };
+    let group = GroupQuery { id: id.to_owned() };
+    let queues = QueuesQuery { id: Some(id.to_owned()), topic: None };
     let (group, queues, connections, rebalances) = join4(
         cx.query_all(&group),
         cx.query_all(&queues),
@@ -95,8 +97,8 @@ async fn one(cx: Cx) -> Result<Response, Failure> {
     }
     missing.extend(queues.missing);
     let mut queued = Vec::new();
-    let mut total = Outcomes::default();
-    let mut by_topic: BTreeMap<String, Outcomes> = BTreeMap::new();
+    let mut total = QueueOutcomes::default();
+    let mut by_topic: BTreeMap<String, QueueOutcomes> = BTreeMap::new();
     for (_, parts) in queues.reports {
         queued.extend(parts.partitions);
         for (_, topic, outcomes) in parts.outcomes {
@@ -108,14 +110,14 @@ async fn one(cx: Cx) -> Result<Response, Failure> {
     let starts: Vec<_> = queued.iter().map(|it| &it.start).collect();
     let logs = inspect(&cx, &starts, &mut missing).await;
     let now = clock::now();
-    let partitions = queued.into_iter().zip(logs).map(|(queued, log)| Partition {
+    let partitions = queued.into_iter().zip(logs).map(|(queued, log)| QueueRow {
         age_ms: if queued.length == Some(0) { Some(0) } else { age_ms(log.as_ref(), now) },
         queued,
         log,
     });
-    let partitions: Vec<Partition> = partitions.collect();
+    let partitions: Vec<QueueRow> = partitions.collect();
     let length = partitions.iter().filter_map(|it| it.queued.length).reduce(i64::saturating_add);
-    let oldest = length.map(|_| Age::oldest(partitions.iter().map(|it| it.age_ms)).cell());
+    let oldest = length.map(|_| LagAge::oldest(partitions.iter().map(|it| it.age_ms)).cell());
     let is_partial = partitions.iter().any(|it| it.queued.length.is_none());
     let members = members::with_connections(detail.members, &connections);
 
@@ -132,8 +134,8 @@ async fn one(cx: Cx) -> Result<Response, Failure> {
         .body(html! {
             (sentences(verdicts))
             (ui::stats(&[
-                ("Length", known(length.map(fmt::count))),
-                ("Oldest", known(oldest)),
+                ("Length", or_dash(length.map(fmt::count))),
+                ("Oldest", or_dash(oldest)),
                 ("Locked", html! { (fmt::count(total.locked)) }),
                 ("Redelivered", html! { (fmt::count(total.redelivered)) }),
                 ("Dead letters", html! { (fmt::count(total.dead_letters)) }),
@@ -148,14 +150,14 @@ async fn one(cx: Cx) -> Result<Response, Failure> {
     Ok(page.missing(&missing).live().into_response())
 }
 
-/// With `is_partial`, the length lacks some partitions.
+/// Returns the verdicts on a queue. If `is_partial`, its length lacks some partitions.
 pub(super) fn verdicts(
-    cx: &Cx,
+    cx: &PageContext,
     id: &str,
     member_count: usize,
     length: i64,
     is_partial: bool,
-    outcomes: &Outcomes,
+    outcomes: &QueueOutcomes,
 ) -> Vec<Verdict> {
     let given_up = outcomes.rejected + outcomes.exhausted;
     // A member rejects a record on purpose, but expects a released one to come back.
@@ -192,7 +194,7 @@ pub(super) fn verdicts(
     verdicts
 }
 
-fn partitions_card(cx: &Cx, partitions: Vec<Partition>) -> Html {
+fn partitions_card(cx: &PageContext, partitions: Vec<QueueRow>) -> Html {
     let table = Table::new(cx, "", partitions)
         .search(|it| &it.queued.start.topic)
         .column("Partition", |it| {
@@ -202,14 +204,14 @@ fn partitions_card(cx: &Cx, partitions: Vec<Partition>) -> Html {
         .number("Start offset", |it| {
             let at = &it.queued.start;
             match it.log.map(|log| log.next) {
-                Some(Next::Record { offset, .. }) if offset == at.offset => {
+                Some(NextRecord::Record { offset, .. }) if offset == at.offset => {
                     link::record(&at.topic, at.partition, offset).to_html()
                 }
                 _ => html! { (at.offset) },
             }
         })
-        .number("End offset", |it| known(it.log.map(|log| log.high_watermark)))
-        .number("Length", |it| known(it.queued.length.map(fmt::count)))
+        .number("End offset", |it| or_dash(it.log.map(|log| log.high_watermark)))
+        .number("Length", |it| or_dash(it.queued.length.map(fmt::count)))
         .sorted_by(|it| it.queued.length)
         .number("Oldest", |it| age_cell(it.age_ms))
         .sorted_by(|it| it.age_ms)
@@ -218,7 +220,7 @@ fn partitions_card(cx: &Cx, partitions: Vec<Partition>) -> Html {
     ui::card("Partitions", table.render())
 }
 
-fn outcomes_card(cx: &Cx, by_topic: BTreeMap<String, Outcomes>) -> Html {
+fn outcomes_card(cx: &PageContext, by_topic: BTreeMap<String, QueueOutcomes>) -> Html {
     if by_topic.is_empty() {
         return Html::default();
     }
@@ -234,7 +236,7 @@ fn outcomes_card(cx: &Cx, by_topic: BTreeMap<String, Outcomes>) -> Html {
     ui::card("Outcomes", html! { (table.render()) p.muted { (COUNTS_NOTE) } })
 }
 
-fn config(cx: &Cx, id: &str) -> ShareGroupConfig {
+fn config(cx: &PageContext, id: &str) -> ShareGroupConfig {
     let image = cx.image();
     let overrides = image.config(ResourceKind::Group, id).cloned().unwrap_or_default();
     let mut config = cx.config().share_group(&overrides);
@@ -245,7 +247,7 @@ fn config(cx: &Cx, id: &str) -> ShareGroupConfig {
     config
 }
 
-fn sees_config(cx: &Cx, id: &str) -> bool {
+fn sees_config(cx: &PageContext, id: &str) -> bool {
     let allowed =
         cx.access().operations(1 << Operation::DESCRIBE_CONFIGS.0, ResourceType::GROUP, id);
     allowed != 0

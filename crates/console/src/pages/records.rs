@@ -24,14 +24,14 @@ use chrono::DateTime;
 use maud::{Html, html};
 
 use self::{
-    search::{Search, Start},
-    status::Activity,
+    search::{RecordSearch, SearchStart},
+    status::SearchState,
 };
 use crate::{
-    context::Cx,
-    records::filter::Mistake,
-    reports::records::{Detail, HITS_SIZE_MAX, Hit},
-    ui::{self, Failure},
+    context::PageContext,
+    records::filter::FilterError,
+    reports::records::{HITS_SIZE_MAX, HitDetail, SearchHit},
+    ui::{self, PageResult},
 };
 
 const PATH: &str = "/topic/records";
@@ -55,7 +55,7 @@ pub(super) fn routes() -> Router {
         .route("/record/sent", get(resend::sent))
 }
 
-async fn page(cx: Cx) -> Result<Response, Failure> {
+async fn page(cx: PageContext) -> PageResult<Response> {
     let deadline = Instant::now() + PAGE_TIME;
     let page = ui::topic_page(&cx, cx.params.get("name"))?;
     search::authorize(&cx, cx.params.get("name"))?;
@@ -66,7 +66,7 @@ async fn page(cx: Cx) -> Result<Response, Failure> {
     let text = cx.params.get("filter");
     let (status, body) = match search::parse_filter(text).await? {
         Err(mistake) => refused(wrong_filter(text, &mistake)),
-        Ok(_) => match Search::begin(&cx, Detail::Preview).await {
+        Ok(_) => match RecordSearch::begin(&cx, HitDetail::Preview).await {
             Ok(search) => (StatusCode::OK, results(&cx, search, deadline).await?),
             Err(it) if it.status == StatusCode::BAD_REQUEST => {
                 refused(html! { p.error { (it.message) } })
@@ -77,18 +77,22 @@ async fn page(cx: Cx) -> Result<Response, Failure> {
     Ok((status, page.actions(write_button(&cx, cx.params.get("name"))).body(body)).into_response())
 }
 
-/// Nothing for an internal topic.
-pub(super) fn write_button(cx: &Cx, topic: &str) -> Html {
+/// Renders the button that writes a record, or nothing for an internal topic.
+pub(super) fn write_button(cx: &PageContext, topic: &str) -> Html {
     html! { @if !super::topics::is_internal(&cx.config(), topic) { (ui::action(cx, "Write a record", "new-record", &[("topic", topic)])) } }
 }
 
-async fn results(cx: &Cx, mut search: Search, deadline: Instant) -> Result<Html, Failure> {
+async fn results(
+    cx: &PageContext,
+    mut search: RecordSearch,
+    deadline: Instant,
+) -> PageResult<Html> {
     let mut hits = Vec::new();
     let mut size = 0;
     while !search.is_tail() && search.can_go_on() && hits.len() < PAGE_HITS && size < HITS_SIZE_MAX
     {
         let found = search.step(PAGE_HITS - hits.len()).await?;
-        size += found.iter().map(Hit::size).sum::<usize>();
+        size += found.iter().map(SearchHit::size).sum::<usize>();
         hits.extend(found);
         if deadline <= Instant::now() {
             break;
@@ -105,7 +109,7 @@ async fn results(cx: &Cx, mut search: Search, deadline: Instant) -> Result<Html,
         }
         false => None,
     };
-    let status = status::render(&mut search, Activity::Paused).await;
+    let status = status::render(&mut search, SearchState::Paused).await;
     let is_only = search.is_filtered && hits.len() == 1;
     Ok(html! {
         (form(cx))
@@ -121,7 +125,7 @@ async fn results(cx: &Cx, mut search: Search, deadline: Instant) -> Result<Html,
     })
 }
 
-fn form(cx: &Cx) -> Html {
+fn form(cx: &PageContext) -> Html {
     let params = &cx.params;
     let starts = [
         ("newest", "Newest first"),
@@ -139,7 +143,7 @@ fn form(cx: &Cx) -> Html {
                 autocomplete="off" placeholder="text, /regex/ or value.order.id = 4711";
             select name="from" aria-label="Start" {
                 @for (name, label) in starts {
-                    option value=(name) selected[name == Start::name(params)] { (label) }
+                    option value=(name) selected[name == SearchStart::name(params)] { (label) }
                 }
             }
             input.at-offset type="number" min="0" name="offset" value=(params.get("offset")) aria-label="Offset" placeholder="Offset";
@@ -175,7 +179,7 @@ fn form(cx: &Cx) -> Html {
     }
 }
 
-fn wrong_filter(text: &str, mistake: &Mistake) -> Html {
+fn wrong_filter(text: &str, mistake: &FilterError) -> Html {
     let before = &text[..mistake.place.start];
     let wrong = &text[mistake.place.clone()];
     let after = &text[mistake.place.end..];

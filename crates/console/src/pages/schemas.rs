@@ -11,21 +11,22 @@ use futures_util::future::{join_all, try_join_all, try_join3};
 use maud::{Html, ToHtml, html};
 use protocol::schema_validation::{Check, Strategy};
 
-use self::subjects::{Reference, Version, compatibility, encoded, found, meaning, path, versions};
+use self::subjects::{
+    SchemaVersion, VersionLink, compatibility, encoded, found, meaning, path, versions,
+};
 use crate::{
-    context::Cx,
-    ui::{self, Failure, Page, Section, Table, link},
+    context::PageContext,
+    ui::{self, Page, PageError, PageResult, Section, Table, link},
 };
 
-/// A version's page names so many of the schemas that refer to it.
+/// The most schemas that a version's page names as referring to it.
 const REFERRERS_MAX: usize = 50;
 
-/// The link to a new version carries the shown schema, unless proxies would refuse its URL. In bytes.
+/// The link to a new version carries the shown schema up to this many bytes. Proxies would refuse a longer URL.
 const DRAFT_SIZE_MAX: usize = 6000;
 
-/// A row of a list of subjects.
-struct Summary {
-    latest: Version,
+struct SubjectRow {
+    latest: SchemaVersion,
     version_count: usize,
     compatibility: String,
 }
@@ -37,7 +38,7 @@ pub(crate) fn routes() -> Router {
         .route("/topic/schema", get(of_topic))
 }
 
-async fn list(cx: Cx) -> Result<Page, Failure> {
+async fn list(cx: PageContext) -> PageResult<Page> {
     let page = Page::new(&cx, Section::Schemas, "Schemas");
     if !has_registry(&cx) {
         return Ok(page.body(turn_on()));
@@ -62,17 +63,17 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
     Ok(page.subtitle(subtitle).actions(actions).body(table))
 }
 
-/// Requests the details of those subjects only that are on the table's page.
-async fn table(cx: &Cx, mut names: Vec<String>, empty: Html) -> Html {
-    fn by_name<'a>(cx: &'a Cx, names: &'a [String]) -> Table<'a, &'a String> {
+/// Renders the list of subjects. It requests the details of only those subjects that are on the table's page.
+async fn table(cx: &PageContext, mut names: Vec<String>, empty: Html) -> Html {
+    fn by_name<'a>(cx: &'a PageContext, names: &'a [String]) -> Table<'a, &'a String> {
         Table::new(cx, "", names.iter().collect()).search(|name: &&String| name.as_str())
     }
     names.sort_unstable();
     let shown: Vec<&String> = by_name(cx, &names).shown_rows().into_iter().copied().collect();
-    let requests: Vec<_> = shown.iter().map(|name| Summary::read(cx, name)).collect();
+    let requests: Vec<_> = shown.iter().map(|name| SubjectRow::read(cx, name)).collect();
     let summaries = join_all(requests).await;
     let summaries: BTreeMap<_, _> = shown.into_iter().zip(summaries).collect();
-    let cell = |name: &String, cell: fn(&Summary) -> Html| match summaries.get(name) {
+    let cell = |name: &String, cell: fn(&SubjectRow) -> Html| match summaries.get(name) {
         Some(Ok(summary)) => cell(summary),
         Some(Err(failure)) => html! { span.muted title=(failure.message) { "unknown" } },
         None => html! {},
@@ -88,20 +89,20 @@ async fn table(cx: &Cx, mut names: Vec<String>, empty: Html) -> Html {
         .render()
 }
 
-async fn subject(cx: Cx) -> Result<Page, Failure> {
+async fn subject(cx: PageContext) -> PageResult<Page> {
     let name = cx.params.get("name");
     let page = Page::new(&cx, Section::Schemas, name);
     if name.is_empty() {
-        return Err(Failure::new(StatusCode::BAD_REQUEST, "The URL names no subject."));
+        return Err(PageError::new(StatusCode::BAD_REQUEST, "The URL names no subject."));
     } else if !has_registry(&cx) {
         return Ok(page.body(turn_on()));
     }
-    let wanted = Version::read(&cx, name, cx.params.number("version")?);
+    let wanted = SchemaVersion::read(&cx, name, cx.params.number("version")?);
     let (shown, all, level) =
         try_join3(wanted, versions(&cx, name), compatibility(&cx, name)).await?;
     let previous = all.iter().copied().rfind(|it| *it < shown.version);
     let other = match cx.params.number("against")?.or(previous) {
-        Some(number) => Some(Version::read(&cx, name, Some(number)).await?),
+        Some(number) => Some(SchemaVersion::read(&cx, name, Some(number)).await?),
         None => None,
     };
     let referrers = referrers(&cx, name, shown.version).await?;
@@ -161,23 +162,23 @@ async fn subject(cx: Cx) -> Result<Page, Failure> {
     Ok(page.subtitle(subtitle).actions(actions).body(body))
 }
 
-/// The versions whose schemas refer to this one.
-async fn referrers(cx: &Cx, subject: &str, version: i32) -> Result<Vec<Reference>, Failure> {
+/// Returns the versions whose schemas refer to this one.
+async fn referrers(cx: &PageContext, subject: &str, version: i32) -> PageResult<Vec<VersionLink>> {
     let limit = REFERRERS_MAX + 1;
     let target = format!("{}/versions/{version}/referencedby?limit={limit}", path(subject));
     let ids: Vec<i32> = subjects::get(cx, target).await?;
     // The subject tells the context of an id.
     let query = format!("subject={}&limit={limit}", encoded(subject));
     let uses =
-        |id| subjects::get::<Vec<Reference>>(cx, format!("/schemas/ids/{id}/versions?{query}"));
+        |id| subjects::get::<Vec<VersionLink>>(cx, format!("/schemas/ids/{id}/versions?{query}"));
     let requests: Vec<_> = ids.into_iter().map(uses).collect();
     Ok(try_join_all(requests).await?.into_iter().flatten().collect())
 }
 
-fn references(references: &[Reference]) -> Html {
+fn references(references: &[VersionLink]) -> Html {
     html! {
         @if references.is_empty() { span.muted { "nothing" } }
-        @for Reference { name, subject, version } in references.iter().take(REFERRERS_MAX) {
+        @for VersionLink { name, subject, version } in references.iter().take(REFERRERS_MAX) {
             div {
                 a href=(ui::url("/subject", &[("name", subject), ("version", &version.to_string())])) { (subject) ", version " (version) }
                 @if !name.is_empty() { " as " code { (name) } }
@@ -187,15 +188,18 @@ fn references(references: &[Reference]) -> Html {
     }
 }
 
-async fn of_topic(cx: Cx) -> Result<Page, Failure> {
+async fn of_topic(cx: PageContext) -> PageResult<Page> {
     let topic = cx.params.get("name");
     let page = ui::topic_page(&cx, topic)?;
     let sees_configs = cx.access().sees_configs(topic);
     let mut cards = Vec::new();
     for (title, part, demand) in demands(&cx, topic) {
         let subject = format!("{topic}-{part}");
-        let latest =
-            if has_registry(&cx) { found(Version::read(&cx, &subject, None).await)? } else { None };
+        let latest = if has_registry(&cx) {
+            found(SchemaVersion::read(&cx, &subject, None).await)?
+        } else {
+            None
+        };
         let mut facts = vec![(
             "Subject",
             html! {
@@ -224,9 +228,12 @@ async fn of_topic(cx: Cx) -> Result<Page, Failure> {
     }))
 }
 
-/// Returns what the broker demands of a topic's values and of its keys, each with a title and the name of the part. `None` where it checks
-/// nothing. It reveals the topic's settings.
-pub(super) fn demands(cx: &Cx, topic: &str) -> [(&'static str, &'static str, Option<Html>); 2] {
+/// Returns what the broker demands of a topic's values and of its keys, each with a title and the name of the part, or `None` where it
+/// checks nothing. It reveals the topic's settings.
+pub(super) fn demands(
+    cx: &PageContext,
+    topic: &str,
+) -> [(&'static str, &'static str, Option<Html>); 2] {
     let config = cx.config();
     let image = cx.image();
     let overrides = image.config(ResourceKind::Topic, topic).cloned().unwrap_or_default();
@@ -260,8 +267,8 @@ fn validated(topic: &str, part: &str, check: Check) -> Html {
     }
 }
 
-/// A broker whose registry is off still reads the topic that another registry writes.
-pub(super) fn has_registry(cx: &Cx) -> bool {
+/// Whether there are schemas to read. A broker whose registry is off still reads the topic that another registry writes.
+pub(super) fn has_registry(cx: &PageContext) -> bool {
     let registry = &cx.config().registry;
     registry.is_on || cx.image().topic(&registry.topic).is_some()
 }
@@ -273,14 +280,14 @@ fn turn_on() -> Html {
     )
 }
 
-/// Nothing while the registry is off.
-fn action(cx: &Cx, label: &str, action: &str, params: &[(&str, &str)]) -> Html {
+/// Renders the button of a change, or nothing while the registry is off.
+fn action(cx: &PageContext, label: &str, action: &str, params: &[(&str, &str)]) -> Html {
     html! { @if cx.config().registry.is_on { (ui::action(cx, label, action, params)) } }
 }
 
-impl Summary {
-    async fn read(cx: &Cx, name: &str) -> Result<Self, Failure> {
-        let latest = Version::read(cx, name, None);
+impl SubjectRow {
+    async fn read(cx: &PageContext, name: &str) -> PageResult<Self> {
+        let latest = SchemaVersion::read(cx, name, None);
         let (latest, all, compatibility) =
             try_join3(latest, versions(cx, name), compatibility(cx, name)).await?;
         Ok(Self { latest, version_count: all.len(), compatibility })

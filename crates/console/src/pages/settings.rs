@@ -8,20 +8,19 @@ use kafka_protocol::messages::{
 use maud::{Html, html};
 
 use crate::{
-    context::Cx,
-    ui::{self, Failure, Level, Table, fmt},
+    context::PageContext,
+    ui::{self, Level, PageResult, Table, fmt},
 };
 
-/// The owner of settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum SettingsOwner {
     Topic,
     Broker,
     Loggers,
 }
 
-impl Kind {
-    /// Its resource type on the wire, and its entity type in `sordini configs`.
+impl SettingsOwner {
+    /// Returns the owner's resource type on the wire, and its entity type in `sordini configs`.
     fn types(self) -> (i8, &'static str) {
         match self {
             Self::Topic => (2, "topics"),
@@ -31,13 +30,13 @@ impl Kind {
     }
 }
 
-/// All settings of the resource `name`, as `broker` has them. The broker leaves out the values of secrets.
+/// Returns all settings of the resource `name`, as `broker` has them. The broker leaves out the values of secrets.
 pub(super) async fn describe(
-    cx: &Cx,
+    cx: &PageContext,
     broker: i32,
-    kind: Kind,
+    kind: SettingsOwner,
     name: &str,
-) -> Result<Vec<Setting>, Failure> {
+) -> PageResult<Vec<Setting>> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(kind.types().0)
         .with_resource_name(name.to_owned().into())
@@ -58,10 +57,15 @@ pub(super) fn is_default(setting: &Setting) -> bool {
     setting.config_source == Source::Default.code()
 }
 
-pub(super) fn table(cx: &Cx, kind: Kind, name: &str, settings: Vec<Setting>) -> Html {
+pub(super) fn table(
+    cx: &PageContext,
+    kind: SettingsOwner,
+    name: &str,
+    settings: Vec<Setting>,
+) -> Html {
     let (id, labels) = match kind {
-        Kind::Loggers => ("loggers", ["Logger", "Level"]),
-        Kind::Topic | Kind::Broker => ("", ["Setting", "Value"]),
+        SettingsOwner::Loggers => ("loggers", ["Logger", "Level"]),
+        SettingsOwner::Topic | SettingsOwner::Broker => ("", ["Setting", "Value"]),
     };
     let mut table = Table::new(cx, id, settings)
         .search(|it| it.name.as_str())
@@ -71,7 +75,7 @@ pub(super) fn table(cx: &Cx, kind: Kind, name: &str, settings: Vec<Setting>) -> 
         })
         .sorted_by(|it| it.name.to_string())
         .column(labels[1], value);
-    if kind != Kind::Loggers {
+    if kind != SettingsOwner::Loggers {
         table = table.column("Source", source).sorted_by(|it| it.config_source);
     }
     let change = move |setting: &Setting| {
@@ -81,8 +85,8 @@ pub(super) fn table(cx: &Cx, kind: Kind, name: &str, settings: Vec<Setting>) -> 
             ("key", setting.name.as_str()),
             ("value", setting.value.as_deref().unwrap_or_default()),
         ];
-        let is_refused =
-            kind == Kind::Topic && super::topics::check_setting(cx, name, &setting.name).is_err();
+        let is_refused = kind == SettingsOwner::Topic
+            && super::topics::check_setting(cx, name, &setting.name).is_err();
         html! { @if !setting.read_only && !is_refused { (ui::action(cx, "Change", "set-config", &params)) } }
     };
     table.number("", change).render()

@@ -21,18 +21,18 @@ use cluster::Topic;
 use config::Config;
 use maud::{Html, html};
 
-use self::{checks::Checks, health::State};
+use self::{checks::TopicChecks, health::PartitionHealth};
 use super::{
     groups,
-    nodes::coverage::Coverage,
-    settings::{self, Kind},
+    nodes::coverage::SampleCoverage,
+    settings::{self, SettingsOwner},
     verdicts::{self, Verdict},
-    words::{count, counted, key, known},
+    words::{count, counted, or_dash, rate_key},
 };
 use crate::{
-    context::{BrokerReports, Cx},
-    reports::topics::{Load, Log, Rates, TopicLogs, Topics},
-    ui::{self, Ascending, Failure, Level, Page, Section, Table, fmt, link},
+    context::{BrokerReports, PageContext},
+    reports::topics::{LeaderLog, TopicLoadQuery, TopicLoadReport, TopicLogs, TopicRates},
+    ui::{self, Ascending, Level, Page, PageError, PageResult, Section, Table, fmt, link},
 };
 
 pub(super) fn routes() -> Router {
@@ -49,22 +49,22 @@ pub(super) fn routes() -> Router {
         .route("/topic/tiered", get(tiered::page))
 }
 
-struct Row<'a> {
+struct TopicRow<'a> {
     topic: &'a Topic,
-    state: State,
-    /// Those of its page, besides the state.
+    state: PartitionHealth,
+    /// The verdicts that the topic's page has, besides the state of its partitions.
     verdicts: Vec<Verdict>,
     size_bytes: u64,
     /// The rates on each broker on which the topic is among the busiest.
-    rates: BTreeMap<i32, &'a Rates>,
-    /// How many groups have offsets in it, and the sum of their lags.
+    rates: BTreeMap<i32, &'a TopicRates>,
+    /// The number of groups with offsets in the topic, and the sum of their lags.
     groups: Option<(usize, i64)>,
 }
 
-impl Row<'_> {
+impl TopicRow<'_> {
     fn health(&self) -> Html {
-        let is_in_doubt =
-            self.state == State::Healthy && self.verdicts.iter().any(Verdict::needs_attention);
+        let is_in_doubt = self.state == PartitionHealth::Healthy
+            && self.verdicts.iter().any(Verdict::needs_attention);
         html! { @if !is_in_doubt { (self.state.badge()) " " } (verdicts::badges(&self.verdicts)) }
     }
 
@@ -72,7 +72,7 @@ impl Row<'_> {
         verdicts::worst(&self.verdicts).max(Some(self.state.level()))
     }
 
-    fn rate(&self, of: fn(&Rates) -> f32) -> f64 {
+    fn rate(&self, of: fn(&TopicRates) -> f32) -> f64 {
         self.rates.values().map(|it| f64::from(of(it))).sum()
     }
 
@@ -82,12 +82,12 @@ impl Row<'_> {
     }
 }
 
-async fn list(cx: Cx) -> Result<Page, Failure> {
+async fn list(cx: PageContext) -> PageResult<Page> {
     let (loads, groups, checks, coverage) = tokio::join!(
-        cx.query_all(&Topics),
+        cx.query_all(&TopicLoadQuery),
         groups::of_topics(&cx),
-        Checks::gather(&cx, None),
-        Coverage::query(&cx)
+        TopicChecks::gather(&cx, None),
+        SampleCoverage::query(&cx)
     );
     let coverage = coverage.with_silent(&loads.missing);
     let image = cx.image();
@@ -110,9 +110,9 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         let states = health::states(&image, &config, topic).map(|(.., state)| state);
         let rates = (loads.reports.iter())
             .filter_map(|(id, load)| Some((*id, load.rates.get(&*topic.name)?)));
-        Row {
+        TopicRow {
             topic,
-            state: states.max().unwrap_or(State::Healthy),
+            state: states.max().unwrap_or(PartitionHealth::Healthy),
             verdicts: checks.verdicts(&cx, topic),
             size_bytes: sizes.get(&*topic.name).copied().unwrap_or(0),
             rates: rates.collect(),
@@ -131,7 +131,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
     let body = html! {
         (ui::findings(checks.headlines(&cx)))
         (table(&cx, rows.collect(), &coverage))
-        @if loads_of().any(|load: &Load| load.has_more_rates) {
+        @if loads_of().any(|load: &TopicLoadReport| load.has_more_rates) {
             p.muted { "Each broker keeps the rates of its busiest topics only." }
         }
     };
@@ -148,10 +148,10 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         .body(body))
 }
 
-fn table(cx: &Cx, rows: Vec<Row<'_>>, coverage: &Coverage) -> Html {
-    let bytes_in: fn(&Rates) -> f32 = |it| it.bytes_in.last().unwrap_or(0.0);
-    let shown = |row: &Row<'_>, of: fn(&Rates) -> f32, format: fn(f64) -> String| {
-        known((!row.rates.is_empty()).then(|| format(row.rate(of))))
+fn table(cx: &PageContext, rows: Vec<TopicRow<'_>>, coverage: &SampleCoverage) -> Html {
+    let bytes_in: fn(&TopicRates) -> f32 = |it| it.bytes_in.last().unwrap_or(0.0);
+    let shown = |row: &TopicRow<'_>, of: fn(&TopicRates) -> f32, format: fn(f64) -> String| {
+        or_dash((!row.rates.is_empty()).then(|| format(row.rate(of))))
     };
     let mut table = Table::new(cx, "", rows)
         .search(|row| &row.topic.name)
@@ -170,9 +170,9 @@ fn table(cx: &Cx, rows: Vec<Row<'_>>, coverage: &Coverage) -> Html {
     }
     table
         .number("Records in", move |row| shown(row, |it| it.records_in, fmt::rate))
-        .sorted_by(|row| key(row.rate(|it| it.records_in)))
+        .sorted_by(|row| rate_key(row.rate(|it| it.records_in)))
         .number("In", move |row| shown(row, bytes_in, fmt::byte_rate))
-        .sorted_by(move |row| key(row.rate(bytes_in)))
+        .sorted_by(move |row| rate_key(row.rate(bytes_in)))
         .column("Last 10 min", |row| {
             let line = coverage.sum(
                 holders(row.topic)
@@ -182,38 +182,41 @@ fn table(cx: &Cx, rows: Vec<Row<'_>>, coverage: &Coverage) -> Html {
             html! { @if 1 < line.values.len() { (ui::sparkline(&line.values)) } }
         })
         .number("Out", move |row| shown(row, |it| it.bytes_out, fmt::byte_rate))
-        .sorted_by(|row| key(row.rate(|it| it.bytes_out)))
+        .sorted_by(|row| rate_key(row.rate(|it| it.bytes_out)))
         .number("Groups", |row| count(row.groups.map_or(0, |(count, _)| count)))
         .sorted_by(|row| row.groups)
-        .number("Lag", |row| known(row.groups.map(|(_, lag)| fmt::count(lag))))
+        .number("Lag", |row| or_dash(row.groups.map(|(_, lag)| fmt::count(lag))))
         .sorted_by(|row| row.groups.map(|(_, lag)| lag))
         .default_sort("Topic", Ascending)
         .empty(ui::empty(no_topics(cx), Some(&command(cx, "topics", "--create --topic greetings"))))
         .render()
 }
 
-async fn topic_settings(cx: Cx) -> Result<Page, Failure> {
+async fn topic_settings(cx: PageContext) -> PageResult<Page> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
     if !cx.access().sees_configs(name) {
-        return Err(Failure::forbidden(format!("DESCRIBE_CONFIGS on the topic {name}")));
+        return Err(PageError::forbidden(format!("DESCRIBE_CONFIGS on the topic {name}")));
     }
     let own_id = cx.config().node_id;
-    let settings = settings::describe(&cx, own_id, Kind::Topic, name).await?;
+    let settings = settings::describe(&cx, own_id, SettingsOwner::Topic, name).await?;
     let changes = super::audit::link_to_changes(&cx, name);
-    Ok(page.body(html! { (changes) (settings::table(&cx, Kind::Topic, name, settings)) }))
+    Ok(page.body(html! { (changes) (settings::table(&cx, SettingsOwner::Topic, name, settings)) }))
 }
 
-/// The frame of a page of the topic that the URL names, and that topic.
-fn frame(cx: &Cx) -> Result<(Page, Arc<Topic>), Failure> {
+/// Returns the frame of a page of the topic that the URL names, and that topic.
+fn frame(cx: &PageContext) -> PageResult<(Page, Arc<Topic>)> {
     let name = cx.params.get("name");
     let page = ui::topic_page(cx, name)?;
-    let deleted = || Failure::new(StatusCode::NOT_FOUND, "The topic has just been deleted.");
+    let deleted = || PageError::new(StatusCode::NOT_FOUND, "The topic has just been deleted.");
     Ok((page, cx.image().topic(name).cloned().ok_or_else(deleted)?))
 }
 
-/// The log of each partition whose leader has responded. After an election, two brokers may believe that they lead.
-fn leaders_logs<'a>(topic: &Topic, logs: &'a BrokerReports<TopicLogs>) -> HashMap<i32, &'a Log> {
+/// Returns the log of each partition whose leader has responded. After an election, two brokers may believe that they lead.
+fn leaders_logs<'a>(
+    topic: &Topic,
+    logs: &'a BrokerReports<TopicLogs>,
+) -> HashMap<i32, &'a LeaderLog> {
     let mut by_index = HashMap::new();
     for (id, logs) in &logs.reports {
         let is_leader = |index| topic.partitions.get(&index).is_some_and(|it| it.leader == *id);
@@ -223,7 +226,7 @@ fn leaders_logs<'a>(topic: &Topic, logs: &'a BrokerReports<TopicLogs>) -> HashMa
     by_index
 }
 
-/// The brokers that have a replica.
+/// Returns the brokers that have a replica.
 fn holders(topic: &Topic) -> BTreeSet<i32> {
     let partitions = topic.partitions.values();
     partitions.flat_map(|it| it.replicas.iter().copied()).collect()
@@ -235,17 +238,17 @@ pub(super) fn is_internal(config: &Config, topic: &str) -> bool {
 
 /// Kafka's requests allow changes of internal topics that lose state. More partitions of `__consumer_offsets`, for one, move most groups
 /// to a partition that lacks their offsets.
-pub(super) fn refuse_internal(cx: &Cx, topic: &str) -> Result<(), Failure> {
+pub(super) fn refuse_internal(cx: &PageContext, topic: &str) -> PageResult<()> {
     let why = "The brokers keep their own state in this topic, and this change could lose it. The console does not make it.";
     if is_internal(&cx.config(), topic) {
-        Err(Failure::new(StatusCode::BAD_REQUEST, why))
+        Err(PageError::new(StatusCode::BAD_REQUEST, why))
     } else {
         Ok(())
     }
 }
 
-/// [`refuse_internal`], unless no value of the setting can lose a record.
-pub(super) fn check_setting(cx: &Cx, topic: &str, key: &str) -> Result<(), Failure> {
+/// Fails like [`refuse_internal`], unless no value of the setting can lose a record.
+pub(super) fn check_setting(cx: &PageContext, topic: &str, key: &str) -> PageResult<()> {
     const HARMLESS: [&str; 6] = [
         "compression.type",
         "follower.replication.throttled.replicas",
@@ -257,7 +260,7 @@ pub(super) fn check_setting(cx: &Cx, topic: &str, key: &str) -> Result<(), Failu
     if HARMLESS.contains(&key) { Ok(()) } else { refuse_internal(cx, topic) }
 }
 
-pub(super) fn no_topics(cx: &Cx) -> Html {
+pub(super) fn no_topics(cx: &PageContext) -> Html {
     if cx.access().has_authorizer() {
         html! { "There is no topic that you may see." }
     } else {
@@ -265,8 +268,8 @@ pub(super) fn no_topics(cx: &Cx) -> Html {
     }
 }
 
-/// The command line of a tool that connects to this broker.
-pub(super) fn command(cx: &Cx, tool: &str, arguments: &str) -> String {
+/// Returns the command line of a tool that connects to this broker.
+pub(super) fn command(cx: &PageContext, tool: &str, arguments: &str) -> String {
     let address = cx.address_of(cx.config().node_id);
     let address = address.as_deref().unwrap_or("HOST:PORT");
     format!("sordini {tool} --bootstrap-server {address} {arguments}")

@@ -13,15 +13,18 @@ use maud::{Html, ToHtml, html};
 use network::clock;
 
 use super::groups::{MissingReports, reader_link, records, some_of, topic_links};
-use super::words::{counted, finding, known};
+use super::words::{counted, finding, or_dash};
 use crate::{
-    context::Cx,
+    context::PageContext,
     reports::{
-        Query, Refusal,
-        groups::{Offsets, Reader},
-        transactions::{self, Failures, Hold, Transaction, Transactions},
+        BrokerQuery, QueryError,
+        groups::{PartitionReader, ReadersQuery},
+        transactions::{self, AbortsQuery, PartitionHold, Transaction, TransactionsQuery},
     },
-    ui::{self, Descending, Failure, Finding, Level, Page, Section, Sentence, Table, fmt, link},
+    ui::{
+        self, Descending, Finding, Level, Page, PageError, PageResult, Section, Sentence, Table,
+        fmt, link,
+    },
 };
 
 /// Coordinators and leaders report at different moments. A producer that has written more recently may just have ended its transaction.
@@ -39,32 +42,32 @@ const FINDINGS_MAX: usize = 5;
 /// The transactions of all brokers.
 #[derive(Debug, Default)]
 pub(super) struct OpenTransactions {
-    /// By ascending producer id.
+    /// The coordinators' transactions, in ascending order of producer ids.
     transactions: Vec<Transaction>,
-    /// In the order of topics, partitions and start offsets.
-    holds: Vec<Hold>,
+    /// The leaders' open transactions, in the order of topics, partitions and start offsets.
+    holds: Vec<PartitionHold>,
     /// Every coordinator has listed all its open transactions.
     is_complete: bool,
     missing: MissingReports,
 }
 
 /// The groups that have an offset in each held partition.
-struct Readers(HashMap<(String, i32), Vec<Reader>>);
+struct HeldReaders(HashMap<(String, i32), Vec<PartitionReader>>);
 
 /// A transaction with the partitions that it holds, and the groups that wait there.
-struct Row<'a> {
+struct TransactionRow<'a> {
     transaction: &'a Transaction,
-    holds: Vec<&'a Hold>,
-    waiting: Vec<&'a Reader>,
+    holds: Vec<&'a PartitionHold>,
+    waiting: Vec<&'a PartitionReader>,
 }
 
 pub(super) fn routes() -> Router {
     Router::new().route("/transactions", get(all)).route("/transaction", get(one))
 }
 
-async fn all(cx: Cx) -> Page {
+async fn all(cx: PageContext) -> Page {
     let open = OpenTransactions::gather(&cx, None, &[]).await;
-    let readers = Readers::gather(&cx, &open).await;
+    let readers = HeldReaders::gather(&cx, &open).await;
     let now = clock::now();
     let rows = open.rows(&readers);
     let unowned = open.unowned(now);
@@ -81,8 +84,8 @@ async fn all(cx: Cx) -> Page {
             topic_links(row.transaction.partitions.iter().map(|it| it.0.as_str()))
         })
         .column("Waiting groups", |row| group_links(&row.waiting))
-        .number("Held records", |row| known(row.held().map(fmt::count)))
-        .sorted_by(Row::held)
+        .number("Held records", |row| or_dash(row.held().map(fmt::count)))
+        .sorted_by(TransactionRow::held)
         .number("Timeout", |row| fmt::duration(row.transaction.timeout_ms.into()))
         .number("Open for", |row| fmt::duration(now - row.transaction.start_ms))
         .sorted_by(|row| now - row.transaction.start_ms)
@@ -99,26 +102,30 @@ async fn all(cx: Cx) -> Page {
     Page::new(&cx, Section::Transactions, "Transactions").missing(&open.missing).live().body(body)
 }
 
-/// The findings of the list, and the brokers that have not reported.
-pub(super) async fn headlines(cx: &Cx) -> (Vec<Finding>, MissingReports) {
+/// Returns the findings of the list, and the brokers that have not reported.
+pub(super) async fn headlines(cx: &PageContext) -> (Vec<Finding>, MissingReports) {
     let open = OpenTransactions::gather(cx, None, &[]).await;
-    let readers = Readers::gather(cx, &open).await;
+    let readers = HeldReaders::gather(cx, &open).await;
     let now = clock::now();
     let mut findings = open.findings(&open.rows(&readers), now);
     findings.extend(failures(cx, None, &open.missing).await);
     (findings, open.missing)
 }
 
-/// The latest failures of one transactional id, or of all.
-async fn failures(cx: &Cx, id: Option<&str>, silent: &[(i32, Refusal)]) -> Vec<Finding> {
-    let query = Failures { id: id.map(str::to_owned) };
+/// Returns the latest failures of one transactional id, or of all.
+async fn failures(
+    cx: &PageContext,
+    id: Option<&str>,
+    silent: &[(i32, QueryError)],
+) -> Vec<Finding> {
+    let query = AbortsQuery { id: id.map(str::to_owned) };
     let (reports, _) = query_others(cx, &query, silent).await;
     let mut failures = Vec::from_iter(reports.into_iter().flatten());
     failures.sort_unstable_by_key(|it| Reverse(it.last_ms));
     failures.iter().take(FINDINGS_MAX).map(failure_finding).collect()
 }
 
-fn failure_finding(failure: &transactions::Failure) -> Finding {
+fn failure_finding(failure: &transactions::AbortingProducer) -> Finding {
     let sentence = sentence! {
         (link::transaction(&failure.id)) " has " (counted(failure.count, "aborted transaction", "aborted transactions"))
         " and no commit since, last at " (fmt::time(failure.last_ms)) ". "
@@ -131,15 +138,15 @@ fn failure_finding(failure: &transactions::Failure) -> Finding {
     finding(Level::Warning, sentence)
 }
 
-async fn one(cx: Cx) -> Result<Page, Failure> {
+async fn one(cx: PageContext) -> PageResult<Page> {
     let id = cx.params.get("id");
     if !cx.access().sees_transactional_id(id) {
-        return Err(Failure::forbidden(format!("DESCRIBE on the transactional id {id}")));
+        return Err(PageError::forbidden(format!("DESCRIBE on the transactional id {id}")));
     }
     let mut open = OpenTransactions::gather(&cx, Some(id), &[]).await;
     let Some(transaction) = open.transactions.first().cloned() else {
         return Err(match open.missing.first() {
-            None => Failure::new(
+            None => PageError::new(
                 StatusCode::NOT_FOUND,
                 format!("No coordinator has the transactional id \"{id}\"."),
             ),
@@ -147,13 +154,13 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
         });
     };
     open.holds.retain(|hold| hold.producer_id == transaction.producer_id);
-    let readers = Readers::gather(&cx, &open).await;
+    let readers = HeldReaders::gather(&cx, &open).await;
     let now = clock::now();
-    let row = Row::new(&transaction, open.holds.iter().collect(), &readers);
-    let is_hanging = |hold: &&Hold| {
+    let row = TransactionRow::new(&transaction, open.holds.iter().collect(), &readers);
+    let is_hanging = |hold: &&PartitionHold| {
         !transaction.has(hold) && HANGING_AFTER_MS <= now.saturating_sub(hold.written_ms)
     };
-    let (hanging, held): (Vec<&Hold>, _) = open.holds.iter().partition(is_hanging);
+    let (hanging, held): (Vec<&PartitionHold>, _) = open.holds.iter().partition(is_hanging);
     let ended = "The coordinator has no open transaction of this id";
     let finding = match (hanging.first(), held.first()) {
         (Some(hold), _) => Some(hanging_finding(hold)),
@@ -177,9 +184,9 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
     let body = html! {
         (ui::findings(findings))
         (ui::stats(&[
-            ("Open for", known(start_ms.map(|ms| fmt::duration(now - ms)))),
-            ("Times out in", known(ends_ms.map(|ms| fmt::duration(ms - now)))),
-            ("Held records", known(row.held().map(fmt::count))),
+            ("Open for", or_dash(start_ms.map(|ms| fmt::duration(now - ms)))),
+            ("Times out in", or_dash(ends_ms.map(|ms| fmt::duration(ms - now)))),
+            ("Held records", or_dash(row.held().map(fmt::count))),
             ("Waiting groups", html! { (row.waiting.len()) }),
         ]))
         @if !hanging.is_empty() { (ui::card("Hanging transactions", holds_table(&cx, hanging, &readers, true))) }
@@ -207,7 +214,7 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
 }
 
 impl OpenTransactions {
-    pub(super) fn new(mut transactions: Vec<Transaction>, mut holds: Vec<Hold>) -> Self {
+    pub(super) fn new(mut transactions: Vec<Transaction>, mut holds: Vec<PartitionHold>) -> Self {
         transactions.sort_unstable_by_key(|it| it.producer_id);
         holds.sort_unstable_by(|a, b| {
             (&a.topic, a.partition, a.start_offset).cmp(&(&b.topic, b.partition, b.start_offset))
@@ -215,9 +222,13 @@ impl OpenTransactions {
         Self { transactions, holds, ..Self::default() }
     }
 
-    /// With `id`, that transactional id in any state. It does not wait again for a broker in `silent`.
-    pub(super) async fn gather(cx: &Cx, id: Option<&str>, silent: &[(i32, Refusal)]) -> Self {
-        let query = Transactions { id: id.map(str::to_owned) };
+    /// Gathers the open transactions, or with `id` that transactional id in any state. It does not wait again for a broker in `silent`.
+    pub(super) async fn gather(
+        cx: &PageContext,
+        id: Option<&str>,
+        silent: &[(i32, QueryError)],
+    ) -> Self {
+        let query = TransactionsQuery { id: id.map(str::to_owned) };
         let (reports, missing) = query_others(cx, &query, silent).await;
         let is_complete = missing.is_empty() && reports.iter().all(|it| it.is_complete);
         let mut transactions = Vec::new();
@@ -229,20 +240,20 @@ impl OpenTransactions {
         Self { is_complete, missing, ..Self::new(transactions, holds) }
     }
 
-    /// The transaction at the partition's last stable offset.
-    pub(super) fn first_hold(&self, topic: &str, partition: i32) -> Option<&Hold> {
+    /// Returns the transaction at the partition's last stable offset.
+    pub(super) fn first_hold(&self, topic: &str, partition: i32) -> Option<&PartitionHold> {
         let at =
             self.holds.partition_point(|it| (it.topic.as_str(), it.partition) < (topic, partition));
         self.holds.get(at).filter(|it| it.topic == topic && it.partition == partition)
     }
 
-    /// `None` if the transaction is hanging, or the user may not see its id.
-    pub(super) fn transaction_of(&self, hold: &Hold) -> Option<&Transaction> {
+    /// Returns the transaction that a hold belongs to, or `None` if the hold is hanging or the user may not see the transactional id.
+    pub(super) fn transaction_of(&self, hold: &PartitionHold) -> Option<&Transaction> {
         let at = self.transactions.binary_search_by_key(&hold.producer_id, |it| it.producer_id);
         self.transactions.get(at.ok()?).filter(|it| it.has(hold))
     }
 
-    fn findings(&self, rows: &[Row<'_>], now: i64) -> Vec<Finding> {
+    fn findings(&self, rows: &[TransactionRow<'_>], now: i64) -> Vec<Finding> {
         let findings = rows.iter().filter_map(|row| row.finding(now));
         let mut findings: Vec<_> = findings.take(FINDINGS_MAX).collect();
         let unowned = self.unowned(now);
@@ -257,21 +268,22 @@ impl OpenTransactions {
         findings
     }
 
-    /// The holds that have lasted, and that no listed transaction has.
-    fn unowned(&self, now: i64) -> Vec<&Hold> {
+    /// Returns the holds that have lasted, and that no listed transaction has.
+    fn unowned(&self, now: i64) -> Vec<&PartitionHold> {
         let unowned = self.holds.iter().filter(|it| self.transaction_of(it).is_none());
         unowned.filter(|it| HANGING_AFTER_MS <= now.saturating_sub(it.written_ms)).collect()
     }
 
-    /// Oldest first.
-    fn rows<'a>(&'a self, readers: &'a Readers) -> Vec<Row<'a>> {
-        let mut holds: HashMap<i64, Vec<&Hold>> = HashMap::new();
+    /// Returns a row for each transaction, oldest first.
+    fn rows<'a>(&'a self, readers: &'a HeldReaders) -> Vec<TransactionRow<'a>> {
+        let mut holds: HashMap<i64, Vec<&PartitionHold>> = HashMap::new();
         for hold in self.holds.iter().filter(|it| self.transaction_of(it).is_some()) {
             holds.entry(hold.producer_id).or_default().push(hold);
         }
         let rows = self.transactions.iter();
-        let rows =
-            rows.map(|it| Row::new(it, holds.remove(&it.producer_id).unwrap_or_default(), readers));
+        let rows = rows.map(|it| {
+            TransactionRow::new(it, holds.remove(&it.producer_id).unwrap_or_default(), readers)
+        });
         let mut rows: Vec<_> = rows.collect();
         rows.sort_by_key(|row| row.transaction.start_ms);
         rows
@@ -280,7 +292,7 @@ impl OpenTransactions {
 
 impl Transaction {
     /// Whether the coordinator will write a marker to the held partition.
-    fn has(&self, hold: &Hold) -> bool {
+    fn has(&self, hold: &PartitionHold) -> bool {
         let mut topics = self.partitions.iter();
         topics.any(|(topic, indexes)| {
             *topic == hold.topic && indexes.binary_search(&hold.partition).is_ok()
@@ -288,13 +300,13 @@ impl Transaction {
     }
 }
 
-impl Readers {
-    async fn gather(cx: &Cx, open: &OpenTransactions) -> Self {
-        let mut readers: HashMap<_, Vec<Reader>> = HashMap::new();
+impl HeldReaders {
+    async fn gather(cx: &PageContext, open: &OpenTransactions) -> Self {
+        let mut readers: HashMap<_, Vec<PartitionReader>> = HashMap::new();
         let partitions: BTreeSet<_> =
             open.holds.iter().map(|it| (it.topic.clone(), it.partition)).collect();
         if !partitions.is_empty() {
-            let query = Offsets { partitions: partitions.into_iter().collect() };
+            let query = ReadersQuery { partitions: partitions.into_iter().collect() };
             for reader in query_others(cx, &query, &open.missing).await.0.into_iter().flatten() {
                 let key = (reader.position.topic.clone(), reader.position.partition);
                 readers.entry(key).or_default().push(reader);
@@ -304,8 +316,8 @@ impl Readers {
         Self(readers)
     }
 
-    /// The groups whose offset is at the transaction's first record. Some clients commit the offset of the marker before it.
-    fn waiting(&self, hold: &Hold) -> &[Reader] {
+    /// Returns the groups whose offset is at the transaction's first record. Some clients commit the offset of the marker before it.
+    fn waiting(&self, hold: &PartitionHold) -> &[PartitionReader] {
         let readers =
             self.0.get(&(hold.topic.clone(), hold.partition)).map_or(&[][..], Vec::as_slice);
         let below = |offset| readers.partition_point(|it| it.position.offset < offset);
@@ -313,15 +325,20 @@ impl Readers {
     }
 }
 
-impl<'a> Row<'a> {
-    fn new(transaction: &'a Transaction, holds: Vec<&'a Hold>, readers: &'a Readers) -> Self {
-        let mut waiting: Vec<&Reader> = holds.iter().flat_map(|it| readers.waiting(it)).collect();
+impl<'a> TransactionRow<'a> {
+    fn new(
+        transaction: &'a Transaction,
+        holds: Vec<&'a PartitionHold>,
+        readers: &'a HeldReaders,
+    ) -> Self {
+        let mut waiting: Vec<&PartitionReader> =
+            holds.iter().flat_map(|it| readers.waiting(it)).collect();
         waiting.sort_unstable_by_key(|it| &it.group);
         waiting.dedup_by(|a, b| a.group == b.group);
         Self { transaction, holds, waiting }
     }
 
-    /// `None` if it has not written yet, or the user may not read its topics.
+    /// Returns how many offsets the transaction holds back, or `None` if it has not written yet or the user may not read its topics.
     fn held(&self) -> Option<i64> {
         self.holds.iter().map(|it| held(it)).reduce(i64::saturating_add)
     }
@@ -343,7 +360,7 @@ impl<'a> Row<'a> {
     }
 }
 
-fn hanging_finding(hold: &Hold) -> Finding {
+fn hanging_finding(hold: &PartitionHold) -> Finding {
     let sentence = sentence! {
         "A transaction of the producer " (hold.producer_id) " is hanging in " (link::partition(&hold.topic, hold.partition))
         ": no coordinator has it open, so read_committed consumers cannot pass record "
@@ -352,12 +369,17 @@ fn hanging_finding(hold: &Hold) -> Finding {
     finding(Level::Critical, sentence)
 }
 
-/// The offsets that `read_committed` consumers cannot read yet.
-fn held(hold: &Hold) -> i64 {
+/// Returns the offsets that `read_committed` consumers cannot read yet.
+fn held(hold: &PartitionHold) -> i64 {
     (hold.high_watermark - hold.start_offset).max(0)
 }
 
-fn holds_table(cx: &Cx, holds: Vec<&Hold>, readers: &Readers, offers_abort: bool) -> Html {
+fn holds_table(
+    cx: &PageContext,
+    holds: Vec<&PartitionHold>,
+    readers: &HeldReaders,
+    offers_abort: bool,
+) -> Html {
     let table = Table::new(cx, "partitions", holds)
         .search(|it| &it.topic)
         .column("Partition", |it| link::partition(&it.topic, it.partition))
@@ -371,7 +393,7 @@ fn holds_table(cx: &Cx, holds: Vec<&Hold>, readers: &Readers, offers_abort: bool
     if !offers_abort || cx.is_read_only() {
         return table.render();
     }
-    let abort = |it: &&Hold| {
+    let abort = |it: &&PartitionHold| {
         let partition = it.partition.to_string();
         let offset = it.start_offset.to_string();
         let params =
@@ -381,7 +403,7 @@ fn holds_table(cx: &Cx, holds: Vec<&Hold>, readers: &Readers, offers_abort: bool
     table.number("Action", abort).render()
 }
 
-fn group_links(readers: &[&Reader]) -> Sentence {
+fn group_links(readers: &[&PartitionReader]) -> Sentence {
     let links = readers.iter().map(|it| reader_link(it));
     sentence! { [if readers.is_empty() => { [Muted: "–"] } else { (some_of(links, 3)) }] }
 }
@@ -396,10 +418,10 @@ fn partition_links(transaction: &Transaction) -> Sentence {
 }
 
 /// Queries all brokers but those in `silent`, which stay missing.
-async fn query_others<Q: Query>(
-    cx: &Cx,
+async fn query_others<Q: BrokerQuery>(
+    cx: &PageContext,
     query: &Q,
-    silent: &[(i32, Refusal)],
+    silent: &[(i32, QueryError)],
 ) -> (Vec<Q::Report>, MissingReports) {
     if silent.is_empty() {
         let gathered = cx.query_all(query).await;

@@ -15,7 +15,7 @@ const HEADLINES_MAX: usize = 8;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Verdict {
-    /// A word or two for a list.
+    /// A word or two that stand for the verdict in a list.
     pub(crate) label: &'static str,
     pub(crate) finding: Finding,
 }
@@ -25,7 +25,7 @@ impl Verdict {
         Self { label, finding }
     }
 
-    /// Whether it rules out a green sentence.
+    /// Whether the verdict rules out a green one.
     pub(crate) fn needs_attention(&self) -> bool {
         Level::Unknown <= self.finding.level
     }
@@ -35,7 +35,7 @@ pub(super) fn sentences(verdicts: Vec<Verdict>) -> Html {
     ui::findings(verdicts.into_iter().map(|it| it.finding).collect())
 }
 
-/// The worst come first.
+/// Renders the verdicts' labels, worst first.
 pub(super) fn badges(verdicts: &[Verdict]) -> Html {
     let mut labels: Vec<_> = verdicts.iter().map(|it| (it.finding.level, it.label)).collect();
     labels.sort_by_key(|(level, _)| Reverse(*level));
@@ -47,7 +47,7 @@ pub(super) fn worst(verdicts: &[Verdict]) -> Option<Level> {
     verdicts.iter().map(|it| it.finding.level).max()
 }
 
-/// The worst of the findings, and one that counts the others. `list` is the URL of the list that has them all.
+/// Returns the worst of the findings, and one that counts the others. `list` is the URL of the list that has them all.
 pub(super) fn headlines(mut findings: Vec<Finding>, list: &str) -> Vec<Finding> {
     findings.sort_by_key(|it| Reverse(it.level));
     if let Some(next) = findings.get(HEADLINES_MAX).filter(|_| HEADLINES_MAX + 1 < findings.len()) {

@@ -11,56 +11,56 @@ use std::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use protocol::record::RecordView;
 use registry::{
-    framing::{FramedPayload, Part, SchemaId},
+    framing::{FramedPayload, RecordPart, SchemaId},
     json::Json,
-    schema::{self, Schema},
-    source::Invalid,
+    schema::{self, ParsedSchema},
+    source::InvalidInput,
 };
 use serde::de::IgnoredAny;
 
-use crate::reports::records::{Data, Decoder, Decoders, Detail, Format};
+use crate::reports::records::{DataFormat, Decoder, Decoders, HitDetail, ShownData};
 
-/// Bytes of text in a [`Detail::Preview`].
+/// The most bytes of text in a [`HitDetail::Preview`].
 pub(crate) const PREVIEW_SIZE_MAX: usize = 16 << 10;
 
 /// No schema decodes a larger payload, because the result takes many times its bytes.
 const PAYLOAD_SIZE_MAX: usize = 1 << 20;
 
-/// A parsed JSON value takes about 100 bytes.
+/// A JSON document with more values is not parsed, because each parsed value takes about 100 bytes.
 const JSON_VALUES_MAX: usize = 250_000;
 
 /// Producers choose the ids, so the cache starts again at this number of schemas.
 const CACHED_MAX: usize = 100;
 
 /// A schema, or the reason why the user gets none, as a clause.
-pub type Lookup = Result<Arc<Schema>, String>;
+pub type SchemaLookup = Result<Arc<ParsedSchema>, String>;
 
 /// The schemas of one scan. Each is looked up once.
-pub struct Schemas<'a> {
-    look_up: &'a dyn Fn(Part, SchemaId) -> Lookup,
-    /// By whether it is a key's, and the id.
-    cache: RefCell<HashMap<(bool, SchemaId), Lookup>>,
+pub struct ScanSchemas<'a> {
+    look_up: &'a dyn Fn(RecordPart, SchemaId) -> SchemaLookup,
+    /// The lookups so far. The map's key is whether the schema is that of a record's key, and the schema's id.
+    cache: RefCell<HashMap<(bool, SchemaId), SchemaLookup>>,
     decoders: Decoders,
 }
 
 /// One of a schema's conversions of a payload to JSON.
-type ToJson = fn(&Schema, &[u32], &[u8]) -> Result<String, Invalid>;
+type ToJson = fn(&ParsedSchema, &[u32], &[u8]) -> Result<String, InvalidInput>;
 
 /// A key, a value or a header's value. It is decoded when that is first needed.
-pub(super) struct Content<'a> {
+pub(super) struct RecordContent<'a> {
     pub(super) bytes: &'a [u8],
     decoder: Decoder,
-    /// `None` if it names no schema, or the user has chosen a decoder.
-    framed: Option<Result<(Part, FramedPayload<'a>), String>>,
-    schemas: &'a Schemas<'a>,
-    by_schema: OnceCell<Result<(Format, String), String>>,
-    by_decoder: OnceCell<Option<(Format, String)>>,
-    /// The error is that of a document with too many values.
+    /// The schema's id and the payload, or `None` if the bytes name no schema or the user has chosen a decoder.
+    framed: Option<Result<(RecordPart, FramedPayload<'a>), String>>,
+    schemas: &'a ScanSchemas<'a>,
+    by_schema: OnceCell<Result<(DataFormat, String), String>>,
+    by_decoder: OnceCell<Option<(DataFormat, String)>>,
+    /// The text as JSON, if it is that. The error means that the document has too many values.
     json: OnceCell<Result<Option<Json>, ()>>,
 }
 
-impl<'a> Schemas<'a> {
-    pub fn new(look_up: &'a dyn Fn(Part, SchemaId) -> Lookup) -> Self {
+impl<'a> ScanSchemas<'a> {
+    pub fn new(look_up: &'a dyn Fn(RecordPart, SchemaId) -> SchemaLookup) -> Self {
         Self { look_up, cache: RefCell::default(), decoders: Decoders::default() }
     }
 
@@ -83,15 +83,15 @@ impl<'a> Schemas<'a> {
 
     fn decode(
         &self,
-        part: Part,
+        part: RecordPart,
         framed: &FramedPayload<'_>,
         to_json: ToJson,
-    ) -> Result<(Format, String), String> {
+    ) -> Result<(DataFormat, String), String> {
         let mut cache = self.cache.borrow_mut();
         if CACHED_MAX <= cache.len() {
             cache.clear();
         }
-        let schema = cache.entry((part == Part::Key, framed.id));
+        let schema = cache.entry((part == RecordPart::Key, framed.id));
         let schema = schema.or_insert_with(|| (self.look_up)(part, framed.id));
         let schema = schema.as_ref().map_err(String::clone)?;
         let (indexes, payload) = framed.split(schema.format()).map_err(|err| err.to_string())?;
@@ -99,25 +99,25 @@ impl<'a> Schemas<'a> {
             return Err("the payload is larger than 1 MiB".to_owned());
         }
         let format = match schema.format() {
-            schema::Format::Avro => Format::Avro,
-            schema::Format::Protobuf => Format::Protobuf,
-            schema::Format::Json => Format::JsonSchema,
+            schema::SchemaType::Avro => DataFormat::Avro,
+            schema::SchemaType::Protobuf => DataFormat::Protobuf,
+            schema::SchemaType::Json => DataFormat::JsonSchema,
         };
         let json = to_json(schema, &indexes, payload);
         Ok((format, json.map_err(|err| err.to_string())?))
     }
 }
 
-impl<'a> Content<'a> {
-    /// `None` if that part of the record is null.
+impl<'a> RecordContent<'a> {
+    /// Returns the record's key or value, or `None` if it is null.
     pub(super) fn of(
-        part: Part,
+        part: RecordPart,
         record: &RecordView<'a>,
-        schemas: &'a Schemas<'a>,
+        schemas: &'a ScanSchemas<'a>,
     ) -> Option<Self> {
         let (bytes, decoder) = match part {
-            Part::Key => (record.key?, schemas.decoders.key),
-            Part::Value => (record.value?, schemas.decoders.value),
+            RecordPart::Key => (record.key?, schemas.decoders.key),
+            RecordPart::Value => (record.value?, schemas.decoders.value),
         };
         let mut headers = record.headers();
         let has_header = headers.any(|it| it.0 == part.header().as_bytes() && it.1.is_some());
@@ -126,9 +126,9 @@ impl<'a> Content<'a> {
         let framed = may_be_framed.then(|| FramedPayload::parse(part, bytes, record.headers()));
         // A 64-bit number begins like a schema's id. No schema has the id 0, and keys are often numbers.
         let is_long = |framed: &FramedPayload<'_>| {
-            let is_undecodable = || schemas.decode(part, framed, Schema::to_json).is_err();
+            let is_undecodable = || schemas.decode(part, framed, ParsedSchema::to_json).is_err();
             framed.id == SchemaId::Id(0)
-                || (part == Part::Key && bytes.len() == 8 && is_undecodable())
+                || (part == RecordPart::Key && bytes.len() == 8 && is_undecodable())
         };
         let framed = match framed {
             Some(Ok(framed)) if has_header || !is_long(&framed) => Some(Ok((part, framed))),
@@ -138,8 +138,8 @@ impl<'a> Content<'a> {
         Some(Self { decoder, framed, ..Self::plain(bytes, schemas) })
     }
 
-    /// Bytes that have no schema, whatever they begin with.
-    pub(super) fn plain(bytes: &'a [u8], schemas: &'a Schemas<'a>) -> Self {
+    /// Wraps bytes that have no schema, whatever they begin with.
+    pub(super) fn plain(bytes: &'a [u8], schemas: &'a ScanSchemas<'a>) -> Self {
         Self {
             bytes,
             decoder: Decoder::Automatic,
@@ -151,8 +151,8 @@ impl<'a> Content<'a> {
         }
     }
 
-    /// The text that a schema or a decoder makes of it. `None` if its bytes are shown as they are, or as hex.
-    pub(super) fn decoded(&self) -> Option<(Format, &str)> {
+    /// Returns the text that a schema or a decoder makes of it, or `None` if its bytes are shown as they are, or as hex.
+    pub(super) fn decoded(&self) -> Option<(DataFormat, &str)> {
         let by_decoder = || decode(self.decoder, self.bytes);
         let (format, text) = match self.by_schema() {
             Some(by_schema) => by_schema.as_ref().ok()?,
@@ -161,14 +161,14 @@ impl<'a> Content<'a> {
         Some((*format, text))
     }
 
-    /// `None` for binary data.
+    /// Returns the content as text, or `None` if it is binary.
     pub(super) fn text(&self) -> Option<&str> {
         let is_plain = self.framed.is_none() && self.decoder == Decoder::Automatic;
         let plain = || str::from_utf8(self.bytes).ok().filter(|it| is_plain && !it.contains('\0'));
         self.decoded().map(|(_, text)| text).or_else(plain)
     }
 
-    /// A JSON document with the escapes that a page shows, if it has others: `AT&T` for `AT\u0026T`.
+    /// Returns a JSON document as a page shows it, such as `AT&T` for `AT\u0026T`, or `None` if it has no needless escapes.
     pub(super) fn unescaped(&self) -> Option<String> {
         let json = || self.json().map(Json::to_string);
         has_optional_escape(self.bytes).then(json)?
@@ -188,14 +188,14 @@ impl<'a> Content<'a> {
         self.json.get_or_init(parse).as_ref().ok()?.as_ref()
     }
 
-    /// Whether an attempt to decode it has failed.
+    /// Whether an attempt to decode the content has failed.
     pub(super) fn has_failed(&self) -> bool {
         matches!(self.by_schema.get(), Some(Err(_))) || matches!(self.json.get(), Some(Err(())))
     }
 
-    pub(super) fn show(&self, detail: Detail) -> Data {
-        let mut data = Data {
-            format: Format::Base64,
+    pub(super) fn show(&self, detail: HitDetail) -> ShownData {
+        let mut data = ShownData {
+            format: DataFormat::Base64,
             text: String::new(),
             is_cut: false,
             size: self.bytes.len(),
@@ -204,12 +204,13 @@ impl<'a> Content<'a> {
         };
         let framed = self.framed.as_ref().and_then(|it| it.as_ref().ok());
         // An export has the standard JSON of its format, which other programs read.
-        let standard = framed.filter(|_| detail == Detail::Export);
-        let standard = standard
-            .and_then(|(part, framed)| self.schemas.decode(*part, framed, Schema::to_json).ok());
+        let standard = framed.filter(|_| detail == HitDetail::Export);
+        let standard = standard.and_then(|(part, framed)| {
+            self.schemas.decode(*part, framed, ParsedSchema::to_json).ok()
+        });
         let text = match detail {
-            Detail::Raw => None,
-            Detail::Preview | Detail::Export => {
+            HitDetail::Raw => None,
+            HitDetail::Preview | HitDetail::Export => {
                 data.failure = self.failure();
                 // Escapes would make such a text six times as large.
                 let has_escapes =
@@ -218,8 +219,9 @@ impl<'a> Content<'a> {
                 let is_guessed = self.decoder == Decoder::Automatic
                     && standard.is_none()
                     && is_integer(self.bytes);
-                (standard.as_ref().map(|it| &*it.1).or(self.text()))
-                    .filter(|text| detail == Detail::Preview || !(is_guessed || has_escapes(text)))
+                (standard.as_ref().map(|it| &*it.1).or(self.text())).filter(|text| {
+                    detail == HitDetail::Preview || !(is_guessed || has_escapes(text))
+                })
             }
         };
         let text: Cow<'_, str> = match text {
@@ -229,15 +231,15 @@ impl<'a> Content<'a> {
                     (framed.filter(|_| data.failure.is_none())).map(|it| it.1.id.to_string());
                 text.into()
             }
-            None if detail == Detail::Preview => {
-                data.format = Format::Hex;
+            None if detail == HitDetail::Preview => {
+                data.format = DataFormat::Hex;
                 hex(self.bytes).into()
             }
             None => BASE64_STANDARD.encode(self.bytes).into(),
         };
         let kept = match detail {
-            Detail::Preview => cut(&text, PREVIEW_SIZE_MAX),
-            Detail::Export | Detail::Raw => &text,
+            HitDetail::Preview => cut(&text, PREVIEW_SIZE_MAX),
+            HitDetail::Export | HitDetail::Raw => &text,
         };
         data.text = kept.to_owned();
         data.is_cut = kept.len() < text.len();
@@ -253,11 +255,11 @@ impl<'a> Content<'a> {
         (self.by_schema().and_then(|it| it.as_ref().err().cloned())).or_else(no_number)
     }
 
-    fn by_schema(&self) -> Option<&Result<(Format, String), String>> {
+    fn by_schema(&self) -> Option<&Result<(DataFormat, String), String>> {
         let framed = self.framed.as_ref()?;
         Some(self.by_schema.get_or_init(|| {
             let (part, framed) = framed.as_ref().map_err(String::clone)?;
-            let decoded = self.schemas.decode(*part, framed, Schema::to_readable_json);
+            let decoded = self.schemas.decode(*part, framed, ParsedSchema::to_readable_json);
             decoded.map_err(|why| format!("schema {}: {why}", framed.id))
         }))
     }
@@ -268,7 +270,7 @@ pub(super) fn has_optional_escape(bytes: &[u8]) -> bool {
     memchr::memchr_iter(b'\\', bytes).any(|at| matches!(bytes.get(at + 1), Some(b'u' | b'/')))
 }
 
-fn decode(decoder: Decoder, bytes: &[u8]) -> Option<(Format, String)> {
+fn decode(decoder: Decoder, bytes: &[u8]) -> Option<(DataFormat, String)> {
     let number = match (decoder, bytes.len()) {
         (Decoder::Text, _) => {
             let text = String::from_utf8_lossy(bytes).into_owned();
@@ -285,7 +287,7 @@ fn decode(decoder: Decoder, bytes: &[u8]) -> Option<(Format, String)> {
     };
     // JSON has no NaN and no infinity.
     let is_finite = number.ends_with(|c: char| c.is_ascii_digit());
-    Some((if is_finite { Format::Json } else { Format::Utf8 }, number))
+    Some((if is_finite { DataFormat::Json } else { DataFormat::Utf8 }, number))
 }
 
 /// Whether the bytes have the size of an `Integer` or a `Long`, and are no text.
@@ -294,23 +296,23 @@ fn is_integer(bytes: &[u8]) -> bool {
     matches!(bytes.len(), 4 | 8) && str::from_utf8(bytes).map_or(true, |it| it.contains(is_binary))
 }
 
-/// The longest beginning of `text` with at most `size_max` bytes.
+/// Returns the longest beginning of `text` with at most `size_max` bytes.
 pub(crate) fn cut(text: &str, size_max: usize) -> &str {
     let mut sizes = (0..=size_max.min(text.len())).rev();
     sizes.find_map(|size| text.get(..size)).unwrap_or_default()
 }
 
-/// A bare number or word is valid JSON too, but its producer hardly meant it so.
-fn format_of(text: &str) -> Format {
+/// Returns JSON only for an object or an array. A bare number or word is valid JSON too, but its producer hardly meant it so.
+fn format_of(text: &str) -> DataFormat {
     let is_document = text.trim_start().starts_with(['{', '[']);
     if is_document && serde_json::from_str::<IgnoredAny>(text).is_ok() {
-        Format::Json
+        DataFormat::Json
     } else {
-        Format::Utf8
+        DataFormat::Utf8
     }
 }
 
-/// Sixteen bytes a line. It ends soon after [`PREVIEW_SIZE_MAX`].
+/// Formats bytes as hex, sixteen a line. The text ends soon after [`PREVIEW_SIZE_MAX`].
 fn hex(bytes: &[u8]) -> String {
     let mut text = String::new();
     for (index, byte) in bytes.iter().take(PREVIEW_SIZE_MAX / 3 + 2).enumerate() {

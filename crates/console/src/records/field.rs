@@ -10,44 +10,44 @@ use std::cmp::Ordering;
 use registry::{avro::number_of_time, json::Json};
 
 use super::{
-    decoding::Content,
-    number::Number,
-    pattern::{Budget, Pattern},
+    decoding::RecordContent,
+    number::ExactNumber,
+    pattern::{BoundedRegex, RegexBudget},
 };
-use crate::reports::records::Format;
+use crate::reports::records::DataFormat;
 
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum PathStep {
     Member(String),
     Item(usize),
 }
 
 #[derive(Debug)]
-pub(super) enum Test {
-    /// It holds for the listed results of comparing the field with the literal.
-    Compare(&'static [Ordering], Literal),
-    Matches(Box<Pattern>),
+pub(super) enum FieldTest {
+    /// The test holds if comparing the field with the literal has one of the listed results.
+    Compare(&'static [Ordering], FilterLiteral),
+    Matches(Box<BoundedRegex>),
     IsNull,
     IsNotNull,
 }
 
 #[derive(Debug)]
-pub(super) struct Literal {
+pub(super) struct FilterLiteral {
     pub(super) text: String,
-    /// `None` for a text in quotes, whatever it spells.
-    pub(super) number: Option<Number>,
+    /// The literal as a number. A text in quotes is never one, whatever it spells.
+    pub(super) number: Option<ExactNumber>,
 }
 
 pub(super) const EQUAL: &[Ordering] = &[Ordering::Equal];
 pub(super) const UNEQUAL: &[Ordering] = &[Ordering::Less, Ordering::Greater];
 
-impl Test {
-    /// `content` is `None` for a null key or value, and for a missing header.
+impl FieldTest {
+    /// Whether the test holds at `path` in `content`, which is `None` for a null key or value, and for a missing header.
     pub(super) fn holds(
         &self,
-        content: Option<&Content<'_>>,
-        path: &[Step],
-        budget: &Budget,
+        content: Option<&RecordContent<'_>>,
+        path: &[PathStep],
+        budget: &RegexBudget,
     ) -> bool {
         let Some(content) = content else {
             return matches!(self, Self::IsNull);
@@ -57,23 +57,29 @@ impl Test {
                 // A large `Long` begins like the id of a schema.
                 (Self::Compare(..), Ok(long @ [0, ..])) => {
                     let number = i64::from_be_bytes(long).to_string();
-                    self.holds_for_scalar(number.as_bytes(), Format::Json, budget)
+                    self.holds_for_scalar(number.as_bytes(), DataFormat::Json, budget)
                 }
-                _ => self.holds_for_scalar(content.bytes, Format::Utf8, budget),
+                _ => self.holds_for_scalar(content.bytes, DataFormat::Utf8, budget),
             },
-            (Some((format @ (Format::Json | Format::Utf8), text)), []) => {
+            (Some((format @ (DataFormat::Json | DataFormat::Utf8), text)), []) => {
                 self.holds_for_scalar(text.as_bytes(), format, budget)
             }
             (decoded, _) => {
-                let format = decoded.map_or(Format::Json, |(format, _)| format);
+                let format = decoded.map_or(DataFormat::Json, |(format, _)| format);
                 (content.json()).is_some_and(|json| self.holds_at(json, path, format, budget))
             }
         }
     }
 
-    fn holds_at(&self, json: &Json, path: &[Step], format: Format, budget: &Budget) -> bool {
+    fn holds_at(
+        &self,
+        json: &Json,
+        path: &[PathStep],
+        format: DataFormat,
+        budget: &RegexBudget,
+    ) -> bool {
         match (json, path) {
-            (Json::Array(items), [Step::Item(index), rest @ ..]) => {
+            (Json::Array(items), [PathStep::Item(index), rest @ ..]) => {
                 self.holds_at(items.get(*index).unwrap_or(&Json::Null), rest, format, budget)
             }
             (Json::Array(_) | Json::Object(_), []) if matches!(self, Self::IsNotNull) => true,
@@ -81,7 +87,7 @@ impl Test {
                 items.iter().any(|it| self.holds_at(it, path, format, budget))
             }
             (Json::Object(members), _) => {
-                if let [Step::Member(wanted), rest @ ..] = path
+                if let [PathStep::Member(wanted), rest @ ..] = path
                     && let Some((_, member)) =
                         (members.iter()).find(|(name, _)| is_named(name, wanted, format))
                 {
@@ -89,7 +95,7 @@ impl Test {
                 }
                 match &members[..] {
                     // Avro's JSON wraps the value of a union in an object, under the name of its type.
-                    [(_, only)] if format == Format::Avro => {
+                    [(_, only)] if format == DataFormat::Avro => {
                         self.holds_at(only, path, format, budget)
                     }
                     _ => !path.is_empty() && matches!(self, Self::IsNull),
@@ -105,7 +111,7 @@ impl Test {
         }
     }
 
-    fn holds_for_scalar(&self, scalar: &[u8], format: Format, budget: &Budget) -> bool {
+    fn holds_for_scalar(&self, scalar: &[u8], format: DataFormat, budget: &RegexBudget) -> bool {
         match self {
             Self::Compare(accepted, literal) => match literal.compare(scalar, format) {
                 Some(ordering) => accepted.contains(&ordering),
@@ -118,24 +124,29 @@ impl Test {
     }
 }
 
-impl Literal {
-    /// How `scalar` compares with the literal. `None` if only the literal is a number.
-    fn compare(&self, scalar: &[u8], format: Format) -> Option<Ordering> {
+impl FilterLiteral {
+    /// Returns how `scalar` compares with the literal, or `None` if only the literal is a number.
+    fn compare(&self, scalar: &[u8], format: DataFormat) -> Option<Ordering> {
         let Some(number) = &self.number else {
             return Some(scalar.cmp(self.text.as_bytes()));
         };
         let text = str::from_utf8(scalar).ok()?;
-        let of_time =
-            || Number::parse(&(format == Format::Avro).then(|| number_of_time(text))??.to_string());
-        Some(Number::parse(text).or_else(of_time)?.compare(number))
+        let of_time = || {
+            ExactNumber::parse(
+                &(format == DataFormat::Avro).then(|| number_of_time(text))??.to_string(),
+            )
+        };
+        Some(ExactNumber::parse(text).or_else(of_time)?.compare(number))
     }
 }
 
-/// Protobuf's JSON spells the field `order_id` as `orderId`. A path may have either.
-fn is_named(name: &str, wanted: &str, format: Format) -> bool {
+/// Whether a member has the name that a path wants. Protobuf's JSON spells the field `order_id` as `orderId`, and a path may have either.
+fn is_named(name: &str, wanted: &str, format: DataFormat) -> bool {
     fn letters(name: &str) -> impl Iterator<Item = u8> {
         (name.bytes().filter(|it| *it != b'_')).map(|it| it.to_ascii_lowercase())
     }
     name == wanted
-        || (format == Format::Protobuf && wanted.contains('_') && letters(name).eq(letters(wanted)))
+        || (format == DataFormat::Protobuf
+            && wanted.contains('_')
+            && letters(name).eq(letters(wanted)))
 }

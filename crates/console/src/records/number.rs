@@ -2,18 +2,18 @@
 
 use std::cmp::Ordering;
 
-/// `0.digits` times ten to the `exponent`. Equal numbers have equal fields.
+/// The number `0.digits` times ten to the `exponent`. Equal numbers have equal fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Number {
-    /// Compared with zero.
+pub(super) struct ExactNumber {
+    /// The result of comparing the number with zero.
     sign: Ordering,
     exponent: i64,
-    /// Without zeros at either end.
+    /// The decimal digits, without zeros at either end.
     digits: String,
 }
 
-impl Number {
-    /// Reads a number in JSON's syntax. `007` is none, because such a text is a name.
+impl ExactNumber {
+    /// Reads a number in JSON's syntax. Returns `None` for `007`, because such a text is a name.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (sign, text) = match text.strip_prefix('-') {
             Some(rest) => (Ordering::Less, rest),

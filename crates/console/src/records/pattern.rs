@@ -17,26 +17,26 @@ use regex_automata::{
     util::{pool::Pool, syntax},
 };
 
-/// Bytes of a compiled regex.
+/// The most bytes of a compiled regex.
 const SIZE_MAX: usize = 1 << 20;
 
 /// The states of the NFA that all patterns may visit in one record.
 const STEPS_MAX: usize = 1 << 24;
 
-pub(super) struct Pattern {
+pub(super) struct BoundedRegex {
     regex: Regex,
     dfa: DFA,
     caches: Pool<Cache, Box<dyn Fn() -> Cache + Send + Sync + UnwindSafe + RefUnwindSafe>>,
 }
 
 /// The steps that are left for one record.
-pub(super) struct Budget {
+pub(super) struct RegexBudget {
     steps: Cell<usize>,
     has_failed: Cell<bool>,
 }
 
-impl Pattern {
-    /// The error is the reason, as a clause.
+impl BoundedRegex {
+    /// Compiles a pattern. The error is the reason why it is invalid, as a clause.
     pub(super) fn new(pattern: &str) -> Result<Box<Self>, String> {
         let reason = |err: &dyn fmt::Display| {
             // The lines before the last one draw the pattern.
@@ -57,8 +57,8 @@ impl Pattern {
         Ok(Box::new(Self { regex, dfa, caches }))
     }
 
-    /// False also if the budget does not suffice, which it then remembers.
-    pub(super) fn is_match(&self, text: &[u8], budget: &Budget) -> bool {
+    /// Whether the text matches. If the budget does not suffice, it returns false and marks the budget as failed.
+    pub(super) fn is_match(&self, text: &[u8], budget: &RegexBudget) -> bool {
         let cost = self.state_count().saturating_mul(text.len());
         // The worst case rarely comes true, so it gets only half of the budget.
         if budget.spend(cost, STEPS_MAX / 2).is_some() {
@@ -70,8 +70,8 @@ impl Pattern {
         outcome.unwrap_or(false)
     }
 
-    /// `None` if the budget ends, and at a word boundary beyond ASCII, which a DFA cannot decide.
-    fn step_through(&self, text: &[u8], budget: &Budget) -> Option<bool> {
+    /// Runs the DFA over the text. Returns `None` if the budget ends, and at a word boundary beyond ASCII, which a DFA cannot decide.
+    fn step_through(&self, text: &[u8], budget: &RegexBudget) -> Option<bool> {
         let dfa = &self.dfa;
         let cache = &mut *self.caches.get();
         let mut state = dfa.start_state_forward(cache, &Input::new(text)).ok()?;
@@ -96,13 +96,13 @@ impl Pattern {
     }
 }
 
-impl fmt::Debug for Pattern {
+impl fmt::Debug for BoundedRegex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.regex.fmt(f)
     }
 }
 
-impl Budget {
+impl RegexBudget {
     pub(super) fn new() -> Self {
         Self { steps: Cell::new(STEPS_MAX), has_failed: Cell::new(false) }
     }
@@ -112,7 +112,7 @@ impl Budget {
         self.has_failed.get()
     }
 
-    /// `None` unless `reserve` steps would be left.
+    /// Takes `cost` steps from the budget. Returns `None` and takes nothing if fewer than `reserve` steps would be left.
     fn spend(&self, cost: usize, reserve: usize) -> Option<()> {
         let left = self.steps.get().checked_sub(cost).filter(|left| reserve <= *left)?;
         self.steps.set(left);
@@ -128,8 +128,8 @@ mod tests {
 
     /// Whether it matches, and whether it was given up.
     fn outcome(pattern: &str, text: &[u8]) -> (bool, bool) {
-        let budget = Budget::new();
-        (Pattern::new(pattern).unwrap().is_match(text, &budget), budget.has_failed())
+        let budget = RegexBudget::new();
+        (BoundedRegex::new(pattern).unwrap().is_match(text, &budget), budget.has_failed())
     }
 
     #[test]
@@ -145,8 +145,8 @@ mod tests {
     proptest! {
         #[test]
         fn stepping_agrees_with_the_library(pattern in r"(a|b|ä|\.|\^|\$|\\b|\*|\?|\||\(\?m\)){0,6}", text in "[ab ä\n]{0,8}") {
-            if let Ok(pattern) = Pattern::new(&pattern)
-                && let Some(is_match) = pattern.step_through(text.as_bytes(), &Budget::new())
+            if let Ok(pattern) = BoundedRegex::new(&pattern)
+                && let Some(is_match) = pattern.step_through(text.as_bytes(), &RegexBudget::new())
             {
                 assert_eq!(is_match, pattern.regex.is_match(text.as_bytes()));
             }

@@ -12,14 +12,15 @@ use protocol::{
 };
 
 use super::{
-    decoding::{Content, Schemas},
-    filter::{Candidate, Filter},
+    decoding::{RecordContent, ScanSchemas},
+    filter::{CandidateRecord, RecordFilter},
 };
 use crate::reports::records::{
-    Counts, Detail, HITS_SIZE_MAX, Hit, Order, Outcome, Scan, Span, Surplus,
+    HITS_SIZE_MAX, HitDetail, HitOutcome, OffsetSpan, ScanCounts, ScanOrder, ScanQuery, SearchHit,
+    SurplusHits,
 };
 
-/// Bytes that are read from the log at a time, unless the first batch is larger.
+/// The bytes that are read from the log at a time, unless the first batch is larger.
 pub const READ_SIZE: usize = 1 << 20;
 
 /// A batch that decompresses to more is passed over.
@@ -28,49 +29,49 @@ const DECOMPRESSED_MAX: usize = 32 << 20;
 /// Records can only be walked forward, so this many are walked at a time, and then searched in either order.
 const BLOCK: usize = 256;
 
-/// A hit has at most so many headers, in a preview and otherwise.
+/// The most headers of a hit in a preview. Other hits have at most [`HEADERS_MAX`].
 const PREVIEW_HEADERS_MAX: usize = 100;
 const HEADERS_MAX: usize = 10_000;
 
-pub struct Scanner<'a> {
-    pub query: &'a Scan,
-    pub filter: &'a Filter,
-    pub schemas: &'a Schemas<'a>,
-    /// Ends the scan early. The scan makes some progress in any case.
+pub struct RecordScanner<'a> {
+    pub query: &'a ScanQuery,
+    pub filter: &'a RecordFilter,
+    pub schemas: &'a ScanSchemas<'a>,
+    /// Returns true once the scan should end early. The scan makes some progress in any case.
     pub is_late: &'a dyn Fn() -> bool,
 }
 
 #[derive(Debug)]
 pub struct ScanResult {
     /// The rest of the span.
-    pub span: Span,
-    /// Those of transactions are all [`Outcome::Committed`]. Only the log knows better.
-    pub hits: Vec<Hit>,
-    pub counts: Counts,
+    pub span: OffsetSpan,
+    /// The matching records. Those of transactions are all marked [`HitOutcome::Committed`], which the caller corrects from the log.
+    pub hits: Vec<SearchHit>,
+    pub counts: ScanCounts,
     /// The place of the last unreadable batch, and the reason.
     pub damage: Option<String>,
     hits_size: usize,
 }
 
-/// The offset at which the next read for a span that is not empty begins.
-pub fn next_read(span: &Span, order: Order) -> i64 {
+/// Returns the offset at which the next read for a span that is not empty begins.
+pub fn next_read(span: &OffsetSpan, order: ScanOrder) -> i64 {
     match order {
-        Order::NewestFirst => span.end.saturating_sub(span.window.max(1)).max(span.start),
-        Order::OldestFirst => span.start,
+        ScanOrder::NewestFirst => span.end.saturating_sub(span.window.max(1)).max(span.start),
+        ScanOrder::OldestFirst => span.start,
     }
 }
 
-impl Scanner<'_> {
+impl RecordScanner<'_> {
     /// Searches `bytes`, which the log has returned for [`next_read`]. Without a batch in them, the log has no record from there to
     /// `high_watermark`.
-    pub fn scan(&self, span: Span, bytes: Bytes, high_watermark: i64) -> ScanResult {
+    pub fn scan(&self, span: OffsetSpan, bytes: Bytes, high_watermark: i64) -> ScanResult {
         let order = self.query.order;
         let from = next_read(&span, self.query.order);
         let mut batches = split(bytes);
         let read_end = (batches.last()).map_or(high_watermark, |(it, _)| it.next_offset());
         batches.retain(|(header, _)| header.base_offset < span.end);
         let mut found = ScanResult::new(span);
-        if order == Order::NewestFirst {
+        if order == ScanOrder::NewestFirst {
             if read_end < span.end && !batches.is_empty() {
                 // The window holds more than one read, or spans two segments.
                 found.span.window = ((span.end - from) / 2).min(span.end - read_end);
@@ -125,7 +126,7 @@ impl Scanner<'_> {
         may_match: bool,
         found: &mut ScanResult,
     ) -> ControlFlow<()> {
-        let is_backward = self.query.order == Order::NewestFirst;
+        let is_backward = self.query.order == ScanOrder::NewestFirst;
         if is_backward {
             blocks.reverse();
         }
@@ -144,7 +145,7 @@ impl Scanner<'_> {
                 self.scan_record(header, record, found);
                 found.pass(self.query.order, record.offset, record.offset);
                 found.span.reached_ms = Some(record.timestamp);
-                let is_done = self.query.surplus == Surplus::Keep && self.is_full(found);
+                let is_done = self.query.surplus == SurplusHits::Keep && self.is_full(found);
                 if is_done || (self.is_late)() {
                     return Break(());
                 }
@@ -154,10 +155,10 @@ impl Scanner<'_> {
     }
 
     fn scan_record(&self, header: &BatchHeader, record: RecordView<'_>, found: &mut ScanResult) {
-        let candidate = Candidate::new(record, self.schemas);
+        let candidate = CandidateRecord::new(record, self.schemas);
         if !self.filter.matches(&candidate) {
             found.counts.undecoded += u64::from(candidate.is_undecided());
-        } else if self.query.surplus == Surplus::Skip && self.is_full(found) {
+        } else if self.query.surplus == SurplusHits::Skip && self.is_full(found) {
             found.counts.skipped += 1;
         } else {
             let hit = hit(found.span.partition, header, &candidate, self.query.detail);
@@ -172,15 +173,15 @@ impl Scanner<'_> {
 }
 
 impl ScanResult {
-    fn new(span: Span) -> Self {
-        Self { span, hits: Vec::new(), counts: Counts::default(), damage: None, hits_size: 0 }
+    fn new(span: OffsetSpan) -> Self {
+        Self { span, hits: Vec::new(), counts: ScanCounts::default(), damage: None, hits_size: 0 }
     }
 
     /// Removes these offsets from the span, and all that come before them in the order.
-    fn pass(&mut self, order: Order, first: i64, last: i64) {
+    fn pass(&mut self, order: ScanOrder, first: i64, last: i64) {
         match order {
-            Order::NewestFirst => self.span.end = self.span.end.min(first),
-            Order::OldestFirst => self.span.start = self.span.start.max(last + 1),
+            ScanOrder::NewestFirst => self.span.end = self.span.end.min(first),
+            ScanOrder::OldestFirst => self.span.start = self.span.start.max(last + 1),
         }
     }
 
@@ -191,7 +192,7 @@ impl ScanResult {
     }
 }
 
-/// The whole batches with which `bytes` begin.
+/// Returns the whole batches with which `bytes` begin.
 fn split(mut bytes: Bytes) -> Vec<(BatchHeader, Bytes)> {
     let mut batches = Vec::new();
     while let Ok(header) = BatchHeader::parse(&bytes)
@@ -202,7 +203,7 @@ fn split(mut bytes: Bytes) -> Vec<(BatchHeader, Bytes)> {
     batches
 }
 
-/// The beginning of each block in which a record may match. It checks all records.
+/// Returns the beginning of each block in which a record may match. It checks all records.
 fn blocks<'a>(
     mut records: RecordViews<'a>,
     may_match: impl Fn(&RecordView<'a>) -> bool,
@@ -224,14 +225,19 @@ fn blocks<'a>(
     }
 }
 
-fn hit(partition: i32, header: &BatchHeader, candidate: &Candidate<'_>, detail: Detail) -> Hit {
+fn hit(
+    partition: i32,
+    header: &BatchHeader,
+    candidate: &CandidateRecord<'_>,
+    detail: HitDetail,
+) -> SearchHit {
     let record = &candidate.record;
-    let show = |bytes| Content::plain(bytes, candidate.schemas).show(detail);
+    let show = |bytes| RecordContent::plain(bytes, candidate.schemas).show(detail);
     let headers = record.headers().take(match detail {
-        Detail::Preview => PREVIEW_HEADERS_MAX,
-        Detail::Export | Detail::Raw => HEADERS_MAX,
+        HitDetail::Preview => PREVIEW_HEADERS_MAX,
+        HitDetail::Export | HitDetail::Raw => HEADERS_MAX,
     });
-    Hit {
+    SearchHit {
         partition,
         offset: record.offset,
         timestamp_ms: record.timestamp,
@@ -240,7 +246,7 @@ fn hit(partition: i32, header: &BatchHeader, candidate: &Candidate<'_>, detail: 
         headers: (headers.map(|(name, value)| (show(name), value.map(show)))).collect(),
         header_count: record.headers().count(),
         producer_id: header.producer_id,
-        transaction: header.is_transactional().then_some(Outcome::Committed),
+        transaction: header.is_transactional().then_some(HitOutcome::Committed),
     }
 }
 

@@ -4,54 +4,47 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::Query;
-
 /// The most entries that a broker keeps.
 pub const ENTRIES_MAX: usize = 1000;
 
-/// A broker's recent administrative changes, in no particular order. Needs DESCRIBE_CONFIGS on the cluster.
+/// Requests a broker's recent administrative changes, in no particular order. It needs DESCRIBE_CONFIGS on the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct RecentChanges;
-
-impl Query for RecentChanges {
-    const NAME: &'static str = "recent-changes";
-    type Report = Vec<Entry>;
-}
+pub struct AuditQuery;
 
 /// One line of the audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
-    /// In milliseconds since the epoch.
+pub struct AuditEntry {
+    /// The time of the change, in milliseconds since the epoch.
     pub at_ms: i64,
-    pub caller: Caller,
+    pub caller: AuditCaller,
     /// The name of the API, such as `CreateTopics`.
     pub operation: String,
     pub resource_type: String,
     pub resource: String,
     pub values: String,
-    pub outcome: Outcome,
+    pub outcome: AuditOutcome,
 }
 
 /// The client that has requested a change, or the part of sordini that has made it by itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Caller {
-    /// The name of a part of sordini has no colon, so no client can have it.
+pub struct AuditCaller {
+    /// The client's principal, or the name of a part of sordini. Such a name has no colon, so no client can have it.
     pub principal: String,
-    /// `None` for a part of sordini.
+    /// The client's address, or `None` for a part of sordini.
     pub address: Option<IpAddr>,
     pub client_id: Option<String>,
 }
 
 /// The result of a change. The text is the name of the error.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum AuditOutcome {
     Succeeded,
     Refused(String),
     /// The change may have been made, or may still be made.
     Unknown(String),
 }
 
-impl Outcome {
+impl AuditOutcome {
     pub fn name(&self) -> &'static str {
         match self {
             Self::Succeeded => "succeeded",

@@ -4,35 +4,28 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::Query;
-
 /// The most connections in a report.
 pub const LISTED_MAX: usize = 5000;
 
-/// The connections that have sent a request. Needs DESCRIBE on the cluster.
+/// Requests the connections that have sent a request. It needs DESCRIBE on the cluster.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Connections {
-    /// Only those with this client id and this principal.
+pub struct ConnectionsQuery {
+    /// Selects the connections with this client id and this principal.
     pub client: Option<(String, String)>,
-    /// Only those that have written to this topic lately.
+    /// Selects the connections that have written to this topic lately.
     pub topic: Option<String>,
-}
-
-impl Query for Connections {
-    const NAME: &'static str = "connections";
-    type Report = ConnectionReport;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ConnectionReport {
-    /// The throttled ones first, then the busiest. At most [`LISTED_MAX`].
-    pub connections: Vec<Connection>,
-    /// How many more there are.
+    /// At most [`LISTED_MAX`] connections: the throttled ones first, and then the busiest.
+    pub connections: Vec<ClientConnection>,
+    /// The number of connections that are left out.
     pub unlisted: usize,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Connection {
+pub struct ClientConnection {
     pub client_id: String,
     pub principal: String,
     pub address: SocketAddr,
@@ -41,13 +34,13 @@ pub struct Connection {
     pub software: String,
     pub opened_ms: i64,
     pub last_request_ms: i64,
-    /// Since the connection was opened.
+    /// The traffic since the connection was opened.
     pub totals: Traffic<u64>,
     /// The traffic per second, over the last 10 to 20 seconds.
     pub rates: Traffic<f64>,
     pub throttling: Option<Throttling>,
     pub last_error: Option<LastError>,
-    /// The few topics that it last appended to, newest first.
+    /// The few topics to which the client last appended, newest first.
     pub topics: Vec<TopicWrites>,
 }
 
@@ -60,7 +53,7 @@ pub struct Traffic<T> {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Throttling {
-    /// When a quota last delayed the connection.
+    /// The time at which a quota last delayed the connection.
     pub last_ms: i64,
     /// Kafka's name of the API that was delayed then.
     pub request: String,
@@ -80,6 +73,6 @@ pub struct LastError {
 pub struct TopicWrites {
     pub topic: String,
     pub last_ms: i64,
-    /// Since the topic entered the connection's list.
+    /// The bytes that were written since the topic entered the connection's list.
     pub bytes: u64,
 }

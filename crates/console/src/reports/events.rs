@@ -6,24 +6,17 @@ use protocol::error::ErrorCode;
 use security::acl::Acl;
 use serde::{Deserialize, Serialize};
 
-use super::Query;
-
 /// The most events that a broker keeps.
 pub const EVENTS_MAX: usize = 1000;
 
-/// A broker's latest events, newest first. Needs DESCRIBE on the cluster.
+/// Requests a broker's latest events, newest first. It needs DESCRIBE on the cluster.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Events {
-    /// Only the events that name this group.
+pub struct EventsQuery {
+    /// Selects the events that name this group.
     pub group: Option<String>,
-    /// Only the events that name this topic.
+    /// Selects the events that name this topic.
     pub topic: Option<String>,
     pub limit: usize,
-}
-
-impl Query for Events {
-    const NAME: &'static str = "events";
-    type Report = Vec<Event>;
 }
 
 /// Something that has happened once, or repeatedly without a long pause. Times are in milliseconds since the epoch.
@@ -32,33 +25,33 @@ pub struct Event {
     pub first_ms: i64,
     pub last_ms: i64,
     pub count: u64,
-    /// With the details of a recent repeat.
-    pub kind: Kind,
+    /// The kind of the event, with the details of a recent repeat.
+    pub kind: EventKind,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Kind {
-    /// This also covers a client's failed lookup of a topic or a leader. `partition` is -1 if the whole topic is meant.
+pub enum EventKind {
+    /// A batch was refused, or a client's lookup of a topic or a leader has failed. `partition` is -1 if the whole topic is meant.
     RefusedBatch {
-        client: Client,
+        client: EventClient,
         topic: String,
         partition: i32,
-        reason: Reason,
+        reason: RefusalReason,
     },
     /// A Produce of `size` bytes exceeded `socket.request.max.bytes`, and its connection was closed.
     OversizedRequest {
-        client: Client,
+        client: EventClient,
         size: usize,
         max: usize,
     },
-    /// The client sent what is not a request, and its connection was closed.
+    /// The client sent bytes that are not a request, and its connection was closed.
     InvalidRequest {
-        client: Client,
+        client: EventClient,
         listener: String,
         reason: String,
     },
     Denial {
-        client: Client,
+        client: EventClient,
         /// Kafka's name of the API, such as `Metadata`.
         request: String,
         /// Kafka's constant, such as `WRITE`.
@@ -66,32 +59,32 @@ pub enum Kind {
         /// Kafka's constant, such as `TOPIC`.
         resource_type: String,
         resource_name: String,
-        /// The DENY entry that decided. `None` if no entry allowed the operation.
+        /// The DENY entry that decided, or `None` if no entry allowed the operation.
         rule: Option<Box<AclEntry>>,
     },
-    /// Nodes of 0.5.0 send and expect the other name.
+    /// A client has failed to authenticate. Nodes of 0.5.0 send and expect the name that serde is given.
     #[serde(rename = "FailedLogin")]
     FailedAuthentication {
-        client: Client,
+        client: EventClient,
         listener: String,
-        /// `TLS`, `HTTP`, `SASL` or a SASL mechanism.
+        /// The step that has failed: `TLS`, `HTTP`, `SASL` or a SASL mechanism.
         mechanism: String,
         reason: String,
     },
     Rebalance {
         group: String,
-        /// The client id and the host of the member that caused it, or empty.
+        /// The client id and the host of the member that caused the rebalance, or an empty text.
         member: String,
         cause: String,
     },
     /// `from` and `to` are broker ids, or -1 for no leader.
     LeaderChange {
-        partitions: Partitions,
+        partitions: EventPartitions,
         from: i32,
         to: i32,
     },
     IsrChange {
-        partitions: Partitions,
+        partitions: EventPartitions,
         removed: Vec<i32>,
         added: Vec<i32>,
     },
@@ -103,18 +96,18 @@ pub enum Kind {
 
 /// The client that an event is about.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Client {
-    /// Empty if the client has sent none yet.
+pub struct EventClient {
+    /// The client id, which is empty if the client has sent none yet.
     pub id: String,
-    /// Empty if the client has not authenticated.
+    /// The principal, which is empty if the client has not authenticated.
     pub principal: String,
     pub host: IpAddr,
 }
 
-/// Why a batch was refused.
+/// The reason why a batch was refused.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Reason {
-    /// In bytes. `max` is the topic's `max.message.bytes`.
+pub enum RefusalReason {
+    /// The batch has `size` bytes, and the topic's `max.message.bytes` is `max`.
     TooLarge {
         size: usize,
         max: usize,
@@ -123,7 +116,7 @@ pub enum Reason {
         in_sync: usize,
         required: usize,
     },
-    /// The first fault. It may quote a record, so it is `None` for a user without READ on the topic.
+    /// The batch has failed validation. Its first fault may quote a record, so that is `None` for a user without READ on the topic.
     SchemaViolation(Option<String>),
     /// The name of the error code, and the broker's own words.
     Other {
@@ -134,8 +127,8 @@ pub enum Reason {
 
 /// The partitions that changed in the same way at the same time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Partitions {
-    /// The first few, by topic and index.
+pub struct EventPartitions {
+    /// The first few of the partitions, each as its topic and index.
     pub named: Vec<(String, i32)>,
     pub count: usize,
 }
@@ -152,15 +145,15 @@ pub struct AclEntry {
     pub pattern: String,
 }
 
-impl Events {
-    pub fn selects(&self, kind: &Kind) -> bool {
+impl EventsQuery {
+    pub fn selects(&self, kind: &EventKind) -> bool {
         (self.topic.as_ref()).is_none_or(|it| kind.names_topic(it))
             && (self.group.as_ref()).is_none_or(|it| kind.names_group(it))
     }
 }
 
-impl Kind {
-    pub fn client(&self) -> Option<&Client> {
+impl EventKind {
+    pub fn client(&self) -> Option<&EventClient> {
         match self {
             Self::RefusedBatch { client, .. }
             | Self::OversizedRequest { client, .. }
@@ -193,8 +186,8 @@ impl Kind {
     }
 }
 
-impl Reason {
-    /// The error that the client got. `None` for a name from a newer release.
+impl RefusalReason {
+    /// Returns the error that the client got, or `None` for a name from a newer release.
     pub(crate) fn code(&self) -> Option<ErrorCode> {
         static BY_NAME: LazyLock<HashMap<String, ErrorCode>> = LazyLock::new(|| {
             let codes = (-1..=255).filter_map(ErrorCode::try_from_code);

@@ -5,46 +5,40 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Query,
-    events::{Event, Kind},
-    history::Lines,
+    events::{Event, EventKind},
+    history::MetricLines,
 };
 
-/// A group's lag in records, in its [`Lines`].
+/// A group's lag in records, in its [`MetricLines`].
 pub const LAG: &str = "lag";
-/// The records a second that a group commits, in its [`Lines`].
+/// The records a second that a group commits, in its [`MetricLines`].
 pub const CONSUMED: &str = "consumed";
 
 /// The kind of a queue's group.
 pub const SHARE: &str = "share";
 
-/// The most partitions of one [`Inspect`].
+/// The most partitions of one [`InspectQuery`].
 pub const INSPECTED_MAX: usize = 10_000;
 
-/// The groups that a broker coordinates.
+/// Requests the groups that a broker coordinates.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Groups {
-    /// Only this topic's offsets count. Groups without any are left out, but for queues.
+pub struct GroupsQuery {
+    /// Counts only the offsets in this topic. Groups without any are left out, except for queues.
     pub topic: Option<String>,
     pub only_queues: bool,
 }
 
-impl Query for Groups {
-    const NAME: &'static str = "groups";
-    type Report = List;
-}
-
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct List {
-    pub groups: Vec<Summary>,
+pub struct GroupList {
+    pub groups: Vec<GroupSummary>,
     /// Some groups are missing, because a coordinator is loading or there are too many.
     pub is_partial: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Summary {
+pub struct GroupSummary {
     pub id: String,
-    /// `classic`, `consumer`, `share` or `streams`.
+    /// The group's type: `classic`, `consumer`, `share` or `streams`.
     pub kind: String,
     /// The group's state, as ListGroups names it.
     pub state: String,
@@ -53,62 +47,57 @@ pub struct Summary {
     pub topics: Vec<(String, i64)>,
     /// The lag lacks a partition whose leader has not responded.
     pub is_partial: bool,
-    pub rates: Option<Rates>,
-    /// How many partitions have a lag.
+    pub rates: Option<GroupRates>,
+    /// The number of partitions that have a lag.
     pub lagging_count: usize,
-    /// Some of those partitions, in the groups that are furthest behind.
-    pub lagging: Vec<Position>,
-    /// The [`Commit::standing_ms`] of each of `lagging`. Empty before the first sample.
+    /// Some of the partitions with a lag. Only the groups that are furthest behind have any listed.
+    pub lagging: Vec<LogPosition>,
+    /// The [`LastCommit::standing_ms`] of each of `lagging`. The list is empty before the first sample.
     pub standing_ms: Vec<i64>,
-    /// This has the same meaning as in [`Detail`].
+    /// The group's own pace, as in [`GroupDetail::usual_standing_ms`].
     pub usual_standing_ms: i64,
 }
 
-/// Records a second over about the last minute, in the partitions for which a group has offsets.
+/// The records a second over about the last minute, in the partitions for which a group has offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Rates {
+pub struct GroupRates {
     pub produced: f64,
     pub consumed: f64,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Position {
+pub struct LogPosition {
     pub topic: String,
     pub partition: i32,
     pub offset: i64,
 }
 
-/// One group in full. Only its coordinator has it.
+/// Requests one group in full. Only its coordinator has it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Group {
+pub struct GroupQuery {
     pub id: String,
 }
 
-impl Query for Group {
-    const NAME: &'static str = "group";
-    type Report = Option<Detail>;
-}
-
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Detail {
-    /// This has the same meaning as in [`Summary`].
+pub struct GroupDetail {
+    /// The group's type, as in [`GroupSummary::kind`].
     pub kind: String,
     pub state: String,
-    pub members: Vec<Member>,
-    pub commits: Vec<Commit>,
-    pub rates: Option<Rates>,
-    /// The longest recent [`Commit::standing_ms`] that a commit has ended: the group's own pace.
+    pub members: Vec<ReportedMember>,
+    pub commits: Vec<LastCommit>,
+    pub rates: Option<GroupRates>,
+    /// The longest recent [`LastCommit::standing_ms`] that a commit has ended: the group's own pace.
     pub usual_standing_ms: i64,
-    pub lines: Lines,
+    pub lines: MetricLines,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Member {
+pub struct ReportedMember {
     pub id: String,
     pub instance_id: Option<String>,
     pub client_id: String,
     pub host: String,
-    /// Partitions by topic.
+    /// The member's partitions, by topic.
     pub assignment: Vec<(String, Vec<i32>)>,
     /// A rebalance cannot end before this member rejoins, assigns or revokes.
     pub is_awaited: bool,
@@ -116,8 +105,8 @@ pub struct Member {
 
 /// A partition's last commit. The two durations are measured between samples, and only while the group is stable.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Commit {
-    pub position: Position,
+pub struct LastCommit {
+    pub position: LogPosition,
     pub time_ms: i64,
     /// The time for which the offset has not moved although it was below the end.
     pub standing_ms: i64,
@@ -125,45 +114,40 @@ pub struct Commit {
     pub trailing_ms: i64,
 }
 
-/// The most groups of one [`Examine`].
+/// The most groups of one [`EvidenceQuery`].
 pub const EXAMINED_MAX: usize = 1000;
 
-/// A coordinator's facts for the verdicts on these groups. The report lacks the last ones if they have too many partitions.
+/// Requests a coordinator's facts for the verdicts on these groups. The report lacks the last ones if they have too many partitions.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Examine {
+pub struct EvidenceQuery {
     pub ids: Vec<String>,
-}
-
-impl Query for Examine {
-    const NAME: &'static str = "examine";
-    type Report = Vec<Evidence>;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Evidence {
+pub struct GroupEvidence {
     pub id: String,
-    /// Without its lines.
-    pub detail: Detail,
+    /// The group's details, without its metrics.
+    pub detail: GroupDetail,
     /// The topics to which the members of a classic group subscribe. In other groups the broker assigns, and overlooks no topic.
     pub subscribed: Vec<String>,
     /// A member has a partition, possibly of a topic that the user may not see.
     pub has_assignment: bool,
-    pub restarts: Vec<Restart>,
-    pub skips: Vec<Skip>,
-    /// Newest first. They need DESCRIBE on the cluster.
+    pub restarts: Vec<RepeatedStart>,
+    pub skips: Vec<SkippedRange>,
+    /// The group's rebalances, newest first. They need DESCRIBE on the cluster.
     pub rebalances: Vec<Rebalance>,
 }
 
 /// The last range of a partition that was deleted before the group read it, and that its offset has passed since.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Skip {
+pub struct SkippedRange {
     /// The first offset of the range.
-    pub position: Position,
+    pub position: LogPosition,
     /// The offset after the range.
     pub end_offset: i64,
     pub time_ms: i64,
-    /// The offsets of this range and of the partition's earlier ones.
+    /// The number of offsets in this range and in the partition's earlier skipped ranges.
     pub count: i64,
 }
 
@@ -171,27 +155,27 @@ pub struct Skip {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Rebalance {
     pub time_ms: i64,
-    /// Since `first_ms`.
+    /// The number of such rebalances since `first_ms`.
     pub count: u64,
     pub first_ms: i64,
-    /// Empty if no member caused it.
+    /// The member that caused the rebalance, or an empty text.
     pub member: String,
     /// The cause, as a text for people.
     pub cause: String,
-    pub departure: Option<Departure>,
+    pub departure: Option<MemberExit>,
 }
 
-/// How the member that caused a rebalance has left its group.
+/// The way in which the member that caused a rebalance has left its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Departure {
+pub enum MemberExit {
     Left,
     TimedOut,
 }
 
 impl Rebalance {
-    /// With the id of its group, and without its departure. `None` for another kind of event.
+    /// Returns the group's id and the rebalance of an event, without its departure, or `None` for another kind of event.
     pub fn of(event: Event) -> Option<(String, Self)> {
-        let Kind::Rebalance { group, member, cause } = event.kind else {
+        let EventKind::Rebalance { group, member, cause } = event.kind else {
             return None;
         };
         let rebalance = Self {
@@ -206,123 +190,107 @@ impl Rebalance {
     }
 }
 
-/// So many starts at one offset may be a crash loop.
+/// This many starts at one offset may be a crash loop.
 pub const RESTARTS_MIN: usize = 3;
 
 /// An offset at which a group's consumers have started again and again.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Restart {
-    /// The offset is -1 if none was committed.
-    pub position: Position,
+pub struct RepeatedStart {
+    /// The place of the starts. Its offset is -1 if none was committed.
+    pub position: LogPosition,
     pub count: u64,
     /// The time of the first of the last [`RESTARTS_MIN`] starts, and that of the last.
     pub since_ms: i64,
     pub last_ms: i64,
 }
 
-/// A query for what a consumer finds at these positions, of partitions that the broker leads.
+/// Requests what a consumer finds at these positions, in partitions that the broker leads. The report is in their order.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Inspect {
-    pub positions: Vec<Position>,
+pub struct InspectQuery {
+    pub positions: Vec<LogPosition>,
 }
 
-impl Query for Inspect {
-    const NAME: &'static str = "inspect";
-    /// In the order of the positions.
-    type Report = Vec<Option<Log>>;
-}
-
-/// A partition as seen from a position.
+/// A partition's log, as a consumer at one position finds it.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub struct Log {
+pub struct InspectedLog {
     pub start_offset: i64,
     pub last_stable_offset: i64,
     pub high_watermark: i64,
-    pub next: Next,
-    /// `None` without a limit, and for a user without DESCRIBE_CONFIGS on the topic.
+    pub next: NextRecord,
+    /// The topic's `retention.ms`, or `None` if it has no such limit or the user lacks DESCRIBE_CONFIGS on it.
     pub retention_ms: Option<i64>,
-    /// The same for `retention.bytes`, as a number of records of the present size.
+    /// The topic's `retention.bytes` as a number of records of the present size, or `None` in the same cases.
     pub retention_records: Option<i64>,
 }
 
 /// The first record at or after a position.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Next {
+pub enum NextRecord {
     /// The timestamp is the largest of the record's batch.
     Record { offset: i64, timestamp: i64 },
     /// Only transaction markers and aborted records follow, or nothing.
     Nothing,
-    /// It is in remote storage, or could not be read in time.
+    /// The record is in remote storage, or could not be read in time.
     #[default]
     Unknown,
 }
 
-/// The offsets that a broker's groups have in these partitions.
+/// Requests the offsets that a broker's groups have in these partitions.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Offsets {
+pub struct ReadersQuery {
     pub partitions: Vec<(String, i32)>,
 }
 
-impl Query for Offsets {
-    const NAME: &'static str = "offsets";
-    type Report = Vec<Reader>;
-}
-
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Reader {
+pub struct PartitionReader {
     pub group: String,
     pub is_queue: bool,
     /// The committed offset, or a queue's start offset.
-    pub position: Position,
+    pub position: LogPosition,
 }
 
-/// A broker's part of the share groups.
+/// Requests a broker's part of the share groups.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Queues {
-    /// Only this group.
+pub struct QueuesQuery {
+    /// Selects this group.
     pub id: Option<String>,
-    /// Only this topic.
+    /// Selects this topic.
     pub topic: Option<String>,
-}
-
-impl Query for Queues {
-    const NAME: &'static str = "queues";
-    type Report = QueueParts;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct QueueParts {
-    /// Those whose share coordinator the broker is.
+    /// The partitions whose share coordinator the broker is.
     pub partitions: Vec<QueuePartition>,
     /// A group, a topic, and the outcomes of its records, for the partitions that the broker leads.
-    pub outcomes: Vec<(String, String, Outcomes)>,
+    pub outcomes: Vec<(String, String, QueueOutcomes)>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct QueuePartition {
     pub group: String,
-    /// All records before it are finished.
-    pub start: Position,
-    /// The records that are not finished. `None` if the leader has not responded.
+    /// The queue's start offset. All records before it are finished.
+    pub start: LogPosition,
+    /// The records that are not finished, or `None` if the leader has not responded.
     pub length: Option<i64>,
 }
 
-/// Numbers of records. All but `locked` count from the broker's start, or from the end of an idle hour.
+/// The numbers of a queue's records by outcome. All but `locked` count from the broker's start, or from the end of an idle hour.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub struct Outcomes {
+pub struct QueueOutcomes {
     pub locked: i64,
     pub accepted: i64,
     pub released: i64,
     pub rejected: i64,
     pub redelivered: i64,
-    /// They came back after their last allowed delivery.
+    /// The records that came back after their last allowed delivery.
     pub exhausted: i64,
     pub dead_letters: i64,
-    /// The dead letter topic should have them, and never will.
+    /// The records that the dead letter topic should have, and never will.
     pub lost_letters: i64,
 }
 
-impl Outcomes {
+impl QueueOutcomes {
     pub fn add(&mut self, other: &Self) {
         self.locked += other.locked;
         self.accepted += other.accepted;

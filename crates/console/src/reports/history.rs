@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Query;
-
-/// The time between two values of a [`Line`]. Brokers sample at its multiples, so their lines align.
+/// The time between two values of a [`MetricLine`]. Brokers sample at its multiples, so their lines align.
 pub const STEP_MS: i64 = 10_000;
 
-/// The values of one hour.
+/// The number of values in one hour.
 pub const VALUES_MAX: usize = 360;
 
 /// Bytes a second from producers, of a node or a topic.
@@ -32,41 +30,41 @@ pub const CONNECTIONS: &str = "connections";
 /// Connections a second that a limit has refused.
 pub const REFUSED_CONNECTIONS: &str = "refused_connections";
 
-/// Needs DESCRIBE on its subject, which for a node is the cluster. So does [`SIZE`].
+/// Requests the metrics of the last hour. It needs DESCRIBE on its subject. A node, and any [`SIZE`], need DESCRIBE on the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct History {
-    pub subject: Subject,
+pub struct HistoryQuery {
+    pub subject: HistorySubject,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Subject {
+pub enum HistorySubject {
     Node,
     Topic(String),
     Group(String),
 }
 
-/// By metric. Empty for a topic or a group that is not among the broker's busiest.
-pub type Lines = BTreeMap<String, Line>;
+/// The lines by the names of their metrics. A topic or a group that is not among the broker's busiest has none.
+pub type MetricLines = BTreeMap<String, MetricLine>;
 
-/// Since when a broker has taken samples. Needs no permission.
+/// Requests the time since which a broker has taken samples. It needs no permission.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Sampling;
+pub struct SamplingQuery;
 
-/// Times are in milliseconds since the epoch.
+/// The times that bound the brokers' samples, in milliseconds since the epoch.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct SamplingReport {
-    /// `None` before the first sample.
+    /// The time of this broker's first sample, or `None` before it.
     pub since_ms: Option<i64>,
-    /// When the brokers were fenced that still are.
+    /// The time at which each broker that is still fenced was fenced.
     pub fenced_at: BTreeMap<i32, i64>,
 }
 
 /// One metric over time.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Line {
+pub struct MetricLine {
     /// The time of the last value, in milliseconds since the epoch.
     pub end_ms: i64,
-    /// [`STEP_MS`] apart, oldest first, at most [`VALUES_MAX`].
+    /// At most [`VALUES_MAX`] values, oldest first and [`STEP_MS`] apart.
     pub values: Vec<Option<f32>>,
 }
 
@@ -74,38 +72,28 @@ pub struct Line {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Trend {
     pub per_second: f64,
-    /// At most 15 minutes.
+    /// The time over which the change was measured, which is at most 15 minutes.
     pub(crate) over_ms: i64,
 }
 
-/// The name of a node's metric for the bytes in use on the file system of a log directory.
+/// Returns the name of a node's metric for the bytes in use on the file system of a log directory.
 pub fn disk_used(path: &str) -> String {
     format!("disk_used:{path}")
 }
 
-impl Query for History {
-    const NAME: &'static str = "history";
-    type Report = Lines;
-}
-
-impl Query for Sampling {
-    const NAME: &'static str = "sampling";
-    type Report = SamplingReport;
-}
-
-impl Line {
+impl MetricLine {
     /// Adds up the values of equal times.
-    pub fn sum<'a>(lines: impl IntoIterator<Item = &'a Line>) -> Line {
+    pub fn sum<'a>(lines: impl IntoIterator<Item = &'a MetricLine>) -> MetricLine {
         Self::combine(lines, |a, b| a + b)
     }
 
     /// Combines the values of equal times. A time at which no line has a value has none.
     pub(crate) fn combine<'a>(
-        lines: impl IntoIterator<Item = &'a Line>,
+        lines: impl IntoIterator<Item = &'a MetricLine>,
         combine: fn(f32, f32) -> f32,
-    ) -> Line {
+    ) -> MetricLine {
         let lines = lines.into_iter().filter(|line| !line.values.is_empty());
-        let lines: Vec<&Line> = lines.collect();
+        let lines: Vec<&MetricLine> = lines.collect();
         let ends = lines.iter().map(|line| line.end_ms);
         let newest = ends.clone().max().unwrap_or(0);
         // A broker that is about to take its sample must not look like a drop in the sum.
@@ -116,15 +104,15 @@ impl Line {
         let mut values: Vec<Option<f32>> = times.take(VALUES_MAX).map(at).collect();
         values.truncate(values.iter().rposition(Option::is_some).map_or(0, |at| at + 1));
         values.reverse();
-        Line { end_ms, values }
+        MetricLine { end_ms, values }
     }
 
-    /// The newest value, if the last sample had one.
+    /// Returns the newest value, if the last sample had one.
     pub fn last(&self) -> Option<f32> {
         *self.values.last()?
     }
 
-    /// `None` with fewer than two recent values.
+    /// Returns the mean change over the last minutes, or `None` with fewer than two recent values.
     pub fn trend(&self) -> Option<Trend> {
         // Retention frees space in steps, by default every five minutes.
         const STEPS_MAX: i64 = 15 * 60_000 / STEP_MS;
@@ -137,19 +125,19 @@ impl Line {
         Some(Trend { per_second, over_ms })
     }
 
-    /// The time of the first value.
+    /// Returns the time of the first value.
     pub(crate) fn start_ms(&self) -> i64 {
         self.end_ms.saturating_sub((self.values.len() as i64 - 1) * STEP_MS)
     }
 
-    /// This line, with the values of an earlier one where it has none.
-    pub(crate) fn or(&self, earlier: &Line) -> Line {
+    /// Returns this line, with the values of an earlier one where it has none.
+    pub(crate) fn or(&self, earlier: &MetricLine) -> MetricLine {
         let end_ms = self.end_ms.max(earlier.end_ms);
         let times = (0..).map(|back| end_ms.saturating_sub(back * STEP_MS)).take(VALUES_MAX);
         let times = times.take_while(|time| self.start_ms().min(earlier.start_ms()) <= *time);
         let mut values: Vec<_> = times.map(|time| self.at(time).or(earlier.at(time))).collect();
         values.reverse();
-        Line { end_ms, values }
+        MetricLine { end_ms, values }
     }
 
     pub(crate) fn at(&self, time_ms: i64) -> Option<f32> {
@@ -162,10 +150,10 @@ impl Line {
 mod tests {
     use super::*;
 
-    fn line(end: i64, values: &[Option<f32>]) -> Line {
+    fn line(end: i64, values: &[Option<f32>]) -> MetricLine {
         let end_ms = end * STEP_MS;
         let values = values.to_vec();
-        Line { end_ms, values }
+        MetricLine { end_ms, values }
     }
 
     #[test]
@@ -184,8 +172,8 @@ mod tests {
         let ahead = line(10, &[Some(1.0), Some(2.0), Some(4.0)]);
         let behind = line(9, &[Some(10.0)]);
         let stale = line(6, &[Some(100.0)]);
-        let sum = Line::sum([&ahead, &behind, &stale, &Line::default()]);
+        let sum = MetricLine::sum([&ahead, &behind, &stale, &MetricLine::default()]);
         assert_eq!(sum, line(9, &[Some(100.0), None, Some(1.0), Some(12.0)]));
-        assert_eq!(Line::sum([]), Line::default());
+        assert_eq!(MetricLine::sum([]), MetricLine::default());
     }
 }

@@ -2,16 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Query, events::Event, history::Lines, status::Directory};
+use super::{events::Event, history::MetricLines, status::DirectoryReport};
 
-/// The states that a broker keeps of processes that are fenced, have failed or were restarted. Needs DESCRIBE on the cluster.
+/// Requests the states that a broker keeps of processes that are fenced, have failed or were restarted. It needs DESCRIBE on the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct LastStates;
-
-impl Query for LastStates {
-    const NAME: &'static str = "last-states";
-    type Report = Vec<LastState>;
-}
+pub struct LastStatesQuery;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -19,16 +14,16 @@ pub struct LastState {
     pub node: i32,
     /// The broker epoch, which tells the node's processes apart.
     pub epoch: i64,
-    /// In milliseconds since the epoch.
+    /// The time of the state, in milliseconds since the epoch.
     pub at_ms: i64,
-    /// Why the process exits, as a clause.
+    /// The reason why the process exits, as a clause.
     pub failure: Option<String>,
-    /// Without the sizes of their logs.
-    pub directories: Vec<Directory>,
+    /// The log directories, without the sizes of their logs.
+    pub directories: Vec<DirectoryReport>,
     pub full_directories: Vec<String>,
     pub hung_directories: Vec<String>,
-    /// The latest, newest first.
+    /// The latest events, newest first.
     pub events: Vec<Event>,
-    /// The lines of the node.
-    pub lines: Lines,
+    /// The node's metrics.
+    pub lines: MetricLines,
 }

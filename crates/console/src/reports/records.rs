@@ -1,19 +1,17 @@
 //! The queries of a search for records, to the leader of the partitions. Both need READ on the topic.
 //!
-//! The leader remembers nothing. A search is a row of short steps, and its whole state is the [`Span`]s that are left.
+//! The leader remembers nothing. A search is a row of short steps, and its whole state is the [`OffsetSpan`]s that are left.
 
 use std::collections::HashMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Query;
-
 /// The hits of one step have at most this many bytes of text, unless the first alone has more.
 pub(crate) const HITS_SIZE_MAX: usize = 2 << 20;
 
-/// The offsets that partitions have now, up to their high watermarks.
+/// Requests the offsets that partitions have now, up to their high watermarks.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Bounds {
+pub struct BoundsQuery {
     pub topic: String,
     pub partitions: Vec<i32>,
     /// Each span starts at the first record of this time or later, in milliseconds since the epoch.
@@ -22,34 +20,34 @@ pub struct Bounds {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct BoundsReport {
-    pub spans: Vec<Span>,
-    /// The other partitions, with the reasons.
+    pub spans: Vec<OffsetSpan>,
+    /// The partitions without a span, and the reasons.
     pub failed: Vec<(i32, String)>,
 }
 
-/// One step of a search.
+/// Requests one step of a search.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Scan {
+pub struct ScanQuery {
     pub topic: String,
     pub filter: String,
-    pub spans: Vec<Span>,
-    pub order: Order,
-    pub detail: Detail,
+    pub spans: Vec<OffsetSpan>,
+    pub order: ScanOrder,
+    pub detail: HitDetail,
     pub hits_max: usize,
-    pub surplus: Surplus,
+    pub surplus: SurplusHits,
 }
 
-/// A [`Scan`] with decoders that the user has chosen.
+/// A [`ScanQuery`] with decoders that the user has chosen.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct ScanAs {
-    pub scan: Scan,
+pub struct DecodingScanQuery {
+    pub scan: ScanQuery,
     pub decoders: Decoders,
 }
 
 /// The query of every search. A leader of 0.5.0 takes parentheses and `not` only under its name. Consoles of 0.5.0 also send a bare
-/// [`Scan`] or [`ScanAs`], so those stay queries too.
+/// [`ScanQuery`] or [`DecodingScanQuery`], so those stay queries too.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct ScanNested(pub ScanAs);
+pub struct NestedScanQuery(pub DecodingScanQuery);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decoders {
@@ -57,13 +55,13 @@ pub struct Decoders {
     pub value: Decoder,
 }
 
-/// Numbers are big-endian, as Kafka's serializers write them.
+/// The way in which a key or a value becomes text. Numbers are big-endian, as Kafka's serializers write them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Decoder {
-    /// By the schema that it names, or else as text, as an integer of 4 or 8 bytes, or as hex.
+    /// The data is decoded by the schema that it names, or else as text, as an integer of 4 or 8 bytes, or as hex.
     #[default]
     Automatic,
-    /// UTF-8, with replacement characters.
+    /// The data is UTF-8, in which invalid bytes become replacement characters.
     Text,
     Integer,
     Float,
@@ -72,10 +70,10 @@ pub enum Decoder {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct ScanReport {
-    pub hits: Vec<Hit>,
+    pub hits: Vec<SearchHit>,
     /// The rest of each span of the query.
-    pub spans: Vec<Span>,
-    pub counts: Counts,
+    pub spans: Vec<OffsetSpan>,
+    pub counts: ScanCounts,
     /// The partitions that cannot be read now, with the reasons.
     pub failed: Vec<(i32, String)>,
     /// The place of the last unreadable batch, and the reason.
@@ -84,13 +82,13 @@ pub struct ScanReport {
     pub lag: u64,
 }
 
-/// The payload for a key or a value in the JSON that pages show. Any broker serves it. Needs WRITE on the topic.
+/// Requests the payload for a key or a value that is given in the JSON of pages. Any broker serves it. It needs WRITE on the topic.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Encode {
+pub struct EncodeQuery {
     pub topic: String,
-    /// `key` or `value`.
+    /// The part of the record: `key` or `value`.
     pub part: String,
-    /// An id or a GUID.
+    /// The schema's id or GUID.
     pub schema: String,
     /// The Protobuf message: its full name, or its indexes with dots between them. An empty text selects the first.
     pub message: String,
@@ -104,105 +102,105 @@ pub struct EncodedPayload {
     pub payload: Vec<u8>,
 }
 
-/// A sample of a schema in the JSON that pages show, if it has one. Any broker serves it. Needs WRITE on the topic.
+/// Requests a sample of a schema in the JSON that pages show, if it has one. Any broker serves it. It needs WRITE on the topic.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Sample {
+pub struct SampleQuery {
     pub topic: String,
-    /// `key` or `value`.
+    /// The part of the record: `key` or `value`.
     pub part: String,
     pub schema_id: i32,
 }
 
 /// The offsets of a partition that are still to be searched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Span {
+pub struct OffsetSpan {
     pub partition: i32,
     pub start: i64,
-    /// Exclusive.
+    /// The offset after the span.
     pub end: i64,
     /// The time of the record that was searched last. The leader goes on with the partition that has come least far.
     pub reached_ms: Option<i64>,
-    /// A log can only be read forward, so [`Order::NewestFirst`] reads this many offsets before `end` next.
+    /// A log can only be read forward, so [`ScanOrder::NewestFirst`] reads this many offsets before `end` next.
     pub window: i64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Order {
+pub enum ScanOrder {
     NewestFirst,
     OldestFirst,
 }
 
 /// The form of the keys, values and headers of hits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Detail {
-    /// Decoded, and cut at 16 KiB.
+pub enum HitDetail {
+    /// The data is decoded, and cut at 16 KiB.
     Preview,
-    /// Decoded and whole. Binary data is in Base64.
+    /// The data is decoded and whole. Binary data is in Base64.
     Export,
-    /// Whole, and all in Base64.
+    /// The data is whole, and all in Base64.
     Raw,
 }
 
 /// The treatment of hits beyond the limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Surplus {
-    /// They stay in their span, for a later step.
+pub enum SurplusHits {
+    /// The hits stay in their span, for a later step.
     Keep,
-    /// They are counted and passed over, for a tail. Its spans stay open beyond the end of the log.
+    /// The hits are counted and passed over, for a tail. A tail's spans stay open beyond the end of the log.
     Skip,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Counts {
+pub struct ScanCounts {
     /// The bytes of the batches that were searched, as the log has them.
     pub size: u64,
-    /// Records that the filter needed decoded, and that could not be, or in which a regular expression was given up.
+    /// The records that the filter could not judge, because decoding has failed or a regular expression was given up.
     pub(crate) undecoded: u64,
-    /// Batches that are damaged or too large, and were passed over.
+    /// The batches that were passed over because they are damaged or too large.
     pub unreadable: u64,
-    /// See [`Surplus::Skip`].
+    /// The hits that a tail has passed over, by [`SurplusHits::Skip`].
     pub skipped: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hit {
+pub struct SearchHit {
     pub partition: i32,
     pub offset: i64,
-    /// Negative if the record has none.
+    /// The record's timestamp, which is negative if it has none.
     pub timestamp_ms: i64,
-    pub key: Option<Data>,
-    pub value: Option<Data>,
+    pub key: Option<ShownData>,
+    pub value: Option<ShownData>,
     /// The first of `header_count` names and values.
-    pub headers: Vec<(Data, Option<Data>)>,
+    pub headers: Vec<(ShownData, Option<ShownData>)>,
     pub(crate) header_count: usize,
-    /// Negative without idempotence.
+    /// The producer's id, which is negative without idempotence.
     pub producer_id: i64,
-    pub transaction: Option<Outcome>,
+    pub transaction: Option<HitOutcome>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum HitOutcome {
     Open,
     Committed,
     Aborted,
 }
 
-/// A key, a value, or a header's name or value.
+/// A key, a value, or a header's name or value, as text for a page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Data {
-    pub format: Format,
+pub struct ShownData {
+    pub format: DataFormat,
     pub text: String,
     pub is_cut: bool,
-    /// In the record, in bytes.
+    /// The number of bytes that the data has in the record.
     pub size: usize,
     /// The id or GUID of the schema that decoded it.
     pub schema: Option<String>,
-    /// Why its schema did not decode it.
+    /// The reason why the data could not be decoded.
     pub failure: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Format {
+pub enum DataFormat {
     Avro,
     Protobuf,
     JsonSchema,
@@ -213,45 +211,15 @@ pub enum Format {
     Base64,
 }
 
-impl Query for Bounds {
-    const NAME: &'static str = "record-bounds";
-    type Report = BoundsReport;
-}
-
-impl Query for Scan {
-    const NAME: &'static str = "record-scan";
-    type Report = ScanReport;
-}
-
-impl Query for ScanAs {
-    const NAME: &'static str = "record-scan-as";
-    type Report = ScanReport;
-}
-
-impl Query for ScanNested {
-    const NAME: &'static str = "record-scan-nested";
-    type Report = ScanReport;
-}
-
-impl Query for Encode {
-    const NAME: &'static str = "record-encode";
-    type Report = EncodedPayload;
-}
-
-impl Query for Sample {
-    const NAME: &'static str = "record-sample";
-    type Report = Option<String>;
-}
-
-impl From<Scan> for ScanAs {
-    fn from(scan: Scan) -> Self {
+impl From<ScanQuery> for DecodingScanQuery {
+    fn from(scan: ScanQuery) -> Self {
         let decoders = Decoders::default();
         Self { scan, decoders }
     }
 }
 
-impl From<ScanNested> for ScanAs {
-    fn from(nested: ScanNested) -> Self {
+impl From<NestedScanQuery> for DecodingScanQuery {
+    fn from(nested: NestedScanQuery) -> Self {
         nested.0
     }
 }
@@ -259,7 +227,7 @@ impl From<ScanNested> for ScanAs {
 impl ScanReport {
     /// Merges the hits of all partitions by time, and removes those beyond `hits_max` or [`HITS_SIZE_MAX`]. Returns the partitions
     /// whose spans got hits back.
-    pub fn trim(&mut self, order: Order, hits_max: usize, surplus: Surplus) -> Vec<i32> {
+    pub fn trim(&mut self, order: ScanOrder, hits_max: usize, surplus: SurplusHits) -> Vec<i32> {
         // Timestamps need not ascend with offsets. No hit may overtake another of its partition, or the span would have a hole.
         let mut ranks = HashMap::new();
         let ranked = self.hits.drain(..).map(|hit| {
@@ -275,7 +243,7 @@ impl ScanReport {
             if self.hits.len() < hits_max && size < HITS_SIZE_MAX {
                 size += hit.size();
                 self.hits.push(hit);
-            } else if surplus == Surplus::Skip {
+            } else if surplus == SurplusHits::Skip {
                 self.counts.skipped += 1;
             } else if !rewound.contains(&hit.partition) {
                 rewound.push(hit.partition);
@@ -283,8 +251,8 @@ impl ScanReport {
                 if let Some(span) = spans.find(|it| it.partition == hit.partition) {
                     span.reached_ms = Some(hit.timestamp_ms);
                     match order {
-                        Order::NewestFirst => span.end = hit.offset + 1,
-                        Order::OldestFirst => span.start = hit.offset,
+                        ScanOrder::NewestFirst => span.end = hit.offset + 1,
+                        ScanOrder::OldestFirst => span.start = hit.offset,
                     }
                 }
             }
@@ -293,8 +261,8 @@ impl ScanReport {
     }
 }
 
-impl Span {
-    /// Enough for a page of records.
+impl OffsetSpan {
+    /// The first read of a search that goes backward covers this many offsets, which is enough for a page of records.
     const FIRST_WINDOW: i64 = 64;
 
     pub fn new(partition: i32, start: i64, end: i64) -> Self {
@@ -310,8 +278,8 @@ impl Span {
     }
 }
 
-impl Order {
-    /// The lower rank comes first.
+impl ScanOrder {
+    /// Returns a sort key for a timestamp. The lower key comes first in this order.
     pub fn rank(self, timestamp_ms: i64) -> i64 {
         match self {
             Self::NewestFirst => !timestamp_ms,
@@ -320,7 +288,7 @@ impl Order {
     }
 }
 
-impl Counts {
+impl ScanCounts {
     pub fn add(&mut self, other: Self) {
         self.size = self.size.saturating_add(other.size);
         self.undecoded = self.undecoded.saturating_add(other.undecoded);
@@ -329,19 +297,19 @@ impl Counts {
     }
 }
 
-impl Hit {
-    /// Its bytes in memory, roughly.
+impl SearchHit {
+    /// Returns the hit's approximate size in memory, in bytes.
     pub fn size(&self) -> usize {
         let headers = self.headers.iter();
         let headers = headers.flat_map(|(name, value)| std::iter::once(name).chain(value));
         let all = self.key.iter().chain(&self.value).chain(headers);
-        all.map(|data| size_of::<Data>() + data.text.len()).sum()
+        all.map(|data| size_of::<ShownData>() + data.text.len()).sum()
     }
 }
 
-impl Data {
+impl ShownData {
     pub(crate) fn is_number(&self) -> bool {
-        self.format == Format::Json && !self.text.trim_start().starts_with(['{', '['])
+        self.format == DataFormat::Json && !self.text.trim_start().starts_with(['{', '['])
     }
 
     pub(crate) fn format_name(&self) -> String {
@@ -353,7 +321,7 @@ impl Data {
     }
 }
 
-impl Format {
+impl DataFormat {
     pub fn name(self) -> &'static str {
         match self {
             Self::Avro => "Avro",

@@ -3,49 +3,44 @@
 use protocol::{api::ApiKey, error::ErrorCode};
 use serde::{Deserialize, Serialize};
 
-use super::{Query, events::Client};
+use super::events::EventClient;
 
 /// After a longer pause, the same error begins a new series. Clients retry within a few seconds.
 pub const PAUSE_MAX_MS: i64 = 20_000;
 
-/// Needs DESCRIBE on the cluster.
+/// Requests the errors that a broker has lately sent. It needs DESCRIBE on the cluster.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Refusals {
-    /// Only those that name this group.
+pub struct RefusalsQuery {
+    /// Selects the refusals that name this group.
     pub group: Option<String>,
-}
-
-impl Query for Refusals {
-    const NAME: &'static str = "refusals";
-    type Report = RefusalReport;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RefusalReport {
-    /// Newest first.
-    pub refusals: Vec<Series<RefusedRequest>>,
-    /// When the newest [`Severity::Lasting`] refusal happened that the broker has dropped for lack of room. 0 if there is none.
+    /// The refusals, newest first.
+    pub refusals: Vec<EventSeries<RefusedRequest>>,
+    /// The time of the newest [`Severity::Lasting`] refusal that the broker has dropped for lack of room, or 0 if there is none.
     pub dropped_ms: i64,
 }
 
 /// Something that has happened once, or repeatedly without a long pause. Times are in milliseconds since the epoch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Series<T> {
+pub struct EventSeries<T> {
     pub first_ms: i64,
     pub last_ms: i64,
     pub count: u64,
-    /// With the details of a recent repeat.
+    /// The thing that has happened, with the details of a recent repeat.
     pub item: T,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefusedRequest {
-    /// A client of the schema registry has no id.
-    pub client: Client,
-    pub error: Error,
+    /// The refused client. A client of the schema registry has no id.
+    pub client: EventClient,
+    pub error: RefusalCode,
     pub severity: Severity,
-    pub resource: Resource,
+    pub resource: RefusedResource,
     /// The names and values of the client's and the broker's settings that have led to the error.
     pub settings: Vec<(String, String)>,
     /// The schema registry's message, or empty.
@@ -53,14 +48,14 @@ pub struct RefusedRequest {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Error {
+pub enum RefusalCode {
     Kafka {
         api_key: i16,
         code: i16,
     },
     /// Confluent's `error_code`: an HTTP status, or one with two more digits.
     Registry(u32),
-    /// No error code, but a quota's delay. A throttled client may time out and reconnect, so its connections do not show that.
+    /// A quota has delayed the response. A throttled client may time out and reconnect, so its connections do not show that.
     Throttled {
         api_key: i16,
     },
@@ -69,7 +64,7 @@ pub enum Error {
 /// The severity of an error for its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Severity {
-    /// A step of the protocol, or the result of a lookup. Healthy clients get it at any rate.
+    /// The error is a step of the protocol, or the result of a lookup. Healthy clients get it at any rate.
     Expected,
     /// The client recovers by itself. It is in trouble only if the error keeps coming.
     Transient,
@@ -79,8 +74,8 @@ pub enum Severity {
 
 /// The resource that a refused request was about.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Resource {
-    /// Nothing with a name, or something that the user may not see.
+pub enum RefusedResource {
+    /// The resource has no name, or the user may not see it.
     Unnamed,
     Topic(String),
     Group(String),
@@ -88,15 +83,15 @@ pub enum Resource {
     Subject(String),
 }
 
-impl Refusals {
+impl RefusalsQuery {
     pub fn selects(&self, refused: &RefusedRequest) -> bool {
-        let names = |group| matches!(&refused.resource, Resource::Group(id) if id == group);
+        let names = |group| matches!(&refused.resource, RefusedResource::Group(id) if id == group);
         self.group.as_ref().is_none_or(names)
     }
 }
 
-impl Error {
-    /// `None` without an error code of Kafka, and for an API of a newer release.
+impl RefusalCode {
+    /// Returns Kafka's API and error code, or `None` if there is no such code or the API is of a newer release.
     pub(crate) fn api_and_code(self) -> Option<(ApiKey, ErrorCode)> {
         match self {
             Self::Kafka { api_key, code } => {
@@ -107,8 +102,8 @@ impl Error {
     }
 }
 
-impl Resource {
-    /// Empty for [`Self::Unnamed`].
+impl RefusedResource {
+    /// Returns the resource's name, which is empty for [`Self::Unnamed`].
     pub fn name(&self) -> &str {
         match self {
             Self::Unnamed => "",

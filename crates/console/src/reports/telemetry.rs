@@ -4,12 +4,10 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use serde::{Deserialize, Serialize};
 
-use super::Query;
-
 /// The most instances in a report.
 pub const INSTANCES_MAX: usize = 200;
 
-/// The most instances in the [`Summaries`] of a broker.
+/// The most instances in the report of a [`TelemetrySummaryQuery`].
 pub const SUMMARIZED_MAX: usize = 5000;
 
 /// The metrics that the findings about a client rest on.
@@ -23,55 +21,45 @@ pub const SUMMARIZED: [&str; 7] = [
     "consumer_time_between_poll_max",
 ];
 
-/// [`Telemetry`] for all clients, with only the [`SUMMARIZED`] values. Needs DESCRIBE on the cluster.
+/// Requests the telemetry of all clients, with only the [`SUMMARIZED`] values. It needs DESCRIBE on the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Summaries;
-
-impl Query for Summaries {
-    const NAME: &'static str = "telemetry-summaries";
-    type Report = ByClient;
-}
+pub struct TelemetrySummaryQuery;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ByClient {
-    /// By client id and principal.
+pub struct TelemetryByClient {
+    /// The report of each client, with its client id and principal.
     pub clients: Vec<((String, String), TelemetryReport)>,
-    /// The instances beyond [`SUMMARIZED_MAX`].
+    /// The number of instances beyond [`SUMMARIZED_MAX`].
     pub unlisted: usize,
 }
 
-/// Needs DESCRIBE on the cluster.
+/// Requests the telemetry of one client. It needs DESCRIBE on the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Telemetry {
+pub struct TelemetryQuery {
     pub client_id: String,
     pub principal: String,
-}
-
-impl Query for Telemetry {
-    const NAME: &'static str = "telemetry";
-    type Report = TelemetryReport;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TelemetryReport {
-    /// Those that have pushed to this broker.
-    pub instances: Vec<Instance>,
-    /// By the client's host: the mean milliseconds from a request's arrival to the end of its response, on the slowest connection, over
-    /// the last 10 to 20 s. Requests for authentication, metadata and telemetry do not count.
+    /// The client's instances that have pushed to this broker.
+    pub instances: Vec<InstanceMetrics>,
+    /// The mean milliseconds from a request's arrival to the end of its response, on the slowest connection from each of the client's
+    /// hosts, over the last 10 to 20 s. Requests for authentication, metadata and telemetry do not count.
     pub request_ms: BTreeMap<IpAddr, f64>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Instance {
+pub struct InstanceMetrics {
     pub id: String,
     pub host: IpAddr,
-    /// In milliseconds since the epoch.
+    /// The time of the last push, in milliseconds since the epoch.
     pub received_ms: i64,
     pub is_closed: bool,
     /// The points without labels, by their names in a scrape without `kafka_client_`.
     pub values: BTreeMap<String, f64>,
-    /// By broker id, the mean latency of requests as the client measures it.
+    /// The mean latency of requests to each broker, as the client measures it.
     pub request_ms: BTreeMap<i32, f64>,
 }

@@ -2,28 +2,21 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Query;
-
-/// A broker's open transactions.
+/// Requests a broker's open transactions.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Transactions {
+pub struct TransactionsQuery {
     /// Lists this transactional id, in any state, instead of the open ones.
     pub id: Option<String>,
 }
 
-impl Query for Transactions {
-    const NAME: &'static str = "transactions";
-    type Report = TransactionReport;
-}
-
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct TransactionReport {
-    /// Those that the broker coordinates, oldest first. Each needs DESCRIBE on its id.
+    /// The transactions that the broker coordinates, oldest first. Each needs DESCRIBE on its id.
     pub transactions: Vec<Transaction>,
     /// No open transaction of this coordinator is missing from the list.
     pub is_complete: bool,
-    /// In the partitions that the broker leads. Each needs READ on its topic, as DescribeProducers does.
-    pub holds: Vec<Hold>,
+    /// The open transactions in the partitions that the broker leads. Each needs READ on its topic, as DescribeProducers does.
+    pub holds: Vec<PartitionHold>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -33,19 +26,19 @@ pub struct Transaction {
     pub producer_epoch: i16,
     /// The transaction's state, as ListTransactions names it.
     pub state: String,
-    /// It has begun, and its markers are not all written.
+    /// The transaction has begun, and its markers are not all written.
     pub is_open: bool,
-    /// -1 before the id's first transaction.
+    /// The start of the transaction, or -1 before the id's first one.
     pub start_ms: i64,
     pub update_ms: i64,
     pub timeout_ms: i32,
-    /// By topic.
+    /// The transaction's partitions, by topic.
     pub partitions: Vec<(String, Vec<i32>)>,
 }
 
 /// A transaction that is open in a partition. `read_committed` consumers cannot pass its first record.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Hold {
+pub struct PartitionHold {
     pub topic: String,
     pub partition: i32,
     pub producer_id: i64,
@@ -55,21 +48,15 @@ pub struct Hold {
     pub written_ms: i64,
 }
 
-/// The transactional ids that have lately timed out, or that keep aborting. Each needs DESCRIBE on its id.
+/// Requests the transactional ids that have lately timed out, or that keep aborting, newest first. Each needs DESCRIBE on its id.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Failures {
-    /// Only this transactional id.
+pub struct AbortsQuery {
+    /// Selects this transactional id.
     pub id: Option<String>,
 }
 
-impl Query for Failures {
-    const NAME: &'static str = "transaction-failures";
-    /// Newest first.
-    type Report = Vec<Failure>;
-}
-
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Failure {
+pub struct AbortingProducer {
     pub id: String,
     /// The aborts since the id's last commit, and the time of the last one.
     pub count: u32,

@@ -7,11 +7,11 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::fmt;
-use crate::reports::history::{Line, STEP_MS, VALUES_MAX};
+use crate::reports::history::{MetricLine, STEP_MS, VALUES_MAX};
 
 /// The unit of a chart's values. Rates are per second.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub(crate) enum Unit {
+pub(crate) enum ChartUnit {
     Count,
     Rate,
     Bytes,
@@ -19,7 +19,7 @@ pub(crate) enum Unit {
     Millis,
 }
 
-impl Unit {
+impl ChartUnit {
     fn format(self, value: f64) -> String {
         match self {
             Self::Count => fmt::rounded(value),
@@ -32,7 +32,7 @@ impl Unit {
     }
 }
 
-/// A small line without axes, from 0 to its largest value.
+/// Renders a small line without axes, from 0 to its largest value.
 pub(crate) fn sparkline(values: &[Option<f32>]) -> Html {
     html! {
         svg.sparkline viewBox="0 0 1000 100" preserveAspectRatio="none" aria-hidden="true" {
@@ -41,8 +41,8 @@ pub(crate) fn sparkline(values: &[Option<f32>]) -> Html {
     }
 }
 
-/// A card with labelled lines. Its legend has the latest value of each.
-pub(crate) fn chart(title: &str, unit: Unit, lines: &[(&str, &Line)]) -> Html {
+/// Renders a card with labelled lines. Its legend has the latest value of each.
+pub(crate) fn chart(title: &str, unit: ChartUnit, lines: &[(&str, &MetricLine)]) -> Html {
     let (end_ms, series) = aligned(lines.iter().map(|(_, line)| *line));
     let top = largest(&series.concat());
     let has_line = series.iter().any(|it| 1 < it.iter().flatten().count());
@@ -73,9 +73,11 @@ pub(crate) fn chart(title: &str, unit: Unit, lines: &[(&str, &Line)]) -> Html {
 }
 
 /// Pads the lines with gaps, so that they begin and end together. Also returns the time of their last values.
-fn aligned<'a>(lines: impl Iterator<Item = &'a Line> + Clone) -> (i64, Vec<Vec<Option<f32>>>) {
+fn aligned<'a>(
+    lines: impl Iterator<Item = &'a MetricLine> + Clone,
+) -> (i64, Vec<Vec<Option<f32>>>) {
     let end_ms = lines.clone().map(|line| line.end_ms).max().unwrap_or(0);
-    let behind = |line: &Line| {
+    let behind = |line: &MetricLine| {
         if line.values.is_empty() {
             0
         } else {
@@ -85,7 +87,7 @@ fn aligned<'a>(lines: impl Iterator<Item = &'a Line> + Clone) -> (i64, Vec<Vec<O
     };
     let lengths = lines.clone().map(|line| line.values.len() + behind(line));
     let length = lengths.max().unwrap_or(0).min(VALUES_MAX);
-    let padded = |line: &Line| {
+    let padded = |line: &MetricLine| {
         let value = |age: usize| {
             let mut newest_first = line.values.iter().rev();
             *newest_first.nth(age.checked_sub(behind(line))?)?
@@ -99,7 +101,7 @@ fn largest(values: &[Option<f32>]) -> f32 {
     values.iter().flatten().copied().fold(0.0, f32::max)
 }
 
-/// An SVG path in a box of 1000 by 100. A missing value interrupts it.
+/// Draws the values as an SVG path in a box of 1000 by 100. A missing value interrupts it.
 fn path(values: &[Option<f32>], top: f32) -> String {
     let step = 1000.0 / (values.len().max(2) - 1) as f32;
     let mut path = String::new();
@@ -125,7 +127,7 @@ mod tests {
 
     #[test]
     fn lines_that_end_at_different_times_are_aligned() {
-        let line = |end_ms, values: &[f32]| Line {
+        let line = |end_ms, values: &[f32]| MetricLine {
             end_ms,
             values: values.iter().copied().map(Some).collect(),
         };

@@ -11,36 +11,38 @@ use maud::html;
 use protocol::error::ErrorCode;
 
 use super::Page;
-use crate::{context::Cx, reports::Refusal};
+use crate::{context::PageContext, reports::QueryError};
 
-/// Why there is no page. As a response, it becomes a page with the message.
+/// The reason why a page cannot be shown. As a response, it becomes a page with the message.
 #[derive(Debug, Clone)]
-pub(crate) struct Failure {
+pub(crate) struct PageError {
     pub(crate) status: StatusCode,
     pub(crate) message: String,
 }
 
-impl Failure {
+pub(crate) type PageResult<T> = Result<T, PageError>;
+
+impl PageError {
     pub(crate) fn new(status: StatusCode, message: impl Display) -> Self {
         Self { status, message: message.to_string() }
     }
 
     /// `permission` is the one that the user lacks, such as `DESCRIBE on the group x`.
     pub(crate) fn forbidden(permission: impl Display) -> Self {
-        Refusal::Forbidden(permission.to_string()).into()
+        QueryError::Forbidden(permission.to_string()).into()
     }
 }
 
-impl From<Refusal> for Failure {
-    fn from(refusal: Refusal) -> Self {
+impl From<QueryError> for PageError {
+    fn from(refusal: QueryError) -> Self {
         match refusal {
-            Refusal::Forbidden(_) => Self::new(StatusCode::FORBIDDEN, refusal),
-            Refusal::Failed(_) => Self::new(StatusCode::BAD_GATEWAY, refusal),
+            QueryError::Forbidden(_) => Self::new(StatusCode::FORBIDDEN, refusal),
+            QueryError::Failed(_) => Self::new(StatusCode::BAD_GATEWAY, refusal),
         }
     }
 }
 
-impl From<client::BrokerError> for Failure {
+impl From<client::BrokerError> for PageError {
     fn from(refusal: client::BrokerError) -> Self {
         let status = match refusal.code {
             ErrorCode::TopicAuthorizationFailed
@@ -59,7 +61,7 @@ impl From<client::BrokerError> for Failure {
     }
 }
 
-impl From<client::Error> for Failure {
+impl From<client::Error> for PageError {
     fn from(err: client::Error) -> Self {
         match err {
             client::Error::Refused(refusal) => refusal.into(),
@@ -68,13 +70,13 @@ impl From<client::Error> for Failure {
     }
 }
 
-impl IntoResponse for Failure {
+impl IntoResponse for PageError {
     fn into_response(self) -> Response {
         (self.status, Extension(self)).into_response()
     }
 }
 
-pub(crate) fn failure_page(cx: &Cx, failure: &Failure) -> Response {
+pub(crate) fn failure_page(cx: &PageContext, failure: &PageError) -> Response {
     let title = match failure.status {
         StatusCode::FORBIDDEN => "Not allowed",
         StatusCode::NOT_FOUND => "Not found",

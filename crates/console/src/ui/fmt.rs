@@ -7,7 +7,7 @@ use super::Sentence;
 
 const DAY_MS: i64 = 86_400_000;
 
-/// Exact: `1,234`.
+/// Formats a number exactly, as in `1,234`.
 pub(crate) fn count(count: i64) -> String {
     let digits = count.unsigned_abs().to_string();
     let mut text = String::from(if count < 0 { "-" } else { "" });
@@ -20,22 +20,22 @@ pub(crate) fn count(count: i64) -> String {
     text
 }
 
-/// `1.5 MiB`.
+/// Formats a size, as in `1.5 MiB`.
 pub(crate) fn bytes(bytes: u64) -> String {
     size(bytes as f64)
 }
 
-/// `1.2k/s`.
+/// Formats a rate, as in `1.2k/s`.
 pub(crate) fn rate(per_second: f64) -> String {
     rounded(per_second) + "/s"
 }
 
-/// `1.5 MiB/s`.
+/// Formats a rate of bytes, as in `1.5 MiB/s`.
 pub(crate) fn byte_rate(bytes_per_second: f64) -> String {
     size(bytes_per_second) + "/s"
 }
 
-/// The two largest units: `3 min 5 s`. A negative duration, which clocks of different nodes can give, is 0.
+/// Formats a duration by its two largest units, as in `3 min 5 s`. A negative one, which the clocks of two nodes can give, is 0.
 pub(crate) fn duration(ms: i64) -> String {
     const UNITS: [(i64, &str); 4] = [(DAY_MS, "d"), (3_600_000, "h"), (60_000, "min"), (1000, "s")];
     let mut units = UNITS.into_iter().skip_while(|(size, _)| ms < *size);
@@ -48,7 +48,7 @@ pub(crate) fn duration(ms: i64) -> String {
     }
 }
 
-/// In UTC, with the date unless it is today. A negative time is Kafka's "none".
+/// Formats a time in UTC, with the date unless it is today. A negative time is Kafka's "none", and becomes a dash.
 pub(crate) fn time(ms_since_epoch: i64) -> Sentence {
     if ms_since_epoch < 0 {
         return sentence! { [Muted: "–"] };
@@ -64,7 +64,7 @@ pub(crate) fn time(ms_since_epoch: i64) -> Sentence {
     sentence! { [Time(time.format("%Y-%m-%dT%H:%M:%S%.3fZ")): (time.format(format))] }
 }
 
-/// `1.2k`.
+/// Formats a number briefly, as in `1.2k`.
 pub(super) fn rounded(value: f64) -> String {
     scaled(value, 1000.0, &["", "k", "M", "G", "T"])
 }

@@ -2,7 +2,7 @@
 
 use super::Sentence;
 
-/// A path of the console with these parameters, encoded.
+/// Returns a path of the console with these parameters, encoded.
 pub(crate) fn url(path: &str, params: &[(&str, &str)]) -> String {
     if params.is_empty() {
         return path.to_owned();
@@ -15,7 +15,7 @@ pub(crate) fn topic(name: &str) -> Sentence {
     link("/topic", &[("name", name)], name)
 }
 
-/// Reads `orders-3`.
+/// Returns a link to a topic's partitions that reads like `orders-3`.
 pub(crate) fn partition(topic: &str, index: i32) -> Sentence {
     let text = format!("{topic}-{index}");
     link("/topic/partitions", &[("name", topic)], &text)
@@ -29,7 +29,7 @@ pub(crate) fn queue(id: &str) -> Sentence {
     link("/queue", &[("id", id)], id)
 }
 
-/// Reads as the bare id.
+/// Returns a link to a node that reads as its bare id.
 pub(crate) fn node(id: i32) -> Sentence {
     let id = id.to_string();
     link("/node", &[("id", &id)], &id)
@@ -52,7 +52,7 @@ pub(crate) fn transaction(id: &str) -> Sentence {
     link("/transaction", &[("id", id)], id)
 }
 
-/// Reads as the bare offset.
+/// Returns a link to a record that reads as its bare offset.
 pub(crate) fn record(topic: &str, partition: i32, offset: i64) -> Sentence {
     let partition = partition.to_string();
     let offset = offset.to_string();

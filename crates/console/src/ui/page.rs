@@ -9,10 +9,10 @@ use axum::{
 use cluster::ResourceKind;
 use maud::{DOCTYPE, Html, html};
 
-use super::{Failure, fragment, url};
+use super::{PageError, PageResult, fragment, url};
 use crate::{
-    context::{Cx, Params},
-    reports::Refusal,
+    context::{PageContext, Params},
+    reports::QueryError,
 };
 
 /// An entry of the navigation.
@@ -46,7 +46,7 @@ const NAVIGATION: [(Section, &str, &str, &str); 9] = [
 /// A page with the navigation.
 #[must_use]
 pub(crate) struct Page {
-    cx: Cx,
+    cx: PageContext,
     section: Option<Section>,
     title: String,
     subtitle: Option<Html>,
@@ -58,11 +58,11 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    pub(crate) fn new(cx: &Cx, section: Section, title: impl Display) -> Self {
+    pub(crate) fn new(cx: &PageContext, section: Section, title: impl Display) -> Self {
         Self { section: Some(section), ..Self::without_section(cx, title) }
     }
 
-    pub(super) fn without_section(cx: &Cx, title: impl Display) -> Self {
+    pub(super) fn without_section(cx: &PageContext, title: impl Display) -> Self {
         Self {
             cx: cx.clone(),
             section: None,
@@ -81,13 +81,13 @@ impl Page {
         self
     }
 
-    /// The buttons beside the title.
+    /// Sets the buttons beside the title.
     pub(crate) fn actions(mut self, actions: Html) -> Self {
         self.actions = actions;
         self
     }
 
-    /// Each tab is a label and a URL.
+    /// Sets the tabs, each of which is a label and a URL.
     pub(crate) fn tabs(mut self, tabs: &[(&str, String)]) -> Self {
         let tabs = tabs.iter().map(|(label, url)| ((*label).to_owned(), url.clone()));
         self.tabs = tabs.collect();
@@ -95,14 +95,14 @@ impl Page {
     }
 
     /// Says which nodes' facts the page lacks. Calls add up, and each reason is shown once.
-    pub(crate) fn missing(mut self, missing: &[(i32, Refusal)]) -> Self {
+    pub(crate) fn missing(mut self, missing: &[(i32, QueryError)]) -> Self {
         for (node, refusal) in missing {
             let notice = match refusal {
-                Refusal::Forbidden(permission) => {
+                QueryError::Forbidden(permission) => {
                     format!("A part of this page needs {permission}.")
                 }
-                Refusal::Failed(why) if why.starts_with("Node ") => why.clone(),
-                Refusal::Failed(why) => format!("Node {node}: {why}"),
+                QueryError::Failed(why) if why.starts_with("Node ") => why.clone(),
+                QueryError::Failed(why) => format!("Node {node}: {why}"),
             };
             if !self.notices.contains(&notice) {
                 self.notices.push(notice);
@@ -111,7 +111,7 @@ impl Page {
         self
     }
 
-    /// The script loads the page again every 5 s.
+    /// Makes the script load the page again every 5 s.
     pub(crate) fn live(mut self) -> Self {
         self.is_live = true;
         self
@@ -156,7 +156,7 @@ impl Page {
             self.section == Some(*section) && *path != self.cx.path && *label != self.title
         });
         let tabs = self.tabs.iter();
-        let current = tabs.filter_map(|(_, url)| Some((self.closeness(url)?, url)));
+        let current = tabs.filter_map(|(_, url)| Some((self.matching_params(url)?, url)));
         let current = current.max().map(|(_, url)| url);
         html! {
             header.head {
@@ -179,8 +179,8 @@ impl Page {
         }
     }
 
-    /// The number of parameters of a URL, if this page has the URL's path and all of them.
-    fn closeness(&self, url: &str) -> Option<usize> {
+    /// Returns the number of parameters of a URL, if this page has the URL's path and all of them.
+    fn matching_params(&self, url: &str) -> Option<usize> {
         let (path, query) = url.split_once('?').unwrap_or((url, ""));
         let Params(params) = Params::parse(query.as_bytes());
         let has_all = params.iter().all(|pair| self.cx.params.0.contains(pair));
@@ -204,18 +204,18 @@ impl IntoResponse for Page {
     }
 }
 
-/// The frame of a topic's pages, with their tabs.
+/// Renders the frame of a topic's pages, with their tabs.
 ///
 /// # Errors
 /// 403 without DESCRIBE on the topic, whether it exists or not. Otherwise 404 if it does not exist.
-pub(crate) fn topic_page(cx: &Cx, name: &str) -> Result<Page, Failure> {
+pub(crate) fn topic_page(cx: &PageContext, name: &str) -> PageResult<Page> {
     if !cx.access().sees_topic(name) {
-        return Err(Failure::forbidden(format!("DESCRIBE on the topic {name}")));
+        return Err(PageError::forbidden(format!("DESCRIBE on the topic {name}")));
     }
     let image = cx.image();
     if image.topic(name).is_none() {
         let why = format!("The topic \"{name}\" does not exist.");
-        return Err(Failure::new(StatusCode::NOT_FOUND, why));
+        return Err(PageError::new(StatusCode::NOT_FOUND, why));
     }
     let configs = image.config(ResourceKind::Topic, name);
     let is_tiered = configs
@@ -238,7 +238,7 @@ pub(crate) fn topic_page(cx: &Cx, name: &str) -> Result<Page, Failure> {
     Ok(Page::new(cx, Section::Topics, name).tabs(&tabs.collect::<Vec<_>>()))
 }
 
-/// A page without navigation, for a visitor who has not logged in.
+/// Renders a page without navigation, for a visitor who has not logged in.
 pub(crate) fn bare_page(status: StatusCode, title: &str, body: Html) -> Response {
     let body = html! { main.bare { .brand { (brand()) } section.card { h1 { (title) } (body) } } };
     (status, document(title, body)).into_response()

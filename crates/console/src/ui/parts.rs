@@ -5,9 +5,9 @@ use std::{cmp::Reverse, fmt::Display};
 use maud::{Html, html};
 
 use super::{Sentence, url};
-use crate::context::Cx;
+use crate::context::PageContext;
 
-/// How much attention a fact needs.
+/// The attention that a finding needs, from least to most.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {
     /// All that the sentence names was checked, and is true.
@@ -37,7 +37,7 @@ impl Level {
         }
     }
 
-    /// An SVG path of 16 by 16. The shape tells the levels apart where the colour does not.
+    /// Returns an SVG path of 16 by 16. The shape tells the levels apart where the colour does not.
     fn icon(self) -> &'static str {
         match self {
             Self::Good => "M8 1.5a6.5 6.5 0 100 13 6.5 6.5 0 000-13M5.3 8.2l1.9 1.9 3.5-4",
@@ -51,7 +51,7 @@ impl Level {
     }
 }
 
-/// The worst come first.
+/// Renders the findings as a list, worst first.
 pub(crate) fn findings(mut findings: Vec<Finding>) -> Html {
     findings.sort_by_key(|finding| Reverse(finding.level));
     html! {
@@ -77,12 +77,12 @@ pub(crate) fn grid(cards: Html) -> Html {
     html! { .grid { (cards) } }
 }
 
-/// Large numbers in a row, each with its label.
+/// Renders large numbers in a row, each with its label.
 pub(crate) fn stats(stats: &[(&str, Html)]) -> Html {
     html! { dl.stats { @for (label, value) in stats { div { dt { (label) } dd { (value) } } } } }
 }
 
-/// Labels with their values, one on each line.
+/// Renders labels with their values, one on each line.
 pub(crate) fn facts(facts: &[(&str, Html)]) -> Html {
     html! { dl.facts { @for (label, value) in facts { dt { (label) } dd { (value) } } } }
 }
@@ -91,19 +91,19 @@ pub(crate) fn badge(level: Level, text: impl Display) -> Html {
     html! { span class={ "badge " (level.name()) } { (text.to_string()) } }
 }
 
-/// A bar that is filled to `share`, from 0 to 1.
+/// Renders a bar that is filled to `share`, from 0 to 1.
 pub(crate) fn meter(share: f64) -> Html {
     let share = if share.is_nan() { 0.0 } else { share };
     let percent = format!("{:.0}%", share.clamp(0.0, 1.0) * 100.0);
     html! { svg.meter role="img" aria-label=(percent) { rect width=(percent) height="100%" {} } }
 }
 
-/// A block of text that keeps its lines.
+/// Renders a block of text that keeps its lines.
 pub(crate) fn code(text: impl Display) -> Html {
     html! { pre.code { code { (text.to_string()) } } }
 }
 
-/// A shell command, with a button that copies it.
+/// Renders a shell command, with a button that copies it.
 pub(crate) fn command(text: impl Display) -> Html {
     html! {
         .command {
@@ -115,13 +115,13 @@ pub(crate) fn command(text: impl Display) -> Html {
     }
 }
 
-/// Stands where there is nothing to show, and says what to do next.
+/// Renders the note that stands where there is nothing to show. `next` is a command that the user can run then.
 pub(crate) fn empty(sentence: Html, next: Option<&str>) -> Html {
     html! { .empty { p { (sentence) } @if let Some(next) = next { (command(next)) } } }
 }
 
-/// A button that leads to the form of a change. A read-only console has none.
-pub(crate) fn action(cx: &Cx, label: &str, action: &str, params: &[(&str, &str)]) -> Html {
+/// Renders a button that leads to the form of a change. A read-only console has none.
+pub(crate) fn action(cx: &PageContext, label: &str, action: &str, params: &[(&str, &str)]) -> Html {
     let mut verbs = ["delete-", "remove-", "abort-"].iter();
     let destroys = verbs.any(|verb| action.starts_with(verb));
     html! {

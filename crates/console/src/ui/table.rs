@@ -7,15 +7,15 @@ use std::cmp::Ordering;
 use maud::{Html, ToHtml, html};
 
 use super::{fmt, url};
-use crate::context::{Cx, Params};
+use crate::context::{PageContext, Params};
 
 const PAGE_ROWS: usize = 50;
 
-/// A table with so few rows needs no search field.
+/// A table with at most this many rows needs no search field.
 const FEW_ROWS: usize = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum SortOrder {
     Ascending,
     Descending,
 }
@@ -26,9 +26,9 @@ pub(crate) struct Table<'a, T> {
     params: &'a Params,
     id: &'a str,
     rows: Vec<T>,
-    searched: Vec<Text<'a, T>>,
+    searched: Vec<SearchedText<'a, T>>,
     columns: Vec<Column<'a, T>>,
-    default_sort: Option<(&'a str, Order)>,
+    default_sort: Option<(&'a str, SortOrder)>,
     empty: Option<Html>,
 }
 
@@ -36,16 +36,16 @@ struct Column<'a, T> {
     label: &'a str,
     is_number: bool,
     cell: Box<dyn Fn(&T) -> Html + 'a>,
-    sort: Option<Sort<'a, T>>,
+    sort: Option<SortRows<'a, T>>,
 }
 
-type Text<'a, T> = Box<dyn Fn(&T) -> &str + 'a>;
+type SearchedText<'a, T> = Box<dyn Fn(&T) -> &str + 'a>;
 /// Returns the positions of the rows in sorted order.
-type Sort<'a, T> = Box<dyn Fn(&[&T], Order) -> Vec<usize> + 'a>;
+type SortRows<'a, T> = Box<dyn Fn(&[&T], SortOrder) -> Vec<usize> + 'a>;
 
 impl<'a, T> Table<'a, T> {
     /// `id` is a prefix for the parameters, which tells the tables of one page apart. It is empty for a page's main table.
-    pub(crate) fn new(cx: &'a Cx, id: &'a str, rows: Vec<T>) -> Self {
+    pub(crate) fn new(cx: &'a PageContext, id: &'a str, rows: Vec<T>) -> Self {
         Self::at(&cx.path, &cx.params, id, rows)
     }
 
@@ -78,7 +78,7 @@ impl<'a, T> Table<'a, T> {
         self
     }
 
-    /// A column that is aligned to the right, and sorts its largest values first.
+    /// Adds a column that is aligned to the right, and sorts its largest values first.
     pub(crate) fn number<R: ToHtml>(self, label: &'a str, cell: impl Fn(&T) -> R + 'a) -> Self {
         let mut table = self.column(label, cell);
         if let Some(column) = table.columns.last_mut() {
@@ -101,13 +101,13 @@ impl<'a, T> Table<'a, T> {
         self
     }
 
-    /// Without it, the rows keep their order until the user picks a column.
-    pub(crate) fn default_sort(mut self, label: &'a str, order: Order) -> Self {
+    /// Sorts by the column `label` until the user picks one. Without this call, the rows keep their order until then.
+    pub(crate) fn default_sort(mut self, label: &'a str, order: SortOrder) -> Self {
         self.default_sort = Some((label, order));
         self
     }
 
-    /// Takes the table's place if there are no rows.
+    /// Sets the markup that takes the table's place if there are no rows.
     pub(crate) fn empty(mut self, empty: Html) -> Self {
         self.empty = Some(empty);
         self
@@ -150,21 +150,21 @@ impl<'a, T> Table<'a, T> {
         }
     }
 
-    /// The rows that [`Self::render`] would show, for a page that requests their details first.
+    /// Returns the rows that [`Self::render`] would show, for a page that requests their details first.
     pub(crate) fn shown_rows(&self) -> Vec<&T> {
         let rows = self.chosen_rows();
         let skipped = (self.page(rows.len()).0 - 1) * PAGE_ROWS;
         rows.into_iter().skip(skipped).take(PAGE_ROWS).collect()
     }
 
-    /// The current page and the last one, counted from 1.
+    /// Returns the current page and the last one, counted from 1.
     fn page(&self, row_count: usize) -> (usize, usize) {
         let last_page = row_count.div_ceil(PAGE_ROWS).max(1);
         let page = self.param("page").parse().unwrap_or(1).clamp(1, last_page);
         (page, last_page)
     }
 
-    /// The rows that match the search, sorted.
+    /// Returns the rows that match the search, sorted.
     fn chosen_rows(&self) -> Vec<&T> {
         let wanted = self.param("q").trim().to_lowercase();
         let mut rows: Vec<&T> = self.rows.iter().collect();
@@ -182,25 +182,25 @@ impl<'a, T> Table<'a, T> {
         rows
     }
 
-    fn sorting(&self) -> Option<(&str, Order)> {
+    fn sorting(&self) -> Option<(&str, SortOrder)> {
         let label = self.param("sort");
         match (self.sort_of(label), self.param("order")) {
             (None, _) => self.default_sort,
-            (Some(_), "descending") => Some((label, Order::Descending)),
-            (Some(_), _) => Some((label, Order::Ascending)),
+            (Some(_), "descending") => Some((label, SortOrder::Descending)),
+            (Some(_), _) => Some((label, SortOrder::Ascending)),
         }
     }
 
-    fn sort_of(&self, label: &str) -> Option<&Sort<'a, T>> {
+    fn sort_of(&self, label: &str) -> Option<&SortRows<'a, T>> {
         let column = self.columns.iter().find(|column| column.label == label);
         column?.sort.as_ref()
     }
 
-    fn heading(&self, column: &Column<'a, T>, sorting: Option<(&str, Order)>) -> Html {
+    fn heading(&self, column: &Column<'a, T>, sorting: Option<(&str, SortOrder)>) -> Html {
         let order = sorting.filter(|(label, _)| *label == column.label);
         let (current, next) = match order.map(|(_, order)| order) {
-            Some(Order::Ascending) => (Some("ascending"), "descending"),
-            Some(Order::Descending) => (Some("descending"), "ascending"),
+            Some(SortOrder::Ascending) => (Some("ascending"), "descending"),
+            Some(SortOrder::Descending) => (Some("descending"), "ascending"),
             None if column.is_number => (None, "descending"),
             None => (None, "ascending"),
         };
@@ -226,7 +226,7 @@ impl<'a, T> Table<'a, T> {
         }
     }
 
-    /// This page's URL with some of the table's parameters replaced.
+    /// Returns this page's URL with some of the table's parameters replaced.
     fn url_with(&self, changes: &[(&str, &str)]) -> String {
         let changed: Vec<&str> = changes.iter().map(|(name, _)| *name).collect();
         let names: Vec<String> = changed.iter().map(|name| self.name(name)).collect();
@@ -236,7 +236,7 @@ impl<'a, T> Table<'a, T> {
         url(self.path, &params)
     }
 
-    /// Also leaves out `page`, because another order or search starts at the first page.
+    /// Returns this page's parameters without `names`, and without `page`, because another order or search starts at the first page.
     fn params_without(&self, names: &[&str]) -> Vec<(&str, &str)> {
         let names = names.iter().chain(&["page"]);
         let names: Vec<String> = names.map(|name| self.name(name)).collect();
@@ -256,16 +256,16 @@ impl<'a, T> Table<'a, T> {
     }
 }
 
-/// Not generic, because the standard library's sort would be compiled again for each column of each table.
+/// This is not generic, because the standard library's sort would be compiled again for each column of each table.
 fn sorted_positions(
     count: usize,
-    order: Order,
+    order: SortOrder,
     compare: &dyn Fn(usize, usize) -> Ordering,
 ) -> Vec<usize> {
     let mut positions: Vec<usize> = (0..count).collect();
     positions.sort_by(|a, b| match order {
-        Order::Ascending => compare(*a, *b),
-        Order::Descending => compare(*b, *a),
+        SortOrder::Ascending => compare(*a, *b),
+        SortOrder::Descending => compare(*b, *a),
     });
     positions
 }
@@ -282,7 +282,7 @@ mod tests {
             .search(|row| &row.0)
             .number("Size", |row| row.1)
             .sorted_by(|row| row.1)
-            .default_sort("Size", Order::Descending);
+            .default_sort("Size", SortOrder::Descending);
         let html = table.render().into_string();
         let cells = html.split("</td>");
         let numbers = cells.filter_map(|cell| cell.rsplit('>').next()?.parse().ok());

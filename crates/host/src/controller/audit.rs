@@ -10,7 +10,7 @@ use controller::{
 use uuid::Uuid;
 
 use super::ActiveController;
-use crate::request::audit::{self, Change, Outcome};
+use crate::request::audit::{self, Change, AuditOutcome};
 
 impl ActiveController {
     /// Elects the leaders that are due, and logs them. Returns whether there may be more.
@@ -25,7 +25,7 @@ impl ActiveController {
         for (id, values) in topics {
             let resource = self.topic_name(id);
             let change = topic_change("ElectLeaders", &resource, &values);
-            self.audit_log.record(&audit::component("controller"), change, &Outcome::Succeeded);
+            self.audit_log.record(&audit::component("controller"), change, &AuditOutcome::Succeeded);
         }
         Ok(has_more)
     }
@@ -37,7 +37,7 @@ impl ActiveController {
     ) -> Result<Result<Actions, Refusal>, Error> {
         let applied = self.decisions().apply_balancing(actions.clone()).await;
         match &applied {
-            Ok(Ok(applied)) => self.record_balancing(applied, &Outcome::Succeeded),
+            Ok(Ok(applied)) => self.record_balancing(applied, &AuditOutcome::Succeeded),
             // Only an operator's request can be refused, and that has its own line.
             Ok(Err(_)) => (),
             Err(err) => self.record_balancing(&actions, &audit::outcome_of_failure(err)),
@@ -49,10 +49,10 @@ impl ActiveController {
     pub(super) fn record_topic_setting(&self, topic: &str, setting: String) {
         let values = [setting];
         let change = topic_change("IncrementalAlterConfigs", topic, &values);
-        self.audit_log.record(&audit::component("balancer"), change, &Outcome::Succeeded);
+        self.audit_log.record(&audit::component("balancer"), change, &AuditOutcome::Succeeded);
     }
 
-    fn record_balancing(&self, actions: &Actions, outcome: &Outcome) {
+    fn record_balancing(&self, actions: &Actions, outcome: &AuditOutcome) {
         let caller = audit::component("balancer");
         let reassignment = |topic: &str, values: &[String]| {
             let change = topic_change("AlterPartitionReassignments", topic, values);

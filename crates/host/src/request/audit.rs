@@ -13,8 +13,8 @@ use std::net::IpAddr;
 
 use cluster::ResourceKind;
 use config::Config;
-use console::reports::audit::Entry;
-pub use console::reports::audit::{Caller, Outcome};
+use console::reports::audit::AuditEntry;
+pub use console::reports::audit::{AuditCaller, AuditOutcome};
 use network::clock;
 use parking_lot::Mutex;
 use protocol::error::ErrorCode;
@@ -49,8 +49,8 @@ pub struct Change<'a> {
 
 impl AuditLog {
     /// Logs a change, and keeps it for the console.
-    pub fn record(&self, caller: &Caller, change: Change<'_>, outcome: &Outcome) {
-        if matches!(outcome, Outcome::Refused(_)) && !self.refusal_limit.lock().admit(caller) {
+    pub fn record(&self, caller: &AuditCaller, change: Change<'_>, outcome: &AuditOutcome) {
+        if matches!(outcome, AuditOutcome::Refused(_)) && !self.refusal_limit.lock().admit(caller) {
             return;
         }
         for entry in entries(caller, change, outcome, clock::now()) {
@@ -60,13 +60,13 @@ impl AuditLog {
     }
 
     /// Keeps a change for the console that another node has logged.
-    pub fn keep(&self, caller: &Caller, change: Change<'_>, outcome: &Outcome) {
+    pub fn keep(&self, caller: &AuditCaller, change: Change<'_>, outcome: &AuditOutcome) {
         for entry in entries(caller, change, outcome, clock::now()) {
             self.recent.lock().push(entry);
         }
     }
 
-    pub fn recent(&self) -> Vec<Entry> {
+    pub fn recent(&self) -> Vec<AuditEntry> {
         self.recent.lock().to_vec()
     }
 
@@ -83,12 +83,12 @@ impl AuditLog {
 }
 
 /// The client that has sent a request.
-pub fn sender(ctx: &Context) -> Caller {
+pub fn sender(ctx: &Context) -> AuditCaller {
     client(ctx.principal.as_str(), ctx.peer, ctx.client_id.as_deref())
 }
 
-pub fn client(principal: &str, address: IpAddr, client_id: Option<&str>) -> Caller {
-    Caller {
+pub fn client(principal: &str, address: IpAddr, client_id: Option<&str>) -> AuditCaller {
+    AuditCaller {
         principal: cut(principal, TEXT_MAX),
         address: Some(address),
         client_id: client_id.map(|id| cut(id, TEXT_MAX)),
@@ -96,15 +96,15 @@ pub fn client(principal: &str, address: IpAddr, client_id: Option<&str>) -> Call
 }
 
 /// A part of sordini that makes changes by itself, such as `balancer`.
-pub fn component(name: &'static str) -> Caller {
-    Caller { principal: name.to_owned(), address: None, client_id: None }
+pub fn component(name: &'static str) -> AuditCaller {
+    AuditCaller { principal: name.to_owned(), address: None, client_id: None }
 }
 
 /// The outcome that a response's error code stands for.
-pub fn outcome_of(code: i16) -> Outcome {
+pub fn outcome_of(code: i16) -> AuditOutcome {
     use ErrorCode as E;
     match ErrorCode::try_from_code(code) {
-        None => Outcome::Succeeded,
+        None => AuditOutcome::Succeeded,
         // These errors can also follow an append that is committed later.
         Some(
             error @ (E::RequestTimedOut
@@ -114,13 +114,13 @@ pub fn outcome_of(code: i16) -> Outcome {
             | E::CoordinatorNotAvailable
             | E::KafkaStorageError
             | E::UnknownServerError),
-        ) => Outcome::Unknown(format!("{error:?}")),
-        Some(error) => Outcome::Refused(format!("{error:?}")),
+        ) => AuditOutcome::Unknown(format!("{error:?}")),
+        Some(error) => AuditOutcome::Refused(format!("{error:?}")),
     }
 }
 
 /// The outcome of a proposal that the controller has not decided.
-pub(crate) fn outcome_of_failure(err: &controller::error::Error) -> Outcome {
+pub(crate) fn outcome_of_failure(err: &controller::error::Error) -> AuditOutcome {
     match err {
         controller::error::Error::TooLarge { .. } => outcome_of(ErrorCode::PolicyViolation.code()),
         _ => no_response(),
@@ -128,8 +128,8 @@ pub(crate) fn outcome_of_failure(err: &controller::error::Error) -> Outcome {
 }
 
 /// The outcome of a change that was abandoned before its response.
-pub fn no_response() -> Outcome {
-    Outcome::Unknown("NoResponse".to_owned())
+pub fn no_response() -> AuditOutcome {
+    AuditOutcome::Unknown("NoResponse".to_owned())
 }
 
 /// Describes the change of a setting. Its value is hidden unless the key is known to hold no secret, because an unknown key may be a
@@ -174,8 +174,8 @@ fn cut(text: &str, size_max: usize) -> String {
 }
 
 /// A change has several entries only if its values need them. A refusal always has one, of bounded size.
-fn entries(caller: &Caller, change: Change<'_>, outcome: &Outcome, now: i64) -> Vec<Entry> {
-    let is_refused = matches!(outcome, Outcome::Refused(_));
+fn entries(caller: &AuditCaller, change: Change<'_>, outcome: &AuditOutcome, now: i64) -> Vec<AuditEntry> {
+    let is_refused = matches!(outcome, AuditOutcome::Refused(_));
     let mut lines = Vec::new();
     let mut line = String::new();
     for value in change.values {
@@ -191,7 +191,7 @@ fn entries(caller: &Caller, change: Change<'_>, outcome: &Outcome, now: i64) -> 
         line.push_str(&cut(value, VALUES_MAX));
     }
     lines.push(if is_refused { cut(&line, TEXT_MAX) } else { line });
-    let entry = |values| Entry {
+    let entry = |values| AuditEntry {
         at_ms: now,
         caller: caller.clone(),
         operation: change.operation.to_owned(),
@@ -203,7 +203,7 @@ fn entries(caller: &Caller, change: Change<'_>, outcome: &Outcome, now: i64) -> 
     lines.into_iter().map(entry).collect()
 }
 
-fn write(entry: &Entry) {
+fn write(entry: &AuditEntry) {
     info!(
         target: LOG,
         principal = entry.caller.principal,
@@ -223,7 +223,7 @@ fn write(entry: &Entry) {
 mod tests {
     use super::*;
 
-    fn lines(values: &[String], outcome: &Outcome) -> Vec<String> {
+    fn lines(values: &[String], outcome: &AuditOutcome) -> Vec<String> {
         let change = Change { operation: "A", resource_type: "topic", resource: "t", values };
         let entries = entries(&component("test"), change, outcome, 0);
         entries.into_iter().map(|entry| entry.values).collect()
@@ -232,10 +232,10 @@ mod tests {
     #[test]
     fn many_values_continue_in_further_lines_unless_they_were_refused() {
         let values: Vec<String> = (0..2000).map(|index| format!("{index}=7")).collect();
-        let succeeded = lines(&values, &Outcome::Succeeded);
+        let succeeded = lines(&values, &AuditOutcome::Succeeded);
         assert_eq!(succeeded.join(", "), values.join(", "));
         assert!(succeeded.iter().all(|line| line.len() < VALUES_MAX + 10));
-        let refused = lines(&values, &Outcome::Refused(String::new()));
+        let refused = lines(&values, &AuditOutcome::Refused(String::new()));
         assert!(
             matches!(&refused[..], [line] if line.ends_with('…') && line.len() < TEXT_MAX + 10)
         );

@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, hash::Hash};
 
-use console::reports::events::{Client, Kind, Reason};
+use console::reports::events::{EventClient, EventKind, RefusalReason};
 use host::request::Error;
 use protocol::{api::ApiKey, error::ErrorCode, frame::FrameTooLarge};
 use replication::{admission::BatchRefusal, partition};
@@ -22,7 +22,7 @@ impl ConnectionActivity {
         if err.is_ordinary() || matches!(err, Error::Forbidden(_)) || self.is_node() {
             return;
         }
-        self.record(("batch", topic, code.code()), |client| Kind::RefusedBatch {
+        self.record(("batch", topic, code.code()), |client| EventKind::RefusedBatch {
             client,
             topic: topic.to_owned(),
             partition,
@@ -41,11 +41,11 @@ impl ConnectionActivity {
             ErrorCode::ListenerNotFound => "its leader lacks the listener that the client uses",
             _ => return,
         };
-        self.record(("batch", topic, code.code()), |client| Kind::RefusedBatch {
+        self.record(("batch", topic, code.code()), |client| EventKind::RefusedBatch {
             client,
             topic: topic.to_owned(),
             partition,
-            reason: Reason::Other { code: format!("{code:?}"), message: message.to_owned() },
+            reason: RefusalReason::Other { code: format!("{code:?}"), message: message.to_owned() },
         });
     }
 
@@ -56,11 +56,11 @@ impl ConnectionActivity {
             return self.record_invalid_request(&err);
         }
         let FrameTooLarge { size, max } = err;
-        self.record("oversized", |client| Kind::OversizedRequest { client, size, max });
+        self.record("oversized", |client| EventKind::OversizedRequest { client, size, max });
     }
 
     pub fn record_invalid_request(&self, reason: &dyn Display) {
-        self.record(("invalid", &self.listener), |client| Kind::InvalidRequest {
+        self.record(("invalid", &self.listener), |client| EventKind::InvalidRequest {
             client,
             listener: self.listener.to_string(),
             reason: reason.to_string(),
@@ -69,15 +69,15 @@ impl ConnectionActivity {
 
     pub fn record_failed_authentication(&self, mechanism: &str, reason: &str) {
         let key = ("authentication", &self.listener, mechanism, reason);
-        self.record(key, |client| Kind::FailedAuthentication {
-            client: Client { principal: String::new(), ..client },
+        self.record(key, |client| EventKind::FailedAuthentication {
+            client: EventClient { principal: String::new(), ..client },
             listener: self.listener.to_string(),
             mechanism: mechanism.to_owned(),
             reason: reason.to_owned(),
         });
     }
 
-    fn record(&self, key: impl Hash, describe: impl FnOnce(Client) -> Kind) {
+    fn record(&self, key: impl Hash, describe: impl FnOnce(EventClient) -> EventKind) {
         self.with_client(key, |events, key, client| {
             events.record_keyed(key, || describe(client()));
         });
@@ -87,7 +87,7 @@ impl ConnectionActivity {
 impl DenialObserver for ConnectionActivity {
     fn denied(&self, denial: &AccessDenial<'_>) {
         let key = ("denial", denial.operation, denial.resource_type, denial.name);
-        self.record(key, |client| Kind::Denial {
+        self.record(key, |client| EventKind::Denial {
             client,
             request: format!("{:?}", denial.api_key),
             operation: denial.operation.to_string(),
@@ -101,18 +101,18 @@ impl DenialObserver for ConnectionActivity {
     }
 }
 
-fn reason(err: &Error) -> Reason {
+fn reason(err: &Error) -> RefusalReason {
     match *err {
         Error::Partition(partition::Error::Refused(BatchRefusal::TooLarge { size, max })) => {
-            Reason::TooLarge { size, max }
+            RefusalReason::TooLarge { size, max }
         }
         Error::Partition(partition::Error::NotEnoughReplicas { in_sync, required }) => {
-            Reason::NotEnoughReplicas { in_sync, required }
+            RefusalReason::NotEnoughReplicas { in_sync, required }
         }
         Error::SchemaViolations(ref faults) => {
             let first = faults.first();
-            Reason::SchemaViolation(first.map(|(index, fault)| format!("record {index}: {fault}")))
+            RefusalReason::SchemaViolation(first.map(|(index, fault)| format!("record {index}: {fault}")))
         }
-        _ => Reason::Other { code: format!("{:?}", err.code()), message: err.to_string() },
+        _ => RefusalReason::Other { code: format!("{:?}", err.code()), message: err.to_string() },
     }
 }

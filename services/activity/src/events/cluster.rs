@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use cluster::{ClusterImage, NO_LEADER, Topic};
-use console::reports::events::{Kind, Partitions};
+use console::reports::events::{EventKind, EventPartitions};
 use host::Host;
 
 use super::RecentEvents;
@@ -17,9 +17,9 @@ const NAMED_MAX: usize = 20;
 #[derive(Default)]
 struct PartitionChanges {
     /// The partitions with a new leader, by the old and the new leader.
-    leaders: BTreeMap<(i32, i32), Partitions>,
+    leaders: BTreeMap<(i32, i32), EventPartitions>,
     /// The partitions with a new ISR, by the removed and the added replicas.
-    isrs: BTreeMap<(Vec<i32>, Vec<i32>), Partitions>,
+    isrs: BTreeMap<(Vec<i32>, Vec<i32>), EventPartitions>,
 }
 
 impl RecentEvents {
@@ -32,7 +32,7 @@ impl RecentEvents {
         for (&node, broker) in after.brokers.iter().filter(|(id, _)| **id != host.node_id()) {
             let is_fenced = broker.fenced;
             if before.brokers.get(&node).is_none_or(|it| it.fenced) != is_fenced {
-                self.record(Kind::Fencing { node, is_fenced });
+                self.record(EventKind::Fencing { node, is_fenced });
             }
         }
         let mut changes = PartitionChanges::default();
@@ -52,7 +52,7 @@ impl PartitionChanges {
             let Some(old) = old.filter(|old| !Arc::ptr_eq(old, new)) else {
                 continue;
             };
-            let add_to = |partitions: &mut Partitions| {
+            let add_to = |partitions: &mut EventPartitions| {
                 partitions.count += 1;
                 if partitions.named.len() < NAMED_MAX {
                     partitions.named.push((after.name.to_string(), *index));
@@ -69,12 +69,12 @@ impl PartitionChanges {
         }
     }
 
-    fn kinds(self) -> impl Iterator<Item = Kind> {
+    fn kinds(self) -> impl Iterator<Item = EventKind> {
         let leaders = self.leaders.into_iter();
         let leaders =
-            leaders.map(|((from, to), partitions)| Kind::LeaderChange { partitions, from, to });
+            leaders.map(|((from, to), partitions)| EventKind::LeaderChange { partitions, from, to });
         let isrs = self.isrs.into_iter();
-        let isrs = isrs.map(|((removed, added), partitions)| Kind::IsrChange {
+        let isrs = isrs.map(|((removed, added), partitions)| EventKind::IsrChange {
             partitions,
             removed,
             added,

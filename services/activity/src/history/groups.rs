@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use console::reports::groups::{CONSUMED, Commit, Detail, LAG, Position, Rates, Skip, Summary};
+use console::reports::groups::{CONSUMED, LastCommit, GroupDetail, LAG, LogPosition, GroupRates, SkippedRange, GroupSummary};
 use coordinator::group::{GroupCoordinator, stats::GroupView};
 use coordinators::runtime::CoordinatorRuntime;
 
@@ -47,7 +47,7 @@ pub struct GroupProgress {
     /// The partitions with a lag, sorted by topic and index.
     lagging: Vec<LaggingPartition>,
     /// The skips by topic and index. They are kept while the group has offsets in the topic.
-    skips: BTreeMap<(Arc<str>, i32), Skip>,
+    skips: BTreeMap<(Arc<str>, i32), SkippedRange>,
 }
 
 /// The sums over a group's partitions.
@@ -94,14 +94,14 @@ pub(super) fn sample(history: &MetricHistory, groups: &CoordinatorRuntime<GroupC
 
 impl GroupProgress {
     /// Returns the rates, or `None` before the second sample.
-    fn rates(&self) -> Option<Rates> {
+    fn rates(&self) -> Option<GroupRates> {
         let [produced, consumed, seconds] = self.recent;
         (0.0 < seconds)
-            .then(|| Rates { produced: produced / seconds, consumed: consumed / seconds })
+            .then(|| GroupRates { produced: produced / seconds, consumed: consumed / seconds })
     }
 
     /// Adds the rates and stall times to a group's summary, unless the summary has only some of the group's topics.
-    pub fn complete_summary(&self, summary: &mut Summary) {
+    pub fn complete_summary(&self, summary: &mut GroupSummary) {
         if summary.topics.len() == self.topic_count {
             summary.standing_ms = (summary.lagging.iter().map(|at| self.standing_ms(at))).collect();
             summary.usual_standing_ms = self.usual_pause.0;
@@ -110,7 +110,7 @@ impl GroupProgress {
     }
 
     /// Adds the rates and stall times to a group's details.
-    pub fn complete(&self, detail: &mut Detail) {
+    pub fn complete(&self, detail: &mut GroupDetail) {
         detail.rates = self.rates();
         detail.usual_standing_ms = self.usual_pause.0;
         for commit in &mut detail.commits {
@@ -125,11 +125,11 @@ impl GroupProgress {
     }
 
     /// Returns the skips that samples have found, and those of `commits` that the next sample will find.
-    pub fn skips(&self, commits: &[Commit]) -> Vec<Skip> {
-        let recent = commits.iter().filter_map(|Commit { position: at, time_ms, .. }| {
+    pub fn skips(&self, commits: &[LastCommit]) -> Vec<SkippedRange> {
+        let recent = commits.iter().filter_map(|LastCommit { position: at, time_ms, .. }| {
             let sampled = self.find(&at.topic, at.partition)?;
             let skip = sampled.skip(at.offset, sampled.start, self.sampled_ms)?;
-            Some(Skip { time_ms: *time_ms, ..skip })
+            Some(SkippedRange { time_ms: *time_ms, ..skip })
         });
         self.skips.values().cloned().chain(recent).collect()
     }
@@ -141,7 +141,7 @@ impl GroupProgress {
         counts.fold(0, i64::saturating_add)
     }
 
-    fn standing_ms(&self, at: &Position) -> i64 {
+    fn standing_ms(&self, at: &LogPosition) -> i64 {
         let sampled = self.find(&at.topic, at.partition);
         let sampled = sampled.filter(|it| it.offset == at.offset);
         sampled.map_or(0, |it| self.sampled_ms - it.stalled_since)
@@ -217,7 +217,7 @@ impl GroupProgress {
         if let Some(skip) = before.skip(sampled.offset, sampled.start, self.sampled_ms) {
             let known = self.skips.entry((before.topic, before.index)).or_default();
             let count = known.count.saturating_add(skip.count);
-            *known = Skip { time_ms: now, count, ..skip };
+            *known = SkippedRange { time_ms: now, count, ..skip };
         } else if before.offset < sampled.offset {
             sampled.step = sampled.offset - before.offset;
         }
@@ -262,7 +262,7 @@ impl GroupProgress {
 impl LaggingPartition {
     /// Returns the deleted records that the group has skipped, if its offset has moved from this sample's to `offset` and the log now
     /// begins at `start`. `now` is the time of this sample.
-    fn skip(&self, offset: i64, start: i64, now: i64) -> Option<Skip> {
+    fn skip(&self, offset: i64, start: i64, now: i64) -> Option<SkippedRange> {
         // Some applications delete the records that they have committed. Kafka Streams does, and has mostly committed more since.
         let may_be_purged = offset <= start || self.topic.ends_with("-repartition");
         let end_offset = if may_be_purged { self.start } else { start };
@@ -275,8 +275,8 @@ impl LaggingPartition {
         };
         let count = end_offset.saturating_sub(self.offset);
         // A consumer that has read a whole transaction commits the offset of its marker.
-        (end_offset <= offset && read_ahead.max(1) < count).then(|| Skip {
-            position: Position {
+        (end_offset <= offset && read_ahead.max(1) < count).then(|| SkippedRange {
+            position: LogPosition {
                 topic: self.topic.to_string(),
                 partition: self.index,
                 offset: self.offset,
@@ -303,9 +303,9 @@ mod tests {
     use super::*;
 
     /// The detail of a group with one partition, after samples of its offset and its end 10 s apart.
-    fn after(state: &'static str, samples: &[(i64, i64)]) -> Detail {
+    fn after(state: &'static str, samples: &[(i64, i64)]) -> GroupDetail {
         let mut progress = GroupProgress::default();
-        let mut commit = Commit::default();
+        let mut commit = LastCommit::default();
         for (step, &(offset, end)) in (1..).zip(samples) {
             let group = GroupView {
                 id: "g".into(),
@@ -315,9 +315,9 @@ mod tests {
                 topics: vec![TopicView { name: "t".into(), offsets: vec![(0, offset)] }],
             };
             progress.advance(&group, |_, _| Some(0..end), step * 10_000);
-            commit.position = Position { topic: "t".to_owned(), partition: 0, offset };
+            commit.position = LogPosition { topic: "t".to_owned(), partition: 0, offset };
         }
-        let mut detail = Detail { commits: vec![commit], ..Detail::default() };
+        let mut detail = GroupDetail { commits: vec![commit], ..GroupDetail::default() };
         progress.complete(&mut detail);
         detail
     }
@@ -391,6 +391,6 @@ mod tests {
         let rates = after("Stable", &[(50, 100), (60, 300), (0, 300)]).rates;
         let produced = 20.0;
         let consumed = 1.0;
-        assert_eq!(rates, Some(Rates { produced, consumed }));
+        assert_eq!(rates, Some(GroupRates { produced, consumed }));
     }
 }

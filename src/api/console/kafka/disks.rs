@@ -3,30 +3,30 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use console::reports::{
-    Refusal,
-    status::{APACHE_KAFKA, Directory, NodeStatus, Space, Status},
-    topics::{DiskUsage, Load, TopicUsage, Topics},
+    QueryError,
+    status::{APACHE_KAFKA, DirectoryReport, NodeStatus, ReportedSpace, StatusQuery},
+    topics::{DiskUsageQuery, TopicLoadQuery, TopicLoadReport, TopicUsage},
 };
 use host::request::Context;
 use kafka_protocol::messages::{
     DescribeLogDirsRequest, describe_log_dirs_response::DescribeLogDirsResult,
 };
 
-use super::Kafka;
+use super::KafkaBroker;
 use crate::api::console::topics::describe_cluster;
 
-/// The most topics in the report of [`DiskUsage`].
+/// The most topics in the report of [`DiskUsageQuery`].
 const LARGEST_MAX: usize = 20;
 
 pub(in crate::api::console) async fn status(
-    kafka: &Kafka,
+    kafka: &KafkaBroker,
     ctx: &Context,
-    _: Status,
-) -> Result<NodeStatus, Refusal> {
+    _: StatusQuery,
+) -> Result<NodeStatus, QueryError> {
     describe_cluster(ctx)?;
-    let directories = kafka.directories().await?.into_iter().map(|it| Directory {
+    let directories = kafka.directories().await?.into_iter().map(|it| DirectoryReport {
         path: it.log_dir.to_string(),
-        space: (it.error_code == 0).then(|| Space {
+        space: (it.error_code == 0).then(|| ReportedSpace {
             total_bytes: size(it.total_bytes),
             usable_bytes: size(it.usable_bytes),
         }),
@@ -43,23 +43,23 @@ pub(in crate::api::console) async fn status(
 }
 
 pub(in crate::api::console) async fn load(
-    kafka: &Kafka,
+    kafka: &KafkaBroker,
     ctx: &Context,
-    _: Topics,
-) -> Result<Load, Refusal> {
+    _: TopicLoadQuery,
+) -> Result<TopicLoadReport, QueryError> {
     let sizes = kafka.sizes(ctx).await?.into_iter();
     let sizes =
         sizes.map(|(topic, sizes)| (topic, sizes.into_values().fold(0, u64::saturating_add)));
-    Ok(Load { sizes: sizes.collect(), ..Load::default() })
+    Ok(TopicLoadReport { sizes: sizes.collect(), ..TopicLoadReport::default() })
 }
 
 pub(in crate::api::console) async fn usage(
-    kafka: &Kafka,
+    kafka: &KafkaBroker,
     ctx: &Context,
-    query: DiskUsage,
-) -> Result<Vec<TopicUsage>, Refusal> {
+    query: DiskUsageQuery,
+) -> Result<Vec<TopicUsage>, QueryError> {
     describe_cluster(ctx)?;
-    let mut sizes = load(kafka, ctx, Topics).await?.sizes;
+    let mut sizes = load(kafka, ctx, TopicLoadQuery).await?.sizes;
     sizes.retain(|(name, size)| 0 < *size && query.topic.as_ref().is_none_or(|it| it == name));
     sizes.sort_by_key(|(_, size)| Reverse(*size));
     let largest = sizes.into_iter().take(LARGEST_MAX);
@@ -73,12 +73,12 @@ pub(in crate::api::console) async fn usage(
         .collect())
 }
 
-impl Kafka {
-    /// The bytes in its replicas by topic and index, as far as the user may see them.
+impl KafkaBroker {
+    /// Returns the sizes of the broker's replicas by topic and index, as far as the user may see them.
     pub(super) async fn sizes(
         &self,
         ctx: &Context,
-    ) -> Result<BTreeMap<String, BTreeMap<i32, u64>>, Refusal> {
+    ) -> Result<BTreeMap<String, BTreeMap<i32, u64>>, QueryError> {
         let mut sizes = BTreeMap::<_, BTreeMap<_, _>>::new();
         if describe_cluster(ctx).is_ok() {
             let topics = self.directories().await?.into_iter().flat_map(|it| it.topics);
@@ -91,13 +91,13 @@ impl Kafka {
         Ok(sizes)
     }
 
-    async fn directories(&self) -> Result<Vec<DescribeLogDirsResult>, Refusal> {
+    async fn directories(&self) -> Result<Vec<DescribeLogDirsResult>, QueryError> {
         let response = self.call(&DescribeLogDirsRequest::default().with_topics(None)).await?;
         self.check(response.error_code).map(|()| response.results)
     }
 }
 
-/// Kafka has -1 for an unknown size.
+/// Converts a size. Kafka has -1 for an unknown one, which becomes 0.
 fn size(bytes: i64) -> u64 {
     bytes.try_into().unwrap_or(0)
 }

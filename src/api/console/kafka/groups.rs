@@ -7,17 +7,22 @@ use std::{
 
 use client::decode_assignment;
 use console::reports::{
-    Refusal,
-    groups::{self, EXAMINED_MAX, Evidence, Examine, Group, Groups, List, Offsets, Reader},
+    QueryError,
+    groups::{
+        self, EXAMINED_MAX, EvidenceQuery, GroupEvidence, GroupList, GroupQuery, GroupsQuery,
+        PartitionReader, ReadersQuery,
+    },
 };
-use coordinator::group::stats::{CommitView, DetailedGroupView, GroupView, MemberView, TopicView, CoordinatorView};
+use coordinator::group::stats::{
+    CommitView, CoordinatorView, DetailedGroupView, GroupView, MemberView, TopicView,
+};
 use host::request::Context;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest,
     OffsetFetchRequest, offset_fetch_request::OffsetFetchRequestGroup,
 };
 
-use super::Kafka;
+use super::KafkaBroker;
 use crate::api::console::{
     blocking,
     groups::{describe_group, detail_of, list_of, position},
@@ -26,7 +31,7 @@ use crate::api::console::{
 /// The most groups that are described for one query.
 const GROUPS_MAX: usize = 5000;
 
-/// Kafka's names, which the coordinator's views have as constants.
+/// Kafka's names of the groups' types and states, which the coordinator's views have as constants.
 const KINDS: [&str; 4] = ["classic", "consumer", "share", "streams"];
 const STATES: [&str; 8] = [
     "Stable",
@@ -39,14 +44,13 @@ const STATES: [&str; 8] = [
     "Dead",
 ];
 
-/// By id.
 type GroupDetails = BTreeMap<GroupId, DetailedGroupView>;
 
 pub(in crate::api::console) async fn list(
-    kafka: &Kafka,
+    kafka: &KafkaBroker,
     ctx: &Context,
-    query: Groups,
-) -> Result<List, Refusal> {
+    query: GroupsQuery,
+) -> Result<GroupList, QueryError> {
     let (described, is_partial) = kafka.groups(|id| ctx.access.sees_group(id)).await?;
     let groups = described.iter().map(|(id, it)| {
         let topics = it.commits.chunk_by(|a, b| a.topic == b.topic).map(|commits| TopicView {
@@ -61,19 +65,23 @@ pub(in crate::api::console) async fn list(
             topics: topics.collect(),
         }
     });
-    let view = CoordinatorView { groups: groups.collect(), left_out: is_partial.into(), ..CoordinatorView::default() };
+    let view = CoordinatorView {
+        groups: groups.collect(),
+        left_out: is_partial.into(),
+        ..CoordinatorView::default()
+    };
     blocking(&kafka.broker, ctx, move |broker, access| list_of(broker, access, view, &query)).await
 }
 
 pub(in crate::api::console) async fn detail(
-    kafka: &Kafka,
+    kafka: &KafkaBroker,
     ctx: &Context,
-    Group { id }: Group,
-) -> Result<Option<groups::Detail>, Refusal> {
+    GroupQuery { id }: GroupQuery,
+) -> Result<Option<groups::GroupDetail>, QueryError> {
     describe_group(ctx, &id)?;
     let (mut described, is_partial) = kafka.groups(|other| other == id).await?;
     let unread = || {
-        Refusal::Failed(format!(
+        QueryError::Failed(format!(
             "Node {} runs Apache Kafka, from which the console reads only consumer groups.",
             kafka.id
         ))
@@ -85,27 +93,27 @@ pub(in crate::api::console) async fn detail(
 }
 
 pub(in crate::api::console) async fn examine(
-    kafka: &Kafka,
+    kafka: &KafkaBroker,
     ctx: &Context,
-    Examine { ids }: Examine,
-) -> Result<Vec<Evidence>, Refusal> {
+    EvidenceQuery { ids }: EvidenceQuery,
+) -> Result<Vec<GroupEvidence>, QueryError> {
     let ids: BTreeSet<String> = ids.into_iter().take(EXAMINED_MAX).collect();
     let is_wanted = |id: &str| ids.contains(id) && ctx.access.sees_group(id);
     let (described, _) = kafka.groups(is_wanted).await?;
-    let all = described.into_iter().map(|(id, group)| Evidence {
+    let all = described.into_iter().map(|(id, group)| GroupEvidence {
         id: id.to_string(),
         has_assignment: group.members.iter().any(|it| !it.assignment.is_empty()),
         detail: detail_of(&kafka.broker, &ctx.access, &id, group),
-        ..Evidence::default()
+        ..GroupEvidence::default()
     });
     Ok(all.collect())
 }
 
 pub(in crate::api::console) async fn offsets(
-    kafka: &Kafka,
+    kafka: &KafkaBroker,
     ctx: &Context,
-    query: Offsets,
-) -> Result<Vec<Reader>, Refusal> {
+    query: ReadersQuery,
+) -> Result<Vec<PartitionReader>, QueryError> {
     let (described, _) = kafka.groups(|id| ctx.access.sees_group(id)).await?;
     let is_wanted = |it: &&CommitView| {
         query
@@ -115,7 +123,7 @@ pub(in crate::api::console) async fn offsets(
             && ctx.access.sees_topic(&it.topic)
     };
     let readers = described.iter().flat_map(|(id, group)| {
-        group.commits.iter().filter(is_wanted).map(|it| Reader {
+        group.commits.iter().filter(is_wanted).map(|it| PartitionReader {
             group: id.to_string(),
             is_queue: false,
             position: position(&it.topic, it.partition, it.offset),
@@ -124,12 +132,12 @@ pub(in crate::api::console) async fn offsets(
     Ok(readers.collect())
 }
 
-impl Kafka {
-    /// The consumer groups of both protocols, and whether a wanted group was left out: for their number, or because it is of another kind.
+impl KafkaBroker {
+    /// Returns the consumer groups of both protocols, and whether a wanted group was left out for their number or for its kind.
     async fn groups(
         &self,
         is_wanted: impl Fn(&str) -> bool,
-    ) -> Result<(GroupDetails, bool), Refusal> {
+    ) -> Result<(GroupDetails, bool), QueryError> {
         let response = self.call(&ListGroupsRequest::default()).await?;
         self.check(response.error_code)?;
         let listed: Vec<_> =
@@ -157,7 +165,7 @@ impl Kafka {
         Ok((described, is_partial))
     }
 
-    async fn add_classic_members(&self, described: &mut GroupDetails) -> Result<(), Refusal> {
+    async fn add_classic_members(&self, described: &mut GroupDetails) -> Result<(), QueryError> {
         let request = DescribeGroupsRequest::default().with_groups(ids(described, "classic"));
         for group in self.call(&request).await?.groups {
             self.check(group.error_code)?;
@@ -178,7 +186,7 @@ impl Kafka {
         Ok(())
     }
 
-    async fn add_consumer_members(&self, described: &mut GroupDetails) -> Result<(), Refusal> {
+    async fn add_consumer_members(&self, described: &mut GroupDetails) -> Result<(), QueryError> {
         let request =
             ConsumerGroupDescribeRequest::default().with_group_ids(ids(described, "consumer"));
         // The broker may not serve the request.
@@ -202,7 +210,7 @@ impl Kafka {
         Ok(())
     }
 
-    async fn add_commits(&self, described: &mut GroupDetails) -> Result<(), Refusal> {
+    async fn add_commits(&self, described: &mut GroupDetails) -> Result<(), QueryError> {
         let groups = described.keys().map(|id| {
             OffsetFetchRequestGroup::default().with_group_id(id.clone()).with_topics(None)
         });

@@ -10,10 +10,10 @@ use client::{
 use console::{
     records::scan::READ_SIZE,
     reports::{
-        Refusal,
-        groups::{self, INSPECTED_MAX, Inspect, Next},
-        records::{Bounds, BoundsReport, Hit, Outcome, Span},
-        topics::{self, Logs, TopicLogs},
+        QueryError,
+        groups::{self, INSPECTED_MAX, InspectQuery, NextRecord},
+        records::{BoundsQuery, BoundsReport, HitOutcome, OffsetSpan, SearchHit},
+        topics::{self, TopicLogs, TopicLogsQuery},
     },
 };
 use host::{
@@ -23,7 +23,7 @@ use host::{
 use kafka_protocol::messages::fetch_response::PartitionData;
 use protocol::{batch::BatchHeader, error::ErrorCode};
 
-use super::Kafka;
+use super::KafkaBroker;
 use crate::api::console::{
     records::authorize,
     topics::{describe_cluster, describe_topic},
@@ -32,12 +32,12 @@ use crate::api::console::{
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
 
-/// By topic and index.
+/// The offsets of partitions, by topic and index.
 type PartitionOffsets = BTreeMap<(String, i32), i64>;
 
-/// One read of a log.
+/// The result of one Fetch from a broker of Apache Kafka.
 #[derive(Clone)]
-pub(in crate::api::console) struct Read {
+pub(in crate::api::console) struct KafkaRead {
     pub(in crate::api::console) bytes: Bytes,
     pub(in crate::api::console) high_watermark: i64,
     last_stable_offset: i64,
@@ -46,10 +46,10 @@ pub(in crate::api::console) struct Read {
 }
 
 pub(in crate::api::console) async fn bounds(
-    kafka: &Kafka,
+    kafka: &KafkaBroker,
     ctx: &Context,
-    query: Bounds,
-) -> Result<BoundsReport, Refusal> {
+    query: BoundsQuery,
+) -> Result<BoundsReport, QueryError> {
     authorize(ctx, &query.topic)?;
     let partitions = query.partitions.iter().map(|index| (&*query.topic, *index)).collect();
     let starts =
@@ -60,8 +60,8 @@ pub(in crate::api::console) async fn bounds(
         let key = (query.topic.clone(), index);
         match starts.get(&key).zip(ends.get(&key)) {
             // No record is as late as the time.
-            Some((..0, &end)) => bounded.spans.push(Span::new(index, end, end)),
-            Some((&start, &end)) => bounded.spans.push(Span::new(index, start, end)),
+            Some((..0, &end)) => bounded.spans.push(OffsetSpan::new(index, end, end)),
+            Some((&start, &end)) => bounded.spans.push(OffsetSpan::new(index, start, end)),
             None => bounded.failed.push((
                 index,
                 "its leader runs Apache Kafka, and has not told its offsets".to_owned(),
@@ -72,10 +72,10 @@ pub(in crate::api::console) async fn bounds(
 }
 
 pub(in crate::api::console) async fn of_topic(
-    kafka: &Kafka,
+    kafka: &KafkaBroker,
     ctx: &Context,
-    Logs { topic }: Logs,
-) -> Result<TopicLogs, Refusal> {
+    TopicLogsQuery { topic }: TopicLogsQuery,
+) -> Result<TopicLogs, QueryError> {
     describe_topic(ctx, &topic)?;
     let image = kafka.broker.image();
     let partitions = image.topic(&topic).into_iter().flat_map(|it| it.partitions.iter());
@@ -87,7 +87,7 @@ pub(in crate::api::console) async fn of_topic(
     let ends = kafka.offsets(&led, LATEST, READ_UNCOMMITTED).await?;
     let sizes = kafka.sizes(ctx).await?.remove(&topic).unwrap_or_default();
     let led = starts.iter().filter_map(|(key, start)| {
-        Some(topics::Log {
+        Some(topics::LeaderLog {
             index: key.1,
             start_offset: *start,
             high_watermark: *ends.get(key)?,
@@ -103,12 +103,12 @@ pub(in crate::api::console) async fn of_topic(
     })
 }
 
-/// It reads no record, so it knows neither ages nor markers.
+/// Reports the offsets of the logs. It reads no record, so it knows neither ages nor markers.
 pub(in crate::api::console) async fn inspect(
-    kafka: &Kafka,
+    kafka: &KafkaBroker,
     ctx: &Context,
-    query: Inspect,
-) -> Result<Vec<Option<groups::Log>>, Refusal> {
+    query: InspectQuery,
+) -> Result<Vec<Option<groups::InspectedLog>>, QueryError> {
     let positions = query.positions.iter().take(INSPECTED_MAX);
     let visible = positions.clone().filter(|it| ctx.access.sees_topic(&it.topic));
     let partitions = visible.map(|it| (&*it.topic, it.partition)).collect();
@@ -119,29 +119,29 @@ pub(in crate::api::console) async fn inspect(
         let key = (at.topic.clone(), at.partition);
         let start_offset = *starts.get(&key)?;
         let high_watermark = *ends.get(&key)?;
-        Some(groups::Log {
+        Some(groups::InspectedLog {
             start_offset,
             last_stable_offset: *stable.get(&key)?,
             high_watermark,
             next: if at.offset.max(start_offset) < high_watermark {
-                Next::Unknown
+                NextRecord::Unknown
             } else {
-                Next::Nothing
+                NextRecord::Nothing
             },
-            ..groups::Log::default()
+            ..groups::InspectedLog::default()
         })
     });
     Ok(logs.collect())
 }
 
-impl Kafka {
-    /// The batches from `offset` on, or the log start offset if `offset` is not in the log.
+impl KafkaBroker {
+    /// Returns the batches from `offset` on, or the log start offset if `offset` is not in the log.
     pub(in crate::api::console) async fn read(
         &self,
         topic: &str,
         index: i32,
         offset: i64,
-    ) -> Result<Result<Read, i64>, Refusal> {
+    ) -> Result<Result<KafkaRead, i64>, QueryError> {
         // Only a read of committed records lists the aborted transactions.
         let mut data = self.fetch(topic, index, offset, READ_COMMITTED).await?;
         if (data.last_stable_offset..data.high_watermark).contains(&offset) {
@@ -150,11 +150,11 @@ impl Kafka {
         if data.error_code == ErrorCode::OffsetOutOfRange.code() {
             let starts = self.offsets(&[(topic, index)].into(), EARLIEST, READ_UNCOMMITTED).await?;
             let start = starts.into_values().next().filter(|start| offset < *start);
-            return Ok(start.map_or_else(|| Ok(Read::beyond_end(offset)), Err));
+            return Ok(start.map_or_else(|| Ok(KafkaRead::beyond_end(offset)), Err));
         }
         self.check(data.error_code)?;
         let aborted = data.aborted_transactions.into_iter().flatten();
-        Ok(Ok(Read {
+        Ok(Ok(KafkaRead {
             bytes: data.records.unwrap_or_default(),
             high_watermark: data.high_watermark,
             last_stable_offset: data.last_stable_offset,
@@ -168,7 +168,7 @@ impl Kafka {
         index: i32,
         offset: i64,
         isolation: i8,
-    ) -> Result<PartitionData, Refusal> {
+    ) -> Result<PartitionData, QueryError> {
         let max_bytes = READ_SIZE.try_into().unwrap_or(i32::MAX);
         let request = fetch_request(&[PartitionFetch::new(topic, index, offset, max_bytes)]);
         let response = self.call(&request.with_isolation_level(isolation)).await?;
@@ -177,13 +177,13 @@ impl Kafka {
         data.ok_or_else(|| self.refusal(ErrorCode::ThrottlingQuotaExceeded))
     }
 
-    /// A partition with an error is left out.
+    /// Lists the partitions' offsets for a timestamp. A partition with an error is left out.
     async fn offsets(
         &self,
         partitions: &BTreeSet<(&str, i32)>,
         timestamp: i64,
         isolation: i8,
-    ) -> Result<PartitionOffsets, Refusal> {
+    ) -> Result<PartitionOffsets, QueryError> {
         let mut queries = Vec::new();
         for &(topic, index) in partitions {
             queries.push(OffsetQuery { topic, index, timestamp, leader_epoch: -1 });
@@ -197,7 +197,7 @@ impl Kafka {
     }
 }
 
-impl Read {
+impl KafkaRead {
     fn beyond_end(offset: i64) -> Self {
         Self {
             bytes: Bytes::new(),
@@ -208,7 +208,7 @@ impl Read {
     }
 
     /// Sets the outcome of the hits of transactions. Kafka does not tell it beyond the last stable offset, so those count as open.
-    pub(in crate::api::console) fn mark_transactions(&self, hits: &mut [Hit]) {
+    pub(in crate::api::console) fn mark_transactions(&self, hits: &mut [SearchHit]) {
         let mut markers = BTreeSet::new();
         let mut rest = &self.bytes[..];
         while let Ok(header) = BatchHeader::parse(rest) {
@@ -223,9 +223,9 @@ impl Read {
                     && markers.range(*first..place).next().is_none()
             };
             if self.aborted.iter().any(has_hit) {
-                hit.transaction = Some(Outcome::Aborted);
+                hit.transaction = Some(HitOutcome::Aborted);
             } else if self.last_stable_offset <= hit.offset {
-                hit.transaction = Some(Outcome::Open);
+                hit.transaction = Some(HitOutcome::Open);
             }
         }
     }

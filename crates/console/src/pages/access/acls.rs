@@ -7,11 +7,11 @@ use security::acl::{
 
 use super::{Remedy, frame, no_authorizer, require};
 use crate::{
-    context::Cx,
-    ui::{self, Ascending, Failure, Level, Page, Table, link},
+    context::PageContext,
+    ui::{self, Ascending, Level, Page, PageResult, Table, link},
 };
 
-pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     require(&cx, Operation::DESCRIBE)?;
     if !cx.access().has_authorizer() {
         return Ok(frame(&cx).body(no_authorizer()));
@@ -36,7 +36,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(frame(&cx).actions(add).body(body))
 }
 
-pub(super) async fn of_topic(cx: Cx) -> Result<Page, Failure> {
+pub(super) async fn of_topic(cx: PageContext) -> PageResult<Page> {
     let name = cx.params.get("name");
     let page = ui::topic_page(&cx, name)?;
     if !cx.access().has_cluster(Operation::DESCRIBE) {
@@ -63,7 +63,7 @@ pub(super) async fn of_topic(cx: Cx) -> Result<Page, Failure> {
     Ok(page.actions(actions).body(table(&cx, acls.collect(), empty)))
 }
 
-fn table(cx: &Cx, acls: Vec<&Acl>, empty: Html) -> Html {
+fn table(cx: &PageContext, acls: Vec<&Acl>, empty: Html) -> Html {
     Table::new(cx, "", acls)
         .search(|acl| &acl.principal)
         .search(|acl| &acl.name)
@@ -100,7 +100,7 @@ fn pattern(acl: &Acl) -> Html {
     }
 }
 
-fn default_rule(cx: &Cx) -> Html {
+fn default_rule(cx: &PageContext) -> Html {
     let is_open = cx.config().authorizer.as_ref().is_some_and(|it| it.allow_if_no_acl);
     html! {
         @if is_open { "Every client has access, because " code { "allow.everyone.if.no.acl.found" } " is true." }

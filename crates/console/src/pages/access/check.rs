@@ -13,12 +13,12 @@ use security::{
 
 use super::{Remedy, entry, frame, no_authorizer, require, resource};
 use crate::{
-    context::Cx,
+    context::PageContext,
     reports::events::AclEntry,
-    ui::{self, Failure, Finding, Level, Page},
+    ui::{self, Finding, Level, Page, PageResult},
 };
 
-struct Question<'a> {
+struct PermissionQuery<'a> {
     principal: Principal,
     host: IpAddr,
     operation: Operation,
@@ -26,7 +26,7 @@ struct Question<'a> {
     name: &'a str,
 }
 
-pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     require(&cx, Operation::DESCRIBE)?;
     let config = cx.config();
     let Some(authorizer) = &config.authorizer else {
@@ -44,7 +44,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(frame(&cx).body(html! { (form(&cx)) (outcome) }))
 }
 
-fn question<'a>(cx: &'a Cx, principal: &str) -> Result<Question<'a>, String> {
+fn question<'a>(cx: &'a PageContext, principal: &str) -> Result<PermissionQuery<'a>, String> {
     let param = |name| cx.params.get(name);
     let operation = Operation::parse(param("operation")).filter(is_requestable);
     let kind = ResourceType::parse(param("resource_type")).filter(|it| *it != ResourceType::ANY);
@@ -53,7 +53,7 @@ fn question<'a>(cx: &'a Cx, principal: &str) -> Result<Question<'a>, String> {
         "" => cx.user.address.ip(),
         host => host.parse().map_err(|_| format!("The host \"{host}\" is not an IP address."))?,
     };
-    Ok(Question {
+    Ok(PermissionQuery {
         principal: Principal::parse(principal).unwrap_or_else(|| Principal::user(principal)),
         host: host.to_canonical(),
         operation: operation.ok_or("Choose an operation.")?,
@@ -66,8 +66,8 @@ fn question<'a>(cx: &'a Cx, principal: &str) -> Result<Question<'a>, String> {
     })
 }
 
-fn decide(cx: &Cx, authorizer: &Authorizer, question: &Question<'_>) -> Finding {
-    let &Question { ref principal, host, operation, kind, name } = question;
+fn decide(cx: &PageContext, authorizer: &Authorizer, question: &PermissionQuery<'_>) -> Finding {
+    let &PermissionQuery { ref principal, host, operation, kind, name } = question;
     let image = cx.image();
     let rule =
         authorizer.decide(&image.acls, ClientIdentity { principal, host }, operation, kind, name);
@@ -91,7 +91,7 @@ fn decide(cx: &Cx, authorizer: &Authorizer, question: &Question<'_>) -> Finding 
     Finding { level: if rule.allows() { Level::Good } else { Level::Critical }, sentence }
 }
 
-fn form(cx: &Cx) -> Html {
+fn form(cx: &PageContext) -> Html {
     let param = |name| cx.params.get(name);
     let operation = Operation::parse(param("operation")).unwrap_or(Operation::WRITE);
     let operations = Operation::ALL_NAMES.iter().filter(|(it, _)| is_requestable(it));

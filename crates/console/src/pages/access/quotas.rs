@@ -9,28 +9,28 @@ use security::{
 
 use super::{frame, require};
 use crate::{
-    context::Cx,
-    ui::{self, Failure, Page, Table, fmt},
+    context::PageContext,
+    ui::{self, Page, PageResult, Table, fmt},
 };
 
 /// Stands for the default entity, as in Kafka's tools.
 const DEFAULT: &str = "<default>";
 
-struct Row<'a> {
+struct QuotaRow<'a> {
     entity: &'a QuotaEntity,
     key: &'a str,
     value: f64,
 }
 
-pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     require(&cx, Operation::DESCRIBE_CONFIGS)?;
     let image = cx.image();
     let rows = image.quotas().iter().flat_map(|(entity, limits)| {
-        limits.iter().map(move |(key, &value)| Row { entity, key, value })
+        limits.iter().map(move |(key, &value)| QuotaRow { entity, key, value })
     });
     let empty = html! { "There are no quotas. A quota limits the bytes or the request time of a user or a client id at each broker." };
     let table = Table::new(&cx, "", rows.collect())
-        .search(|row: &Row<'_>| row.name(USER))
+        .search(|row: &QuotaRow<'_>| row.name(USER))
         .search(|row| row.name(CLIENT_ID))
         .search(|row| row.name(IP))
         .column("User", |row| row.name(USER))
@@ -51,7 +51,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(frame(&cx).actions(set).body(table))
 }
 
-/// A quota's value with its unit.
+/// Formats a quota's value with its unit.
 pub(in crate::pages) fn limit(key: QuotaKey, value: f64) -> String {
     match key {
         QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate => fmt::byte_rate(value),
@@ -61,14 +61,14 @@ pub(in crate::pages) fn limit(key: QuotaKey, value: f64) -> String {
     }
 }
 
-impl<'a> Row<'a> {
-    /// Empty if the entity has no part of this type.
+impl<'a> QuotaRow<'a> {
+    /// Returns the name in the entity's part of this type, or an empty text if it has no such part.
     fn name(&self, kind: &str) -> &'a str {
         let name = self.entity.get(kind);
         name.map_or("", |name| name.as_deref().unwrap_or(DEFAULT))
     }
 
-    fn change(&self, cx: &Cx) -> Html {
+    fn change(&self, cx: &PageContext) -> Html {
         let value = self.value.to_string();
         let params = [
             ("user", self.name(USER)),

@@ -10,19 +10,19 @@ use security::{acl::Operation, sasl::scram::ScramHash};
 
 use super::frame;
 use crate::{
-    context::Cx,
-    ui::{self, Failure, Level, Page, Table, fmt},
+    context::PageContext,
+    ui::{self, Level, Page, PageResult, Table, fmt},
 };
 
 #[derive(Default)]
-struct User {
-    /// The SCRAM mechanisms that it has a password for.
+struct UserRow {
+    /// The SCRAM mechanisms for which the user has a password.
     mechanisms: Vec<&'static str>,
     acls: usize,
     is_super_user: bool,
 }
 
-pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     let tokens = tokens(&cx).await;
     let set = ui::action(&cx, "Set a password", "set-password", &[]);
     Ok(frame(&cx).actions(set).body(html! {
@@ -31,14 +31,14 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     }))
 }
 
-fn users(cx: &Cx) -> Html {
+fn users(cx: &PageContext) -> Html {
     let image = cx.image();
     let config = cx.config();
     let access = cx.access();
     if !access.has_cluster(Operation::DESCRIBE) {
         return ui::empty(html! { "The list of users needs DESCRIBE on the cluster." }, None);
     }
-    let mut users: BTreeMap<String, User> = BTreeMap::new();
+    let mut users: BTreeMap<String, UserRow> = BTreeMap::new();
     for (name, code) in image.credentials().keys() {
         let user = users.entry(format!("User:{name}")).or_default();
         user.mechanisms.extend(ScramHash::from_code(*code).map(ScramHash::mechanism));
@@ -54,7 +54,7 @@ fn users(cx: &Cx) -> Html {
     }
     let empty = html! { "There are no SCRAM users, and no ACL names a principal. Setting a password creates a user." };
     let table = Table::new(cx, "", users.into_iter().collect())
-        .search(|(name, _): &(String, User)| name)
+        .search(|(name, _): &(String, UserRow)| name)
         .column("Principal", |(name, user)| html! {
             (name) @if user.is_super_user { " " (ui::badge(Level::Info, "Super user")) }
         })
@@ -77,8 +77,8 @@ fn users(cx: &Cx) -> Html {
     html! { (table) @if !sees_super_users { p.muted { "Super users are marked only with DESCRIBE_CONFIGS on the cluster." } } }
 }
 
-/// The tokens that the broker shows to this user. `None` if tokens are off.
-async fn tokens(cx: &Cx) -> Option<Html> {
+/// Returns the tokens that the broker shows to this user, or `None` if tokens are off.
+async fn tokens(cx: &PageContext) -> Option<Html> {
     cx.config().delegation_tokens.as_ref()?;
     let request = DescribeDelegationTokenRequest::default().with_owners(None);
     let response = match cx.client().any(3, &request).await {

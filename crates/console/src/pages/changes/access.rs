@@ -21,17 +21,17 @@ use security::{
 };
 
 use super::{
-    Action,
-    command::Command,
+    ChangeKind,
+    command::ToolCommand,
     form::Field,
-    plan::{Back, Plan, counted, invalid},
+    plan::{BackLink, ChangePlan, counted, invalid},
 };
 use crate::{
-    context::{Cx, Params},
-    ui::{self, Failure, Section, Sentence},
+    context::{PageContext, Params},
+    ui::{self, PageError, PageResult, Section, Sentence},
 };
 
-/// In place of a name, the entity whose quota holds for all without their own.
+/// The name of the default entity, whose quota holds for all entities without one of their own.
 const DEFAULT_ENTITY: &str = "<default>";
 
 const HASHES: [ScramHash; 2] = [ScramHash::Sha256, ScramHash::Sha512];
@@ -68,7 +68,7 @@ const ACL: &[Field] = &[
     Field::optional("host", "Host", "The client's IP address. Empty means all."),
 ];
 
-pub(super) const ADD_ACL: Action = Action {
+pub(super) const ADD_ACL: ChangeKind = ChangeKind {
     name: "add-acl",
     title: "Add ACL",
     section: Section::Access,
@@ -76,7 +76,7 @@ pub(super) const ADD_ACL: Action = Action {
     plan: |cx, form| Box::pin(async move { add_acl(&cx, &form) }),
 };
 
-pub(super) const REMOVE_ACL: Action = Action {
+pub(super) const REMOVE_ACL: ChangeKind = ChangeKind {
     name: "remove-acl",
     title: "Remove ACL",
     section: Section::Access,
@@ -84,7 +84,7 @@ pub(super) const REMOVE_ACL: Action = Action {
     plan: |cx, form| Box::pin(async move { remove_acl(&cx, &form) }),
 };
 
-pub(super) const SET_QUOTA: Action = Action {
+pub(super) const SET_QUOTA: ChangeKind = ChangeKind {
     name: "set-quota",
     title: "Set quota",
     section: Section::Access,
@@ -108,7 +108,7 @@ pub(super) const SET_QUOTA: Action = Action {
     plan: |cx, form| Box::pin(set_quota(cx, form)),
 };
 
-pub(super) const SET_PASSWORD: Action = Action {
+pub(super) const SET_PASSWORD: ChangeKind = ChangeKind {
     name: "set-password",
     title: "Set password",
     section: Section::Access,
@@ -123,7 +123,7 @@ pub(super) const SET_PASSWORD: Action = Action {
     plan: |cx, form| Box::pin(async move { set_password(&cx, &form) }),
 };
 
-pub(super) const DELETE_USER: Action = Action {
+pub(super) const DELETE_USER: ChangeKind = ChangeKind {
     name: "delete-user",
     title: "Delete user",
     section: Section::Access,
@@ -131,7 +131,7 @@ pub(super) const DELETE_USER: Action = Action {
     plan: |cx, form| Box::pin(async move { delete_user(&cx, &form) }),
 };
 
-fn add_acl(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
+fn add_acl(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
     let acl = acl(cx, form)?;
     if cx.image().acls.contains(&acl) {
         return Err(invalid("This ACL exists already."));
@@ -146,7 +146,7 @@ fn add_acl(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
         .with_permission_type(acl.permission.0);
     let request = CreateAclsRequest::default().with_creations(vec![creation]);
     let command = acl_command(cx, &acl, "--add");
-    let plan = Plan::new(cx, command, back_to_acls(), move |mut client, _| async move {
+    let plan = ChangePlan::new(cx, command, back_to_acls(), move |mut client, _| async move {
         for result in client.any(3, &request).await?.results {
             refused(result.error_code, result.error_message.as_ref())?;
         }
@@ -159,7 +159,7 @@ fn add_acl(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     Ok(plan.warning_if(decides_openness(cx, &acl), closes))
 }
 
-fn remove_acl(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
+fn remove_acl(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
     let acl = acl(cx, form)?;
     if !cx.image().acls.contains(&acl) {
         return Err(invalid("There is no such ACL."));
@@ -174,7 +174,7 @@ fn remove_acl(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
         .with_permission_type(acl.permission.0);
     let request = DeleteAclsRequest::default().with_filters(vec![filter]);
     let command = acl_command(cx, &acl, "--remove --force");
-    let plan = Plan::new(cx, command, back_to_acls(), move |mut client, _| async move {
+    let plan = ChangePlan::new(cx, command, back_to_acls(), move |mut client, _| async move {
         let mut count = 0;
         for result in client.any(3, &request).await?.filter_results {
             refused(result.error_code, result.error_message.as_ref())?;
@@ -190,7 +190,7 @@ fn remove_acl(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     Ok(plan.warning_if(decides_openness(cx, &acl), opens))
 }
 
-fn acl(cx: &Cx, form: &Params) -> Result<Acl, Failure> {
+fn acl(cx: &PageContext, form: &Params) -> PageResult<Acl> {
     require(cx, Operation::DESCRIBE)?;
     if cx.config().authorizer.is_none() {
         return Err(invalid("The broker has no authorizer.class.name, so it keeps no ACLs."));
@@ -217,7 +217,7 @@ fn acl(cx: &Cx, form: &Params) -> Result<Acl, Failure> {
     }))
 }
 
-/// `allows User:alice READ on the topic orders, from any host`
+/// Describes an ACL, as in `allows User:alice READ on the topic orders, from any host`.
 fn rule(acl: &Acl) -> Sentence {
     let kind = acl.resource_type.name().to_lowercase().replace('_', " ");
     sentence! {
@@ -232,7 +232,7 @@ fn rule(acl: &Acl) -> Sentence {
 }
 
 /// Whether `allow.everyone.if.no.acl.found` holds, and no other ACL has the same pattern.
-fn decides_openness(cx: &Cx, acl: &Acl) -> bool {
+fn decides_openness(cx: &PageContext, acl: &Acl) -> bool {
     let config = cx.config();
     let image = cx.image();
     let is_open = config.authorizer.as_ref().is_some_and(|it| it.allow_if_no_acl);
@@ -241,10 +241,10 @@ fn decides_openness(cx: &Cx, acl: &Acl) -> bool {
     is_open && others.all(|other| pattern(other) != pattern(acl))
 }
 
-fn acl_command(cx: &Cx, acl: &Acl, action: &'static str) -> Command {
+fn acl_command(cx: &PageContext, acl: &Acl, action: &'static str) -> ToolCommand {
     let permission = acl.permission.name().to_lowercase();
     let is_prefixed = acl.pattern_type == PatternType::PREFIXED;
-    let command = Command::new(cx, "acls")
+    let command = ToolCommand::new(cx, "acls")
         .words(action)
         .option(&format!("{permission}-principal"), &acl.principal)
         .options(&format!("{permission}-host"), Some(acl.host()).filter(|it| *it != WILDCARD))
@@ -263,15 +263,15 @@ fn acl_command(cx: &Cx, acl: &Acl, action: &'static str) -> Command {
         .only_if(texts.iter().all(|it| it.trim() == *it))
 }
 
-fn back_to_acls() -> Back {
-    Back::to("the ACLs", "/access/acls", &[])
+fn back_to_acls() -> BackLink {
+    BackLink::to("the ACLs", "/access/acls", &[])
 }
 
-async fn set_quota(cx: Cx, form: Params) -> Result<Plan, Failure> {
+async fn set_quota(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     require(&cx, Operation::DESCRIBE_CONFIGS)?;
     let key = form.get("key");
     let limit = form.number::<f64>("value")?;
-    let mut command = Command::new(&cx, "configs").words("--alter");
+    let mut command = ToolCommand::new(&cx, "configs").words("--alter");
     let mut entity = QuotaEntity::new();
     let mut names = Vec::new();
     for (field, kind) in [("user", USER), ("client", CLIENT_ID), ("ip", IP)] {
@@ -311,13 +311,13 @@ async fn set_quota(cx: Cx, form: Params) -> Result<Plan, Failure> {
         for entry in client.any(1, &request).await?.entries {
             refused(entry.error_code, entry.error_message.as_ref())?;
         }
-        Ok::<(), Failure>(())
+        Ok::<(), PageError>(())
     };
     send(cx.client(), request.clone().with_validate_only(true)).await?;
     let names = names.join(" with ");
     let done = format!("Changed {key} for {names}.");
-    let back = Back::to("the quotas", "/access/quotas", &[]);
-    let plan = Plan::new(&cx, command, back, move |client, _| async move {
+    let back = BackLink::to("the quotas", "/access/quotas", &[]);
+    let plan = ChangePlan::new(&cx, command, back, move |client, _| async move {
         send(client, request).await.map(|()| done)
     });
     let shown = |limit: Option<f64>| {
@@ -330,7 +330,7 @@ async fn set_quota(cx: Cx, form: Params) -> Result<Plan, Failure> {
     Ok(plan.effect(effect).details("Limit", facts).basis(format!("{old:?}")))
 }
 
-fn set_password(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
+fn set_password(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
     let user = form.get("user").to_owned();
     let wanted = form.get("mechanism");
     let old = credentials(cx, &user)?;
@@ -348,22 +348,23 @@ fn set_password(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     });
     let parts: Vec<String> = starts.chain(["]".to_owned()]).collect();
     let command = user_command(cx, &user).option_with_password("add-config", &parts);
-    let mut plan = Plan::new(cx, command, back_to_users(), move |client, password| async move {
-        let iterations = *ITERATIONS.start();
-        let requests = new.into_iter().map(|hash| {
-            let salt = new_salt();
-            let upsertion = ScramCredentialUpsertion::default()
-                .with_name(user.clone().into())
-                .with_mechanism(hash.code())
-                .with_iterations(iterations.cast_signed())
-                .with_salted_password(hash.salted_password(&password, &salt, iterations).into())
-                .with_salt(salt.into());
-            AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion])
+    let mut plan =
+        ChangePlan::new(cx, command, back_to_users(), move |client, password| async move {
+            let iterations = *ITERATIONS.start();
+            let requests = new.into_iter().map(|hash| {
+                let salt = new_salt();
+                let upsertion = ScramCredentialUpsertion::default()
+                    .with_name(user.clone().into())
+                    .with_mechanism(hash.code())
+                    .with_iterations(iterations.cast_signed())
+                    .with_salted_password(hash.salted_password(&password, &salt, iterations).into())
+                    .with_salt(salt.into());
+                AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion])
+            });
+            let requests = requests.collect();
+            alter_credentials(client, requests).await?;
+            Ok(format!("Set the password of {user}."))
         });
-        let requests = requests.collect();
-        alter_credentials(client, requests).await?;
-        Ok(format!("Set the password of {user}."))
-    });
     plan.secret_label = Some("New password");
     let stays = sentence! { "The old password stays valid for " (mechanisms(&kept, " and ")) "." };
     let plan = plan.effect(effect).warning_if(!kept.is_empty(), stays);
@@ -371,7 +372,7 @@ fn set_password(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     Ok(plan.basis(mechanisms(&old, ",")))
 }
 
-fn delete_user(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
+fn delete_user(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
     let user = form.get("user");
     let old = credentials(cx, user)?;
     if old.is_empty() {
@@ -392,7 +393,7 @@ fn delete_user(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     let requests = requests.collect();
     let done = format!("Deleted the user {user}.");
     let command = user_command(cx, user).option("delete-config", mechanisms(&old, ","));
-    let plan = Plan::new(cx, command, back_to_users(), move |client, _| async move {
+    let plan = ChangePlan::new(cx, command, back_to_users(), move |client, _| async move {
         alter_credentials(client, requests).await.map(|()| done)
     });
     let plan = plan.effect(effect).warning_if(0 < acl_count, stay);
@@ -400,11 +401,11 @@ fn delete_user(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     Ok(plan.basis(mechanisms(&old, ",")).confirmed_by(user))
 }
 
-/// A broker takes one change of a user in a request.
+/// Sends the requests one after another, because a broker takes only one change of a user in a request.
 async fn alter_credentials(
     mut client: Client,
     requests: Vec<AlterUserScramCredentialsRequest>,
-) -> Result<(), Failure> {
+) -> PageResult<()> {
     for request in requests {
         for result in client.any(0, &request).await?.results {
             refused(result.error_code, result.error_message.as_ref())?;
@@ -413,8 +414,8 @@ async fn alter_credentials(
     Ok(())
 }
 
-/// The mechanisms for which the user has a password.
-fn credentials(cx: &Cx, user: &str) -> Result<Vec<ScramHash>, Failure> {
+/// Returns the mechanisms for which the user has a password.
+fn credentials(cx: &PageContext, user: &str) -> PageResult<Vec<ScramHash>> {
     require(cx, Operation::DESCRIBE)?;
     let image = cx.image();
     let has = |hash: &ScramHash| image.credentials().get(&(user.to_owned(), hash.code())).is_some();
@@ -426,20 +427,20 @@ fn mechanisms(hashes: &[ScramHash], separator: &str) -> String {
     names.join(separator)
 }
 
-fn is_own(cx: &Cx, user: &str) -> bool {
+fn is_own(cx: &PageContext, user: &str) -> bool {
     cx.user.principal.as_str().strip_prefix("User:") == Some(user)
 }
 
-fn user_command(cx: &Cx, user: &str) -> Command {
-    Command::new(cx, "configs").words("--alter").option("user", user)
+fn user_command(cx: &PageContext, user: &str) -> ToolCommand {
+    ToolCommand::new(cx, "configs").words("--alter").option("user", user)
 }
 
-fn back_to_users() -> Back {
-    Back::to("the users", "/access", &[])
+fn back_to_users() -> BackLink {
+    BackLink::to("the users", "/access", &[])
 }
 
 /// The old state comes from the image, so the preview needs the permission of the request that describes it.
-fn require(cx: &Cx, operation: Operation) -> Result<(), Failure> {
-    let forbidden = |_| Failure::forbidden(format!("{operation} on the cluster"));
+fn require(cx: &PageContext, operation: Operation) -> PageResult<()> {
+    let forbidden = |_| PageError::forbidden(format!("{operation} on the cluster"));
     cx.access().cluster(operation).map_err(forbidden)
 }

@@ -7,23 +7,23 @@ use balancer::{
 use maud::{ToHtml, html};
 
 use super::{
-    Action,
-    command::Command,
-    plan::{Back, Plan, table},
+    ChangeKind,
+    command::ToolCommand,
+    plan::{BackLink, ChangePlan, table},
 };
 use crate::{
-    context::Cx,
+    context::PageContext,
     pages::{
         nodes::balance::{call, change, remaining},
-        words::{count, finding, known, nodes},
+        words::{count, finding, nodes, or_dash},
     },
-    ui::{Failure, Level, Section, fmt, link},
+    ui::{Level, PageResult, Section, fmt, link},
 };
 
-/// A preview lists so many moves.
+/// The most moves that a preview lists.
 const MOVES_MAX: usize = 100;
 
-pub(super) const EXECUTE: Action = Action {
+pub(super) const EXECUTE: ChangeKind = ChangeKind {
     name: "balance",
     title: "Balance the cluster",
     section: Section::Nodes,
@@ -31,7 +31,7 @@ pub(super) const EXECUTE: Action = Action {
     plan: |cx, _| Box::pin(execute(cx)),
 };
 
-pub(super) const CANCEL: Action = Action {
+pub(super) const CANCEL: ChangeKind = ChangeKind {
     name: "cancel-balancing",
     title: "Cancel the balancing",
     section: Section::Nodes,
@@ -39,7 +39,7 @@ pub(super) const CANCEL: Action = Action {
     plan: |cx, _| Box::pin(cancel(cx)),
 };
 
-async fn execute(cx: Cx) -> Result<Plan, Failure> {
+async fn execute(cx: PageContext) -> PageResult<ChangePlan> {
     let status = call(&cx, &Call::Plan { moves_max: MOVES_MAX }).await?;
     let effect = match status.remaining_count() {
         0 => sentence! { "A balancing would move nothing." },
@@ -57,7 +57,7 @@ async fn execute(cx: Cx) -> Result<Plan, Failure> {
         ]
     };
     let planned = |it: &Move| {
-        let size = known(it.added().map(|_| fmt::bytes(it.size_bytes)));
+        let size = or_dash(it.added().map(|_| fmt::bytes(it.size_bytes)));
         [
             link::partition(&it.topic, it.index).to_html(),
             nodes(&it.before).to_html(),
@@ -70,8 +70,8 @@ async fn execute(cx: Cx) -> Result<Plan, Failure> {
         (table(["Node", "Replicas", "Leaders", "Logs", "Writes"], status.brokers.iter().map(broker)))
         @if !status.planned.is_empty() { (table(["Partition", "From", "To", "Reason", "Size"], status.planned.iter().map(planned))) }
     };
-    let command = Command::new(&cx, "balance").words("--execute");
-    let plan = Plan::new(&cx, command, back(), |mut client, _| async move {
+    let command = ToolCommand::new(&cx, "balance").words("--execute");
+    let plan = ChangePlan::new(&cx, command, back(), |mut client, _| async move {
         let status = client.call_balancer(&Call::Execute).await?;
         Ok(format!("The balancing has started: {}.", remaining(&status)))
     });
@@ -82,21 +82,21 @@ async fn execute(cx: Cx) -> Result<Plan, Failure> {
         .details("The load afterwards, and the first moves", details))
 }
 
-async fn cancel(cx: Cx) -> Result<Plan, Failure> {
+async fn cancel(cx: PageContext) -> PageResult<ChangePlan> {
     let status = call(&cx, &Call::Describe).await?;
     let effect = sentence! {
         "The balancing and all changes of replication factors end. Moves in progress are cancelled, and those that have ended stay. "
         "A decommission goes on."
     };
     let warning = sentence! { "The mode is " [Code: (status.mode())] ", so the balancer may start other moves." };
-    let command = Command::new(&cx, "balance").words("--cancel");
-    let plan = Plan::new(&cx, command, back(), |mut client, _| async move {
+    let command = ToolCommand::new(&cx, "balance").words("--cancel");
+    let plan = ChangePlan::new(&cx, command, back(), |mut client, _| async move {
         client.call_balancer(&Call::Cancel).await?;
         Ok("Cancelled the moves in progress.".to_owned())
     });
     Ok(plan.effect(effect).warning_if(status.mode() != "off", warning))
 }
 
-fn back() -> Back {
-    Back::to("the balance", "/nodes/balance", &[])
+fn back() -> BackLink {
+    BackLink::to("the balance", "/nodes/balance", &[])
 }

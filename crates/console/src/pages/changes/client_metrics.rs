@@ -5,15 +5,15 @@ use std::fmt::Write;
 use cluster::ResourceKind;
 
 use super::{
-    Action,
-    command::Command,
-    configs::Resource,
+    ChangeKind,
+    command::ToolCommand,
+    configs::ConfigOwner,
     form::Field,
-    plan::{Back, Plan, invalid},
+    plan::{BackLink, ChangePlan, invalid},
 };
 use crate::{
-    context::{Cx, Params},
-    ui::{Failure, Section},
+    context::{PageContext, Params},
+    ui::{PageResult, Section},
 };
 
 const INTERVAL_MS: &str = "5000";
@@ -27,7 +27,7 @@ const FIELDS: &[Field] = &[
     ),
 ];
 
-pub(super) const SUBSCRIBE: Action = Action {
+pub(super) const SUBSCRIBE: ChangeKind = ChangeKind {
     name: "subscribe",
     title: "Subscribe to metrics",
     section: Section::Clients,
@@ -35,7 +35,7 @@ pub(super) const SUBSCRIBE: Action = Action {
     plan: |cx, form| Box::pin(change(cx, form, true)),
 };
 
-pub(super) const UNSUBSCRIBE: Action = Action {
+pub(super) const UNSUBSCRIBE: ChangeKind = ChangeKind {
     name: "unsubscribe",
     title: "End the subscription",
     section: Section::Clients,
@@ -44,11 +44,11 @@ pub(super) const UNSUBSCRIBE: Action = Action {
 };
 
 /// Whether the console has a subscription for this client id.
-pub(in crate::pages) fn is_subscribed(cx: &Cx, client_id: &str) -> bool {
+pub(in crate::pages) fn is_subscribed(cx: &PageContext, client_id: &str) -> bool {
     cx.image().config(ResourceKind::ClientMetrics, &name(client_id)).is_some()
 }
 
-async fn change(cx: Cx, form: Params, subscribes: bool) -> Result<Plan, Failure> {
+async fn change(cx: PageContext, form: Params, subscribes: bool) -> PageResult<ChangePlan> {
     let id = form.get("client");
     if subscribes && !cx.config().telemetry().is_enabled {
         return Err(invalid(
@@ -59,10 +59,10 @@ async fn change(cx: Cx, form: Params, subscribes: bool) -> Result<Plan, Failure>
     let selector = format!("client_id={}", literal(id));
     let configs = [("metrics", "*"), ("interval.ms", INTERVAL_MS), ("match", &selector)];
     let configs = configs.map(|(key, value)| (key, subscribes.then(|| value.to_owned())));
-    let resource = Resource::client_metrics(&name);
+    let resource = ConfigOwner::client_metrics(&name);
     resource.alter(cx.client(), configs.to_vec(), true).await?;
 
-    let command = Command::new(&cx, "client-metrics").option("name", &name);
+    let command = ToolCommand::new(&cx, "client-metrics").option("name", &name);
     let (command, effect, done) = if subscribes {
         (
             command
@@ -81,8 +81,8 @@ async fn change(cx: Cx, form: Params, subscribes: bool) -> Result<Plan, Failure>
         )
     };
     let back =
-        Back::to("the client", "/client", &[("id", id), ("principal", form.get("principal"))]);
-    let plan = Plan::new(&cx, command, back, move |client, _| async move {
+        BackLink::to("the client", "/client", &[("id", id), ("principal", form.get("principal"))]);
+    let plan = ChangePlan::new(&cx, command, back, move |client, _| async move {
         resource.alter(client, configs.into(), false).await.map(|()| done)
     });
     Ok(plan.effect(effect))
@@ -92,7 +92,7 @@ fn name(client_id: &str) -> String {
     format!("console-{client_id}")
 }
 
-/// A regular expression for exactly this text, in Java's syntax too. It has none of the commas, spaces and equals signs that end a selector.
+/// Quotes a text as a regular expression, in Java's syntax too. The result has no comma, space or equals sign, which end a selector.
 fn literal(text: &str) -> String {
     text.chars().fold(String::new(), |mut pattern, c| {
         // Writing to a string cannot fail.

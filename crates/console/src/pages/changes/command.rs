@@ -5,26 +5,26 @@ use std::fmt::{self, Display};
 use maud::{Html, html};
 use security::escape::is_special;
 
-use crate::{context::Cx, ui};
+use crate::{context::PageContext, ui};
 
 /// Stands for a password, which no page shows.
 const PASSWORD: &str = r#""$PASSWORD""#;
 
 #[derive(Clone)]
-pub(super) struct Command {
-    /// Quoted already.
+pub(super) struct ToolCommand {
+    /// The command line, with its words already quoted.
     line: String,
     input: Option<String>,
-    /// False if the tool has no way to say the change.
+    /// Whether the tool's options can express the change.
     exists: bool,
 }
 
 /// A text that a shell reads as one word.
-struct Quoted<'a>(&'a str);
+struct ShellWord<'a>(&'a str);
 
-impl Command {
-    /// A tool that talks to this broker.
-    pub(super) fn new(cx: &Cx, tool: &str) -> Self {
+impl ToolCommand {
+    /// Begins the command of a tool that connects to this broker.
+    pub(super) fn new(cx: &PageContext, tool: &str) -> Self {
         let address = cx.address_of(cx.config().node_id);
         Self::bare(tool).option("bootstrap-server", address.unwrap_or_default())
     }
@@ -43,29 +43,29 @@ impl Command {
         let value = value.to_string();
         // As a word of its own, such a value would be an option.
         let separator = if value.starts_with('-') { '=' } else { ' ' };
-        self.line += &format!(" --{name}{separator}{}", Quoted(&value));
+        self.line += &format!(" --{name}{separator}{}", ShellWord(&value));
         self
     }
 
-    /// The option once for each value.
+    /// Appends the option once for each value.
     pub(super) fn options(self, name: &str, values: impl IntoIterator<Item: Display>) -> Self {
         let values = values.into_iter();
         values.fold(self, |command, value| command.option(name, value))
     }
 
-    /// An option whose value has the shell's variable `PASSWORD` between `parts`.
+    /// Appends an option whose value has the shell's variable `PASSWORD` between `parts`.
     pub(super) fn option_with_password(mut self, name: &str, parts: &[String]) -> Self {
-        let parts: Vec<String> = parts.iter().map(|it| Quoted(it).to_string()).collect();
+        let parts: Vec<String> = parts.iter().map(|it| ShellWord(it).to_string()).collect();
         self.line += &format!(" --{name} {}", parts.join(PASSWORD));
         self
     }
 
-    /// An option that names a file, whose text comes through a pipe.
+    /// Appends an option that names a file, whose text comes through a pipe.
     pub(super) fn file(self, name: &str, text: impl Display) -> Self {
         self.input(text).option(name, "/dev/stdin")
     }
 
-    /// A line for the standard input.
+    /// Sets the line that the command reads from its standard input.
     pub(super) fn input(mut self, text: impl Display) -> Self {
         self.input = Some(text.to_string());
         self
@@ -90,16 +90,16 @@ impl Command {
     }
 }
 
-impl Display for Command {
+impl Display for ToolCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(input) = &self.input {
-            writeln!(f, r"printf '%s\n' {} |", Quoted(input))?;
+            writeln!(f, r"printf '%s\n' {} |", ShellWord(input))?;
         }
         f.write_str(&self.line)
     }
 }
 
-impl Display for Quoted<'_> {
+impl Display for ShellWord<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = self.0;
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.,:/=@".contains(c);
@@ -128,7 +128,7 @@ mod tests {
             ("it's", r"--group 'it'\''s'"),
             ("a\x1b'\u{202e}", r"--group $'a\x1b\'\xe2\x80\xae'"),
         ] {
-            let command = Command::bare("groups").option("group", value);
+            let command = ToolCommand::bare("groups").option("group", value);
             assert_eq!(command.to_string(), format!("sordini groups {shown}"));
         }
     }

@@ -15,18 +15,18 @@ use kafka_protocol::{
 use maud::{Html, html};
 
 use super::{
-    Action,
-    command::Command,
+    ChangeKind,
+    command::ToolCommand,
     form::Field,
-    plan::{Back, Plan, invalid},
+    plan::{BackLink, ChangePlan, invalid},
 };
 use crate::{
-    context::{Cx, Params},
+    context::{PageContext, Params},
     pages::topics::check_setting,
-    ui::{self, Failure, Section},
+    ui::{self, PageResult, Section},
 };
 
-pub(super) const SET: Action = Action {
+pub(super) const SET: ChangeKind = ChangeKind {
     name: "set-config",
     title: "Change setting",
     section: Section::Topics,
@@ -48,7 +48,7 @@ pub(super) const SET: Action = Action {
 
 /// A resource with settings, by the codes of Kafka's protocol.
 #[derive(Clone)]
-pub(super) struct Resource {
+pub(super) struct ConfigOwner {
     kind: i8,
     name: StrBytes,
     /// The source of the values that are set for this very resource.
@@ -65,7 +65,7 @@ pub(super) fn is_secret(form: &Params) -> bool {
         && Config::key(ResourceKind::Broker, key).is_none_or(Key::is_sensitive)
 }
 
-async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
+async fn set(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     let (resource, subject, back) = resource(&form)?;
     let key = form.get("key").trim();
     let is_set = form.get("operation") == "set";
@@ -115,7 +115,7 @@ async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let basis = format!("{old_value:?}");
     let done = format!("Changed {key} for {subject}.");
     let key = key.to_owned();
-    let mut plan = Plan::new(&cx, command, back, move |client, secret| async move {
+    let mut plan = ChangePlan::new(&cx, command, back, move |client, secret| async move {
         let value = needs_prompt.then(|| secret.reveal().to_owned()).or(value);
         resource.alter(client, vec![(&key, value)], false).await?;
         Ok(done)
@@ -126,27 +126,27 @@ async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
     Ok(plan.details("Value", ui::facts(&facts)).basis(basis))
 }
 
-/// The resource, its name in a sentence, and its page.
-fn resource(form: &Params) -> Result<(Resource, String, Back), Failure> {
+/// Returns the resource, its name in a sentence, and its page.
+fn resource(form: &Params) -> PageResult<(ConfigOwner, String, BackLink)> {
     let name = form.get("name");
-    let node = |label| Back::to(label, "/node", &[("id", name)]);
+    let node = |label| BackLink::to(label, "/node", &[("id", name)]);
     let (kind, own_source, subject, back) = match (form.get("type"), name) {
-        ("brokers", "") => (4, 3, "all brokers".into(), Back::to("the nodes", "/nodes", &[])),
+        ("brokers", "") => (4, 3, "all brokers".into(), BackLink::to("the nodes", "/nodes", &[])),
         (_, "") => return Err(invalid("The field \"Name\" is required.")),
         ("brokers", _) => (4, 2, format!("node {name}"), node("the node")),
         ("broker-loggers", _) => (8, 6, format!("the log of node {name}"), node("the node")),
         ("groups", _) => {
-            (32, 8, format!("the group {name}"), Back::to("the groups", "/groups", &[]))
+            (32, 8, format!("the group {name}"), BackLink::to("the groups", "/groups", &[]))
         }
         _ => (
             2,
             1,
             format!("the topic {name}"),
-            Back::to("the settings", "/topic/settings", &[("name", name)]),
+            BackLink::to("the settings", "/topic/settings", &[("name", name)]),
         ),
     };
     let is_of_broker = form.get("type").starts_with("broker");
-    let resource = Resource {
+    let resource = ConfigOwner {
         kind,
         name: name.to_owned().into(),
         own_source,
@@ -155,11 +155,11 @@ fn resource(form: &Params) -> Result<(Resource, String, Back), Failure> {
     Ok((resource, subject, back))
 }
 
-fn command(cx: &Cx, form: &Params, has_password: bool) -> Command {
+fn command(cx: &PageContext, form: &Params, has_password: bool) -> ToolCommand {
     let key = form.get("key").trim();
     let value = form.get("value").trim();
     let command =
-        Command::new(cx, "configs").words("--alter").option("entity-type", form.get("type"));
+        ToolCommand::new(cx, "configs").words("--alter").option("entity-type", form.get("type"));
     let command = match form.get("name") {
         "" => command.words("--entity-default"),
         name => command.option("entity-name", name),
@@ -198,7 +198,7 @@ fn may_delete_records(key: &str, old: Option<&str>, new: Option<&str>) -> bool {
     }
 }
 
-impl Resource {
+impl ConfigOwner {
     pub(super) fn client_metrics(name: &str) -> Self {
         Self { kind: 16, name: name.to_owned().into(), own_source: 7, broker: None }
     }
@@ -207,7 +207,7 @@ impl Resource {
         &self,
         client: Client,
         key: &str,
-    ) -> Result<Option<DescribeConfigsResourceResult>, Failure> {
+    ) -> PageResult<Option<DescribeConfigsResourceResult>> {
         let resource = DescribeConfigsResource::default()
             .with_resource_type(self.kind)
             .with_resource_name(self.name.clone())
@@ -221,13 +221,13 @@ impl Resource {
         Ok(result.configs.into_iter().find(|it| *it.name == *key))
     }
 
-    /// Deletes a key that has no value.
+    /// Sets these keys, and deletes each key whose value is `None`.
     pub(super) async fn alter(
         &self,
         client: Client,
         configs: Vec<(&str, Option<String>)>,
         validate_only: bool,
-    ) -> Result<(), Failure> {
+    ) -> PageResult<()> {
         const SET: i8 = 0;
         const DELETE: i8 = 1;
         let configs = configs.into_iter().map(|(key, value)| {

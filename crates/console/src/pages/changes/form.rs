@@ -6,28 +6,28 @@ use security::escape::is_special;
 use super::{configs, plan::invalid};
 use crate::{
     context::Params,
-    ui::{self, Failure},
+    ui::{self, PageResult},
 };
 
 pub(super) struct Field {
     name: &'static str,
     label: &'static str,
     hint: &'static str,
-    input: Input,
+    input: InputKind,
     is_required: bool,
 }
 
-enum Input {
+enum InputKind {
     Line,
-    /// With its number of rows.
+    /// A text area with this number of rows.
     Lines(u8),
-    /// The first is the default.
+    /// A list of choices, of which the first is the default.
     Choice(&'static [&'static str]),
 }
 
 impl Field {
     pub(super) const fn required(name: &'static str, label: &'static str) -> Self {
-        Self { name, label, hint: "", input: Input::Line, is_required: true }
+        Self { name, label, hint: "", input: InputKind::Line, is_required: true }
     }
 
     /// `hint` says what an empty field means.
@@ -52,20 +52,20 @@ impl Field {
     }
 
     pub(super) const fn rows(mut self, rows: u8) -> Self {
-        self.input = Input::Lines(rows);
+        self.input = InputKind::Lines(rows);
         self
     }
 
     pub(super) const fn one_of(mut self, choices: &'static [&'static str]) -> Self {
-        self.input = Input::Choice(choices);
+        self.input = InputKind::Choice(choices);
         self
     }
 
     fn normalize(&self, value: &str) -> String {
         match self.input {
-            Input::Line => value.to_owned(),
-            Input::Lines(_) => value.replace("\r\n", "\n"),
-            Input::Choice(choices) => {
+            InputKind::Line => value.to_owned(),
+            InputKind::Lines(_) => value.replace("\r\n", "\n"),
+            InputKind::Choice(choices) => {
                 let word = |text: &str| text.replace('_', "").to_ascii_lowercase();
                 let is_meant = |choice: &&str| value.is_empty() || word(choice) == word(value);
                 let choice = choices.iter().copied().find(is_meant);
@@ -76,11 +76,11 @@ impl Field {
 
     /// Whether an input would not give the value back, because the page makes its special characters visible.
     fn is_fixed(&self, value: &str) -> bool {
-        matches!(self.input, Input::Line) && value.contains(is_special)
+        matches!(self.input, InputKind::Line) && value.contains(is_special)
     }
 }
 
-/// The value of each field: the one that was sent, or else that of the URL. A password among them is dropped.
+/// Returns the value of each field: the one that was sent, or else that of the URL. A password among them is dropped.
 pub(super) fn values(fields: &[Field], sent: &Params, linked: &Params) -> Params {
     let all = Params([&sent.0[..], &linked.0[..]].concat());
     let fields = fields.iter();
@@ -92,14 +92,14 @@ pub(super) fn values(fields: &[Field], sent: &Params, linked: &Params) -> Params
     values
 }
 
-pub(super) fn check(fields: &[Field], values: &Params) -> Result<(), Failure> {
+pub(super) fn check(fields: &[Field], values: &Params) -> PageResult<()> {
     for field in fields {
         let label = field.label;
         let value = values.get(field.name);
         if field.is_required && value.is_empty() {
             return Err(invalid(format!("The field \"{label}\" is required.")));
         }
-        if let Input::Choice(choices) = field.input
+        if let InputKind::Choice(choices) = field.input
             && !choices.contains(&value)
         {
             let choices = choices.join(", ");
@@ -120,13 +120,13 @@ pub(super) fn render(path: &str, fields: &[Field], values: &Params) -> Html {
                     (field.label)
                     @match field.input {
                         _ if field.is_fixed(value) => { code { (security::escape::Escaped(value).to_string()) } }
-                        Input::Line => {
+                        InputKind::Line => {
                             input name=(field.name) value=(value) required[field.is_required] autocomplete="off" spellcheck="false";
                         }
-                        Input::Lines(rows) => {
+                        InputKind::Lines(rows) => {
                             textarea.mono name=(field.name) rows=(rows) required[field.is_required] spellcheck="false" { (value) }
                         }
-                        Input::Choice(choices) => {
+                        InputKind::Choice(choices) => {
                             select name=(field.name) { @for choice in choices { option selected[*choice == value] { (choice) } } }
                         }
                     }
@@ -138,7 +138,7 @@ pub(super) fn render(path: &str, fields: &[Field], values: &Params) -> Html {
     }
 }
 
-/// The lines of a field that are not blank, without the spaces around them.
+/// Returns the lines of a field that are not blank, without the spaces around them.
 pub(super) fn lines(value: &str) -> impl Iterator<Item = &str> {
     value.lines().map(str::trim).filter(|it| !it.is_empty())
 }

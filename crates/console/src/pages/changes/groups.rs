@@ -10,22 +10,22 @@ use maud::{Html, ToHtml, html};
 use protocol::error::ErrorCode;
 
 use super::{
-    Action,
-    command::Command,
+    ChangeKind,
+    command::ToolCommand,
     form::Field,
     offsets::{self, Offsets},
-    plan::{Back, Plan, counted, invalid, table},
+    plan::{BackLink, ChangePlan, counted, invalid, table},
     topics::ANY_PARTITION,
 };
 use crate::{
-    context::{Cx, Params},
-    ui::{self, Failure, Section, link},
+    context::{PageContext, Params},
+    ui::{self, PageError, PageResult, Section, link},
 };
 
 const GROUP: Field = Field::required("group", "Group");
 const KIND: Field = Field::required("kind", "Kind").one_of(&["consumer", "share", "streams"]);
 
-pub(super) const RESET_OFFSETS: Action = Action {
+pub(super) const RESET_OFFSETS: ChangeKind = ChangeKind {
     name: "reset-offsets",
     title: "Reset offsets",
     section: Section::Groups,
@@ -48,7 +48,7 @@ pub(super) const RESET_OFFSETS: Action = Action {
     plan: |cx, form| Box::pin(reset(cx, form)),
 };
 
-pub(super) const DELETE: Action = Action {
+pub(super) const DELETE: ChangeKind = ChangeKind {
     name: "delete-group",
     title: "Delete group",
     section: Section::Groups,
@@ -64,7 +64,7 @@ struct EmptyGroup {
 }
 
 #[derive(Clone, Copy)]
-enum Goal {
+enum ResetTarget {
     Earliest,
     Latest,
     Offset(i64),
@@ -73,18 +73,18 @@ enum Goal {
 }
 
 /// The reset of one partition.
-struct Move {
+struct PartitionReset {
     old: Option<i64>,
     new: i64,
-    /// The records that are skipped, or if negative read again. Offsets outside of the log do not count.
+    /// The number of records that the group skips, or if it is negative reads again. Offsets outside of the log do not count.
     distance: i64,
 }
 
-async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
+async fn reset(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     let id = form.get("group").to_owned();
     let is_share = form.get("kind") == "share";
-    let goal = Goal::parse(&form)?;
-    let group = idle(&cx, &form).await?;
+    let goal = ResetTarget::parse(&form)?;
+    let group = empty_group(&cx, &form).await?;
     let is_new = group.is_none();
     let (committed, sources) = group.map_or_else(Default::default, |it| (it.offsets, it.sources));
     let mut partitions: Vec<TopicPartition> = committed.keys().cloned().collect();
@@ -113,13 +113,13 @@ async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let is_equal = sources.is_none() || moves.values().all(|it| it.old.is_some());
     let command = reset_command(&cx, &form, goal).only_if(is_equal);
     let back = if is_share {
-        Back::to("the queue", "/queue", &[("id", &id)])
+        BackLink::to("the queue", "/queue", &[("id", &id)])
     } else {
-        Back::to("the group", "/group", &[("id", &id)])
+        BackLink::to("the group", "/group", &[("id", &id)])
     };
     let new: Offsets = moves.into_iter().map(|(at, it)| (at, it.new)).collect();
     let done = format!("Reset the offsets of {id} in {}.", counted(new.len(), "partition"));
-    let plan = Plan::new(&cx, command, back, move |mut client, _| async move {
+    let plan = ChangePlan::new(&cx, command, back, move |mut client, _| async move {
         if is_share {
             client.move_share_group(&id, &new).await?;
             return Ok(done);
@@ -138,29 +138,31 @@ async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
 }
 
 async fn moves(
-    cx: &Cx,
-    goal: Goal,
+    cx: &PageContext,
+    goal: ResetTarget,
     partitions: &[TopicPartition],
     committed: &Offsets,
     pinned: Offsets,
-) -> Result<BTreeMap<TopicPartition, Move>, Failure> {
+) -> PageResult<BTreeMap<TopicPartition, PartitionReset>> {
     let by_time = match goal {
-        Goal::Time(time) => offsets::at(cx, partitions, time.and_utc().timestamp_millis()).await?,
+        ResetTarget::Time(time) => {
+            offsets::at_time(cx, partitions, time.and_utc().timestamp_millis()).await?
+        }
         _ => Offsets::new(),
     };
     let mut moves = BTreeMap::new();
     for (partition, log) in offsets::logs(cx, partitions).await? {
         let old = committed.get(&partition).copied();
         let wanted = match (goal, old) {
-            (Goal::Earliest, _) => log.start,
-            (Goal::Latest, _) => log.end,
-            (Goal::Offset(offset), _) => offset,
-            (Goal::Time(_), _) => match by_time.get(&partition) {
+            (ResetTarget::Earliest, _) => log.start,
+            (ResetTarget::Latest, _) => log.end,
+            (ResetTarget::Offset(offset), _) => offset,
+            (ResetTarget::Time(_), _) => match by_time.get(&partition) {
                 Some(&offset @ 0..) => offset,
                 _ => log.end,
             },
-            (Goal::Shift(count), Some(old)) => old.saturating_add(count),
-            (Goal::Shift(_), None) => {
+            (ResetTarget::Shift(count), Some(old)) => old.saturating_add(count),
+            (ResetTarget::Shift(_), None) => {
                 let why = invalid("The group has no offset to shift.");
                 return Err(offsets::of_partition(&partition, why));
             }
@@ -168,12 +170,12 @@ async fn moves(
         let in_log = |offset: i64| offset.clamp(log.start, log.end);
         let new = in_log(pinned.get(&partition).copied().unwrap_or(wanted));
         let distance = old.map_or(0, |old| new - in_log(old));
-        moves.insert(partition, Move { old, new, distance });
+        moves.insert(partition, PartitionReset { old, new, distance });
     }
     Ok(moves)
 }
 
-fn reset_command(cx: &Cx, form: &Params, goal: Goal) -> Command {
+fn reset_command(cx: &PageContext, form: &Params, goal: ResetTarget) -> ToolCommand {
     let kind = form.get("kind");
     let topic = form.get("topic");
     let partition = form.get("partition").trim();
@@ -188,22 +190,26 @@ fn reset_command(cx: &Cx, form: &Params, goal: Goal) -> Command {
         _ => command.option(one, format!("{topic}:{partition}")),
     };
     let command = match goal {
-        Goal::Earliest => command.words("--to-earliest"),
-        Goal::Latest => command.words("--to-latest"),
-        Goal::Offset(offset) => command.option("to-offset", offset),
-        Goal::Time(time) => command.option("to-datetime", time.format("%Y-%m-%dT%H:%M:%S%.3f")),
-        Goal::Shift(count) => command.option("shift-by", count),
+        ResetTarget::Earliest => command.words("--to-earliest"),
+        ResetTarget::Latest => command.words("--to-latest"),
+        ResetTarget::Offset(offset) => command.option("to-offset", offset),
+        ResetTarget::Time(time) => {
+            command.option("to-datetime", time.format("%Y-%m-%dT%H:%M:%S%.3f"))
+        }
+        ResetTarget::Shift(count) => command.option("shift-by", count),
     };
     // The tool for share groups moves whole topics, and not by offsets.
-    let is_coarse = partition.is_empty() && !matches!(goal, Goal::Offset(_) | Goal::Shift(_));
+    let is_coarse =
+        partition.is_empty() && !matches!(goal, ResetTarget::Offset(_) | ResetTarget::Shift(_));
     command.words("--execute").only_if(kind != "share" || is_coarse)
 }
 
-async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
+async fn delete(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     let id = form.get("group").to_owned();
     let kind = form.get("kind");
-    let missing = || Failure::new(StatusCode::NOT_FOUND, format!("There is no {kind} group {id}."));
-    let offsets = idle(&cx, &form).await?.ok_or_else(missing)?.offsets;
+    let missing =
+        || PageError::new(StatusCode::NOT_FOUND, format!("There is no {kind} group {id}."));
+    let offsets = empty_group(&cx, &form).await?.ok_or_else(missing)?.offsets;
     let effect = sentence! {
         "The group " [Strong: (id)] " is deleted, with its offsets in " (counted(offsets.len(), "partition")) ". "
         "A member that joins later starts where "
@@ -212,11 +218,11 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let rows = (offsets.iter())
         .map(|((topic, index), at)| [link::partition(topic, *index).to_html(), at.to_html()]);
     let back = match kind {
-        "share" => Back::to("the queues", "/queues", &[]),
-        _ => Back::to("the groups", "/groups", &[]),
+        "share" => BackLink::to("the queues", "/queues", &[]),
+        _ => BackLink::to("the groups", "/groups", &[]),
     };
     let command = command(&cx, &form, "--delete");
-    let mut plan = Plan::new(&cx, command, back, move |mut client, _| async move {
+    let mut plan = ChangePlan::new(&cx, command, back, move |mut client, _| async move {
         let names = vec![GroupId(id.clone().into())];
         let request = DeleteGroupsRequest::default().with_groups_names(names);
         let response = client.in_group(&id, 2, &request, |response| {
@@ -234,18 +240,18 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     Ok(plan.effect(effect).basis(basis).confirmed_by(form.get("group")))
 }
 
-fn command(cx: &Cx, form: &Params, action: &'static str) -> Command {
+fn command(cx: &PageContext, form: &Params, action: &'static str) -> ToolCommand {
     let tool = match form.get("kind") {
         "share" => "share-groups",
         "streams" => "streams-groups",
         _ => "groups",
     };
-    let command = Command::new(cx, tool).words(action);
+    let command = ToolCommand::new(cx, tool).words(action);
     command.option("group", form.get("group"))
 }
 
-/// `None` if there is no such consumer or share group. A group with members is an error.
-async fn idle(cx: &Cx, form: &Params) -> Result<Option<EmptyGroup>, Failure> {
+/// Returns the group that the form names, or `None` if there is no such consumer or share group. Fails if the group has members.
+async fn empty_group(cx: &PageContext, form: &Params) -> PageResult<Option<EmptyGroup>> {
     let id = form.get("group");
     let kind = form.get("kind");
     let mut client = cx.client();
@@ -268,7 +274,7 @@ async fn idle(cx: &Cx, form: &Params) -> Result<Option<EmptyGroup>, Failure> {
     if 0 < member_count {
         let members = counted(member_count, "member");
         let why = format!("The group has {members}. Stop its consumers first.");
-        return Err(Failure::new(StatusCode::CONFLICT, why));
+        return Err(PageError::new(StatusCode::CONFLICT, why));
     }
     let offsets = match kind {
         "share" => {
@@ -283,8 +289,8 @@ async fn idle(cx: &Cx, form: &Params) -> Result<Option<EmptyGroup>, Failure> {
     Ok(Some(EmptyGroup { offsets, sources }))
 }
 
-impl Goal {
-    fn parse(form: &Params) -> Result<Self, Failure> {
+impl ResetTarget {
+    fn parse(form: &Params) -> PageResult<Self> {
         let to = form.get("to");
         let value = form.get("value").trim();
         let number = || {
@@ -306,7 +312,7 @@ impl Goal {
     }
 }
 
-impl Move {
+impl PartitionReset {
     fn row(&self, (topic, index): &TopicPartition) -> [Html; 4] {
         let count = ui::fmt::count(self.distance.abs());
         let effect = match (self.old, self.distance) {
@@ -321,7 +327,7 @@ impl Move {
     }
 }
 
-/// Negative timestamps have special meanings in ListOffsets, so none is returned.
+/// Parses a time in UTC. Returns `None` also for a time before 1970, because negative timestamps have special meanings in ListOffsets.
 fn time(text: &str) -> Option<NaiveDateTime> {
     let text = text.trim_end_matches("UTC").trim_end_matches([' ', 'Z']);
     let text = text.replacen('T', " ", 1);

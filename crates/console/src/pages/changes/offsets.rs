@@ -14,31 +14,31 @@ use kafka_protocol::messages::{
 
 use super::plan::{BASIS, invalid};
 use crate::{
-    context::{Cx, Params},
-    ui::Failure,
+    context::{PageContext, Params},
+    ui::{PageError, PageResult},
 };
 
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// A group that has offsets in a topic.
-pub(super) struct Reader {
+pub(super) struct TopicReader {
     pub(super) group: String,
     pub(super) is_share_group: bool,
     pub(super) offsets: Offsets,
 }
 
-/// The topic that the field `topic` names. As in Metadata, a user without DESCRIBE does not learn whether it exists.
-pub(super) fn topic(cx: &Cx, form: &Params) -> Result<Arc<Topic>, Failure> {
+/// Returns the topic that the field `topic` names. As in Metadata, a user without DESCRIBE does not learn whether it exists.
+pub(super) fn topic(cx: &PageContext, form: &Params) -> PageResult<Arc<Topic>> {
     let name = form.get("topic");
     if !cx.access().sees_topic(name) {
-        return Err(Failure::forbidden(format!("DESCRIBE on the topic {name}")));
+        return Err(PageError::forbidden(format!("DESCRIBE on the topic {name}")));
     }
-    let missing = || Failure::new(StatusCode::NOT_FOUND, format!("There is no topic {name}."));
+    let missing = || PageError::new(StatusCode::NOT_FOUND, format!("There is no topic {name}."));
     cx.image().topic(name).cloned().ok_or_else(missing)
 }
 
-/// The partition that the field `partition` names, or else all.
-pub(super) fn partitions(topic: &Topic, form: &Params) -> Result<Vec<TopicPartition>, Failure> {
+/// Returns the partition that the field `partition` names, or else all.
+pub(super) fn partitions(topic: &Topic, form: &Params) -> PageResult<Vec<TopicPartition>> {
     let name = &topic.name;
     let of = |index: &i32| (name.to_string(), *index);
     match form.number("partition")? {
@@ -48,8 +48,12 @@ pub(super) fn partitions(topic: &Topic, form: &Params) -> Result<Vec<TopicPartit
     }
 }
 
-/// The offset for a timestamp in each partition. It is -1 where no record is as new.
-pub(super) async fn at(cx: &Cx, partitions: &[TopicPartition], time: i64) -> Result<Offsets, Failure> {
+/// Returns the offset for a timestamp in each partition. It is -1 where no record is as new.
+pub(super) async fn at_time(
+    cx: &PageContext,
+    partitions: &[TopicPartition],
+    time: i64,
+) -> PageResult<Offsets> {
     let wanted: Offsets = partitions.iter().map(|it| (it.clone(), time)).collect();
     let mut offsets = Offsets::new();
     for (partition, listed) in cx.client().list_offsets(&wanted).await? {
@@ -59,13 +63,13 @@ pub(super) async fn at(cx: &Cx, partitions: &[TopicPartition], time: i64) -> Res
     Ok(offsets)
 }
 
-/// From the log start offset to the high watermark.
+/// Returns each partition's range from its log start offset to its high watermark.
 pub(super) async fn logs(
-    cx: &Cx,
+    cx: &PageContext,
     partitions: &[TopicPartition],
-) -> Result<BTreeMap<TopicPartition, Range<i64>>, Failure> {
-    let starts = at(cx, partitions, EARLIEST).await?;
-    let ends = at(cx, partitions, LATEST).await?;
+) -> PageResult<BTreeMap<TopicPartition, Range<i64>>> {
+    let starts = at_time(cx, partitions, EARLIEST).await?;
+    let ends = at_time(cx, partitions, LATEST).await?;
     let logs = starts.into_iter().filter_map(|(partition, start)| {
         let end = *ends.get(&partition)?;
         Some((partition, start..end.max(start)))
@@ -73,17 +77,17 @@ pub(super) async fn logs(
     Ok(logs.collect())
 }
 
-pub(super) fn of_partition((topic, index): &TopicPartition, failure: Failure) -> Failure {
-    let Failure { status, message } = failure;
-    Failure::new(status, format!("{topic}-{index}: {message}"))
+pub(super) fn of_partition((topic, index): &TopicPartition, failure: PageError) -> PageError {
+    let PageError { status, message } = failure;
+    PageError::new(status, format!("{topic}-{index}: {message}"))
 }
 
-/// A line of a plan's basis that [`pinned`] reads.
+/// Returns a line of a plan's basis that [`pinned`] reads.
 pub(super) fn pin((topic, index): &TopicPartition, offset: i64) -> String {
     format!("{topic} {index} {offset}\n")
 }
 
-/// The offsets that the preview has shown. They hold, although the end of a log has moved since.
+/// Returns the offsets that the preview has shown. They hold, although the end of a log has moved since.
 pub(super) fn pinned(form: &Params) -> Offsets {
     let pins = form.get(BASIS).lines().filter_map(|line| {
         let mut words = line.split(' ');
@@ -93,8 +97,11 @@ pub(super) fn pinned(form: &Params) -> Offsets {
     pins.collect()
 }
 
-/// The groups with offsets in the topic, as far as the user may describe them, and the brokers whose groups are unknown.
-pub(super) async fn readers(cx: &Cx, topic: &str) -> (Vec<Reader>, Vec<(i32, Failure)>) {
+/// Returns the groups with offsets in the topic, as far as the user may describe them, and the brokers whose groups are unknown.
+pub(super) async fn readers(
+    cx: &PageContext,
+    topic: &str,
+) -> (Vec<TopicReader>, Vec<(i32, PageError)>) {
     let image = cx.image();
     let brokers = image.brokers.iter().filter(|(_, broker)| !broker.fenced);
     let ids: Vec<i32> = brokers.map(|(id, _)| *id).collect();
@@ -112,7 +119,7 @@ pub(super) async fn readers(cx: &Cx, topic: &str) -> (Vec<Reader>, Vec<(i32, Fai
     (readers, missing)
 }
 
-async fn readers_at(cx: &Cx, broker: i32, topic: &str) -> Result<Vec<Reader>, Failure> {
+async fn readers_at(cx: &PageContext, broker: i32, topic: &str) -> PageResult<Vec<TopicReader>> {
     let mut client = cx.client();
     let listed = client.at(broker, 5, &ListGroupsRequest::default()).await?;
     refused(listed.error_code, None)?;
@@ -134,7 +141,7 @@ async fn readers_at(cx: &Cx, broker: i32, topic: &str) -> Result<Vec<Reader>, Fa
     let mut readers = Vec::new();
     let mut add = |group: &str, is_share_group, offsets: Vec<(i32, i64)>| {
         let known = offsets.into_iter().filter(|(_, offset)| 0 <= *offset);
-        readers.push(Reader {
+        readers.push(TopicReader {
             group: group.to_owned(),
             is_share_group,
             offsets: known.map(|(index, at)| ((topic.into(), index), at)).collect(),

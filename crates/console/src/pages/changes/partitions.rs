@@ -16,22 +16,22 @@ use protocol::error::ErrorCode;
 use serde_json::json;
 
 use super::{
-    Action,
-    command::Command,
+    ChangeKind,
+    command::ToolCommand,
     form::Field,
     offsets,
-    plan::{Back, Plan, counted, invalid, table},
+    plan::{BackLink, ChangePlan, counted, invalid, table},
     topics::{ANY_PARTITION, TOPIC, back_to},
 };
 use crate::{
-    context::{Cx, Params},
+    context::{PageContext, Params},
     pages::words::finding,
-    ui::{self, Failure, Level, Section, Sentence, link},
+    ui::{self, Level, PageResult, Section, Sentence, link},
 };
 
 const PARTITION: Field = Field::required("partition", "Partition");
 
-pub(super) const ELECT_LEADERS: Action = Action {
+pub(super) const ELECT_LEADERS: ChangeKind = ChangeKind {
     name: "elect-leaders",
     title: "Elect preferred leaders",
     section: Section::Topics,
@@ -39,7 +39,7 @@ pub(super) const ELECT_LEADERS: Action = Action {
     plan: |cx, form| Box::pin(async move { elect(&cx, &form) }),
 };
 
-pub(super) const REASSIGN: Action = Action {
+pub(super) const REASSIGN: ChangeKind = ChangeKind {
     name: "reassign",
     title: "Reassign partition",
     section: Section::Topics,
@@ -52,7 +52,7 @@ pub(super) const REASSIGN: Action = Action {
     plan: |cx, form| Box::pin(reassign(cx, form)),
 };
 
-pub(super) const CANCEL_REASSIGNMENT: Action = Action {
+pub(super) const CANCEL_REASSIGNMENT: ChangeKind = ChangeKind {
     name: "cancel-reassignment",
     title: "Cancel reassignment",
     section: Section::Topics,
@@ -60,7 +60,7 @@ pub(super) const CANCEL_REASSIGNMENT: Action = Action {
     plan: |cx, form| Box::pin(async move { cancel(&cx, &form) }),
 };
 
-pub(super) const ABORT_TRANSACTION: Action = Action {
+pub(super) const ABORT_TRANSACTION: ChangeKind = ChangeKind {
     name: "abort-transaction",
     title: "Abort transaction",
     section: Section::Transactions,
@@ -73,11 +73,11 @@ pub(super) const ABORT_TRANSACTION: Action = Action {
     plan: |cx, form| Box::pin(abort(cx, form)),
 };
 
-fn elect(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
+fn elect(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
     let image = cx.image();
     let access = cx.access();
     let (mut topics, back) = match (form.get("topic"), form.get("partition")) {
-        ("", "") => (image.topics().cloned().collect(), Back::to("the nodes", "/nodes", &[])),
+        ("", "") => (image.topics().cloned().collect(), BackLink::to("the nodes", "/nodes", &[])),
         ("", _) => return Err(invalid("Name the topic of the partition.")),
         (name, _) => (vec![offsets::topic(cx, form)?], back_to(name)),
     };
@@ -111,7 +111,7 @@ fn elect(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
         [link::partition(topic, *index).to_html(), old, link::node(*new).to_html()]
     });
     let details = table(["Partition", "Leader now", "New leader"], rows);
-    let command = Command::new(cx, "leader-election").words("--election-type preferred");
+    let command = ToolCommand::new(cx, "leader-election").words("--election-type preferred");
     let command = match &ready[..] {
         [((topic, index), ..)] => command.option("topic", topic).option("partition", index),
         _ => {
@@ -128,7 +128,7 @@ fn elect(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     let request = ElectLeadersRequest::default().with_topic_partitions(Some(partitions));
     let count = counted(ready.len(), "partition");
     let effect = sentence! { "The preferred leader takes over in " (count) ". It is in the ISR, so no committed record is lost." };
-    let plan = Plan::new(cx, command, back, move |client, _| async move {
+    let plan = ChangePlan::new(cx, command, back, move |client, _| async move {
         send_election(client, request).await?;
         Ok(format!("Elected the preferred leader of {count}."))
     });
@@ -138,7 +138,7 @@ fn elect(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     Ok(plan.details("Leaders", details).basis(basis))
 }
 
-async fn send_election(mut client: Client, request: ElectLeadersRequest) -> Result<(), Failure> {
+async fn send_election(mut client: Client, request: ElectLeadersRequest) -> PageResult<()> {
     let request = request.with_timeout_ms(client.timeout_ms());
     let response = client.any(2, &request).await?;
     refused(response.error_code, None)?;
@@ -165,7 +165,7 @@ async fn send_election(mut client: Client, request: ElectLeadersRequest) -> Resu
     })
 }
 
-async fn reassign(cx: Cx, form: Params) -> Result<Plan, Failure> {
+async fn reassign(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     let ((partition, info), image) = (partition(&cx, &form)?, cx.image());
     let mut new: Vec<i32> = Vec::new();
     for word in form.get("replicas").split([',', ' ']).filter(|it| !it.is_empty()) {
@@ -208,7 +208,7 @@ async fn reassign(cx: Cx, form: Params) -> Result<Plan, Failure> {
     Ok(plan.basis(format!("{:?}", info.replicas)))
 }
 
-fn cancel(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
+fn cancel(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
     let (partition, info) = partition(cx, form)?;
     if !info.is_reassigning() {
         return Err(invalid("No reassignment of this partition is under way."));
@@ -223,20 +223,20 @@ fn cancel(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     Ok(plan.effect(effect).basis(format!("{:?} {old:?}", info.replicas)))
 }
 
-/// Without replicas, the request cancels.
+/// Plans a reassignment to `replicas`, or with `None` the cancellation of the current one.
 fn reassignment(
-    cx: &Cx,
-    command: Command,
+    cx: &PageContext,
+    command: ToolCommand,
     (topic, index): TopicPartition,
     replicas: Option<Vec<i32>>,
     verb: &'static str,
-) -> Plan {
+) -> ChangePlan {
     let partition = ReassignablePartition::default()
         .with_partition_index(index)
         .with_replicas(replicas.map(|ids| ids.into_iter().map(BrokerId).collect()));
     let wanted =
         ReassignableTopic::default().with_name(topic_name(&topic)).with_partitions(vec![partition]);
-    Plan::new(cx, command, back_to(&topic), move |mut client, _| async move {
+    ChangePlan::new(cx, command, back_to(&topic), move |mut client, _| async move {
         let request = AlterPartitionReassignmentsRequest::default()
             .with_topics(vec![wanted])
             .with_timeout_ms(client.timeout_ms());
@@ -250,17 +250,17 @@ fn reassignment(
 }
 
 fn reassignment_command(
-    cx: &Cx,
+    cx: &PageContext,
     action: &'static str,
     (topic, index): &TopicPartition,
     replicas: &[i32],
-) -> Command {
+) -> ToolCommand {
     let file = json!({"partitions": [{"topic": topic, "partition": index, "replicas": replicas}]});
-    Command::new(cx, "reassign-partitions").words(action).file("reassignment-json-file", file)
+    ToolCommand::new(cx, "reassign-partitions").words(action).file("reassignment-json-file", file)
 }
 
-/// The bytes of a replica on a broker's disk.
-async fn size(cx: &Cx, broker: i32, (topic, index): &TopicPartition) -> Option<u64> {
+/// Returns the bytes of a replica on a broker's disk.
+async fn size(cx: &PageContext, broker: i32, (topic, index): &TopicPartition) -> Option<u64> {
     let wanted = DescribableLogDirTopic::default()
         .with_topic(topic_name(topic))
         .with_partitions(vec![*index]);
@@ -271,7 +271,7 @@ async fn size(cx: &Cx, broker: i32, (topic, index): &TopicPartition) -> Option<u
     replica.partition_size.try_into().ok()
 }
 
-async fn abort(cx: Cx, form: Params) -> Result<Plan, Failure> {
+async fn abort(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     let (partition, _) = partition(&cx, &form)?;
     let topic = form.get("topic");
     let index = partition.1;
@@ -310,14 +310,14 @@ async fn abort(cx: Cx, form: Params) -> Result<Plan, Failure> {
             sentence! { "It is unknown whether a coordinator will still end this transaction: " (err.to_string()) },
         ),
     };
-    let command = Command::new(&cx, "transactions")
+    let command = ToolCommand::new(&cx, "transactions")
         .words("abort")
         .option("topic", topic)
         .option("partition", index)
         .option("start-offset", offset);
-    let back = Back::to("the transactions", "/transactions", &[]);
+    let back = BackLink::to("the transactions", "/transactions", &[]);
     let done = format!("Aborted the transaction at offset {offset} of {topic}-{index}.");
-    let plan = Plan::new(&cx, command, back, move |mut client, _| async move {
+    let plan = ChangePlan::new(&cx, command, back, move |mut client, _| async move {
         client.abort_transaction(&partition, marker).await?;
         Ok(done)
     });
@@ -325,9 +325,9 @@ async fn abort(cx: Cx, form: Params) -> Result<Plan, Failure> {
     Ok(plan.basis(format!("{} {}", marker.producer_id, marker.producer_epoch)))
 }
 
-/// The transactional id whose coordinator will write a marker for this producer to the partition.
+/// Returns the transactional id whose coordinator will write a marker for this producer to the partition.
 async fn owner(
-    cx: &Cx,
+    cx: &PageContext,
     producer: ProducerId,
     (topic, index): &TopicPartition,
 ) -> Result<Option<String>, client::Error> {
@@ -343,8 +343,8 @@ async fn owner(
     Ok(has_partition.then(|| listed.transactional_id.to_string()))
 }
 
-/// The one partition that the form names.
-fn partition(cx: &Cx, form: &Params) -> Result<(TopicPartition, Arc<PartitionInfo>), Failure> {
+/// Returns the one partition that the form names.
+fn partition(cx: &PageContext, form: &Params) -> PageResult<(TopicPartition, Arc<PartitionInfo>)> {
     let topic = offsets::topic(cx, form)?;
     let index = form.number("partition")?.unwrap_or(-1);
     let missing = || invalid(format!("{} has no partition {index}.", topic.name));
@@ -356,7 +356,7 @@ fn without(ids: &[i32], others: &[i32]) -> Vec<i32> {
     ids.iter().copied().filter(|id| !others.contains(id)).collect()
 }
 
-/// `node 1`, `nodes 2, 3`.
+/// Names nodes without links, as in `node 1` or `nodes 2, 3`.
 fn nodes(ids: &[i32]) -> Sentence {
     let list: Vec<String> = ids.iter().map(i32::to_string).collect();
     sentence! { "node" [if ids.len() != 1 => "s"] " " (list.join(", ")) }

@@ -8,55 +8,55 @@ use futures_util::future::BoxFuture;
 use maud::{Html, html};
 use security::sasl::Secret;
 
-use super::command::Command;
+use super::command::ToolCommand;
 use crate::{
-    context::Cx,
+    context::PageContext,
     pages::words::{self, finding},
-    ui::{self, Failure, Finding, Level, Sentence},
+    ui::{self, Finding, Level, PageError, PageResult, Sentence},
 };
 
-/// The value in which a confirmation brings back [`Plan::basis`].
+/// The name of the form's value in which a confirmation sends [`ChangePlan::basis`] back.
 pub(super) const BASIS: &str = "basis";
 
 /// A change may wait for the controllers and for replicas, so it has longer than a page.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A preview lists so many rows, and counts the rest.
+/// The most rows that a preview lists. It counts the rest.
 const ROWS_MAX: usize = 200;
 
 /// A sentence that says what was done. A failure with a 5xx status leaves open whether the change was made.
-pub(super) type Outcome = Result<String, Failure>;
+pub(super) type ChangeResult = PageResult<String>;
 
-pub(super) struct Plan {
-    /// The effect, and then its risks.
+pub(super) struct ChangePlan {
+    /// The findings on the change. The first is its effect, and the others are its risks.
     pub(super) findings: Vec<Finding>,
     /// The title and the body of a card.
     pub(super) details: Option<(&'static str, Html)>,
-    pub(super) command: Command,
+    pub(super) command: ToolCommand,
     /// The facts that the effect depends on, such as a topic's id or the old value.
     pub(super) basis: String,
-    /// A deletion is confirmed by typing this.
+    /// The name that the user must type to confirm a deletion.
     pub(super) name_to_type: Option<String>,
-    /// The confirmation prompts for a password, which therefore never passes through a page.
+    /// The label of a password that the confirmation prompts for, so that the password never passes through a page.
     pub(super) secret_label: Option<&'static str>,
-    /// False if the findings say why the broker would refuse.
+    /// Whether the preview offers to make the change. If not, the findings say why.
     pub(super) is_possible: bool,
-    pub(super) back: Back,
-    pub(super) run: Box<dyn FnOnce(Secret) -> BoxFuture<'static, Outcome> + Send>,
+    pub(super) back: BackLink,
+    pub(super) run: Box<dyn FnOnce(Secret) -> BoxFuture<'static, ChangeResult> + Send>,
 }
 
-/// The page that shows the result of a change.
-pub(super) struct Back {
+/// The link to the page on which the result of a change can be seen.
+pub(super) struct BackLink {
     pub(super) label: &'static str,
     pub(super) url: String,
 }
 
-impl Plan {
+impl ChangePlan {
     /// `run` gets a client that acts as the user, and the password if the plan prompts for one.
-    pub(super) fn new<F: Future<Output = Outcome> + Send + 'static>(
-        cx: &Cx,
-        command: Command,
-        back: Back,
+    pub(super) fn new<F: Future<Output = ChangeResult> + Send + 'static>(
+        cx: &PageContext,
+        command: ToolCommand,
+        back: BackLink,
         run: impl FnOnce(Client, Secret) -> F + Send + 'static,
     ) -> Self {
         let cx = cx.clone();
@@ -96,30 +96,30 @@ impl Plan {
         self
     }
 
-    /// The name is typed as the page shows it.
+    /// Makes the user confirm by typing `name`, as the page shows it.
     pub(super) fn confirmed_by(mut self, name: &str) -> Self {
         self.name_to_type = Some(security::escape::Escaped(name).to_string());
         self
     }
 }
 
-impl Back {
+impl BackLink {
     pub(super) fn to(label: &'static str, path: &str, params: &[(&str, &str)]) -> Self {
         let url = ui::url(path, params);
         Self { label, url }
     }
 }
 
-pub(super) fn invalid(why: impl Display) -> Failure {
-    Failure::new(StatusCode::BAD_REQUEST, why)
+pub(super) fn invalid(why: impl Display) -> PageError {
+    PageError::new(StatusCode::BAD_REQUEST, why)
 }
 
-/// `1 record`, `1,234 records`.
+/// Formats a count with its noun, as in `1 record` or `1,234 records`.
 pub(super) fn counted(count: impl TryInto<i64>, noun: &str) -> String {
     words::counted(count, noun, &format!("{noun}s"))
 }
 
-/// A table without links for sorting and paging, because no URL leads to a preview.
+/// Renders a table without links for sorting and paging, because no URL leads to a preview.
 pub(super) fn table<const N: usize>(
     headings: [&str; N],
     rows: impl ExactSizeIterator<Item = [Html; N]>,

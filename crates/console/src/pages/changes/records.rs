@@ -9,7 +9,7 @@ use axum::response::Response;
 use base64::{Engine, prelude::BASE64_STANDARD as BASE64};
 use maud::html;
 use registry::{
-    framing::{FramedPayload, Part},
+    framing::{FramedPayload, RecordPart},
     json::Json,
     schema,
 };
@@ -17,36 +17,36 @@ use security::escape::is_special;
 use tokio::time::timeout;
 
 use super::{
-    Action,
-    command::Command,
+    ChangeKind,
+    command::ToolCommand,
     form::{self, Field},
-    plan::{Back, Plan, counted, invalid},
+    plan::{BackLink, ChangePlan, counted, invalid},
     topics::TOPIC,
 };
 use crate::{
-    context::{Cx, Params, TIMEOUT},
+    context::{PageContext, Params, TIMEOUT},
     pages::{
         records::{
-            producing::{Record, Target},
+            producing::{OutgoingRecord, TargetPartition},
             record,
         },
         schemas::{
             has_registry,
-            subjects::{Version, found},
+            subjects::{SchemaVersion, found},
         },
     },
     records::decoding::PREVIEW_SIZE_MAX,
     reports::{
-        Refusal,
-        records::{Data, Detail, Encode, Format, Sample},
+        QueryError,
+        records::{DataFormat, EncodeQuery, HitDetail, SampleQuery, ShownData},
     },
-    ui::{self, Failure, Section, fmt, link},
+    ui::{self, PageResult, Section, fmt, link},
 };
 
 const FORMATS: &[&str] = &["text", "schema", "int32", "int64", "base64", "null"];
 const SCHEMA_HINT: &str = "For the format schema: an id, and for Protobuf a message's name after it. Empty means the topic's latest.";
 
-pub(super) const WRITE: Action = Action {
+pub(super) const WRITE: ChangeKind = ChangeKind {
     name: "write-record",
     title: "Write record",
     section: Section::Topics,
@@ -75,22 +75,23 @@ pub(super) const WRITE: Action = Action {
     plan: |cx, form| Box::pin(write(cx, form)),
 };
 
-/// The form of [`WRITE`], filled with samples of the topic's schemas. It is empty if the registry does not give them in time.
-pub(super) async fn new(cx: Cx) -> Result<Response, Failure> {
+/// Renders the form of [`WRITE`], filled with samples of the topic's schemas. It is empty if the registry does not give them in time.
+pub(super) async fn new(cx: PageContext) -> PageResult<Response> {
     if cx.is_read_only() {
         return Err(crate::guard::read_only());
     }
-    let samples =
-        timeout(TIMEOUT, async { tokio::join!(sample(&cx, Part::Key), sample(&cx, Part::Value)) });
+    let samples = timeout(TIMEOUT, async {
+        tokio::join!(sample(&cx, RecordPart::Key), sample(&cx, RecordPart::Value))
+    });
     let (key, value) = samples.await.unwrap_or_default();
     let values = Params([key, value].into_iter().flatten().flatten().collect());
     Ok(WRITE.form(&cx, &form::values(WRITE.fields, &values, &cx.params), None))
 }
 
-/// The fields of the key or the value. `None` if the topic has no schema for it.
-async fn sample(cx: &Cx, part: Part) -> Option<[(String, String); 2]> {
+/// Returns the fields of the key or the value, or `None` if the topic has no schema for it.
+async fn sample(cx: &PageContext, part: RecordPart) -> Option<[(String, String); 2]> {
     let topic = cx.params.get("topic");
-    let query = Sample {
+    let query = SampleQuery {
         topic: topic.to_owned(),
         part: part.to_string(),
         schema_id: latest(cx, topic, part).await.ok()??.id,
@@ -104,16 +105,16 @@ async fn sample(cx: &Cx, part: Part) -> Option<[(String, String); 2]> {
     ])
 }
 
-/// The form of [`WRITE`], filled with the record that the URL names.
-pub(super) async fn edit(cx: Cx) -> Result<Response, Failure> {
+/// Renders the form of [`WRITE`], filled with the record that the URL names.
+pub(super) async fn edit(cx: PageContext) -> PageResult<Response> {
     if cx.is_read_only() {
         return Err(crate::guard::read_only());
     }
-    let shown = record::read(&cx, &cx.params, Detail::Preview).await?;
-    let mut record = Record::of(&record::read(&cx, &cx.params, Detail::Raw).await?)?;
+    let shown = record::read(&cx, &cx.params, HitDetail::Preview).await?;
+    let mut record = OutgoingRecord::of(&record::read(&cx, &cx.params, HitDetail::Raw).await?)?;
     let mut values = Params::default();
     for (part, bytes, shown) in
-        [(Part::Key, &record.key, shown.key), (Part::Value, &record.value, shown.value)]
+        [(RecordPart::Key, &record.key, shown.key), (RecordPart::Value, &record.value, shown.value)]
     {
         let schema = bytes
             .as_deref()
@@ -133,7 +134,7 @@ pub(super) async fn edit(cx: Cx) -> Result<Response, Failure> {
             own.0.push(("topic".to_owned(), cx.params.get("topic").to_owned()));
             let encoded = self::bytes(&cx, &own, part, &mut Vec::new()).await.ok().flatten();
             // With other bytes, even other white space, it would be another key.
-            match bytes.as_ref().filter(|_| part == Part::Key && encoded != *bytes) {
+            match bytes.as_ref().filter(|_| part == RecordPart::Key && encoded != *bytes) {
                 Some(key) => own = fields("base64", BASE64.encode(key), String::new()),
                 None => record.headers.retain(|(name, _)| name != part.header().as_bytes()),
             }
@@ -148,13 +149,15 @@ pub(super) async fn edit(cx: Cx) -> Result<Response, Failure> {
     Ok(WRITE.form(&cx, &form::values(WRITE.fields, &values, &cx.params), None))
 }
 
-async fn write(cx: Cx, form: Params) -> Result<Plan, Failure> {
+async fn write(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     let topic = form.get("topic");
     let headers = form::lines(form.get("headers")).map(header);
-    let mut record = Record { headers: headers.collect::<Result<_, _>>()?, ..Record::default() };
-    record.key = bytes(&cx, &form, Part::Key, &mut record.headers).await?;
-    record.value = bytes(&cx, &form, Part::Value, &mut record.headers).await?;
-    let target = Target::new(&cx, topic, form.number("partition")?, record.key.as_deref(), 0)?;
+    let mut record =
+        OutgoingRecord { headers: headers.collect::<Result<_, _>>()?, ..OutgoingRecord::default() };
+    record.key = bytes(&cx, &form, RecordPart::Key, &mut record.headers).await?;
+    record.value = bytes(&cx, &form, RecordPart::Value, &mut record.headers).await?;
+    let target =
+        TargetPartition::new(&cx, topic, form.number("partition")?, record.key.as_deref(), 0)?;
 
     let size = |part: &Option<Vec<u8>>| {
         part.as_ref().map_or("null".to_owned(), |it| fmt::bytes(it.len() as u64))
@@ -175,15 +178,15 @@ async fn write(cx: Cx, form: Params) -> Result<Plan, Failure> {
     ]);
     let is_tombstone = record.key.is_some() && record.value.is_none();
     let lacks_schema = !["schema", "base64", "null"].contains(&form.get("value_format"))
-        && latest(&cx, topic, Part::Value).await.is_ok_and(|it| it.is_some());
+        && latest(&cx, topic, RecordPart::Value).await.is_ok_and(|it| it.is_some());
     // The latest schema may change before the confirmation.
     let mut basis = DefaultHasher::new();
     (target.partition, &record.key, &record.value, &record.headers).hash(&mut basis);
 
     let command = command(&cx, &form, &record);
     let as_user = cx.clone();
-    let back = Back::to("the records", "/topic/records", &[("name", topic)]);
-    let plan = Plan::new(&cx, command, back, move |_, _| async move {
+    let back = BackLink::to("the records", "/topic/records", &[("name", topic)]);
+    let plan = ChangePlan::new(&cx, command, back, move |_, _| async move {
         let offset = target.produce(&as_user, &record).await?;
         Ok(format!("Wrote the record at offset {offset} of {}-{}.", target.topic, target.partition))
     });
@@ -201,18 +204,18 @@ async fn write(cx: Cx, form: Params) -> Result<Plan, Failure> {
 
 type Header = (Vec<u8>, Option<Vec<u8>>);
 
-/// The key or the value of the form. A schema's GUID goes into a header, as Confluent's serializers have it.
+/// Returns the key or the value of the form. A schema's GUID goes into a header, as Confluent's serializers have it.
 async fn bytes(
-    cx: &Cx,
+    cx: &PageContext,
     form: &Params,
-    part: Part,
+    part: RecordPart,
     headers: &mut Vec<Header>,
-) -> Result<Option<Vec<u8>>, Failure> {
+) -> PageResult<Option<Vec<u8>>> {
     let topic = form.get("topic");
     let text = form.get(&part.to_string());
     let format = form.get(&format!("{part}_format"));
     let bytes = match format {
-        "text" if part == Part::Key && text.is_empty() => return Ok(None),
+        "text" if part == RecordPart::Key && text.is_empty() => return Ok(None),
         "null" if text.is_empty() => return Ok(None),
         "text" => Some(text.into()),
         "int32" => text.trim().parse().ok().map(|it: i32| it.to_be_bytes().into()),
@@ -226,7 +229,7 @@ async fn bytes(
                     "There is no subject {topic}-{part}. Register a schema, or name one by its id."
                 ))
             };
-            let query = Encode {
+            let query = EncodeQuery {
                 topic: topic.to_owned(),
                 part: part.to_string(),
                 schema: match schema {
@@ -238,7 +241,7 @@ async fn bytes(
             };
             let mut encoded =
                 cx.query(cx.config().node_id, &query).await.map_err(|refusal| match refusal {
-                    Refusal::Failed(why) => invalid(why),
+                    QueryError::Failed(why) => invalid(why),
                     forbidden => forbidden.into(),
                 })?;
             if query.schema.parse::<i32>().is_err() {
@@ -251,15 +254,19 @@ async fn bytes(
     bytes.map(Some).ok_or_else(|| invalid(format!("The {part} does not have the format {format}.")))
 }
 
-async fn latest(cx: &Cx, topic: &str, part: Part) -> Result<Option<Version>, Failure> {
+async fn latest(
+    cx: &PageContext,
+    topic: &str,
+    part: RecordPart,
+) -> PageResult<Option<SchemaVersion>> {
     if has_registry(cx) {
-        found(Version::read(cx, &format!("{topic}-{part}"), None).await)
+        found(SchemaVersion::read(cx, &format!("{topic}-{part}"), None).await)
     } else {
         Ok(None)
     }
 }
 
-fn header(line: &str) -> Result<Header, Failure> {
+fn header(line: &str) -> PageResult<Header> {
     let Some((name, text)) = line.split_once('=') else {
         return Ok((line.into(), None));
     };
@@ -271,7 +278,7 @@ fn header(line: &str) -> Result<Header, Failure> {
     Ok((name.into(), Some(value)))
 }
 
-/// The reverse of [`header`]. `None` if no line can have the name.
+/// Returns the line that [`header`] parses into this header, or `None` if no line can hold the header's name.
 fn header_line((name, value): &Header) -> Option<String> {
     let in_line = |bytes| plain_text(bytes).filter(|it| it.trim() == *it && !it.contains('\n'));
     let name =
@@ -283,21 +290,28 @@ fn header_line((name, value): &Header) -> Option<String> {
     })
 }
 
-/// The field `*_schema` for a key or a value that its schema has decoded whole.
-fn schema_of(part: Part, bytes: &[u8], shown: &Data, headers: &[Header]) -> Option<String> {
+/// Returns the field `*_schema` for a key or a value that its schema has decoded whole.
+fn schema_of(
+    part: RecordPart,
+    bytes: &[u8],
+    shown: &ShownData,
+    headers: &[Header],
+) -> Option<String> {
     let id = shown.schema.clone().filter(|_| !shown.is_cut)?;
-    if shown.format != Format::Protobuf {
+    if shown.format != DataFormat::Protobuf {
         return Some(id);
     }
     let headers = headers.iter().map(|(name, value)| (&name[..], value.as_deref()));
-    let (indexes, _) =
-        FramedPayload::parse(part, bytes, headers).ok()?.split(schema::Format::Protobuf).ok()?;
+    let (indexes, _) = FramedPayload::parse(part, bytes, headers)
+        .ok()?
+        .split(schema::SchemaType::Protobuf)
+        .ok()?;
     let indexes: Vec<String> = indexes.iter().map(u32::to_string).collect();
     Some(format!("{id} {}", indexes.join(".")))
 }
 
-/// The format and the text of a field.
-fn editable(bytes: &[u8], shown: &Data, has_schema: bool) -> (&'static str, String) {
+/// Returns the format and the text of a field.
+fn editable(bytes: &[u8], shown: &ShownData, has_schema: bool) -> (&'static str, String) {
     let json = Json::parse(&shown.text).ok().filter(|_| has_schema).map(|it| format!("{it:#}"));
     if let Some(json) = json.filter(|it| plain_text(it.as_bytes()).is_some()) {
         return ("schema", json);
@@ -310,21 +324,21 @@ fn editable(bytes: &[u8], shown: &Data, has_schema: bool) -> (&'static str, Stri
     }
 }
 
-/// `None` unless a text area gives the bytes back: a page makes special characters visible, and a browser drops a first line feed.
+/// Returns the bytes as text, or `None` if they would change: a page shows special characters, and a browser drops a first line feed.
 fn plain_text(bytes: &[u8]) -> Option<&str> {
     let is_altered =
         |c: char| (is_special(c) || "\u{200e}\u{200f}\u{61c}".contains(c)) && !"\n\t".contains(c);
     str::from_utf8(bytes).ok().filter(|it| !it.contains(is_altered) && !it.starts_with('\n'))
 }
 
-/// The tool takes a line of text, with a tab after the key.
-fn command(cx: &Cx, form: &Params, record: &Record) -> Command {
+/// Returns the equal command. The tool takes a line of text, with a tab after the key.
+fn command(cx: &PageContext, form: &Params, record: &OutgoingRecord) -> ToolCommand {
     let key = form.get("key");
     let value = form.get("value");
     let is_text = |part: &str| {
         form.get(&format!("{part}_format")) == "text" && !form.get(part).contains(['\n', '\t'])
     };
-    let command = Command::new(cx, "produce").option("topic", form.get("topic"));
+    let command = ToolCommand::new(cx, "produce").option("topic", form.get("topic"));
     let command = command.only_if(
         is_text("key")
             && is_text("value")

@@ -5,25 +5,27 @@ use maud::html;
 use serde_json::{Value, json};
 
 use super::{
-    Action,
-    command::Command,
+    ChangeKind,
+    command::ToolCommand,
     form::{self, Field},
-    plan::{Back, Plan, counted, invalid},
+    plan::{BackLink, ChangePlan, counted, invalid},
 };
 use crate::{
-    context::{Cx, Params},
-    pages::schemas::{
-        diff,
-        subjects::{self, Version, found, path},
+    context::{PageContext, Params},
+    pages::{
+        schemas::{
+            diff,
+            subjects::{self, SchemaVersion, found, path},
+        },
+        words::finding,
     },
-    pages::words::finding,
-    ui::{self, Failure, Level, Section, link},
+    ui::{self, Level, PageError, PageResult, Section, link},
 };
 
 const SUBJECT: Field = Field::required("subject", "Subject")
     .hint("Such as orders-value, for the values of the topic orders.");
 
-pub(super) const REGISTER: Action = Action {
+pub(super) const REGISTER: ChangeKind = ChangeKind {
     name: "register-schema",
     title: "Register schema",
     section: Section::Schemas,
@@ -43,7 +45,7 @@ pub(super) const REGISTER: Action = Action {
     plan: |cx, form| Box::pin(register(cx, form)),
 };
 
-pub(super) const DELETE: Action = Action {
+pub(super) const DELETE: ChangeKind = ChangeKind {
     name: "delete-subject",
     title: "Delete schemas",
     section: Section::Schemas,
@@ -51,7 +53,7 @@ pub(super) const DELETE: Action = Action {
     plan: |cx, form| Box::pin(delete(cx, form)),
 };
 
-pub(super) const SET_COMPATIBILITY: Action = Action {
+pub(super) const SET_COMPATIBILITY: ChangeKind = ChangeKind {
     name: "set-compatibility",
     title: "Set compatibility",
     section: Section::Schemas,
@@ -74,7 +76,7 @@ pub(super) const SET_COMPATIBILITY: Action = Action {
     plan: |cx, form| Box::pin(set_compatibility(cx, form)),
 };
 
-async fn register(cx: Cx, form: Params) -> Result<Plan, Failure> {
+async fn register(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     let name = form.get("subject");
     let format = form.get("format");
     let text = form.get("schema");
@@ -89,7 +91,7 @@ async fn register(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let check = format!("/compatibility{}/versions?verbose=true", path(name));
     let verdict = cx.registry(Method::POST, &check, Some(&body)).await?;
     let known = found(cx.registry(Method::POST, &path(name), Some(&body)).await)?;
-    let latest = found(Version::read(&cx, name, None).await)?;
+    let latest = found(SchemaVersion::read(&cx, name, None).await)?;
     let level = subjects::compatibility(&cx, name).await?;
 
     let registry = cx.clone();
@@ -99,7 +101,7 @@ async fn register(cx: Cx, form: Params) -> Result<Plan, Failure> {
         None => back_to(""),
     };
     let subject = name.to_owned();
-    let mut plan = Plan::new(&cx, command, back, move |_, _| async move {
+    let mut plan = ChangePlan::new(&cx, command, back, move |_, _| async move {
         let registered = registry.registry(Method::POST, &target, Some(&body)).await?;
         Ok(format!("The schema is registered under {subject}, with id {}.", registered["id"]))
     });
@@ -126,8 +128,8 @@ async fn register(cx: Cx, form: Params) -> Result<Plan, Failure> {
     })
 }
 
-/// `NAME=SUBJECT:VERSION`. A name may be a URL, and a subject may have a context: both hold colons.
-fn reference(line: &str) -> Result<Value, Failure> {
+/// Parses `NAME=SUBJECT:VERSION`. A name may be a URL, and a subject may have a context, so both can hold colons.
+fn reference(line: &str) -> PageResult<Value> {
     let parsed = line.split_once('=').and_then(|(name, rest)| {
         let (subject, version) = rest.rsplit_once(':')?;
         Some(json!({"name": name, "subject": subject, "version": version.parse::<i32>().ok()?}))
@@ -135,7 +137,7 @@ fn reference(line: &str) -> Result<Value, Failure> {
     parsed.ok_or_else(|| invalid(format!("The reference \"{line}\" is not NAME=SUBJECT:VERSION.")))
 }
 
-async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
+async fn delete(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     let name = form.get("subject");
     let version = form.number::<i32>("version")?;
     let command = command(&cx, name)?.words("--delete").options("version", version);
@@ -144,7 +146,7 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
         None => (path(name), all.clone()),
         Some(it) if all.contains(&it) => (format!("{}/versions/{it}", path(name)), vec![it]),
         Some(it) => {
-            return Err(Failure::new(
+            return Err(PageError::new(
                 StatusCode::NOT_FOUND,
                 format!("{name} has no version {it}."),
             ));
@@ -163,7 +165,7 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let registry = cx.clone();
     let done = format!("Soft-deleted {what} of {name}.");
     let back = back_to(if is_all { "" } else { name });
-    let plan = Plan::new(&cx, command, back, move |_, _| async move {
+    let plan = ChangePlan::new(&cx, command, back, move |_, _| async move {
         registry.registry(Method::DELETE, &target, None).await?;
         Ok(done)
     });
@@ -171,7 +173,7 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     Ok(plan.basis(format!("{doomed:?}")).confirmed_by(name))
 }
 
-async fn set_compatibility(cx: Cx, form: Params) -> Result<Plan, Failure> {
+async fn set_compatibility(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     let name = form.get("subject");
     let new = form.get("level");
     let command = command(&cx, name)?.option("set-compatibility", new);
@@ -188,27 +190,27 @@ async fn set_compatibility(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let target = subjects::config_path(name);
     let body = json!({"compatibility": new});
     let done = format!("Set the compatibility level of {scope} to {new}.");
-    let plan = Plan::new(&cx, command, back_to(name), move |_, _| async move {
+    let plan = ChangePlan::new(&cx, command, back_to(name), move |_, _| async move {
         registry.registry(Method::PUT, &target, Some(&body)).await?;
         Ok(done)
     });
     Ok(plan.effect(effect).basis(old))
 }
 
-/// An error if this broker's registry is off.
-fn command(cx: &Cx, subject: &str) -> Result<Command, Failure> {
+/// Begins a command of `sordini schemas`. Fails if this broker's registry is off.
+fn command(cx: &PageContext, subject: &str) -> PageResult<ToolCommand> {
     if !cx.config().registry.is_on {
         return Err(invalid(
             "The schema registry is off. The setting sordini.registry.listener turns it on.",
         ));
     }
-    let command = Command::bare("schemas").options("registry", cx.registry_url());
+    let command = ToolCommand::bare("schemas").options("registry", cx.registry_url());
     Ok(command.options("subject", Some(subject).filter(|it| !it.is_empty())))
 }
 
-fn back_to(subject: &str) -> Back {
+fn back_to(subject: &str) -> BackLink {
     match subject {
-        "" => Back::to("the schemas", "/schemas", &[]),
-        name => Back::to("the subject", "/subject", &[("name", name)]),
+        "" => BackLink::to("the schemas", "/schemas", &[]),
+        name => BackLink::to("the subject", "/subject", &[("name", name)]),
     }
 }

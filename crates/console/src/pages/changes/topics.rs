@@ -15,17 +15,16 @@ use maud::{ToHtml, html};
 use serde_json::json;
 
 use super::{
-    Action,
-    command::Command,
+    ChangeKind,
+    command::ToolCommand,
     form::{self, Field},
     offsets::{self, Offsets},
-    plan::{Back, Plan, counted, invalid, table},
+    plan::{BackLink, ChangePlan, counted, invalid, table},
 };
 use crate::{
-    context::{Cx, Params},
-    pages::topics::refuse_internal,
-    pages::words::finding,
-    ui::{self, Failure, Finding, Level, Section, link},
+    context::{PageContext, Params},
+    pages::{topics::refuse_internal, words::finding},
+    ui::{self, Finding, Level, PageError, PageResult, Section, link},
 };
 
 pub(super) const TOPIC: Field = Field::required("topic", "Topic");
@@ -34,10 +33,10 @@ pub(super) const ANY_PARTITION: Field =
 
 const DEFAULT: &str = "Empty means the broker's default.";
 
-/// A finding names so many groups, and counts the rest.
+/// The most groups that a preview names. It counts the rest.
 const GROUPS_MAX: usize = 20;
 
-pub(super) const CREATE: Action = Action {
+pub(super) const CREATE: ChangeKind = ChangeKind {
     name: "create-topic",
     title: "Create topic",
     section: Section::Topics,
@@ -51,7 +50,7 @@ pub(super) const CREATE: Action = Action {
     plan: |cx, form| Box::pin(create(cx, form)),
 };
 
-pub(super) const DELETE: Action = Action {
+pub(super) const DELETE: ChangeKind = ChangeKind {
     name: "delete-topic",
     title: "Delete topic",
     section: Section::Topics,
@@ -59,7 +58,7 @@ pub(super) const DELETE: Action = Action {
     plan: |cx, form| Box::pin(delete(cx, form)),
 };
 
-pub(super) const ADD_PARTITIONS: Action = Action {
+pub(super) const ADD_PARTITIONS: ChangeKind = ChangeKind {
     name: "add-partitions",
     title: "Add partitions",
     section: Section::Topics,
@@ -67,7 +66,7 @@ pub(super) const ADD_PARTITIONS: Action = Action {
     plan: |cx, form| Box::pin(add_partitions(cx, form)),
 };
 
-pub(super) const DELETE_RECORDS: Action = Action {
+pub(super) const DELETE_RECORDS: ChangeKind = ChangeKind {
     name: "delete-records",
     title: "Delete records",
     section: Section::Topics,
@@ -83,7 +82,7 @@ pub(super) const DELETE_RECORDS: Action = Action {
     plan: |cx, form| Box::pin(delete_records(cx, form)),
 };
 
-async fn create(cx: Cx, form: Params) -> Result<Plan, Failure> {
+async fn create(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     let name = form.get("topic").to_owned();
     refuse_internal(&cx, &name)?;
     let mut settings = Vec::new();
@@ -111,7 +110,7 @@ async fn create(cx: Cx, form: Params) -> Result<Plan, Failure> {
     }
     let count = topic.num_partitions;
     let factor = topic.replication_factor;
-    let command = Command::new(&cx, "topics")
+    let command = ToolCommand::new(&cx, "topics")
         .words("--create")
         .option("topic", &name)
         .options("partitions", (0 < count).then_some(count))
@@ -124,8 +123,8 @@ async fn create(cx: Cx, form: Params) -> Result<Plan, Failure> {
         [for setting in &settings => " It has " [Code: (setting)] "."]
     };
     let is_fragile = factor == 1 && 1 < cx.image().brokers.len();
-    let back = Back::to("the topics", "/topics", &[]);
-    let plan = Plan::new(&cx, command, back, move |client, _| async move {
+    let back = BackLink::to("the topics", "/topics", &[]);
+    let plan = ChangePlan::new(&cx, command, back, move |client, _| async move {
         send_create(client, CreateTopicsRequest::default(), topic).await?;
         Ok(format!("Created the topic {name}."))
     });
@@ -139,7 +138,7 @@ async fn send_create(
     mut client: Client,
     request: CreateTopicsRequest,
     topic: CreatableTopic,
-) -> Result<(i32, i16), Failure> {
+) -> PageResult<(i32, i16)> {
     let request = request.with_topics(vec![topic]).with_timeout_ms(client.timeout_ms());
     let result = client.any(7, &request).await?.topics.pop();
     let result = result.ok_or_else(client::unknown_partition)?;
@@ -147,13 +146,13 @@ async fn send_create(
     Ok((result.num_partitions, result.replication_factor))
 }
 
-/// The form's topic, unless it is internal.
-fn topic_of_users(cx: &Cx, form: &Params) -> Result<Arc<Topic>, Failure> {
+/// Returns the topic that the form names. Fails if it is internal.
+fn topic_of_users(cx: &PageContext, form: &Params) -> PageResult<Arc<Topic>> {
     let topic = offsets::topic(cx, form)?;
     refuse_internal(cx, &topic.name).map(|()| topic)
 }
 
-async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
+async fn delete(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     let topic = topic_of_users(&cx, &form)?;
     let name = form.get("topic");
     let id = topic.id;
@@ -170,9 +169,9 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let losses = losses(&cx, name, &logs.unwrap_or_default(), true).await;
     // The tool takes a regular expression.
     let command =
-        Command::new(&cx, "topics").words("--delete").option("topic", name.replace('.', r"\."));
-    let back = Back::to("the topics", "/topics", &[]);
-    let plan = Plan::new(&cx, command, back, move |mut client, _| async move {
+        ToolCommand::new(&cx, "topics").words("--delete").option("topic", name.replace('.', r"\."));
+    let back = BackLink::to("the topics", "/topics", &[]);
+    let plan = ChangePlan::new(&cx, command, back, move |mut client, _| async move {
         let request = DeleteTopicsRequest::default()
             .with_topics(vec![DeleteTopicState::default().with_topic_id(id)])
             .with_timeout_ms(client.timeout_ms());
@@ -193,7 +192,7 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     Ok(plan.basis(id).confirmed_by(name))
 }
 
-async fn add_partitions(cx: Cx, form: Params) -> Result<Plan, Failure> {
+async fn add_partitions(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     let topic = topic_of_users(&cx, &form)?;
     let name = form.get("topic");
     let old = topic.partitions.len();
@@ -208,15 +207,15 @@ async fn add_partitions(cx: Cx, form: Params) -> Result<Plan, Failure> {
         for result in client.any(3, &request).await?.results {
             refused(result.error_code, result.error_message.as_ref())?;
         }
-        Ok::<(), Failure>(())
+        Ok::<(), PageError>(())
     };
     send(cx.client(), request.clone().with_validate_only(true)).await?;
-    let command = Command::new(&cx, "topics")
+    let command = ToolCommand::new(&cx, "topics")
         .words("--alter")
         .option("topic", name.replace('.', r"\."))
         .option("partitions", new);
     let done = format!("The topic {name} has {}.", counted(new, "partition"));
-    let plan = Plan::new(&cx, command, back_to(name), move |client, _| async move {
+    let plan = ChangePlan::new(&cx, command, back_to(name), move |client, _| async move {
         send(client, request).await.map(|()| done)
     });
     let effect = sentence! { (link::topic(name)) " grows from " (old) " to " (counted(new, "partition")) ". Partitions cannot be removed." };
@@ -228,7 +227,7 @@ async fn add_partitions(cx: Cx, form: Params) -> Result<Plan, Failure> {
     Ok(plan.basis(format!("{} {old}", topic.id)))
 }
 
-async fn delete_records(cx: Cx, form: Params) -> Result<Plan, Failure> {
+async fn delete_records(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     let topic = topic_of_users(&cx, &form)?;
     let name = form.get("topic");
     let wanted = form.number::<i64>("offset")?;
@@ -262,8 +261,8 @@ async fn delete_records(cx: Cx, form: Params) -> Result<Plan, Failure> {
         |((topic, index), offset)| json!({"topic": topic, "partition": index, "offset": offset}),
     );
     let file = json!({"partitions": entries.collect::<Vec<_>>()});
-    let command = Command::new(&cx, "delete-records").file("offset-json-file", file);
-    let plan = Plan::new(&cx, command, back_to(name), move |mut client, _| async move {
+    let command = ToolCommand::new(&cx, "delete-records").file("offset-json-file", file);
+    let plan = ChangePlan::new(&cx, command, back_to(name), move |mut client, _| async move {
         let leaders = client.leaders(&[&*topic.name]).await?;
         for (done_count, (partition, offset)) in starts.iter().enumerate() {
             let leader = leaders.leader(partition).ok();
@@ -287,7 +286,7 @@ async fn send_delete_records(
     leader: Option<i32>,
     (topic, index): &TopicPartition,
     offset: i64,
-) -> Result<(), Failure> {
+) -> PageResult<()> {
     let leader = leader.ok_or_else(leaderless)?;
     let partition = DeleteRecordsPartition::default().with_partition_index(*index);
     let topic = DeleteRecordsTopic::default()
@@ -301,7 +300,7 @@ async fn send_delete_records(
     Ok(results.try_for_each(|it| refused(it.error_code, None))?)
 }
 
-/// Transaction markers and compacted records have offsets too, so the count is an upper bound.
+/// Says how many records the ranges hold. That is an upper bound, because transaction markers and compacted records have offsets too.
 fn records(logs: &BTreeMap<TopicPartition, Range<i64>>) -> String {
     match logs.values().map(|log| log.end - log.start).sum::<i64>() {
         0 => "no records".to_owned(),
@@ -309,9 +308,9 @@ fn records(logs: &BTreeMap<TopicPartition, Range<i64>>) -> String {
     }
 }
 
-/// The groups that have not read all `doomed` records. If the topic goes, the other groups lose their offsets too.
+/// Warns of each group that has not read all `doomed` records. If the whole topic goes, the other groups lose their offsets too.
 async fn losses(
-    cx: &Cx,
+    cx: &PageContext,
     topic: &str,
     doomed: &BTreeMap<TopicPartition, Range<i64>>,
     is_whole_topic: bool,
@@ -342,6 +341,6 @@ async fn losses(
     sentences.map(|it| finding(Level::Warning, it)).collect()
 }
 
-pub(super) fn back_to(topic: &str) -> Back {
-    Back::to("the partitions", "/topic/partitions", &[("name", topic)])
+pub(super) fn back_to(topic: &str) -> BackLink {
+    BackLink::to("the partitions", "/topic/partitions", &[("name", topic)])
 }

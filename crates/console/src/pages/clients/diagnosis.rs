@@ -29,7 +29,7 @@ use crate::{
     },
     reports::{
         connections::Throttling,
-        events::{Client, Event, Kind, Reason},
+        events::{Event, EventClient, EventKind, RefusalReason},
     },
     ui::{Level, Sentence, fmt, link},
 };
@@ -37,24 +37,24 @@ use crate::{
 /// A problem that has not occurred for this long counts as past.
 pub(super) const RECENT_MS: i64 = 300_000;
 
-/// The label of a refusal that is history.
+/// The label of a refusal that has not occurred lately.
 pub(super) const EARLIER: &str = "Refused earlier";
 
 /// A client that has looked up a missing topic this often is in trouble.
 const LOOKUPS_MAX: u64 = 3;
 
 /// The state of the cluster that a diagnosis compares events with.
-pub(super) struct Facts<'a> {
+pub(super) struct ClusterFacts<'a> {
     image: &'a ClusterImage,
     authorizer: Option<&'a Authorizer>,
     /// The permissions of the console's user.
     access: &'a RequestAccess,
-    /// Built for the first throttled client.
+    /// The quotas, which are indexed only if a client is throttled.
     quotas: OnceCell<QuotaRules>,
     now: i64,
 }
 
-pub(super) struct Cause {
+pub(super) struct Diagnosis {
     pub(super) level: Level,
     pub(super) label: &'static str,
     pub(super) sentence: Sentence,
@@ -62,21 +62,20 @@ pub(super) struct Cause {
 }
 
 /// The outlook for a refusal, judged by the cluster's state.
-enum Outlook {
+enum RefusalOutlook {
     /// The same request would pass now, for this reason.
     Resolved(&'static str),
-    /// With further sentences, if the state explains more.
+    /// The request may still be refused. The sentence is empty unless the cluster's state explains more.
     Open(Sentence, Vec<Remedy>),
 }
 
-impl Cause {
-    /// Without remedies.
+impl Diagnosis {
     pub(super) fn new(level: Level, label: &'static str, sentence: Sentence) -> Self {
         Self { level, label, sentence, remedies: Vec::new() }
     }
 }
 
-impl<'a> Facts<'a> {
+impl<'a> ClusterFacts<'a> {
     pub(super) fn new(
         image: &'a ClusterImage,
         authorizer: Option<&'a Authorizer>,
@@ -86,25 +85,25 @@ impl<'a> Facts<'a> {
         Self { image, authorizer, access, quotas: OnceCell::new(), now }
     }
 
-    /// The causes of one client's refusals, worst first and then newest first. `events` are newest first.
-    pub(super) fn causes(&self, events: &[BrokerEvent]) -> Vec<Cause> {
+    /// Returns the causes of one client's refusals, worst first and then newest first. `events` are newest first.
+    pub(super) fn causes(&self, events: &[BrokerEvent]) -> Vec<Diagnosis> {
         let events = merged(events);
-        let mut causes: Vec<Cause> = events.iter().map(|it| self.refusal(it)).collect();
+        let mut causes: Vec<Diagnosis> = events.iter().map(|it| self.refusal(it)).collect();
         causes.sort_by_key(|cause| Reverse(cause.level));
         causes
     }
 
-    fn refusal(&self, event: &Event) -> Cause {
+    fn refusal(&self, event: &Event) -> Diagnosis {
         // Tools look for a topic before they create it. A client that needs the topic keeps looking it up.
-        let is_lookup = matches!(&event.kind, Kind::RefusedBatch { partition: ..0, reason, .. } if reason.is_unavailable())
+        let is_lookup = matches!(&event.kind, EventKind::RefusedBatch { partition: ..0, reason, .. } if reason.is_unavailable())
             && event.count < LOOKUPS_MAX;
         let is_recent = self.now - event.last_ms < RECENT_MS && !is_lookup;
         let (level, more, remedies) = match self.outlook(&event.kind) {
-            Outlook::Resolved(why) => (Level::Good, sentence! { " " (why) }, Vec::new()),
-            Outlook::Open(more, remedies) if is_recent => (Level::Critical, more, remedies),
-            Outlook::Open(more, remedies) => (Level::Info, more, remedies),
+            RefusalOutlook::Resolved(why) => (Level::Good, sentence! { " " (why) }, Vec::new()),
+            RefusalOutlook::Open(more, remedies) if is_recent => (Level::Critical, more, remedies),
+            RefusalOutlook::Open(more, remedies) => (Level::Info, more, remedies),
         };
-        Cause {
+        Diagnosis {
             level,
             label: match level {
                 Level::Info => EARLIER,
@@ -117,21 +116,32 @@ impl<'a> Facts<'a> {
         }
     }
 
-    fn outlook(&self, kind: &Kind) -> Outlook {
-        let open = |remedies| Outlook::Open(Sentence::default(), remedies);
+    fn outlook(&self, kind: &EventKind) -> RefusalOutlook {
+        let open = |remedies| RefusalOutlook::Open(Sentence::default(), remedies);
         match kind {
-            Kind::RefusedBatch { topic, partition, reason, .. } => match (reason, reason.code()) {
-                (Reason::TooLarge { size, .. }, _) => self.of_size(topic, *size),
-                (Reason::NotEnoughReplicas { required, .. }, _) => {
-                    self.of_replicas(topic, *required)
+            EventKind::RefusedBatch { topic, partition, reason, .. } => {
+                match (reason, reason.code()) {
+                    (RefusalReason::TooLarge { size, .. }, _) => self.of_size(topic, *size),
+                    (RefusalReason::NotEnoughReplicas { required, .. }, _) => {
+                        self.of_replicas(topic, *required)
+                    }
+                    (_, Some(ErrorCode::UnknownTopicOrPartition)) => {
+                        self.of_missing(topic, *partition)
+                    }
+                    (_, Some(ErrorCode::LeaderNotAvailable)) => self.of_leaders(topic),
+                    _ => open(Vec::new()),
                 }
-                (_, Some(ErrorCode::UnknownTopicOrPartition)) => self.of_missing(topic, *partition),
-                (_, Some(ErrorCode::LeaderNotAvailable)) => self.of_leaders(topic),
-                _ => open(Vec::new()),
-            },
-            Kind::Denial { client, request, operation, resource_type, resource_name, rule } => {
+            }
+            EventKind::Denial {
+                client,
+                request,
+                operation,
+                resource_type,
+                resource_name,
+                rule,
+            } => {
                 if self.allows(client, operation, resource_type, resource_name) == Some(true) {
-                    return Outlook::Resolved("The ACLs allow it now.");
+                    return RefusalOutlook::Resolved("The ACLs allow it now.");
                 }
                 let allow = |operation: &str| {
                     Remedy::allow(&client.principal, operation, resource_type, resource_name)
@@ -154,7 +164,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    fn of_missing(&self, topic: &str, partition: i32) -> Outlook {
+    fn of_missing(&self, topic: &str, partition: i32) -> RefusalOutlook {
         let Some(known) = self.image.topic(topic) else {
             let remedy = Remedy {
                 label: "Create the topic".to_owned(),
@@ -162,38 +172,38 @@ impl<'a> Facts<'a> {
                 params: vec![("topic", topic.to_owned())],
             };
             let more = sentence! { " There is still no such topic: compare the name with the " [Link("/topics"): "topics"] "." };
-            return Outlook::Open(more, vec![remedy]);
+            return RefusalOutlook::Open(more, vec![remedy]);
         };
         if partition < 0 || known.partitions.contains_key(&partition) {
-            Outlook::Resolved("It exists now.")
+            RefusalOutlook::Resolved("It exists now.")
         } else {
-            Outlook::Open(
+            RefusalOutlook::Open(
                 sentence! { " The topic has " (counted(known.partitions.len(), "partition", "partitions")) "." },
                 Vec::new(),
             )
         }
     }
 
-    fn of_leaders(&self, topic: &str) -> Outlook {
+    fn of_leaders(&self, topic: &str) -> RefusalOutlook {
         let partitions = self.image.topic(topic).into_iter().flat_map(|it| it.partitions.values());
         let offline = partitions.filter(|it| it.leader < 0);
         let replicas: BTreeSet<i32> = offline.flat_map(|it| it.replicas.iter().copied()).collect();
         match &Vec::from_iter(replicas)[..] {
-            [] => Outlook::Resolved("The topic lacks no leader now."),
-            replicas => Outlook::Open(
+            [] => RefusalOutlook::Resolved("The topic lacks no leader now."),
+            replicas => RefusalOutlook::Open(
                 sentence! { " The offline partitions have their replicas on " (nodes(replicas)) "." },
                 Vec::new(),
             ),
         }
     }
 
-    fn of_size(&self, topic: &str, size: usize) -> Outlook {
+    fn of_size(&self, topic: &str, size: usize) -> RefusalOutlook {
         const KEY: &str = "max.message.bytes";
         // Only the topic's own value is known to hold at every broker.
         let configs = self.image.config(ResourceKind::Topic, topic);
         let max = configs.and_then(|configs| configs.get(KEY)?.trim().parse::<usize>().ok());
         if max.is_some_and(|max| size <= max) {
-            return Outlook::Resolved("The topic allows this size now.");
+            return RefusalOutlook::Resolved("The topic allows this size now.");
         }
         let proposed = size.checked_next_power_of_two().and_then(|it| i32::try_from(it).ok());
         let remedy = Remedy {
@@ -206,26 +216,32 @@ impl<'a> Facts<'a> {
                 ("value", proposed.unwrap_or(i32::MAX).to_string()),
             ],
         };
-        Outlook::Open(Sentence::default(), vec![remedy])
+        RefusalOutlook::Open(Sentence::default(), vec![remedy])
     }
 
-    fn of_replicas(&self, topic: &str, required: usize) -> Outlook {
+    fn of_replicas(&self, topic: &str, required: usize) -> RefusalOutlook {
         let Some(topic) = self.image.topic(topic) else {
-            return Outlook::Open(Sentence::default(), Vec::new());
+            return RefusalOutlook::Open(Sentence::default(), Vec::new());
         };
         let short = topic.partitions.values().filter(|it| it.isr.len() < required);
         if short.clone().next().is_none() {
-            return Outlook::Resolved("Enough replicas are in sync now.");
+            return RefusalOutlook::Resolved("Enough replicas are in sync now.");
         }
         let behind = short.flat_map(|it| it.replicas.iter().filter(|id| !it.isr.contains(id)));
         let behind = Vec::from_iter(behind.copied().collect::<BTreeSet<i32>>());
         let more =
             sentence! { [if !behind.is_empty() => " The ISR still lacks " (nodes(&behind)) "."] };
-        Outlook::Open(more, Vec::new())
+        RefusalOutlook::Open(more, Vec::new())
     }
 
-    /// `None` if the event's texts cannot be parsed, as from a newer broker.
-    fn allows(&self, client: &Client, operation: &str, kind: &str, name: &str) -> Option<bool> {
+    /// Returns whether the ACLs allow the operation now, or `None` without an authorizer or if a newer broker's texts cannot be parsed.
+    fn allows(
+        &self,
+        client: &EventClient,
+        operation: &str,
+        kind: &str,
+        name: &str,
+    ) -> Option<bool> {
         let rules = self.authorizer?;
         let acls = &*self.image.acls;
         let operation = Operation::parse(operation)?;
@@ -240,8 +256,13 @@ impl<'a> Facts<'a> {
         Some(is_allowed || operation == Operation::IDEMPOTENT_WRITE && writes_any())
     }
 
-    /// `last` is the client's latest delay.
-    pub(super) fn throttling(&self, client_id: &str, principal: &str, last: &Throttling) -> Cause {
+    /// Explains which quotas throttle a client. `last` is the client's latest delay.
+    pub(super) fn throttling(
+        &self,
+        client_id: &str,
+        principal: &str,
+        last: &Throttling,
+    ) -> Diagnosis {
         let user = principal.split_once(':').map_or("", |(_, name)| name);
         let own_key = match &*last.request {
             "Produce" => Some(QuotaKey::ProducerByteRate),
@@ -280,7 +301,7 @@ impl<'a> Facts<'a> {
                 ("value", rule.limit.to_string()),
             ],
         });
-        Cause {
+        Diagnosis {
             level: if has_quota { Level::Warning } else { Level::Good },
             label: "Throttled",
             sentence,
@@ -289,14 +310,16 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// One event for each cause, newest first: a client meets the same cause at several brokers, and from several hosts.
+/// Returns one event for each cause, newest first: a client meets the same cause at several brokers, and from several hosts.
 fn merged(events: &[BrokerEvent]) -> Vec<Event> {
     let mut by_cause: BTreeMap<_, Event> = BTreeMap::new();
     for (_, event) in events {
         let detail = match &event.kind {
-            Kind::Denial { operation, resource_type, .. } => (&**operation, &**resource_type),
-            Kind::RefusedBatch { reason: Reason::Other { code, .. }, .. } => (&**code, ""),
-            Kind::FailedAuthentication { listener, reason, .. } => (&**listener, &**reason),
+            EventKind::Denial { operation, resource_type, .. } => (&**operation, &**resource_type),
+            EventKind::RefusedBatch { reason: RefusalReason::Other { code, .. }, .. } => {
+                (&**code, "")
+            }
+            EventKind::FailedAuthentication { listener, reason, .. } => (&**listener, &**reason),
             _ => ("", ""),
         };
         let cause = (label(&event.kind).1, events::resource(&event.kind), detail);
@@ -318,8 +341,8 @@ mod tests {
     const NOW: i64 = 1_000_000;
 
     fn denial(request: &str, operation: &str, last_ms: i64) -> BrokerEvent {
-        let kind = Kind::Denial {
-            client: Client {
+        let kind = EventKind::Denial {
+            client: EventClient {
                 id: "shop".to_owned(),
                 principal: "User:alice".to_owned(),
                 host: [10, 0, 0, 1].into(),
@@ -333,10 +356,10 @@ mod tests {
         (1, Event { first_ms: last_ms, last_ms, count: 2, kind })
     }
 
-    fn causes(authorizer: &Authorizer, events: &[BrokerEvent]) -> Vec<Cause> {
+    fn causes(authorizer: &Authorizer, events: &[BrokerEvent]) -> Vec<Diagnosis> {
         let image = ClusterImage::empty("cluster");
         let access = RequestAccess::default();
-        Facts::new(&image, Some(authorizer), &access, NOW).causes(events)
+        ClusterFacts::new(&image, Some(authorizer), &access, NOW).causes(events)
     }
 
     #[test]

@@ -6,26 +6,26 @@ use network::clock;
 
 use super::{FINDINGS_MAX, finding, refusals};
 use crate::{
-    context::Cx,
+    context::PageContext,
     pages::verdicts::Verdict,
-    reports::refusals::{Refusals, Resource},
+    reports::refusals::{RefusalsQuery, RefusedResource},
     ui::Level,
 };
 
-/// By group id.
+/// The verdicts on refused clients, by the id of the group that the refusals name.
 pub(in crate::pages) struct GroupRefusals(BTreeMap<String, Vec<Verdict>>);
 
 impl GroupRefusals {
     pub(in crate::pages) const LABEL: &str = "refused";
 
     /// Gathers the data of one group, or of all. The result is empty for a user without DESCRIBE on the cluster.
-    pub(in crate::pages) async fn gather(cx: &Cx, group: Option<&str>) -> Self {
-        let query = Refusals { group: group.map(str::to_owned) };
+    pub(in crate::pages) async fn gather(cx: &PageContext, group: Option<&str>) -> Self {
+        let query = RefusalsQuery { group: group.map(str::to_owned) };
         let mut clients: BTreeMap<_, Vec<refusals::BrokerRefusals>> = BTreeMap::new();
         for (node, report) in cx.query_all(&query).await.reports {
             for series in report.refusals {
                 let client = &series.item.client;
-                if let Resource::Group(id) = &series.item.resource {
+                if let RefusedResource::Group(id) = &series.item.resource {
                     let key = (id.clone(), client.id.clone(), client.principal.clone());
                     clients.entry(key).or_default().push((node, series));
                 }
@@ -42,7 +42,7 @@ impl GroupRefusals {
         Self(groups)
     }
 
-    /// The group's refusals take the place of a green verdict.
+    /// Adds the group's refusals to its verdicts. They take the place of a green verdict.
     pub(in crate::pages) fn add(&self, group: &str, verdicts: &mut Vec<Verdict>) {
         if let Some(refused) = self.0.get(group).filter(|it| !it.is_empty()) {
             verdicts.retain(|it| it.finding.level != Level::Good);

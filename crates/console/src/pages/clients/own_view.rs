@@ -4,18 +4,18 @@ use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr};
 
 use maud::{Html, html};
 
-use super::diagnosis::Cause;
+use super::diagnosis::Diagnosis;
 use crate::{
-    context::Cx,
-    pages::words::known,
-    reports::telemetry::{Instance, SUMMARIZED, TelemetryReport},
+    context::PageContext,
+    pages::words::or_dash,
+    reports::telemetry::{InstanceMetrics, SUMMARIZED, TelemetryReport},
     ui::{self, Level, Sentence, Table, fmt, link},
 };
 
-/// An application that waits in `poll` for less than this share of its time is what limits its consumer.
+/// A consumer that waits in `poll` for less than this share of its time is limited by its application.
 const IDLE_RATIO_MIN: f64 = 0.1;
 
-/// A tenth of the default `max.poll.interval.ms`.
+/// A longer time between two polls shows a slow application. It is a tenth of the default `max.poll.interval.ms`.
 const BETWEEN_POLLS_MAX_MS: f64 = 30_000.0;
 
 /// The share of its time that `send` may wait for the buffer, and how long a record may wait in it.
@@ -29,7 +29,7 @@ const IN_FLIGHT: f64 = 5.0;
 const NETWORK_MIN_MS: f64 = 50.0;
 
 /// The metrics in the table, with their labels and units. librdkafka has only the idle ratio and the queue time.
-const SHOWN: [(&str, &str, Format); 9] = [
+const SHOWN: [(&str, &str, FormatValue); 9] = [
     ("producer_record_send_rate", "Records sent", fmt::rate),
     ("producer_record_error_total", "Records given up", count),
     ("producer_record_retry_total", "Retries", count),
@@ -41,17 +41,17 @@ const SHOWN: [(&str, &str, Format); 9] = [
     ("consumer_time_between_poll_max", "Longest time between polls", duration),
 ];
 
-type Format = fn(f64) -> String;
+type FormatValue = fn(f64) -> String;
 
 #[derive(Debug, Default)]
-pub(super) struct OwnView {
-    instances: Vec<Instance>,
+pub(super) struct PushedMetrics {
+    instances: Vec<InstanceMetrics>,
     /// The brokers' own times, by broker and the client's host.
     request_ms: BTreeMap<(i32, IpAddr), f64>,
 }
 
-impl OwnView {
-    /// If an instance has changed its broker, its newest push counts.
+impl PushedMetrics {
+    /// Merges the brokers' reports. If an instance has changed its broker, its newest push counts.
     pub(super) fn new(reports: Vec<(i32, TelemetryReport)>) -> Self {
         let mut view = Self::default();
         for (node, report) in reports {
@@ -73,8 +73,8 @@ impl OwnView {
         !self.request_ms.is_empty()
     }
 
-    /// Each cause once, for the first instance that has it. A quota's delay looks like the network's, so `is_throttled` leaves that out.
-    pub(super) fn causes(&self, is_throttled: bool) -> Vec<Cause> {
+    /// Diagnoses each problem once. The network is not blamed if the client `is_throttled`, because a quota's delay looks the same.
+    pub(super) fn causes(&self, is_throttled: bool) -> Vec<Diagnosis> {
         let open = || self.instances.iter().filter(|it| !it.is_closed);
         let causes = [
             self.instances.iter().filter_map(given_up).max_by_key(|it| it.level),
@@ -85,7 +85,7 @@ impl OwnView {
         causes.into_iter().flatten().collect()
     }
 
-    pub(super) fn table(&self, cx: &Cx) -> Html {
+    pub(super) fn table(&self, cx: &PageContext) -> Html {
         let mut table = Table::new(cx, "instances", self.instances.iter().collect())
             .column("Instance", |it| html! {
                 span.mono { (it.id) } br; span.muted { (it.host) ", " @if it.is_closed { "closed " } (fmt::time(it.received_ms)) }
@@ -97,8 +97,8 @@ impl OwnView {
             });
         for (name, label, format) in SHOWN {
             if self.instances.iter().any(|it| it.values.contains_key(name)) {
-                table =
-                    table.number(label, move |it| known(it.values.get(name).copied().map(format)));
+                table = table
+                    .number(label, move |it| or_dash(it.values.get(name).copied().map(format)));
             }
         }
         ui::card(
@@ -110,7 +110,7 @@ impl OwnView {
         )
     }
 
-    fn slow_network(&self, instance: &Instance) -> Option<Cause> {
+    fn slow_network(&self, instance: &InstanceMetrics) -> Option<Diagnosis> {
         let is_producer = instance.values.keys().any(|it| it.starts_with("producer_"));
         // A consumer's requests wait at the broker for records, and the two sides average over different periods.
         let factor = if is_producer { IN_FLIGHT } else { 2.0 };
@@ -122,11 +122,11 @@ impl OwnView {
             ", which takes " (duration(broker_ms)) " itself. "
             [Muted: "A client whose threads get too little CPU time looks the same."]
         };
-        Some(Cause::new(Level::Warning, "Slow network", sentence))
+        Some(Diagnosis::new(Level::Warning, "Slow network", sentence))
     }
 
-    /// Each broker that both sides have a time for: its id, the client's time, and its own.
-    fn latencies(&self, instance: &Instance) -> impl Iterator<Item = (i32, f64, f64)> {
+    /// Returns the id of each broker whose latency both sides have measured, with the client's time and the broker's.
+    fn latencies(&self, instance: &InstanceMetrics) -> impl Iterator<Item = (i32, f64, f64)> {
         let own = instance.request_ms.iter();
         own.filter_map(|(node, ms)| {
             Some((*node, *ms, *self.request_ms.get(&(*node, instance.host))?))
@@ -134,7 +134,7 @@ impl OwnView {
     }
 }
 
-fn given_up(instance: &Instance) -> Option<Cause> {
+fn given_up(instance: &InstanceMetrics) -> Option<Diagnosis> {
     let total = value(instance, "producer_record_error_total").filter(|it| 0.0 < *it)?;
     let is_recent = value(instance, "producer_record_error_rate").is_some_and(|it| 0.0 < it);
     let sentence = sentence! {
@@ -142,10 +142,10 @@ fn given_up(instance: &Instance) -> Option<Cause> {
         [if is_recent => ", some in the last minute"] ". No broker may have seen them. The application's callbacks got the errors."
     };
     let level = if is_recent { Level::Critical } else { Level::Warning };
-    Some(Cause::new(level, "Records given up", sentence))
+    Some(Diagnosis::new(level, "Records given up", sentence))
 }
 
-fn full_buffer(instance: &Instance) -> Option<Cause> {
+fn full_buffer(instance: &InstanceMetrics) -> Option<Diagnosis> {
     let ratio =
         value(instance, "producer_bufferpool_wait_ratio").filter(|it| BUFFER_WAIT_RATIO_MAX < *it);
     let queued_ms =
@@ -161,10 +161,10 @@ fn full_buffer(instance: &Instance) -> Option<Cause> {
         },
         (None, None) => return None,
     };
-    Some(Cause::new(Level::Warning, "Buffer full", sentence))
+    Some(Diagnosis::new(Level::Warning, "Buffer full", sentence))
 }
 
-fn slow_application(instance: &Instance) -> Option<Cause> {
+fn slow_application(instance: &InstanceMetrics) -> Option<Diagnosis> {
     let idle = value(instance, "consumer_poll_idle_ratio_avg").filter(|it| *it < IDLE_RATIO_MIN);
     let Some(pause_ms) = value(instance, "consumer_time_between_poll_max") else {
         // librdkafka returns one record from a poll, and its ratio is the mean of all polls. A burst of records makes it small.
@@ -172,7 +172,7 @@ fn slow_application(instance: &Instance) -> Option<Cause> {
             "The application may be slow: " (name(instance)) " seldom waits in " [Code: "poll"] ". "
             [Muted: "With librdkafka, one that keeps up with bursts of records looks the same. The lag of its group tells."]
         };
-        return idle.map(|_| Cause::new(Level::Info, "May be slow", sentence));
+        return idle.map(|_| Diagnosis::new(Level::Info, "May be slow", sentence));
     };
     let pause_ms = Some(pause_ms).filter(|it| BETWEEN_POLLS_MAX_MS < *it);
     let sentence = sentence! {
@@ -182,15 +182,15 @@ fn slow_application(instance: &Instance) -> Option<Cause> {
         [if let Some(ms) = pause_ms => " takes up to " (duration(ms)) " between two polls"]
         "."
     };
-    idle.or(pause_ms).map(|_| Cause::new(Level::Warning, "Slow application", sentence))
+    idle.or(pause_ms).map(|_| Diagnosis::new(Level::Warning, "Slow application", sentence))
 }
 
-fn value(instance: &Instance, name: &str) -> Option<f64> {
+fn value(instance: &InstanceMetrics, name: &str) -> Option<f64> {
     debug_assert!(SUMMARIZED.contains(&name), "the list of clients would lack {name}");
     instance.values.get(name).copied()
 }
 
-fn name(instance: &Instance) -> Sentence {
+fn name(instance: &InstanceMetrics) -> Sentence {
     sentence! { "the instance " [Mono: (instance.id)] " at " (instance.host) }
 }
 
@@ -216,7 +216,7 @@ mod tests {
     /// The findings for an instance with these values and this latency at node 1, which takes 10 ms itself.
     fn findings(values: &[(&str, f64)], latency_ms: f64) -> String {
         let host = IpAddr::from([10, 0, 0, 1]);
-        let instance = |received_ms, values: &[(&str, f64)]| Instance {
+        let instance = |received_ms, values: &[(&str, f64)]| InstanceMetrics {
             id: "i".to_owned(),
             host,
             received_ms,
@@ -225,7 +225,7 @@ mod tests {
             request_ms: [(1, latency_ms)].into(),
         };
         let outdated = instance(1, &[("producer_record_error_total", 9.0)]);
-        let view = OwnView::new(vec![
+        let view = PushedMetrics::new(vec![
             (1, TelemetryReport { instances: vec![outdated], request_ms: [(host, 10.0)].into() }),
             (
                 2,

@@ -8,17 +8,19 @@ use protocol::{
     error::{self, ErrorCode},
 };
 
-use super::diagnosis::{Cause, EARLIER, RECENT_MS};
+use super::diagnosis::{Diagnosis, EARLIER, RECENT_MS};
 use crate::{
-    context::Cx,
+    context::PageContext,
     pages::{
         events::{self, sentence::subject},
         words::count,
     },
     reports::{
         connections::Throttling,
-        events::Kind,
-        refusals::{Error, PAUSE_MAX_MS, RefusedRequest, Resource, Series, Severity},
+        events::EventKind,
+        refusals::{
+            EventSeries, PAUSE_MAX_MS, RefusalCode, RefusedRequest, RefusedResource, Severity,
+        },
     },
     ui::{Level, Sentence, Table, fmt, link},
 };
@@ -26,27 +28,27 @@ use crate::{
 /// A client that has got the same transient error for this long does not recover.
 const PERSISTENT_MS: i64 = 60_000;
 
-/// A client is in trouble if so many of its recent commits on one host were refused in the same way, with pauses between them.
+/// A client is in trouble if this many of its recent commits on one host were refused in the same way, with pauses between them.
 const COMMITS_MIN: usize = 4;
 
 /// An event and the response that it has led to are at most this far apart.
 const SAME_REQUEST_MS: i64 = 5000;
 
 /// A series of refusals, and the broker that has recorded it.
-pub(super) type BrokerRefusals = (i32, Series<RefusedRequest>);
+pub(super) type BrokerRefusals = (i32, EventSeries<RefusedRequest>);
 
-/// One cause for each error and resource of one client, newest first. `refusals` are newest first. A refusal is left out if one of the
-/// client's `events` tells more about it.
+/// Returns one cause for each error and resource of one client, newest first. `refusals` are newest first. A refusal is left out if one of
+/// the client's `events` tells more about it.
 pub(super) fn causes(
     refusals: &[BrokerRefusals],
     events: &[events::BrokerEvent],
     now: i64,
-) -> Vec<Cause> {
+) -> Vec<Diagnosis> {
     let mut commits: BTreeMap<_, usize> = BTreeMap::new();
     for key in refusals.iter().filter_map(|(_, it)| recent_commit(it, now)) {
         *commits.entry(key).or_default() += 1;
     }
-    let mut merged: BTreeMap<_, Series<RefusedRequest>> = BTreeMap::new();
+    let mut merged: BTreeMap<_, EventSeries<RefusedRequest>> = BTreeMap::new();
     for (_, series) in refusals {
         let repeats = recent_commit(series, now).and_then(|key| commits.get(&key));
         let is_trouble = is_trouble(series, now) || Some(&COMMITS_MIN) <= repeats;
@@ -65,18 +67,18 @@ pub(super) fn causes(
     merged.iter().map(|it| cause(it, now)).collect()
 }
 
-/// When a quota last delayed the client, on any connection. The sum of the delays is not known, and is 0.
+/// Returns when a quota last delayed the client, on any connection. The sum of the delays is not known, and is 0.
 pub(super) fn throttling(refusals: &[BrokerRefusals]) -> Option<Throttling> {
     refusals.iter().find_map(|(_, series)| match series.item.error {
-        Error::Throttled { api_key } => {
+        RefusalCode::Throttled { api_key } => {
             Some(Throttling { last_ms: series.last_ms, request: api_name(api_key), total_ms: 0 })
         }
         _ => None,
     })
 }
 
-/// Every error, also those that are no trouble.
-pub(super) fn table(cx: &Cx, refusals: Vec<BrokerRefusals>) -> Html {
+/// Renders all errors, including those that are no trouble.
+pub(super) fn table(cx: &PageContext, refusals: Vec<BrokerRefusals>) -> Html {
     let rows = refusals.into_iter().map(|(node, series)| {
         let (request, error) = names(series.item.error);
         (request, error, node, series)
@@ -97,7 +99,7 @@ pub(super) fn table(cx: &Cx, refusals: Vec<BrokerRefusals>) -> Html {
         .render()
 }
 
-fn is_trouble(series: &Series<RefusedRequest>, now: i64) -> bool {
+fn is_trouble(series: &EventSeries<RefusedRequest>, now: i64) -> bool {
     match series.item.severity {
         Severity::Expected => false,
         Severity::Transient => {
@@ -109,7 +111,10 @@ fn is_trouble(series: &Series<RefusedRequest>, now: i64) -> bool {
 }
 
 /// Returns the key that a refused commit shares with its repeats. A client may commit so rarely that each refusal is its own series.
-fn recent_commit(series: &Series<RefusedRequest>, now: i64) -> Option<(Error, &Resource, IpAddr)> {
+fn recent_commit(
+    series: &EventSeries<RefusedRequest>,
+    now: i64,
+) -> Option<(RefusalCode, &RefusedResource, IpAddr)> {
     let it = &series.item;
     let is_commit = matches!(it.error.api_and_code(), Some((ApiKey::OffsetCommit, _)));
     let is_recent = now.saturating_sub(series.last_ms) < RECENT_MS;
@@ -120,7 +125,7 @@ fn recent_commit(series: &Series<RefusedRequest>, now: i64) -> Option<(Error, &R
     ))
 }
 
-fn explains((_, event): &events::BrokerEvent, series: &Series<RefusedRequest>) -> bool {
+fn explains((_, event): &events::BrokerEvent, series: &EventSeries<RefusedRequest>) -> bool {
     use ErrorCode as E;
     let Some((_, code)) = series.item.error.api_and_code() else {
         return false;
@@ -135,15 +140,15 @@ fn explains((_, event): &events::BrokerEvent, series: &Series<RefusedRequest>) -
     );
     series.last_ms.saturating_sub(event.last_ms) <= SAME_REQUEST_MS
         && match &event.kind {
-            Kind::Denial { .. } => is_denial,
-            Kind::RefusedBatch { topic, reason, .. } => {
+            EventKind::Denial { .. } => is_denial,
+            EventKind::RefusedBatch { topic, reason, .. } => {
                 topic == series.item.resource.name() && reason.code() == Some(code)
             }
             _ => false,
         }
 }
 
-fn cause(series: &Series<RefusedRequest>, now: i64) -> Cause {
+fn cause(series: &EventSeries<RefusedRequest>, now: i64) -> Diagnosis {
     let (level, label) = if now.saturating_sub(series.last_ms) < RECENT_MS {
         label(&series.item)
     } else {
@@ -156,16 +161,16 @@ fn cause(series: &Series<RefusedRequest>, now: i64) -> Cause {
             [if 1 < series.count => " " (count(series.count)) " times since " (fmt::time(series.first_ms)) "."]
         ]
     };
-    Cause::new(level, label, sentence)
+    Diagnosis::new(level, label, sentence)
 }
 
-/// Critical is what keeps an application from writing or reading.
+/// Returns the level and the label of a refusal. It is critical if it keeps an application from writing or reading.
 fn label(refused: &RefusedRequest) -> (Level, &'static str) {
     use ApiKey as A;
     use Level::{Critical, Warning};
     match (refused.error, refused.error.api_and_code()) {
         _ if refused.severity == Severity::Transient => (Warning, "Keeps failing"),
-        (Error::Registry(_), _) => (Critical, "Refused by the registry"),
+        (RefusalCode::Registry(_), _) => (Critical, "Refused by the registry"),
         (_, Some((A::Fetch, ErrorCode::OffsetOutOfRange))) => (Warning, "Offset out of range"),
         (_, Some((A::Produce, _))) => (Critical, "Batch refused"),
         (_, Some((A::Fetch | A::ShareFetch | A::ShareAcknowledge, _))) => {
@@ -203,8 +208,8 @@ fn sentence(refused: &RefusedRequest) -> Sentence {
     let (request, error) = names(refused.error);
     sentence! {
         (subject(&refused.client))
-        [if matches!(refused.error, Error::Registry(_)) => { " was refused by the schema registry" } else { " was refused at " (request) }]
-        [if refused.resource != Resource::Unnamed => " for " (resource(&refused.resource))]
+        [if matches!(refused.error, RefusalCode::Registry(_)) => { " was refused by the schema registry" } else { " was refused at " (request) }]
+        [if refused.resource != RefusedResource::Unnamed => " for " (resource(&refused.resource))]
         ": " (error) "."
         [if let Some((api_key, code)) = refused.error.api_and_code() => " " (explanation(api_key, code))]
         [if !refused.message.is_empty() => " " (refused.message.trim_end_matches('.')) "."]
@@ -248,12 +253,12 @@ fn explanation(api_key: ApiKey, code: ErrorCode) -> Sentence {
 }
 
 /// Returns the names of the API and of the error.
-fn names(error: Error) -> (String, String) {
+fn names(error: RefusalCode) -> (String, String) {
     match (error, error.api_and_code()) {
         (_, Some((api_key, code))) => (format!("{api_key:?}"), format!("{code:?}")),
-        (Error::Kafka { api_key, code }, _) => (api_name(api_key), format!("error {code}")),
-        (Error::Registry(code), _) => ("Schema registry".to_owned(), format!("error {code}")),
-        (Error::Throttled { api_key }, _) => (api_name(api_key), "Throttled".to_owned()),
+        (RefusalCode::Kafka { api_key, code }, _) => (api_name(api_key), format!("error {code}")),
+        (RefusalCode::Registry(code), _) => ("Schema registry".to_owned(), format!("error {code}")),
+        (RefusalCode::Throttled { api_key }, _) => (api_name(api_key), "Throttled".to_owned()),
     }
 }
 
@@ -261,39 +266,39 @@ fn api_name(api_key: i16) -> String {
     ApiKey::try_from(api_key).map_or_else(|_| format!("API {api_key}"), |it| format!("{it:?}"))
 }
 
-fn resource(resource: &Resource) -> Sentence {
+fn resource(resource: &RefusedResource) -> Sentence {
     match resource {
-        Resource::Unnamed => Sentence::default(),
-        Resource::Topic(name) => sentence! { "the topic " (link::topic(name)) },
-        Resource::Group(id) => sentence! { "the group " (link::group(id)) },
-        Resource::TransactionalId(id) => {
+        RefusedResource::Unnamed => Sentence::default(),
+        RefusedResource::Topic(name) => sentence! { "the topic " (link::topic(name)) },
+        RefusedResource::Group(id) => sentence! { "the group " (link::group(id)) },
+        RefusedResource::TransactionalId(id) => {
             sentence! { "the transactional id " (link::transaction(id)) }
         }
-        Resource::Subject(name) => sentence! { "the subject " (link::subject(name)) },
+        RefusedResource::Subject(name) => sentence! { "the subject " (link::subject(name)) },
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reports::events::{Client, Event, Reason};
+    use crate::reports::events::{Event, EventClient, RefusalReason};
 
     const NOW: i64 = 1_000_000;
 
     fn series(code: ErrorCode, severity: Severity, first_ms: i64, last_ms: i64) -> BrokerRefusals {
         let item = RefusedRequest {
-            client: Client {
+            client: EventClient {
                 id: "shop".to_owned(),
                 principal: "User:alice".to_owned(),
                 host: [10, 0, 0, 1].into(),
             },
-            error: Error::Kafka { api_key: ApiKey::Produce as i16, code: code.code() },
+            error: RefusalCode::Kafka { api_key: ApiKey::Produce as i16, code: code.code() },
             severity,
-            resource: Resource::Topic("orders".to_owned()),
+            resource: RefusedResource::Topic("orders".to_owned()),
             settings: Vec::new(),
             message: String::new(),
         };
-        let series = Series { first_ms, last_ms, count: 2, item };
+        let series = EventSeries { first_ms, last_ms, count: 2, item };
         (1, series)
     }
 
@@ -321,7 +326,8 @@ mod tests {
                 let code = ErrorCode::UnknownMemberId;
                 let ms = NOW - at * 30_000;
                 let mut seen = series(code, Severity::Transient, ms, ms);
-                seen.1.item.error = Error::Kafka { api_key: api_key as i16, code: code.code() };
+                seen.1.item.error =
+                    RefusalCode::Kafka { api_key: api_key as i16, code: code.code() };
                 seen
             });
             causes(&Vec::from_iter(refusals), &[], NOW).first().map(|it| it.level)
@@ -339,11 +345,11 @@ mod tests {
             first_ms: NOW,
             last_ms: NOW,
             count: 2,
-            kind: Kind::RefusedBatch {
+            kind: EventKind::RefusedBatch {
                 client: refusals[0].1.item.client.clone(),
                 topic: "orders".to_owned(),
                 partition: 0,
-                reason: Reason::TooLarge { size: 2, max: 1 },
+                reason: RefusalReason::TooLarge { size: 2, max: 1 },
             },
         };
         let causes = causes(&refusals, &[(1, event)], NOW);

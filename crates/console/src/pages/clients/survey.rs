@@ -12,56 +12,58 @@ use network::clock;
 use security::acl::Operation;
 
 use super::{
-    diagnosis::{Cause, Facts, RECENT_MS},
-    few,
-    own_view::OwnView,
+    diagnosis::{ClusterFacts, Diagnosis, RECENT_MS},
+    first_and_rest,
+    own_view::PushedMetrics,
     refusals,
 };
 use crate::{
-    context::{BrokerReports, Cx},
+    context::{BrokerReports, PageContext},
     pages::{
         access::require,
         events::{self, sentence::nodes},
     },
     reports::{
-        Refusal,
-        connections::{Connection, Connections},
-        events::{EVENTS_MAX, Events},
-        refusals::{Error, Refusals},
-        telemetry::{self, ByClient, INSTANCES_MAX, Summaries, Telemetry},
+        QueryError,
+        connections::{ClientConnection, ConnectionsQuery},
+        events::{EVENTS_MAX, EventsQuery},
+        refusals::{RefusalCode, RefusalsQuery},
+        telemetry::{
+            self, INSTANCES_MAX, TelemetryByClient, TelemetryQuery, TelemetrySummaryQuery,
+        },
     },
-    ui::{Failure, Level, Sentence, link},
+    ui::{Level, PageResult, Sentence, link},
 };
 
 /// The label of the green verdict.
 const CONNECTED: &str = "Connected";
 
-pub(super) struct Survey {
-    pub(super) clients: Vec<Client>,
-    /// Connections beyond the limit of a report.
+pub(super) struct ClientSurvey {
+    pub(super) clients: Vec<SurveyedClient>,
+    /// The number of connections that the brokers have left out of their reports.
     pub(super) unlisted: usize,
-    pub(super) missing: Vec<(i32, Refusal)>,
+    pub(super) missing: Vec<(i32, QueryError)>,
 }
 
 /// The brokers' data on one client id with one principal.
 #[derive(Default)]
-pub(super) struct Client {
+pub(super) struct SurveyedClient {
     pub(super) id: String,
-    /// Empty for a client that has failed to authenticate.
+    /// The principal, which is empty for a client that has failed to authenticate.
     pub(super) principal: String,
-    /// With the id of each one's broker.
-    pub(super) connections: Vec<(i32, Connection)>,
-    /// Newest first.
+    /// The client's connections, each with the id of its broker.
+    pub(super) connections: Vec<(i32, ClientConnection)>,
+    /// The client's events, newest first.
     pub(super) events: Vec<events::BrokerEvent>,
-    /// Newest first.
+    /// The errors that the client has got, newest first.
     pub(super) refusals: Vec<refusals::BrokerRefusals>,
-    pub(super) own_view: OwnView,
-    /// Worst first. Never empty.
-    pub(super) causes: Vec<Cause>,
+    pub(super) own_view: PushedMetrics,
+    /// The diagnoses, worst first. There is at least one.
+    pub(super) causes: Vec<Diagnosis>,
 }
 
 /// A client id and a principal.
-type Key = (String, String);
+type ClientKey = (String, String);
 
 /// The troubles that brokers cannot attribute to a client, because its id or its principal is missing.
 #[derive(Default)]
@@ -72,14 +74,14 @@ struct UnattributedTroubles {
     of_hosts: BTreeMap<(String, IpAddr), Sentence>,
 }
 
-impl Survey {
-    /// The clients that have a connection, an event, a refusal or metrics. With `only`, the result has that client, and the others lack
-    /// their connections and metrics.
-    pub(super) async fn take(cx: &Cx, only: Option<Key>) -> Result<Self, Failure> {
+impl ClientSurvey {
+    /// Gathers the clients that have a connection, an event, a refusal or metrics. With `only`, the result has that client, and the others
+    /// lack their connections and metrics.
+    pub(super) async fn take(cx: &PageContext, only: Option<ClientKey>) -> PageResult<Self> {
         require(cx, Operation::DESCRIBE)?;
-        let connections = Connections { client: only.clone(), topic: None };
-        let events = Events { limit: EVENTS_MAX, ..Events::default() };
-        let refusals = Refusals::default();
+        let connections = ConnectionsQuery { client: only.clone(), topic: None };
+        let events = EventsQuery { limit: EVENTS_MAX, ..EventsQuery::default() };
+        let refusals = RefusalsQuery::default();
         let (connections, (events, mut missing), refusals, pushed) = tokio::join!(
             cx.query_all(&connections),
             events::gather(cx, &events),
@@ -91,8 +93,8 @@ impl Survey {
         let silent = (missing.iter().chain(&refusals.missing)).chain(&pushed.missing);
         let mut incomplete: BTreeSet<i32> = silent.map(|(node, _)| *node).collect();
 
-        let mut clients: BTreeMap<Key, Client> = BTreeMap::new();
-        clients.extend(only.map(|key| (key, Client::default())));
+        let mut clients: BTreeMap<ClientKey, SurveyedClient> = BTreeMap::new();
+        clients.extend(only.map(|key| (key, SurveyedClient::default())));
         let now = clock::now();
         let mut unlisted = 0;
         for (node, report) in connections.reports {
@@ -116,7 +118,8 @@ impl Survey {
                 client.or_default().refusals.push((node, series));
             }
         }
-        let mut views: BTreeMap<Key, Vec<(i32, telemetry::TelemetryReport)>> = BTreeMap::new();
+        let mut views: BTreeMap<ClientKey, Vec<(i32, telemetry::TelemetryReport)>> =
+            BTreeMap::new();
         for (node, report) in pushed.reports {
             incomplete.extend((0 < report.unlisted).then_some(node));
             for (key, report) in report.clients {
@@ -124,7 +127,7 @@ impl Survey {
             }
         }
         for (key, reports) in views {
-            let view = OwnView::new(reports);
+            let view = PushedMetrics::new(reports);
             if !view.is_empty() || clients.contains_key(&key) {
                 clients.entry(key).or_default().own_view = view;
             }
@@ -133,10 +136,13 @@ impl Survey {
         let image = cx.image();
         let config = cx.config();
         let access = cx.access();
-        let facts = Facts::new(&image, config.authorizer.as_ref(), &access, now);
-        let clients =
-            clients.into_iter().map(|((id, principal), client)| Client { id, principal, ..client });
-        let mut clients: Vec<Client> = clients.collect();
+        let facts = ClusterFacts::new(&image, config.authorizer.as_ref(), &access, now);
+        let clients = clients.into_iter().map(|((id, principal), client)| SurveyedClient {
+            id,
+            principal,
+            ..client
+        });
+        let mut clients: Vec<SurveyedClient> = clients.collect();
         let mut unattributed = UnattributedTroubles::default();
         for client in &mut clients {
             client.diagnose(&facts, now);
@@ -153,13 +159,13 @@ impl Survey {
     }
 }
 
-impl Client {
-    /// The causes that may still hold, worst first.
-    pub(super) fn troubles(&self) -> impl Iterator<Item = &Cause> {
+impl SurveyedClient {
+    /// Returns the causes that may still hold, worst first.
+    pub(super) fn troubles(&self) -> impl Iterator<Item = &Diagnosis> {
         self.causes.iter().filter(|it| Level::Warning <= it.level)
     }
 
-    fn diagnose(&mut self, facts: &Facts<'_>, now: i64) {
+    fn diagnose(&mut self, facts: &ClusterFacts<'_>, now: i64) {
         self.refusals.sort_by_key(|(_, it)| Reverse(it.last_ms));
         let of_connections = self.connections.iter().filter_map(|(_, it)| it.throttling.clone());
         // A connection also knows the sum of its delays, so it comes last, and wins a tie.
@@ -167,7 +173,7 @@ impl Client {
         let throttling = throttlings
             .filter(|it| now.saturating_sub(it.last_ms) < RECENT_MS)
             .max_by_key(|it| it.last_ms);
-        let own = self.own_view.causes(throttling.is_some()).into_iter().map(|it| Cause {
+        let own = self.own_view.causes(throttling.is_some()).into_iter().map(|it| Diagnosis {
             sentence: sentence! { (link::client(&self.id, &self.principal)) ": " (it.sentence) },
             ..it
         });
@@ -178,14 +184,14 @@ impl Client {
         self.causes = causes;
     }
 
-    /// Green only if every broker has reported all that it knows. `incomplete` are the others.
-    fn verdict(&self, image: &ClusterImage, incomplete: &[i32]) -> Option<Cause> {
-        let info = |label, sentence| Some(Cause::new(Level::Info, label, sentence));
+    /// Judges the client as a whole. The verdict is green only if no broker is among `incomplete`, whose reports are missing or partial.
+    fn verdict(&self, image: &ClusterImage, incomplete: &[i32]) -> Option<Diagnosis> {
+        let info = |label, sentence| Some(Diagnosis::new(Level::Info, label, sentence));
         if !incomplete.is_empty() {
             let sentence = sentence! {
                 "What this client meets at " (nodes(incomplete)) " is not known, because a report is missing or incomplete."
             };
-            return Some(Cause::new(Level::Unknown, "Not known", sentence));
+            return Some(Diagnosis::new(Level::Unknown, "Not known", sentence));
         }
         if self.causes.iter().any(|it| Level::Good < it.level) {
             return None;
@@ -203,7 +209,7 @@ impl Client {
                 .map(|it| it.address().to_string());
             let sentence = sentence! {
                 "No broker refuses this client, but it requests only metadata. It is idle, or it cannot reach what the listener "
-                (connection.listener) " advertises: " (few(addresses.collect())) "."
+                (connection.listener) " advertises: " (first_and_rest(addresses.collect())) "."
             };
             return info("Only metadata", sentence);
         }
@@ -212,12 +218,12 @@ impl Client {
             [if self.own_view.is_empty() => { [Muted: "It pushes no metrics, so its own errors are not known."] }
             else { "Its own metrics show no trouble." }]
         };
-        Some(Cause::new(Level::Good, CONNECTED, sentence))
+        Some(Diagnosis::new(Level::Good, CONNECTED, sentence))
     }
 }
 
 impl UnattributedTroubles {
-    fn add(&mut self, client: &Client, now: i64) {
+    fn add(&mut self, client: &SurveyedClient, now: i64) {
         match (client.id.is_empty(), client.principal.is_empty()) {
             (false, true) => {
                 let troubles = client.troubles().take(1);
@@ -226,7 +232,7 @@ impl UnattributedTroubles {
             (true, false) => {
                 // Oldest first, so that the newest stays.
                 for seen @ (_, series) in client.refusals.iter().rev() {
-                    if let Error::Registry(_) = series.item.error
+                    if let RefusalCode::Registry(_) = series.item.error
                         && let Some(cause) = refusals::causes(slice::from_ref(seen), &[], now).pop()
                         && Level::Warning <= cause.level
                     {
@@ -239,7 +245,7 @@ impl UnattributedTroubles {
         }
     }
 
-    fn causes(&self, client: &Client) -> Vec<Cause> {
+    fn causes(&self, client: &SurveyedClient) -> Vec<Diagnosis> {
         if client.id.is_empty() || client.principal.is_empty() {
             return Vec::new();
         }
@@ -248,22 +254,22 @@ impl UnattributedTroubles {
         let sentences = self.of_ids.get(&client.id).into_iter().chain(of_host);
         let causes = sentences.map(|sentence| {
             let sentence = sentence! { (*sentence) " That may be this client." };
-            Cause::new(Level::Info, "May be refused", sentence)
+            Diagnosis::new(Level::Info, "May be refused", sentence)
         });
         causes.collect()
     }
 }
 
-/// All metrics of one client, or the summaries of all clients.
-async fn pushed(cx: &Cx, only: Option<&Key>) -> BrokerReports<ByClient> {
+/// Queries all metrics of the client `only`, or else the summaries of all clients.
+async fn pushed(cx: &PageContext, only: Option<&ClientKey>) -> BrokerReports<TelemetryByClient> {
     let Some(key) = only else {
-        return cx.query_all(&Summaries).await;
+        return cx.query_all(&TelemetrySummaryQuery).await;
     };
     let (client_id, principal) = key.clone();
-    let query = Telemetry { client_id, principal };
+    let query = TelemetryQuery { client_id, principal };
     let BrokerReports { reports, missing } = cx.query_all(&query).await;
     let reports = reports.into_iter().map(|(node, report)| {
-        let report = ByClient {
+        let report = TelemetryByClient {
             unlisted: usize::from(report.instances.len() == INSTANCES_MAX),
             clients: vec![(key.clone(), report)],
         };

@@ -6,28 +6,28 @@ use maud::{Html, ToHtml, html};
 
 use super::{
     coordinator_of,
-    examination::Examination,
-    list::{Age, age_cell},
-    members::{self, Member},
+    examination::ExaminedGroups,
+    list::{LagAge, age_cell},
+    members::{self, ConnectedMember},
     state_badge,
-    verdict::{self, Facts, Partition},
+    verdict::{self, GroupFacts, GroupPartition},
 };
 use crate::{
-    context::Cx,
-    pages::{clients::GroupRefusals, verdicts::sentences, words::known},
+    context::PageContext,
+    pages::{clients::GroupRefusals, verdicts::sentences, words::or_dash},
     reports::{
-        groups::{CONSUMED, Evidence, Examine, Group, LAG, Next, SHARE},
-        history::{Line, Lines},
+        groups::{CONSUMED, EvidenceQuery, GroupEvidence, GroupQuery, LAG, NextRecord, SHARE},
+        history::{MetricLine, MetricLines},
     },
-    ui::{self, Descending, Failure, Level, Page, Section, Table, Unit, fmt, link},
+    ui::{self, ChartUnit, Descending, Level, Page, PageResult, Section, Table, fmt, link},
 };
 
 /// The seconds between two values of a line.
 const STEP_SECONDS: f32 = 10.0;
 
-pub(super) async fn page(cx: Cx) -> Result<Response, Failure> {
+pub(super) async fn page(cx: PageContext) -> PageResult<Response> {
     let id = cx.params.get("id");
-    let query = Group { id: id.to_owned() };
+    let query = GroupQuery { id: id.to_owned() };
     let (gathered, connections, rebalances) =
         join3(cx.query_all(&query), members::connections(&cx), members::rebalances(&cx, id)).await;
     let (coordinator, mut detail, mut missing) = coordinator_of(id, gathered)?;
@@ -35,12 +35,15 @@ pub(super) async fn page(cx: Cx) -> Result<Response, Failure> {
         return Ok(Redirect::to(&ui::url("/queue", &[("id", id)])).into_response());
     }
     let lines = std::mem::take(&mut detail.lines);
-    let query = Examine { ids: vec![id.to_owned()] };
+    let query = EvidenceQuery { ids: vec![id.to_owned()] };
     // The page shows the details alone if the coordinator fails this query.
     let evidence = cx.query(coordinator, &query).await.unwrap_or_default().pop();
-    let evidence =
-        evidence.unwrap_or_else(|| Evidence { id: id.to_owned(), detail, ..Evidence::default() });
-    let examination = Examination::new(&cx, vec![evidence], &connections, &mut missing).await;
+    let evidence = evidence.unwrap_or_else(|| GroupEvidence {
+        id: id.to_owned(),
+        detail,
+        ..GroupEvidence::default()
+    });
+    let examination = ExaminedGroups::new(&cx, vec![evidence], &connections, &mut missing).await;
     let refusals = GroupRefusals::gather(&cx, Some(id)).await;
 
     let mut page = Page::new(&cx, Section::Groups, id).missing(&missing).live();
@@ -70,22 +73,22 @@ pub(super) async fn page(cx: Cx) -> Result<Response, Failure> {
     Ok(page.into_response())
 }
 
-fn stats(facts: &Facts<'_>) -> Html {
+fn stats(facts: &GroupFacts<'_>) -> Html {
     let committed = || facts.partitions.iter().filter(|it| it.is_committed());
-    let lag = committed().filter_map(Partition::lag).reduce(i64::saturating_add);
+    let lag = committed().filter_map(GroupPartition::lag).reduce(i64::saturating_add);
     let is_partial = lag.is_some() && committed().any(|it| it.log.is_none());
-    let age = lag.map(|_| Age::oldest(committed().map(|it| it.age_ms(facts.now))).cell());
+    let age = lag.map(|_| LagAge::oldest(committed().map(|it| it.age_ms(facts.now))).cell());
     ui::stats(&[
-        ("Lag", html! { @if is_partial { "≥ " } (known(lag.map(fmt::count))) }),
-        ("Lag in time", known(age)),
-        ("Records in", known(facts.rates.map(|it| fmt::rate(it.produced)))),
-        ("Records out", known(facts.rates.map(|it| fmt::rate(it.consumed)))),
-        ("Catches up in", known(facts.catch_up_ms().map(fmt::duration))),
+        ("Lag", html! { @if is_partial { "≥ " } (or_dash(lag.map(fmt::count))) }),
+        ("Lag in time", or_dash(age)),
+        ("Records in", or_dash(facts.rates.map(|it| fmt::rate(it.produced)))),
+        ("Records out", or_dash(facts.rates.map(|it| fmt::rate(it.consumed)))),
+        ("Catches up in", or_dash(facts.catch_up_ms().map(fmt::duration))),
         ("Members", html! { (facts.members.len()) }),
     ])
 }
 
-fn charts(lines: &Lines) -> Html {
+fn charts(lines: &MetricLines) -> Html {
     let (Some(lag), Some(consumed)) = (lines.get(LAG), lines.get(CONSUMED)) else {
         return Html::default();
     };
@@ -93,28 +96,28 @@ fn charts(lines: &Lines) -> Html {
     let growths = lag.values.array_windows().map(|&[before, after]| Some(after? - before?));
     let values = growths.zip(consumed.values.iter().skip(1));
     let values = values.map(|(growth, out)| Some((growth? / STEP_SECONDS + (*out)?).max(0.0)));
-    let produced = Line { end_ms: lag.end_ms, values: values.collect() };
+    let produced = MetricLine { end_ms: lag.end_ms, values: values.collect() };
     ui::grid(html! {
-        (ui::chart("Lag", Unit::Count, &[("Records", lag)]))
-        (ui::chart("Records", Unit::Rate, &[("In", &produced), ("Out", consumed)]))
+        (ui::chart("Lag", ChartUnit::Count, &[("Records", lag)]))
+        (ui::chart("Records", ChartUnit::Rate, &[("In", &produced), ("Out", consumed)]))
     })
 }
 
-fn partitions_card(cx: &Cx, facts: &Facts<'_>) -> Html {
-    let owner = |it: &Partition| facts.members.get(it.owner?);
+fn partitions_card(cx: &PageContext, facts: &GroupFacts<'_>) -> Html {
+    let owner = |it: &GroupPartition| facts.members.get(it.owner?);
     let table = Table::new(cx, "", facts.partitions.iter().collect())
         .search(|it| &it.commit.position.topic)
         .column("Partition", |it| html! {
             (it.link()) @if it.leader < 0 { " " (ui::badge(Level::Critical, "No leader")) }
         })
         .sorted_by(|it| it.commit.position.clone())
-        .column("Member", |it| known(owner(it).map(Member::name)))
+        .column("Member", |it| or_dash(owner(it).map(ConnectedMember::name)))
         .sorted_by(|it| it.owner)
         .column("Last commit", |it| fmt::time(it.commit.time_ms))
         .sorted_by(|it| it.commit.time_ms)
         .number("Committed offset", |it| offset_cell(it))
-        .number("End offset", |it| known(it.log.map(|log| log.high_watermark)))
-        .number("Lag", |it| known(it.lag().map(fmt::count)))
+        .number("End offset", |it| or_dash(it.log.map(|log| log.high_watermark)))
+        .number("Lag", |it| or_dash(it.lag().map(fmt::count)))
         .sorted_by(|it| it.lag())
         .number("Lag in time", |it| age_cell(it.age_ms(facts.now)))
         .sorted_by(|it| it.age_ms(facts.now))
@@ -123,13 +126,13 @@ fn partitions_card(cx: &Cx, facts: &Facts<'_>) -> Html {
     ui::card("Partitions", table.render())
 }
 
-/// A link, if the offset has a record.
-fn offset_cell(partition: &Partition) -> Html {
+/// Renders the committed offset, as a link if it has a record.
+fn offset_cell(partition: &GroupPartition) -> Html {
     let at = &partition.commit.position;
     match partition.log.map(|log| log.next) {
-        Some(Next::Record { offset, .. }) if offset == at.offset => {
+        Some(NextRecord::Record { offset, .. }) if offset == at.offset => {
             link::record(&at.topic, at.partition, offset).to_html()
         }
-        _ => known(partition.is_committed().then_some(at.offset)),
+        _ => or_dash(partition.is_committed().then_some(at.offset)),
     }
 }

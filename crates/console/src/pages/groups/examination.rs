@@ -10,41 +10,41 @@ use network::clock;
 
 use super::{
     MissingReports, inspect,
-    members::{self, Member},
-    verdict::{Facts, Partition},
+    members::{self, ConnectedMember},
+    verdict::{GroupFacts, GroupPartition},
 };
 use crate::{
-    context::Cx,
+    context::PageContext,
     pages::transactions::OpenTransactions,
     reports::{
-        connections::Connection,
-        groups::{Commit, Evidence, Next, Position},
+        connections::ClientConnection,
+        groups::{GroupEvidence, LastCommit, LogPosition, NextRecord},
     },
     ui,
 };
 
-/// No further group is examined once the earlier ones have so many partitions.
+/// No further group is examined once the earlier ones have this many partitions.
 const PARTITIONS_MAX: usize = 50_000;
 
-pub(super) struct Examination {
-    pub(super) groups: Vec<GroupExamination>,
+pub(super) struct ExaminedGroups {
+    pub(super) groups: Vec<ExaminedGroup>,
     open: OpenTransactions,
 }
 
-pub(super) struct GroupExamination {
-    /// Its members and its commits have moved to the other fields.
-    pub(super) evidence: Evidence,
-    members: Vec<Member>,
-    /// In the order of topics and indexes.
-    partitions: Vec<Partition>,
+pub(super) struct ExaminedGroup {
+    /// The coordinator's report, whose members and commits have moved to the other fields.
+    pub(super) evidence: GroupEvidence,
+    members: Vec<ConnectedMember>,
+    /// The group's partitions, in the order of topics and indexes.
+    partitions: Vec<GroupPartition>,
 }
 
-impl Examination {
-    /// It does not wait again for a broker in `missing`, and adds the leaders that fail now.
+impl ExaminedGroups {
+    /// Adds the leaders' facts to the evidence. It does not wait again for a broker in `missing`, and adds the leaders that fail now.
     pub(super) async fn new(
-        cx: &Cx,
-        evidence: Vec<Evidence>,
-        connections: &[Connection],
+        cx: &PageContext,
+        evidence: Vec<GroupEvidence>,
+        connections: &[ClientConnection],
         missing: &mut MissingReports,
     ) -> Self {
         let mut groups = examine(&cx.image(), evidence, connections);
@@ -70,12 +70,12 @@ impl Examination {
     /// Calls `then` with the facts of one of [`Self::groups`].
     pub(super) fn with_facts<R>(
         &self,
-        cx: &Cx,
-        group: &GroupExamination,
-        then: impl FnOnce(&Facts<'_>) -> R,
+        cx: &PageContext,
+        group: &ExaminedGroup,
+        then: impl FnOnce(&GroupFacts<'_>) -> R,
     ) -> R {
-        let Evidence { detail, rebalances, skips, .. } = &group.evidence;
-        let skip = |at: &Position| {
+        let GroupEvidence { detail, rebalances, skips, .. } = &group.evidence;
+        let skip = |at: &LogPosition| {
             let partition = at.partition.to_string();
             let next = at.offset.saturating_add(1).to_string();
             let place = [
@@ -88,7 +88,7 @@ impl Examination {
             let button = ui::action(cx, "Skip this record", "reset-offsets", &params);
             ui::page_only(html! { .remedies { (button) } })
         };
-        then(&Facts {
+        then(&GroupFacts {
             now: clock::now(),
             kind: &detail.kind,
             state: &detail.state,
@@ -105,8 +105,8 @@ impl Examination {
     }
 }
 
-impl GroupExamination {
-    /// Name the group in the form of a change.
+impl ExaminedGroup {
+    /// Returns the parameters that name the group in the form of a change.
     pub(super) fn params(&self) -> [(&str, &str); 2] {
         let is_streams = self.evidence.detail.kind == "streams";
         let kind = if is_streams { "streams" } else { "consumer" };
@@ -114,8 +114,8 @@ impl GroupExamination {
     }
 }
 
-/// Sets [`Partition::newest_ms`].
-async fn read_newest(cx: &Cx, groups: &mut [GroupExamination], missing: &mut MissingReports) {
+/// Sets [`GroupPartition::newest_ms`] in the partitions that have a member and records, but no commit.
+async fn read_newest(cx: &PageContext, groups: &mut [ExaminedGroup], missing: &mut MissingReports) {
     // The last offset may be a transaction's marker.
     const FROM_END: [i64; 2] = [1, 2];
     let mut uncommitted = Vec::new();
@@ -126,29 +126,29 @@ async fn read_newest(cx: &Cx, groups: &mut [GroupExamination], missing: &mut Mis
             && partition.owner.is_some()
             && 0 < partition.waiting()
         {
-            positions.extend(FROM_END.map(|count| Position {
+            positions.extend(FROM_END.map(|count| LogPosition {
                 offset: log.high_watermark - count,
                 ..partition.commit.position.clone()
             }));
             uncommitted.push(partition);
         }
     }
-    let positions: Vec<&Position> = positions.iter().collect();
+    let positions: Vec<&LogPosition> = positions.iter().collect();
     let logs = inspect(cx, &positions, missing).await;
     for (partition, logs) in uncommitted.into_iter().zip(logs.chunks(FROM_END.len())) {
         partition.newest_ms = logs.iter().flatten().find_map(|log| match log.next {
-            Next::Record { timestamp, .. } => Some(timestamp),
-            Next::Nothing | Next::Unknown => None,
+            NextRecord::Record { timestamp, .. } => Some(timestamp),
+            NextRecord::Nothing | NextRecord::Unknown => None,
         });
     }
 }
 
-/// The partitions have no logs yet.
+/// Pairs each group with its members and partitions. The partitions have no logs yet.
 fn examine(
     image: &ClusterImage,
-    all: Vec<Evidence>,
-    connections: &[Connection],
-) -> Vec<GroupExamination> {
+    all: Vec<GroupEvidence>,
+    connections: &[ClientConnection],
+) -> Vec<ExaminedGroup> {
     let members = all.iter().flat_map(|it| &it.detail.members).cloned();
     let mut members = members::with_connections(members.collect(), connections).into_iter();
     let mut groups = Vec::new();
@@ -158,7 +158,7 @@ fn examine(
         partition_count += partitions.len();
         let members = members.by_ref().take(evidence.detail.members.len()).collect();
         (evidence.detail.members, evidence.detail.commits) = Default::default();
-        groups.push(GroupExamination { evidence, members, partitions });
+        groups.push(ExaminedGroup { evidence, members, partitions });
         if PARTITIONS_MAX <= partition_count {
             break;
         }
@@ -166,9 +166,9 @@ fn examine(
     groups
 }
 
-/// All partitions of the topics that the members read, and the others that have an offset or restarts.
-fn partitions(image: &ClusterImage, evidence: &Evidence) -> Vec<Partition> {
-    fn place(at: &Position) -> (&str, i32) {
+/// Returns all partitions of the topics that the members read, and the others that have an offset or restarts.
+fn partitions(image: &ClusterImage, evidence: &GroupEvidence) -> Vec<GroupPartition> {
+    fn place(at: &LogPosition) -> (&str, i32) {
         (&at.topic, at.partition)
     }
     let mut subscribed: BTreeSet<&str> = evidence.subscribed.iter().map(String::as_str).collect();
@@ -188,16 +188,16 @@ fn partitions(image: &ClusterImage, evidence: &Evidence) -> Vec<Partition> {
         places.extend(topic.partitions.keys().map(|index| (&*topic.name, *index)));
     }
     let partitions = places.into_iter().filter_map(|place @ (topic, partition)| {
-        let uncommitted = || Commit {
-            position: Position { topic: topic.to_owned(), partition, offset: -1 },
+        let uncommitted = || LastCommit {
+            position: LogPosition { topic: topic.to_owned(), partition, offset: -1 },
             time_ms: -1,
-            ..Commit::default()
+            ..LastCommit::default()
         };
         let commit = commits.get(&place).copied().cloned().unwrap_or_else(uncommitted);
         let restart = restarts.get(&place).filter(|it| it.position == commit.position);
         let owner = owners.get(&place).copied();
         let is_subscribed = subscribed.contains(topic);
-        Some(Partition {
+        Some(GroupPartition {
             leader: image.topic(topic)?.partitions.get(&partition)?.leader,
             log: None,
             newest_ms: None,

@@ -14,23 +14,23 @@ use network::clock;
 
 use super::{
     MissingReports,
-    examination::Examination,
+    examination::ExaminedGroups,
     inspect, members, topic_links,
-    verdict::{self, Partition},
+    verdict::{self, GroupPartition},
 };
 use crate::{
-    context::Cx,
+    context::PageContext,
     pages::{
         clients::GroupRefusals,
         queues,
         verdicts::{self, Verdict},
-        words::{counted, finding, key, known},
+        words::{counted, finding, or_dash, rate_key},
     },
     reports::{
-        connections::Connection,
+        connections::ClientConnection,
         groups::{
-            EXAMINED_MAX, Evidence, Examine, Groups, Log, Next, Outcomes, QueuePartition, Queues,
-            SHARE, Summary,
+            EXAMINED_MAX, EvidenceQuery, GroupEvidence, GroupSummary, GroupsQuery, InspectedLog,
+            NextRecord, QueueOutcomes, QueuePartition, QueuesQuery, SHARE,
         },
     },
     ui::{self, Finding, Level, Sentence, Table, fmt, link},
@@ -39,72 +39,72 @@ use crate::{
 /// The most partitions of queues whose first record is read.
 const QUEUE_PARTITIONS_MAX: usize = 500;
 
-pub(in crate::pages) struct Listing {
-    /// By id, until they are judged.
-    pub(in crate::pages) rows: Vec<Row>,
+pub(in crate::pages) struct GroupListing {
+    /// The groups. They are sorted by id until [`Self::judge`] sorts them for the reader.
+    pub(in crate::pages) rows: Vec<GroupRow>,
     pub(in crate::pages) missing: MissingReports,
     is_partial: bool,
 }
 
-pub(in crate::pages) struct Row {
-    pub(in crate::pages) group: Summary,
-    pub(in crate::pages) age: Age,
+pub(in crate::pages) struct GroupRow {
+    pub(in crate::pages) group: GroupSummary,
+    pub(in crate::pages) age: LagAge,
     coordinator: i32,
-    /// Those of its page. `None` if the group was not examined.
+    /// The verdicts that the group's page has, or `None` if the group was not examined.
     verdicts: Option<Vec<Verdict>>,
     /// The records in the partitions that have no committed offset.
     pub(super) uncommitted: i64,
     /// The outcomes of the records, if the group is a queue.
-    pub(in crate::pages) outcomes: Outcomes,
+    pub(in crate::pages) outcomes: QueueOutcomes,
 }
 
 /// The age of the oldest unread record, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::pages) enum Age {
+pub(in crate::pages) enum LagAge {
     Read(i64),
     /// Only some of the partitions were read.
     AtLeast(i64),
-    /// The lag divided by the rate at which records arrive.
+    /// The age is estimated as the lag divided by the rate at which records arrive.
     Estimated(i64),
     Unknown,
 }
 
-impl Listing {
-    /// Without ages and verdicts. With `topic`, only that topic counts.
-    pub(super) async fn new(cx: &Cx, topic: Option<&str>) -> Self {
+impl GroupListing {
+    /// Lists the groups without ages and verdicts. With `topic`, only that topic counts.
+    pub(super) async fn new(cx: &PageContext, topic: Option<&str>) -> Self {
         let topic = topic.map(str::to_owned);
-        Self::gather(cx, Groups { topic, only_queues: false }).await
+        Self::gather(cx, GroupsQuery { topic, only_queues: false }).await
     }
 
-    /// With ages and verdicts.
-    pub(in crate::pages) async fn examined(cx: &Cx, topic: Option<&str>) -> Self {
+    /// Lists the groups with ages and verdicts.
+    pub(in crate::pages) async fn examined(cx: &PageContext, topic: Option<&str>) -> Self {
         let (listing, connections) = join(Self::new(cx, topic), members::connections(cx)).await;
         listing.read_ages(cx).await.judge(cx, &connections).await
     }
 
-    pub(in crate::pages) async fn of_queues(cx: &Cx) -> Self {
-        let query = Groups { topic: None, only_queues: true };
+    pub(in crate::pages) async fn of_queues(cx: &PageContext) -> Self {
+        let query = GroupsQuery { topic: None, only_queues: true };
         let listing = Self::gather(cx, query).await;
         listing.read_ages(cx).await.judge(cx, &[]).await
     }
 
-    async fn gather(cx: &Cx, query: Groups) -> Self {
-        let of_queues = Queues { id: None, topic: query.topic.clone() };
+    async fn gather(cx: &PageContext, query: GroupsQuery) -> Self {
+        let of_queues = QueuesQuery { id: None, topic: query.topic.clone() };
         let (groups, queues) = join(cx.query_all(&query), cx.query_all(&of_queues)).await;
         let is_partial = groups.reports.iter().any(|(_, list)| list.is_partial);
         let summaries = groups
             .reports
             .into_iter()
             .flat_map(|(node, list)| list.groups.into_iter().map(move |it| (node, it)));
-        let rows = summaries.map(|(coordinator, group)| Row {
+        let rows = summaries.map(|(coordinator, group)| GroupRow {
             group,
-            age: Age::Unknown,
+            age: LagAge::Unknown,
             coordinator,
             verdicts: None,
             uncommitted: 0,
-            outcomes: Outcomes::default(),
+            outcomes: QueueOutcomes::default(),
         });
-        let mut rows: Vec<Row> = rows.collect();
+        let mut rows: Vec<GroupRow> = rows.collect();
         rows.sort_unstable_by(|a, b| a.group.id.cmp(&b.group.id));
         // For a moment, two brokers may take themselves for a group's coordinator.
         rows.dedup_by(|a, b| a.group.id == b.group.id);
@@ -124,7 +124,7 @@ impl Listing {
         Self { rows, missing, is_partial }
     }
 
-    async fn read_ages(mut self, cx: &Cx) -> Self {
+    async fn read_ages(mut self, cx: &PageContext) -> Self {
         let positions: Vec<_> = self.rows.iter().flat_map(|it| &it.group.lagging).collect();
         let logs = inspect(cx, &positions, &mut self.missing).await;
         let mut logs = &logs[..];
@@ -139,7 +139,7 @@ impl Listing {
 
     /// Gives the rows the verdicts of their pages, and sorts them for the reader. If there are too many, those that the search finds
     /// are examined first, then those with members, and then those with the largest lag.
-    async fn judge(mut self, cx: &Cx, connections: &[Connection]) -> Self {
+    async fn judge(mut self, cx: &PageContext, connections: &[ClientConnection]) -> Self {
         let wanted = cx.params.get("q").trim().to_lowercase();
         self.rows.sort_by_cached_key(|row| {
             let is_wanted = row.group.id.to_lowercase().contains(&wanted);
@@ -166,15 +166,15 @@ impl Listing {
         ids.retain(|_, ids| !ids.is_empty());
         let queries = ids
             .into_iter()
-            .map(|(node, ids)| async move { cx.query(node, &Examine { ids }).await });
+            .map(|(node, ids)| async move { cx.query(node, &EvidenceQuery { ids }).await });
         let reports = join_all(queries.collect::<Vec<_>>());
         let (reports, refusals) = join(reports, GroupRefusals::gather(cx, None)).await;
         // The groups of a coordinator that does not report stay without verdicts.
-        let mut evidence: Vec<Evidence> = reports.into_iter().flatten().flatten().collect();
+        let mut evidence: Vec<GroupEvidence> = reports.into_iter().flatten().flatten().collect();
         evidence.sort_by_key(|it| {
             Reverse((it.id.to_lowercase().contains(&wanted), !it.detail.members.is_empty()))
         });
-        let examination = Examination::new(cx, evidence, connections, &mut self.missing).await;
+        let examination = ExaminedGroups::new(cx, evidence, connections, &mut self.missing).await;
         let groups: HashMap<_, _> =
             examination.groups.iter().map(|it| (&it.evidence.id, it)).collect();
         for row in &mut self.rows {
@@ -182,7 +182,7 @@ impl Listing {
                 examination.with_facts(cx, group, |facts| {
                     let uncommitted = facts.partitions.iter().filter(|it| !it.is_committed());
                     row.uncommitted =
-                        uncommitted.map(Partition::waiting).fold(0, i64::saturating_add);
+                        uncommitted.map(GroupPartition::waiting).fold(0, i64::saturating_add);
                     row.verdicts = Some(verdict::verdicts(facts));
                 });
             }
@@ -197,7 +197,7 @@ impl Listing {
         self
     }
 
-    /// The worst verdicts, each after its group's name, and what could not be checked. `list` is the URL of the rows.
+    /// Returns the worst verdicts, each after its group's name, and says what could not be checked. `list` is the URL of the rows.
     pub(in crate::pages) fn headlines(&self, list: &str) -> Vec<Finding> {
         self.headlines_of(list, |_| true)
     }
@@ -235,27 +235,27 @@ impl Listing {
         findings
     }
 
-    pub(super) fn table(self, cx: &Cx, empty: Html) -> Html {
+    pub(super) fn table(self, cx: &PageContext, empty: Html) -> Html {
         let note = self.note();
         let findings = self.headlines("/groups");
-        let rate = |rate: Option<f64>| known(rate.map(fmt::rate));
+        let rate = |rate: Option<f64>| or_dash(rate.map(fmt::rate));
         let table = Table::new(cx, "", self.rows)
             .search(|row| &row.group.id)
-            .column("Group", Row::link)
+            .column("Group", GroupRow::link)
             .sorted_by(|row| row.group.id.clone())
-            .column("Health", Row::health_cell)
+            .column("Health", GroupRow::health_cell)
             .sorted_by(|row| Reverse(row.level()))
             .column("Kind", |row| row.group.kind.clone())
             .sorted_by(|row| row.group.kind.clone())
             .column("State", |row| row.group.state.clone())
             .sorted_by(|row| row.group.state.clone())
-            .column("Topics", Row::topics_cell)
+            .column("Topics", GroupRow::topics_cell)
             .number("Members", |row| row.group.member_count)
             .sorted_by(|row| row.group.member_count)
             .number("Consumed", |row| rate(row.group.rates.map(|it| it.consumed)))
-            .sorted_by(|row| row.group.rates.map(|it| key(it.consumed)))
-            .number("Lag", Row::lag_cell)
-            .sorted_by(Row::lag)
+            .sorted_by(|row| row.group.rates.map(|it| rate_key(it.consumed)))
+            .number("Lag", GroupRow::lag_cell)
+            .sorted_by(GroupRow::lag)
             .number("Lag in time", |row| row.age.cell())
             .sorted_by(|row| row.age.ms())
             .empty(empty);
@@ -264,23 +264,23 @@ impl Listing {
 
     /// Explains the marks that the rows have.
     pub(in crate::pages) fn note(&self) -> Html {
-        let has = |is_it: fn(&Row) -> bool| self.rows.iter().any(is_it);
+        let has = |is_it: fn(&GroupRow) -> bool| self.rows.iter().any(is_it);
         html! {
             @if has(|row| Some(0) < row.lag()) {
                 p.muted {
                     "The time is the age of the oldest record that waits, by its timestamp."
-                    @if has(|row| matches!(row.age, Age::Estimated(_))) {
+                    @if has(|row| matches!(row.age, LagAge::Estimated(_))) {
                         " ≈ marks an estimate: the lag divided by the rate at which records arrive. The group's page has the true age."
                     }
-                    @if has(|row| row.group.is_partial || matches!(row.age, Age::AtLeast(_))) { " ≥ marks a value that lacks some partitions." }
+                    @if has(|row| row.group.is_partial || matches!(row.age, LagAge::AtLeast(_))) { " ≥ marks a value that lacks some partitions." }
                 }
             }
         }
     }
 }
 
-impl Row {
-    /// In records. `None` if the group has no offsets.
+impl GroupRow {
+    /// Returns the lag in records, or `None` if the group has no offsets.
     pub(in crate::pages) fn lag(&self) -> Option<i64> {
         self.group.topics.iter().map(|(_, lag)| *lag).reduce(i64::saturating_add)
     }
@@ -310,7 +310,7 @@ impl Row {
 
     pub(in crate::pages) fn lag_cell(&self) -> Html {
         html! {
-            @if self.group.is_partial { "≥ " } (known(self.lag().map(fmt::count)))
+            @if self.group.is_partial { "≥ " } (or_dash(self.lag().map(fmt::count)))
             @if 0 < self.uncommitted { " " span.muted { "and " (fmt::count(self.uncommitted)) " without a commit" } }
         }
     }
@@ -319,26 +319,26 @@ impl Row {
         topic_links(self.group.topics.iter().map(|(topic, _)| topic.as_str()))
     }
 
-    /// `logs` belong to the group's listed lagging partitions.
+    /// Returns the age of the group's oldest unread record. `logs` belong to the lagging partitions that its summary lists.
     #[expect(clippy::cast_possible_truncation, reason = "an estimate may saturate")]
-    fn age_by(&self, logs: &[Option<Log>], now: i64) -> Age {
+    fn age_by(&self, logs: &[Option<InspectedLog>], now: i64) -> LagAge {
         let Some(lag) = self.lag() else {
-            return Age::Unknown;
+            return LagAge::Unknown;
         };
         let unlisted = self.group.lagging_count.saturating_sub(logs.len());
         let unread = (0 < unlisted || self.group.is_partial).then_some(None);
         let ages = logs.iter().map(|log| age_ms(log.as_ref(), now));
-        match (Age::oldest(ages.chain(unread)), self.group.rates) {
-            (Age::Unknown, Some(rates)) if 0.0 < rates.produced => {
-                Age::Estimated((lag as f64 / rates.produced * 1000.0) as i64)
+        match (LagAge::oldest(ages.chain(unread)), self.group.rates) {
+            (LagAge::Unknown, Some(rates)) if 0.0 < rates.produced => {
+                LagAge::Estimated((lag as f64 / rates.produced * 1000.0) as i64)
             }
             (age, _) => age,
         }
     }
 }
 
-impl Age {
-    /// From the ages of partitions, of which some may be unknown.
+impl LagAge {
+    /// Returns the largest of the partitions' ages, of which some may be unknown.
     pub(in crate::pages) fn oldest(ages: impl Iterator<Item = Option<i64>>) -> Self {
         let (oldest, is_whole) = ages.fold((None, true), |(oldest, is_whole), age| {
             (age.max(oldest), is_whole && age.is_some())
@@ -367,38 +367,40 @@ impl Age {
     }
 }
 
-/// The age of a partition's first unread record, and 0 if there is none. `None` if it is unknown.
-pub(in crate::pages) fn age_ms(log: Option<&Log>, now: i64) -> Option<i64> {
+/// Returns the age of a partition's first unread record, and 0 if there is none, or `None` if it is unknown.
+pub(in crate::pages) fn age_ms(log: Option<&InspectedLog>, now: i64) -> Option<i64> {
     match log?.next {
-        Next::Record { timestamp: timestamp @ 0.., .. } => Some((now - timestamp).max(0)),
-        Next::Record { .. } | Next::Unknown => None,
-        Next::Nothing => Some(0),
+        NextRecord::Record { timestamp: timestamp @ 0.., .. } => Some((now - timestamp).max(0)),
+        NextRecord::Record { .. } | NextRecord::Unknown => None,
+        NextRecord::Nothing => Some(0),
     }
 }
 
-/// The records that a consumer finds from the log's start on. Markers count too, unless the log has nothing else.
-pub(super) fn records_of(log: &Log) -> i64 {
+/// Returns the records that a consumer finds from the log's start on. Markers count too, unless the log has nothing else.
+pub(super) fn records_of(log: &InspectedLog) -> i64 {
     match log.next {
-        Next::Nothing => 0,
-        Next::Record { .. } | Next::Unknown => log.high_watermark.saturating_sub(log.start_offset),
+        NextRecord::Nothing => 0,
+        NextRecord::Record { .. } | NextRecord::Unknown => {
+            log.high_watermark.saturating_sub(log.start_offset)
+        }
     }
 }
 
 pub(in crate::pages) fn age_cell(ms: Option<i64>) -> Html {
-    known(ms.map(|ms| if ms == 0 { "0 s".to_owned() } else { fmt::duration(ms) }))
+    or_dash(ms.map(|ms| if ms == 0 { "0 s".to_owned() } else { fmt::duration(ms) }))
 }
 
-fn find<'a>(rows: &'a mut [Row], id: &str) -> Option<&'a mut Row> {
+fn find<'a>(rows: &'a mut [GroupRow], id: &str) -> Option<&'a mut GroupRow> {
     let at = rows.binary_search_by(|row| row.group.id.as_str().cmp(id));
     rows.get_mut(at.ok()?)
 }
 
-/// A queue's offsets are at the share coordinators, and not at the coordinator of its group.
-fn add_queue_partitions(rows: &mut [Row], mut partitions: Vec<QueuePartition>) {
+/// Adds the queues' lags to their rows. A queue's offsets are at the share coordinators, and not at the coordinator of its group.
+fn add_queue_partitions(rows: &mut [GroupRow], mut partitions: Vec<QueuePartition>) {
     partitions.sort_unstable_by_key(|it| Reverse(it.length));
     let mut lags: BTreeMap<(&str, &str), i64> = BTreeMap::new();
     for (rank, it) in partitions.iter().enumerate() {
-        let Some(Row { group, .. }) = find(rows, &it.group) else {
+        let Some(GroupRow { group, .. }) = find(rows, &it.group) else {
             continue;
         };
         let lag = lags.entry((&it.group, &it.start.topic)).or_default();
@@ -419,31 +421,34 @@ fn add_queue_partitions(rows: &mut [Row], mut partitions: Vec<QueuePartition>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reports::groups::Rates;
+    use crate::reports::groups::GroupRates;
 
     #[test]
     fn an_age_says_whether_it_was_read_in_full_in_part_or_not_at_all() {
         let age = |timestamps: &[i64], rates| {
             let topics = vec![("t".to_owned(), 50)];
-            let group = Summary { topics, lagging_count: 2, rates, ..Summary::default() };
-            let row = Row {
+            let group = GroupSummary { topics, lagging_count: 2, rates, ..GroupSummary::default() };
+            let row = GroupRow {
                 group,
-                age: Age::Unknown,
+                age: LagAge::Unknown,
                 coordinator: 1,
                 verdicts: None,
                 uncommitted: 0,
-                outcomes: Outcomes::default(),
+                outcomes: QueueOutcomes::default(),
             };
             let log = |&timestamp| {
-                Some(Log { next: Next::Record { offset: 0, timestamp }, ..Log::default() })
+                Some(InspectedLog {
+                    next: NextRecord::Record { offset: 0, timestamp },
+                    ..InspectedLog::default()
+                })
             };
             row.age_by(&timestamps.iter().map(log).collect::<Vec<_>>(), 9000)
         };
-        let rates = Some(Rates { produced: 10.0, consumed: 0.0 });
-        assert_eq!(age(&[8000, 2000], rates), Age::Read(7000));
-        assert_eq!(age(&[8000], rates), Age::AtLeast(1000));
-        assert_eq!(age(&[8000, -1], rates), Age::AtLeast(1000));
-        assert_eq!(age(&[], rates), Age::Estimated(5000));
-        assert_eq!(age(&[], None), Age::Unknown);
+        let rates = Some(GroupRates { produced: 10.0, consumed: 0.0 });
+        assert_eq!(age(&[8000, 2000], rates), LagAge::Read(7000));
+        assert_eq!(age(&[8000], rates), LagAge::AtLeast(1000));
+        assert_eq!(age(&[8000, -1], rates), LagAge::AtLeast(1000));
+        assert_eq!(age(&[], rates), LagAge::Estimated(5000));
+        assert_eq!(age(&[], None), LagAge::Unknown);
     }
 }

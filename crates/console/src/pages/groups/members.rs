@@ -7,17 +7,17 @@ use network::clock;
 
 use super::some_of;
 use crate::{
-    context::Cx,
-    pages::words::known,
+    context::PageContext,
+    pages::words::or_dash,
     reports::{
-        connections::{Connection, Connections},
-        events::Events,
+        connections::{ClientConnection, ConnectionsQuery},
+        events::EventsQuery,
         groups::{self, Rebalance},
     },
     ui::{self, Level, Sentence, Table, fmt, link},
 };
 
-/// A member counts as throttled for so long after a quota has delayed its Fetch. A delay may last many seconds.
+/// A member counts as throttled for this long after a quota has delayed its Fetch. A delay may last many seconds.
 const THROTTLED_MS: i64 = 30_000;
 
 /// The most events that are read from a broker.
@@ -27,22 +27,22 @@ const EVENTS_MAX: usize = 50;
 const RANGES_MAX: usize = 12;
 
 #[derive(Debug, Default)]
-pub(in crate::pages) struct Member {
-    pub(super) facts: groups::Member,
-    /// The principal of its connections. `None` if there are none, or the user may not see them.
+pub(in crate::pages) struct ConnectedMember {
+    pub(super) facts: groups::ReportedMember,
+    /// The principal of its connections, or `None` if there are none, or the user may not see them.
     pub(super) principal: Option<String>,
     pub(super) is_throttled: bool,
 }
 
-/// The connections of all brokers. Empty without DESCRIBE on the cluster.
-pub(in crate::pages) async fn connections(cx: &Cx) -> Vec<Connection> {
-    let reports = cx.query_all(&Connections::default()).await.reports;
+/// Returns the connections of all brokers, or none to a user without DESCRIBE on the cluster.
+pub(in crate::pages) async fn connections(cx: &PageContext) -> Vec<ClientConnection> {
+    let reports = cx.query_all(&ConnectionsQuery::default()).await.reports;
     reports.into_iter().flat_map(|(_, it)| it.connections).collect()
 }
 
-/// Newest first. `None` without DESCRIBE on the cluster.
-pub(in crate::pages) async fn rebalances(cx: &Cx, group: &str) -> Option<Vec<Rebalance>> {
-    let query = Events { group: Some(group.to_owned()), topic: None, limit: EVENTS_MAX };
+/// Returns the group's rebalances, newest first, or `None` to a user without DESCRIBE on the cluster.
+pub(in crate::pages) async fn rebalances(cx: &PageContext, group: &str) -> Option<Vec<Rebalance>> {
+    let query = EventsQuery { group: Some(group.to_owned()), topic: None, limit: EVENTS_MAX };
     let reports = Some(cx.query_all(&query).await.reports).filter(|it| !it.is_empty())?;
     let events = reports.into_iter().flat_map(|(_, events)| events);
     let mut rebalances: Vec<_> = events.filter_map(|it| Some(Rebalance::of(it)?.1)).collect();
@@ -50,11 +50,11 @@ pub(in crate::pages) async fn rebalances(cx: &Cx, group: &str) -> Option<Vec<Reb
     Some(rebalances)
 }
 
-/// A member's connections are those with its client id and its host.
+/// Adds to each member what its connections show. Those are the connections with its client id and its host.
 pub(in crate::pages) fn with_connections(
-    members: Vec<groups::Member>,
-    connections: &[Connection],
-) -> Vec<Member> {
+    members: Vec<groups::ReportedMember>,
+    connections: &[ClientConnection],
+) -> Vec<ConnectedMember> {
     let now = clock::now();
     let mut clients: HashMap<(String, String), (&str, bool)> = HashMap::new();
     for it in connections {
@@ -65,7 +65,7 @@ pub(in crate::pages) fn with_connections(
     }
     let members = members.into_iter().map(|facts| {
         let client = clients.get(&(facts.client_id.clone(), facts.host.clone()));
-        Member {
+        ConnectedMember {
             principal: client.map(|(principal, _)| (*principal).to_owned()),
             is_throttled: client.is_some_and(|(_, is_throttled)| *is_throttled),
             facts,
@@ -74,8 +74,8 @@ pub(in crate::pages) fn with_connections(
     members.collect()
 }
 
-impl Member {
-    /// Its client id, as a link if the client has a page.
+impl ConnectedMember {
+    /// Returns the member's client id, as a link if the client has a page.
     pub(super) fn client(&self) -> Sentence {
         match &self.principal {
             Some(principal) => link::client(&self.facts.client_id, principal),
@@ -83,7 +83,7 @@ impl Member {
         }
     }
 
-    /// Reads `billing-1 at 10.0.0.7`.
+    /// Names the member, as in `billing-1 at 10.0.0.7`.
     pub(super) fn name(&self) -> Sentence {
         sentence! { (self.client()) " at " (self.facts.host) }
     }
@@ -92,12 +92,13 @@ impl Member {
         let topics = self.facts.assignment.iter();
         let topics = topics
             .map(|(topic, indexes)| sentence! { (link::topic(topic)) " (" (ranges(indexes)) ")" });
-        known((0 < topics.len()).then(|| some_of(topics, 5)))
+        or_dash((0 < topics.len()).then(|| some_of(topics, 5)))
     }
 }
 
-pub(in crate::pages) fn members_card(cx: &Cx, members: &[Member]) -> Html {
-    let count = |it: &&Member| it.facts.assignment.iter().map(|it| it.1.len()).sum::<usize>();
+pub(in crate::pages) fn members_card(cx: &PageContext, members: &[ConnectedMember]) -> Html {
+    let count =
+        |it: &&ConnectedMember| it.facts.assignment.iter().map(|it| it.1.len()).sum::<usize>();
     let table = Table::new(cx, "members", members.iter().collect())
         .search(|it| &it.facts.client_id)
         .search(|it| &it.facts.host)
@@ -124,14 +125,17 @@ pub(in crate::pages) fn members_card(cx: &Cx, members: &[Member]) -> Html {
     ui::card("Members", table.render())
 }
 
-pub(in crate::pages) fn rebalances_card(cx: &Cx, rebalances: Option<&[Rebalance]>) -> Html {
+pub(in crate::pages) fn rebalances_card(
+    cx: &PageContext,
+    rebalances: Option<&[Rebalance]>,
+) -> Html {
     let Some(rebalances) = rebalances else {
         return Html::default();
     };
     let table = Table::new(cx, "rebalances", rebalances.iter().collect())
         .column("Time", |it| fmt::time(it.time_ms))
         .column("Cause", |it| it.cause.clone())
-        .column("Member", |it| known(Some(&it.member).filter(|it| !it.is_empty())))
+        .column("Member", |it| or_dash(Some(&it.member).filter(|it| !it.is_empty())))
         .number(
             "Times",
             |it| html! { (it.count) @if 1 < it.count { " since " (fmt::time(it.first_ms)) } },
@@ -140,7 +144,7 @@ pub(in crate::pages) fn rebalances_card(cx: &Cx, rebalances: Option<&[Rebalance]
     ui::card("Recent rebalances", table.render())
 }
 
-/// Reads `0–3, 7`.
+/// Lists the indexes with their runs as ranges, as in `0–3, 7`.
 fn ranges(indexes: &[i32]) -> Sentence {
     let mut indexes = indexes.to_vec();
     indexes.sort_unstable();

@@ -10,7 +10,7 @@ mod tests;
 
 use super::{
     list::{age_ms, records_of},
-    members::Member,
+    members::ConnectedMember,
     records, some_of,
 };
 use crate::{
@@ -19,17 +19,20 @@ use crate::{
         verdicts::{Verdict, worst},
         words::finding,
     },
-    reports::groups::{Commit, Departure, Log, Next, Position, Rates, Rebalance, Restart, Skip},
+    reports::groups::{
+        GroupRates, InspectedLog, LastCommit, LogPosition, MemberExit, NextRecord, Rebalance,
+        RepeatedStart, SkippedRange,
+    },
     ui::{Finding, Level, Sentence, fmt, link},
 };
 
-/// Twice the default of `auto.commit.interval.ms`.
+/// A pause in the commits that any group may make. It is twice the default of `auto.commit.interval.ms`.
 const PAUSE_MS: i64 = 10_000;
 
 /// Kafka Streams commits every 30 s by default, which samples measure as a pause of 20 s.
 const STREAMS_PAUSE_MS: i64 = 20_000;
 
-/// A client that has dropped out of its group so often, last within so many milliseconds, is in trouble. The time is twice the default of
+/// A client is in trouble if it has dropped out of its group this often, last within [`DROPOUTS_MS`]. That time is twice the default of
 /// `max.poll.interval.ms`.
 const DROPOUTS_MIN: u64 = 3;
 const DROPOUTS_MS: i64 = 600_000;
@@ -37,50 +40,50 @@ const DROPOUTS_MS: i64 = 600_000;
 /// Restarts and dropouts that are older than this belong to no loop. Kubernetes waits up to five minutes between two restarts.
 const LOOP_MS: i64 = 1_800_000;
 
-/// How many partitions or members a sentence names.
+/// The most partitions or members that a sentence names.
 const NAMED: usize = 3;
 
-pub(super) struct Facts<'a> {
+pub(super) struct GroupFacts<'a> {
     pub(super) now: i64,
     pub(super) kind: &'a str,
     pub(super) state: &'a str,
-    pub(super) rates: Option<Rates>,
+    pub(super) rates: Option<GroupRates>,
     pub(super) usual_standing_ms: i64,
-    pub(super) members: &'a [Member],
-    pub(super) partitions: &'a [Partition],
-    /// Also if the user may see none of the assigned partitions.
+    pub(super) members: &'a [ConnectedMember],
+    pub(super) partitions: &'a [GroupPartition],
+    /// Whether any member has a partition, including those that the user may not see.
     pub(super) has_assignment: bool,
-    /// Newest first.
+    /// The group's rebalances, newest first.
     pub(super) rebalances: &'a [Rebalance],
-    pub(super) skips: &'a [Skip],
+    pub(super) skips: &'a [SkippedRange],
     pub(super) open: &'a OpenTransactions,
-    /// The button that moves the group past a record.
-    pub(super) skip: &'a (dyn Fn(&Position) -> Sentence + Sync),
+    /// Makes the button that moves the group past a record.
+    pub(super) skip: &'a (dyn Fn(&LogPosition) -> Sentence + Sync),
 }
 
 /// A partition of a topic that the members read, or one with a committed offset.
 #[derive(Debug, Default)]
-pub(super) struct Partition {
-    /// The offset is -1 if nothing is committed.
-    pub(super) commit: Commit,
-    /// -1 if there is none.
+pub(super) struct GroupPartition {
+    /// The group's last commit. Its offset is -1 if nothing is committed.
+    pub(super) commit: LastCommit,
+    /// The leader's id, or -1 if there is none.
     pub(super) leader: i32,
-    /// `None` if the leader has not responded.
-    pub(super) log: Option<Log>,
+    /// The leader's report, or `None` if the leader has not responded.
+    pub(super) log: Option<InspectedLog>,
     /// The timestamp of the last batch. It is read only if a member has the partition and has never committed.
     pub(super) newest_ms: Option<i64>,
-    /// An index into the members.
+    /// The index of the partition's member in [`GroupFacts::members`].
     pub(super) owner: Option<usize>,
-    /// No member has it, although the group reads its topic or has an assignment of others.
+    /// No member has the partition, although the group reads its topic or has an assignment of others.
     pub(super) is_unassigned: bool,
-    /// Members subscribe to its topic, or have partitions of it. Offsets outlast a subscription.
+    /// Members subscribe to the partition's topic, or have partitions of it. Offsets outlast a subscription.
     pub(super) is_subscribed: bool,
-    /// At the committed offset.
-    pub(super) restart: Option<Restart>,
+    /// The repeated starts of consumers at the committed offset.
+    pub(super) restart: Option<RepeatedStart>,
 }
 
-/// Each cause that the facts show, or else how the group gets on. That is green only if no other verdict casts doubt on it.
-pub(super) fn verdicts(facts: &Facts<'_>) -> Vec<Verdict> {
+/// Returns a verdict for each cause in the facts, or else one on the group's progress, which is green only if no other casts doubt.
+pub(super) fn verdicts(facts: &GroupFacts<'_>) -> Vec<Verdict> {
     let labeled = |(label, finding): (_, Option<Finding>)| Some(Verdict::new(label, finding?));
     let crash_loop = facts.crash_loop();
     let throttled = facts.throttled().filter(|_| crash_loop.is_none());
@@ -126,12 +129,12 @@ pub(super) fn verdicts(facts: &Facts<'_>) -> Vec<Verdict> {
     verdicts
 }
 
-impl Partition {
+impl GroupPartition {
     pub(super) fn is_committed(&self) -> bool {
         0 <= self.commit.position.offset
     }
 
-    /// In offsets, as Kafka's tools count it.
+    /// Returns the lag in offsets, as Kafka's tools count it, or `None` without a commit or the leader's report.
     pub(super) fn lag(&self) -> Option<i64> {
         let log = self.log.filter(|_| self.is_committed())?;
         Some((log.high_watermark - self.commit.position.offset).max(0))
@@ -145,34 +148,34 @@ impl Partition {
         link::partition(&self.commit.position.topic, self.commit.position.partition)
     }
 
-    /// The group has read all that precedes an open transaction.
+    /// Whether the group has read all records that precede an open transaction.
     pub(super) fn is_at_transaction(&self) -> bool {
-        let is_held = |log: Log| {
+        let is_held = |log: InspectedLog| {
             let stable = log.last_stable_offset;
             // A group that is beyond the last stable offset reads uncommitted records.
             self.commit.position.offset <= stable
-                && matches!(log.next, Next::Record { offset, .. } if stable <= offset)
+                && matches!(log.next, NextRecord::Record { offset, .. } if stable <= offset)
         };
         self.is_committed() && self.log.is_some_and(is_held)
     }
 
-    /// The first record that the group has not committed. `None` if there is none, or the leader has not responded.
+    /// Returns the first record that the group has not committed, or `None` if there is none, or the leader has not responded.
     fn next_offset(&self) -> Option<i64> {
         let log = self.log?;
         match log.next {
-            Next::Record { offset, .. } => Some(offset),
-            Next::Unknown => Some(self.commit.position.offset.max(log.start_offset)),
-            Next::Nothing => None,
+            NextRecord::Record { offset, .. } => Some(offset),
+            NextRecord::Unknown => Some(self.commit.position.offset.max(log.start_offset)),
+            NextRecord::Nothing => None,
         }
     }
 
-    /// Reads `record 7 of orders-0`.
+    /// Names a record, as in `record 7 of orders-0`.
     fn record(&self, offset: i64) -> Sentence {
         let at = &self.commit.position;
         sentence! { "record " (link::record(&at.topic, at.partition, offset)) " of " (self.link()) }
     }
 
-    /// The records that the group has yet to read. Without a commit, that may be all of them.
+    /// Returns the records that the group has yet to read. Without a commit, that may be all of them.
     pub(super) fn waiting(&self) -> i64 {
         if self.is_committed() {
             self.lag().filter(|_| self.has_unread()).unwrap_or(0)
@@ -181,14 +184,14 @@ impl Partition {
         }
     }
 
-    /// Transaction markers and aborted records count as lag, but no consumer has to process them.
+    /// Whether a record waits for the group. Transaction markers and aborted records count as lag, but no consumer has to process them.
     fn has_unread(&self) -> bool {
-        Some(0) < self.lag() && self.log.is_some_and(|log| log.next != Next::Nothing)
+        Some(0) < self.lag() && self.log.is_some_and(|log| log.next != NextRecord::Nothing)
     }
 }
 
-impl Facts<'_> {
-    /// `None` unless the group is behind and faster than its producers.
+impl GroupFacts<'_> {
+    /// Returns the time until the group has caught up, or `None` unless it is behind and faster than its producers.
     pub(super) fn catch_up_ms(&self) -> Option<i64> {
         let rates = self.rates.filter(|_| self.is_trailing())?;
         time_ms(self.lag() as f64, rates.consumed - rates.produced)
@@ -272,11 +275,11 @@ impl Facts<'_> {
         Some(finding(Level::Warning, sentence))
     }
 
-    /// Members that join a new group one by one also start at the same offset, but they commit soon after.
+    /// Finds consumers that start at one offset again and again. Members that join a new group one by one do so too, but they soon commit.
     fn crash_loop(&self) -> Option<Finding> {
         let looping = self.partitions.iter().filter(|it| !it.is_at_transaction()).filter_map(|it| {
             let restart = it.restart.as_ref()?;
-            let has_waited = matches!(it.log?.next, Next::Record { timestamp, .. } if timestamp <= restart.since_ms);
+            let has_waited = matches!(it.log?.next, NextRecord::Record { timestamp, .. } if timestamp <= restart.since_ms);
             let has_lasted = self.members.is_empty() || self.pause_max_ms() <= self.now - restart.since_ms;
             // Without a commit, a healthy consumer that begins at the end starts there each time.
             let is_telling = it.is_committed() || self.now - restart.since_ms < LOOP_MS;
@@ -287,7 +290,7 @@ impl Facts<'_> {
         let (partition, restart) = looping
             .iter()
             .max_by_key(|(it, restart)| (restart.count, it.is_committed(), it.lag()))?;
-        let at = Position { offset: partition.next_offset()?, ..restart.position.clone() };
+        let at = LogPosition { offset: partition.next_offset()?, ..restart.position.clone() };
         let others: Vec<_> =
             looping.iter().map(|it| it.0).filter(|it| !std::ptr::eq(*it, *partition)).collect();
         let sentence = sentence! {
@@ -308,16 +311,16 @@ impl Facts<'_> {
         Some(finding(level, sentence))
     }
 
-    /// A member that drops out loses its work since the last commit. A slow one may never get to commit.
+    /// Finds a member that keeps dropping out. It loses its work since the last commit each time, and a slow one may never get to commit.
     fn dropouts(&self) -> Option<Finding> {
         let last_commit_ms = self.partitions.iter().map(|it| it.commit.time_ms).max();
-        let has_work = 0 < self.lag() || !self.partitions.iter().any(Partition::is_committed);
+        let has_work = 0 < self.lag() || !self.partitions.iter().any(GroupPartition::is_committed);
         let is_dropout = |it: &&Rebalance| {
             let has_dropped_out = match it.departure {
-                Some(Departure::TimedOut) => true,
+                Some(MemberExit::TimedOut) => true,
                 // Members also leave when they are done or redeployed, but they have committed before. librdkafka commits when it
                 // leaves for `max.poll.interval.ms`, and then the group falls behind.
-                Some(Departure::Left) => {
+                Some(MemberExit::Left) => {
                     has_work && last_commit_ms < Some(it.first_ms) || self.is_trailing()
                 }
                 None => false,
@@ -381,7 +384,7 @@ impl Facts<'_> {
         let waiting: Vec<_> = waiting.collect();
         let recent_ms = self.now - self.pause_max_ms();
         let assigned_ms = self.rebalances.first().map_or(recent_ms, |it| it.time_ms);
-        let has_arrivals = |it: &Partition| Some(assigned_ms) <= it.newest_ms;
+        let has_arrivals = |it: &GroupPartition| Some(assigned_ms) <= it.newest_ms;
         let (partition, count) =
             waiting.iter().copied().max_by_key(|&(it, count)| (has_arrivals(it), count))?;
         let owner = self.members.get(partition.owner?)?;
@@ -409,7 +412,7 @@ impl Facts<'_> {
         (!unknown.is_empty()).then(|| finding(Level::Unknown, sentence))
     }
 
-    /// The verdict on a stable group in which nothing blocks.
+    /// Returns the verdict on a stable group in which nothing blocks.
     fn progress(&self) -> Verdict {
         let lag = self.lag();
         let (produced, consumed) = self.rates.map_or((0.0, 0.0), |it| (it.produced, it.consumed));
@@ -465,17 +468,17 @@ impl Facts<'_> {
         Verdict::new(label, finding(level, sentence))
     }
 
-    /// During a rebalance, partitions are without an owner for a while.
-    fn is_read(&self, partition: &Partition) -> bool {
+    /// Whether the group reads the partition. During a rebalance that holds for all, because partitions are without an owner for a while.
+    fn is_read(&self, partition: &GroupPartition) -> bool {
         !partition.is_unassigned || self.state != "Stable"
     }
 
-    fn unread(&self) -> impl Iterator<Item = &Partition> {
+    fn unread(&self) -> impl Iterator<Item = &GroupPartition> {
         self.partitions.iter().filter(|it| it.has_unread() && self.is_read(it))
     }
 
     fn lag(&self) -> i64 {
-        self.unread().filter_map(Partition::lag).fold(0, i64::saturating_add)
+        self.unread().filter_map(GroupPartition::lag).fold(0, i64::saturating_add)
     }
 
     fn is_trailing(&self) -> bool {
@@ -488,22 +491,22 @@ impl Facts<'_> {
     }
 }
 
-/// The shortest pause that counts as trouble for a group of this kind and pace.
+/// Returns the shortest pause that counts as trouble for a group of this kind and pace.
 fn pause_max_ms(kind: &str, usual_standing_ms: i64) -> i64 {
     let least_ms = if kind == "streams" { STREAMS_PAUSE_MS } else { 0 };
     2 * usual_standing_ms.max(least_ms) + PAUSE_MS
 }
 
-/// How long `amount` lasts at a rate. `None` unless the rate is positive.
+/// Returns how long `amount` lasts at a rate, or `None` unless the rate is positive.
 #[expect(clippy::cast_possible_truncation, reason = "an estimate may saturate")]
 fn time_ms(amount: f64, per_second: f64) -> Option<i64> {
     (0.0 < per_second).then(|| (amount / per_second * 1000.0) as i64)
 }
 
-fn links(partitions: &[&Partition]) -> Sentence {
+fn links(partitions: &[&GroupPartition]) -> Sentence {
     some_of(partitions.iter().map(|it| it.link()), NAMED)
 }
 
-fn names(members: &[&Member]) -> Sentence {
+fn names(members: &[&ConnectedMember]) -> Sentence {
     some_of(members.iter().map(|it| it.name()), NAMED)
 }

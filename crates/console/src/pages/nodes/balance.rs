@@ -9,19 +9,19 @@ use balancer::{
 use maud::{Html, html};
 
 use crate::{
-    context::Cx,
-    pages::words::{count, counted, finding, known, nodes},
-    ui::{self, Failure, Level, Page, Section, Table, fmt, link},
+    context::PageContext,
+    pages::words::{count, counted, finding, nodes, or_dash},
+    ui::{self, Level, Page, PageResult, Section, Table, fmt, link},
 };
 
-/// The controller waits some seconds for the brokers' reports.
+/// A call takes longer than a query, because the controller waits some seconds for the brokers' reports.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(in crate::pages) async fn call(cx: &Cx, call: &Call) -> Result<Status, Failure> {
+pub(in crate::pages) async fn call(cx: &PageContext, call: &Call) -> PageResult<Status> {
     Ok(cx.client_within(TIMEOUT).call_balancer(call).await?)
 }
 
-pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     let status = call(&cx, &Call::Describe).await?;
     let settings: Vec<_> =
         status.settings.iter().map(|(name, value)| (&**name, html! { code { (value) } })).collect();
@@ -43,7 +43,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         .body(body))
 }
 
-/// `3 moves, with 1.5 GiB to copy`.
+/// Describes the remaining work, as in `3 moves, with 1.5 GiB to copy`.
 pub(in crate::pages) fn remaining(status: &Status) -> String {
     format!(
         "{}, with {} to copy",
@@ -52,7 +52,7 @@ pub(in crate::pages) fn remaining(status: &Status) -> String {
     )
 }
 
-/// A broker's value, and that after the moves if it differs.
+/// Renders a value of a broker's load, and the value after the moves if that differs.
 pub(in crate::pages) fn change(broker: &BrokerStatus, cell: impl Fn(&Load) -> String) -> Html {
     let now = cell(&broker.now);
     let after = cell(&broker.after);
@@ -71,7 +71,7 @@ fn findings(status: &Status) -> Vec<ui::Finding> {
     notes.chain(obstacles).collect()
 }
 
-fn brokers(cx: &Cx, status: &Status) -> Html {
+fn brokers(cx: &PageContext, status: &Status) -> Html {
     let state = |it: &&BrokerStatus| {
         let level = match it.state {
             BrokerState::Active => Level::Good,
@@ -85,14 +85,14 @@ fn brokers(cx: &Cx, status: &Status) -> Html {
         let percent = |load: &Load| {
             it.disk_share(load).map(|share| format!("{:.0} %", 100.0 * share)).unwrap_or_default()
         };
-        known(
+        or_dash(
             it.disk_share(&it.now)
                 .map(|share| html! { (ui::meter(share)) " " (change(it, percent)) }),
         )
     };
     Table::new(cx, "", status.brokers.iter().collect())
         .column("Node", |it| link::node(it.id))
-        .column("Rack", |it| known(it.rack.as_ref()))
+        .column("Rack", |it| or_dash(it.rack.as_ref()))
         .column("State", state)
         .number("Replicas", |it| change(it, |load| count(load.replicas)))
         .number("Leaders", |it| change(it, |load| count(load.leaders)))
@@ -104,7 +104,7 @@ fn brokers(cx: &Cx, status: &Status) -> Html {
         .render()
 }
 
-fn moves(cx: &Cx, status: &Status) -> Html {
+fn moves(cx: &PageContext, status: &Status) -> Html {
     let moving = status.moving.iter().map(|it| (&it.started, Some(it.copied_bytes)));
     let rows: Vec<(&Move, Option<u64>)> =
         moving.chain(status.planned.iter().map(|it| (it, None))).collect();
@@ -119,7 +119,7 @@ fn moves(cx: &Cx, status: &Status) -> Html {
         .column("From", |(it, _)| nodes(&it.before))
         .column("To", |(it, _)| nodes(&it.after))
         .column("Reason", |(it, _)| it.reason.to_string())
-        .number("Size", |(it, _)| known(it.added().map(|_| fmt::bytes(it.size_bytes))))
+        .number("Size", |(it, _)| or_dash(it.added().map(|_| fmt::bytes(it.size_bytes))))
         .column("Copied", progress);
     let hidden_count = status.planned_count.saturating_sub(status.planned.len());
     html! {

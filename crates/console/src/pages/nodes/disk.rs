@@ -5,19 +5,19 @@ use std::collections::HashSet;
 use config::TopicSettings;
 use maud::{Html, ToHtml, html};
 
-use super::survey::Broker;
+use super::survey::SurveyedBroker;
 use crate::{
-    context::Cx,
+    context::PageContext,
     pages::{
         topics::{health::config_of, is_internal},
         verdicts::Verdict,
-        words::{finding, first_of, key, known, node},
+        words::{finding, first_of, node, or_dash, rate_key},
     },
     reports::{
-        connections::Connection,
-        history::{Line, SIZE, Trend, disk_used},
-        status::Directory,
-        topics::{Cause, Obstacle, TopicUsage},
+        connections::ClientConnection,
+        history::{MetricLine, SIZE, Trend, disk_used},
+        status::DirectoryReport,
+        topics::{CleanupObstacle, ObstacleCause, TopicUsage},
     },
     ui::{self, Finding, Level, Sentence, Table, fmt, link},
 };
@@ -30,24 +30,24 @@ const TREND_MIN_MS: i64 = 5 * 60_000;
 /// An active segment is worth a finding from this size on. Every new compacted topic has only that segment.
 const NOTABLE_BYTES: u64 = 1 << 20;
 
-/// So many of a topic's producers are named.
+/// The most producers of a topic that are named.
 const PRODUCERS_MAX: usize = 3;
 
 /// A log directory, and the growth of its file system.
 pub(crate) struct Disk<'a> {
     node: i32,
-    directory: &'a Directory,
+    directory: &'a DirectoryReport,
     trend: Option<Trend>,
     is_full: bool,
 }
 
 impl<'a> Disk<'a> {
-    pub(crate) fn all(node: i32, broker: &'a Broker) -> impl Iterator<Item = Self> {
+    pub(crate) fn all(node: i32, broker: &'a SurveyedBroker) -> impl Iterator<Item = Self> {
         let directories = broker.status.iter().flat_map(|it| &it.directories);
         directories.map(move |directory| Self {
             node,
             directory,
-            trend: broker.lines.get(&disk_used(&directory.path)).and_then(Line::trend),
+            trend: broker.lines.get(&disk_used(&directory.path)).and_then(MetricLine::trend),
             is_full: broker.full_directories.contains(&directory.path),
         })
     }
@@ -88,7 +88,7 @@ impl<'a> Disk<'a> {
         (0 < space.total_bytes).then(|| 1.0 - space.usable_bytes as f64 / space.total_bytes as f64)
     }
 
-    /// `None` unless the file system grows.
+    /// Returns the time until the file system is full, or `None` unless it grows.
     #[allow(clippy::cast_possible_truncation)] // The cast saturates.
     fn left_ms(&self) -> Option<i64> {
         let trend = self.trend.filter(|it| 0.0 < it.per_second)?;
@@ -96,7 +96,7 @@ impl<'a> Disk<'a> {
     }
 }
 
-pub(crate) fn table(cx: &Cx, disks: Vec<Disk<'_>>) -> Html {
+pub(crate) fn table(cx: &PageContext, disks: Vec<Disk<'_>>) -> Html {
     Table::new(cx, "disks", disks)
         .column("Node", |it| link::node(it.node))
         .sorted_by(|it| it.node)
@@ -110,10 +110,10 @@ pub(crate) fn table(cx: &Cx, disks: Vec<Disk<'_>>) -> Html {
         })
         .number("Logs", |it| fmt::bytes(it.directory.log_bytes))
         .sorted_by(|it| it.directory.log_bytes)
-        .column("File system", |it| known(it.used_share().map(ui::meter)))
+        .column("File system", |it| or_dash(it.used_share().map(ui::meter)))
         .number("Free", |it| {
             let space = it.directory.space;
-            known(space.map(|it| {
+            or_dash(space.map(|it| {
                 format!(
                     "{} of {}",
                     fmt::bytes(it.usable_bytes),
@@ -123,19 +123,23 @@ pub(crate) fn table(cx: &Cx, disks: Vec<Disk<'_>>) -> Html {
         })
         .sorted_by(|it| it.directory.space.map(|it| it.usable_bytes))
         .number("Growth", |it| growth(it.trend))
-        .sorted_by(|it| it.trend.map(|it| key(it.per_second)))
+        .sorted_by(|it| it.trend.map(|it| rate_key(it.per_second)))
         .number("Full in", |it| html! {
             @if let Some(trend) = it.trend.filter(|trend| it.left_ms().is_some() && trend.over_ms < TREND_MIN_MS) {
                 span.muted { "by the last " (fmt::duration(trend.over_ms)) " only: " }
             }
-            (known(it.left_ms().map(roughly)))
+            (or_dash(it.left_ms().map(roughly)))
         })
         .sorted_by(|it| it.left_ms().unwrap_or(i64::MAX))
         .render()
 }
 
-/// The topics of one node. `connections` are that node's.
-pub(super) fn topics(cx: &Cx, usages: &[TopicUsage], connections: &[Connection]) -> Html {
+/// Renders the topics of one node. `connections` are that node's.
+pub(super) fn topics(
+    cx: &PageContext,
+    usages: &[TopicUsage],
+    connections: &[ClientConnection],
+) -> Html {
     let image = cx.image();
     let config = cx.config();
     let access = cx.access();
@@ -144,10 +148,10 @@ pub(super) fn topics(cx: &Cx, usages: &[TopicUsage], connections: &[Connection])
         .number("Size", |it| fmt::bytes(it.size_bytes))
         .sorted_by(|it| it.size_bytes)
         .number("Growth", |it| growth(it.growth))
-        .sorted_by(|it| it.growth.map(|it| key(it.per_second)))
+        .sorted_by(|it| it.growth.map(|it| rate_key(it.per_second)))
         .column("Retention", |it| {
             let is_visible = access.sees_configs(&it.name);
-            known(is_visible.then(|| retention(&config_of(&image, &config, &it.name))))
+            or_dash(is_visible.then(|| retention(&config_of(&image, &config, &it.name))))
         })
         .column("Producers", |it| match &writers(&it.name, connections)[..] {
             [] => html! { a.muted href=(ui::url("/topic/producers", &[("name", &it.name)])) { "none at this node" } },
@@ -157,53 +161,57 @@ pub(super) fn topics(cx: &Cx, usages: &[TopicUsage], connections: &[Connection])
         .render()
 }
 
-/// The verdict on an obstacle of a topic that has `size_bytes` on the node `id`. `None` if the obstacle is ordinary for such a topic.
+/// Judges an obstacle of a topic that has `size_bytes` on the node `id`. Returns `None` if the obstacle is ordinary for such a topic.
 pub(crate) fn explain(
-    cx: &Cx,
+    cx: &PageContext,
     id: i32,
     topic: &str,
     size_bytes: u64,
-    obstacle: &Obstacle,
+    obstacle: &CleanupObstacle,
 ) -> Option<Verdict> {
     let is_internal = is_internal(&cx.config(), topic);
     let (label, level) = match obstacle.cause {
-        Cause::UnlimitedRetention | Cause::ActiveSegment { .. } if is_internal => return None,
-        Cause::ActiveSegment { .. } if size_bytes < NOTABLE_BYTES => return None,
+        ObstacleCause::UnlimitedRetention | ObstacleCause::ActiveSegment { .. } if is_internal => {
+            return None;
+        }
+        ObstacleCause::ActiveSegment { .. } if size_bytes < NOTABLE_BYTES => return None,
         // These two may be just what the topic's owner wants.
-        Cause::UnlimitedRetention => ("unlimited retention", Level::Info),
-        Cause::ActiveSegment { .. } => ("one segment", Level::Info),
-        Cause::FutureTimestamp { .. } => ("future timestamp", Level::Warning),
-        Cause::Uncleanable | Cause::CleanerStopped => ("not compacted", Level::Warning),
-        Cause::OpenTransaction { .. } => ("open transaction", Level::Warning),
-        Cause::LateCopies { .. } => ("late copies", Level::Warning),
+        ObstacleCause::UnlimitedRetention => ("unlimited retention", Level::Info),
+        ObstacleCause::ActiveSegment { .. } => ("one segment", Level::Info),
+        ObstacleCause::FutureTimestamp { .. } => ("future timestamp", Level::Warning),
+        ObstacleCause::Uncleanable | ObstacleCause::CleanerStopped => {
+            ("not compacted", Level::Warning)
+        }
+        ObstacleCause::OpenTransaction { .. } => ("open transaction", Level::Warning),
+        ObstacleCause::LateCopies { .. } => ("late copies", Level::Warning),
     };
     let index = obstacle.partition;
     let partition = link::partition(topic, index);
     let settings = ui::url("/topic/settings", &[("name", topic)]);
     let sentence = match obstacle.cause {
-        Cause::UnlimitedRetention => sentence! {
+        ObstacleCause::UnlimitedRetention => sentence! {
             (link::topic(topic)) " has unlimited retention: its " [Link(settings): "settings"] " free nothing by age or by size."
         },
-        Cause::ActiveSegment { segment_bytes } => sentence! {
+        ObstacleCause::ActiveSegment { segment_bytes } => sentence! {
             (partition) " has only its active segment, which may grow to " (fmt::bytes(segment_bytes.into()))
             ". Retention frees only whole segments, and compaction only closed ones. A smaller "
             [Link(settings): "segment.bytes or segment.ms"] " frees space sooner."
         },
-        Cause::FutureTimestamp { timestamp } => sentence! {
+        ObstacleCause::FutureTimestamp { timestamp } => sentence! {
             (partition) " has a timestamp in the future, " (fmt::time(timestamp))
             ", in its oldest segment. retention.ms counts from then, and frees no later segment before that one."
         },
-        Cause::Uncleanable => sentence! {
+        ObstacleCause::Uncleanable => sentence! {
             (partition) " is uncleanable on node " (link::node(id)) ": compaction has given up on it. The node's log says why."
         },
-        Cause::CleanerStopped => sentence! {
+        ObstacleCause::CleanerStopped => sentence! {
             (link::topic(topic)) " is not compacted on node " (link::node(id)) ", whose log cleaner is off or has stopped."
         },
-        Cause::OpenTransaction { first_offset } => sentence! {
+        ObstacleCause::OpenTransaction { first_offset } => sentence! {
             (partition) " has an " [Link("/transactions"): "open transaction"] " from offset " (link::record(topic, index, first_offset))
             ". No later record is compacted or copied to remote storage until it ends."
         },
-        Cause::LateCopies { bytes, since } => sentence! {
+        ObstacleCause::LateCopies { bytes, since } => sentence! {
             (partition) " has " (fmt::bytes(bytes)) " that wait for their copy to "
             [Link(ui::url("/topic/tiered", &[("name", topic)])): "remote storage"] " since " (fmt::time(since))
             ". Only copied segments leave the disk."
@@ -213,7 +221,7 @@ pub(crate) fn explain(
 }
 
 /// Says that the topics are not the cause, if a disk fills within a day and they account for less than a tenth of its growth.
-pub(super) fn other_files(id: i32, broker: &Broker) -> Option<Finding> {
+pub(super) fn other_files(id: i32, broker: &SurveyedBroker) -> Option<Finding> {
     let logs = broker.lines.get(SIZE)?.trend()?.per_second.max(0.0);
     let filling =
         Disk::all(id, broker).filter(|it| it.left_ms().is_some_and(|ms| ms < 24 * HOUR_MS));
@@ -227,7 +235,7 @@ pub(super) fn other_files(id: i32, broker: &Broker) -> Option<Finding> {
 }
 
 /// Names the topic that grows fastest. `usages` are in the order of their report.
-pub(super) fn fastest(usages: &[TopicUsage], connections: &[Connection]) -> Option<Finding> {
+pub(super) fn fastest(usages: &[TopicUsage], connections: &[ClientConnection]) -> Option<Finding> {
     let usage = usages.first()?;
     let growth = usage.growth.filter(|it| 0.0 < it.per_second)?;
     let writers = writers(&usage.name, connections);
@@ -239,7 +247,7 @@ pub(super) fn fastest(usages: &[TopicUsage], connections: &[Connection]) -> Opti
     Some(finding(Level::Info, sentence))
 }
 
-/// `7 d or 10 GiB a partition, compacted`
+/// Describes a topic's retention, as in `7 d or 10 GiB a partition, compacted`.
 pub(crate) fn retention(config: &TopicSettings) -> String {
     let limits = |ms: i64, bytes: i64| {
         let size = u64::try_from(bytes).map(|it| fmt::bytes(it) + " a partition");
@@ -266,8 +274,8 @@ fn producers(writers: &[(&str, &str)]) -> Sentence {
     first_of(named.map(|(id, principal)| link::client(id, principal)), writers.len())
 }
 
-/// The client ids and principals that write to a topic, the connection with the most bytes first.
-fn writers<'a>(topic: &str, connections: &'a [Connection]) -> Vec<(&'a str, &'a str)> {
+/// Returns the client ids and principals that write to a topic, the connection with the most bytes first.
+fn writers<'a>(topic: &str, connections: &'a [ClientConnection]) -> Vec<(&'a str, &'a str)> {
     let mut written: Vec<(u64, (&str, &str))> = Vec::new();
     for connection in connections {
         let found = connection.topics.iter().find(|it| it.topic == topic);
@@ -281,12 +289,12 @@ fn writers<'a>(topic: &str, connections: &'a [Connection]) -> Vec<(&'a str, &'a 
 }
 
 fn growth(trend: Option<Trend>) -> Html {
-    known(trend.map(|it| html! {
+    or_dash(trend.map(|it| html! {
         span title={ "In the last " (fmt::duration(it.over_ms)) } { (fmt::byte_rate(it.per_second)) }
     }))
 }
 
-/// A forecast deserves only its largest unit.
+/// Formats a forecast with only its largest unit, because it is no more exact than that.
 fn roughly(ms: i64) -> String {
     let unit = match ms / HOUR_MS {
         ..2 => 60_000,
@@ -302,15 +310,15 @@ mod tests {
     use super::*;
     use crate::{
         pages::words::texts,
-        reports::status::{NodeStatus, Space},
+        reports::status::{NodeStatus, ReportedSpace},
     };
 
     /// The finding of a disk of 100 GiB.
     fn verdict(free_gib: u64, mib_per_second: f64, over_minutes: i64) -> String {
-        let directory = Directory {
+        let directory = DirectoryReport {
             path: "/data".to_owned(),
-            space: Some(Space { total_bytes: 100 << 30, usable_bytes: free_gib << 30 }),
-            ..Directory::default()
+            space: Some(ReportedSpace { total_bytes: 100 << 30, usable_bytes: free_gib << 30 }),
+            ..DirectoryReport::default()
         };
         let trend =
             Trend { per_second: mib_per_second * 1_048_576.0, over_ms: over_minutes * 60_000 };
@@ -321,15 +329,15 @@ mod tests {
     #[test]
     fn growth_that_the_logs_do_not_explain_is_put_down_to_other_files() {
         let blames_others = |log_growth: f32| {
-            let line = |growth| Line { end_ms: 0, values: vec![Some(0.0), Some(growth)] };
-            let directory = Directory {
-                space: Some(Space { total_bytes: 1 << 30, usable_bytes: 1 << 20 }),
-                ..Directory::default()
+            let line = |growth| MetricLine { end_ms: 0, values: vec![Some(0.0), Some(growth)] };
+            let directory = DirectoryReport {
+                space: Some(ReportedSpace { total_bytes: 1 << 30, usable_bytes: 1 << 20 }),
+                ..DirectoryReport::default()
             };
-            let broker = Broker {
+            let broker = SurveyedBroker {
                 status: Some(NodeStatus { directories: vec![directory], ..NodeStatus::default() }),
                 lines: [(disk_used(""), line(1000.0)), (SIZE.to_owned(), line(log_growth))].into(),
-                ..Broker::default()
+                ..SurveyedBroker::default()
             };
             other_files(1, &broker).is_some()
         };

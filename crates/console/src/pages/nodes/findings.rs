@@ -3,12 +3,12 @@
 use super::{
     disk::Disk,
     scrub,
-    survey::{Broker, Quorum, Survey},
+    survey::{NodeSurvey, QuorumView, SurveyedBroker},
 };
 use crate::{
     pages::{
         events::sentence::nodes,
-        words::{counted, finding, list, naming, node},
+        words::{counted, finding, list, node, with_names},
     },
     reports::{
         history::{REFUSED_CONNECTIONS, STEP_MS},
@@ -23,23 +23,23 @@ const REGISTRY_AGE_MAX_MS: i64 = 60_000;
 /// A failure is shown for this long, even if its node runs again.
 const FAILURE_SHOWN_MS: i64 = 3_600_000;
 
-/// The samples of five minutes.
+/// The number of samples in five minutes.
 const RECENT_VALUES: usize = 30;
 
-/// The findings of the quorum, of all nodes and of all partitions. Causes come before their effects.
-pub(crate) fn of_cluster(survey: &Survey) -> Vec<Finding> {
+/// Returns the findings of the quorum, of all nodes and of all partitions. Causes come before their effects.
+pub(crate) fn of_cluster(survey: &NodeSurvey) -> Vec<Finding> {
     let mut findings = Vec::from_iter(of_quorum(&survey.quorum));
     findings.extend(survey.node_ids().into_iter().flat_map(|id| of_node(survey, id)));
     findings.extend(survey.health.findings());
     findings
 }
 
-pub(super) fn of_node(survey: &Survey, id: i32) -> Vec<Finding> {
+pub(super) fn of_node(survey: &NodeSurvey, id: i32) -> Vec<Finding> {
     let broker = survey.brokers.get(&id);
     let absence = broker.and_then(|broker| absence(survey, id, broker));
     let mut findings = Vec::from_iter(absence.or_else(|| of_voter(survey, id)));
     if let Some(broker) = broker {
-        findings.extend(last_words(id, broker, survey.now));
+        findings.extend(stop_reason(id, broker, survey.now));
         let warning =
             |why| finding(Level::Warning, sentence! { (node(id)) " warns that " (why) "." });
         findings.extend(broker.address_warnings.iter().map(warning));
@@ -59,7 +59,7 @@ pub(super) fn of_node(survey: &Survey, id: i32) -> Vec<Finding> {
     findings
 }
 
-/// `ids` are the brokers that run Apache Kafka.
+/// Says what the console can show of the brokers `ids`, which run Apache Kafka. Returns `None` if there are none.
 pub(crate) fn of_kafka(ids: &[i32]) -> Option<Finding> {
     let sentence = sentence! {
         "Apache Kafka runs on " (nodes(ids)) ". The console reads records, consumer groups and disks there. "
@@ -68,14 +68,14 @@ pub(crate) fn of_kafka(ids: &[i32]) -> Option<Finding> {
     (!ids.is_empty()).then(|| finding(Level::Info, sentence))
 }
 
-pub(super) fn of_quorum(quorum: &Quorum) -> Option<Finding> {
+pub(super) fn of_quorum(quorum: &QuorumView) -> Option<Finding> {
     let cause = match quorum {
-        Quorum::Forbidden => return None,
-        Quorum::Silent(voters) => sentence! {
+        QuorumView::Forbidden => return None,
+        QuorumView::Silent(voters) => sentence! {
             "No active controller responds."
             [if !voters.is_empty() => " It needs a majority of the voters " (list(voters.iter().map(Sentence::from))) "."]
         },
-        Quorum::Led { voters, .. } => {
+        QuorumView::Led { voters, .. } => {
             let responding = voters.iter().filter(|it| !it.is_silent).count();
             if voters.len() < 2 * responding {
                 return None;
@@ -87,7 +87,7 @@ pub(super) fn of_quorum(quorum: &Quorum) -> Option<Finding> {
     Some(finding(Level::Critical, sentence! { (cause) (effect) }))
 }
 
-fn absence(survey: &Survey, id: i32, broker: &Broker) -> Option<Finding> {
+fn absence(survey: &NodeSurvey, id: i32, broker: &SurveyedBroker) -> Option<Finding> {
     let share = survey.health.by_node.get(&id);
     if broker.is_fenced {
         let troubled = || share.into_iter().flat_map(|it| it.troubled.iter().rev());
@@ -115,8 +115,8 @@ fn absence(survey: &Survey, id: i32, broker: &Broker) -> Option<Finding> {
     broker.is_stopping.then(|| finding(Level::Info, stopping))
 }
 
-/// Why a node has stopped, as far as it has told the others.
-fn last_words(id: i32, broker: &Broker, now: i64) -> Option<Finding> {
+/// Says why a node has stopped, as far as it has told the others.
+fn stop_reason(id: i32, broker: &SurveyedBroker, now: i64) -> Option<Finding> {
     let state = broker.last_state.as_ref()?;
     let is_back = broker.silence.is_none() && !broker.is_fenced;
     if let Some(why) = &state.failure {
@@ -146,7 +146,7 @@ fn hang(id: i32, path: &str) -> Finding {
     finding(Level::Critical, sentence)
 }
 
-fn of_voter(survey: &Survey, id: i32) -> Option<Finding> {
+fn of_voter(survey: &NodeSurvey, id: i32) -> Option<Finding> {
     let voter = survey.voter(id)?;
     let sentence = match (voter.is_silent, voter.lag) {
         (true, _) => sentence! {
@@ -163,7 +163,7 @@ fn of_voter(survey: &Survey, id: i32) -> Option<Finding> {
     Some(finding(Level::Warning, sentence))
 }
 
-fn refused_connections(id: i32, broker: &Broker) -> Option<Finding> {
+fn refused_connections(id: i32, broker: &SurveyedBroker) -> Option<Finding> {
     let rates = broker.lines.get(REFUSED_CONNECTIONS)?.values.iter().rev();
     let rates: f32 = rates.take(RECENT_VALUES).flatten().sum();
     let refused = (rates * STEP_MS as f32 / 1000.0).max(1.0);
@@ -193,7 +193,7 @@ fn of_replicas(id: i32, status: &NodeStatus) -> Vec<Finding> {
     ] {
         if 0 < affected.count {
             let partitions = counted(affected.count, "partition", "partitions");
-            let sentence = sentence! { (node(id)) " " (problem) " " (partitions) (naming(affected)) " " (effect) };
+            let sentence = sentence! { (node(id)) " " (problem) " " (partitions) (with_names(affected)) " " (effect) };
             findings.push(finding(Level::Warning, sentence));
         }
     }
@@ -232,20 +232,22 @@ fn of_services(id: i32, status: &NodeStatus, now: i64) -> Vec<Finding> {
 mod tests {
     use super::*;
     use crate::{
-        pages::{nodes::survey::Voter, topics::health::State, words::texts},
-        reports::history::Line,
+        pages::{nodes::survey::Voter, topics::health::PartitionHealth, words::texts},
+        reports::history::MetricLine,
     };
 
     /// The findings of the brokers 1 and 2 and the voters 1 to 3, after a change to a healthy cluster.
-    fn findings(change: impl FnOnce(&mut Survey, &mut Broker, &mut [Voter])) -> Vec<String> {
-        let mut survey = Survey::default();
-        let mut second = Broker::default();
+    fn findings(
+        change: impl FnOnce(&mut NodeSurvey, &mut SurveyedBroker, &mut [Voter]),
+    ) -> Vec<String> {
+        let mut survey = NodeSurvey::default();
+        let mut second = SurveyedBroker::default();
         let mut voters = [1, 2, 3].map(|id| Voter { id, ..Voter::default() });
-        survey.brokers.insert(1, Broker::default());
+        survey.brokers.insert(1, SurveyedBroker::default());
         change(&mut survey, &mut second, &mut voters);
         survey.brokers.insert(2, second);
         survey.quorum =
-            Quorum::Led { leader: 1, epoch: 1, high_watermark: 9, voters: voters.into() };
+            QuorumView::Led { leader: 1, epoch: 1, high_watermark: 9, voters: voters.into() };
         texts(&of_cluster(&survey))
     }
 
@@ -259,7 +261,7 @@ mod tests {
             let status = NodeStatus { fenced_at: [(2, 1000)].into(), ..NodeStatus::default() };
             survey.brokers.entry(1).or_default().status = Some(status);
             let share = survey.health.by_node.entry(2).or_default();
-            share.troubled.insert(State::UnderMinIsr, 14);
+            share.troubled.insert(PartitionHealth::UnderMinIsr, 14);
         });
         let sentence =
             "Critical: Node 2 is away since 1970-01-01 00:00:01; 14 partitions refuse acks=all.";
@@ -303,7 +305,9 @@ mod tests {
                     ..NodeStatus::default()
                 });
                 let values = [vec![Some(0.5)], vec![Some(0.0); refused_ago]].concat();
-                broker.lines.insert(REFUSED_CONNECTIONS.to_owned(), Line { end_ms: 0, values });
+                broker
+                    .lines
+                    .insert(REFUSED_CONNECTIONS.to_owned(), MetricLine { end_ms: 0, values });
             })
         };
         assert_eq!(alerts(CERTIFICATE_NOTICE_MS, REGISTRY_AGE_MAX_MS, 30), [""; 0]);

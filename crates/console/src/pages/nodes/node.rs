@@ -8,40 +8,40 @@ use security::acl::Operation;
 use super::{
     disk::{self, Disk},
     findings, scrub,
-    survey::{Broker, Quorum, Survey},
+    survey::{NodeSurvey, QuorumView, SurveyedBroker},
 };
 use crate::{
-    context::Cx,
+    context::PageContext,
     pages::{
-        events,
-        settings::{self, Kind},
-        words::{counted, known},
+        access, events,
+        settings::{self, SettingsOwner},
+        words::{counted, or_dash},
     },
     reports::{
-        connections::Connections,
+        connections::ConnectionsQuery,
         history::{
-            BYTES_IN, BYTES_OUT, CONNECTIONS, CPU, Line, MEMORY, PRODUCE_P99, RECORDS_IN, REQUESTS,
-            SIZE,
+            BYTES_IN, BYTES_OUT, CONNECTIONS, CPU, MEMORY, MetricLine, PRODUCE_P99, RECORDS_IN,
+            REQUESTS, SIZE,
         },
         last_state::LastState,
         status::NodeStatus,
-        topics::DiskUsage,
+        topics::DiskUsageQuery,
     },
-    ui::{self, Failure, Level, Page, Section, Table, Unit, fmt},
+    ui::{self, ChartUnit, Level, Page, PageError, PageResult, Section, Table, fmt},
 };
 
-pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
-    let id = node_id(&cx, Operation::DESCRIBE, "DESCRIBE")?;
+pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
+    let id = node_id(&cx, Operation::DESCRIBE)?;
     let usage = async {
         let registered = cx.image().brokers.get(&id).cloned()?;
         if registered.fenced && id != cx.config().node_id {
             return None;
         }
-        let topics = DiskUsage { topic: None };
-        let clients = Connections { topic: None, client: None };
+        let topics = DiskUsageQuery { topic: None };
+        let clients = ConnectionsQuery { topic: None, client: None };
         Some(tokio::join!(cx.query(id, &topics), cx.query(id, &clients)))
     };
-    let (survey, usage) = tokio::join!(Survey::take(&cx), usage);
+    let (survey, usage) = tokio::join!(NodeSurvey::take(&cx), usage);
     if !survey.node_ids().contains(&id) {
         return Err(not_found(id));
     }
@@ -54,7 +54,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
             (super::state(&survey, id, broker)) " Leads " (counted(share.map_or(0, |it| it.leaders), "partition", "partitions"))
             ", and has " (counted(share.map_or(0, |it| it.replicas), "replica", "replicas")) ". "
         }
-        @if let (Some(voter), Quorum::Led { leader, .. }) = (voter, &survey.quorum) {
+        @if let (Some(voter), QuorumView::Led { leader, .. }) = (voter, &survey.quorum) {
             "In the quorum: " (super::voter_state(voter, *leader))
         }
     };
@@ -100,15 +100,15 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(frame(&cx, id).subtitle(subtitle).missing(&missing).live().body(body))
 }
 
-pub(super) async fn settings(cx: Cx) -> Result<Page, Failure> {
-    let id = node_id(&cx, Operation::DESCRIBE_CONFIGS, "DESCRIBE_CONFIGS")?;
+pub(super) async fn settings(cx: PageContext) -> PageResult<Page> {
+    let id = node_id(&cx, Operation::DESCRIBE_CONFIGS)?;
     if !cx.image().brokers.contains_key(&id) {
         return Err(not_found(id));
     }
     let name = id.to_string();
     let (mut own, mut loggers) = tokio::try_join!(
-        settings::describe(&cx, id, Kind::Broker, &name),
-        settings::describe(&cx, id, Kind::Loggers, &name)
+        settings::describe(&cx, id, SettingsOwner::Broker, &name),
+        settings::describe(&cx, id, SettingsOwner::Loggers, &name)
     )?;
     let shows_defaults = !cx.params.get("defaults").is_empty();
     own.retain(|it| shows_defaults || !settings::is_default(it));
@@ -123,34 +123,32 @@ pub(super) async fn settings(cx: Cx) -> Result<Page, Failure> {
         html! { a href=(ui::url("/node/settings", &[("id", &name), ("defaults", "1")])) { "Show the defaults too" } }
     };
     let body = html! {
-        (ui::card("Settings", settings::table(&cx, Kind::Broker, &name, own)))
-        (ui::card("Log levels", settings::table(&cx, Kind::Loggers, &name, loggers)))
+        (ui::card("Settings", settings::table(&cx, SettingsOwner::Broker, &name, own)))
+        (ui::card("Log levels", settings::table(&cx, SettingsOwner::Loggers, &name, loggers)))
     };
     let set =
         ui::action(&cx, "Change a setting", "set-config", &[("type", "brokers"), ("name", &name)]);
     Ok(frame(&cx, id).subtitle(toggle).actions(set).body(body))
 }
 
-/// The node that the URL names, if the user has this permission on the cluster.
-fn node_id(cx: &Cx, operation: Operation, label: &str) -> Result<i32, Failure> {
-    if !cx.access().has_cluster(operation) {
-        return Err(Failure::forbidden(format!("{label} on the cluster")));
-    }
+/// Returns the node that the URL names, if the user has this permission on the cluster.
+fn node_id(cx: &PageContext, operation: Operation) -> PageResult<i32> {
+    access::require(cx, operation)?;
     Ok(cx.params.number("id")?.unwrap_or(cx.config().node_id))
 }
 
-fn not_found(id: i32) -> Failure {
-    Failure::new(StatusCode::NOT_FOUND, format!("Node {id} is not a registered broker."))
+fn not_found(id: i32) -> PageError {
+    PageError::new(StatusCode::NOT_FOUND, format!("Node {id} is not a registered broker."))
 }
 
-fn frame(cx: &Cx, id: i32) -> Page {
+fn frame(cx: &PageContext, id: i32) -> Page {
     let page = Page::new(cx, Section::Nodes, format!("Node {id}"));
     let tabs = [("Overview", "/node"), ("Settings", "/node/settings")];
     let tabs = tabs.map(|(label, path)| (label, ui::url(path, &[("id", &id.to_string())])));
     if cx.image().brokers.contains_key(&id) { page.tabs(&tabs) } else { page }
 }
 
-fn last_state(cx: &Cx, state: &LastState) -> Html {
+fn last_state(cx: &PageContext, state: &LastState) -> Html {
     let directories = Table::new(cx, "disks", state.directories.iter().collect())
         .column("Directory", |it| html! { span.mono { (it.path) } })
         .number("Free", |it| match it.space {
@@ -167,21 +165,21 @@ fn last_state(cx: &Cx, state: &LastState) -> Html {
     }
 }
 
-fn charts(broker: &Broker) -> Html {
-    let none = Line::default();
+fn charts(broker: &SurveyedBroker) -> Html {
+    let none = MetricLine::default();
     let line = |metric: &str| broker.lines.get(metric).unwrap_or(&none);
     ui::grid(html! {
-        (ui::chart("Traffic", Unit::ByteRate, &[("In", line(BYTES_IN)), ("Out", line(BYTES_OUT))]))
-        (ui::chart("Records and requests", Unit::Rate, &[("Records in", line(RECORDS_IN)), ("Requests", line(REQUESTS))]))
-        (ui::chart("Produce latency", Unit::Millis, &[("p99", line(PRODUCE_P99))]))
-        (ui::chart("Size", Unit::Bytes, &[("Logs", line(SIZE))]))
-        (ui::chart("CPU", Unit::Count, &[("% of a core", line(CPU))]))
-        (ui::chart("Memory", Unit::Bytes, &[("Resident", line(MEMORY))]))
-        (ui::chart("Connections", Unit::Count, &[("Open", line(CONNECTIONS))]))
+        (ui::chart("Traffic", ChartUnit::ByteRate, &[("In", line(BYTES_IN)), ("Out", line(BYTES_OUT))]))
+        (ui::chart("Records and requests", ChartUnit::Rate, &[("Records in", line(RECORDS_IN)), ("Requests", line(REQUESTS))]))
+        (ui::chart("Produce latency", ChartUnit::Millis, &[("p99", line(PRODUCE_P99))]))
+        (ui::chart("Size", ChartUnit::Bytes, &[("Logs", line(SIZE))]))
+        (ui::chart("CPU", ChartUnit::Count, &[("% of a core", line(CPU))]))
+        (ui::chart("Memory", ChartUnit::Bytes, &[("Resident", line(MEMORY))]))
+        (ui::chart("Connections", ChartUnit::Count, &[("Open", line(CONNECTIONS))]))
     })
 }
 
-fn listeners(cx: &Cx, id: i32, status: Option<&NodeStatus>) -> Html {
+fn listeners(cx: &PageContext, id: i32, status: Option<&NodeStatus>) -> Html {
     const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
     let endpoints: Vec<Endpoint> =
         cx.image().brokers.get(&id).map(|it| it.endpoints.clone()).unwrap_or_default();
@@ -195,14 +193,14 @@ fn listeners(cx: &Cx, id: i32, status: Option<&NodeStatus>) -> Html {
     Table::new(cx, "listeners", names)
         .column("Listener", |name| name.to_string())
         .column("Advertised address", |name| {
-            known(endpoint(name).map(|it| html! { span.mono { (it.address()) } }))
+            or_dash(endpoint(name).map(|it| html! { span.mono { (it.address()) } }))
         })
         .column("Protocol", |name| {
             let code = endpoint(name).and_then(|it| usize::try_from(it.security_protocol).ok());
-            known(code.and_then(|code| PROTOCOLS.get(code).copied()))
+            or_dash(code.and_then(|code| PROTOCOLS.get(code).copied()))
         })
         .column("Certificate expires", |name| {
-            known(
+            or_dash(
                 certificates
                     .iter()
                     .find(|(other, _)| other == name)

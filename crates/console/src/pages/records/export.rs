@@ -9,19 +9,19 @@ use serde_json::json;
 
 use super::{
     record,
-    search::{Search, bad_request},
+    search::{RecordSearch, bad_request},
 };
 use crate::{
-    context::Cx,
-    reports::records::{Data, Detail, Hit, Outcome},
-    ui::Failure,
+    context::PageContext,
+    reports::records::{HitDetail, HitOutcome, SearchHit, ShownData},
+    ui::PageResult,
 };
 
 const STEP_HITS: usize = 500;
 
-pub(super) async fn serve(cx: Cx) -> Result<Response, Failure> {
+pub(super) async fn serve(cx: PageContext) -> PageResult<Response> {
     let slot = cx.stream_slot()?;
-    let search = Search::begin(&cx, Detail::Export).await?;
+    let search = RecordSearch::begin(&cx, HitDetail::Export).await?;
     if search.is_tail() {
         return Err(bad_request("A tail has no end, so it cannot be exported."));
     }
@@ -35,8 +35,8 @@ pub(super) async fn serve(cx: Cx) -> Result<Response, Failure> {
     Ok(record::attachment(&name, Body::from_stream(lines)))
 }
 
-/// The next lines, and whether more follow.
-async fn step(search: &mut Search) -> (String, bool) {
+/// Returns the next lines, and whether more follow.
+async fn step(search: &mut RecordSearch) -> (String, bool) {
     let hits = match search.step(STEP_HITS).await {
         Ok(hits) => hits,
         Err(failure) => return (incomplete(search, &failure.message), false),
@@ -51,7 +51,7 @@ async fn step(search: &mut Search) -> (String, bool) {
     (lines + last.as_deref().unwrap_or_default(), false)
 }
 
-fn gap(search: &Search) -> Option<String> {
+fn gap(search: &RecordSearch) -> Option<String> {
     let progress = &search.progress;
     let counts = search.progress.counts;
     if let Some((partition, why)) = search.failed.first_key_value() {
@@ -68,14 +68,14 @@ fn gap(search: &Search) -> Option<String> {
     })
 }
 
-fn incomplete(search: &Search, why: &str) -> String {
+fn incomplete(search: &RecordSearch, why: &str) -> String {
     let next = search.url_of_rest("/topic/records/export", &[]);
     let next = next.filter(|_| !search.progress.spans.is_empty());
     format!("{}\n", json!({"incomplete": why, "next": next}))
 }
 
-/// The text is put together by hand, because `serde_json` would round the numbers of a value.
-fn line(topic: &str, hit: &Hit) -> String {
+/// Formats a hit as a line of JSON. The text is put together by hand, because `serde_json` would round the numbers of a value.
+fn line(topic: &str, hit: &SearchHit) -> String {
     let headers = hit.headers.iter().map(|(name, value)| {
         let name = members("name", Some(name));
         let value = members("value", value.as_ref());
@@ -96,13 +96,13 @@ fn line(topic: &str, hit: &Hit) -> String {
     }
     line + match hit.transaction {
         None => "}\n",
-        Some(Outcome::Open) => ",\"transaction\":\"open\"}\n",
-        Some(Outcome::Committed) => ",\"transaction\":\"committed\"}\n",
-        Some(Outcome::Aborted) => ",\"transaction\":\"aborted\"}\n",
+        Some(HitOutcome::Open) => ",\"transaction\":\"open\"}\n",
+        Some(HitOutcome::Committed) => ",\"transaction\":\"committed\"}\n",
+        Some(HitOutcome::Aborted) => ",\"transaction\":\"aborted\"}\n",
     }
 }
 
-fn members(name: &str, data: Option<&Data>) -> String {
+fn members(name: &str, data: Option<&ShownData>) -> String {
     let Some(data) = data else {
         return format!(r#""{name}":null"#);
     };

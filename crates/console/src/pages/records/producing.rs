@@ -15,10 +15,10 @@ use super::{
     search::{self, bad_request},
 };
 use crate::{
-    context::{Cx, TIMEOUT},
+    context::{PageContext, TIMEOUT},
     pages::topics::refuse_internal,
-    reports::records::Hit,
-    ui::Failure,
+    reports::records::SearchHit,
+    ui::{PageError, PageResult},
 };
 
 /// The last version of Produce that has the names of topics.
@@ -26,23 +26,23 @@ const PRODUCE: i16 = 12;
 
 const ACKS_ALL: i16 = -1;
 
-/// `None` is null.
+/// A record that the console is about to write. `None` stands for null.
 #[derive(Debug, Default)]
-pub(in crate::pages) struct Record {
+pub(in crate::pages) struct OutgoingRecord {
     pub(in crate::pages) key: Option<Vec<u8>>,
     pub(in crate::pages) value: Option<Vec<u8>>,
     pub(in crate::pages) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
 /// A partition to which the user may write.
-pub(in crate::pages) struct Target {
+pub(in crate::pages) struct TargetPartition {
     pub(in crate::pages) topic: String,
     pub(in crate::pages) partition: i32,
 }
 
-impl Record {
-    /// `hit` is raw.
-    pub(in crate::pages) fn of(hit: &Hit) -> Result<Self, Failure> {
+impl OutgoingRecord {
+    /// Copies a hit that was read with [`HitDetail::Raw`].
+    pub(in crate::pages) fn of(hit: &SearchHit) -> PageResult<Self> {
         if hit.headers.len() < hit.header_count {
             return Err(bad_request("The record has too many headers for the console."));
         }
@@ -52,11 +52,11 @@ impl Record {
         Ok(Self {
             key: bytes(&hit.key)?,
             value: bytes(&hit.value)?,
-            headers: headers.collect::<Result<_, Failure>>()?,
+            headers: headers.collect::<PageResult<_>>()?,
         })
     }
 
-    fn batch(&self) -> Result<Bytes, Failure> {
+    fn batch(&self) -> PageResult<Bytes> {
         let headers: Vec<_> = self.headers.iter().map(|it| (&it.0[..], it.1.as_deref())).collect();
         let mut builder = BatchBuilder::new();
         builder.push(clock::now(), self.key.as_deref(), self.value.as_deref(), &headers);
@@ -65,17 +65,17 @@ impl Record {
     }
 }
 
-impl Target {
-    /// The `chosen` partition, or else the one to which the Java client sends the key, or else `fallback` modulo their number.
+impl TargetPartition {
+    /// Returns the `chosen` partition, or else the one to which the Java client sends the key, or else `fallback` modulo their number.
     pub(in crate::pages) fn new(
-        cx: &Cx,
+        cx: &PageContext,
         topic: &str,
         chosen: Option<i32>,
         key: Option<&[u8]>,
         fallback: i32,
-    ) -> Result<Self, Failure> {
+    ) -> PageResult<Self> {
         let allowed = cx.access().topic(Operation::WRITE, topic);
-        allowed.map_err(|_| Failure::forbidden(format!("WRITE on the topic {topic}")))?;
+        allowed.map_err(|_| PageError::forbidden(format!("WRITE on the topic {topic}")))?;
         refuse_internal(cx, topic)?;
         let count = search::partition_count(cx, topic)?;
         let partition = match (chosen, key) {
@@ -89,8 +89,12 @@ impl Target {
         Ok(Self { topic: topic.to_owned(), partition })
     }
 
-    /// Returns the offset. It sends the batch once, because a retry could write it twice.
-    pub(in crate::pages) async fn produce(&self, cx: &Cx, record: &Record) -> Result<i64, Failure> {
+    /// Writes the record, and returns its offset. The batch is sent only once, because a retry could write it twice.
+    pub(in crate::pages) async fn produce(
+        &self,
+        cx: &PageContext,
+        record: &OutgoingRecord,
+    ) -> PageResult<i64> {
         let leader = (cx.image().partition(&self.topic, self.partition)).map(|it| it.leader);
         let leader = leader.filter(|it| 0 <= *it).ok_or_else(client::leaderless)?;
         let partition = PartitionProduceData::default()
@@ -106,7 +110,7 @@ impl Target {
         let uncertain = |why: String| {
             let advice = "The record may be written all the same. Look at the end of the partition before you send it again.";
             let why = why.trim_end_matches('.');
-            Failure::new(StatusCode::GATEWAY_TIMEOUT, format!("{why}. {advice}"))
+            PageError::new(StatusCode::GATEWAY_TIMEOUT, format!("{why}. {advice}"))
         };
         let response = cx.client().at(leader, PRODUCE, &request).await;
         let response = response.map_err(|err| uncertain(err.to_string()))?;

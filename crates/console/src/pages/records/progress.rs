@@ -4,33 +4,33 @@
 
 use std::collections::BTreeMap;
 
-use crate::reports::records::{Counts, Span};
+use crate::reports::records::{OffsetSpan, ScanCounts};
 
 /// A browser sends a token twice when it reconnects, and the head of a request has 64 KiB.
 const TOKEN_SIZE_MAX: usize = 28 << 10;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Progress {
+pub(super) struct SearchProgress {
     /// The offsets that are left, by partition. No span is empty.
-    pub(super) spans: BTreeMap<i32, Span>,
-    /// The partitions whose offsets could not be had, in ascending order. Only a tail tries again.
+    pub(super) spans: BTreeMap<i32, OffsetSpan>,
+    /// The partitions whose leaders have not told their offsets, in ascending order. Only a tail tries them again.
     pub(super) omitted: Vec<i32>,
     /// The number of offsets in all spans at the start.
     pub(super) offset_count: u64,
     pub(super) hit_count: u64,
-    pub(super) first_hit: Option<Place>,
-    pub(super) counts: Counts,
+    pub(super) first_hit: Option<HitPosition>,
+    pub(super) counts: ScanCounts,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct HitPosition {
     pub(super) partition: i32,
     pub(super) offset: i64,
     pub(super) timestamp_ms: i64,
 }
 
-impl Progress {
-    pub(super) fn set(&mut self, span: Span) {
+impl SearchProgress {
+    pub(super) fn set(&mut self, span: OffsetSpan) {
         if span.is_empty() {
             self.spans.remove(&span.partition)
         } else {
@@ -39,11 +39,11 @@ impl Progress {
     }
 
     pub(super) fn offsets_left(&self) -> u64 {
-        let counts = self.spans.values().map(Span::offset_count);
+        let counts = self.spans.values().map(OffsetSpan::offset_count);
         counts.fold(0, u64::saturating_add)
     }
 
-    /// `None` if there are too many partitions for a URL.
+    /// Encodes the progress for a URL. Returns `None` if there are too many partitions for one.
     pub(super) fn token(&self) -> Option<String> {
         let counts = &self.counts;
         let mut token = format!(
@@ -75,7 +75,7 @@ impl Progress {
         let first_hit = match numbers(groups.next()?)?[..] {
             [] => None,
             [partition, offset, timestamp_ms] => {
-                Some(Place { partition: partition.try_into().ok()?, offset, timestamp_ms })
+                Some(HitPosition { partition: partition.try_into().ok()?, offset, timestamp_ms })
             }
             _ => return None,
         };
@@ -83,14 +83,14 @@ impl Progress {
             offset_count,
             hit_count,
             first_hit,
-            counts: Counts { size, undecoded, unreadable, skipped },
+            counts: ScanCounts { size, undecoded, unreadable, skipped },
             ..Self::default()
         };
         for group in groups {
             match numbers(group)?[..] {
                 [partition] => progress.omitted.push(partition.try_into().ok()?),
                 [partition, start, end] if 0 <= start => {
-                    progress.set(Span::new(partition.try_into().ok()?, start, end));
+                    progress.set(OffsetSpan::new(partition.try_into().ok()?, start, end));
                 }
                 _ => return None,
             }
@@ -110,17 +110,17 @@ mod tests {
 
     #[test]
     fn a_token_has_all_the_progress() {
-        let mut progress = Progress::default();
-        let again = |progress: &Progress| Progress::parse(&progress.token()?);
+        let mut progress = SearchProgress::default();
+        let again = |progress: &SearchProgress| SearchProgress::parse(&progress.token()?);
         assert_eq!(again(&progress), Some(progress.clone()));
-        progress.set(Span::new(3, 7, i64::MAX));
+        progress.set(OffsetSpan::new(3, 7, i64::MAX));
         progress.omitted = vec![4];
         progress.hit_count = 5;
         progress.counts.skipped = 6;
-        progress.first_hit = Some(Place { partition: 3, offset: 6, timestamp_ms: -1 });
+        progress.first_hit = Some(HitPosition { partition: 3, offset: 6, timestamp_ms: -1 });
         assert_eq!(again(&progress), Some(progress.clone()));
         for token in ["", "1.2", "0.0.0.0.0.0__0.-1.5", "0.0.0.0.0.0_x"] {
-            assert_eq!(Progress::parse(token), None, "{token}");
+            assert_eq!(SearchProgress::parse(token), None, "{token}");
         }
     }
 }

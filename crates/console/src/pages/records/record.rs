@@ -11,20 +11,19 @@ use maud::html;
 
 use super::{
     PATH,
-    search::{Search, bad_request},
+    search::{RecordSearch, bad_request},
     view,
 };
 use crate::{
-    context::{Cx, Params},
-    pages::words::finding,
-    pages::{groups, topics::is_internal},
-    reports::records::{Data, Detail, Hit, Outcome},
-    ui::{self, Failure, Finding, Level, Page, Section},
+    context::{PageContext, Params},
+    pages::{groups, topics::is_internal, words::finding},
+    reports::records::{HitDetail, HitOutcome, SearchHit, ShownData},
+    ui::{self, Finding, Level, Page, PageError, PageResult, Section},
 };
 
-pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     let topic = cx.params.get("topic");
-    let hit = read(&cx, &cx.params, Detail::Preview).await?;
+    let hit = read(&cx, &cx.params, HitDetail::Preview).await?;
     let mut findings = Vec::from_iter(outcome(&hit));
     findings
         .push(finding(Level::Info, groups::passed(&cx, topic, hit.partition, hit.offset).await));
@@ -37,7 +36,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         "Topic " (ui::link::topic(topic)) ", partition " (partition)
         @if let Some(time) = time { ", timestamp " (time.format("%Y-%m-%d %H:%M:%S%.3f").to_string()) }
         @if 0 <= hit.producer_id { ", producer id " (hit.producer_id) }
-        @if hit.transaction == Some(Outcome::Committed) { ", committed" }
+        @if hit.transaction == Some(HitOutcome::Committed) { ", committed" }
     };
     let actions = html! {
         a.button href=(ui::url(PATH, &onward)) { "Records from here" }
@@ -54,11 +53,11 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         .body(html! { (ui::findings(findings)) (ui::card("", contents)) }))
 }
 
-/// The bytes of the `part`: `key`, `value`, or the index of a header.
-pub(super) async fn download(cx: Cx) -> Result<Response, Failure> {
+/// Serves the bytes of the record's `part`, which is `key`, `value`, or the index of a header.
+pub(super) async fn download(cx: PageContext) -> PageResult<Response> {
     let topic = cx.params.get("topic");
     let part = cx.params.get("part");
-    let hit = read(&cx, &cx.params, Detail::Raw).await?;
+    let hit = read(&cx, &cx.params, HitDetail::Raw).await?;
     let (data, suffix) = match (part, part.parse::<usize>()) {
         ("key", _) => (hit.key.as_ref(), part.to_owned()),
         ("value", _) => (hit.value.as_ref(), part.to_owned()),
@@ -68,33 +67,33 @@ pub(super) async fn download(cx: Cx) -> Result<Response, Failure> {
         ),
         _ => return Err(bad_request("The part is key, value or a header's index.")),
     };
-    let missing = || Failure::new(StatusCode::NOT_FOUND, "That part of the record is null.");
+    let missing = || PageError::new(StatusCode::NOT_FOUND, "That part of the record is null.");
     let name = format!("{topic}-{}-{}.{suffix}", hit.partition, hit.offset);
     Ok(attachment(&name, bytes(data.ok_or_else(missing)?)?.into()))
 }
 
-/// The record that `topic`, `partition` and `offset` name.
+/// Reads the record that the parameters `topic`, `partition` and `offset` name.
 pub(in crate::pages) async fn read(
-    cx: &Cx,
+    cx: &PageContext,
     params: &Params,
-    detail: Detail,
-) -> Result<Hit, Failure> {
-    Search::one(cx, params.get("topic"), place(params)?, detail).await
+    detail: HitDetail,
+) -> PageResult<SearchHit> {
+    RecordSearch::one(cx, params.get("topic"), place(params)?, detail).await
 }
 
-/// The partition and the offset.
-pub(super) fn place(params: &Params) -> Result<(i32, i64), Failure> {
+/// Parses the parameters `partition` and `offset`.
+pub(super) fn place(params: &Params) -> PageResult<(i32, i64)> {
     let place = params.number("partition")?.zip(params.number("offset")?);
     place.ok_or_else(|| bad_request("A record needs a partition and an offset."))
 }
 
-/// The bytes of a [`Detail::Raw`].
-pub(super) fn bytes(data: &Data) -> Result<Vec<u8>, Failure> {
+/// Decodes data that was read with [`HitDetail::Raw`].
+pub(super) fn bytes(data: &ShownData) -> PageResult<Vec<u8>> {
     let bytes = BASE64_STANDARD.decode(&data.text);
-    bytes.map_err(|err| Failure::new(StatusCode::BAD_GATEWAY, err))
+    bytes.map_err(|err| PageError::new(StatusCode::BAD_GATEWAY, err))
 }
 
-/// `name` has only the characters of a topic's name, so it needs no escapes.
+/// Makes a download. `name` has only the characters of a topic's name, so it needs no escapes.
 pub(super) fn attachment(name: &str, body: Body) -> Response {
     let disposition = format!("attachment; filename=\"{name}\"");
     let headers = [
@@ -104,14 +103,14 @@ pub(super) fn attachment(name: &str, body: Body) -> Response {
     (headers, body).into_response()
 }
 
-/// A warning, if the record's transaction is not committed.
-pub(super) fn outcome(hit: &Hit) -> Option<Finding> {
+/// Returns a warning if the record's transaction is aborted or still open.
+pub(super) fn outcome(hit: &SearchHit) -> Option<Finding> {
     let sentence = match hit.transaction? {
-        Outcome::Committed => return None,
-        Outcome::Aborted => {
+        HitOutcome::Committed => return None,
+        HitOutcome::Aborted => {
             "The transaction of this record was aborted. Consumers with read_committed skip the record."
         }
-        Outcome::Open => {
+        HitOutcome::Open => {
             "The transaction of this record is still open. Consumers with read_committed get the record only if it commits."
         }
     };

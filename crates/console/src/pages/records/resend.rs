@@ -5,25 +5,25 @@ use bytes::Bytes;
 use maud::html;
 
 use super::{
-    producing::{Record, Target},
+    producing::{OutgoingRecord, TargetPartition},
     record, view,
 };
 use crate::{
-    context::{Cx, Params},
+    context::{PageContext, Params},
     pages::words::{counted, finding},
-    reports::records::{Detail, Hit},
-    ui::{self, Failure, Finding, Level, Page, Section},
+    reports::records::{HitDetail, SearchHit},
+    ui::{self, Finding, Level, Page, PageError, PageResult, Section},
 };
 
-pub(super) async fn preview(cx: Cx) -> Result<Page, Failure> {
+pub(super) async fn preview(cx: PageContext) -> PageResult<Page> {
     if cx.is_read_only() {
         let why =
             "This console sends no records, because the broker has sordini.console.read.only=true.";
-        return Err(Failure::new(StatusCode::FORBIDDEN, why));
+        return Err(PageError::new(StatusCode::FORBIDDEN, why));
     }
     let params = &cx.params;
     let topic = cx.params.get("topic");
-    let hit = record::read(&cx, params, Detail::Raw).await?;
+    let hit = record::read(&cx, params, HitDetail::Raw).await?;
     let place = html! {
         input type="hidden" name="topic" value=(topic);
         input type="hidden" name="partition" value=(hit.partition);
@@ -61,20 +61,20 @@ pub(super) async fn preview(cx: Cx) -> Result<Page, Failure> {
     Ok(page.subtitle(subtitle).body(body))
 }
 
-/// Redirects to [`sent`], so that reloading the page sends nothing.
-pub(super) async fn send(cx: Cx, form: Bytes) -> Result<Redirect, Failure> {
+/// Writes the copy, and redirects to [`sent`], so that reloading the page sends nothing.
+pub(super) async fn send(cx: PageContext, form: Bytes) -> PageResult<Redirect> {
     let params = Params::parse(&form);
-    let hit = record::read(&cx, &params, Detail::Raw).await?;
+    let hit = record::read(&cx, &params, HitDetail::Raw).await?;
     let target = target(&cx, &params, &hit)?;
-    let offset = target.produce(&cx, &Record::of(&hit)?).await?;
+    let offset = target.produce(&cx, &OutgoingRecord::of(&hit)?).await?;
     let partition = target.partition.to_string();
     let offset = offset.to_string();
     let place = [("topic", &*target.topic), ("partition", &*partition), ("offset", &*offset)];
     Ok(Redirect::to(&ui::url("/record/sent", &place)))
 }
 
-/// It reads nothing, because a user who may write to a topic need not be allowed to read it.
-pub(super) async fn sent(cx: Cx) -> Result<Page, Failure> {
+/// Says where the copy is. The page reads no record, because a user who may write to a topic need not be allowed to read it.
+pub(super) async fn sent(cx: PageContext) -> PageResult<Page> {
     let (topic, (partition, offset)) = (cx.params.get("topic"), record::place(&cx.params)?);
     let sentence = sentence! {
         "The copy is at offset " (ui::link::record(topic, partition, offset)) " of " (ui::link::partition(topic, partition)) "."
@@ -83,12 +83,12 @@ pub(super) async fn sent(cx: Cx) -> Result<Page, Failure> {
     Ok(page.body(ui::findings(vec![finding(Level::Good, sentence)])))
 }
 
-/// Without a choice, the record stays in its partition. In another topic it goes where the Java client would send its key.
-fn target(cx: &Cx, params: &Params, hit: &Hit) -> Result<Target, Failure> {
+/// Chooses the copy's partition. Without the user's choice it is the same one, or in another topic where the Java client sends the key.
+fn target(cx: &PageContext, params: &Params, hit: &SearchHit) -> PageResult<TargetPartition> {
     let topic = target_topic(params);
     let key = hit.key.as_ref().map(record::bytes).transpose()?;
     let key = key.as_deref().filter(|_| topic != params.get("topic"));
-    Target::new(cx, topic, params.number("to_partition")?, key, hit.partition)
+    TargetPartition::new(cx, topic, params.number("to_partition")?, key, hit.partition)
 }
 
 fn target_topic(params: &Params) -> &str {
@@ -98,7 +98,7 @@ fn target_topic(params: &Params) -> &str {
     }
 }
 
-fn effects(hit: &Hit, target: &Target) -> Vec<Finding> {
+fn effects(hit: &SearchHit, target: &TargetPartition) -> Vec<Finding> {
     let size = hit.key.iter().chain(&hit.value).map(|it| it.size as u64);
     let appends = sentence! {
         "This appends one record to " (ui::link::partition(&target.topic, target.partition)) ", with the same key and value ("
@@ -119,7 +119,7 @@ fn effects(hit: &Hit, target: &Target) -> Vec<Finding> {
     effects
 }
 
-fn command(cx: &Cx, topic: &str, hit: &Hit, target: &Target) -> String {
+fn command(cx: &PageContext, topic: &str, hit: &SearchHit, target: &TargetPartition) -> String {
     let server = cx.address_of(cx.config().node_id).unwrap_or_default();
     let mut consume = format!(
         "sordini consume --bootstrap-server {server} --topic {topic} --partition {} --offset {} --max-messages 1",

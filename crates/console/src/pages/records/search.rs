@@ -10,21 +10,21 @@ use chrono::NaiveDateTime;
 use futures_util::future::join_all;
 use security::acl::Operation;
 
-use super::progress::{Place, Progress};
+use super::progress::{HitPosition, SearchProgress};
 use crate::{
-    context::{Cx, Params},
-    records::filter::{Filter, Mistake},
+    context::{PageContext, Params},
+    records::filter::{FilterError, RecordFilter},
     reports::{
-        Query, Refusal,
+        BrokerQuery, QueryError,
         records::{
-            Bounds, Decoder, Decoders, Detail, Hit, Order, Scan, ScanAs, ScanNested, ScanReport,
-            Span, Surplus,
+            BoundsQuery, Decoder, Decoders, DecodingScanQuery, HitDetail, NestedScanQuery,
+            OffsetSpan, ScanOrder, ScanQuery, ScanReport, SearchHit, SurplusHits,
         },
     },
-    ui::{self, Failure, Sentence},
+    ui::{self, PageError, PageResult, Sentence},
 };
 
-/// One request stops searching after this time, or after this many bytes.
+/// One request stops searching after this time, or after [`SIZE_MAX`] bytes.
 const TIME_MAX: Duration = Duration::from_secs(30);
 const SIZE_MAX: u64 = 1 << 30;
 
@@ -43,13 +43,13 @@ pub(super) const DECODERS: [(&str, Decoder); 4] = [
     ("hex", Decoder::Hex),
 ];
 
-pub(super) struct Search {
-    pub(super) cx: Cx,
+pub(super) struct RecordSearch {
+    pub(super) cx: PageContext,
     pub(super) topic: String,
     pub(super) filter: String,
     pub(super) is_filtered: bool,
-    pub(super) start: Start,
-    pub(super) progress: Progress,
+    pub(super) start: SearchStart,
+    pub(super) progress: SearchProgress,
     /// The partitions that this request has given up, with the reasons. Their spans stay in the progress.
     pub(super) failed: BTreeMap<i32, String>,
     pub(super) damage: Option<String>,
@@ -57,38 +57,42 @@ pub(super) struct Search {
     pub(super) lag: u64,
     /// The sentence about the groups that have passed the first hit, once it is known.
     pub(super) readers: Option<Sentence>,
-    detail: Detail,
-    /// They are searched before the others.
+    detail: HitDetail,
+    /// The partitions to which producers send the key that the filter requires. They are searched before the others.
     likely_partitions: Vec<i32>,
     began_at: Instant,
     size_before: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Start {
+pub(super) enum SearchStart {
     Newest,
     Oldest,
     Offset(i64),
-    /// In milliseconds since the epoch.
+    /// The search starts at this time, in milliseconds since the epoch.
     Time(i64),
     Tail,
 }
 
-/// Runs on a blocking thread, because regular expressions can take long to compile.
-pub(super) async fn parse_filter(text: &str) -> Result<Result<Filter, Mistake>, Failure> {
+/// Parses a filter on a blocking thread, because regular expressions can take long to compile.
+pub(super) async fn parse_filter(text: &str) -> PageResult<Result<RecordFilter, FilterError>> {
     let text = text.to_owned();
-    let parsed = tokio::task::spawn_blocking(move || Filter::parse(&text)).await;
-    parsed.map_err(|err| Failure::new(StatusCode::INTERNAL_SERVER_ERROR, err))
+    let parsed = tokio::task::spawn_blocking(move || RecordFilter::parse(&text)).await;
+    parsed.map_err(|err| PageError::new(StatusCode::INTERNAL_SERVER_ERROR, err))
 }
 
-impl Search {
-    /// The search that the URL describes. It goes on from the parameter `rest`, if there is one.
-    pub(super) async fn begin(cx: &Cx, detail: Detail) -> Result<Self, Failure> {
+impl RecordSearch {
+    /// Begins the search that the URL describes. It goes on from the parameter `rest`, if there is one.
+    pub(super) async fn begin(cx: &PageContext, detail: HitDetail) -> PageResult<Self> {
         Self::resume(cx, detail, cx.params.get("rest")).await
     }
 
-    /// An empty `token` starts anew.
-    pub(super) async fn resume(cx: &Cx, detail: Detail, token: &str) -> Result<Self, Failure> {
+    /// Goes on with the URL's search from the progress in `token`. An empty token starts anew.
+    pub(super) async fn resume(
+        cx: &PageContext,
+        detail: HitDetail,
+        token: &str,
+    ) -> PageResult<Self> {
         let topic = cx.params.get("name");
         let text = cx.params.get("filter");
         let partition_count = authorize(cx, topic)?;
@@ -96,7 +100,7 @@ impl Search {
         let mut search = Self {
             filter: text.trim().to_owned(),
             is_filtered: !filter.is_empty(),
-            start: Start::parse(&cx.params)?,
+            start: SearchStart::parse(&cx.params)?,
             likely_partitions: filter.likely_partitions(partition_count),
             ..Self::new(cx, topic, detail)
         };
@@ -113,7 +117,7 @@ impl Search {
             };
             search.find_bounds(partitions.collect()).await?;
         } else {
-            let progress = Progress::parse(token);
+            let progress = SearchProgress::parse(token);
             search.progress =
                 progress.ok_or_else(|| bad_request("The link is damaged. Search again."))?;
         }
@@ -121,22 +125,22 @@ impl Search {
         Ok(search)
     }
 
-    /// The record at exactly this offset.
+    /// Reads the record at exactly this offset.
     pub(super) async fn one(
-        cx: &Cx,
+        cx: &PageContext,
         topic: &str,
         (partition, offset): (i32, i64),
-        detail: Detail,
-    ) -> Result<Hit, Failure> {
+        detail: HitDetail,
+    ) -> PageResult<SearchHit> {
         let missing = |why: &str| {
             let place = format!("{topic}-{partition} has no record at offset {offset}.");
-            Failure::new(StatusCode::NOT_FOUND, format_args!("{place} {why}"))
+            PageError::new(StatusCode::NOT_FOUND, format_args!("{place} {why}"))
         };
         if !(0..authorize(cx, topic)?).contains(&partition) {
             return Err(missing("The topic has no such partition."));
         }
         let mut search = Self::new(cx, topic, detail);
-        (search.progress).set(Span::new(partition, offset, offset.saturating_add(1)));
+        (search.progress).set(OffsetSpan::new(partition, offset, offset.saturating_add(1)));
         while search.can_go_on() && search.began_at.elapsed() < TIME_MAX / 6 {
             if let Some(hit) = search.step(1).await?.pop() {
                 return Ok(hit);
@@ -146,7 +150,7 @@ impl Search {
         match why.or_else(|| {
             (!search.progress.spans.is_empty()).then(|| "its leader is busy".to_owned())
         }) {
-            Some(why) => Err(Failure::new(
+            Some(why) => Err(PageError::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 format_args!("The record cannot be read: {}.", why.trim_end_matches('.')),
             )),
@@ -157,7 +161,7 @@ impl Search {
     }
 
     pub(super) fn is_tail(&self) -> bool {
-        self.start == Start::Tail
+        self.start == SearchStart::Tail
     }
 
     /// Whether there is a span whose partition has not failed.
@@ -165,7 +169,7 @@ impl Search {
         (self.progress.spans.keys()).any(|it| !self.failed.contains_key(it))
     }
 
-    /// The limit that this request has reached, such as `30 s`.
+    /// Returns the limit that this request has reached, such as `30 s`.
     pub(super) fn limit_reached(&self) -> Option<String> {
         if SIZE_MAX <= self.progress.counts.size - self.size_before {
             return Some(ui::fmt::bytes(SIZE_MAX));
@@ -177,16 +181,16 @@ impl Search {
     ///
     /// # Errors
     /// If the login has ended, the user may not read the topic any more, or the topic is gone.
-    pub(super) async fn step(&mut self, hits_max: usize) -> Result<Vec<Hit>, Failure> {
+    pub(super) async fn step(&mut self, hits_max: usize) -> PageResult<Vec<SearchHit>> {
         authorize(&self.cx, &self.topic)?;
         let (order, surplus) = match self.start {
-            Start::Newest => (Order::NewestFirst, Surplus::Keep),
-            Start::Tail => (Order::OldestFirst, Surplus::Skip),
-            _ => (Order::OldestFirst, Surplus::Keep),
+            SearchStart::Newest => (ScanOrder::NewestFirst, SurplusHits::Keep),
+            SearchStart::Tail => (ScanOrder::OldestFirst, SurplusHits::Skip),
+            _ => (ScanOrder::OldestFirst, SurplusHits::Keep),
         };
         let mut queries = Vec::new();
         for (leader, partitions) in self.by_leader(self.next_partitions()) {
-            let query = Scan {
+            let query = ScanQuery {
                 topic: self.topic.clone(),
                 filter: self.filter.clone(),
                 spans: (partitions.iter().map(|it| self.progress.spans[it])).collect(),
@@ -212,7 +216,7 @@ impl Search {
         all.spans.into_iter().for_each(|span| progress.set(span));
         progress.counts.add(all.counts);
         progress.hit_count = progress.hit_count.saturating_add(all.hits.len() as u64);
-        progress.first_hit = progress.first_hit.or(all.hits.first().map(|hit| Place {
+        progress.first_hit = progress.first_hit.or(all.hits.first().map(|hit| HitPosition {
             partition: hit.partition,
             offset: hit.offset,
             timestamp_ms: hit.timestamp_ms,
@@ -225,39 +229,39 @@ impl Search {
     }
 
     /// Makes a tail follow the partitions that were added since it began, and those that have got a leader since.
-    pub(super) async fn extend_tail(&mut self) -> Result<(), Failure> {
+    pub(super) async fn extend_tail(&mut self) -> PageResult<()> {
         let partition_count = authorize(&self.cx, &self.topic)?;
         let omitted = std::mem::take(&mut self.progress.omitted);
         if self.cx.params.get("partition").is_empty() {
             for index in (0..partition_count).filter(|it| omitted.binary_search(it).is_err()) {
-                let whole = Span::new(index, 0, i64::MAX);
+                let whole = OffsetSpan::new(index, 0, i64::MAX);
                 self.progress.spans.entry(index).or_insert(whole);
             }
         }
         self.find_bounds(omitted).await
     }
 
-    /// The same search from its start, at another path.
+    /// Returns the URL of the same search from its start, at another path.
     pub(super) fn url(&self, path: &str, more: &[(&str, &str)]) -> String {
         let own = PARAMS.map(|name| (name, self.cx.params.get(name)));
         let own = own.into_iter().filter(|(_, value)| !value.is_empty());
         ui::url(path, &own.chain(more.iter().copied()).collect::<Vec<_>>())
     }
 
-    /// The same search from here on. `None` if there are too many partitions for a URL.
+    /// Returns the URL of the rest of the search, or `None` if there are too many partitions for a URL.
     pub(super) fn url_of_rest(&self, path: &str, more: &[(&str, &str)]) -> Option<String> {
         let token = self.progress.token()?;
         Some(self.url(path, &[more, &[("rest", token.as_str())]].concat()))
     }
 
-    fn new(cx: &Cx, topic: &str, detail: Detail) -> Self {
+    fn new(cx: &PageContext, topic: &str, detail: HitDetail) -> Self {
         Self {
             cx: cx.clone(),
             topic: topic.to_owned(),
             filter: String::new(),
             is_filtered: false,
-            start: Start::Oldest,
-            progress: Progress::default(),
+            start: SearchStart::Oldest,
+            progress: SearchProgress::default(),
             failed: BTreeMap::new(),
             damage: None,
             lag: 0,
@@ -269,14 +273,14 @@ impl Search {
         }
     }
 
-    async fn find_bounds(&mut self, partitions: Vec<i32>) -> Result<(), Failure> {
+    async fn find_bounds(&mut self, partitions: Vec<i32>) -> PageResult<()> {
         let mut queries = Vec::new();
         for (leader, partitions) in self.by_leader(partitions) {
-            let query = Bounds {
+            let query = BoundsQuery {
                 topic: self.topic.clone(),
                 partitions: partitions.clone(),
                 since_ms: match self.start {
-                    Start::Time(time) => Some(time),
+                    SearchStart::Time(time) => Some(time),
                     _ => None,
                 },
             };
@@ -286,11 +290,11 @@ impl Search {
             self.failed.extend(bounded.failed);
             for span in bounded.spans {
                 let (start, end) = match self.start {
-                    Start::Offset(offset) => (span.start.max(offset), span.end),
-                    Start::Tail => (span.end, i64::MAX),
+                    SearchStart::Offset(offset) => (span.start.max(offset), span.end),
+                    SearchStart::Tail => (span.end, i64::MAX),
                     _ => (span.start, span.end),
                 };
-                self.progress.set(Span { start, end, ..span });
+                self.progress.set(OffsetSpan { start, end, ..span });
             }
         }
         self.progress.omitted = self.failed.keys().copied().collect();
@@ -309,7 +313,7 @@ impl Search {
         likely
     }
 
-    /// A partition without a leader fails.
+    /// Groups the partitions by their leaders. A partition without a leader is marked as failed.
     fn by_leader(&mut self, partitions: Vec<i32>) -> BTreeMap<i32, Vec<i32>> {
         let (image, mut led) = (self.cx.image(), BTreeMap::<_, Vec<_>>::new());
         for index in partitions {
@@ -325,8 +329,8 @@ impl Search {
 
     async fn scan(
         &mut self,
-        queries: Vec<(i32, Vec<i32>, Scan)>,
-    ) -> Result<Vec<ScanReport>, Failure> {
+        queries: Vec<(i32, Vec<i32>, ScanQuery)>,
+    ) -> PageResult<Vec<ScanReport>> {
         let chosen = |param| {
             DECODERS
                 .iter()
@@ -336,16 +340,16 @@ impl Search {
         };
         let decoders = Decoders { key: chosen("key_as"), value: chosen("value_as") };
         let queries = queries.into_iter().map(|(leader, partitions, scan)| {
-            (leader, partitions, ScanNested(ScanAs { scan, decoders }))
+            (leader, partitions, NestedScanQuery(DecodingScanQuery { scan, decoders }))
         });
         self.query(queries.collect()).await
     }
 
     /// Sends each query to its leader, all at once. The partitions of a silent leader fail.
-    async fn query<Q: Query>(
+    async fn query<Q: BrokerQuery>(
         &mut self,
         queries: Vec<(i32, Vec<i32>, Q)>,
-    ) -> Result<Vec<Q::Report>, Failure> {
+    ) -> PageResult<Vec<Q::Report>> {
         let mut calls = Vec::new();
         for (leader, _, query) in &queries {
             calls.push(self.cx.query(*leader, query));
@@ -355,7 +359,7 @@ impl Search {
         for ((_, partitions, _), outcome) in queries.into_iter().zip(outcomes) {
             match outcome {
                 Ok(report) => reports.push(report),
-                Err(Refusal::Failed(why)) => {
+                Err(QueryError::Failed(why)) => {
                     (self.failed).extend(partitions.into_iter().map(|it| (it, why.clone())));
                 }
                 Err(refusal) => return Err(refusal.into()),
@@ -365,8 +369,8 @@ impl Search {
     }
 }
 
-impl Start {
-    /// The parameter `from`. A link may leave it out.
+impl SearchStart {
+    /// Returns the parameter `from`, or the start that the other parameters imply if a link leaves it out.
     pub(super) fn name(params: &Params) -> &str {
         match params.get("from") {
             "" if !params.get("offset").is_empty() => "offset",
@@ -376,7 +380,7 @@ impl Start {
         }
     }
 
-    fn parse(params: &Params) -> Result<Self, Failure> {
+    fn parse(params: &Params) -> PageResult<Self> {
         match Self::name(params) {
             "newest" => Ok(Self::Newest),
             "oldest" => Ok(Self::Oldest),
@@ -395,26 +399,26 @@ impl Start {
 ///
 /// # Errors
 /// If the login has ended, without READ on the topic, and otherwise if there is no such topic.
-pub(super) fn authorize(cx: &Cx, topic: &str) -> Result<i32, Failure> {
+pub(super) fn authorize(cx: &PageContext, topic: &str) -> PageResult<i32> {
     if cx.is_logged_out() {
         let why = "The login has ended. Log in again.";
-        return Err(Failure::new(StatusCode::UNAUTHORIZED, why));
+        return Err(PageError::new(StatusCode::UNAUTHORIZED, why));
     }
     let allowed = cx.access().topic(Operation::READ, topic);
-    allowed.map_err(|_| Failure::forbidden(format!("READ on the topic {topic}")))?;
+    allowed.map_err(|_| PageError::forbidden(format!("READ on the topic {topic}")))?;
     partition_count(cx, topic)
 }
 
-/// The caller has authorized the user, because the error tells whether the topic exists.
-pub(super) fn partition_count(cx: &Cx, topic: &str) -> Result<i32, Failure> {
+/// Returns the number of partitions. The caller must have authorized the user, because the error tells whether the topic exists.
+pub(super) fn partition_count(cx: &PageContext, topic: &str) -> PageResult<i32> {
     let count = cx.image().topic(topic).map(|it| it.partitions.len());
     count.and_then(|it| it.try_into().ok()).ok_or_else(|| {
         let why = format!("The topic \"{topic}\" does not exist.");
-        Failure::new(StatusCode::NOT_FOUND, why)
+        PageError::new(StatusCode::NOT_FOUND, why)
     })
 }
 
-/// Milliseconds since the epoch, from that number or from a date and time in UTC.
+/// Parses a date and time in UTC, or a number of milliseconds since the epoch, into such a number.
 pub(super) fn parse_time(text: &str) -> Option<i64> {
     let text = text.trim().trim_end_matches('Z').replace(' ', "T");
     let formats = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%dT%H:%M"];
@@ -424,6 +428,6 @@ pub(super) fn parse_time(text: &str) -> Option<i64> {
     time.or(text.parse().ok()).map(|it| it.max(0))
 }
 
-pub(super) fn bad_request(why: impl std::fmt::Display) -> Failure {
-    Failure::new(StatusCode::BAD_REQUEST, why)
+pub(super) fn bad_request(why: impl std::fmt::Display) -> PageError {
+    PageError::new(StatusCode::BAD_REQUEST, why)
 }

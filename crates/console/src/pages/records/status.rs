@@ -6,30 +6,30 @@ use maud::{Html, html};
 
 use super::{
     PATH,
-    search::{Search, Start},
+    search::{RecordSearch, SearchStart},
 };
 use crate::{
     pages::{
         groups,
         words::{count, counted, finding},
     },
-    ui::{self, Failure, Finding, Level},
+    ui::{self, Finding, Level, PageError},
 };
 
-/// So many partitions are named in a sentence.
+/// The most partitions that a sentence names.
 const NAMED_MAX: usize = 10;
 
-pub(super) enum Activity {
+pub(super) enum SearchState {
     Running,
     /// The page is complete without script. A stream may take over.
     Paused,
-    /// It has reached this limit.
+    /// The search has reached this limit.
     Stopped(String),
-    Failed(Failure),
+    Failed(PageError),
 }
 
-pub(super) async fn render(search: &mut Search, activity: Activity) -> Html {
-    if let Activity::Failed(failure) = &activity {
+pub(super) async fn render(search: &mut RecordSearch, activity: SearchState) -> Html {
+    if let SearchState::Failed(failure) = &activity {
         let what = if search.is_tail() { "tail" } else { "search" };
         let sentence = sentence! { "The " (what) " has ended. " (failure.message) };
         return ui::findings(vec![finding(Level::Warning, sentence)]);
@@ -59,7 +59,7 @@ pub(super) async fn render(search: &mut Search, activity: Activity) -> Html {
     }
 }
 
-fn verdict(search: &Search) -> Finding {
+fn verdict(search: &RecordSearch) -> Finding {
     let topic = &search.topic;
     let progress = &search.progress;
     let so_far = if progress.spans.is_empty() { "" } else { " so far" };
@@ -85,7 +85,7 @@ fn verdict(search: &Search) -> Finding {
 }
 
 /// Returns findings for the parts that the search has not looked at.
-fn gaps(search: &Search) -> Vec<Finding> {
+fn gaps(search: &RecordSearch) -> Vec<Finding> {
     let (counts, mut by_reason) = (search.progress.counts, BTreeMap::<_, Vec<_>>::new());
     let mut reasons: BTreeMap<i32, &str> = (search.progress.omitted.iter())
         .map(|it| (*it, "no leader responded when the search began"))
@@ -114,14 +114,14 @@ fn gaps(search: &Search) -> Vec<Finding> {
     sentences.map(|it| finding(Level::Warning, it)).collect()
 }
 
-fn extent(search: &Search, activity: &Activity) -> Html {
+fn extent(search: &RecordSearch, activity: &SearchState) -> Html {
     let progress = &search.progress;
     let all = progress.offset_count;
     let size = ui::fmt::bytes(progress.counts.size);
     let done = all.saturating_sub(progress.offsets_left());
     let onward = match (search.is_filtered, search.start) {
         (true, _) => "Search on",
-        (false, Start::Newest) => "Older records",
+        (false, SearchStart::Newest) => "Older records",
         (false, _) => "Newer records",
     };
     html! {
@@ -129,8 +129,8 @@ fn extent(search: &Search, activity: &Activity) -> Html {
             @if search.is_filtered && done < all { (ui::meter(done as f64 / all as f64)) }
             span.muted {
                 @match activity {
-                    Activity::Running => { "Searching… " }
-                    Activity::Stopped(limit) => { "Stopped at " (limit) ". " }
+                    SearchState::Running => { "Searching… " }
+                    SearchState::Stopped(limit) => { "Stopped at " (limit) ". " }
                     _ => {}
                 }
                 @if search.is_filtered {
@@ -139,20 +139,20 @@ fn extent(search: &Search, activity: &Activity) -> Html {
                     "Read " (count(done)) " of " (counted(all, "offset", "offsets")) (scope(search)) "."
                 }
             }
-            @if !progress.spans.is_empty() && !matches!(activity, Activity::Running) {
+            @if !progress.spans.is_empty() && !matches!(activity, SearchState::Running) {
                 @match search.url_of_rest(PATH, &[]) {
                     Some(url) => { a.button href=(url) { (onward) } }
                     None => { span { "There are too many partitions for a link that goes on. Choose one of them." } }
                 }
             }
-            @if progress.hit_count != 0 && !matches!(activity, Activity::Running) {
+            @if progress.hit_count != 0 && !matches!(activity, SearchState::Running) {
                 a.button href=(search.url("/topic/records/export", &[])) { "Export as JSON lines" }
             }
         }
     }
 }
 
-fn following(search: &Search) -> Html {
+fn following(search: &RecordSearch) -> Html {
     let progress = &search.progress;
     let newest = [("name", &*search.topic), ("filter", &*search.filter)];
     html! {
@@ -174,12 +174,12 @@ fn following(search: &Search) -> Html {
     }
 }
 
-fn nothing(search: &Search) -> Html {
+fn nothing(search: &RecordSearch) -> Html {
     let cx = &search.cx;
     let server = cx.address_of(cx.config().node_id).unwrap_or_default();
     let command = format!("sordini produce --bootstrap-server {server} --topic {}", search.topic);
     match search.start {
-        Start::Offset(_) | Start::Time(_) => {
+        SearchStart::Offset(_) | SearchStart::Time(_) => {
             let sentence = html! { "There are no records" (scope(search)) ". Start earlier." };
             ui::empty(sentence, None)
         }
@@ -190,14 +190,14 @@ fn nothing(search: &Search) -> Html {
     }
 }
 
-/// The words that narrow "all records" down, with a space before them.
-fn scope(search: &Search) -> Html {
+/// Returns the words that narrow "all records" down, with a space before them.
+fn scope(search: &RecordSearch) -> Html {
     let partition = search.cx.params.get("partition");
     html! {
         @if !partition.is_empty() { " in partition " (partition) }
         @match search.start {
-            Start::Offset(offset) => { " from offset " (offset) " on" }
-            Start::Time(time) => { " since " (ui::fmt::time(time)) }
+            SearchStart::Offset(offset) => { " from offset " (offset) " on" }
+            SearchStart::Time(time) => { " since " (ui::fmt::time(time)) }
             _ => {}
         }
     }

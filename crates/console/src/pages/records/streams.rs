@@ -13,15 +13,15 @@ use maud::{Html, html};
 
 use super::{
     HITS_MAX,
-    search::Search,
-    status::{self, Activity},
+    search::RecordSearch,
+    status::{self, SearchState},
     view,
 };
 use crate::{
-    context::Cx,
-    reports::records::{Detail, Hit},
+    context::PageContext,
+    reports::records::{HitDetail, SearchHit},
     slots::Slot,
-    ui::{self, Failure},
+    ui::{self, PageResult},
 };
 
 const TAIL_HITS_PER_SECOND: usize = 100;
@@ -29,17 +29,17 @@ const TAIL_HITS_PER_SECOND: usize = 100;
 /// The pause between the steps of a tail.
 const TAIL_PAUSE: Duration = Duration::from_millis(250);
 
-struct Stream {
-    search: Search,
-    /// The hits that a search may still send, or a tail in this second.
+struct SearchStream {
+    search: RecordSearch,
+    /// The number of hits that a search may still send, or that a tail may still send in this second.
     room: usize,
     second_began_at: Instant,
     last_status: String,
     _slot: Slot,
 }
 
-pub(super) async fn serve(cx: Cx, headers: HeaderMap) -> Response {
-    let stream = match Stream::open(&cx, &headers).await {
+pub(super) async fn serve(cx: PageContext, headers: HeaderMap) -> Response {
+    let stream = match SearchStream::open(&cx, &headers).await {
         Ok(stream) => stream,
         // A browser shows nothing of a stream's refusal, so the reason is an event too.
         Err(failure) => {
@@ -56,13 +56,14 @@ pub(super) async fn serve(cx: Cx, headers: HeaderMap) -> Response {
     Sse::new(steps.flatten().map(Ok::<_, !>)).into_response()
 }
 
-impl Stream {
-    async fn open(cx: &Cx, headers: &HeaderMap) -> Result<Self, Failure> {
+impl SearchStream {
+    async fn open(cx: &PageContext, headers: &HeaderMap) -> PageResult<Self> {
         let slot = cx.stream_slot()?;
         let last_id = headers.get("last-event-id").and_then(|it| it.to_str().ok());
         let tokens = [last_id.unwrap_or_default(), cx.params.get("last"), cx.params.get("rest")];
         let token = tokens.into_iter().find(|it| !it.is_empty());
-        let search = Search::resume(cx, Detail::Preview, token.unwrap_or_default()).await?;
+        let search =
+            RecordSearch::resume(cx, HitDetail::Preview, token.unwrap_or_default()).await?;
         let until = cx.params.number("until")?.unwrap_or(u64::MAX);
         let room = until.saturating_sub(search.progress.hit_count);
         Ok(Self {
@@ -78,15 +79,15 @@ impl Stream {
         })
     }
 
-    /// The next events, and whether more follow.
+    /// Returns the next events, and whether more follow.
     async fn step(&mut self) -> (Vec<Event>, bool) {
         let (name, found) = if self.search.is_tail() {
             ("prepend", self.follow().await)
         } else {
             ("append", self.search_on().await)
         };
-        let (hits, activity) = found.unwrap_or_else(|it| (Vec::new(), Activity::Failed(it)));
-        let goes_on = matches!(activity, Activity::Running);
+        let (hits, activity) = found.unwrap_or_else(|it| (Vec::new(), SearchState::Failed(it)));
+        let goes_on = matches!(activity, SearchState::Running);
         let status = status::render(&mut self.search, activity).await;
         let mut events = Vec::new();
         if !hits.is_empty() {
@@ -108,23 +109,23 @@ impl Stream {
         (events, goes_on)
     }
 
-    async fn search_on(&mut self) -> Result<(Vec<Hit>, Activity), Failure> {
+    async fn search_on(&mut self) -> PageResult<(Vec<SearchHit>, SearchState)> {
         let mut hits = Vec::new();
         if self.room != 0 {
             hits = self.search.step(self.room).await?;
         }
         self.room -= hits.len();
         let activity = match self.search.limit_reached() {
-            _ if !self.search.can_go_on() => Activity::Paused,
-            _ if self.room == 0 => Activity::Stopped(format!("{HITS_MAX} hits")),
-            Some(limit) => Activity::Stopped(limit),
-            None => Activity::Running,
+            _ if !self.search.can_go_on() => SearchState::Paused,
+            _ if self.room == 0 => SearchState::Stopped(format!("{HITS_MAX} hits")),
+            Some(limit) => SearchState::Stopped(limit),
+            None => SearchState::Running,
         };
         Ok((hits, activity))
     }
 
-    /// The hits come newest first.
-    async fn follow(&mut self) -> Result<(Vec<Hit>, Activity), Failure> {
+    /// Takes the next step of a tail, and returns its hits newest first.
+    async fn follow(&mut self) -> PageResult<(Vec<SearchHit>, SearchState)> {
         tokio::time::sleep(TAIL_PAUSE).await;
         if Duration::from_secs(1) <= self.second_began_at.elapsed() {
             self.second_began_at = Instant::now();
@@ -136,7 +137,7 @@ impl Stream {
         let mut hits = self.search.step(self.room).await?;
         self.room -= hits.len();
         hits.reverse();
-        Ok((hits, Activity::Running))
+        Ok((hits, SearchState::Running))
     }
 }
 

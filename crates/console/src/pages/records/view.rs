@@ -3,18 +3,18 @@
 use maud::{Html, html};
 use registry::json::Json;
 
-use super::search::Search;
+use super::search::RecordSearch;
 use crate::{
     pages::words::counted,
     records::decoding::{PREVIEW_SIZE_MAX, cut},
-    reports::records::{Data, Format, Hit, Outcome},
+    reports::records::{DataFormat, HitOutcome, SearchHit, ShownData},
     ui::{self, Level},
 };
 
-/// Bytes of a key or a value in a closed row, and of a header in its table.
+/// The most bytes that a closed row shows of a key or a value, and that the table of headers shows of a name.
 const SUMMARY_SIZE_MAX: usize = 300;
 
-/// Deep nesting makes indented JSON a hundred times larger.
+/// JSON is shown without indentation if it would have more bytes with it. Deep nesting makes it a hundred times larger.
 const INDENTED_SIZE_MAX: usize = 4 * PREVIEW_SIZE_MAX;
 
 pub(super) fn heading() -> Html {
@@ -25,8 +25,8 @@ pub(super) fn heading() -> Html {
     }
 }
 
-/// One line, which opens to the whole record.
-pub(super) fn row(search: &Search, hit: &Hit, is_open: bool) -> Html {
+/// Renders one line, which opens to the whole record.
+pub(super) fn row(search: &RecordSearch, hit: &SearchHit, is_open: bool) -> Html {
     let mut decoders =
         Vec::from(["key_as", "value_as"].map(|name| (name, search.cx.params.get(name))));
     decoders.retain(|(_, decoder)| !decoder.is_empty());
@@ -48,8 +48,8 @@ pub(super) fn row(search: &Search, hit: &Hit, is_open: bool) -> Html {
     }
 }
 
-/// The key, the value and the headers.
-pub(super) fn contents(topic: &str, hit: &Hit) -> Html {
+/// Renders the key, the value and the headers.
+pub(super) fn contents(topic: &str, hit: &SearchHit) -> Html {
     let download = |part: &str| url("/record/download", topic, hit, &[("part", part)]);
     html! {
         (part("Key", hit.key.as_ref(), &download("key")))
@@ -78,15 +78,15 @@ pub(super) fn contents(topic: &str, hit: &Hit) -> Html {
     }
 }
 
-/// A path of the console with the place of the record.
-pub(super) fn url(path: &str, topic: &str, hit: &Hit, more: &[(&str, &str)]) -> String {
+/// Returns a URL of the console whose parameters name the record.
+pub(super) fn url(path: &str, topic: &str, hit: &SearchHit, more: &[(&str, &str)]) -> String {
     let partition = hit.partition.to_string();
     let offset = hit.offset.to_string();
     let place = [("topic", topic), ("partition", &*partition), ("offset", &*offset)];
     ui::url(path, &[&place[..], more].concat())
 }
 
-fn part(label: &str, data: Option<&Data>, download: &str) -> Html {
+fn part(label: &str, data: Option<&ShownData>, download: &str) -> Html {
     let Some(data) = data else {
         return html! { h3 { (label) " " span.muted { "null" } } };
     };
@@ -106,13 +106,13 @@ fn part(label: &str, data: Option<&Data>, download: &str) -> Html {
     }
 }
 
-fn indented(data: &Data) -> Option<String> {
+fn indented(data: &ShownData) -> Option<String> {
     let text = (data.format.is_json() && !data.is_cut).then_some(&data.text)?;
     let indented = format!("{:#}", Json::parse(text).ok()?);
     Some(indented).filter(|it| it.len() <= INDENTED_SIZE_MAX)
 }
 
-fn summary(data: Option<&Data>) -> Html {
+fn summary(data: Option<&ShownData>) -> Html {
     let Some(data) = data else {
         return html! { span.muted { "null" } };
     };
@@ -124,19 +124,19 @@ fn summary(data: Option<&Data>) -> Html {
     }
 }
 
-/// The line breaks of JSON and hex mean nothing. Those of a text stay, and the page shows them as escapes.
-fn in_line(data: &Data, text: &str) -> String {
+/// Fits data into one line. The line breaks of JSON and hex mean nothing. Those of a text stay, and the page shows them as escapes.
+fn in_line(data: &ShownData, text: &str) -> String {
     match data.format {
-        Format::Utf8 => text.to_owned(),
+        DataFormat::Utf8 => text.to_owned(),
         _ => text.replace(['\n', '\r', '\t'], " "),
     }
 }
 
-fn mark(hit: &Hit) -> Html {
+fn mark(hit: &SearchHit) -> Html {
     let has_failed = (hit.key.iter().chain(&hit.value)).any(|it| it.failure.is_some());
     html! {
-        @if hit.transaction == Some(Outcome::Aborted) { (ui::badge(Level::Critical, "aborted")) " " }
-        @if hit.transaction == Some(Outcome::Open) { (ui::badge(Level::Warning, "open transaction")) " " }
+        @if hit.transaction == Some(HitOutcome::Aborted) { (ui::badge(Level::Critical, "aborted")) " " }
+        @if hit.transaction == Some(HitOutcome::Open) { (ui::badge(Level::Warning, "open transaction")) " " }
         @if has_failed { (ui::badge(Level::Warning, "not decoded")) " " }
     }
 }

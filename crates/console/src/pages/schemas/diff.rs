@@ -5,11 +5,11 @@ use maud::{Html, html};
 /// The most pairs of lines that are compared. Beyond, all lines between the first and the last change count as changed.
 const PAIRS_MAX: usize = 1 << 20;
 
-/// Unchanged lines that are shown before and after a change.
+/// The number of unchanged lines that are shown before and after a change.
 const CONTEXT: usize = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Change {
+enum LineChange {
     Kept,
     Removed,
     Added,
@@ -19,27 +19,27 @@ pub(crate) fn render(old: &str, new: &str) -> Html {
     let lines = compare(old, new);
     let is_shown = |at: usize| {
         let near = &lines[at.saturating_sub(CONTEXT)..lines.len().min(at + CONTEXT + 1)];
-        near.iter().any(|(change, _)| *change != Change::Kept)
+        near.iter().any(|(change, _)| *change != LineChange::Kept)
     };
-    if lines.iter().all(|(change, _)| *change == Change::Kept) {
+    if lines.iter().all(|(change, _)| *change == LineChange::Kept) {
         return html! { p.muted { "The texts are the same." } };
     }
     html! {
         pre.code {
             @for (at, (change, line)) in lines.iter().enumerate() {
                 @match change {
-                    Change::Removed => { del { "- " (line) "\n" } }
-                    Change::Added => { ins { "+ " (line) "\n" } }
-                    Change::Kept if is_shown(at) => { "  " (line) "\n" }
-                    Change::Kept if at == 0 || is_shown(at - 1) => { span.muted { "  ⋯\n" } }
-                    Change::Kept => {}
+                    LineChange::Removed => { del { "- " (line) "\n" } }
+                    LineChange::Added => { ins { "+ " (line) "\n" } }
+                    LineChange::Kept if is_shown(at) => { "  " (line) "\n" }
+                    LineChange::Kept if at == 0 || is_shown(at - 1) => { span.muted { "  ⋯\n" } }
+                    LineChange::Kept => {}
                 }
             }
         }
     }
 }
 
-fn compare<'a>(old: &'a str, new: &'a str) -> Vec<(Change, &'a str)> {
+fn compare<'a>(old: &'a str, new: &'a str) -> Vec<(LineChange, &'a str)> {
     let (old, new): (Vec<_>, Vec<_>) = (old.lines().collect(), new.lines().collect());
     let head_count = old.iter().zip(&new).take_while(|(a, b)| a == b).count();
     let ((head, old), new) = (old.split_at(head_count), &new[head_count..]);
@@ -48,25 +48,25 @@ fn compare<'a>(old: &'a str, new: &'a str) -> Vec<(Change, &'a str)> {
     let (old, tail) = old.split_at(old.len() - tail_count);
     let new = &new[..new.len() - tail_count];
 
-    let mut lines: Vec<_> = head.iter().map(|line| (Change::Kept, *line)).collect();
+    let mut lines: Vec<_> = head.iter().map(|line| (LineChange::Kept, *line)).collect();
     let mut i = 0;
     let mut j = 0;
     if old.len().saturating_mul(new.len()) <= PAIRS_MAX {
         let common = common_lengths(old, new);
         while i < old.len() && j < new.len() {
             let line = match () {
-                () if old[i] == new[j] => (Change::Kept, old[i]),
-                () if common[i][j + 1] <= common[i + 1][j] => (Change::Removed, old[i]),
-                () => (Change::Added, new[j]),
+                () if old[i] == new[j] => (LineChange::Kept, old[i]),
+                () if common[i][j + 1] <= common[i + 1][j] => (LineChange::Removed, old[i]),
+                () => (LineChange::Added, new[j]),
             };
-            i += usize::from(line.0 != Change::Added);
-            j += usize::from(line.0 != Change::Removed);
+            i += usize::from(line.0 != LineChange::Added);
+            j += usize::from(line.0 != LineChange::Removed);
             lines.push(line);
         }
     }
-    lines.extend(old[i..].iter().map(|line| (Change::Removed, *line)));
-    lines.extend(new[j..].iter().map(|line| (Change::Added, *line)));
-    lines.extend(tail.iter().map(|line| (Change::Kept, *line)));
+    lines.extend(old[i..].iter().map(|line| (LineChange::Removed, *line)));
+    lines.extend(new[j..].iter().map(|line| (LineChange::Added, *line)));
+    lines.extend(tail.iter().map(|line| (LineChange::Kept, *line)));
     lines
 }
 
@@ -91,7 +91,7 @@ mod tests {
 
     use super::*;
 
-    fn only<'a>(lines: &[(Change, &'a str)], but: Change) -> Vec<&'a str> {
+    fn only<'a>(lines: &[(LineChange, &'a str)], but: LineChange) -> Vec<&'a str> {
         let lines = lines.iter().filter(|(change, _)| *change != but);
         lines.map(|(_, line)| *line).collect()
     }
@@ -107,8 +107,8 @@ mod tests {
         #[test]
         fn a_difference_holds_both_texts(old in "([abc]\n){0,12}", new in "([abc]\n){0,12}") {
             let lines = compare(&old, &new);
-            assert_eq!(only(&lines, Change::Added), Vec::from_iter(old.lines()));
-            assert_eq!(only(&lines, Change::Removed), Vec::from_iter(new.lines()));
+            assert_eq!(only(&lines, LineChange::Added), Vec::from_iter(old.lines()));
+            assert_eq!(only(&lines, LineChange::Removed), Vec::from_iter(new.lines()));
         }
     }
 }

@@ -4,36 +4,43 @@ use axum::http::{Method, StatusCode};
 use registry::json::Json;
 use serde::{Deserialize, de::DeserializeOwned};
 
-use crate::{context::Cx, ui::Failure};
+use crate::{
+    context::PageContext,
+    ui::{PageError, PageResult},
+};
 
-/// Indentation can make a text a hundred times as long, so a larger schema is shown as it is stored. In bytes.
+/// A schema of more bytes is shown as it is stored, because indentation can make a text a hundred times as long.
 const PRETTY_SIZE_MAX: usize = 128 << 10;
 
 #[derive(Deserialize)]
-pub(crate) struct Version {
+pub(crate) struct SchemaVersion {
     pub(crate) version: i32,
     pub(crate) id: i32,
     #[serde(rename = "schemaType", default = "avro")]
     pub(super) format: String,
     schema: String,
     #[serde(default)]
-    pub(super) references: Vec<Reference>,
-    /// When it was registered, in milliseconds since the epoch.
+    pub(super) references: Vec<VersionLink>,
+    /// The time of the registration, in milliseconds since the epoch.
     pub(super) ts: Option<i64>,
 }
 
 /// A version of a subject, and the name under which another schema imports it.
 #[derive(Deserialize)]
-pub(super) struct Reference {
+pub(super) struct VersionLink {
     #[serde(default)]
     pub(super) name: String,
     pub(super) subject: String,
     pub(super) version: i32,
 }
 
-impl Version {
-    /// Without a number, the latest.
-    pub(crate) async fn read(cx: &Cx, subject: &str, number: Option<i32>) -> Result<Self, Failure> {
+impl SchemaVersion {
+    /// Reads the version `number` of a subject, or the latest one without a number.
+    pub(crate) async fn read(
+        cx: &PageContext,
+        subject: &str,
+        number: Option<i32>,
+    ) -> PageResult<Self> {
         let number = number.unwrap_or(-1);
         get(cx, format!("{}/versions/{number}", path(subject))).await
     }
@@ -43,18 +50,18 @@ impl Version {
     }
 }
 
-pub(super) async fn get<T: DeserializeOwned>(cx: &Cx, target: String) -> Result<T, Failure> {
+pub(super) async fn get<T: DeserializeOwned>(cx: &PageContext, target: String) -> PageResult<T> {
     let body = cx.registry(Method::GET, &target, None).await?;
-    serde_json::from_value(body).map_err(|err| Failure::new(StatusCode::BAD_GATEWAY, err))
+    serde_json::from_value(body).map_err(|err| PageError::new(StatusCode::BAD_GATEWAY, err))
 }
 
-/// The numbers of the versions that are not deleted, ascending.
-pub(crate) async fn versions(cx: &Cx, subject: &str) -> Result<Vec<i32>, Failure> {
+/// Returns the numbers of the versions that are not deleted, ascending.
+pub(crate) async fn versions(cx: &PageContext, subject: &str) -> PageResult<Vec<i32>> {
     get(cx, path(subject) + "/versions").await
 }
 
-/// The level that holds for the subject. The empty subject has the global one.
-pub(crate) async fn compatibility(cx: &Cx, subject: &str) -> Result<String, Failure> {
+/// Returns the level that holds for the subject. The empty subject has the global one.
+pub(crate) async fn compatibility(cx: &PageContext, subject: &str) -> PageResult<String> {
     let target = config_path(subject) + "?defaultToGlobal=true";
     let config = cx.registry(Method::GET, &target, None).await?;
     let level = config["compatibilityLevel"].as_str();
@@ -76,14 +83,14 @@ pub(crate) fn meaning(level: &str) -> String {
 }
 
 /// Turns the registry's 404 into `None`.
-pub(crate) fn found<T>(outcome: Result<T, Failure>) -> Result<Option<T>, Failure> {
+pub(crate) fn found<T>(outcome: PageResult<T>) -> PageResult<Option<T>> {
     match outcome {
         Err(failure) if failure.status == StatusCode::NOT_FOUND => Ok(None),
         outcome => outcome.map(Some),
     }
 }
 
-/// Avro and JSON Schema with a member on each line. Numbers keep their digits.
+/// Formats Avro and JSON Schema with a member on each line. Numbers keep their digits.
 pub(crate) fn pretty(format: &str, text: &str) -> String {
     let is_json = format != "PROTOBUF" && text.len() <= PRETTY_SIZE_MAX;
     let json = is_json.then(|| Json::parse(text).ok()).flatten();
@@ -104,7 +111,7 @@ pub(super) fn encoded(text: &str) -> String {
     encoded.replace('+', "%20")
 }
 
-/// The registry leaves out the default format.
+/// Returns the default format, which the registry leaves out of its responses.
 fn avro() -> String {
     "AVRO".to_owned()
 }

@@ -9,7 +9,7 @@ use cluster::Topic;
 
 use super::{holders, is_internal};
 use crate::{
-    context::Cx,
+    context::PageContext,
     pages::{
         events::sentence::nodes,
         groups::MissingReports,
@@ -18,37 +18,37 @@ use crate::{
         words::finding,
     },
     reports::{
-        Refusal,
-        topics::{Check, ExpiredBatch, SKEWED_PARTITIONS_MIN, TopicCheck},
+        QueryError,
+        topics::{ExpiredBatch, SKEWED_PARTITIONS_MIN, TopicCheck, TopicCheckQuery},
     },
     ui::{self, Finding, Level, fmt, link},
 };
 
-/// A partition is hot if it has this share of the records, and at least so many.
+/// A partition is hot if it has this share of the records, and at least [`HOT_RECORDS_MIN`] of them.
 const HOT_PERCENT: i64 = 80;
 const HOT_RECORDS_MIN: i64 = 1000;
 
-/// A timestamp is taken for seconds if as such it is this near to its arrival.
+/// A timestamp counts as one in seconds if, read in seconds, it is less than this far from the batch's arrival.
 const YEAR_MS: u64 = 365 * 86_400_000;
 
-pub(in crate::pages) struct Checks {
+pub(in crate::pages) struct TopicChecks {
     /// The reports of brokers, by topic.
     topics: HashMap<String, Vec<(i32, TopicCheck)>>,
     /// The brokers that have not checked all of their topics.
     pub(in crate::pages) missing: MissingReports,
 }
 
-impl Checks {
+impl TopicChecks {
     /// Gathers the checks of one topic, or of all.
-    pub(in crate::pages) async fn gather(cx: &Cx, topic: Option<&str>) -> Self {
-        let query = Check { topic: topic.map(str::to_owned) };
+    pub(in crate::pages) async fn gather(cx: &PageContext, topic: Option<&str>) -> Self {
+        let query = TopicCheckQuery { topic: topic.map(str::to_owned) };
         let gathered = cx.query_all(&query).await;
         let (mut topics, mut missing) = (HashMap::<_, Vec<_>>::new(), gathered.missing);
         for (node, checked) in gathered.reports {
             if checked.is_partial {
                 missing.push((
                     node,
-                    Refusal::Failed("It has not checked all topics in time.".to_owned()),
+                    QueryError::Failed("It has not checked all topics in time.".to_owned()),
                 ));
             }
             for check in checked.topics {
@@ -58,7 +58,7 @@ impl Checks {
         Self { topics, missing }
     }
 
-    pub(super) fn verdicts(&self, cx: &Cx, topic: &Topic) -> Vec<Verdict> {
+    pub(super) fn verdicts(&self, cx: &PageContext, topic: &Topic) -> Vec<Verdict> {
         let name = &*topic.name;
         let mut verdicts = Vec::new();
         let checks = self.topics.get(name).map_or(&[][..], Vec::as_slice);
@@ -86,8 +86,8 @@ impl Checks {
         verdicts
     }
 
-    /// The worst verdicts on trouble. [`Self::missing`] says what is not known.
-    pub(in crate::pages) fn headlines(&self, cx: &Cx) -> Vec<Finding> {
+    /// Returns the worst verdicts that show trouble. [`Self::missing`] says what is not known.
+    pub(in crate::pages) fn headlines(&self, cx: &PageContext) -> Vec<Finding> {
         let image = cx.image();
         let mut names = Vec::from_iter(self.topics.keys());
         names.sort_unstable();
@@ -98,7 +98,7 @@ impl Checks {
     }
 }
 
-/// A partition's share of all records. `None` unless the partition is hot.
+/// Returns a partition's share of all records in percent, or `None` unless the partition is hot.
 pub(in crate::pages) fn hot_percent(count: i64, total: i64) -> Option<i64> {
     let percent = count.saturating_mul(100).checked_div(total)?;
     (HOT_RECORDS_MIN <= count && HOT_PERCENT <= percent).then_some(percent)

@@ -7,19 +7,19 @@ use maud::html;
 use storage::properties::encode_uuid;
 
 use crate::{
-    context::Cx,
-    pages::words::{count, known},
-    ui::{self, Failure, Page, Section, Table, fmt},
+    context::PageContext,
+    pages::words::{count, or_dash},
+    ui::{self, Page, PageResult, Section, Table, fmt},
 };
 
-/// The broker waits some seconds for each of the others.
+/// A call takes longer than a query, because the broker waits some seconds for each of the others.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(in crate::pages) async fn all(cx: &Cx) -> Result<Vec<DeletedTopic>, Failure> {
+pub(in crate::pages) async fn all(cx: &PageContext) -> PageResult<Vec<DeletedTopic>> {
     Ok(cx.client_within(TIMEOUT).deleted_topics().await?)
 }
 
-pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     let mut topics = all(&cx).await?;
     topics.sort_by_key(|it| std::cmp::Reverse(it.deleted_at));
     let undelete = |row: &DeletedTopic| match &row.obstacle {
@@ -37,7 +37,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         .sorted_by(|row| row.name.clone())
         .column("Id", |row| html! { code { (encode_uuid(row.topic_id)) } })
         .number("Partitions", |row| count(row.partition_count))
-        .number("Records", |row| known(row.record_count.map(fmt::count)))
+        .number("Records", |row| or_dash(row.record_count.map(fmt::count)))
         .column("Deleted", |row| fmt::time(row.deleted_at))
         .sorted_by(|row| row.deleted_at)
         .column("Kept until", |row| fmt::time(row.kept_until))

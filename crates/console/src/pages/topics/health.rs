@@ -7,14 +7,14 @@ use config::{Config, TopicSettings};
 use maud::Html;
 
 use crate::{
-    pages::words::{counted, finding, naming},
+    pages::words::{counted, finding, with_names},
     reports::status::AffectedPartitions,
     ui::{self, Finding, Level},
 };
 
 /// The state of a partition, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum State {
+pub(crate) enum PartitionHealth {
     Healthy,
     UnderReplicated,
     UnderMinIsr,
@@ -23,22 +23,22 @@ pub(crate) enum State {
 
 /// The partitions that are not healthy, each under its worst state.
 #[derive(Debug, Default)]
-pub(crate) struct Health {
+pub(crate) struct HealthSummary {
     pub(crate) partitions: usize,
-    pub(crate) troubled: BTreeMap<State, AffectedPartitions>,
-    pub(crate) by_node: BTreeMap<i32, Share>,
+    pub(crate) troubled: BTreeMap<PartitionHealth, AffectedPartitions>,
+    pub(crate) by_node: BTreeMap<i32, NodeShare>,
 }
 
 /// A node's share of the partitions.
 #[derive(Debug, Default)]
-pub(crate) struct Share {
+pub(crate) struct NodeShare {
     pub(crate) replicas: usize,
     pub(crate) leaders: usize,
-    /// The numbers of its partitions that are not healthy.
-    pub(crate) troubled: BTreeMap<State, usize>,
+    /// The number of the node's partitions in each state that is not healthy.
+    pub(crate) troubled: BTreeMap<PartitionHealth, usize>,
 }
 
-/// A topic's settings in force. Showing one needs DESCRIBE_CONFIGS.
+/// Returns a topic's settings in force. Showing one needs DESCRIBE_CONFIGS.
 pub(crate) fn config_of(image: &ClusterImage, config: &Config, topic: &str) -> TopicSettings {
     match image.config(ResourceKind::Topic, topic) {
         Some(overrides) => config.topic_settings(overrides),
@@ -46,19 +46,20 @@ pub(crate) fn config_of(image: &ClusterImage, config: &Config, topic: &str) -> T
     }
 }
 
-/// The partitions of a topic by index, with their states.
+/// Returns the partitions of a topic by index, with their states.
 pub(crate) fn states<'a>(
     image: &'a ClusterImage,
     config: &'a Config,
     topic: &'a Topic,
-) -> impl Iterator<Item = (i32, &'a PartitionInfo, State)> {
+) -> impl Iterator<Item = (i32, &'a PartitionInfo, PartitionHealth)> {
     let min_isr = config.min_isr(image, &topic.name);
     let partitions = topic.partitions.iter();
-    partitions
-        .map(move |(index, info)| (*index, &**info, State::of(info, min_isr.of_partition(info))))
+    partitions.map(move |(index, info)| {
+        (*index, &**info, PartitionHealth::of(info, min_isr.of_partition(info)))
+    })
 }
 
-impl State {
+impl PartitionHealth {
     fn of(partition: &PartitionInfo, min_isr: usize) -> Self {
         let isr = partition.isr.len();
         let replicas = partition.replicas.len();
@@ -92,7 +93,7 @@ impl State {
         ui::badge(self.level(), label)
     }
 
-    /// `14 partitions refuse acks=all`
+    /// Describes partitions in this state, as in `14 partitions refuse acks=all`.
     pub(crate) fn clause(self, count: usize) -> String {
         let (one, many) = match self {
             Self::Healthy => ("partition is healthy", "partitions are healthy"),
@@ -106,8 +107,8 @@ impl State {
     }
 }
 
-impl Health {
-    /// The caller leaves out the topics that the user may not see.
+impl HealthSummary {
+    /// Sums up the partitions of `topics`. The caller leaves out the topics that the user may not see.
     pub(crate) fn of<'a>(
         image: &ClusterImage,
         config: &Config,
@@ -122,9 +123,9 @@ impl Health {
         health
     }
 
-    fn add(&mut self, topic: &str, index: i32, partition: &PartitionInfo, state: State) {
+    fn add(&mut self, topic: &str, index: i32, partition: &PartitionInfo, state: PartitionHealth) {
         self.partitions += 1;
-        if state != State::Healthy {
+        if state != PartitionHealth::Healthy {
             let affected = self.troubled.entry(state).or_default();
             affected.add(topic, index, |_| true);
         }
@@ -132,27 +133,27 @@ impl Health {
             let share = self.by_node.entry(*id).or_default();
             share.replicas += 1;
             share.leaders += usize::from(*id == partition.leader);
-            if state != State::Healthy {
+            if state != PartitionHealth::Healthy {
                 *share.troubled.entry(state).or_default() += 1;
             }
         }
     }
 
-    /// Worst first.
+    /// Returns a finding for each state that is not healthy, worst first.
     pub(crate) fn findings(&self) -> Vec<Finding> {
-        let sentence = |(state, affected): (&State, &AffectedPartitions)| {
+        let sentence = |(state, affected): (&PartitionHealth, &AffectedPartitions)| {
             let why = match state {
-                State::Offline => " Without a leader, no client can read or write.",
-                State::UnderMinIsr => " The ISR is smaller than min.insync.replicas.",
-                State::UnderReplicated => {
+                PartitionHealth::Offline => " Without a leader, no client can read or write.",
+                PartitionHealth::UnderMinIsr => " The ISR is smaller than min.insync.replicas.",
+                PartitionHealth::UnderReplicated => {
                     " A replica is away, or does not keep up with its leader."
                 }
-                State::Healthy => "",
+                PartitionHealth::Healthy => "",
             };
             let clause = state.clause(affected.count);
             let sentence = sentence! {
-                (clause) (naming(affected)) (why)
-                [if *state == State::Offline => " " [Link("/topics/offline"): "See what they wait for."]]
+                (clause) (with_names(affected)) (why)
+                [if *state == PartitionHealth::Offline => " " [Link("/topics/offline"): "See what they wait for."]]
             };
             finding(state.level(), sentence)
         };
@@ -167,11 +168,11 @@ mod tests {
     #[test]
     fn a_partition_has_its_worst_state() {
         for (leader, isr, adding, min_isr, state) in [
-            (1, &[1, 2, 3][..], &[][..], 5, State::Healthy),
-            (1, &[1, 2], &[3], 2, State::Healthy),
-            (1, &[1, 2], &[], 2, State::UnderReplicated),
-            (1, &[1], &[], 2, State::UnderMinIsr),
-            (-1, &[1], &[], 2, State::Offline),
+            (1, &[1, 2, 3][..], &[][..], 5, PartitionHealth::Healthy),
+            (1, &[1, 2], &[3], 2, PartitionHealth::Healthy),
+            (1, &[1, 2], &[], 2, PartitionHealth::UnderReplicated),
+            (1, &[1], &[], 2, PartitionHealth::UnderMinIsr),
+            (-1, &[1], &[], 2, PartitionHealth::Offline),
         ] {
             let partition = PartitionInfo {
                 replicas: vec![1, 2, 3],
@@ -186,7 +187,7 @@ mod tests {
                 eligible_leader_replicas: Vec::new(),
                 last_known_eligible_leader_replicas: Vec::new(),
             };
-            assert_eq!(State::of(&partition, min_isr), state, "{partition:?}");
+            assert_eq!(PartitionHealth::of(&partition, min_isr), state, "{partition:?}");
         }
     }
 }

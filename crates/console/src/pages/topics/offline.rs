@@ -6,24 +6,24 @@ use kafka_protocol::messages::ElectLeadersRequest;
 use maud::{Html, html};
 
 use crate::{
-    context::Cx,
-    pages::words::known,
-    ui::{self, Failure, Page, Section, Table, fmt, link},
+    context::PageContext,
+    pages::words::or_dash,
+    ui::{self, Page, PageResult, Section, Table, fmt, link},
 };
 
-struct Row<'a> {
+struct OfflineRow<'a> {
     topic: &'a str,
     index: i32,
     description: Description,
 }
 
-pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     let request = ElectLeadersRequest::default()
         .with_election_type(description::DRY_RUN)
         .with_topic_partitions(None);
     let response = cx.client().any(2, &request).await?;
     refused(response.error_code, None)?;
-    let rows = Description::all_in(&response).map(|(topic, index, description)| Row {
+    let rows = Description::all_in(&response).map(|(topic, index, description)| OfflineRow {
         topic,
         index,
         description,
@@ -55,5 +55,5 @@ fn replica(replica: &Replica) -> Html {
     let log = replica.log.map(|log| {
         html! { "ends at " (fmt::count(log.end_offset)) ", and would give up " (fmt::count(log.given_up)) }
     });
-    html! { (link::node(replica.broker_id)) " (" (replica.state) "): " (known(log)) }
+    html! { (link::node(replica.broker_id)) " (" (replica.state) "): " (or_dash(log)) }
 }

@@ -4,41 +4,41 @@ use config::TopicSettings;
 use maud::{Html, html};
 
 use super::{
-    checks::Checks,
+    checks::TopicChecks,
     command, frame,
-    health::{Health, config_of},
+    health::{HealthSummary, config_of},
     leaders_logs,
 };
 use crate::{
-    context::Cx,
+    context::PageContext,
     pages::{
-        nodes::{coverage::Coverage, disk},
+        nodes::{coverage::SampleCoverage, disk},
         schemas,
-        words::{count, known},
+        words::{count, or_dash},
     },
     reports::{
-        history::{BYTES_IN, BYTES_OUT, History, RECORDS_IN, SIZE, Subject},
-        topics::Logs,
+        history::{BYTES_IN, BYTES_OUT, HistoryQuery, HistorySubject, RECORDS_IN, SIZE},
+        topics::TopicLogsQuery,
     },
-    ui::{self, Failure, Page, Unit, fmt},
+    ui::{self, ChartUnit, Page, PageResult, fmt},
 };
 
-pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
-    let logs = Logs { topic: name.to_owned() };
-    let history = History { subject: Subject::Topic(name.to_owned()) };
+    let logs = TopicLogsQuery { topic: name.to_owned() };
+    let history = HistoryQuery { subject: HistorySubject::Topic(name.to_owned()) };
     let (logs, history, checks, coverage) = tokio::join!(
         cx.query_all(&logs),
         cx.query_all(&history),
-        Checks::gather(&cx, Some(name)),
-        Coverage::query(&cx)
+        TopicChecks::gather(&cx, Some(name)),
+        SampleCoverage::query(&cx)
     );
     let coverage = coverage.with_silent(&logs.missing);
 
     let image = cx.image();
     let config = cx.config();
-    let mut findings = Health::of(&image, &config, [&*topic]).findings();
+    let mut findings = HealthSummary::of(&image, &config, [&*topic]).findings();
     findings.extend(checks.verdicts(&cx, &topic).into_iter().map(|it| it.finding));
 
     let led = leaders_logs(&topic, &logs);
@@ -49,9 +49,9 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let first = topic.partitions.values().next();
     let stats = ui::stats(&[
         ("Partitions", html! { (count(topic.partitions.len())) }),
-        ("Replicas", known(first.map(|it| it.factor_after_reassignment()))),
-        ("Offsets retained", known(offsets.map(fmt::count))),
-        ("On all disks", known(sizes.reduce(u64::saturating_add).map(fmt::bytes))),
+        ("Replicas", or_dash(first.map(|it| it.factor_after_reassignment()))),
+        ("Offsets retained", or_dash(offsets.map(fmt::count))),
+        ("On all disks", or_dash(sizes.reduce(u64::saturating_add).map(fmt::bytes))),
     ]);
 
     let parts = |metric: &'static str| {
@@ -73,9 +73,9 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         (stats)
         @if !bytes_in.values.is_empty() {
             (ui::grid(html! {
-                (ui::chart("Traffic", Unit::ByteRate, &[("In", &bytes_in), ("Out", &bytes_out)]))
-                (ui::chart("Records", Unit::Rate, &[("In", &records_in)]))
-                @if has_size { (ui::chart("Size", Unit::Bytes, &[("All replicas", &size)])) }
+                (ui::chart("Traffic", ChartUnit::ByteRate, &[("In", &bytes_in), ("Out", &bytes_out)]))
+                (ui::chart("Records", ChartUnit::Rate, &[("In", &records_in)]))
+                @if has_size { (ui::chart("Size", ChartUnit::Bytes, &[("All replicas", &size)])) }
             }))
         } @else if offsets == Some(0) {
             (ui::empty(html! { "The topic has no records." }, Some(&produce)))
@@ -99,7 +99,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(page.actions(actions).live().body(body))
 }
 
-fn policy(cx: &Cx, topic: &str, config: &TopicSettings, min_isr: Option<usize>) -> Html {
+fn policy(cx: &PageContext, topic: &str, config: &TopicSettings, min_isr: Option<usize>) -> Html {
     let segment = fmt::bytes(config.log.segment_bytes.into());
     let mut facts = vec![
         ("Retention", html! { (disk::retention(config)) }),

@@ -7,31 +7,31 @@ use maud::{Html, html};
 
 use super::{
     frame,
-    health::{self, State},
+    health::{self, PartitionHealth},
     leaders_logs,
 };
 use crate::{
-    context::Cx,
-    pages::words::{known, nodes},
-    reports::topics::{Log, Logs},
-    ui::{self, Failure, Level, Page, Table, fmt, link},
+    context::PageContext,
+    pages::words::{nodes, or_dash},
+    reports::topics::{LeaderLog, TopicLogsQuery},
+    ui::{self, Level, Page, PageResult, Table, fmt, link},
 };
 
-struct Row<'a> {
+struct PartitionRow<'a> {
     index: i32,
     info: &'a PartitionInfo,
-    state: State,
-    log: Option<&'a Log>,
+    state: PartitionHealth,
+    log: Option<&'a LeaderLog>,
 }
 
-pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
-    let logs = cx.query_all(&Logs { topic: name.to_owned() }).await;
+    let logs = cx.query_all(&TopicLogsQuery { topic: name.to_owned() }).await;
     let image = cx.image();
     let config = cx.config();
     let led = leaders_logs(&topic, &logs);
-    let rows = health::states(&image, &config, &topic).map(|(index, info, state)| Row {
+    let rows = health::states(&image, &config, &topic).map(|(index, info, state)| PartitionRow {
         index,
         info,
         state,
@@ -46,13 +46,13 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         .sorted_by(|row| row.index)
         .column("Health", |row| {
             html! {
-                @if row.state == State::Healthy && row.log.is_none() { (ui::badge(Level::Unknown, "not known")) } @else { (row.state.badge()) }
+                @if row.state == PartitionHealth::Healthy && row.log.is_none() { (ui::badge(Level::Unknown, "not known")) } @else { (row.state.badge()) }
                 @if row.info.is_reassigning() { " " (ui::badge(Level::Info, "reassigning")) }
             }
         })
         .sorted_by(|row| Reverse(row.state))
         .column("Leader", |row| {
-            known(row.info.has_leader().then(|| link::node(row.info.leader)))
+            or_dash(row.info.has_leader().then(|| link::node(row.info.leader)))
         })
         .sorted_by(|row| row.info.leader)
         .column("Replicas", |row| nodes(&row.info.replicas))
@@ -65,15 +65,15 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
             )
         })
         .number("Start offset", |row| {
-            known(row.log.map(|it| fmt::count(it.start_offset)))
+            or_dash(row.log.map(|it| fmt::count(it.start_offset)))
         })
         .sorted_by(|row| row.log.map(|it| it.start_offset))
         .number("High watermark", |row| {
-            known(row.log.map(|it| fmt::count(it.high_watermark)))
+            or_dash(row.log.map(|it| fmt::count(it.high_watermark)))
         })
         .sorted_by(|row| row.log.map(|it| it.high_watermark))
         .number("Size", |row| {
-            known(row.log.and_then(|it| it.size_bytes).map(fmt::bytes))
+            or_dash(row.log.and_then(|it| it.size_bytes).map(fmt::bytes))
         })
         .sorted_by(|row| row.log.and_then(|it| it.size_bytes))
         .number("", |row| actions(&cx, name, row))
@@ -82,7 +82,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(page.actions(add).missing(&logs.missing).live().body(table))
 }
 
-fn actions(cx: &Cx, topic: &str, row: &Row<'_>) -> Html {
+fn actions(cx: &PageContext, topic: &str, row: &PartitionRow<'_>) -> Html {
     let info = row.info;
     let index = row.index.to_string();
     let replicas: Vec<String> = info.replicas.iter().map(i32::to_string).collect();

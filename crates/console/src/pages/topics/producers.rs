@@ -10,32 +10,32 @@ use security::acl::{Operation, ResourceType};
 
 use super::frame;
 use crate::{
-    context::{BrokerReports, Cx, TIMEOUT},
+    context::{BrokerReports, PageContext, TIMEOUT},
     pages::words::count,
     reports::{
-        Refusal,
-        connections::{ConnectionReport, Connections},
+        QueryError,
+        connections::{ConnectionReport, ConnectionsQuery},
     },
-    ui::{self, Descending, Failure, Page, Table, fmt, link},
+    ui::{self, Descending, Page, PageResult, Table, fmt, link},
 };
 
-/// The producers of so many partitions are on one page. A partition may remember thousands.
+/// The most partitions whose producers are on one page. A partition may remember thousands.
 const PARTITIONS_MAX: usize = 200;
 
 /// A producer's state in a partition.
-type Producer = (i32, ProducerState);
+type ProducerRow = (i32, ProducerState);
 
-pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
     let first = cx.params.number("partition")?.unwrap_or(0);
-    let writers = Connections { topic: Some(name.to_owned()), client: None };
+    let writers = ConnectionsQuery { topic: Some(name.to_owned()), client: None };
     let (writers, mut producers) =
         tokio::join!(cx.query_all(&writers), describe(&cx, &topic, first));
     // A silent node is named once.
     let is_named = |id: &i32| {
         let mut named = writers.missing.iter();
-        named.any(|(other, why)| other == id && matches!(why, Refusal::Failed(_)))
+        named.any(|(other, why)| other == id && matches!(why, QueryError::Failed(_)))
     };
     producers.missing.retain(|(id, _)| !is_named(id));
     let rows = producers.reports.into_iter().flat_map(|(_, it)| it).collect();
@@ -58,17 +58,17 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(page.missing(&writers.missing).missing(&producers.missing).body(body))
 }
 
-/// Checks without the denial that a refused request would put into the authorizer's log.
-fn may_read(cx: &Cx, topic: &str) -> bool {
+/// Whether the user may read the topic. Unlike a refused request, this puts no denial into the authorizer's log.
+fn may_read(cx: &PageContext, topic: &str) -> bool {
     let read = 1 << Operation::READ.0;
     cx.access().operations(read, ResourceType::TOPIC, topic) == read
 }
 
 /// Queries the leaders of the partitions from `first` on.
-async fn describe(cx: &Cx, topic: &Topic, first: i32) -> BrokerReports<Vec<Producer>> {
+async fn describe(cx: &PageContext, topic: &Topic, first: i32) -> BrokerReports<Vec<ProducerRow>> {
     let mut gathered = BrokerReports { reports: Vec::new(), missing: Vec::new() };
     if !may_read(cx, &topic.name) {
-        let refusal = Refusal::Forbidden(format!("READ on the topic {}", topic.name));
+        let refusal = QueryError::Forbidden(format!("READ on the topic {}", topic.name));
         gathered.missing.push((cx.config().node_id, refusal));
         return gathered;
     }
@@ -97,13 +97,13 @@ async fn describe(cx: &Cx, topic: &Topic, first: i32) -> BrokerReports<Vec<Produ
                 }
                 gathered.reports.push((leader, producers));
             }
-            Err(why) => gathered.missing.push((leader, Refusal::Failed(why))),
+            Err(why) => gathered.missing.push((leader, QueryError::Failed(why))),
         }
     }
     gathered
 }
 
-fn states(cx: &Cx, topic: &str, mut rows: Vec<Producer>) -> Html {
+fn states(cx: &PageContext, topic: &str, mut rows: Vec<ProducerRow>) -> Html {
     // Open transactions come first.
     rows.sort_by_key(|(_, it)| {
         (it.current_txn_start_offset < 0, std::cmp::Reverse(it.last_timestamp))
@@ -133,7 +133,7 @@ fn states(cx: &Cx, topic: &str, mut rows: Vec<Producer>) -> Html {
         .render()
 }
 
-fn clients(cx: &Cx, topic: &str, writers: &BrokerReports<ConnectionReport>) -> Html {
+fn clients(cx: &PageContext, topic: &str, writers: &BrokerReports<ConnectionReport>) -> Html {
     let mut rows = Vec::new();
     for (node, report) in &writers.reports {
         for connection in &report.connections {

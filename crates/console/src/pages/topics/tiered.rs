@@ -4,13 +4,15 @@ use maud::{Html, html};
 
 use super::{frame, leaders_logs};
 use crate::{
-    context::Cx,
-    pages::words::{known, nodes},
-    reports::topics::{Log, Logs, RemoteSegment, RemoteSegments, SEGMENTS_MAX, TieringStatus},
-    ui::{self, Failure, Level, Page, Table, fmt},
+    context::PageContext,
+    pages::words::{nodes, or_dash},
+    reports::topics::{
+        LeaderLog, RemoteSegment, RemoteSegmentsQuery, SEGMENTS_MAX, TieringStatus, TopicLogsQuery,
+    },
+    ui::{self, Level, Page, PageResult, Table, fmt},
 };
 
-pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
+pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
     if !cluster::is_tiered(&cx.image(), &topic) {
@@ -23,10 +25,10 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let info = topic.partitions.get(&partition);
     let leader = info.filter(|it| it.has_leader()).map(|it| it.leader);
     let segments = async {
-        let query = RemoteSegments { topic: name.to_owned(), partition, offset };
+        let query = RemoteSegmentsQuery { topic: name.to_owned(), partition, offset };
         Some(cx.query(leader?, &query).await)
     };
-    let logs = Logs { topic: name.to_owned() };
+    let logs = TopicLogsQuery { topic: name.to_owned() };
     let (logs, segments) = tokio::join!(cx.query_all(&logs), segments);
 
     let led = leaders_logs(&topic, &logs);
@@ -46,8 +48,8 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(page.missing(&logs.missing).body(body))
 }
 
-/// A row is a log, its tiered part and its leader.
-fn ranges(cx: &Cx, topic: &str, rows: Vec<(&Log, TieringStatus, i32)>) -> Html {
+/// Renders the partitions' local and remote ranges. A row is a log, its tiered part and its leader's id.
+fn ranges(cx: &PageContext, topic: &str, rows: Vec<(&LeaderLog, TieringStatus, i32)>) -> Html {
     Table::new(cx, "", rows)
         .column("Partition", |(log, ..)| {
             let index = log.index.to_string();
@@ -57,17 +59,22 @@ fn ranges(cx: &Cx, topic: &str, rows: Vec<(&Log, TieringStatus, i32)>) -> Html {
         .column("Leader", |(.., leader)| nodes(&[*leader]))
         .column("Only remote", |(log, it, _)| range(log.start_offset, it.local_start_offset))
         .column("Local", |(log, it, _)| range(it.local_start_offset, log.high_watermark))
-        .number("Remote size", |(_, it, _)| known(it.remote_bytes.map(fmt::bytes)))
+        .number("Remote size", |(_, it, _)| or_dash(it.remote_bytes.map(fmt::bytes)))
         .sorted_by(|(_, it, _)| it.remote_bytes)
-        .number("Local size", |(log, ..)| known(log.size_bytes.map(fmt::bytes)))
+        .number("Local size", |(log, ..)| or_dash(log.size_bytes.map(fmt::bytes)))
         .sorted_by(|(log, ..)| log.size_bytes)
-        .number("Waiting for a copy", |(_, it, _)| known(it.copy_lag_bytes.map(fmt::bytes)))
+        .number("Waiting for a copy", |(_, it, _)| or_dash(it.copy_lag_bytes.map(fmt::bytes)))
         .sorted_by(|(_, it, _)| it.copy_lag_bytes)
         .empty(html! { p.muted { "No leader has responded." } })
         .render()
 }
 
-fn remote_segments(cx: &Cx, topic: &str, partition: i32, segments: Vec<RemoteSegment>) -> Html {
+fn remote_segments(
+    cx: &PageContext,
+    topic: &str,
+    partition: i32,
+    segments: Vec<RemoteSegment>,
+) -> Html {
     let last = segments.get(SEGMENTS_MAX - 1);
     let next = last.map(|it| it.end_offset.saturating_add(1).to_string());
     let table = Table::new(cx, "segments", segments)
@@ -90,7 +97,7 @@ fn remote_segments(cx: &Cx, topic: &str, partition: i32, segments: Vec<RemoteSeg
     }
 }
 
-/// The first and the last offset before `end`.
+/// Renders the offsets from `start` to the last one before `end`, or a dash if there are none.
 fn range(start: i64, end: i64) -> Html {
-    known((start < end).then(|| format!("{} to {}", fmt::count(start), fmt::count(end - 1))))
+    or_dash((start < end).then(|| format!("{} to {}", fmt::count(start), fmt::count(end - 1))))
 }

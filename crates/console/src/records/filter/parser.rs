@@ -9,14 +9,14 @@ use std::{
 };
 
 use memchr::memmem::Finder;
-use registry::{framing::Part, json::Quoted};
+use registry::{framing::RecordPart, json::Quoted};
 
-use super::{Condition, Filter, Mistake, Term};
+use super::{Condition, FilterError, FilterTerm, RecordFilter};
 use crate::records::{
     decoding::cut,
-    field::{EQUAL, Literal, Step, Test, UNEQUAL},
-    number::Number,
-    pattern::Pattern,
+    field::{EQUAL, FieldTest, FilterLiteral, PathStep, UNEQUAL},
+    number::ExactNumber,
+    pattern::BoundedRegex,
 };
 
 const SIZE_MAX: usize = 2000;
@@ -25,7 +25,7 @@ const TERMS_MAX: usize = 16;
 /// The most parentheses and `not`s around a term. Parsing and matching recurse.
 const DEPTH_MAX: usize = 16;
 
-/// An operator comes before those that it begins with.
+/// The operators, and the orderings that each accepts. An operator comes before the shorter ones that it begins with.
 const COMPARISONS: [(&str, &[Ordering]); 7] = [
     ("==", EQUAL),
     ("=", EQUAL),
@@ -39,21 +39,21 @@ const COMPARISONS: [(&str, &[Ordering]); 7] = [
 const OPERATOR_STARTS: [char; 5] = ['=', '!', '<', '>', '~'];
 
 #[derive(Clone, Copy)]
-struct Parser<'a> {
+struct FilterParser<'a> {
     text: &'a str,
-    /// Invariant: on a boundary of characters.
+    /// The position of the next byte to read, which is always on a boundary of characters.
     at: usize,
     term_count: usize,
 }
 
-pub(super) fn parse(text: &str) -> Result<Filter, Mistake> {
+pub(super) fn parse(text: &str) -> Result<RecordFilter, FilterError> {
     if SIZE_MAX < text.len() {
-        return Err(Mistake {
+        return Err(FilterError {
             place: cut(text, SIZE_MAX).len()..text.len(),
             message: format!("A filter has at most {SIZE_MAX} bytes."),
         });
     }
-    let mut parser = Parser { text, at: 0, term_count: 0 };
+    let mut parser = FilterParser { text, at: 0, term_count: 0 };
     let condition = match parser.skip_spaces() {
         "" => Condition::All(Vec::new()),
         _ => parser.alternatives(0)?,
@@ -63,12 +63,12 @@ pub(super) fn parse(text: &str) -> Result<Filter, Mistake> {
             parser.mistake("This ) has no opening one. To find it, put the text in quotes.")
         );
     }
-    Ok(Filter { condition })
+    Ok(RecordFilter { condition })
 }
 
-impl<'a> Parser<'a> {
+impl<'a> FilterParser<'a> {
     /// Reads up to a `)` or the end.
-    fn alternatives(&mut self, depth: usize) -> Result<Condition, Mistake> {
+    fn alternatives(&mut self, depth: usize) -> Result<Condition, FilterError> {
         let mut any = Vec::new();
         let mut all = Vec::new();
         loop {
@@ -86,7 +86,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn condition(&mut self, depth: usize) -> Result<Condition, Mistake> {
+    fn condition(&mut self, depth: usize) -> Result<Condition, FilterError> {
         self.skip_spaces();
         if self.is_at_end_of_term() {
             return Err(self.mistake(
@@ -114,7 +114,7 @@ impl<'a> Parser<'a> {
         self.term().map(Condition::Term)
     }
 
-    fn term(&mut self) -> Result<Term, Mistake> {
+    fn term(&mut self) -> Result<FilterTerm, FilterError> {
         if let Some(field) = self.field()? {
             return Ok(field);
         }
@@ -126,7 +126,7 @@ impl<'a> Parser<'a> {
             {
                 *self = ahead;
                 return match delimiter {
-                    '/' => self.regex(start, &inner).map(Term::Regex),
+                    '/' => self.regex(start, &inner).map(FilterTerm::Regex),
                     _ => Ok(text_term(&inner)),
                 };
             }
@@ -142,8 +142,8 @@ impl<'a> Parser<'a> {
         self.text().map(text_term)
     }
 
-    /// Words without quotes, up to the end of the term.
-    fn text(&mut self) -> Result<&'a str, Mistake> {
+    /// Reads words without quotes, up to the end of the term.
+    fn text(&mut self) -> Result<&'a str, FilterError> {
         let start = self.at;
         let mut open = Vec::new();
         loop {
@@ -168,7 +168,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The advice for a word within a text that was probably meant as an operator or a field.
+    /// Returns the advice for a word within a text that was probably meant as an operator or a field.
     fn misplaced_operator(mut self) -> Option<&'static str> {
         let part = self.compared_name().and_then(|it| it.split('.').next());
         if matches!(part, Some("key" | "value" | "header" | "headers")) || self.take_word("not") {
@@ -180,7 +180,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The next word, if it is a name and the word after it is an operator.
+    /// Returns the next word, if it is a name and the word after it is an operator.
     fn compared_name(mut self) -> Option<&'a str> {
         let word = self.take_while(|c| !c.is_whitespace());
         let next = self.skip_spaces().split(' ').next().unwrap_or_default();
@@ -188,16 +188,16 @@ impl<'a> Parser<'a> {
         (is_compared && word.chars().all(|c| is_in_name(c) || c == '.')).then_some(word)
     }
 
-    /// `None` if the term is no comparison.
-    fn field(&mut self) -> Result<Option<Term>, Mistake> {
+    /// Reads the comparison of a field. Returns `None` if the term is no comparison.
+    fn field(&mut self) -> Result<Option<FilterTerm>, FilterError> {
         if self.take("header.") || self.take("headers.") {
             let name = self.name(|c| !c.is_whitespace() && !OPERATOR_STARTS.contains(&c))?;
-            return Ok(Some(Term::Header(name, self.test()?)));
+            return Ok(Some(FilterTerm::Header(name, self.test()?)));
         }
         let mut ahead = *self;
         let part = match ahead.take_while(is_in_name) {
-            "key" => Part::Key,
-            "value" => Part::Value,
+            "key" => RecordPart::Key,
+            "value" => RecordPart::Value,
             _ => return Ok(None),
         };
         let rest = ahead.rest();
@@ -205,18 +205,18 @@ impl<'a> Parser<'a> {
             return Ok(None);
         }
         *self = ahead;
-        Ok(Some(Term::Field(part, self.path()?, self.test()?)))
+        Ok(Some(FilterTerm::Field(part, self.path()?, self.test()?)))
     }
 
-    fn path(&mut self) -> Result<Vec<Step>, Mistake> {
+    fn path(&mut self) -> Result<Vec<PathStep>, FilterError> {
         let mut path = Vec::new();
         loop {
             if self.take(".") {
-                path.push(Step::Member(self.name(is_in_name)?));
+                path.push(PathStep::Member(self.name(is_in_name)?));
             } else if self.take("[") {
                 let before = *self;
                 match self.take_while(|c| c.is_ascii_digit()).parse() {
-                    Ok(index) if self.take("]") => path.push(Step::Item(index)),
+                    Ok(index) if self.take("]") => path.push(PathStep::Item(index)),
                     _ => return Err(before.mistake("Expected an index, as in items[0].")),
                 }
             } else {
@@ -225,7 +225,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn name(&mut self, is_inside: impl Fn(char) -> bool) -> Result<String, Mistake> {
+    fn name(&mut self, is_inside: impl Fn(char) -> bool) -> Result<String, FilterError> {
         match self.quoted('"')? {
             Some(name) => Ok(name),
             None => match self.take_while(is_inside) {
@@ -235,7 +235,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn test(&mut self) -> Result<Test, Mistake> {
+    fn test(&mut self) -> Result<FieldTest, FilterError> {
         self.skip_spaces();
         if self.take("~") {
             self.skip_spaces();
@@ -244,7 +244,7 @@ impl<'a> Parser<'a> {
                 Some(pattern) => pattern,
                 None => self.literal()?.0,
             };
-            return self.regex(start, &pattern).map(Test::Matches);
+            return self.regex(start, &pattern).map(FieldTest::Matches);
         }
         let Some((_, accepted)) = COMPARISONS.into_iter().find(|(name, _)| self.take(name)) else {
             return Err(self.mistake("Expected one of = != < <= > >= ~ after the field."));
@@ -252,20 +252,20 @@ impl<'a> Parser<'a> {
         self.skip_spaces();
         let before = *self;
         Ok(match self.literal()? {
-            (text, false) if text == "null" && accepted == EQUAL => Test::IsNull,
-            (text, false) if text == "null" && accepted == UNEQUAL => Test::IsNotNull,
+            (text, false) if text == "null" && accepted == EQUAL => FieldTest::IsNull,
+            (text, false) if text == "null" && accepted == UNEQUAL => FieldTest::IsNotNull,
             (text, false) if text == "null" => {
                 return Err(before.mistake("Only = and != compare with null."));
             }
             (text, is_quoted) => {
-                let number = Number::parse(&text).filter(|_| !is_quoted);
-                Test::Compare(accepted, Literal { text, number })
+                let number = ExactNumber::parse(&text).filter(|_| !is_quoted);
+                FieldTest::Compare(accepted, FilterLiteral { text, number })
             }
         })
     }
 
-    /// The text, and whether it was in quotes.
-    fn literal(&mut self) -> Result<(String, bool), Mistake> {
+    /// Reads a literal, and returns its text and whether it was in quotes.
+    fn literal(&mut self) -> Result<(String, bool), FilterError> {
         for quote in ['"', '\''] {
             if let Some(text) = self.quoted(quote)? {
                 return Ok((text, true));
@@ -283,10 +283,10 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// `None` if the rest does not begin with the delimiter.
-    fn quoted(&mut self, delimiter: char) -> Result<Option<String>, Mistake> {
+    /// Reads a text between delimiters. Returns `None` if the rest does not begin with the delimiter.
+    fn quoted(&mut self, delimiter: char) -> Result<Option<String>, FilterError> {
         match self.delimited(delimiter) {
-            None if self.rest().starts_with(delimiter) => Err(Mistake {
+            None if self.rest().starts_with(delimiter) => Err(FilterError {
                 place: self.at..self.text.len(),
                 message: format!("The closing {delimiter} is missing."),
             }),
@@ -294,7 +294,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The text between two delimiters. A backslash escapes the delimiter, and in quotes also itself.
+    /// Reads the text between two delimiters, if both are there. A backslash escapes the delimiter, and in quotes also itself.
     fn delimited(&mut self, delimiter: char) -> Option<String> {
         let mut chars = self.rest().strip_prefix(delimiter)?.chars();
         let mut inner = String::new();
@@ -313,8 +313,8 @@ impl<'a> Parser<'a> {
     }
 
     /// Compiles the pattern that was read from `start` on.
-    fn regex(&self, start: usize, pattern: &str) -> Result<Box<Pattern>, Mistake> {
-        Pattern::new(pattern).map_err(|reason| Mistake {
+    fn regex(&self, start: usize, pattern: &str) -> Result<Box<BoundedRegex>, FilterError> {
+        BoundedRegex::new(pattern).map_err(|reason| FilterError {
             place: start..self.at,
             message: format!("The regular expression is invalid: {reason}."),
         })
@@ -324,7 +324,7 @@ impl<'a> Parser<'a> {
         self.is_at_end_of_group() || self.take_word("and") || self.take_word("or")
     }
 
-    /// It skips spaces.
+    /// Skips spaces, and returns whether a `)` or the end follows.
     fn is_at_end_of_group(&mut self) -> bool {
         matches!(self.skip_spaces().chars().next(), None | Some(')'))
     }
@@ -369,7 +369,7 @@ impl<'a> Parser<'a> {
         &rest[..size]
     }
 
-    /// Returns the rest.
+    /// Skips spaces, and returns the text that is left.
     fn skip_spaces(&mut self) -> &'a str {
         self.take_while(char::is_whitespace);
         self.rest()
@@ -379,11 +379,11 @@ impl<'a> Parser<'a> {
         &self.text[self.at..]
     }
 
-    /// Blames the next word.
-    fn mistake(mut self, message: &str) -> Mistake {
+    /// Returns an error that points at the next word.
+    fn mistake(mut self, message: &str) -> FilterError {
         let start = self.at;
         self.take_while(|c| !c.is_whitespace());
-        Mistake { place: start..self.at, message: message.to_owned() }
+        FilterError { place: start..self.at, message: message.to_owned() }
     }
 }
 
@@ -393,7 +393,7 @@ fn is_in_name(c: char) -> bool {
 
 /// Finds the text as it is, as it is in a JSON string, and as the bytes that a page shows so. Some JSON writers, such as Python's, escape
 /// all but ASCII.
-fn text_term(text: &str) -> Term {
+fn text_term(text: &str) -> FilterTerm {
     let quoted = Quoted(text).to_string();
     let in_json = &quoted[1..quoted.len() - 1];
     let in_ascii = |escape: fn(u16) -> String| {
@@ -418,5 +418,5 @@ fn text_term(text: &str) -> Term {
     let mut spellings = BTreeSet::from(spellings.map(String::into_bytes));
     spellings.extend(of_hex.filter(|bytes| 1 < bytes.len()));
     let finders = spellings.iter().map(|it| Finder::new(it).into_owned());
-    Term::Text(finders.collect())
+    FilterTerm::Text(finders.collect())
 }

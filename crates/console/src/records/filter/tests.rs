@@ -4,11 +4,11 @@ use proptest::proptest;
 use protocol::batch::BatchBuilder;
 use registry::{
     framing::{SchemaId, prefix},
-    schema::{Format, Schema},
+    schema::{ParsedSchema, SchemaType},
 };
 
 use super::*;
-use crate::reports::records::{Data, Detail};
+use crate::reports::records::{HitDetail, ShownData};
 
 const AVRO: &str = r#"{"type": "record", "name": "Event", "fields": [{"name": "note", "type": ["null", "string"]},
     {"name": "order", "type": ["null", {"type": "record", "name": "Order", "fields": [{"name": "id", "type": ["null", "long"]}]}]}]}"#;
@@ -17,14 +17,14 @@ const LOGICAL: &str = r#"{"type": "record", "name": "Sale", "fields": [
     {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}}]}"#;
 const PROTOBUF: &str = "syntax = \"proto3\"; message Order { int64 order_id = 1; }";
 
-fn schema(id: SchemaId) -> Result<Arc<Schema>, String> {
+fn schema(id: SchemaId) -> Result<Arc<ParsedSchema>, String> {
     let (format, text) = match id {
-        SchemaId::Id(1) => (Format::Avro, AVRO),
-        SchemaId::Id(2) => (Format::Protobuf, PROTOBUF),
-        SchemaId::Id(3) => (Format::Avro, LOGICAL),
+        SchemaId::Id(1) => (SchemaType::Avro, AVRO),
+        SchemaId::Id(2) => (SchemaType::Protobuf, PROTOBUF),
+        SchemaId::Id(3) => (SchemaType::Avro, LOGICAL),
         _ => return Err("unknown".to_owned()),
     };
-    Ok(Arc::new(Schema::parse(format, text, &[]).unwrap()))
+    Ok(Arc::new(ParsedSchema::parse(format, text, &[]).unwrap()))
 }
 
 fn encoded(id: i32, indexes: &[u32], json: &str) -> Vec<u8> {
@@ -32,28 +32,28 @@ fn encoded(id: i32, indexes: &[u32], json: &str) -> Vec<u8> {
     [prefix(id, indexes), payload.unwrap()].concat()
 }
 
-fn with_record<T>(value: Option<&[u8]>, look: impl FnOnce(&Candidate<'_>) -> T) -> T {
+fn with_record<T>(value: Option<&[u8]>, look: impl FnOnce(&CandidateRecord<'_>) -> T) -> T {
     let mut builder = BatchBuilder::new();
     builder.push(0, Some(b"k 1"), value, &[(b"trace.id", Some(b"7f"))]);
     let records = builder.build().unwrap().records(usize::MAX).unwrap();
     let look_up = |_, id| schema(id);
-    let schemas = Schemas::new(&look_up);
-    look(&Candidate::new(records.views().next().unwrap().unwrap(), &schemas))
+    let schemas = ScanSchemas::new(&look_up);
+    look(&CandidateRecord::new(records.views().next().unwrap().unwrap(), &schemas))
 }
 
 #[track_caller]
 fn check(value: Option<&[u8]>, matching: &[&str], others: &[&str]) {
     for (filters, expected) in [(matching, true), (others, false)] {
         for text in filters {
-            let filter = Filter::parse(text).unwrap();
+            let filter = RecordFilter::parse(text).unwrap();
             let matches = with_record(value, |it| filter.matches(it));
             assert_eq!(matches, expected, "{text}");
         }
     }
 }
 
-fn shown(value: &[u8]) -> Data {
-    with_record(Some(value), |it| it.value.as_ref().unwrap().show(Detail::Preview))
+fn shown(value: &[u8]) -> ShownData {
+    with_record(Some(value), |it| it.value.as_ref().unwrap().show(HitDetail::Preview))
 }
 
 #[test]
@@ -140,7 +140,8 @@ fn a_pasted_text_keeps_its_parentheses_and_quotes_keep_anything() {
 
 #[test]
 fn a_batch_that_has_a_text_may_have_records_without_it() {
-    let may_match = |text| Filter::parse(text).unwrap().may_match_within(b"4712 web 4712 app");
+    let may_match =
+        |text| RecordFilter::parse(text).unwrap().may_match_within(b"4712 web 4712 app");
     assert!(may_match("4712 and not web") && may_match("not (web or app)"));
     assert!(!may_match("(4711 or 4713) and not x"));
 }
@@ -187,7 +188,7 @@ fn whatever_a_page_shows_is_found() {
         ["12.50", "value.sum = 12.5", "value.sum > 9", "value.at < 1970-01-02", "value.at = 1000"];
     check(Some(&logical), &matching, &["value.sum = 1250", "value.at > 1000"]);
     let exported =
-        with_record(Some(&logical), |it| it.value.as_ref().unwrap().show(Detail::Export));
+        with_record(Some(&logical), |it| it.value.as_ref().unwrap().show(HitDetail::Export));
     assert!(exported.text.ends_with(r#""at":1000}"#), "{exported:?}");
 }
 
@@ -240,7 +241,7 @@ fn a_mistake_has_its_place() {
         (&*"not ".repeat(500), "not", "nests at most"),
         (&*["(a)"; 17].join(" or "), "a)", "at most 16 conditions"),
     ] {
-        let mistake = Filter::parse(text).unwrap_err();
+        let mistake = RecordFilter::parse(text).unwrap_err();
         assert_eq!(&text[mistake.place.clone()], wrong, "{text}");
         assert!(mistake.message.contains(reason), "{text}: {mistake}");
     }
@@ -248,7 +249,7 @@ fn a_mistake_has_its_place() {
 
 #[test]
 fn an_exact_key_has_the_partitions_of_both_partitioners() {
-    let likely = |text| Filter::parse(text).unwrap().likely_partitions(1000);
+    let likely = |text| RecordFilter::parse(text).unwrap().likely_partitions(1000);
     // The check value of CRC-32 is 3,421,780,262.
     let by_murmur2 = partitioner::of_key(b"123456789", 1000);
     assert_eq!(likely("key = 123456789"), [by_murmur2, 262]);
@@ -259,7 +260,7 @@ fn an_exact_key_has_the_partitions_of_both_partitioners() {
 proptest! {
     #[test]
     fn any_text_is_a_filter_or_has_a_mistake(text in r#"(key|value|header|and|or|not|null|[() .\[\]"'/\\=!<~ä1e-]){0,12}"#) {
-        match Filter::parse(&text) {
+        match RecordFilter::parse(&text) {
             Ok(filter) => { with_record(Some(b"[{}]"), |it| filter.matches(it)); }
             Err(mistake) => assert!(text.get(mistake.place).is_some()),
         }

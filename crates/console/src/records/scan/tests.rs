@@ -2,29 +2,34 @@ use std::{cell::Cell, sync::Arc};
 
 use proptest::{collection::vec, prelude::any, prop_assert_eq, proptest};
 use protocol::batch::BatchBuilder;
-use registry::schema::{Format, Schema};
+use registry::schema::{ParsedSchema, SchemaType};
 
 use super::*;
 use crate::reports::records::ScanReport;
 
-fn query(filter: &str, order: Order, hits_max: usize) -> Scan {
-    Scan {
+fn query(filter: &str, order: ScanOrder, hits_max: usize) -> ScanQuery {
+    ScanQuery {
         topic: String::new(),
         filter: filter.to_owned(),
         spans: Vec::new(),
         order,
-        detail: Detail::Preview,
+        detail: HitDetail::Preview,
         hits_max,
-        surplus: Surplus::Keep,
+        surplus: SurplusHits::Keep,
     }
 }
 
-fn scan(query: &Scan, span: Span, bytes: Vec<u8>, is_late: &dyn Fn() -> bool) -> ScanResult {
-    let long = |_, _| Ok(Arc::new(Schema::parse(Format::Avro, "\"long\"", &[]).unwrap()));
-    let scanner = Scanner {
+fn scan(
+    query: &ScanQuery,
+    span: OffsetSpan,
+    bytes: Vec<u8>,
+    is_late: &dyn Fn() -> bool,
+) -> ScanResult {
+    let long = |_, _| Ok(Arc::new(ParsedSchema::parse(SchemaType::Avro, "\"long\"", &[]).unwrap()));
+    let scanner = RecordScanner {
         query,
-        filter: &Filter::parse(&query.filter).unwrap(),
-        schemas: &Schemas::new(&long),
+        filter: &RecordFilter::parse(&query.filter).unwrap(),
+        schemas: &ScanSchemas::new(&long),
         is_late,
     };
     scanner.scan(span, bytes.into(), span.end)
@@ -42,8 +47,8 @@ fn batch(base_offset: i64, codec: Compression, values: &[&[u8]]) -> Batch {
 #[test]
 fn a_number_is_found_in_avro_although_the_batch_lacks_its_digits() {
     let batch = batch(0, Compression::None, &[b"x", b"\0\0\0\0\x01\xce\x49"]);
-    let query = query("4711", Order::OldestFirst, 10);
-    let found = scan(&query, Span::new(0, 0, 2), batch.bytes().to_vec(), &|| false);
+    let query = query("4711", ScanOrder::OldestFirst, 10);
+    let found = scan(&query, OffsetSpan::new(0, 0, 2), batch.bytes().to_vec(), &|| false);
     assert_eq!(found.hits[0].value.as_ref().unwrap().text, "4711");
 }
 
@@ -54,8 +59,8 @@ fn a_compression_bomb_and_a_damaged_batch_are_reported_and_passed() {
     bytes.extend(batch(1, Compression::None, &[b"x"]).bytes());
     *bytes.last_mut().unwrap() ^= 1;
     bytes.extend(batch(2, Compression::None, &[b"x"]).bytes());
-    let query = query("x", Order::OldestFirst, 10);
-    let found = scan(&query, Span::new(0, 0, 3), bytes, &|| false);
+    let query = query("x", ScanOrder::OldestFirst, 10);
+    let found = scan(&query, OffsetSpan::new(0, 0, 3), bytes, &|| false);
     assert_eq!((found.counts.unreadable, found.hits[0].offset), (2, 2));
     assert!(found.damage.unwrap().starts_with("offset 1 of partition 0"));
 }
@@ -78,10 +83,10 @@ proptest! {
             expected.extend(offsets.filter(|it| it % 37 == 0 && (start..start + length).contains(it)));
             end += hole + count as i64;
         }
-        let order = if is_backward { Order::NewestFirst } else { Order::OldestFirst };
+        let order = if is_backward { ScanOrder::NewestFirst } else { ScanOrder::OldestFirst };
         let query = query("hit", order, hits_max + 1);
         let calls = Cell::new(0_u32);
-        let mut span = Span::new(0, start, end.min(start + length));
+        let mut span = OffsetSpan::new(0, start, end.min(start + length));
         let mut offsets = Vec::new();
         while !span.is_empty() {
             let from = next_read(&span, order);
@@ -89,7 +94,7 @@ proptest! {
             let bytes = read.flat_map(|it| it.bytes().to_vec()).collect();
             let found = scan(&query, span, bytes, &|| calls.replace(calls.get() + 1).is_multiple_of(calls_per_step));
             let mut scanned = ScanReport { hits: found.hits, spans: vec![found.span], ..ScanReport::default() };
-            scanned.trim(order, hits_max, Surplus::Keep);
+            scanned.trim(order, hits_max, SurplusHits::Keep);
             offsets.extend(scanned.hits.iter().map(|it| it.offset));
             span = scanned.spans[0];
         }

@@ -5,16 +5,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use console::reports::audit::{ENTRIES_MAX, Entry};
+use console::reports::audit::{ENTRIES_MAX, AuditEntry};
 
 /// The operation, the outcome, and whether a client has requested the change.
 type Class = (String, &'static str, bool);
 
 #[derive(Debug, Default)]
-pub(super) struct RecentEntries(BTreeMap<Class, VecDeque<Entry>>);
+pub(super) struct RecentEntries(BTreeMap<Class, VecDeque<AuditEntry>>);
 
 impl RecentEntries {
-    pub(super) fn push(&mut self, entry: Entry) {
+    pub(super) fn push(&mut self, entry: AuditEntry) {
         let class = (entry.operation.clone(), entry.outcome.name(), entry.caller.address.is_some());
         self.0.entry(class).or_default().push_back(entry);
         if ENTRIES_MAX < self.0.values().map(VecDeque::len).sum()
@@ -24,8 +24,8 @@ impl RecentEntries {
         }
     }
 
-    /// Within a class the newest entry comes first, which orders those of the same millisecond.
-    pub(super) fn to_vec(&self) -> Vec<Entry> {
+    /// Returns all entries. Within a class the newest entry comes first, which orders those of the same millisecond.
+    pub(super) fn to_vec(&self) -> Vec<AuditEntry> {
         self.0.values().flatten().rev().cloned().collect()
     }
 }
@@ -33,18 +33,18 @@ impl RecentEntries {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::request::audit::{Outcome, component};
+    use crate::request::audit::{AuditOutcome, component};
 
     #[test]
     fn a_flood_displaces_only_its_own_oldest_entries() {
-        let entry = |operation: &str, at_ms| Entry {
+        let entry = |operation: &str, at_ms| AuditEntry {
             at_ms,
             caller: component("test"),
             operation: operation.to_owned(),
             resource_type: String::new(),
             resource: String::new(),
             values: String::new(),
-            outcome: Outcome::Succeeded,
+            outcome: AuditOutcome::Succeeded,
         };
         let mut recent = RecentEntries::default();
         recent.push(entry("AlterConfigs", 0));

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use super::Caller;
+use super::AuditCaller;
 
 /// The most refusals of one client, so that it does not hide those of others.
 const OF_CLIENT_MAX: u64 = 50;
@@ -30,7 +30,7 @@ struct Counts {
 
 impl RefusalLimit {
     /// Counts a refusal, and returns whether to log it.
-    pub(super) fn admit(&mut self, caller: &Caller) -> bool {
+    pub(super) fn admit(&mut self, caller: &AuditCaller) -> bool {
         let client = (caller.principal.clone(), caller.address);
         let is_full = TOTAL_MAX <= self.logged;
         if is_full && !self.clients.contains_key(&client) {

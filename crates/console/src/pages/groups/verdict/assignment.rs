@@ -1,15 +1,15 @@
 //! The partitions that no member of a group has, and the one that has nearly all of its work (pure).
 
-use super::{Facts, Partition, links};
+use super::{GroupFacts, GroupPartition, links};
 use crate::{
     pages::{groups::records, topics::checks::hot_percent, words::finding},
     ui::{Finding, Level},
 };
 
-/// A member counts as idle if the hot partition has so many times its records.
+/// A member counts as idle if the hot partition has this many times its records.
 const IDLE_FACTOR: i64 = 20;
 
-impl Facts<'_> {
+impl GroupFacts<'_> {
     pub(super) fn unassigned(&self) -> Option<Finding> {
         let left = self.partitions.iter().filter(|it| it.is_subscribed && !self.is_read(it));
         let left: Vec<_> = left.collect();
@@ -36,10 +36,10 @@ impl Facts<'_> {
         (!left.is_empty()).then(|| finding(Level::Info, sentence))
     }
 
-    /// A group that trails is judged by its lag, and any other by the records in the logs.
+    /// Finds a partition that has nearly all of the group's work. That is measured by the lag if the group trails, and else by the logs.
     pub(super) fn hot_partition(&self) -> Option<Finding> {
         let is_behind = self.is_trailing() && self.stuck().is_none();
-        let weight = |it: &Partition| {
+        let weight = |it: &GroupPartition| {
             if is_behind {
                 it.waiting()
             } else {

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use super::{Facts, NAMED, Partition, links, time_ms};
+use super::{GroupFacts, GroupPartition, NAMED, links, time_ms};
 use crate::{
     pages::{
         groups::{records, some_of},
@@ -11,10 +11,10 @@ use crate::{
     ui::{Finding, Level, fmt, link},
 };
 
-/// A loss is critical for so long before and after it happens.
+/// A loss is critical for this long before and after it happens.
 const LOSS_SOON_MS: i64 = 3_600_000;
 
-impl Facts<'_> {
+impl GroupFacts<'_> {
     pub(super) fn skipped(&self) -> Option<Finding> {
         let mut skips: Vec<_> = self.skips.iter().collect();
         skips.sort_by_key(|it| Reverse(it.time_ms));
@@ -36,7 +36,7 @@ impl Facts<'_> {
     }
 
     pub(super) fn lost(&self) -> Option<Finding> {
-        let deleted = |it: &Partition| {
+        let deleted = |it: &GroupPartition| {
             Some(it.log?.start_offset - it.commit.position.offset).filter(|count| 0 < *count)
         };
         let passed = self.partitions.iter().filter(|it| it.is_committed() && self.is_read(it));
@@ -51,9 +51,9 @@ impl Facts<'_> {
         Some(finding(if may_be_markers { Level::Info } else { Level::Critical }, sentence))
     }
 
-    /// The lag of such a partition is 0, although the group reads nothing.
+    /// Finds committed offsets beyond the end of their logs. The lag of such a partition is 0, although the group reads nothing.
     pub(super) fn beyond_end(&self) -> Option<Finding> {
-        let is_beyond = |it: &&Partition| {
+        let is_beyond = |it: &&GroupPartition| {
             let offset = it.commit.position.offset;
             self.is_read(it) && it.log.is_some_and(|log| log.high_watermark < offset)
         };
@@ -72,7 +72,7 @@ impl Facts<'_> {
         Some(finding(Level::Critical, sentence))
     }
 
-    /// Retention deletes whole segments, so a record may stay longer than this says.
+    /// Forecasts when retention deletes unread records. It deletes whole segments, so a record may stay longer than that.
     pub(super) fn loss_ahead(&self) -> Option<Finding> {
         let total = self.lag();
         let losses = self.unread().filter_map(|it| Some((self.loss_ms(it, total)?, it)));
@@ -85,8 +85,8 @@ impl Facts<'_> {
         Some(finding(level, sentence))
     }
 
-    /// The group's rates are shared out among its partitions by their lag.
-    fn loss_ms(&self, partition: &Partition, total_lag: i64) -> Option<i64> {
+    /// Estimates the time until the partition loses unread records. The group's rates are shared out among its partitions by their lag.
+    fn loss_ms(&self, partition: &GroupPartition, total_lag: i64) -> Option<i64> {
         let log = partition.log?;
         let lag = partition.lag()?;
         let (produced, consumed) = self.rates.map_or((0.0, 0.0), |it| (it.produced, it.consumed));

@@ -3,7 +3,7 @@ use crate::{
     pages::words::texts,
     reports::{
         groups,
-        transactions::{Hold, Transaction},
+        transactions::{PartitionHold, Transaction},
     },
 };
 
@@ -13,40 +13,40 @@ const NOW: i64 = 100_000_000;
 struct Scene {
     kind: &'static str,
     state: &'static str,
-    rates: Option<Rates>,
+    rates: Option<GroupRates>,
     usual_standing_ms: i64,
-    members: Vec<Member>,
-    commit: Commit,
-    log: Log,
+    members: Vec<ConnectedMember>,
+    commit: LastCommit,
+    log: InspectedLog,
     leader: i32,
     is_unassigned: bool,
     rebalances: Vec<Rebalance>,
     open: OpenTransactions,
-    restart: Option<Restart>,
-    skips: Vec<Skip>,
-    others: Vec<Partition>,
+    restart: Option<RepeatedStart>,
+    skips: Vec<SkippedRange>,
+    others: Vec<GroupPartition>,
 }
 
 /// The findings after `change`, with their levels, as one text without tags.
 fn verdict(change: impl FnOnce(&mut Scene)) -> String {
-    let facts = groups::Member {
+    let facts = groups::ReportedMember {
         client_id: "app".to_owned(),
         host: "host".to_owned(),
         ..Default::default()
     };
-    let position = Position { topic: "t".to_owned(), partition: 0, offset: 40 };
+    let position = LogPosition { topic: "t".to_owned(), partition: 0, offset: 40 };
     let mut scene = Scene {
         kind: "classic",
         state: "Stable",
         rates: None,
         usual_standing_ms: 0,
-        members: vec![Member { facts, ..Member::default() }],
-        commit: Commit { position, time_ms: NOW - 3_600_000, ..Commit::default() },
-        log: Log {
+        members: vec![ConnectedMember { facts, ..ConnectedMember::default() }],
+        commit: LastCommit { position, time_ms: NOW - 3_600_000, ..LastCommit::default() },
+        log: InspectedLog {
             last_stable_offset: 100,
             high_watermark: 100,
-            next: Next::Record { offset: 40, timestamp: NOW - 60_000 },
-            ..Log::default()
+            next: NextRecord::Record { offset: 40, timestamp: NOW - 60_000 },
+            ..InspectedLog::default()
         },
         leader: 1,
         is_unassigned: false,
@@ -57,7 +57,7 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
         others: Vec::new(),
     };
     change(&mut scene);
-    let mut partitions = vec![Partition {
+    let mut partitions = vec![GroupPartition {
         commit: scene.commit,
         leader: scene.leader,
         log: (0 <= scene.leader).then_some(scene.log),
@@ -68,7 +68,7 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
         restart: scene.restart,
     }];
     partitions.extend(scene.others);
-    let found = verdicts(&Facts {
+    let found = verdicts(&GroupFacts {
         now: NOW,
         kind: scene.kind,
         state: scene.state,
@@ -87,16 +87,19 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
 }
 
 /// A further partition of `t` without a commit. `count` is its records, if its leader has reported.
-fn other(partition: i32, owner: Option<usize>, count: Option<i64>) -> Partition {
+fn other(partition: i32, owner: Option<usize>, count: Option<i64>) -> GroupPartition {
     let topic = "t".to_owned();
     let offset = -1;
-    Partition {
-        commit: Commit { position: Position { topic, partition, offset }, ..Commit::default() },
-        log: count.map(|high_watermark| Log { high_watermark, ..Log::default() }),
+    GroupPartition {
+        commit: LastCommit {
+            position: LogPosition { topic, partition, offset },
+            ..LastCommit::default()
+        },
+        log: count.map(|high_watermark| InspectedLog { high_watermark, ..InspectedLog::default() }),
         owner,
         is_unassigned: owner.is_none(),
         is_subscribed: true,
-        ..Partition::default()
+        ..GroupPartition::default()
     }
 }
 
@@ -106,8 +109,8 @@ fn check(expected: &str, change: impl FnOnce(&mut Scene)) {
     assert!(text.contains(expected), "{text}");
 }
 
-fn rates(produced: f64, consumed: f64) -> Option<Rates> {
-    Some(Rates { produced, consumed })
+fn rates(produced: f64, consumed: f64) -> Option<GroupRates> {
+    Some(GroupRates { produced, consumed })
 }
 
 #[test]
@@ -126,8 +129,9 @@ fn a_group_is_stuck_only_after_a_longer_pause_than_its_own() {
 
 #[test]
 fn a_commit_beyond_the_end_is_not_taken_for_no_lag() {
-    let committed =
-        |offset| verdict(|it| (it.commit.position.offset, it.log.next) = (offset, Next::Nothing));
+    let committed = |offset| {
+        verdict(|it| (it.commit.position.offset, it.log.next) = (offset, NextRecord::Nothing))
+    };
     assert!(committed(100).starts_with("Good: The group is not behind"));
     let text = committed(101);
     let beyond = "Critical: The group has committed offset 101 in t-0, whose log ends at 100.";
@@ -149,7 +153,7 @@ fn a_group_whose_member_exceeds_the_poll_interval_is_in_trouble_also_between_two
             first_ms: 1,
             member: "app at host".to_owned(),
             cause: String::new(),
-            departure: Some(Departure::Left),
+            departure: Some(MemberExit::Left),
         });
     });
     assert!(text.starts_with("Warning: The group has no members"), "{text}");
@@ -158,7 +162,8 @@ fn a_group_whose_member_exceeds_the_poll_interval_is_in_trouble_also_between_two
 
 #[test]
 fn markers_and_partitions_of_an_old_subscription_make_no_group_stuck() {
-    let markers = verdict(|it| (it.commit.standing_ms, it.log.next) = (60_000, Next::Nothing));
+    let markers =
+        verdict(|it| (it.commit.standing_ms, it.log.next) = (60_000, NextRecord::Nothing));
     assert!(markers.starts_with("Good: The group is not behind"), "{markers}");
     let old = verdict(|it| (it.commit.standing_ms, it.is_unassigned) = (60_000, true));
     assert!(old.starts_with("Info: The group has offsets in t-0, but no member reads"), "{old}");
@@ -170,7 +175,11 @@ fn a_group_at_the_last_stable_offset_waits_for_a_transaction_that_lasts() {
         verdict(|it| {
             it.log.last_stable_offset = 40;
             it.commit.standing_ms = ms / 2;
-            let hold = Hold { topic: "t".to_owned(), start_offset: 40, ..Hold::default() };
+            let hold = PartitionHold {
+                topic: "t".to_owned(),
+                start_offset: 40,
+                ..PartitionHold::default()
+            };
             let transaction = Transaction {
                 id: "pay".to_owned(),
                 partitions: vec![("t".to_owned(), vec![0])],
@@ -221,7 +230,7 @@ fn a_partition_with_records_and_no_commit_is_named_with_its_first_record() {
     assert!(text.starts_with("Warning"), "{text}");
     let expected = "never committed in t-0, which has 60 records. app at host may be stuck on record 40 of t-0.";
     assert!(text.contains(expected), "{text}");
-    let empty = verdict(|it| (it.commit.position.offset, it.log.next) = (-1, Next::Nothing));
+    let empty = verdict(|it| (it.commit.position.offset, it.log.next) = (-1, NextRecord::Nothing));
     assert!(!empty.contains("stuck"), "{empty}");
 }
 
@@ -231,7 +240,7 @@ fn restarts_before_a_record_that_waits_are_a_crash_loop() {
         let text = verdict(|it| {
             let position = it.commit.position.clone();
             it.restart =
-                Some(Restart { position, count: 23, since_ms: NOW - ago_ms, last_ms: NOW });
+                Some(RepeatedStart { position, count: 23, since_ms: NOW - ago_ms, last_ms: NOW });
             it.members.truncate(has_members.into());
         });
         text.contains("started 23 times at record 40 of t-0") && text.contains("Skip 40")
@@ -243,9 +252,10 @@ fn restarts_before_a_record_that_waits_are_a_crash_loop() {
     let uncommitted = |ago_ms: i64| {
         verdict(|it| {
             it.commit.position.offset = -1;
-            it.log.next = Next::Record { offset: 0, timestamp: 0 };
+            it.log.next = NextRecord::Record { offset: 0, timestamp: 0 };
             let position = it.commit.position.clone();
-            it.restart = Some(Restart { position, count: 3, since_ms: NOW - ago_ms, last_ms: NOW });
+            it.restart =
+                Some(RepeatedStart { position, count: 3, since_ms: NOW - ago_ms, last_ms: NOW });
         })
     };
     assert!(uncommitted(60_000).contains("would read the whole partition after a skip"));
@@ -312,8 +322,8 @@ fn members_that_keep_dropping_out_are_named_and_a_redeployment_is_not() {
         });
         text.contains("Members keep dropping out of the group: app at host has done so 3 times")
     };
-    let expired = Some(Departure::TimedOut);
-    let closed = Some(Departure::Left);
+    let expired = Some(MemberExit::TimedOut);
+    let closed = Some(MemberExit::Left);
     assert!(is_named(expired, 3, 0, true));
     assert!(!is_named(expired, 2, 0, true) && !is_named(expired, 3, DROPOUTS_MS, true));
     // librdkafka gives no reason.
@@ -337,7 +347,7 @@ fn a_group_that_commits_on_other_partitions_may_only_be_slow() {
 fn a_group_without_lag_is_green_only_if_all_its_partitions_are_known_and_read() {
     let beside = |partition| {
         verdict(|it| {
-            it.log.next = Next::Nothing;
+            it.log.next = NextRecord::Nothing;
             it.others.push(partition);
         })
     };
@@ -359,8 +369,8 @@ fn a_group_without_lag_is_green_only_if_all_its_partitions_are_known_and_read() 
 fn a_skipped_range_is_critical_for_an_hour_and_then_stays_on_the_page() {
     let after = |ms: i64| {
         verdict(|it| {
-            it.log.next = Next::Nothing;
-            it.skips.push(Skip {
+            it.log.next = NextRecord::Nothing;
+            it.skips.push(SkippedRange {
                 position: it.commit.position.clone(),
                 end_offset: 5040,
                 time_ms: NOW - ms,
@@ -384,7 +394,7 @@ fn a_hot_partition_is_named_with_the_members_that_it_leaves_idle() {
             it.rates = rates(2.0, 1.0);
             for index in 1..6 {
                 it.others.push(other(index, Some(it.members.len()), Some(count)));
-                it.members.push(Member::default());
+                it.members.push(ConnectedMember::default());
             }
         })
     };
