@@ -25,7 +25,7 @@ use mirrors::Mirrors;
 use parking_lot::Mutex;
 use schemas::SchemaRegistry;
 use tiering::{RemoteStorage, Tiering};
-use undelete::Undelete;
+use undelete::UndeleteService;
 
 /// The console's searches that may run at a time. The other CPUs are for producers and consumers.
 const SCANS_MAX: usize = 2;
@@ -41,7 +41,7 @@ pub(crate) struct Services {
     pub(crate) transactions: TransactionService,
     pub(crate) shares: Arc<ShareService>,
     pub(crate) tiering: Option<Tiering>,
-    pub(crate) undelete: Undelete,
+    pub(crate) undelete: UndeleteService,
     pub(crate) mirrors: Mirrors,
     pub(crate) disks: Disks,
     pub(crate) scrub: Scrub,
@@ -76,7 +76,7 @@ impl Services {
             group_stats,
             regex_resolver,
             shares,
-            undelete: Undelete::new(host, tiering.clone()),
+            undelete: UndeleteService::new(host, tiering.clone()),
             scrub: Scrub::new(host, tiering.as_ref()),
             tiering,
             disks: Disks::new(host),

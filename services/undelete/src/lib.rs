@@ -35,14 +35,14 @@ use self::nodes::{ReportDeletedCopies, DeletedCopiesSurvey};
 /// The most partitions that a warning names.
 const NAMED_MAX: usize = 10;
 
-pub struct Undelete {
+pub struct UndeleteService {
     host: Arc<Host>,
     tiering: Option<Tiering>,
     /// The lock that lets one listing run at a time. Any client may list, and a survey holds the reports of all brokers in memory.
     listing: Mutex<()>,
 }
 
-impl Undelete {
+impl UndeleteService {
     pub fn new(host: &Arc<Host>, tiering: Option<Tiering>) -> Self {
         Self { host: Arc::clone(host), tiering, listing: Mutex::default() }
     }
