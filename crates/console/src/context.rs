@@ -21,7 +21,7 @@ use crate::{
     node::{BrokerNode, ConsoleUser, HttpVisitor, UserRequest},
     reports::{BrokerQuery, QueryError},
     slots::Slot,
-    ui::{PageError, PageResult},
+    ui::{PageError, PageResult, invalid},
 };
 
 /// The console's `client.id`, for quotas and logs.
@@ -149,6 +149,11 @@ impl PageContext {
         self.client_within(TIMEOUT)
     }
 
+    /// Returns a client for requests in which the broker itself waits some seconds, for the controllers or for other brokers.
+    pub(crate) fn slow_client(&self) -> Client {
+        self.client_within(Duration::from_secs(10))
+    }
+
     /// Returns a client like that of [`Self::client`], with another timeout.
     pub(crate) fn client_within(&self, timeout: Duration) -> Client {
         let mut settings = ClientSettings::new(CLIENT_ID);
@@ -211,7 +216,7 @@ impl PageContext {
         let body = body.map_or_else(Bytes::new, |body| body.to_string().into());
         let request = http::Request::builder().method(method).uri(target);
         let request = request.header(http::header::USER_AGENT, CLIENT_ID).body(body);
-        let request = request.map_err(|err| PageError::new(StatusCode::BAD_REQUEST, err))?;
+        let request = request.map_err(invalid)?;
         let response = self.console.node.registry(&self.user, request).await;
         let body: Value = serde_json::from_slice(response.body())
             .map_err(|err| PageError::new(StatusCode::BAD_GATEWAY, err))?;
@@ -248,13 +253,8 @@ impl Params {
     /// Parses the parameter as a number. Returns `None` if it is missing or empty.
     pub(crate) fn number<T: FromStr>(&self, name: &str) -> PageResult<Option<T>> {
         let text = self.get(name).trim();
-        let invalid = |_| {
-            PageError::new(
-                StatusCode::BAD_REQUEST,
-                format_args!("The {name} \"{text}\" is not a valid number."),
-            )
-        };
-        (!text.is_empty()).then(|| text.parse().map_err(invalid)).transpose()
+        let not_a_number = |_| invalid(format!("The {name} \"{text}\" is not a valid number."));
+        (!text.is_empty()).then(|| text.parse().map_err(not_a_number)).transpose()
     }
 }
 

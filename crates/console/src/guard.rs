@@ -17,7 +17,7 @@ use crate::{
     context::PageContext,
     login,
     node::{ConsoleUser, HttpVisitor},
-    ui::{self, PageError, PageResult},
+    ui::{self, PageError, PageResult, invalid},
 };
 
 /// The largest form, in bytes. It has room for a large schema.
@@ -73,7 +73,7 @@ async fn in_turn(
     let body = timeout(WAIT_MAX, to_bytes(body, FORM_SIZE_MAX)).await;
     let Ok(Ok(body)) = body else {
         let why = "The form is too large, or has not arrived in time.";
-        return Err(PageError::new(StatusCode::BAD_REQUEST, why));
+        return Err(invalid(why));
     };
     let Ok(_turn) =
         timeout(WAIT_MAX, console.pages.acquire(&user.principal, user.address.ip())).await

@@ -13,7 +13,11 @@ use crate::{
 };
 
 /// Examines the cluster in the name of `user`, as the overview does. The node need not serve a console.
-pub async fn report(node: Arc<dyn BrokerNode>, user: ConsoleUser, scope: HealthScope) -> HealthReport {
+pub async fn report(
+    node: Arc<dyn BrokerNode>,
+    user: ConsoleUser,
+    scope: HealthScope,
+) -> HealthReport {
     let cx = PageContext::without_page(Console::new(node), user);
     let overview = Overview::gather(&cx, scope).await;
     let counts = Some(overview.counts(&cx));

@@ -19,9 +19,9 @@ mod transactions;
 mod verdicts;
 mod words;
 
-use axum::{Router, http::StatusCode};
+use axum::Router;
 
-use crate::ui::PageError;
+use crate::ui::not_found;
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -37,5 +37,5 @@ pub(crate) fn routes() -> Router {
         .merge(queues::routes())
         .merge(transactions::routes())
         .merge(records::routes())
-        .fallback(async || PageError::new(StatusCode::NOT_FOUND, "There is no such page."))
+        .fallback(async || not_found("There is no such page."))
 }

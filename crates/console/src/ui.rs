@@ -20,7 +20,7 @@ mod visible;
 
 pub(crate) use self::{
     chart::{ChartUnit, chart, sparkline},
-    failure::{PageError, PageResult, failure_page},
+    failure::{PageError, PageResult, failure_page, invalid, not_found},
     link::url,
     page::{Page, Section, bare_page, topic_page},
     parts::{

@@ -33,12 +33,12 @@ use security::sasl::Secret;
 
 use self::{
     form::Field,
-    plan::{BASIS, ChangePlan, invalid},
+    plan::{BASIS, ChangePlan},
 };
 use crate::{
     context::{PageContext, Params},
     pages::words::finding,
-    ui::{self, Level, Page, PageError, PageResult, Section},
+    ui::{self, Level, Page, PageError, PageResult, Section, invalid},
 };
 
 const ACTIONS: [&ChangeKind; 25] = [

@@ -26,7 +26,9 @@ use crate::{
             ReadersQuery,
         },
     },
-    ui::{self, Level, Page, PageError, PageResult, Section, Sentence, Table, fmt, link},
+    ui::{
+        self, Level, Page, PageError, PageResult, Section, Sentence, Table, fmt, link, not_found,
+    },
 };
 
 /// The most groups that the overview names.
@@ -158,9 +160,7 @@ pub(super) fn coordinator_of(
         return Ok((node, detail, missing));
     }
     Err(match missing.first() {
-        None => {
-            PageError::new(StatusCode::NOT_FOUND, format!("The group \"{id}\" does not exist."))
-        }
+        None => not_found(format!("The group \"{id}\" does not exist.")),
         Some((_, refusal @ QueryError::Forbidden(_))) => refusal.clone().into(),
         Some((node, why)) => PageError::new(
             StatusCode::SERVICE_UNAVAILABLE,

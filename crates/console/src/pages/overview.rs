@@ -78,7 +78,12 @@ impl Overview {
             own.fold((0, 0), |(topics, sum), it| (topics + 1, sum + it.partitions.len()));
         let brokers = &self.survey.brokers;
         let running = brokers.values().filter(|it| !it.is_fenced && it.silence.is_none());
-        ClusterCounts { brokers: brokers.len(), running_brokers: running.count(), topics, partitions }
+        ClusterCounts {
+            brokers: brokers.len(),
+            running_brokers: running.count(),
+            topics,
+            partitions,
+        }
     }
 }
 
@@ -90,7 +95,8 @@ async fn page(cx: PageContext) -> PageResult<Page> {
     let latest = EventsQuery { group: None, topic: None, limit: EVENTS_MAX };
     let (overview, events) =
         tokio::join!(Overview::gather(&cx, HealthScope::Everything), events::card(&cx, &latest));
-    let ClusterCounts { brokers, running_brokers, topics: topic_count, partitions } = overview.counts(&cx);
+    let ClusterCounts { brokers, running_brokers, topics: topic_count, partitions } =
+        overview.counts(&cx);
     let Overview { findings, survey, listing, .. } = overview;
     let internal = survey.health.partitions.saturating_sub(partitions);
     let [bytes_in, bytes_out, records_in] =
@@ -140,7 +146,11 @@ fn unreported(missing: &[&MissingReports]) -> Option<Finding> {
 
 /// Brokers leave hidden groups and transactions out of their reports. Only the names in ACLs can have other permissions than all the rest,
 /// so those names and the wildcard show whether any can be hidden.
-fn missing_permissions(cx: &PageContext, survey: &NodeSurvey, scope: HealthScope) -> Vec<&'static str> {
+fn missing_permissions(
+    cx: &PageContext,
+    survey: &NodeSurvey,
+    scope: HealthScope,
+) -> Vec<&'static str> {
     let image = cx.image();
     let access = cx.access();
     let sees_all = |kind: ResourceType, sees: &dyn Fn(&str) -> bool| {
@@ -162,8 +172,11 @@ fn missing_permissions(cx: &PageContext, survey: &NodeSurvey, scope: HealthScope
 
 /// Says only what was checked, which depends on the user's permissions.
 fn all_is_well(survey: &NodeSurvey, missing_permissions: &[&str], scope: HealthScope) -> Finding {
-    let subjects =
-        if scope == HealthScope::Everything { ", topic, group or transaction" } else { " or topic" };
+    let subjects = if scope == HealthScope::Everything {
+        ", topic, group or transaction"
+    } else {
+        " or topic"
+    };
     let brokers = counted(survey.brokers.len(), "broker responds", "brokers respond");
     let sentence = match missing_permissions {
         [] => sentence! {

@@ -5,7 +5,7 @@ pub(super) mod subjects;
 
 use std::collections::BTreeMap;
 
-use axum::{Router, http::StatusCode, routing::get};
+use axum::{Router, routing::get};
 use cluster::ResourceKind;
 use futures_util::future::{join_all, try_join_all, try_join3};
 use maud::{Html, ToHtml, html};
@@ -16,7 +16,7 @@ use self::subjects::{
 };
 use crate::{
     context::PageContext,
-    ui::{self, Page, PageError, PageResult, Section, Table, link},
+    ui::{self, Page, PageResult, Section, Table, invalid, link},
 };
 
 /// The most schemas that a version's page names as referring to it.
@@ -93,7 +93,7 @@ async fn subject(cx: PageContext) -> PageResult<Page> {
     let name = cx.params.get("name");
     let page = Page::new(&cx, Section::Schemas, name);
     if name.is_empty() {
-        return Err(PageError::new(StatusCode::BAD_REQUEST, "The URL names no subject."));
+        return Err(invalid("The URL names no subject."));
     } else if !has_registry(&cx) {
         return Ok(page.body(turn_on()));
     }

@@ -16,7 +16,7 @@ use std::{
     sync::Arc,
 };
 
-use axum::{Router, http::StatusCode, routing::get};
+use axum::{Router, routing::get};
 use cluster::Topic;
 use config::Config;
 use maud::{Html, html};
@@ -32,7 +32,10 @@ use super::{
 use crate::{
     context::{BrokerReports, PageContext},
     reports::topics::{LeaderLog, TopicLoadQuery, TopicLoadReport, TopicLogs, TopicRates},
-    ui::{self, Ascending, Level, Page, PageError, PageResult, Section, Table, fmt, link},
+    ui::{
+        self, Ascending, Level, Page, PageError, PageResult, Section, Table, fmt, invalid, link,
+        not_found,
+    },
 };
 
 pub(super) fn routes() -> Router {
@@ -208,7 +211,7 @@ async fn topic_settings(cx: PageContext) -> PageResult<Page> {
 fn frame(cx: &PageContext) -> PageResult<(Page, Arc<Topic>)> {
     let name = cx.params.get("name");
     let page = ui::topic_page(cx, name)?;
-    let deleted = || PageError::new(StatusCode::NOT_FOUND, "The topic has just been deleted.");
+    let deleted = || not_found("The topic has just been deleted.");
     Ok((page, cx.image().topic(name).cloned().ok_or_else(deleted)?))
 }
 
@@ -240,11 +243,7 @@ pub(super) fn is_internal(config: &Config, topic: &str) -> bool {
 /// to a partition that lacks their offsets.
 pub(super) fn refuse_internal(cx: &PageContext, topic: &str) -> PageResult<()> {
     let why = "The brokers keep their own state in this topic, and this change could lose it. The console does not make it.";
-    if is_internal(&cx.config(), topic) {
-        Err(PageError::new(StatusCode::BAD_REQUEST, why))
-    } else {
-        Ok(())
-    }
+    if is_internal(&cx.config(), topic) { Err(invalid(why)) } else { Ok(()) }
 }
 
 /// Fails like [`refuse_internal`], unless no value of the setting can lose a record.

@@ -7,7 +7,7 @@ use std::{
     collections::{BTreeSet, HashMap},
 };
 
-use axum::{Router, http::StatusCode, routing::get};
+use axum::{Router, routing::get};
 use futures_util::future::join_all;
 use maud::{Html, ToHtml, html};
 use network::clock;
@@ -23,7 +23,7 @@ use crate::{
     },
     ui::{
         self, Descending, Finding, Level, Page, PageError, PageResult, Section, Sentence, Table,
-        fmt, link,
+        fmt, link, not_found,
     },
 };
 
@@ -146,10 +146,7 @@ async fn one(cx: PageContext) -> PageResult<Page> {
     let mut open = OpenTransactions::gather(&cx, Some(id), &[]).await;
     let Some(transaction) = open.transactions.first().cloned() else {
         return Err(match open.missing.first() {
-            None => PageError::new(
-                StatusCode::NOT_FOUND,
-                format!("No coordinator has the transactional id \"{id}\"."),
-            ),
+            None => not_found(format!("No coordinator has the transactional id \"{id}\".")),
             Some((_, refusal)) => refusal.clone().into(),
         });
     };

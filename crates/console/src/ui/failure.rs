@@ -22,6 +22,14 @@ pub(crate) struct PageError {
 
 pub(crate) type PageResult<T> = Result<T, PageError>;
 
+pub(crate) fn invalid(why: impl Display) -> PageError {
+    PageError::new(StatusCode::BAD_REQUEST, why)
+}
+
+pub(crate) fn not_found(why: impl Display) -> PageError {
+    PageError::new(StatusCode::NOT_FOUND, why)
+}
+
 impl PageError {
     pub(crate) fn new(status: StatusCode, message: impl Display) -> Self {
         Self { status, message: message.to_string() }

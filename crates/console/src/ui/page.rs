@@ -9,7 +9,7 @@ use axum::{
 use cluster::ResourceKind;
 use maud::{DOCTYPE, Html, html};
 
-use super::{PageError, PageResult, fragment, url};
+use super::{PageError, PageResult, fragment, not_found, url};
 use crate::{
     context::{PageContext, Params},
     reports::QueryError,
@@ -215,7 +215,7 @@ pub(crate) fn topic_page(cx: &PageContext, name: &str) -> PageResult<Page> {
     let image = cx.image();
     if image.topic(name).is_none() {
         let why = format!("The topic \"{name}\" does not exist.");
-        return Err(PageError::new(StatusCode::NOT_FOUND, why));
+        return Err(not_found(why));
     }
     let configs = image.config(ResourceKind::Topic, name);
     let is_tiered = configs

@@ -24,11 +24,11 @@ use super::{
     ChangeKind,
     command::ToolCommand,
     form::Field,
-    plan::{BackLink, ChangePlan, counted, invalid},
+    plan::{BackLink, ChangePlan, counted},
 };
 use crate::{
     context::{PageContext, Params},
-    ui::{self, PageError, PageResult, Section, Sentence},
+    ui::{self, PageError, PageResult, Section, Sentence, invalid},
 };
 
 /// The name of the default entity, whose quota holds for all entities without one of their own.

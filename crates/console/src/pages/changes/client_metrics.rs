@@ -9,11 +9,11 @@ use super::{
     command::ToolCommand,
     configs::ConfigOwner,
     form::Field,
-    plan::{BackLink, ChangePlan, invalid},
+    plan::{BackLink, ChangePlan},
 };
 use crate::{
     context::{PageContext, Params},
-    ui::{PageResult, Section},
+    ui::{PageResult, Section, invalid},
 };
 
 const INTERVAL_MS: &str = "5000";

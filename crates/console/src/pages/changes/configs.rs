@@ -18,12 +18,12 @@ use super::{
     ChangeKind,
     command::ToolCommand,
     form::Field,
-    plan::{BackLink, ChangePlan, invalid},
+    plan::{BackLink, ChangePlan},
 };
 use crate::{
     context::{PageContext, Params},
     pages::topics::check_setting,
-    ui::{self, PageResult, Section},
+    ui::{self, PageResult, Section, invalid},
 };
 
 pub(super) const SET: ChangeKind = ChangeKind {

@@ -3,10 +3,10 @@
 use maud::{Html, html};
 use security::escape::is_special;
 
-use super::{configs, plan::invalid};
+use super::configs;
 use crate::{
     context::Params,
-    ui::{self, PageResult},
+    ui::{self, PageResult, invalid},
 };
 
 pub(super) struct Field {

@@ -14,12 +14,12 @@ use super::{
     command::ToolCommand,
     form::Field,
     offsets::{self, Offsets},
-    plan::{BackLink, ChangePlan, counted, invalid, table},
+    plan::{BackLink, ChangePlan, counted, table},
     topics::ANY_PARTITION,
 };
 use crate::{
     context::{PageContext, Params},
-    ui::{self, PageError, PageResult, Section, link},
+    ui::{self, PageError, PageResult, Section, invalid, link, not_found},
 };
 
 const GROUP: Field = Field::required("group", "Group");
@@ -207,8 +207,7 @@ fn reset_command(cx: &PageContext, form: &Params, goal: ResetTarget) -> ToolComm
 async fn delete(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     let id = form.get("group").to_owned();
     let kind = form.get("kind");
-    let missing =
-        || PageError::new(StatusCode::NOT_FOUND, format!("There is no {kind} group {id}."));
+    let missing = || not_found(format!("There is no {kind} group {id}."));
     let offsets = empty_group(&cx, &form).await?.ok_or_else(missing)?.offsets;
     let effect = sentence! {
         "The group " [Strong: (id)] " is deleted, with its offsets in " (counted(offsets.len(), "partition")) ". "

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use axum::http::StatusCode;
 use client::{EARLIEST, LATEST, TopicPartition, refused};
 use cluster::Topic;
 use futures_util::future::join_all;
@@ -12,10 +11,10 @@ use kafka_protocol::messages::{
     offset_fetch_request::OffsetFetchRequestGroup,
 };
 
-use super::plan::{BASIS, invalid};
+use super::plan::BASIS;
 use crate::{
     context::{PageContext, Params},
-    ui::{PageError, PageResult},
+    ui::{PageError, PageResult, invalid, not_found},
 };
 
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
@@ -33,7 +32,7 @@ pub(super) fn topic(cx: &PageContext, form: &Params) -> PageResult<Arc<Topic>> {
     if !cx.access().sees_topic(name) {
         return Err(PageError::forbidden(format!("DESCRIBE on the topic {name}")));
     }
-    let missing = || PageError::new(StatusCode::NOT_FOUND, format!("There is no topic {name}."));
+    let missing = || not_found(format!("There is no topic {name}."));
     cx.image().topic(name).cloned().ok_or_else(missing)
 }
 

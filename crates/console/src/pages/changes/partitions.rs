@@ -20,13 +20,13 @@ use super::{
     command::ToolCommand,
     form::Field,
     offsets,
-    plan::{BackLink, ChangePlan, counted, invalid, table},
+    plan::{BackLink, ChangePlan, counted, table},
     topics::{ANY_PARTITION, TOPIC, back_to},
 };
 use crate::{
     context::{PageContext, Params},
     pages::words::finding,
-    ui::{self, Level, PageResult, Section, Sentence, link},
+    ui::{self, Level, PageResult, Section, Sentence, invalid, link},
 };
 
 const PARTITION: Field = Field::required("partition", "Partition");

@@ -1,8 +1,7 @@
 //! A change that is ready to be made, with all that its preview shows.
 
-use std::{fmt::Display, time::Duration};
+use std::fmt::Display;
 
-use axum::http::StatusCode;
 use client::Client;
 use futures_util::future::BoxFuture;
 use maud::{Html, html};
@@ -12,14 +11,11 @@ use super::command::ToolCommand;
 use crate::{
     context::PageContext,
     pages::words::{self, finding},
-    ui::{self, Finding, Level, PageError, PageResult, Sentence},
+    ui::{self, Finding, Level, PageResult, Sentence},
 };
 
 /// The name of the form's value in which a confirmation sends [`ChangePlan::basis`] back.
 pub(super) const BASIS: &str = "basis";
-
-/// A change may wait for the controllers and for replicas, so it has longer than a page.
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The most rows that a preview lists. It counts the rest.
 const ROWS_MAX: usize = 200;
@@ -69,7 +65,7 @@ impl ChangePlan {
             secret_label: None,
             is_possible: true,
             back,
-            run: Box::new(move |secret| Box::pin(run(cx.client_within(TIMEOUT), secret))),
+            run: Box::new(move |secret| Box::pin(run(cx.slow_client(), secret))),
         }
     }
 
@@ -108,10 +104,6 @@ impl BackLink {
         let url = ui::url(path, params);
         Self { label, url }
     }
-}
-
-pub(super) fn invalid(why: impl Display) -> PageError {
-    PageError::new(StatusCode::BAD_REQUEST, why)
 }
 
 /// Formats a count with its noun, as in `1 record` or `1,234 records`.

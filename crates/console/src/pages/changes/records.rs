@@ -20,7 +20,7 @@ use super::{
     ChangeKind,
     command::ToolCommand,
     form::{self, Field},
-    plan::{BackLink, ChangePlan, counted, invalid},
+    plan::{BackLink, ChangePlan, counted},
     topics::TOPIC,
 };
 use crate::{
@@ -40,7 +40,7 @@ use crate::{
         QueryError,
         records::{DataFormat, EncodeQuery, HitDetail, SampleQuery, ShownData},
     },
-    ui::{self, PageResult, Section, fmt, link},
+    ui::{self, PageResult, Section, fmt, invalid, link},
 };
 
 const FORMATS: &[&str] = &["text", "schema", "int32", "int64", "base64", "null"];

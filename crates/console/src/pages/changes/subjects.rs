@@ -1,6 +1,6 @@
 //! Registering schemas, deleting subjects, and setting compatibility levels.
 
-use axum::http::{Method, StatusCode};
+use axum::http::Method;
 use maud::html;
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ use super::{
     ChangeKind,
     command::ToolCommand,
     form::{self, Field},
-    plan::{BackLink, ChangePlan, counted, invalid},
+    plan::{BackLink, ChangePlan, counted},
 };
 use crate::{
     context::{PageContext, Params},
@@ -19,7 +19,7 @@ use crate::{
         },
         words::finding,
     },
-    ui::{self, Level, PageError, PageResult, Section, link},
+    ui::{self, Level, PageResult, Section, invalid, link, not_found},
 };
 
 const SUBJECT: Field = Field::required("subject", "Subject")
@@ -146,10 +146,7 @@ async fn delete(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
         None => (path(name), all.clone()),
         Some(it) if all.contains(&it) => (format!("{}/versions/{it}", path(name)), vec![it]),
         Some(it) => {
-            return Err(PageError::new(
-                StatusCode::NOT_FOUND,
-                format!("{name} has no version {it}."),
-            ));
+            return Err(not_found(format!("{name} has no version {it}.")));
         }
     };
     let what = match version {

@@ -19,12 +19,12 @@ use super::{
     command::ToolCommand,
     form::{self, Field},
     offsets::{self, Offsets},
-    plan::{BackLink, ChangePlan, counted, invalid, table},
+    plan::{BackLink, ChangePlan, counted, table},
 };
 use crate::{
     context::{PageContext, Params},
     pages::{topics::refuse_internal, words::finding},
-    ui::{self, Finding, Level, PageError, PageResult, Section, link},
+    ui::{self, Finding, Level, PageError, PageResult, Section, invalid, link},
 };
 
 pub(super) const TOPIC: Field = Field::required("topic", "Topic");

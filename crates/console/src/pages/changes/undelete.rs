@@ -9,13 +9,13 @@ use super::{
     ChangeKind,
     command::ToolCommand,
     form::Field,
-    plan::{BackLink, ChangePlan, counted, invalid},
+    plan::{BackLink, ChangePlan, counted},
     topics::TOPIC,
 };
 use crate::{
     context::{PageContext, Params},
     pages::topics::deleted,
-    ui::{PageResult, Section, fmt},
+    ui::{PageResult, Section, fmt, invalid},
 };
 
 /// An undelete takes longer than other changes, because the brokers check and sync the logs first.

@@ -44,13 +44,13 @@ const SHOWN: [(&str, &str, FormatValue); 9] = [
 type FormatValue = fn(f64) -> String;
 
 #[derive(Debug, Default)]
-pub(super) struct PushedMetrics {
+pub(super) struct OwnView {
     instances: Vec<InstanceMetrics>,
     /// The brokers' own times, by broker and the client's host.
     request_ms: BTreeMap<(i32, IpAddr), f64>,
 }
 
-impl PushedMetrics {
+impl OwnView {
     /// Merges the brokers' reports. If an instance has changed its broker, its newest push counts.
     pub(super) fn new(reports: Vec<(i32, TelemetryReport)>) -> Self {
         let mut view = Self::default();
@@ -225,7 +225,7 @@ mod tests {
             request_ms: [(1, latency_ms)].into(),
         };
         let outdated = instance(1, &[("producer_record_error_total", 9.0)]);
-        let view = PushedMetrics::new(vec![
+        let view = OwnView::new(vec![
             (1, TelemetryReport { instances: vec![outdated], request_ms: [(host, 10.0)].into() }),
             (
                 2,

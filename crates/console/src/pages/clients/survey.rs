@@ -14,7 +14,7 @@ use security::acl::Operation;
 use super::{
     diagnosis::{ClusterFacts, Diagnosis, RECENT_MS},
     first_and_rest,
-    own_view::PushedMetrics,
+    own_view::OwnView,
     refusals,
 };
 use crate::{
@@ -57,7 +57,7 @@ pub(super) struct SurveyedClient {
     pub(super) events: Vec<events::BrokerEvent>,
     /// The errors that the client has got, newest first.
     pub(super) refusals: Vec<refusals::BrokerRefusals>,
-    pub(super) own_view: PushedMetrics,
+    pub(super) own_view: OwnView,
     /// The diagnoses, worst first. There is at least one.
     pub(super) causes: Vec<Diagnosis>,
 }
@@ -127,7 +127,7 @@ impl ClientSurvey {
             }
         }
         for (key, reports) in views {
-            let view = PushedMetrics::new(reports);
+            let view = OwnView::new(reports);
             if !view.is_empty() || clients.contains_key(&key) {
                 clients.entry(key).or_default().own_view = view;
             }

@@ -1,7 +1,5 @@
 //! `/nodes/balance`: each broker's load, the balancer's moves with their progress, and what blocks them.
 
-use std::time::Duration;
-
 use balancer::{
     Move,
     status::{BrokerState, BrokerStatus, Call, Load, Status},
@@ -14,11 +12,8 @@ use crate::{
     ui::{self, Level, Page, PageResult, Section, Table, fmt, link},
 };
 
-/// A call takes longer than a query, because the controller waits some seconds for the brokers' reports.
-const TIMEOUT: Duration = Duration::from_secs(10);
-
 pub(in crate::pages) async fn call(cx: &PageContext, call: &Call) -> PageResult<Status> {
-    Ok(cx.client_within(TIMEOUT).call_balancer(call).await?)
+    Ok(cx.slow_client().call_balancer(call).await?)
 }
 
 pub(super) async fn page(cx: PageContext) -> PageResult<Page> {

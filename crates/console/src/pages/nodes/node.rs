@@ -1,6 +1,5 @@
 //! One node: its findings, disks, charts and listeners, and its settings.
 
-use axum::http::StatusCode;
 use cluster::Endpoint;
 use maud::{Html, html};
 use security::acl::Operation;
@@ -27,7 +26,7 @@ use crate::{
         status::NodeStatus,
         topics::DiskUsageQuery,
     },
-    ui::{self, ChartUnit, Level, Page, PageError, PageResult, Section, Table, fmt},
+    ui::{self, ChartUnit, Level, Page, PageError, PageResult, Section, Table, fmt, not_found},
 };
 
 pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
@@ -43,7 +42,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     };
     let (survey, usage) = tokio::join!(NodeSurvey::take(&cx), usage);
     if !survey.node_ids().contains(&id) {
-        return Err(not_found(id));
+        return Err(unregistered(id));
     }
 
     let broker = survey.brokers.get(&id);
@@ -103,7 +102,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
 pub(super) async fn settings(cx: PageContext) -> PageResult<Page> {
     let id = node_id(&cx, Operation::DESCRIBE_CONFIGS)?;
     if !cx.image().brokers.contains_key(&id) {
-        return Err(not_found(id));
+        return Err(unregistered(id));
     }
     let name = id.to_string();
     let (mut own, mut loggers) = tokio::try_join!(
@@ -137,8 +136,8 @@ fn node_id(cx: &PageContext, operation: Operation) -> PageResult<i32> {
     Ok(cx.params.number("id")?.unwrap_or(cx.config().node_id))
 }
 
-fn not_found(id: i32) -> PageError {
-    PageError::new(StatusCode::NOT_FOUND, format!("Node {id} is not a registered broker."))
+fn unregistered(id: i32) -> PageError {
+    not_found(format!("Node {id} is not a registered broker."))
 }
 
 fn frame(cx: &PageContext, id: i32) -> Page {

@@ -7,14 +7,11 @@ use futures_util::stream;
 use registry::json::Quoted;
 use serde_json::json;
 
-use super::{
-    record,
-    search::{RecordSearch, bad_request},
-};
+use super::{record, search::RecordSearch};
 use crate::{
     context::PageContext,
     reports::records::{HitDetail, HitOutcome, SearchHit, ShownData},
-    ui::PageResult,
+    ui::{PageResult, invalid},
 };
 
 const STEP_HITS: usize = 500;
@@ -23,7 +20,7 @@ pub(super) async fn serve(cx: PageContext) -> PageResult<Response> {
     let slot = cx.stream_slot()?;
     let search = RecordSearch::begin(&cx, HitDetail::Export).await?;
     if search.is_tail() {
-        return Err(bad_request("A tail has no end, so it cannot be exported."));
+        return Err(invalid("A tail has no end, so it cannot be exported."));
     }
     let name = format!("{}.jsonl", search.topic);
     let lines = stream::unfold(Some((search, slot)), |state| async move {

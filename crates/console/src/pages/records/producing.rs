@@ -10,15 +10,12 @@ use network::clock;
 use protocol::{batch::BatchBuilder, error::ErrorCode, partitioner};
 use security::acl::Operation;
 
-use super::{
-    record,
-    search::{self, bad_request},
-};
+use super::{record, search};
 use crate::{
     context::{PageContext, TIMEOUT},
     pages::topics::refuse_internal,
     reports::records::SearchHit,
-    ui::{PageError, PageResult},
+    ui::{PageError, PageResult, invalid},
 };
 
 /// The last version of Produce that has the names of topics.
@@ -44,7 +41,7 @@ impl OutgoingRecord {
     /// Copies a hit that was read with [`HitDetail::Raw`].
     pub(in crate::pages) fn of(hit: &SearchHit) -> PageResult<Self> {
         if hit.headers.len() < hit.header_count {
-            return Err(bad_request("The record has too many headers for the console."));
+            return Err(invalid("The record has too many headers for the console."));
         }
         let bytes = |data: &Option<_>| data.as_ref().map(record::bytes).transpose();
         let headers =
@@ -61,7 +58,7 @@ impl OutgoingRecord {
         let mut builder = BatchBuilder::new();
         builder.push(clock::now(), self.key.as_deref(), self.value.as_deref(), &headers);
         let batch = builder.build().map(|it| it.bytes().clone());
-        batch.ok_or_else(|| bad_request("The record is too large for a batch."))
+        batch.ok_or_else(|| invalid("The record is too large for a batch."))
     }
 }
 
@@ -81,7 +78,7 @@ impl TargetPartition {
         let partition = match (chosen, key) {
             (Some(index), _) if (0..count).contains(&index) => index,
             (Some(index), _) => {
-                return Err(bad_request(format!("{topic} has no partition {index}.")));
+                return Err(invalid(format!("{topic} has no partition {index}.")));
             }
             (None, Some(key)) => partitioner::of_key(key, count),
             (None, None) => fallback % count.max(1),

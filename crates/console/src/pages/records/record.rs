@@ -9,16 +9,12 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use chrono::DateTime;
 use maud::html;
 
-use super::{
-    PATH,
-    search::{RecordSearch, bad_request},
-    view,
-};
+use super::{PATH, search::RecordSearch, view};
 use crate::{
     context::{PageContext, Params},
     pages::{groups, topics::is_internal, words::finding},
     reports::records::{HitDetail, HitOutcome, SearchHit, ShownData},
-    ui::{self, Finding, Level, Page, PageError, PageResult, Section},
+    ui::{self, Finding, Level, Page, PageError, PageResult, Section, invalid, not_found},
 };
 
 pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
@@ -65,9 +61,9 @@ pub(super) async fn download(cx: PageContext) -> PageResult<Response> {
             hit.headers.get(index).and_then(|(_, value)| value.as_ref()),
             format!("header-{index}"),
         ),
-        _ => return Err(bad_request("The part is key, value or a header's index.")),
+        _ => return Err(invalid("The part is key, value or a header's index.")),
     };
-    let missing = || PageError::new(StatusCode::NOT_FOUND, "That part of the record is null.");
+    let missing = || not_found("That part of the record is null.");
     let name = format!("{topic}-{}-{}.{suffix}", hit.partition, hit.offset);
     Ok(attachment(&name, bytes(data.ok_or_else(missing)?)?.into()))
 }
@@ -84,7 +80,7 @@ pub(in crate::pages) async fn read(
 /// Parses the parameters `partition` and `offset`.
 pub(super) fn place(params: &Params) -> PageResult<(i32, i64)> {
     let place = params.number("partition")?.zip(params.number("offset")?);
-    place.ok_or_else(|| bad_request("A record needs a partition and an offset."))
+    place.ok_or_else(|| invalid("A record needs a partition and an offset."))
 }
 
 /// Decodes data that was read with [`HitDetail::Raw`].

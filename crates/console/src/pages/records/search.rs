@@ -21,7 +21,7 @@ use crate::{
             OffsetSpan, ScanOrder, ScanQuery, ScanReport, SearchHit, SurplusHits,
         },
     },
-    ui::{self, PageError, PageResult, Sentence},
+    ui::{self, PageError, PageResult, Sentence, invalid, not_found},
 };
 
 /// One request stops searching after this time, or after [`SIZE_MAX`] bytes.
@@ -96,7 +96,7 @@ impl RecordSearch {
         let topic = cx.params.get("name");
         let text = cx.params.get("filter");
         let partition_count = authorize(cx, topic)?;
-        let filter = parse_filter(text).await?.map_err(bad_request)?;
+        let filter = parse_filter(text).await?.map_err(invalid)?;
         let mut search = Self {
             filter: text.trim().to_owned(),
             is_filtered: !filter.is_empty(),
@@ -110,7 +110,7 @@ impl RecordSearch {
                 Some(index) if (0..partition_count).contains(&index) => index..index + 1,
                 Some(index) => {
                     let last = partition_count - 1;
-                    return Err(bad_request(format_args!(
+                    return Err(invalid(format_args!(
                         "There is no partition {index}. The last one is {last}."
                     )));
                 }
@@ -119,7 +119,7 @@ impl RecordSearch {
         } else {
             let progress = SearchProgress::parse(token);
             search.progress =
-                progress.ok_or_else(|| bad_request("The link is damaged. Search again."))?;
+                progress.ok_or_else(|| invalid("The link is damaged. Search again."))?;
         }
         search.size_before = search.progress.counts.size;
         Ok(search)
@@ -134,7 +134,7 @@ impl RecordSearch {
     ) -> PageResult<SearchHit> {
         let missing = |why: &str| {
             let place = format!("{topic}-{partition} has no record at offset {offset}.");
-            PageError::new(StatusCode::NOT_FOUND, format_args!("{place} {why}"))
+            not_found(format_args!("{place} {why}"))
         };
         if !(0..authorize(cx, topic)?).contains(&partition) {
             return Err(missing("The topic has no such partition."));
@@ -386,11 +386,11 @@ impl SearchStart {
             "oldest" => Ok(Self::Oldest),
             "tail" => Ok(Self::Tail),
             "offset" => (params.number("offset")?.map(Self::Offset))
-                .ok_or_else(|| bad_request("Enter the offset to start at.")),
+                .ok_or_else(|| invalid("Enter the offset to start at.")),
             "time" => parse_time(params.get("time")).map(Self::Time).ok_or_else(|| {
-                bad_request("Enter the time to start at, in UTC, as in 2030-01-31 03:00.")
+                invalid("Enter the time to start at, in UTC, as in 2030-01-31 03:00.")
             }),
-            _ => Err(bad_request("A search starts from newest, oldest, offset, time or tail.")),
+            _ => Err(invalid("A search starts from newest, oldest, offset, time or tail.")),
         }
     }
 }
@@ -414,7 +414,7 @@ pub(super) fn partition_count(cx: &PageContext, topic: &str) -> PageResult<i32> 
     let count = cx.image().topic(topic).map(|it| it.partitions.len());
     count.and_then(|it| it.try_into().ok()).ok_or_else(|| {
         let why = format!("The topic \"{topic}\" does not exist.");
-        PageError::new(StatusCode::NOT_FOUND, why)
+        not_found(why)
     })
 }
 
@@ -426,8 +426,4 @@ pub(super) fn parse_time(text: &str) -> Option<i64> {
     let time = formats.into_iter().find_map(parse);
     let time = time.map(|it| it.and_utc().timestamp_millis());
     time.or(text.parse().ok()).map(|it| it.max(0))
-}
-
-pub(super) fn bad_request(why: impl std::fmt::Display) -> PageError {
-    PageError::new(StatusCode::BAD_REQUEST, why)
 }

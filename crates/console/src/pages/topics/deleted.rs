@@ -1,7 +1,5 @@
 //! `/topics/deleted`: the deleted topics whose files the brokers still have.
 
-use std::time::Duration;
-
 use client::undelete::DeletedTopic;
 use maud::html;
 use storage::properties::encode_uuid;
@@ -12,11 +10,8 @@ use crate::{
     ui::{self, Page, PageResult, Section, Table, fmt},
 };
 
-/// A call takes longer than a query, because the broker waits some seconds for each of the others.
-const TIMEOUT: Duration = Duration::from_secs(10);
-
 pub(in crate::pages) async fn all(cx: &PageContext) -> PageResult<Vec<DeletedTopic>> {
-    Ok(cx.client_within(TIMEOUT).deleted_topics().await?)
+    Ok(cx.slow_client().deleted_topics().await?)
 }
 
 pub(super) async fn page(cx: PageContext) -> PageResult<Page> {

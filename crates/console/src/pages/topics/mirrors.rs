@@ -1,7 +1,5 @@
 //! `/topics/mirrors` and `/topics/mirror`: the copies of other clusters' topics, as `sordini cluster-mirrors` lists and describes them.
 
-use std::time::Duration;
-
 use client::mirrors::{
     DescribeMirror, ListMirrors, MirrorDescription, PartitionDescription, PartitionMark,
     PartitionState,
@@ -15,9 +13,6 @@ use crate::{
     pages::words::{count, counted, finding, list, or_dash},
     ui::{self, Finding, Level, Page, PageResult, Section, Table, fmt, link},
 };
-
-/// A call takes longer than a query, because the broker waits some seconds for each of the others.
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn all(cx: PageContext) -> PageResult<Page> {
     let mirrors = cx.client().call_mirrors(&ListMirrors {}).await?;
@@ -36,7 +31,7 @@ pub(super) async fn all(cx: PageContext) -> PageResult<Page> {
 
 pub(super) async fn one(cx: PageContext) -> PageResult<Page> {
     let call = DescribeMirror { mirror: cx.params.get("name").to_owned() };
-    let mirror = cx.client_within(TIMEOUT).call_mirrors(&call).await?;
+    let mirror = cx.slow_client().call_mirrors(&call).await?;
     let patterns = mirror.patterns.iter().map(|it| {
         sentence! {
             (if it.is_start { "started for " } else { "stopped for " }) [Code: (it.topics)]
