@@ -12,7 +12,7 @@ pub(crate) mod fmt;
 pub(crate) mod link;
 
 mod chart;
-mod failure;
+mod error;
 mod page;
 mod parts;
 mod table;
@@ -20,7 +20,7 @@ mod visible;
 
 pub(crate) use self::{
     chart::{ChartUnit, chart, sparkline},
-    failure::{PageError, PageResult, failure_page, invalid, not_found},
+    error::{PageError, PageResult, failure_page, invalid, not_found},
     link::url,
     page::{Page, Section, bare_page, topic_page},
     parts::{
