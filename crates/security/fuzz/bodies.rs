@@ -12,11 +12,11 @@ use rustls::{
 use security::{
     sasl::{
         jaas,
-        oauthbearer::{Keys, Message, UnsecuredValidator},
+        oauthbearer::{JwkSet, BearerMessage, UnsecuredValidator},
         plain,
-        scram::{self, ClientFirst, Credential, Hash},
+        scram::{self, ClientFirst, ScramCredential, ScramHash},
     },
-    tls::{Client, Error, Server, Settings, server_name},
+    tls::{TlsClient, TlsError, TlsServer, TlsSettings, server_name},
 };
 
 /// Each account of a text that is accepted can log in.
@@ -24,7 +24,7 @@ pub(crate) fn jaas(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let of_file = jaas::parse_file(&text).unwrap_or_default();
     for entry in of_file.into_values().flatten().chain(jaas::parse(&text)) {
-        let accounts = plain::Accounts::of(&entry);
+        let accounts = plain::PlainAccounts::of(&entry);
         for (option, password) in entry.options() {
             if let Some(user) = option.strip_prefix("user_") {
                 assert!(accounts.has(user, password));
@@ -35,10 +35,10 @@ pub(crate) fn jaas(data: &[u8]) {
 
 /// No message logs in without the password, and a token is passed on as it came.
 pub(crate) fn sasl(data: &[u8]) {
-    static ACCOUNTS: LazyLock<plain::Accounts> = LazyLock::new(|| {
+    static ACCOUNTS: LazyLock<plain::PlainAccounts> = LazyLock::new(|| {
         let text =
             "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=geheim;";
-        plain::Accounts::of(&jaas::parse(text).expect("an entry"))
+        plain::PlainAccounts::of(&jaas::parse(text).expect("an entry"))
     });
     if let Ok(user) = ACCOUNTS.check(data) {
         assert!(user == "alice" && data.ends_with(b"\0geheim"));
@@ -46,19 +46,19 @@ pub(crate) fn sasl(data: &[u8]) {
 
     let first = ClientFirst::parse(data).or_else(|_| ClientFirst::parse(b"n,,n=alice,r=abc"));
     let first = first.expect("the second one is well-formed");
-    let account = Credential::salted_by_name(Hash::Sha256, &first.user, None);
-    let (server, _) = scram::Server::begin(Hash::Sha256, &first, account, "XYZ");
+    let account = ScramCredential::salted_by_name(ScramHash::Sha256, &first.user, None);
+    let (server, _) = scram::ScramServer::begin(ScramHash::Sha256, &first, account, "XYZ");
     assert!(server.finish(data).is_err());
 
-    if let Ok(message) = Message::parse(data) {
-        let again = Message::parse(&message.to_bytes()).expect("what this side writes");
+    if let Ok(message) = BearerMessage::parse(data) {
+        let again = BearerMessage::parse(&message.to_bytes()).expect("what this side writes");
         assert_eq!(again.token, message.token);
         let unsecured = UnsecuredValidator::of(None).expect("the defaults");
         if let Ok(claims) = unsecured.validate(&message.token, 0) {
             assert!(!claims.user.is_empty());
         }
     }
-    let _ = Keys::parse(&String::from_utf8_lossy(data));
+    let _ = JwkSet::parse(&String::from_utf8_lossy(data));
 }
 
 /// A store is read, or refused by the name of a setting.
@@ -70,7 +70,7 @@ pub(crate) fn store(data: &[u8]) {
         let [location, password] = ["location", "password"].map(|key| format!("{kind}.{key}"));
         let both = [(&*location, &*path), (&*password, "changeit")];
         for pairs in [&both[..1], &both] {
-            if let Err(refused) = settings(pairs).and_then(Client::open) {
+            if let Err(refused) = settings(pairs).and_then(TlsClient::open) {
                 assert!(refused.to_string().starts_with("ssl."), "{refused}");
             }
         }
@@ -84,7 +84,7 @@ pub(crate) fn certificate(data: &[u8]) {
         ("ssl.keystore.key", include_str!("../tests/stores/ec.key")),
         ("ssl.keystore.certificate.chain", CERTIFICATE),
     ];
-    static SIDES: LazyLock<(Client, Server)> = LazyLock::new(|| {
+    static SIDES: LazyLock<(TlsClient, TlsServer)> = LazyLock::new(|| {
         let client = [
             ("ssl.truststore.certificates", CERTIFICATE),
             ("ssl.endpoint.identification.algorithm", ""),
@@ -93,8 +93,8 @@ pub(crate) fn certificate(data: &[u8]) {
             ("ssl.truststore.certificates", include_str!("../tests/stores/ca.pem")),
             ("ssl.client.auth", "required"),
         ];
-        let client = settings(&[OWN, client].concat()).and_then(Client::open);
-        let server = settings(&[OWN, server].concat()).and_then(Server::open);
+        let client = settings(&[OWN, client].concat()).and_then(TlsClient::open);
+        let server = settings(&[OWN, server].concat()).and_then(TlsServer::open);
         (client.expect("stores"), server.expect("stores"))
     });
     let (client, server) = &*SIDES;
@@ -128,8 +128,8 @@ fn pass(from: &mut Connection, to: &mut Connection) -> Result<(), Box<dyn std::e
     Ok(())
 }
 
-fn settings(pairs: &[(&str, &str)]) -> Result<Settings, Error> {
-    Settings::read(|key| {
+fn settings(pairs: &[(&str, &str)]) -> Result<TlsSettings, TlsError> {
+    TlsSettings::read(|key| {
         let (_, value) = pairs.iter().find(|(name, _)| *name == key)?;
         Some((*value).to_owned())
     })

@@ -1,9 +1,9 @@
-//! Access control lists, and what Apache Kafka's `StandardAuthorizer` makes of them.
+//! Access control lists, evaluated as by Apache Kafka's `StandardAuthorizer`.
 //!
 //! - [`Acl`]: one entry. Its codes are those of Kafka's protocol and of its metadata log.
-//! - [`Acls`](list::Acls): all entries of a cluster, indexed for lookups.
+//! - [`AclIndex`](list::AclIndex): all entries of a cluster, indexed for lookups.
 //! - [`Authorizer`](authorizer::Authorizer): the rules.
-//! - [`Filter`](filter::Filter): which entries a tool means.
+//! - [`AclFilter`](filter::AclFilter): selects the entries that a request lists or deletes.
 
 pub mod access;
 pub mod authorizer;
@@ -13,7 +13,7 @@ pub mod list;
 
 use std::{fmt, sync::Arc};
 
-use self::host::Hosts;
+use self::host::HostPattern;
 
 /// A name that stands for all names, hosts, or users.
 pub const WILDCARD: &str = "*";
@@ -36,13 +36,13 @@ macro_rules! codes {
             /// Kafka's constants, with their names.
             pub const ALL_NAMES: &[(Self, &str)] = &[$((Self::$constant, stringify!($constant)),)+];
 
-            /// `UNKNOWN` for a code that has none.
+            /// Returns Kafka's name for the code, or `UNKNOWN` if it has none.
             pub fn name(self) -> &'static str {
                 let mut names = Self::ALL_NAMES.iter();
                 names.find(|(one, _)| *one == self).map_or("UNKNOWN", |(_, name)| name)
             }
 
-            /// In one word, with capitals where a word begins: `TransactionalId`.
+            /// Returns the name in camel case, such as `TransactionalId`.
             pub fn word(self) -> &'static str {
                 match self {
                     $(Self::$constant => $shown,)+
@@ -50,7 +50,7 @@ macro_rules! codes {
                 }
             }
 
-            /// From a name or a word, in capitals or not.
+            /// Parses either form of the name, ignoring case.
             pub fn parse(text: &str) -> Option<Self> {
                 let same = |name: &str| name.eq_ignore_ascii_case(text);
                 let mut names = Self::ALL_NAMES.iter();
@@ -81,7 +81,7 @@ codes! {
 }
 
 codes! {
-    /// How the name of an entry is meant. `ANY` and `MATCH` are for filters only.
+    /// How an entry's name is matched with the names of resources. `ANY` and `MATCH` are for filters only.
     PatternType {
         ANY = 1 "Any",
         MATCH = 2 "Match",
@@ -112,7 +112,7 @@ codes! {
 }
 
 codes! {
-    /// Whether an entry gives a right or takes it away. `ANY` is for filters only.
+    /// Whether an entry allows or denies its operation. `ANY` is for filters only.
     Permission {
         ANY = 1 "Any",
         DENY = 2 "Deny",
@@ -120,22 +120,22 @@ codes! {
     }
 }
 
-/// One entry: who may, or may not, do what to which resources.
+/// One ACL entry, which allows or denies a principal an operation on some resources.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acl {
     pub resource_type: ResourceType,
     pub pattern_type: PatternType,
     pub name: Arc<str>,
-    /// `User:alice`, or [`WILDCARD_PRINCIPAL`].
+    /// A principal such as `User:alice`, or [`WILDCARD_PRINCIPAL`].
     pub principal: Arc<str>,
-    hosts: Hosts,
+    hosts: HostPattern,
     pub operation: Operation,
     pub permission: Permission,
 }
 
 /// The fields of an entry, before they are validated.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Parts<'a> {
+pub struct AclFields<'a> {
     pub resource_type: i8,
     pub pattern_type: i8,
     pub name: &'a str,
@@ -147,13 +147,13 @@ pub struct Parts<'a> {
 
 impl Acl {
     /// Builds an entry as the metadata log has it. An invalid entry is kept, and matches no client.
-    pub fn new(parts: &Parts<'_>) -> Self {
+    pub fn new(parts: &AclFields<'_>) -> Self {
         Self {
             resource_type: ResourceType(parts.resource_type),
             pattern_type: PatternType(parts.pattern_type),
             name: parts.name.into(),
             principal: parts.principal.into(),
-            hosts: Hosts::new(parts.host),
+            hosts: HostPattern::new(parts.host),
             operation: Operation(parts.operation),
             permission: Permission(parts.permission),
         }
@@ -164,7 +164,7 @@ impl Acl {
         self.hosts.text()
     }
 
-    /// Does the entry name a range of addresses (KIP-1276)?
+    /// Whether the entry names a range of addresses (KIP-1276).
     pub fn has_range(&self) -> bool {
         self.hosts.is_range()
     }

@@ -12,14 +12,14 @@ pub struct Escaped<T>(pub T);
 
 impl<T: Display> Display for Escaped<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(Escaping(f), "{}", self.0)
+        write!(EscapingWriter(f), "{}", self.0)
     }
 }
 
 /// Escapes the text that is written through it.
-pub struct Escaping<W>(pub W);
+pub struct EscapingWriter<W>(pub W);
 
-impl<W: Write> Write for Escaping<W> {
+impl<W: Write> Write for EscapingWriter<W> {
     fn write_str(&mut self, mut text: &str) -> fmt::Result {
         while let Some((at, special)) = text.char_indices().find(|(_, c)| is_special(*c)) {
             self.0.write_str(&text[..at])?;
@@ -35,7 +35,7 @@ impl<W: Write> Write for Escaping<W> {
     }
 }
 
-/// Control characters, Unicode's line and paragraph separators, its bidirectional overrides, and the byte order mark.
+/// Whether `c` is a control character, a line or paragraph separator, a bidirectional override, or the byte order mark.
 pub fn is_special(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
 }
@@ -45,7 +45,7 @@ pub fn reversibly(text: &str) -> String {
     Escaped(text.replace('\\', r"\\")).to_string()
 }
 
-/// Undoes [`reversibly`]. `None` if a backslash begins no escape sequence.
+/// Undoes [`reversibly`]. Returns `None` if a backslash begins no escape sequence.
 pub fn unescape(mut escaped: &str) -> Option<String> {
     let mut text = String::new();
     while let Some((plain, rest)) = escaped.split_once('\\') {

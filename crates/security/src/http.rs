@@ -9,13 +9,13 @@ use crate::sasl::Secret;
 
 /// The credentials that a client presents.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Credentials {
+pub enum HttpCredentials {
     Password { user: String, password: Secret },
     Token(Secret),
 }
 
-impl Credentials {
-    /// Reads the header's value. `None` if it is neither well-formed `Basic` nor `Bearer`.
+impl HttpCredentials {
+    /// Parses the value of an `Authorization` header. Returns `None` unless it is a well-formed `Basic` or `Bearer`.
     pub fn parse(value: &str) -> Option<Self> {
         let (scheme, rest) = value.trim().split_once(' ')?;
         match scheme.to_ascii_lowercase().as_str() {
@@ -30,23 +30,23 @@ impl Credentials {
     }
 }
 
-/// 256 random bits, as text for a cookie.
+/// Returns 256 random bits, as text for a cookie.
 pub fn new_session_id() -> String {
     let mut id = [0; 32];
     aws_lc_rs::rand::fill(&mut id).expect("the system has random numbers");
     URL_SAFE_NO_PAD.encode(id)
 }
 
-/// The fixed credentials of an address without accounts. Every client is admitted if none are set.
+/// The fixed credentials of an HTTP listener without accounts. Every client is admitted if none are set.
 #[derive(Debug, Clone, Default)]
 pub struct AllowedCredentials {
-    /// `user:password`, encoded.
+    /// `user:password` in base64.
     basic: Option<Secret>,
     bearer: Option<Secret>,
 }
 
 impl AllowedCredentials {
-    /// `basic` is `user:password`, `bearer` a token. Either will do if there are both.
+    /// `basic` is `user:password`, and `bearer` is a token. If both are set, a client needs only one of them.
     pub fn new(basic: Option<&str>, bearer: Option<&str>) -> Self {
         Self {
             basic: basic.map(|it| Secret::new(STANDARD.encode(it))),
@@ -58,7 +58,7 @@ impl AllowedCredentials {
         self.basic.is_none() && self.bearer.is_none()
     }
 
-    /// Does this request have what it needs? `head` is its lines, up to the empty one.
+    /// Whether a request has the required credentials. `head` is the request up to its first empty line.
     pub fn admits(&self, head: &[u8]) -> bool {
         if self.requires_no_credentials() {
             return true;
@@ -85,12 +85,12 @@ mod tests {
 
     #[test]
     fn a_password_may_have_a_colon() {
-        let password = Credentials::Password { user: "a".to_owned(), password: Secret::new("b:c") };
-        assert_eq!(Credentials::parse("basic  YTpiOmM="), Some(password));
-        let token = Credentials::Token(Secret::new("t"));
-        assert_eq!(Credentials::parse("Bearer t"), Some(token));
+        let password = HttpCredentials::Password { user: "a".to_owned(), password: Secret::new("b:c") };
+        assert_eq!(HttpCredentials::parse("basic  YTpiOmM="), Some(password));
+        let token = HttpCredentials::Token(Secret::new("t"));
+        assert_eq!(HttpCredentials::parse("Bearer t"), Some(token));
         for malformed in ["", "Basic", "Basic a:b", "Basic YQ==", "Digest YTpiOmM="] {
-            assert_eq!(Credentials::parse(malformed), None, "{malformed}");
+            assert_eq!(HttpCredentials::parse(malformed), None, "{malformed}");
         }
     }
 

@@ -5,11 +5,10 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-/// The principal of clients that have not said who they are.
+/// The principal of clients that have not authenticated.
 static ANONYMOUS: LazyLock<Principal> = LazyLock::new(|| Principal::user("ANONYMOUS"));
 
-/// A type and a name, which access control lists and quotas refer to. Two principals are the same if both are equal to the
-/// letter. Cheap to clone.
+/// A client's identity, as ACLs and quotas refer to it: a type and a name, both case-sensitive. It is cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Principal {
     text: Arc<str>,
@@ -22,23 +21,23 @@ impl Principal {
         Self::new("User", name)
     }
 
-    /// The principal of clients on listeners that require no authentication.
+    /// Returns the principal of clients on listeners that require no authentication.
     pub fn anonymous() -> Self {
         ANONYMOUS.clone()
     }
 
-    /// `type` has no colon.
+    /// `kind` must not contain a colon.
     fn new(kind: &str, name: &str) -> Self {
         Self { text: format!("{kind}:{name}").into(), name_at: kind.len() + 1 }
     }
 
-    /// Reads `Type:name`. The name may have colons, as subjects of certificates do. `None` if either part is missing.
+    /// Parses `Type:name`, or returns `None` if either part is missing. The name may have colons, as subjects of certificates do.
     pub fn parse(text: &str) -> Option<Self> {
         let (kind, name) = text.split_once(':')?;
         (!kind.is_empty() && !name.is_empty()).then(|| Self::new(kind, name))
     }
 
-    /// `User`, unless an access control list names another type.
+    /// Returns the type, which is `User` unless an ACL names another one.
     pub fn kind(&self) -> &str {
         &self.text[..self.name_at - 1]
     }
@@ -47,7 +46,7 @@ impl Principal {
         &self.text[self.name_at..]
     }
 
-    /// `User:alice`, as access control lists have it.
+    /// Returns the form that ACLs use, such as `User:alice`.
     pub fn as_str(&self) -> &str {
         &self.text
     }

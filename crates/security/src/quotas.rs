@@ -1,7 +1,7 @@
 //! Client quotas: how much a client may use, and how long it must wait when it has used more (pure: `now` is an argument).
 //!
-//! The arithmetic is Apache Kafka's. What a client has used is counted first and compared with its limit afterwards, so a
-//! client that was quiet may use at once what its limit allows in ten seconds.
+//! The arithmetic is Apache Kafka's. A client's usage is counted first and compared with its limit afterwards, so a
+//! client that was quiet may use at once its allowance of ten seconds.
 
 pub mod buckets;
 pub mod key;
@@ -9,24 +9,24 @@ pub mod rate;
 pub mod rules;
 pub mod tokens;
 
-/// How long the past counts: `samples` spans of `span_ms` each, of which the newest is not over yet.
+/// The period over which usage is measured: `samples` spans of `span_ms` each, of which the newest is still open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Window {
+pub struct QuotaWindow {
     /// `quota.window.num`
     pub samples: usize,
     /// `quota.window.size.seconds`, in milliseconds
     pub span_ms: i64,
 }
 
-impl Window {
-    /// Usage that is older than this does not count any more.
-    fn remembered_ms(self) -> i64 {
+impl QuotaWindow {
+    /// Returns the age at which usage stops counting.
+    fn total_ms(self) -> i64 {
         let samples = i64::try_from(self.samples).unwrap_or(i64::MAX);
         self.span_ms.saturating_mul(samples)
     }
 
-    /// The shortest time by which a sum is divided: all spans but the newest.
+    /// Returns the shortest time by which a sum is divided: all spans but the newest.
     pub fn shortest_ms(self) -> i64 {
-        (self.remembered_ms() - self.span_ms).max(0)
+        (self.total_ms() - self.span_ms).max(0)
     }
 }

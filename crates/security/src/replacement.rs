@@ -1,6 +1,6 @@
 //! The meaning of `$1` and of backslashes in the replacements of Java's regular expressions (pure).
 
-/// `$1` is a group, of as many digits as make the number of one. A backslash makes the next character one like others.
+/// Expands `replacement`. A `$` takes as many digits as still number a group. A backslash makes the next character literal.
 pub(crate) fn expand(replacement: &str, groups: &regex::Captures<'_>) -> String {
     let mut text = String::new();
     let mut chars = replacement.chars().peekable();

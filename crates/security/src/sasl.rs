@@ -1,6 +1,6 @@
-//! SASL: how clients say who they are, and how brokers say it to each other.
+//! SASL, by which clients and other nodes authenticate.
 //!
-//! Each mechanism has a file with both of its sides. They turn bytes into bytes: the connection carries them.
+//! Each mechanism has a file with both of its sides. Both only turn messages into messages, which the connection carries.
 
 pub mod client;
 pub mod gssapi;
@@ -15,22 +15,22 @@ use std::fmt;
 
 use aws_lc_rs::{constant_time, digest};
 
-/// A way to log in. Names are compared with case, as in Kafka.
+/// A SASL mechanism. As in Kafka, names are case-sensitive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Mechanism {
+pub enum SaslMechanism {
     Plain,
-    Scram(scram::Hash),
+    Scram(scram::ScramHash),
     OAuthBearer,
-    /// Only [where the program has it](gssapi::IS_PRESENT).
+    /// This mechanism is available only [in a build with Kerberos](gssapi::IS_PRESENT).
     Gssapi,
 }
 
-impl Mechanism {
-    /// Those that this program has.
+impl SaslMechanism {
+    /// The mechanisms of this build.
     pub const ALL: [Self; 4 + gssapi::IS_PRESENT as usize] = [
         Self::Plain,
-        Self::Scram(scram::Hash::Sha256),
-        Self::Scram(scram::Hash::Sha512),
+        Self::Scram(scram::ScramHash::Sha256),
+        Self::Scram(scram::ScramHash::Sha512),
         Self::OAuthBearer,
         #[cfg(feature = "gssapi")]
         Self::Gssapi,
@@ -50,13 +50,13 @@ impl Mechanism {
     }
 }
 
-impl fmt::Display for Mechanism {
+impl fmt::Display for SaslMechanism {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
 }
 
-/// A password, or what is as good as one. Neither logs nor errors show it.
+/// A password, a token or another secret. Neither logs nor errors show it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
@@ -70,7 +70,7 @@ impl Secret {
         &self.0
     }
 
-    /// Takes as long for a wrong text as for the right one, whatever their lengths.
+    /// Whether the secret equals `text`. The time that this takes reveals neither the secret's length nor where the two differ.
     pub fn is(&self, text: &str) -> bool {
         let hash = |text: &str| digest::digest(&digest::SHA256, text.as_bytes());
         constant_time::verify_slices_are_equal(hash(&self.0).as_ref(), hash(text).as_ref()).is_ok()
@@ -87,32 +87,33 @@ impl fmt::Debug for Secret {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct AuthenticationRefusal {
-    /// The text for the client, in place of the one about invalid credentials. It must not learn which half of them was wrong.
-    pub told: Option<String>,
+    /// The text for the client, in place of the default about invalid credentials. It must not say whether the user or the password was
+    /// wrong.
+    pub client_message: Option<String>,
     /// The reason for this side's log.
     pub reason: String,
 }
 
 impl AuthenticationRefusal {
-    /// The client learns no more than that it was refused.
+    /// Creates a refusal whose reason only the log shows.
     pub fn silently(reason: impl Into<String>) -> Self {
-        Self { told: None, reason: reason.into() }
+        Self { client_message: None, reason: reason.into() }
     }
 
-    /// The client is told why, in Kafka's words.
-    pub fn telling(told: &str) -> Self {
-        Self { told: Some(told.to_owned()), reason: told.to_owned() }
+    /// Creates a refusal whose reason, in Kafka's words, is also sent to the client.
+    pub fn telling(client_message: &str) -> Self {
+        Self { client_message: Some(client_message.to_owned()), reason: client_message.to_owned() }
     }
 
-    /// The text that goes with SASL_AUTHENTICATION_FAILED.
-    pub fn message(&self, mechanism: Mechanism) -> String {
-        self.told.clone().unwrap_or_else(|| {
+    /// Returns the message that is sent with SASL_AUTHENTICATION_FAILED.
+    pub fn message(&self, mechanism: SaslMechanism) -> String {
+        self.client_message.clone().unwrap_or_else(|| {
             format!("Authentication failed during authentication due to invalid credentials with SASL mechanism {mechanism}")
         })
     }
 }
 
-/// A user's name for logs: a client can send any text, of any length.
+/// Quotes and shortens a name for the log. A client can send any text, of any length.
 pub fn shown(name: &str) -> String {
     const SHOWN_MAX: usize = 100;
     let mut shown: String = name.chars().take(SHOWN_MAX).collect();
@@ -138,9 +139,9 @@ mod tests {
 
     #[test]
     fn mechanisms_are_known_by_their_exact_names() {
-        for mechanism in Mechanism::ALL {
-            assert_eq!(Mechanism::parse(mechanism.name()), Some(mechanism));
+        for mechanism in SaslMechanism::ALL {
+            assert_eq!(SaslMechanism::parse(mechanism.name()), Some(mechanism));
         }
-        assert_eq!(Mechanism::parse("plain"), None);
+        assert_eq!(SaslMechanism::parse("plain"), None);
     }
 }

@@ -1,7 +1,7 @@
-//! TLS: which certificate this node shows, and whose it trusts.
+//! TLS: the certificate that this node presents, and the certificates that it trusts.
 //!
-//! [`Settings`] are what `ssl.*` says. [`Endpoint`] is what they amount to, with the stores read: what a listener or a client of
-//! this node uses. Certificates are exchanged behind it while connections are open; these keep what they have agreed on.
+//! [`TlsSettings`] holds the values of `ssl.*`. A [`TlsEndpoint`] adds the contents of the stores, and serves a listener or a client of
+//! this node. Its certificates can be replaced at run time. Open connections keep the ones that they have negotiated.
 
 mod certificate;
 mod der;
@@ -25,32 +25,32 @@ use rustls::{
 };
 
 pub use self::{
-    endpoint::{Endpoint, Side},
-    mapping::Mapping,
-    settings::{ClientAuth, DefaultTrust, Settings},
+    endpoint::{TlsEndpoint, TlsSide},
+    mapping::PrincipalMapping,
+    settings::{ClientAuth, DefaultTrust, TlsSettings},
 };
 
-/// How this node connects to others.
-pub type Client = Endpoint<ClientConfig>;
+/// The TLS configuration of this node's outgoing connections.
+pub type TlsClient = TlsEndpoint<ClientConfig>;
 
-/// How clients connect to a listener.
-pub type Server = Endpoint<ServerConfig>;
+/// The TLS configuration of a listener.
+pub type TlsServer = TlsEndpoint<ServerConfig>;
 
-/// Why a setting cannot be followed. Says its key and the file, and never a password.
+/// Why a TLS setting cannot be used. It names the key and the file, and never a password.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Error {
+pub struct TlsError {
     pub key: &'static str,
     pub file: Option<PathBuf>,
     pub reason: String,
 }
 
-impl Error {
+impl TlsError {
     fn of(key: &'static str, reason: impl Into<String>) -> Self {
         Self { key, file: None, reason: reason.into() }
     }
 }
 
-impl fmt::Display for Error {
+impl fmt::Display for TlsError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: ", self.key)?;
         if let Some(file) = &self.file {
@@ -60,19 +60,19 @@ impl fmt::Display for Error {
     }
 }
 
-impl std::error::Error for Error {}
+impl std::error::Error for TlsError {}
 
-/// The name by which a certificate is checked: a host's name or address. An IPv6 address may have its brackets.
+/// Returns the name against which a certificate is checked: a host's name or address. An IPv6 address may be in brackets.
 pub fn server_name(host: &str) -> Result<ServerName<'static>, String> {
     let bare = host.trim_start_matches('[').trim_end_matches(']');
     let name = ServerName::try_from(bare.to_owned());
     name.map_err(|_| format!("{bare:?} can be no name in a certificate"))
 }
 
-/// Said of a client that has no `security.protocol=SSL`.
+/// The reason that is given for a peer without TLS, such as a client that lacks `security.protocol=SSL`.
 pub const NO_TLS: &str = "the other side does not speak TLS";
 
-/// Why TLS has failed, in words; `None` if the connection has.
+/// Describes a TLS error, or returns `None` if the error is one of the underlying connection.
 pub fn reason(err: &io::Error) -> Option<String> {
     use rustls::Error;
     let err = err.get_ref()?.downcast_ref::<Error>()?;

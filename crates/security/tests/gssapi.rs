@@ -5,22 +5,22 @@ mod realm;
 
 use realm::{Realm, entry, within};
 use security::sasl::{
-    gssapi::{Error, Failure, KerberosCredentials, ServerStep, Service},
-    kerberos::Rules,
+    gssapi::{KerberosError, GssapiRefusal, KerberosCredentials, ServerStep, KerberosService},
+    kerberos::KerberosNameRules,
 };
 
 const HOST: &str = "b1.example.com";
 const PRINCIPAL: &str = "kafka/b1.example.com";
 
-fn service(keytab: &str) -> Service {
+fn service(keytab: &str) -> KerberosService {
     // Users are `alice` and others whose names begin so.
-    let rules = Rules::parse(&["RULE:[1:$1](a.*)".to_owned()]).expect("a rule");
+    let rules = KerberosNameRules::parse(&["RULE:[1:$1](a.*)".to_owned()]).expect("a rule");
     let entry = entry(keytab, &format!("{PRINCIPAL}@EXAMPLE.COM"));
-    Service::new(&entry, Some("kafka"), rules).expect("a service")
+    KerberosService::new(&entry, Some("kafka"), rules).expect("a service")
 }
 
 /// The user, or why there is none.
-fn log_in(credentials: &KerberosCredentials, service: &Service) -> Result<String, String> {
+fn log_in(credentials: &KerberosCredentials, service: &KerberosService) -> Result<String, String> {
     let (mut client, mut message) = credentials.begin(HOST).map_err(said)?;
     let mut server = service.begin().map_err(told)?;
     loop {
@@ -37,19 +37,19 @@ fn log_in(credentials: &KerberosCredentials, service: &Service) -> Result<String
     }
 }
 
-fn said(err: Error) -> String {
+fn said(err: KerberosError) -> String {
     format!("client: {err}")
 }
 
-fn told(failure: Failure) -> String {
+fn told(failure: GssapiRefusal) -> String {
     match failure {
-        Failure::Refused(refused) => format!("refused: {refused}"),
-        Failure::Temporary(reason) => format!("temporary: {reason}"),
+        GssapiRefusal::Refused(refused) => format!("refused: {refused}"),
+        GssapiRefusal::Temporary(reason) => format!("temporary: {reason}"),
     }
 }
 
 #[track_caller]
-fn fails(credentials: &KerberosCredentials, service: &Service, wants: [&str; 2]) {
+fn fails(credentials: &KerberosCredentials, service: &KerberosService, wants: [&str; 2]) {
     let why = log_in(credentials, service).expect_err("no user");
     assert!(wants.iter().all(|want| why.contains(want)), "{why}");
 }

@@ -1,8 +1,8 @@
 //! The rules of `org.apache.kafka.metadata.authorizer.StandardAuthorizer`.
 //!
 //! 1. A super user may do everything.
-//! 2. All entries count whose pattern fits the resource: its name, a prefix of it, or `*`.
-//! 3. If one of them denies the operation to the client, it is denied, whatever else they say.
+//! 2. An entry applies if its pattern is the resource's name, a prefix of it, or `*`.
+//! 3. If one of them denies the operation to the client, it is denied, whatever the others allow.
 //! 4. If one of them allows it, it is allowed.
 //! 5. If there is any entry for the resource, whichever principal it names, the operation is denied. Otherwise
 //!    `allow.everyone.if.no.acl.found` decides.
@@ -11,7 +11,7 @@ use std::{collections::BTreeSet, fmt, net::IpAddr, sync::Arc};
 
 use super::{
     Acl, Operation, PatternType, Permission, ResourceType, WILDCARD,
-    list::{AclMatch, Acls},
+    list::{AclMatch, AclIndex},
 };
 use crate::principal::Principal;
 
@@ -25,44 +25,44 @@ pub struct Authorizer {
 
 /// The client whose operation is authorized.
 #[derive(Debug, Clone, Copy)]
-pub struct Client<'a> {
+pub struct ClientIdentity<'a> {
     pub principal: &'a Principal,
-    /// Canonical: see [`IpAddr::to_canonical`].
+    /// The client's address, in the form of [`IpAddr::to_canonical`].
     pub host: IpAddr,
 }
 
 /// The rule that has decided. It is shown in the words of Apache Kafka's log.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Rule<'a> {
+pub enum DecidingRule<'a> {
     SuperUser,
     Matching(&'a Acl),
     DefaultAllow,
     DefaultDeny,
 }
 
-impl Rule<'_> {
+impl DecidingRule<'_> {
     pub fn allows(self) -> bool {
         match self {
-            Rule::SuperUser | Rule::DefaultAllow => true,
-            Rule::Matching(acl) => acl.permission == Permission::ALLOW,
-            Rule::DefaultDeny => false,
+            DecidingRule::SuperUser | DecidingRule::DefaultAllow => true,
+            DecidingRule::Matching(acl) => acl.permission == Permission::ALLOW,
+            DecidingRule::DefaultDeny => false,
         }
     }
 }
 
-impl fmt::Display for Rule<'_> {
+impl fmt::Display for DecidingRule<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Rule::SuperUser => f.write_str("SuperUser"),
-            Rule::Matching(acl) => write!(f, "MatchingAcl(acl={acl})"),
-            Rule::DefaultAllow => f.write_str("DefaultAllow"),
-            Rule::DefaultDeny => f.write_str("DefaultDeny"),
+            DecidingRule::SuperUser => f.write_str("SuperUser"),
+            DecidingRule::Matching(acl) => write!(f, "MatchingAcl(acl={acl})"),
+            DecidingRule::DefaultAllow => f.write_str("DefaultAllow"),
+            DecidingRule::DefaultDeny => f.write_str("DefaultDeny"),
         }
     }
 }
 
 impl Authorizer {
-    /// Reads `super.users`: principals with semicolons between them. `Err` is what is none.
+    /// Parses `super.users`, whose principals are separated by semicolons. The error is the first part that is not a principal.
     pub fn super_users(text: &str) -> Result<BTreeSet<String>, String> {
         let parts = text.split(';').map(str::trim).filter(|part| !part.is_empty());
         let users = parts.map(|part| match Principal::parse(part) {
@@ -76,18 +76,18 @@ impl Authorizer {
         self.super_users.contains(principal.as_str())
     }
 
-    /// May the client do this to the resource? Takes time in proportion to the length of the name, and to what is
-    /// said of the client for this resource, however many entries there are.
+    /// Decides whether the client may perform the operation on the resource. The cost depends on the length of the name and on the client's
+    /// entries for this resource, not on the total number of entries.
     pub fn decide<'a>(
         &self,
-        acls: &'a Acls,
-        client: Client<'_>,
+        acls: &'a AclIndex,
+        client: ClientIdentity<'_>,
         operation: Operation,
         resource_type: ResourceType,
         name: &str,
-    ) -> Rule<'a> {
+    ) -> DecidingRule<'a> {
         if self.is_super_user(client.principal) {
-            return Rule::SuperUser;
+            return DecidingRule::SuperUser;
         }
         let fits = |acl: &Acl| {
             (acl.operation == Operation::ALL
@@ -96,23 +96,23 @@ impl Authorizer {
                 && acl.hosts.contain(client.host)
         };
         match acls.find(client.principal.as_str(), resource_type, name, fits) {
-            AclMatch::Acl(acl) => Rule::Matching(acl),
-            AclMatch::OnlyOthers => Rule::DefaultDeny,
-            AclMatch::Nothing if self.allow_if_no_acl => Rule::DefaultAllow,
-            AclMatch::Nothing => Rule::DefaultDeny,
+            AclMatch::Acl(acl) => DecidingRule::Matching(acl),
+            AclMatch::OnlyOthers => DecidingRule::DefaultDeny,
+            AclMatch::Nothing if self.allow_if_no_acl => DecidingRule::DefaultAllow,
+            AclMatch::Nothing => DecidingRule::DefaultDeny,
         }
     }
 
-    /// May the client do this to any resource of the type, whichever it is? `entries` are those that are [of the client's
-    /// principal](Acls::of_principal), or all.
+    /// Whether the client may perform the operation on at least one resource of the type. `entries` must include those [of the client's
+    /// principal](AclIndex::of_principal).
     ///
-    /// Apache Kafka first checks whether the client may read a resource that is called `hardcode`. Only the operation
-    /// itself and `ALL` count, and ranges of hosts do, which 4.4.0 forgets here (KAFKA-20816).
+    /// Apache Kafka first checks whether the client may read a resource that is called `hardcode`. Only entries for the operation itself or
+    /// `ALL` count. Ranges of addresses count too, although Kafka 4.4.0 ignores them here (KAFKA-20816).
     pub fn allows_any<'a>(
         &self,
-        acls: &Acls,
+        acls: &AclIndex,
         entries: impl IntoIterator<Item = &'a Arc<Acl>>,
-        client: Client<'_>,
+        client: ClientIdentity<'_>,
         operation: Operation,
         resource_type: ResourceType,
     ) -> bool {
@@ -151,7 +151,7 @@ impl Authorizer {
     }
 }
 
-/// Does a right of the first kind come with one of the second?
+/// Whether the permission for `granted` includes the permission for `wanted`.
 fn implies(granted: Operation, wanted: Operation) -> bool {
     use Operation as O;
     match wanted {

@@ -2,9 +2,9 @@
 
 use super::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
-/// `ANY` and `None` leave a part open.
+/// A filter of ACL entries. A field that is `ANY` or `None` matches every entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Filter {
+pub struct AclFilter {
     pub resource_type: ResourceType,
     /// [`PatternType::MATCH`] finds all entries that apply to a resource of this name.
     pub pattern_type: PatternType,
@@ -15,8 +15,8 @@ pub struct Filter {
     pub permission: Permission,
 }
 
-impl Filter {
-    /// Finds every entry.
+impl AclFilter {
+    /// The filter that matches every entry.
     pub const EVERYTHING: Self = Self {
         resource_type: ResourceType::ANY,
         pattern_type: PatternType::ANY,
@@ -27,17 +27,17 @@ impl Filter {
         permission: Permission::ANY,
     };
 
-    pub fn finds(&self, acl: &Acl) -> bool {
+    pub fn matches(&self, acl: &Acl) -> bool {
         let is = |wanted: &Option<String>, text: &str| wanted.as_ref().is_none_or(|it| it == text);
         [ResourceType::ANY, acl.resource_type].contains(&self.resource_type)
             && [Operation::ANY, acl.operation].contains(&self.operation)
             && [Permission::ANY, acl.permission].contains(&self.permission)
             && is(&self.principal, &acl.principal)
             && is(&self.host, acl.host())
-            && self.finds_pattern(acl)
+            && self.matches_pattern(acl)
     }
 
-    fn finds_pattern(&self, acl: &Acl) -> bool {
+    fn matches_pattern(&self, acl: &Acl) -> bool {
         let is_open = [PatternType::ANY, PatternType::MATCH].contains(&self.pattern_type);
         if !is_open && self.pattern_type != acl.pattern_type {
             return false;

@@ -1,35 +1,35 @@
-//! Which addresses an entry is for.
+//! The addresses to which an ACL entry applies.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::WILDCARD;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Hosts {
+pub(super) struct HostPattern {
     text: Box<str>,
-    fit: Fit,
+    addresses: AddressSet,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fit {
+enum AddressSet {
     All,
     One(IpAddr),
-    /// The first address, and how many bits of it count.
+    /// The first address of a range, and the length of its prefix in bits.
     Range(IpAddr, u8),
-    /// A host name. Names are never resolved, as in Apache Kafka.
+    /// A host name, which matches no address. As in Apache Kafka, names are never resolved.
     None,
 }
 
-impl Hosts {
+impl HostPattern {
     pub(super) fn new(text: &str) -> Self {
-        let fit = match text.split_once('/') {
-            _ if text == WILDCARD => Fit::All,
+        let addresses = match text.split_once('/') {
+            _ if text == WILDCARD => AddressSet::All,
             None => {
-                text.parse().map_or(Fit::None, |address: IpAddr| Fit::One(address.to_canonical()))
+                text.parse().map_or(AddressSet::None, |address: IpAddr| AddressSet::One(address.to_canonical()))
             }
-            Some((address, bits)) => range(address, bits).unwrap_or(Fit::None),
+            Some((address, bits)) => range(address, bits).unwrap_or(AddressSet::None),
         };
-        Self { text: text.into(), fit }
+        Self { text: text.into(), addresses }
     }
 
     pub(super) fn text(&self) -> &str {
@@ -37,28 +37,28 @@ impl Hosts {
     }
 
     pub(super) fn is_range(&self) -> bool {
-        matches!(self.fit, Fit::Range(..))
+        matches!(self.addresses, AddressSet::Range(..))
     }
 
-    /// `host` is canonical: an IPv4 address in the form of IPv6 has been turned back.
+    /// Whether the pattern matches `host`, which must be canonical: an IPv4 address must not be mapped into IPv6.
     pub(super) fn contain(&self, host: IpAddr) -> bool {
-        match self.fit {
-            Fit::All => true,
-            Fit::One(address) => address == host,
-            Fit::Range(first, bits) => masked(host, bits) == Some(first),
-            Fit::None => false,
+        match self.addresses {
+            AddressSet::All => true,
+            AddressSet::One(address) => address == host,
+            AddressSet::Range(first, bits) => masked(host, bits) == Some(first),
+            AddressSet::None => false,
         }
     }
 }
 
-fn range(address: &str, bits: &str) -> Option<Fit> {
+fn range(address: &str, bits: &str) -> Option<AddressSet> {
     let address: IpAddr = address.parse().ok()?;
     let is_number = !bits.is_empty() && bits.bytes().all(|byte| byte.is_ascii_digit());
     let bits: u8 = bits.parse().ok().filter(|_| is_number)?;
-    Some(Fit::Range(masked(address, bits)?, bits))
+    Some(AddressSet::Range(masked(address, bits)?, bits))
 }
 
-/// The address with all later bits 0; `None` if it does not have so many.
+/// Returns the first `bits` bits of the address, followed by zeros, or `None` if the address has fewer bits.
 fn masked(address: IpAddr, bits: u8) -> Option<IpAddr> {
     let bits = u32::from(bits);
     match address {
@@ -105,7 +105,7 @@ mod tests {
             ("10.0.0.0/", "10.0.0.0", false),
         ] {
             let address: IpAddr = host.parse().expect("an address");
-            assert_eq!(Hosts::new(hosts).contain(address), fits, "{hosts} {host}");
+            assert_eq!(HostPattern::new(hosts).contain(address), fits, "{hosts} {host}");
         }
     }
 }

@@ -1,6 +1,6 @@
-//! All entries of a cluster.
+//! The index of a cluster's ACL entries.
 //!
-//! - A list that has been published never changes. Copies share what they have in common: a change of one entry copies
+//! - A published index never changes. Copies share their unchanged shards: a change of one entry copies
 //!   some hundred pointers, however many entries there are.
 //! - A query costs one lookup for the resource's name, one for `*`, and one for each length that any prefix has.
 
@@ -11,50 +11,49 @@ use std::{
 };
 
 use super::{
-    Acl, PatternType, Permission, ResourceType, WILDCARD, WILDCARD_PRINCIPAL, filter::Filter,
+    Acl, PatternType, Permission, ResourceType, WILDCARD, WILDCARD_PRINCIPAL, filter::AclFilter,
 };
 
-/// Into how many pieces each map is cut.
-const PIECES: usize = 1024;
+/// The number of shards of each map.
+const SHARD_COUNT: usize = 1024;
 
-/// The result of [`Acls::find`].
+/// The result of [`AclIndex::find`].
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum AclMatch<'a> {
-    /// An entry that fits: one that denies, if there is such a one.
+    /// An entry that matches. An entry that denies takes precedence.
     Acl(&'a Acl),
-    /// There are entries for the resource, and none fits.
+    /// There are entries for the resource, but none matches.
     OnlyOthers,
     /// There is no entry for the resource.
     Nothing,
 }
 
 #[derive(Debug, Clone, Default)]
-pub struct Acls {
-    by_id: Pieces<BTreeMap<u128, Arc<Acl>>>,
-    /// By [`Key`] of a pattern and a principal.
-    by_principal: Pieces<PrehashedMap<Vec<Entry>>>,
-    /// How many entries a pattern has, by its [`Key`].
-    patterns: Pieces<PrehashedMap<Vec<Pattern>>>,
-    /// Which lengths prefixes have, and how many entries have them.
+pub struct AclIndex {
+    by_id: ShardedMap<BTreeMap<u128, Arc<Acl>>>,
+    /// The entries, by the [`PatternHash`] of their pattern and principal.
+    by_principal: ShardedMap<PrehashedMap<Vec<AclWithId>>>,
+    /// The number of entries of each pattern, by the pattern's [`PatternHash`].
+    patterns: ShardedMap<PrehashedMap<Vec<PatternCount>>>,
+    /// The number of prefixed entries for each resource type and length of prefix.
     prefix_sizes: BTreeMap<(ResourceType, usize), usize>,
     count: usize,
 }
 
 #[derive(Debug, Clone)]
-struct Pattern {
+struct PatternCount {
     resource_type: ResourceType,
     pattern_type: PatternType,
     name: Arc<str>,
     count: usize,
 }
 
-/// An ACL with its id.
-type Entry = (u128, Arc<Acl>);
+type AclWithId = (u128, Arc<Acl>);
 
-/// The keys are hashes already. What is found is compared with what was looked for.
-type PrehashedMap<V> = HashMap<u64, V, BuildHasherDefault<AsItIs>>;
+/// A map whose keys are hashes. They can collide, so callers compare the values that they find.
+type PrehashedMap<V> = HashMap<u64, V, BuildHasherDefault<IdentityHasher>>;
 
-impl Acls {
+impl AclIndex {
     pub fn len(&self) -> usize {
         self.count
     }
@@ -63,7 +62,7 @@ impl Acls {
         self.count == 0
     }
 
-    /// Every entry, always in the same order.
+    /// Returns all entries, always in the same order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Acl>> {
         self.with_ids().map(|(_, acl)| acl)
     }
@@ -75,48 +74,48 @@ impl Acls {
         self.iter().filter(is_meant)
     }
 
-    /// Every entry with its id.
+    /// Returns all entries with their ids.
     pub fn with_ids(&self) -> impl Iterator<Item = (u128, &Arc<Acl>)> {
-        let pieces = self.by_id.0.iter().flat_map(|piece| piece.iter());
-        pieces.map(|(id, acl)| (*id, acl))
+        let shards = self.by_id.0.iter().flat_map(|shard| shard.iter());
+        shards.map(|(id, acl)| (*id, acl))
     }
 
-    /// The entries that `filter` finds, with their ids. A filter that names one pattern and a principal costs a lookup, and any
+    /// Returns the entries that match `filter`, with their ids. A filter that names one pattern and a principal costs a lookup, and any
     /// other one a scan.
     pub fn matching<'a>(
         &'a self,
-        filter: &'a Filter,
+        filter: &'a AclFilter,
     ) -> impl Iterator<Item = (u128, &'a Arc<Acl>)> {
         let is_one_pattern = filter.resource_type != ResourceType::ANY
             && [PatternType::LITERAL, PatternType::PREFIXED].contains(&filter.pattern_type);
         let candidates: Box<dyn Iterator<Item = _>> = match (&filter.name, &filter.principal) {
             (Some(name), Some(principal)) if is_one_pattern => {
-                let key = Key::new(filter.resource_type, filter.pattern_type).text(name);
-                let entries = self.by_principal.at(key.with(Key::of_principal(principal)));
+                let key = PatternHash::new(filter.resource_type, filter.pattern_type).text(name);
+                let entries = self.by_principal.at(key.with(PatternHash::of_principal(principal)));
                 Box::new(entries.into_iter().flatten().map(|(id, acl)| (*id, acl)))
             }
             _ => Box::new(self.with_ids()),
         };
-        candidates.filter(|(_, acl)| filter.finds(acl))
+        candidates.filter(|(_, acl)| filter.matches(acl))
     }
 
-    /// The same entry, if it is there.
+    /// Whether the index has an entry that equals `acl`.
     pub fn contains(&self, acl: &Acl) -> bool {
-        let key = Key::of(acl);
-        let entries = self.by_principal.at(key.with(Key::of_principal(&acl.principal)));
+        let key = PatternHash::of(acl);
+        let entries = self.by_principal.at(key.with(PatternHash::of_principal(&acl.principal)));
         entries.is_some_and(|entries| entries.iter().any(|(_, one)| **one == *acl))
     }
 
     pub fn insert(&mut self, id: u128, acl: Acl) {
         self.remove(id);
         let acl = Arc::new(acl);
-        self.by_id.piece(place(id)).insert(id, Arc::clone(&acl));
+        self.by_id.shard(shard_index(id)).insert(id, Arc::clone(&acl));
         self.count += 1;
-        let key = Key::of(&acl);
-        let patterns = self.patterns.piece(key.place()).entry(key.0).or_default();
+        let key = PatternHash::of(&acl);
+        let patterns = self.patterns.shard(key.shard_index()).entry(key.0).or_default();
         match patterns.iter_mut().find(|pattern| pattern.is_of(&acl)) {
             Some(pattern) => pattern.count += 1,
-            None => patterns.push(Pattern {
+            None => patterns.push(PatternCount {
                 resource_type: acl.resource_type,
                 pattern_type: acl.pattern_type,
                 name: Arc::clone(&acl.name),
@@ -127,26 +126,26 @@ impl Acls {
             let size = (acl.resource_type, acl.name.len());
             *self.prefix_sizes.entry(size).or_default() += 1;
         }
-        let key = key.with(Key::of_principal(&acl.principal));
-        let entries = self.by_principal.piece(key.place()).entry(key.0);
+        let key = key.with(PatternHash::of_principal(&acl.principal));
+        let entries = self.by_principal.shard(key.shard_index()).entry(key.0);
         entries.or_insert_with(|| Vec::with_capacity(1)).push((id, acl));
     }
 
     pub fn remove(&mut self, id: u128) -> Option<Arc<Acl>> {
-        if !self.by_id.0[place(id)].contains_key(&id) {
+        if !self.by_id.0[shard_index(id)].contains_key(&id) {
             return None;
         }
-        let acl = self.by_id.piece(place(id)).remove(&id)?;
+        let acl = self.by_id.shard(shard_index(id)).remove(&id)?;
         self.count -= 1;
-        let key = Key::of(&acl);
-        let piece = self.patterns.piece(key.place());
-        if let Some(patterns) = piece.get_mut(&key.0) {
+        let key = PatternHash::of(&acl);
+        let shard = self.patterns.shard(key.shard_index());
+        if let Some(patterns) = shard.get_mut(&key.0) {
             if let Some(pattern) = patterns.iter_mut().find(|pattern| pattern.is_of(&acl)) {
                 pattern.count -= 1;
             }
             patterns.retain(|pattern| pattern.count != 0);
             if patterns.is_empty() {
-                piece.remove(&key.0);
+                shard.remove(&key.0);
             }
         }
         if acl.pattern_type == PatternType::PREFIXED {
@@ -158,12 +157,12 @@ impl Acls {
                 }
             }
         }
-        let key = key.with(Key::of_principal(&acl.principal));
-        let piece = self.by_principal.piece(key.place());
-        if let Some(entries) = piece.get_mut(&key.0) {
+        let key = key.with(PatternHash::of_principal(&acl.principal));
+        let shard = self.by_principal.shard(key.shard_index());
+        if let Some(entries) = shard.get_mut(&key.0) {
             entries.retain(|(one, _)| *one != id);
             if entries.is_empty() {
-                piece.remove(&key.0);
+                shard.remove(&key.0);
             }
         }
         Some(acl)
@@ -181,8 +180,8 @@ impl Acls {
         if self.is_empty() {
             return found;
         }
-        let principals = [principal, WILDCARD_PRINCIPAL].map(|it| (it, Key::of_principal(it)));
-        let mut look = |pattern_type: PatternType, key: Key, name: &str| {
+        let principals = [principal, WILDCARD_PRINCIPAL].map(|it| (it, PatternHash::of_principal(it)));
+        let mut look = |pattern_type: PatternType, key: PatternHash, name: &str| {
             let is_this =
                 |one: (ResourceType, PatternType, &str)| one == (resource_type, pattern_type, name);
             let patterns = self.patterns.at(key).into_iter().flatten();
@@ -216,7 +215,7 @@ impl Acls {
             false
         };
         let literal = PatternType::LITERAL;
-        let key = |pattern_type, name: &str| Key::new(resource_type, pattern_type).text(name);
+        let key = |pattern_type, name: &str| PatternHash::new(resource_type, pattern_type).text(name);
         if look(literal, key(literal, name), name)
             || name != WILDCARD && look(literal, key(literal, WILDCARD), WILDCARD)
         {
@@ -224,7 +223,7 @@ impl Acls {
         }
         let prefixed = PatternType::PREFIXED;
         let sizes = (resource_type, 0)..=(resource_type, name.len());
-        let mut key = Key::new(resource_type, prefixed);
+        let mut key = PatternHash::new(resource_type, prefixed);
         let mut end = 0;
         for &(_, size) in self.prefix_sizes.range(sizes).map(|(size, _)| size) {
             key = key.bytes(&name.as_bytes()[end..size]);
@@ -241,19 +240,19 @@ impl Acls {
     }
 }
 
-impl Pattern {
+impl PatternCount {
     fn is_of(&self, acl: &Acl) -> bool {
         (self.resource_type, self.pattern_type) == (acl.resource_type, acl.pattern_type)
             && self.name == acl.name
     }
 }
 
-/// A hash that can go on: that of a longer name begins with that of its prefix (FNV-1a). Only who may change access
-/// control lists chooses what is kept under it.
+/// An incremental hash (FNV-1a): the hash of a name continues from that of its prefix. Collisions are no risk, because only clients that
+/// may alter ACLs choose the stored keys.
 #[derive(Debug, Clone, Copy)]
-struct Key(u64);
+struct PatternHash(u64);
 
-impl Key {
+impl PatternHash {
     fn new(resource_type: ResourceType, pattern_type: PatternType) -> Self {
         Self(0xcbf2_9ce4_8422_2325)
             .bytes(&resource_type.0.to_be_bytes())
@@ -274,7 +273,7 @@ impl Key {
         self.bytes(text.as_bytes())
     }
 
-    /// The key of a principal's entries for the pattern.
+    /// Returns the key of a principal's entries for this pattern.
     fn with(self, principal: Self) -> Self {
         Self(self.0.rotate_left(32) ^ principal.0).bytes(&[0])
     }
@@ -283,45 +282,45 @@ impl Key {
         Self::new(ResourceType(0), PatternType(0)).text(principal)
     }
 
-    fn place(self) -> usize {
-        // The middle bits: the map within the piece uses the others.
-        usize::from(u16::from_be_bytes([self.0.to_be_bytes()[3], self.0.to_be_bytes()[4]])) % PIECES
+    fn shard_index(self) -> usize {
+        // The middle bits choose the shard, because the shard's own map uses the others.
+        usize::from(u16::from_be_bytes([self.0.to_be_bytes()[3], self.0.to_be_bytes()[4]])) % SHARD_COUNT
     }
 }
 
-/// Ids are random.
-fn place(id: u128) -> usize {
+/// Returns the shard of an id. Ids are random, so their last bits spread evenly.
+fn shard_index(id: u128) -> usize {
     let [.., high, low] = id.to_be_bytes();
-    usize::from(u16::from_be_bytes([high, low])) % PIECES
+    usize::from(u16::from_be_bytes([high, low])) % SHARD_COUNT
 }
 
-/// A map cut into pieces that copies share.
+/// A map that is split into shards, which its copies share until they change them.
 #[derive(Debug, Clone)]
-struct Pieces<M>(Vec<Arc<M>>);
+struct ShardedMap<M>(Vec<Arc<M>>);
 
-impl<M: Default> Default for Pieces<M> {
+impl<M: Default> Default for ShardedMap<M> {
     fn default() -> Self {
-        Self(vec![Arc::default(); PIECES])
+        Self(vec![Arc::default(); SHARD_COUNT])
     }
 }
 
-impl<M: Clone> Pieces<M> {
-    fn piece(&mut self, place: usize) -> &mut M {
-        Arc::make_mut(&mut self.0[place])
+impl<M: Clone> ShardedMap<M> {
+    fn shard(&mut self, shard_index: usize) -> &mut M {
+        Arc::make_mut(&mut self.0[shard_index])
     }
 }
 
-impl<V> Pieces<PrehashedMap<V>> {
-    fn at(&self, key: Key) -> Option<&V> {
-        self.0[key.place()].get(&key.0)
+impl<V> ShardedMap<PrehashedMap<V>> {
+    fn at(&self, key: PatternHash) -> Option<&V> {
+        self.0[key.shard_index()].get(&key.0)
     }
 }
 
 /// A hasher for keys that are hashes.
 #[derive(Debug, Clone, Copy, Default)]
-struct AsItIs(u64);
+struct IdentityHasher(u64);
 
-impl Hasher for AsItIs {
+impl Hasher for IdentityHasher {
     fn write(&mut self, bytes: &[u8]) {
         for byte in bytes {
             self.0 = self.0.rotate_left(8) ^ u64::from(*byte);

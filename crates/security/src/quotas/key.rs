@@ -1,28 +1,28 @@
 //! The quantities that can be limited, by Kafka's names.
 
-/// The type of an entity: a user.
+/// The entity type of users.
 pub const USER: &str = "user";
-/// The type of an entity: a client id.
+/// The entity type of client ids.
 pub const CLIENT_ID: &str = "client-id";
-/// The type of an entity: an address.
+/// The entity type of IP addresses.
 pub const IP: &str = "ip";
 
-/// A key of a quota.
+/// The quantity that a quota limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Key {
-    /// Bytes of Produce requests a second.
+pub enum QuotaKey {
+    /// The bytes of Produce requests per second.
     ProducerByteRate,
     /// The bytes of Fetch responses per second.
     ConsumerByteRate,
-    /// Time of the broker's threads, in percent of one thread.
+    /// The time of the broker's threads, in percent of one thread.
     RequestPercentage,
-    /// Partitions that are created or deleted a second.
+    /// The partitions that are created or deleted per second.
     ControllerMutationRate,
-    /// New connections from an address a second.
+    /// The new connections from an address per second.
     ConnectionCreationRate,
 }
 
-impl Key {
+impl QuotaKey {
     pub const ALL: [Self; 5] = [
         Self::ProducerByteRate,
         Self::ConsumerByteRate,
@@ -45,12 +45,12 @@ impl Key {
         Self::ALL.into_iter().find(|key| key.name() == name)
     }
 
-    /// Addresses have a key of their own, users and clients the others.
-    pub fn is_of_addresses(self) -> bool {
+    /// Whether the key applies to IP addresses. All other keys apply to users and client ids.
+    pub fn applies_to_addresses(self) -> bool {
         self == Self::ConnectionCreationRate
     }
 
-    /// Must its value be a whole number?
+    /// Whether the limit must be a whole number.
     pub fn is_whole(self) -> bool {
         match self {
             Self::ProducerByteRate | Self::ConsumerByteRate | Self::ConnectionCreationRate => true,

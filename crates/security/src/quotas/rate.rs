@@ -1,43 +1,43 @@
-//! How much is used in a second, as Apache Kafka measures it.
+//! The usage per second, as Apache Kafka measures it.
 //!
 //! The rate is the sum of the newest samples, divided by the time since the first of them began. If there are fewer samples
 //! than the window has, the missing ones count as empty ones.
 
 use std::collections::VecDeque;
 
-use super::{Window, buckets::Forgettable};
+use super::{QuotaWindow, buckets::ExpiringUsage};
 
 /// The recent usage of a quota.
 #[derive(Debug, Default)]
-pub struct Rate {
-    samples: VecDeque<Sample>,
+pub struct SampledRate {
+    samples: VecDeque<RateSample>,
 }
 
 #[derive(Debug)]
-struct Sample {
+struct RateSample {
     began: i64,
-    /// When something was added last.
+    /// The time of the last addition to this sample.
     used: i64,
     sum: f64,
 }
 
-impl Rate {
-    /// Counts `amount`, which is negative if something is taken back. Returns how long (ms) to wait until the rate is down to
-    /// `limit` a second: 0 if it is not above.
-    pub fn record(&mut self, amount: f64, limit: f64, now: i64, window: Window) -> i64 {
+impl SampledRate {
+    /// Counts `amount`, which is negative for a refund. Returns the milliseconds until the rate has fallen to `limit` per second, or 0 if
+    /// it is not above the limit.
+    pub fn record(&mut self, amount: f64, limit: f64, now: i64, window: QuotaWindow) -> i64 {
         match self.samples.back_mut() {
             Some(newest) if now - newest.began < window.span_ms => {
                 newest.used = now;
                 newest.sum += amount;
             }
-            _ => self.samples.push_back(Sample { began: now, used: now, sum: amount }),
+            _ => self.samples.push_back(RateSample { began: now, used: now, sum: amount }),
         }
         self.wait_ms(limit, now, window)
     }
 
-    fn wait_ms(&mut self, limit: f64, now: i64, window: Window) -> i64 {
-        let remembered_ms = window.remembered_ms();
-        self.samples.retain(|sample| now - sample.used < remembered_ms);
+    fn wait_ms(&mut self, limit: f64, now: i64, window: QuotaWindow) -> i64 {
+        let total_ms = window.total_ms();
+        self.samples.retain(|sample| now - sample.used < total_ms);
         let began = self.samples.front().map_or(now, |sample| sample.began);
         let sum: f64 = self.samples.iter().map(|sample| sample.sum).sum();
         let elapsed_ms = elapsed_ms(now - began, window);
@@ -46,22 +46,22 @@ impl Rate {
     }
 }
 
-impl Forgettable for Rate {
-    fn is_forgotten(&self, now: i64, window: Window) -> bool {
+impl ExpiringUsage for SampledRate {
+    fn is_expired(&self, now: i64, window: QuotaWindow) -> bool {
         let newest = self.samples.back();
-        newest.is_none_or(|sample| window.remembered_ms() <= now - sample.used)
+        newest.is_none_or(|sample| window.total_ms() <= now - sample.used)
     }
 }
 
-/// The time by which the sum is divided: missing samples are added as whole ones.
+/// Returns the time by which the sum is divided. Each missing sample adds a whole span.
 #[expect(clippy::cast_precision_loss, reason = "milliseconds of a short window")]
-fn elapsed_ms(since_first_ms: i64, window: Window) -> f64 {
+fn elapsed_ms(since_first_ms: i64, window: QuotaWindow) -> f64 {
     let whole_ms = since_first_ms / window.span_ms * window.span_ms;
     let missing_ms = (window.shortest_ms() - whole_ms).max(0);
     (since_first_ms + missing_ms).max(1) as f64
 }
 
-/// To whole milliseconds. What does not fit is as long as can be said.
+/// Rounds to whole milliseconds, and saturates at the limits of `i64`.
 #[expect(clippy::cast_possible_truncation, reason = "`as` saturates")]
 pub(super) fn rounded(ms: f64) -> i64 {
     ms.round() as i64
@@ -71,7 +71,7 @@ pub(super) fn rounded(ms: f64) -> i64 {
 mod tests {
     use super::*;
 
-    const WINDOW: Window = Window { samples: 11, span_ms: 1000 };
+    const WINDOW: QuotaWindow = QuotaWindow { samples: 11, span_ms: 1000 };
 
     /// The waits are those of Apache Kafka 4.4.0's own classes.
     #[test]
@@ -163,7 +163,7 @@ mod tests {
     /// `at TIME use AMOUNT = WAIT`, one a line.
     #[track_caller]
     fn check(limit: f64, script: &str) {
-        let mut rate = Rate::default();
+        let mut rate = SampledRate::default();
         for line in script.lines().map(str::trim) {
             let words: Vec<&str> = line.split_whitespace().collect();
             let ["at", now, "use", amount, "=", wait] = words[..] else {
@@ -180,7 +180,7 @@ mod tests {
     #[test]
     fn over_time_a_client_gets_what_its_limit_says() {
         for size in [10.0, 700.0, 9_000.0] {
-            let mut rate = Rate::default();
+            let mut rate = SampledRate::default();
             let mut now = 0;
             let mut sum = 0.0;
             while now < 600_000 {
@@ -194,10 +194,10 @@ mod tests {
 
     #[test]
     fn what_is_over_is_forgotten() {
-        let mut rate = Rate::default();
-        assert!(rate.is_forgotten(0, WINDOW));
+        let mut rate = SampledRate::default();
+        assert!(rate.is_expired(0, WINDOW));
         rate.record(1.0, 1.0, 0, WINDOW);
-        assert!(!rate.is_forgotten(10_999, WINDOW));
-        assert!(rate.is_forgotten(11_000, WINDOW));
+        assert!(!rate.is_expired(10_999, WINDOW));
+        assert!(rate.is_expired(11_000, WINDOW));
     }
 }

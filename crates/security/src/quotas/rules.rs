@@ -1,9 +1,9 @@
-//! Which limit holds for a client.
+//! The choice of the quota that applies to a client.
 //!
 //! The first of these that has the key wins: user and client id, user and default client id, user, default user and client id,
 //! default user and default client id, default user, client id, default client id.
 //!
-//! The rule that wins also says who shares the limit. A rule for a user counts all its client ids together, a rule for a client
+//! The rule that wins also decides which clients share the limit. A rule for a user counts all its client ids together, a rule for a client
 //! id all its users. A default rule gives each name a limit of its own.
 
 use std::{
@@ -14,52 +14,52 @@ use std::{
 
 use immutable_chunkmap::map::Map;
 
-use super::key::{CLIENT_ID, IP, Key, USER};
+use super::key::{CLIENT_ID, IP, QuotaKey, USER};
 
 /// All quotas of a cluster. A clone shares its entries with the original.
 #[derive(Debug, Clone, Default)]
-pub struct Rules {
-    clients: HashMap<Key, Users>,
-    addresses: ByName<f64>,
+pub struct QuotaRules {
+    clients: HashMap<QuotaKey, KeyLimits>,
+    addresses: ValuesByName<f64>,
 }
 
-/// A limit, and the names that share it: `None` for a part that plays no role.
+/// A limit, and the user and client id that share it. A name is `None` if all its values share the limit.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Rule<'a> {
-    /// In the unit of its key, a second.
+pub struct QuotaRule<'a> {
+    /// The limit per second, in the unit of its key.
     pub limit: f64,
     pub user: Option<&'a str>,
     pub client_id: Option<&'a str>,
 }
 
-/// Something for each name, and for those without.
+/// A value for each name, and a default for all other names.
 #[derive(Debug, Clone)]
-struct ByName<T: Clone> {
+struct ValuesByName<T: Clone> {
     own: Map<Arc<str>, T, 16>,
     default: Option<T>,
 }
 
 /// The limits of one key.
 #[derive(Debug, Clone, Default)]
-struct Users {
-    users: ByName<User>,
+struct KeyLimits {
+    users: ValuesByName<UserLimits>,
     /// The limits for client ids of any user.
-    clients: ByName<f64>,
+    clients: ValuesByName<f64>,
 }
 
 #[derive(Debug, Clone, Default)]
-struct User {
-    clients: ByName<f64>,
+struct UserLimits {
+    clients: ValuesByName<f64>,
     all: Option<f64>,
 }
 
-impl<T: Clone> Default for ByName<T> {
+impl<T: Clone> Default for ValuesByName<T> {
     fn default() -> Self {
         Self { own: Map::new(), default: None }
     }
 }
 
-impl<T: Clone> ByName<T> {
+impl<T: Clone> ValuesByName<T> {
     /// Sets or removes the value of a name, or the default for `None`.
     fn set(&mut self, name: Option<&str>, value: Option<T>) {
         match (name, value) {
@@ -69,7 +69,7 @@ impl<T: Clone> ByName<T> {
         }
     }
 
-    /// The value that [`Self::set`] would replace.
+    /// Returns the value that [`Self::set`] would replace.
     fn get(&self, name: Option<&str>) -> Option<&T> {
         name.map_or(self.default.as_ref(), |name| self.own.get(name))
     }
@@ -83,9 +83,9 @@ impl<T: Clone> ByName<T> {
     }
 }
 
-impl Rules {
-    /// Reads the quotas of the metadata: for each entity, pairs of type and name (`None` for the default), the limits by key.
-    /// What is not known has no effect.
+impl QuotaRules {
+    /// Builds the rules from the metadata's quotas. An entity maps its types to names, with `None` for the default, and has its limits by
+    /// key. Unknown types and keys are ignored.
     pub fn new<'a>(
         quotas: impl IntoIterator<
             Item = (&'a BTreeMap<String, Option<String>>, &'a BTreeMap<String, f64>),
@@ -104,7 +104,7 @@ impl Rules {
         entity: &BTreeMap<String, Option<String>>,
         limits: &BTreeMap<String, f64>,
     ) {
-        for key in Key::ALL {
+        for key in QuotaKey::ALL {
             self.set_limit(entity, key, limits.get(key.name()).copied());
         }
     }
@@ -112,11 +112,11 @@ impl Rules {
     fn set_limit(
         &mut self,
         entity: &BTreeMap<String, Option<String>>,
-        key: Key,
+        key: QuotaKey,
         limit: Option<f64>,
     ) {
         let name = |kind: &str| entity.get(kind).map(Option::as_deref);
-        if let (Some(ip), true) = (name(IP), key.is_of_addresses()) {
+        if let (Some(ip), true) = (name(IP), key.applies_to_addresses()) {
             return self.addresses.set(ip, limit);
         }
         let mut limits = self.clients.remove(&key).unwrap_or_default();
@@ -143,8 +143,8 @@ impl Rules {
         self.clients.is_empty() && !self.has_addresses()
     }
 
-    /// Is any limit set for this key?
-    pub fn has(&self, key: Key) -> bool {
+    /// Whether any user or client id has a limit for this key.
+    pub fn has(&self, key: QuotaKey) -> bool {
         self.clients.contains_key(&key)
     }
 
@@ -152,20 +152,20 @@ impl Rules {
         !self.addresses.is_empty()
     }
 
-    /// The rule for this user with this client id, if there is one.
-    pub fn of<'a>(&self, key: Key, user: &'a str, client_id: &'a str) -> Option<Rule<'a>> {
+    /// Returns the rule that applies to this user with this client id, if any.
+    pub fn of<'a>(&self, key: QuotaKey, user: &'a str, client_id: &'a str) -> Option<QuotaRule<'a>> {
         let limits = self.clients.get(&key)?;
-        let of_user = |of: &User| {
-            let both = of.clients.of(client_id).map(|limit| Rule {
+        let of_user = |of: &UserLimits| {
+            let both = of.clients.of(client_id).map(|limit| QuotaRule {
                 limit: *limit,
                 user: Some(user),
                 client_id: Some(client_id),
             });
-            both.or(of.all.map(|limit| Rule { limit, user: Some(user), client_id: None }))
+            both.or(of.all.map(|limit| QuotaRule { limit, user: Some(user), client_id: None }))
         };
         let own = limits.users.own.get(user).and_then(of_user);
         own.or_else(|| limits.users.default.as_ref().and_then(of_user)).or_else(|| {
-            limits.clients.of(client_id).map(|limit| Rule {
+            limits.clients.of(client_id).map(|limit| QuotaRule {
                 limit: *limit,
                 user: None,
                 client_id: Some(client_id),
@@ -173,7 +173,7 @@ impl Rules {
         })
     }
 
-    /// How many connections an address may open in a second, if that is limited.
+    /// Returns how many connections the address may open per second, or `None` if it has no limit.
     pub fn of_address(&self, address: IpAddr) -> Option<f64> {
         if !self.has_addresses() {
             return None;
@@ -207,17 +207,17 @@ mod tests {
                 .map(|(entity, limit)| format!("{entity} = {}", limit + 1))
                 .collect();
             let rules = rules(&limits.join("\n"));
-            let found = rules.of(Key::ProducerByteRate, "a", "c").expect("a rule");
+            let found = rules.of(QuotaKey::ProducerByteRate, "a", "c").expect("a rule");
             let names = format!("{} {}", found.user.unwrap_or("-"), found.client_id.unwrap_or("-"));
             assert_eq!((found.limit, &*names), ((at + 1) as f64, shared[at]), "{}", order[at]);
-            assert_eq!(rules.of(Key::ConsumerByteRate, "a", "c"), None);
+            assert_eq!(rules.of(QuotaKey::ConsumerByteRate, "a", "c"), None);
         }
     }
 
     #[test]
     fn rules_for_others_do_not_hold() {
         let rules = rules("user=a client-id=c = 1\nuser=b = 2\nclient-id=d = 3");
-        let limit = |user, client| Some(rules.of(Key::ProducerByteRate, user, client)?.limit);
+        let limit = |user, client| Some(rules.of(QuotaKey::ProducerByteRate, user, client)?.limit);
         assert_eq!(limit("a", "c"), Some(1.0));
         assert_eq!(limit("a", "x"), None);
         assert_eq!(limit("b", "c"), Some(2.0));
@@ -230,15 +230,15 @@ mod tests {
         let rules = rules("ip=10.0.0.1 = 5\nip=* = 7");
         let of = |address: &str| rules.of_address(address.parse().expect("an address"));
         assert_eq!([of("10.0.0.1"), of("10.0.0.2")], [Some(5.0), Some(7.0)]);
-        assert!(!rules.has(Key::ProducerByteRate) && !rules.is_empty());
-        assert_eq!(Rules::default().of_address([10, 0, 0, 1].into()), None);
+        assert!(!rules.has(QuotaKey::ProducerByteRate) && !rules.is_empty());
+        assert_eq!(QuotaRules::default().of_address([10, 0, 0, 1].into()), None);
     }
 
     #[test]
     fn removing_an_entity_uncovers_the_next_rule_and_leaves_clones_alone() {
         let all =
             rules("user=a client-id=c = 1\nuser=a = 2\nuser=* = 3\nclient-id=c = 4\nip=* = 5");
-        let limit = |rules: &Rules| Some(rules.of(Key::ProducerByteRate, "a", "c")?.limit);
+        let limit = |rules: &QuotaRules| Some(rules.of(QuotaKey::ProducerByteRate, "a", "c")?.limit);
         let mut rules = all.clone();
         for (removed, left) in [
             ("user=a client-id=c", Some(2.0)),
@@ -264,21 +264,21 @@ mod tests {
     }
 
     /// `type=name ... = limit`, one a line; the name `*` is the default.
-    fn rules(text: &str) -> Rules {
+    fn rules(text: &str) -> QuotaRules {
         let quotas: Vec<_> = text
             .lines()
             .map(|line| {
                 let (names, limit) = line.split_once(" = ").expect("a limit");
                 let entity = entity(names);
                 let key = if entity.contains_key(IP) {
-                    Key::ConnectionCreationRate
+                    QuotaKey::ConnectionCreationRate
                 } else {
-                    Key::ProducerByteRate
+                    QuotaKey::ProducerByteRate
                 };
                 let limit = limit.parse().expect("a number");
                 (entity, BTreeMap::from([(key.name().to_owned(), limit)]))
             })
             .collect();
-        Rules::new(quotas.iter().map(|(entity, limits)| (entity, limits)))
+        QuotaRules::new(quotas.iter().map(|(entity, limits)| (entity, limits)))
     }
 }

@@ -1,13 +1,13 @@
-//! A bucket of tokens: the limit of a client that creates and deletes partitions, where one request may be worth thousands.
+//! The token bucket that limits the creation and deletion of partitions, where one request may count for thousands.
 //!
-//! The bucket holds what its limit gives in a whole window, and a request may take more than is in it. The next request has
+//! The bucket holds the allowance of a whole window, and a request may take more than is in it. The next request has
 //! to wait until the bucket is no longer below zero.
 
-use super::{Window, buckets::Forgettable, rate::rounded};
+use super::{QuotaWindow, buckets::ExpiringUsage, rate::rounded};
 
 #[derive(Debug, Default)]
-pub struct Tokens {
-    /// `None` is a full bucket.
+pub struct TokenBucket {
+    /// `None` means that the bucket is full.
     taken: Option<TakenTokens>,
 }
 
@@ -20,9 +20,9 @@ struct TakenTokens {
     full_at: i64,
 }
 
-impl Tokens {
-    /// Returns how long (ms) to wait until the bucket is no longer below zero: 0 if it is not.
-    pub fn wait_ms(&self, limit: f64, now: i64, window: Window) -> i64 {
+impl TokenBucket {
+    /// Returns the milliseconds until the bucket is no longer below zero, or 0 if it is not below zero.
+    pub fn wait_ms(&self, limit: f64, now: i64, window: QuotaWindow) -> i64 {
         let left = size(limit, window) - self.missing(limit, now);
         if left < 0.0 { rounded(-left / limit * 1000.0) } else { 0 }
     }
@@ -44,33 +44,33 @@ impl Tokens {
     }
 }
 
-impl Forgettable for Tokens {
-    fn is_forgotten(&self, now: i64, _: Window) -> bool {
+impl ExpiringUsage for TokenBucket {
+    fn is_expired(&self, now: i64, _: QuotaWindow) -> bool {
         self.taken.as_ref().is_none_or(|it| it.full_at <= now)
     }
 }
 
 #[expect(clippy::cast_precision_loss, reason = "milliseconds of a short window")]
-fn size(limit: f64, window: Window) -> f64 {
-    limit * window.remembered_ms() as f64 / 1000.0
+fn size(limit: f64, window: QuotaWindow) -> f64 {
+    limit * window.total_ms() as f64 / 1000.0
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const WINDOW: Window = Window { samples: 11, span_ms: 1000 };
+    const WINDOW: QuotaWindow = QuotaWindow { samples: 11, span_ms: 1000 };
 
     #[test]
     fn one_request_may_take_more_than_there_is() {
-        let mut tokens = Tokens::default();
+        let mut tokens = TokenBucket::default();
         tokens.take(11.0, 1.0, 0);
         assert_eq!(tokens.wait_ms(1.0, 0, WINDOW), 0, "the bucket is just empty");
         tokens.take(5.0, 1.0, 0);
         assert_eq!(tokens.wait_ms(1.0, 0, WINDOW), 5000);
         assert_eq!(tokens.wait_ms(1.0, 4900, WINDOW), 100);
         assert_eq!(tokens.wait_ms(1.0, 5000, WINDOW), 0);
-        assert!(!tokens.is_forgotten(15_999, WINDOW));
-        assert!(tokens.is_forgotten(16_000, WINDOW));
+        assert!(!tokens.is_expired(15_999, WINDOW));
+        assert!(tokens.is_expired(16_000, WINDOW));
     }
 }

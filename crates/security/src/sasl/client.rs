@@ -1,10 +1,10 @@
-//! The side that logs in: brokers to each other and to controllers, and tools.
+//! The client's side of SASL, by which nodes and tools authenticate.
 
 use std::{fmt, pin::Pin, sync::Arc};
 
-use super::{Mechanism, Secret, gssapi, jaas, oauthbearer, plain, scram};
+use super::{SaslMechanism, Secret, gssapi, jaas, oauthbearer, plain, scram};
 
-/// How long a token lives that this side makes for itself, if nothing else is said.
+/// The default lifetime of an unsigned token that this side creates.
 const UNSECURED_LIFETIME_SECONDS: i64 = 3600;
 
 /// The credentials with which this side authenticates.
@@ -15,90 +15,90 @@ pub enum SaslCredentials {
         password: Secret,
     },
     Scram {
-        hash: scram::Hash,
+        hash: scram::ScramHash,
         user: String,
         password: Secret,
-        /// User and password are the id and the HMAC of a delegation token.
+        /// Whether the user and the password are the id and the HMAC of a delegation token.
         by_token: bool,
     },
-    /// A token that this side makes for itself, as clients in tests do.
+    /// An unsigned token that this side creates, as clients in tests do.
     Unsecured {
         user: String,
         lifetime_ms: i64,
     },
-    /// A token of an issuer.
+    /// A token from an OAuth issuer.
     Issued {
         /// The name is for messages only. The server reads the user from the token.
         user: String,
-        tokens: Arc<dyn Tokens>,
+        tokens: Arc<dyn TokenSource>,
     },
     Kerberos(gssapi::KerberosCredentials),
 }
 
-/// Gets tokens from an issuer. That needs sockets, so a crate above this one does it.
-pub trait Tokens: fmt::Debug + Send + Sync {
-    /// Returns when there is a token, or when waiting for one is of no use.
+/// A source of an issuer's tokens. Fetching them needs sockets, so a higher crate implements this.
+pub trait TokenSource: fmt::Debug + Send + Sync {
+    /// Waits until there is a token, or until further waiting is useless.
     fn prepare(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
 
     /// Returns the first message of an authentication, or the reason why there is no token.
     fn message(&self, now_ms: i64) -> Result<Vec<u8>, String>;
 
-    /// A server has refused the token. The issuer may have withdrawn its key, so a new token may help.
+    /// Notes that a server has refused the token. The issuer may have withdrawn its key, so a new token may help.
     fn note_refusal(&self);
 }
 
-/// Why this side gives up.
+/// Why the client's side of an authentication has failed.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub enum SaslClientError {
     #[error(transparent)]
-    Scram(scram::ClientError),
-    /// The server refuses the token, for the reason in its words.
+    Scram(scram::ScramClientError),
+    /// The server has refused the token, with this reason.
     #[error("the server refuses the token: {0}")]
     Token(String),
     /// The issuer has given no token. This is only a text, so that no caller mistakes the issuer's IO error for that of the server.
     #[error("{0}")]
     Issuer(String),
     #[error(transparent)]
-    Kerberos(gssapi::Error),
-    /// The server has more to say when everything was said.
+    Kerberos(gssapi::KerberosError),
+    /// The server has sent data after the last step of the exchange.
     #[error("the server's response is malformed")]
     Unexpected,
 }
 
-/// The message to send next, and whether the response to it can be the last one.
+/// The message to send next, and the state that handles the server's response to it.
 #[derive(Debug)]
-pub struct Step {
+pub struct SaslClientStep {
     pub message: Vec<u8>,
-    pub next: Next,
+    pub next: SaslContinuation,
 }
 
 #[derive(Debug)]
-pub struct Next(AwaitedMessage);
+pub struct SaslContinuation(AwaitedMessage);
 
 #[derive(Debug)]
 enum AwaitedMessage {
     Nothing,
-    Challenge(scram::Client),
+    Challenge(scram::ScramClient),
     Signature(scram::ExpectedSignature),
     Verdict,
-    Context(gssapi::Client),
+    Context(gssapi::GssapiClient),
 }
 
 impl SaslCredentials {
-    pub fn new(mechanism: Mechanism, user: &str, password: &Secret) -> Option<Self> {
+    pub fn new(mechanism: SaslMechanism, user: &str, password: &Secret) -> Option<Self> {
         let user = user.to_owned();
         let password = password.clone();
         Some(match mechanism {
-            Mechanism::Plain => Self::Plain { user, password },
-            Mechanism::Scram(hash) => Self::Scram { hash, user, password, by_token: false },
-            Mechanism::OAuthBearer | Mechanism::Gssapi => return None,
+            SaslMechanism::Plain => Self::Plain { user, password },
+            SaslMechanism::Scram(hash) => Self::Scram { hash, user, password, by_token: false },
+            SaslMechanism::OAuthBearer | SaslMechanism::Gssapi => return None,
         })
     }
 
     /// Reads this side's credentials from a JAAS entry. Kerberos [needs more](gssapi::KerberosCredentials::new).
-    pub fn of(entry: &jaas::Entry, mechanism: Mechanism) -> Option<Self> {
+    pub fn of(entry: &jaas::JaasEntry, mechanism: SaslMechanism) -> Option<Self> {
         let option = |name: &str| entry.option(name).map(Secret::reveal);
-        if mechanism == Mechanism::OAuthBearer {
+        if mechanism == SaslMechanism::OAuthBearer {
             let lifetime = option("unsecuredLoginLifetimeSeconds").and_then(|it| it.parse().ok());
             return Some(Self::Unsecured {
                 user: option("unsecuredLoginStringClaim_sub")?.to_owned(),
@@ -113,12 +113,12 @@ impl SaslCredentials {
         Some(credentials)
     }
 
-    pub fn mechanism(&self) -> Mechanism {
+    pub fn mechanism(&self) -> SaslMechanism {
         match self {
-            Self::Plain { .. } => Mechanism::Plain,
-            Self::Scram { hash, .. } => Mechanism::Scram(*hash),
-            Self::Unsecured { .. } | Self::Issued { .. } => Mechanism::OAuthBearer,
-            Self::Kerberos(_) => Mechanism::Gssapi,
+            Self::Plain { .. } => SaslMechanism::Plain,
+            Self::Scram { hash, .. } => SaslMechanism::Scram(*hash),
+            Self::Unsecured { .. } | Self::Issued { .. } => SaslMechanism::OAuthBearer,
+            Self::Kerberos(_) => SaslMechanism::Gssapi,
         }
     }
 
@@ -140,14 +140,14 @@ impl SaslCredentials {
     }
 
     /// Notes why an authentication has failed.
-    pub fn note_failure(&self, err: &Error) {
-        if let (Self::Issued { tokens, .. }, Error::Token(_)) = (self, err) {
+    pub fn note_failure(&self, err: &SaslClientError) {
+        if let (Self::Issued { tokens, .. }, SaslClientError::Token(_)) = (self, err) {
             tokens.note_refusal();
         }
     }
 
-    /// Returns the first message for `host`. `now_ms` is the time of day. This may block, because Kerberos requests a ticket.
-    pub fn begin(&self, host: &str, now_ms: i64) -> Result<Step, Error> {
+    /// Returns the first message for `host`. `now_ms` is the wall-clock time. This may block, because Kerberos requests a ticket.
+    pub fn begin(&self, host: &str, now_ms: i64) -> Result<SaslClientStep, SaslClientError> {
         let (message, next) = match self {
             Self::Plain { user, password } => {
                 (plain::message(user, password), AwaitedMessage::Nothing)
@@ -155,49 +155,49 @@ impl SaslCredentials {
             Self::Scram { hash, user, password, by_token } => {
                 let nonce = scram::new_nonce();
                 let (client, message) =
-                    scram::Client::begin(*hash, user, password, *by_token, &nonce);
+                    scram::ScramClient::begin(*hash, user, password, *by_token, &nonce);
                 (message, AwaitedMessage::Challenge(client))
             }
             Self::Unsecured { user, lifetime_ms } => {
                 let token = oauthbearer::unsecured_token(user, now_ms, *lifetime_ms);
-                (oauthbearer::Message::new(&token).to_bytes(), AwaitedMessage::Verdict)
+                (oauthbearer::BearerMessage::new(&token).to_bytes(), AwaitedMessage::Verdict)
             }
             Self::Issued { tokens, .. } => {
-                let message = tokens.message(now_ms).map_err(Error::Issuer)?;
+                let message = tokens.message(now_ms).map_err(SaslClientError::Issuer)?;
                 (message, AwaitedMessage::Verdict)
             }
             Self::Kerberos(credentials) => {
-                let (client, message) = credentials.begin(host).map_err(Error::Kerberos)?;
+                let (client, message) = credentials.begin(host).map_err(SaslClientError::Kerberos)?;
                 (message, AwaitedMessage::Context(client))
             }
         };
-        Ok(Step { message, next: Next(next) })
+        Ok(SaslClientStep { message, next: SaslContinuation(next) })
     }
 }
 
-impl Next {
+impl SaslContinuation {
     /// Reads the server's response. Returns `None` once this side is authenticated.
-    pub fn handle_response(self, message: &[u8]) -> Result<Option<Step>, Error> {
+    pub fn handle_response(self, message: &[u8]) -> Result<Option<SaslClientStep>, SaslClientError> {
         match self.0 {
             AwaitedMessage::Challenge(client) => {
-                let (expected, message) = client.prove(message).map_err(Error::Scram)?;
-                let next = Next(AwaitedMessage::Signature(expected));
-                Ok(Some(Step { message, next }))
+                let (expected, message) = client.prove(message).map_err(SaslClientError::Scram)?;
+                let next = SaslContinuation(AwaitedMessage::Signature(expected));
+                Ok(Some(SaslClientStep { message, next }))
             }
             AwaitedMessage::Signature(expected) => {
-                expected.verify(message).map_err(Error::Scram)?;
+                expected.verify(message).map_err(SaslClientError::Scram)?;
                 Ok(None)
             }
             AwaitedMessage::Context(mut client) => {
-                let message = client.handle_response(message).map_err(Error::Kerberos)?;
+                let message = client.handle_response(message).map_err(SaslClientError::Kerberos)?;
                 Ok(message
-                    .map(|message| Step { message, next: Next(AwaitedMessage::Context(client)) }))
+                    .map(|message| SaslClientStep { message, next: SaslContinuation(AwaitedMessage::Context(client)) }))
             }
             AwaitedMessage::Nothing | AwaitedMessage::Verdict if message.is_empty() => Ok(None),
             AwaitedMessage::Verdict => {
-                Err(Error::Token(String::from_utf8_lossy(message).into_owned()))
+                Err(SaslClientError::Token(String::from_utf8_lossy(message).into_owned()))
             }
-            AwaitedMessage::Nothing => Err(Error::Unexpected),
+            AwaitedMessage::Nothing => Err(SaslClientError::Unexpected),
         }
     }
 }

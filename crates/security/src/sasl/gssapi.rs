@@ -7,9 +7,9 @@
 //! wrapped: the layer that is wanted, a name ->    nothing
 //! ```
 //!
-//! - There is no such layer here: TLS encrypts connections.
-//! - The ticket says who the client is. The name that it sends at the end has no meaning, as in Apache Kafka.
-//! - Everything here may read files, and clients call the key distribution center. It is not for threads that serve others.
+//! - No security layer is offered, because TLS encrypts connections.
+//! - The ticket identifies the client. The name that the client sends at the end is ignored, as in Apache Kafka.
+//! - Every function may block: it may read files, and a client calls the key distribution center.
 
 #[cfg(feature = "gssapi")]
 mod library;
@@ -18,29 +18,29 @@ mod library;
 #[path = "gssapi/missing.rs"]
 mod library;
 
-use self::library::Context;
-use super::{AuthenticationRefusal, Secret, jaas, kerberos::Rules};
+use self::library::GssContext;
+use super::{AuthenticationRefusal, Secret, jaas, kerberos::KerberosNameRules};
 
-/// Can this program do it? It needs the system's Kerberos library, so it is a feature of the build.
+/// Whether this build supports GSSAPI. It needs the system's Kerberos library, so it is a Cargo feature.
 pub const IS_PRESENT: bool = library::IS_PRESENT;
 
-/// The bit that says: no layer.
+/// The bit that stands for "no security layer".
 const NO_LAYER: u8 = 1;
 
-/// No layer, and the 64 KiB that Java's servers name as their largest message in one.
+/// The server's offer: no security layer, and the maximum message size of 64 KiB that Java's servers name.
 const OFFER: [u8; 4] = [NO_LAYER, 1, 0, 0];
 
-/// How a listener lets clients in.
+/// The Kerberos identity of a listener, with its rules for the names of users.
 #[derive(Debug, Clone)]
-pub struct Service {
-    keys: Keys,
-    rules: Rules,
+pub struct KerberosService {
+    keys: KeytabPrincipal,
+    rules: KerberosNameRules,
 }
 
-/// Keys in a file, and whose they are.
+/// A principal, and the keytab that has its keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Keys {
-    /// `None`: where the system has them, which is `/etc/krb5.keytab` or what `KRB5_KTNAME` names.
+struct KeytabPrincipal {
+    /// `None` means the system's keytab: the file that `KRB5_KTNAME` names, or `/etc/krb5.keytab`.
     keytab: Option<String>,
     principal: String,
 }
@@ -48,30 +48,30 @@ struct Keys {
 /// The credentials with which this side authenticates by Kerberos.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KerberosCredentials {
-    /// The first part of the others' names.
+    /// The first part of the servers' principals, such as `kafka`.
     service: String,
-    tickets: Tickets,
+    tickets: TicketSource,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Tickets {
-    /// This side gets them itself.
-    ByKeys(Keys),
-    /// `kinit` has got them. `None`: where the system has them.
+enum TicketSource {
+    /// This side requests tickets with the keys of a keytab.
+    ByKeys(KeytabPrincipal),
+    /// `kinit` has put the tickets into this cache. `None` means the system's default cache.
     In(Option<String>),
 }
 
 /// The server's side of one authentication.
 #[derive(Debug)]
-pub struct Server {
-    context: Context,
+pub struct GssapiServer {
+    context: GssContext,
     awaited: AwaitedMessage,
 }
 
 #[derive(Debug, Clone, Copy)]
 enum AwaitedMessage {
     Token,
-    /// The client has nothing more to say for the context.
+    /// The context is complete, and the client must send an empty message.
     Nothing,
     Layer,
 }
@@ -80,13 +80,13 @@ enum AwaitedMessage {
 #[derive(Debug)]
 pub enum ServerStep {
     Continue(Vec<u8>),
-    /// The user has logged in. There is nothing more to say.
+    /// The exchange has ended, and has authenticated this user.
     Done(String),
 }
 
-/// Why a client is not let in.
+/// Why a client is not authenticated.
 #[derive(Debug)]
-pub enum Failure {
+pub enum GssapiRefusal {
     Refused(AuthenticationRefusal),
     /// The client may succeed if it tries again, so it must not be told that its credentials are wrong.
     Temporary(String),
@@ -94,38 +94,38 @@ pub enum Failure {
 
 /// The client's side of one authentication.
 #[derive(Debug)]
-pub struct Client {
-    context: Context,
+pub struct GssapiClient {
+    context: GssContext,
     has_chosen: bool,
 }
 
 /// An error of the Kerberos library.
 #[derive(Debug, thiserror::Error)]
 #[error("{reason}")]
-pub struct Error {
+pub struct KerberosError {
     reason: String,
     is_temporary: bool,
     keytab: Option<String>,
 }
 
-impl Keys {
-    fn of(entry: &jaas::Entry) -> Result<Self, String> {
+impl KeytabPrincipal {
+    fn of(entry: &jaas::JaasEntry) -> Result<Self, String> {
         let principal = text(entry, "principal").ok_or("must have principal=\"...\"")?;
         Ok(Self { keytab: text(entry, "keyTab"), principal })
     }
 }
 
-fn text(entry: &jaas::Entry, option: &str) -> Option<String> {
+fn text(entry: &jaas::JaasEntry, option: &str) -> Option<String> {
     entry.option(option).map(|it| it.reveal().to_owned())
 }
 
-fn is_true(entry: &jaas::Entry, option: &str) -> bool {
+fn is_true(entry: &jaas::JaasEntry, option: &str) -> bool {
     let value = entry.option(option).map(Secret::reveal);
     value.is_some_and(|it| it.eq_ignore_ascii_case("true"))
 }
 
-/// The name of the service is part of the JAAS text or a setting, `sasl.kerberos.service.name`.
-fn service(entry: &jaas::Entry, set: Option<&str>) -> Result<String, String> {
+/// Returns the service's name, from the JAAS entry or from `set`, which is the value of `sasl.kerberos.service.name`.
+fn service(entry: &jaas::JaasEntry, set: Option<&str>) -> Result<String, String> {
     match (text(entry, "serviceName"), set) {
         (Some(own), Some(set)) if own != set => {
             Err(format!("has serviceName {own}, and sasl.kerberos.service.name is {set}"))
@@ -136,14 +136,14 @@ fn service(entry: &jaas::Entry, set: Option<&str>) -> Result<String, String> {
     }
 }
 
-impl Service {
-    /// An error follows the name of the JAAS text.
-    pub fn new(entry: &jaas::Entry, set: Option<&str>, rules: Rules) -> Result<Self, String> {
+impl KerberosService {
+    /// Reads a listener's JAAS entry. An error continues a sentence that begins with the entry's name.
+    pub fn new(entry: &jaas::JaasEntry, set: Option<&str>, rules: KerberosNameRules) -> Result<Self, String> {
         service(entry, set)?;
         if !is_true(entry, "useKeyTab") {
             return Err("must have useKeyTab=true, keyTab and principal".to_owned());
         }
-        let keys = Keys::of(entry)?;
+        let keys = KeytabPrincipal::of(entry)?;
         let name = keys.principal.split('@').next().unwrap_or_default();
         // Clients request a ticket to the host that they connect to.
         if name.split('/').filter(|part| !part.is_empty()).count() != 2 {
@@ -155,10 +155,10 @@ impl Service {
         Ok(Self { keys, rules })
     }
 
-    /// Are the keys there?
-    pub fn check(&self) -> Result<(), Error> {
+    /// Checks that the keytab has usable keys for the principal.
+    pub fn check(&self) -> Result<(), KerberosError> {
         let keytab = self.keys.keytab.clone().or_else(|| std::env::var("KRB5_KTNAME").ok());
-        Context::accept(&self.keys).map(drop).map_err(|err| Error { keytab, ..err })
+        GssContext::accept(&self.keys).map(drop).map_err(|err| KerberosError { keytab, ..err })
     }
 
     /// Returns the user that the rules make of the service's own principal.
@@ -172,18 +172,18 @@ impl Service {
         self.rules.user(&qualified, &realm).ok()
     }
 
-    /// A client has chosen to log in here.
-    pub fn begin(&self) -> Result<Server, Failure> {
-        let context = Context::accept(&self.keys).map_err(|err| {
-            // This side is at fault, and may be mended.
-            Failure::Temporary(format!("the keys of {} cannot be used: {err}", self.keys.principal))
+    /// Begins the authentication of a client that has chosen GSSAPI.
+    pub fn begin(&self) -> Result<GssapiServer, GssapiRefusal> {
+        let context = GssContext::accept(&self.keys).map_err(|err| {
+            // The fault is the server's, and an operator may fix it, so the client may try again.
+            GssapiRefusal::Temporary(format!("the keys of {} cannot be used: {err}", self.keys.principal))
         })?;
-        Ok(Server { context, awaited: AwaitedMessage::Token })
+        Ok(GssapiServer { context, awaited: AwaitedMessage::Token })
     }
 }
 
-impl Server {
-    pub fn take(&mut self, message: &[u8], service: &Service) -> Result<ServerStep, Failure> {
+impl GssapiServer {
+    pub fn take(&mut self, message: &[u8], service: &KerberosService) -> Result<ServerStep, GssapiRefusal> {
         match self.awaited {
             AwaitedMessage::Token => {
                 let token = self.context.step(Some(message))?;
@@ -209,22 +209,22 @@ impl Server {
         }
     }
 
-    fn offer(&mut self) -> Result<ServerStep, Failure> {
+    fn offer(&mut self) -> Result<ServerStep, GssapiRefusal> {
         self.awaited = AwaitedMessage::Layer;
         Ok(ServerStep::Continue(self.context.wrap(&OFFER)?))
     }
 }
 
-fn refused(reason: &str) -> Failure {
-    Failure::Refused(AuthenticationRefusal::silently(reason))
+fn refused(reason: &str) -> GssapiRefusal {
+    GssapiRefusal::Refused(AuthenticationRefusal::silently(reason))
 }
 
 impl KerberosCredentials {
-    /// An error follows the name of the JAAS text.
-    pub fn new(entry: &jaas::Entry, set: Option<&str>) -> Result<Self, String> {
+    /// Reads a client's JAAS entry. An error continues a sentence that begins with the entry's name.
+    pub fn new(entry: &jaas::JaasEntry, set: Option<&str>) -> Result<Self, String> {
         let tickets = match (is_true(entry, "useKeyTab"), is_true(entry, "useTicketCache")) {
-            (true, _) => Tickets::ByKeys(Keys::of(entry)?),
-            (false, true) => Tickets::In(text(entry, "ticketCache")),
+            (true, _) => TicketSource::ByKeys(KeytabPrincipal::of(entry)?),
+            (false, true) => TicketSource::In(text(entry, "ticketCache")),
             (false, false) => {
                 let why = "must have useKeyTab=true, keyTab and principal, or useTicketCache=true";
                 return Err(why.to_owned());
@@ -235,28 +235,28 @@ impl KerberosCredentials {
 
     /// Uses the ticket cache of the user who has run `kinit`.
     pub fn by_tickets(service: &str) -> Self {
-        Self { service: service.to_owned(), tickets: Tickets::In(None) }
+        Self { service: service.to_owned(), tickets: TicketSource::In(None) }
     }
 
     pub fn user(&self) -> &str {
         match &self.tickets {
-            Tickets::ByKeys(keys) => &keys.principal,
-            Tickets::In(_) => "of the ticket cache",
+            TicketSource::ByKeys(keys) => &keys.principal,
+            TicketSource::In(_) => "of the ticket cache",
         }
     }
 
-    /// Also returns the first message to `host`.
-    pub fn begin(&self, host: &str) -> Result<(Client, Vec<u8>), Error> {
-        let mut context = Context::initiate(&self.tickets, &self.service, host)?;
+    /// Begins an authentication to `host`, and returns its state and the first message.
+    pub fn begin(&self, host: &str) -> Result<(GssapiClient, Vec<u8>), KerberosError> {
+        let mut context = GssContext::initiate(&self.tickets, &self.service, host)?;
         let token = context.step(None)?;
-        let client = Client { context, has_chosen: false };
+        let client = GssapiClient { context, has_chosen: false };
         Ok((client, token))
     }
 }
 
-impl Client {
+impl GssapiClient {
     /// Returns the next message to send, or `None` once this side is authenticated.
-    pub fn handle_response(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    pub fn handle_response(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, KerberosError> {
         if !self.context.is_complete() {
             return self.context.step(Some(message)).map(Some);
         }
@@ -264,19 +264,19 @@ impl Client {
             return if message.is_empty() {
                 Ok(None)
             } else {
-                Err(Error::new("the server's last response is malformed"))
+                Err(KerberosError::new("the server's last response is malformed"))
             };
         }
         let offer = self.context.unwrap(message)?;
         if offer.first().is_none_or(|layers| layers & NO_LAYER == 0) {
-            return Err(Error::new("the server wants a layer over the connection"));
+            return Err(KerberosError::new("the server wants a layer over the connection"));
         }
         self.has_chosen = true;
         self.context.wrap(&[NO_LAYER, 0, 0, 0]).map(Some)
     }
 }
 
-impl Error {
+impl KerberosError {
     pub fn keytab(&self) -> Option<&std::path::Path> {
         let name = self.keytab.as_deref()?;
         Some(name.trim_prefix("FILE:").as_ref())
@@ -286,8 +286,8 @@ impl Error {
     }
 }
 
-impl From<Error> for Failure {
-    fn from(err: Error) -> Self {
+impl From<KerberosError> for GssapiRefusal {
+    fn from(err: KerberosError) -> Self {
         if err.is_temporary {
             Self::Temporary(err.reason)
         } else {
@@ -302,15 +302,15 @@ mod tests {
 
     const MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule required";
 
-    fn entry(options: &str) -> jaas::Entry {
+    fn entry(options: &str) -> jaas::JaasEntry {
         jaas::parse(&format!("{MODULE} {options};")).expect("an entry")
     }
 
     #[test]
     fn a_listener_needs_the_keys_of_its_host_and_the_name_of_its_service() {
         let service = |options: &str, set| {
-            let rules = Rules::parse(&["DEFAULT".to_owned()]).expect("rules");
-            Service::new(&entry(options), set, rules)
+            let rules = KerberosNameRules::parse(&["DEFAULT".to_owned()]).expect("rules");
+            KerberosService::new(&entry(options), set, rules)
         };
         let keys = "useKeyTab=true storeKey=true keyTab=\"/etc/kafka.keytab\"";
         let good = format!("{keys} principal=\"kafka/b.example.com@EXAMPLE.COM\"");
@@ -336,7 +336,7 @@ mod tests {
         let by_keys = credentials("useKeyTab=true principal=\"a@X\"").expect("credentials");
         assert_eq!(by_keys.user(), "a@X");
         let cache = credentials("useTicketCache=true ticketCache=\"/tmp/a\"").expect("credentials");
-        assert_eq!(cache.tickets, Tickets::In(Some("/tmp/a".to_owned())));
+        assert_eq!(cache.tickets, TicketSource::In(Some("/tmp/a".to_owned())));
         assert_eq!(
             credentials("useTicketCache=true"),
             Ok(KerberosCredentials::by_tickets("kafka"))

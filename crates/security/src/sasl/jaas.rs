@@ -5,45 +5,45 @@
 //! a file              KafkaServer { org.apache...PlainLoginModule required user_alice="secret"; };
 //! ```
 //!
-//! Four modules are known by name, and none is ever loaded: what others do in Java may be anything. Errors never show a
+//! Four login modules are recognized by name. No other can be used, because no Java class is ever loaded. Errors never show a
 //! value, because most of them are passwords.
 
 use std::{collections::BTreeMap, fmt};
 
-use super::{Mechanism, Secret};
+use super::{SaslMechanism, Secret};
 
-/// One module with its options.
+/// A login module with its options.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Entry {
-    pub module: Module,
+pub struct JaasEntry {
+    pub module: JaasModule,
     options: BTreeMap<String, Secret>,
 }
 
 /// A login module, which a client or a server uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Module {
+pub enum JaasModule {
     Plain,
     Scram,
     OAuthBearer,
     Kerberos,
 }
 
-const MODULES: [(&str, Module); 4] = [
-    ("org.apache.kafka.common.security.plain.PlainLoginModule", Module::Plain),
-    ("org.apache.kafka.common.security.scram.ScramLoginModule", Module::Scram),
-    ("org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule", Module::OAuthBearer),
-    ("com.sun.security.auth.module.Krb5LoginModule", Module::Kerberos),
+const MODULES: [(&str, JaasModule); 4] = [
+    ("org.apache.kafka.common.security.plain.PlainLoginModule", JaasModule::Plain),
+    ("org.apache.kafka.common.security.scram.ScramLoginModule", JaasModule::Scram),
+    ("org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule", JaasModule::OAuthBearer),
+    ("com.sun.security.auth.module.Krb5LoginModule", JaasModule::Kerberos),
 ];
 
-/// Why a text cannot be used: a sentence that says what to do.
+/// Why a JAAS text cannot be used. The reason is a sentence that says what to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Error {
-    /// Where, from 1 on.
+pub struct JaasError {
+    /// The line of the error, counted from 1.
     pub line: usize,
     pub reason: String,
 }
 
-impl fmt::Display for Error {
+impl fmt::Display for JaasError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.line {
             0 | 1 => f.write_str(&self.reason),
@@ -52,20 +52,20 @@ impl fmt::Display for Error {
     }
 }
 
-impl std::error::Error for Error {}
+impl std::error::Error for JaasError {}
 
-impl Module {
-    pub fn serves(self, mechanism: Mechanism) -> bool {
+impl JaasModule {
+    pub fn serves(self, mechanism: SaslMechanism) -> bool {
         match mechanism {
-            Mechanism::Plain => self == Self::Plain,
-            Mechanism::Scram(_) => self == Self::Scram,
-            Mechanism::OAuthBearer => self == Self::OAuthBearer,
-            Mechanism::Gssapi => self == Self::Kerberos,
+            SaslMechanism::Plain => self == Self::Plain,
+            SaslMechanism::Scram(_) => self == Self::Scram,
+            SaslMechanism::OAuthBearer => self == Self::OAuthBearer,
+            SaslMechanism::Gssapi => self == Self::Kerberos,
         }
     }
 }
 
-impl Entry {
+impl JaasEntry {
     pub fn option(&self, name: &str) -> Option<&Secret> {
         self.options.get(name)
     }
@@ -74,14 +74,14 @@ impl Entry {
         self.options.iter().map(|(name, value)| (name.as_str(), value))
     }
 
-    /// Two entries of the same module as one. Kafka takes each option from the first that has it.
-    pub fn followed_by(self, mut later: Entry) -> Entry {
+    /// Merges two entries of the same module. As in Kafka, an option comes from the first entry that has it.
+    pub fn followed_by(self, mut later: JaasEntry) -> JaasEntry {
         later.options.extend(self.options);
         later
     }
 
-    /// Puts Java's properties in the place of each `${name}`, as Java does in files. Fails if one is not set: the reference
-    /// itself would be the password.
+    /// Replaces each `${name}` by that system property, as Java does in files. Fails if a property is not set, because the reference itself
+    /// would become the password.
     pub fn expand(&mut self, property: impl Fn(&str) -> Option<String>) -> Result<(), String> {
         for (option, value) in &mut self.options {
             let mut expanded = String::new();
@@ -106,9 +106,9 @@ impl Entry {
     }
 }
 
-/// Reads the value of `sasl.jaas.config`: exactly one module.
-pub fn parse(text: &str) -> Result<Entry, Error> {
-    let mut parser = Parser::new(text);
+/// Parses the value of `sasl.jaas.config`, which must have exactly one module.
+pub fn parse(text: &str) -> Result<JaasEntry, JaasError> {
+    let mut parser = JaasParser::new(text);
     let entry = parser.entry()?;
     match parser.next()? {
         None => Ok(entry),
@@ -118,31 +118,31 @@ pub fn parse(text: &str) -> Result<Entry, Error> {
     }
 }
 
-/// The module with a password for ZooKeeper. It has the options of [`Module::Plain`].
+/// ZooKeeper's login module for passwords. It has the options of [`JaasModule::Plain`].
 const DIGEST_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
 
-/// The user and the password for ZooKeeper in a JAAS file.
-pub fn zookeeper_entry(text: &str) -> Option<Entry> {
+/// Returns the entry of a JAAS file that has the user and the password for ZooKeeper, if any.
+pub fn zookeeper_entry(text: &str) -> Option<JaasEntry> {
     let contexts = parse_file(&text.replace(DIGEST_MODULE, MODULES[0].0));
     let mut entries = contexts.ok()?.remove("Client")?.into_iter();
     entries.find(|it| it.credentials().is_some())
 }
 
-/// Reads a JAAS file: contexts by name, each with its modules. Contexts that Kafka's brokers do not use may have modules that
-/// are not known here, as that of a ZooKeeper client does.
-pub fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<Entry>>, Error> {
-    let mut parser = Parser::new(text);
+/// Parses a JAAS file into the entries of each context. An unknown module is an error only in a broker's context, because other contexts,
+/// such as a ZooKeeper client's, have modules of their own.
+pub fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<JaasEntry>>, JaasError> {
+    let mut parser = JaasParser::new(text);
     let mut contexts = BTreeMap::new();
     while let Some(token) = parser.next()? {
-        let (Token::Word(name) | Token::Quoted(name)) = token else {
+        let (JaasToken::Word(name) | JaasToken::Quoted(name)) = token else {
             return Err(parser.error("the name of a context is expected, such as KafkaServer"));
         };
-        if parser.next()? != Some(Token::Symbol('{')) {
+        if parser.next()? != Some(JaasToken::Symbol('{')) {
             return Err(parser.error(&format!("a {{ is expected after {name}")));
         }
         let is_server = name == SERVER || name.ends_with(&format!(".{SERVER}"));
         let mut entries = Vec::new();
-        while parser.peek()? != Some(&Token::Symbol('}')) {
+        while parser.peek()? != Some(&JaasToken::Symbol('}')) {
             let entry = parser.entry_or_unknown()?;
             match entry {
                 Ok(entry) => entries.push(entry),
@@ -151,7 +151,7 @@ pub fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<Entry>>, Error> {
             }
         }
         parser.next()?;
-        if parser.next()? != Some(Token::Symbol(';')) {
+        if parser.next()? != Some(JaasToken::Symbol(';')) {
             return Err(parser.error(&format!("a semicolon is missing after the }} of {name}")));
         }
         contexts.insert(name, entries);
@@ -159,45 +159,45 @@ pub fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<Entry>>, Error> {
     Ok(contexts)
 }
 
-/// The context of brokers, which a listener's name in lower case and a dot may precede.
+/// The name of the brokers' context. A listener's name in lower case and a dot may precede it.
 pub const SERVER: &str = "KafkaServer";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Token {
+enum JaasToken {
     Word(String),
     Quoted(String),
-    /// Java reads these apart, and has no text for them.
+    /// A word that begins with a digit. Java reads it as a number, and does not keep its text.
     Number,
     Symbol(char),
 }
 
-struct Parser<'a> {
+struct JaasParser<'a> {
     rest: std::iter::Peekable<std::str::Chars<'a>>,
     line: usize,
-    peeked: Option<Option<Token>>,
+    peeked: Option<Option<JaasToken>>,
 }
 
 fn is_word(c: char) -> bool {
     c.is_alphanumeric() || "-_$.*".contains(c)
 }
 
-impl<'a> Parser<'a> {
+impl<'a> JaasParser<'a> {
     fn new(text: &'a str) -> Self {
         Self { rest: text.chars().peekable(), line: 1, peeked: None }
     }
 
-    fn error(&self, reason: &str) -> Error {
-        Error { line: self.line, reason: reason.to_owned() }
+    fn error(&self, reason: &str) -> JaasError {
+        JaasError { line: self.line, reason: reason.to_owned() }
     }
 
-    fn entry(&mut self) -> Result<Entry, Error> {
+    fn entry(&mut self) -> Result<JaasEntry, JaasError> {
         self.entry_or_unknown()?
     }
 
-    /// The inner error is a module that is not known; what follows it can be read all the same.
-    fn entry_or_unknown(&mut self) -> Result<Result<Entry, Error>, Error> {
+    /// Parses an entry. The inner error means that its module is unknown, and that parsing can continue after the entry.
+    fn entry_or_unknown(&mut self) -> Result<Result<JaasEntry, JaasError>, JaasError> {
         let class = match self.next()? {
-            Some(Token::Word(class) | Token::Quoted(class)) => class,
+            Some(JaasToken::Word(class) | JaasToken::Quoted(class)) => class,
             None => return Err(self.error("no login module is named")),
             Some(_) => return Err(self.error("the class name of a login module is expected")),
         };
@@ -208,7 +208,7 @@ impl<'a> Parser<'a> {
             self.error(&format!("the login module {class} is not known, only {names}"))
         });
         match self.next()? {
-            Some(Token::Word(flag) | Token::Quoted(flag))
+            Some(JaasToken::Word(flag) | JaasToken::Quoted(flag))
                 if ["required", "requisite", "sufficient", "optional"]
                     .iter()
                     .any(|known| known.eq_ignore_ascii_case(&flag)) => {}
@@ -221,9 +221,9 @@ impl<'a> Parser<'a> {
         let mut options = BTreeMap::new();
         loop {
             let key = match self.next()? {
-                Some(Token::Symbol(';')) => break,
-                Some(Token::Word(key) | Token::Quoted(key)) => key,
-                None | Some(Token::Symbol('}')) => {
+                Some(JaasToken::Symbol(';')) => break,
+                Some(JaasToken::Word(key) | JaasToken::Quoted(key)) => key,
+                None | Some(JaasToken::Symbol('}')) => {
                     return Err(self.error("the semicolon after the last option is missing"));
                 }
                 Some(_) => {
@@ -232,17 +232,17 @@ impl<'a> Parser<'a> {
                     ));
                 }
             };
-            if self.next()? != Some(Token::Symbol('=')) {
+            if self.next()? != Some(JaasToken::Symbol('=')) {
                 return Err(self.error(
                     "an option of the form name=\"value\" is expected. Values with special characters need quotes, and \
                      quotes in them a backslash",
                 ));
             }
             match self.next()? {
-                Some(Token::Word(value) | Token::Quoted(value)) => {
+                Some(JaasToken::Word(value) | JaasToken::Quoted(value)) => {
                     options.insert(key, Secret::new(value));
                 }
-                Some(Token::Number) => {
+                Some(JaasToken::Number) => {
                     return Err(self.error(&format!(
                         "the value of {key} begins with a digit and needs double quotes"
                     )));
@@ -250,24 +250,24 @@ impl<'a> Parser<'a> {
                 _ => return Err(self.error(&format!("the option {key} has no value"))),
             }
         }
-        Ok(module.map(|module| Entry { module, options }))
+        Ok(module.map(|module| JaasEntry { module, options }))
     }
 
-    fn peek(&mut self) -> Result<Option<&Token>, Error> {
+    fn peek(&mut self) -> Result<Option<&JaasToken>, JaasError> {
         if self.peeked.is_none() {
             self.peeked = Some(self.read()?);
         }
         Ok(self.peeked.as_ref().and_then(Option::as_ref))
     }
 
-    fn next(&mut self) -> Result<Option<Token>, Error> {
+    fn next(&mut self) -> Result<Option<JaasToken>, JaasError> {
         match self.peeked.take() {
             Some(token) => Ok(token),
             None => self.read(),
         }
     }
 
-    fn read(&mut self) -> Result<Option<Token>, Error> {
+    fn read(&mut self) -> Result<Option<JaasToken>, JaasError> {
         loop {
             let Some(c) = self.rest.next() else {
                 return Ok(None);
@@ -282,20 +282,20 @@ impl<'a> Parser<'a> {
                     self.comment()?;
                     continue;
                 }
-                '"' | '\'' => Token::Quoted(self.quoted(c)?),
+                '"' | '\'' => JaasToken::Quoted(self.quoted(c)?),
                 c if is_word(c) => {
                     let mut word = String::from(c);
                     while let Some(c) = self.rest.next_if(|c| is_word(*c)) {
                         word.push(c);
                     }
-                    if c.is_ascii_digit() { Token::Number } else { Token::Word(word) }
+                    if c.is_ascii_digit() { JaasToken::Number } else { JaasToken::Word(word) }
                 }
-                other => Token::Symbol(other),
+                other => JaasToken::Symbol(other),
             }));
         }
     }
 
-    fn comment(&mut self) -> Result<(), Error> {
+    fn comment(&mut self) -> Result<(), JaasError> {
         match self.rest.next() {
             Some('/') => {
                 while self.rest.next_if(|c| *c != '\n').is_some() {}
@@ -316,8 +316,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// With the escapes of Java's reader: those of C.
-    fn quoted(&mut self, quote: char) -> Result<String, Error> {
+    /// Reads the rest of a quoted string. As in Java's reader, the escape sequences are those of C.
+    fn quoted(&mut self, quote: char) -> Result<String, JaasError> {
         let mut text = String::new();
         loop {
             match self.rest.next() {
@@ -331,7 +331,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn escaped(&mut self) -> Result<char, Error> {
+    fn escaped(&mut self) -> Result<char, JaasError> {
         Ok(match self.rest.next() {
             Some('n') => '\n',
             Some('t') => '\t',
@@ -342,7 +342,7 @@ impl<'a> Parser<'a> {
             Some('v') => '\u{b}',
             Some(c @ '0'..='7') => {
                 let mut code = c.to_digit(8).unwrap_or_default();
-                // Three digits, if the first of them leaves room for that in a byte.
+                // An octal escape has three digits only if its value then fits in a byte.
                 let more = if c <= '3' { 2 } else { 1 };
                 for _ in 0..more {
                     let Some(c) = self.rest.next_if(|c| c.is_digit(8)) else {
@@ -366,7 +366,7 @@ mod tests {
 
     const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
-    fn options(entry: &Entry) -> String {
+    fn options(entry: &JaasEntry) -> String {
         let options = entry.options();
         let options: Vec<_> = options.map(|(k, v)| format!("{k}={}", v.reveal())).collect();
         options.join(" ")
@@ -383,7 +383,7 @@ mod tests {
             ("required;", ""),
         ] {
             let entry = parse(&format!("{PLAIN} {text}")).expect(text);
-            assert_eq!(entry.module, Module::Plain);
+            assert_eq!(entry.module, JaasModule::Plain);
             assert_eq!(options(&entry), want);
         }
     }
@@ -432,7 +432,7 @@ mod tests {
         );
         let contexts = parse_file(&text).expect("a file");
         let modules: Vec<_> = contexts[SERVER].iter().map(|entry| entry.module).collect();
-        assert_eq!(modules, [Module::Plain, Module::Scram]);
+        assert_eq!(modules, [JaasModule::Plain, JaasModule::Scram]);
         assert!(contexts["Client"].is_empty());
         let bad = text.replace("user_a=\"b\";", "user_a=\"b\"");
         let error = parse_file(&bad).expect_err("no semicolon");

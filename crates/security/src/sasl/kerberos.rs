@@ -4,10 +4,10 @@
 //!
 //! - `DEFAULT` takes the first part, and only from names of the default realm.
 //! - `RULE:[n:format](pattern)s/from/to/g` is for names of n parts. In the format, `$0` is the realm, and `$1` and `$2` are the parts.
-//!   The pattern must match all of it, and then the replacement is made: once, or everywhere with `g`. `L` or `U` at the end changes
-//!   the case. Only the format must be there.
+//!   The pattern must match the whole formatted name, and then the substitution is made: once, or everywhere with `g`. `L` or `U` at the
+//!   end changes the case. All but the format is optional.
 //!
-//! The first rule that fits gives the user's name.
+//! The first rule that matches gives the user's name.
 
 use std::sync::LazyLock;
 
@@ -16,50 +16,50 @@ use regex::{Captures, Regex};
 use super::shown;
 use crate::replacement::expand;
 
-/// The rules in their order.
+/// The rules that map Kerberos principals to users, in the order in which they are tried.
 #[derive(Debug, Clone)]
-pub struct Rules(Vec<Rule>);
+pub struct KerberosNameRules(Vec<KerberosNameRule>);
 
 #[derive(Debug, Clone)]
-enum Rule {
+enum KerberosNameRule {
     Default,
     Format {
         parts: usize,
         format: String,
         pattern: Option<Regex>,
-        replacement: Option<Replacement>,
-        case: Case,
+        replacement: Option<NameSubstitution>,
+        case: NameCase,
     },
 }
 
 #[derive(Debug, Clone)]
-struct Replacement {
+struct NameSubstitution {
     from: Regex,
     to: String,
     everywhere: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Case {
+enum NameCase {
     Kept,
     Lower,
     Upper,
 }
 
-/// The pattern is that of Apache Kafka, so that the same texts are rules.
+/// The syntax of a rule. The pattern is Apache Kafka's, so that both accept the same rules.
 static RULE: LazyLock<Regex> = LazyLock::new(|| {
     let text = r"^RULE:\[(?<parts>[0-9]*):(?<format>[^\]]*)\](?:\((?<pattern>[^)]*)\))?(?:s/(?<from>[^/]*)/(?<to>[^/]*)/(?<all>g)?)?/?(?<case>L|U)?$";
     Regex::new(text).expect("it is constant, and a test uses it")
 });
 
-impl Rules {
-    /// Reads the elements of the list.
+impl KerberosNameRules {
+    /// Parses the setting's value, which has one rule in each element.
     pub fn parse(list: &[String]) -> Result<Self, String> {
-        let rules = list.iter().map(|text| Rule::parse(text));
+        let rules = list.iter().map(|text| KerberosNameRule::parse(text));
         Ok(Self(rules.collect::<Result<_, _>>()?))
     }
 
-    /// The user that `principal` is, or why it is none.
+    /// Returns the name of the user that `principal` maps to, or the reason why it maps to none.
     pub fn user(&self, principal: &str, default_realm: &str) -> Result<String, String> {
         let malformed = || {
             let name = shown(principal);
@@ -86,7 +86,7 @@ impl Rules {
     }
 }
 
-impl Rule {
+impl KerberosNameRule {
     fn parse(text: &str) -> Result<Self, String> {
         if text == "DEFAULT" {
             return Ok(Self::Default);
@@ -104,20 +104,20 @@ impl Rule {
             parts: group("parts").and_then(|it| it.parse().ok()).ok_or_else(invalid)?,
             format: group("format").unwrap_or_default().to_owned(),
             pattern: pattern.transpose()?,
-            replacement: from.map(|from| Replacement {
+            replacement: from.map(|from| NameSubstitution {
                 from,
                 to: group("to").unwrap_or_default().to_owned(),
                 everywhere: group("all").is_some(),
             }),
             case: match group("case") {
-                Some("L") => Case::Lower,
-                Some("U") => Case::Upper,
-                _ => Case::Kept,
+                Some("L") => NameCase::Lower,
+                Some("U") => NameCase::Upper,
+                _ => NameCase::Kept,
             },
         })
     }
 
-    /// `parts` begins with the realm. `None`: the rule is not for this name.
+    /// Returns the user's name, or `None` if the rule does not apply to this principal. `parts` begins with the realm.
     fn apply(&self, parts: &[&str], default_realm: &str) -> Result<Option<String>, String> {
         let Self::Format { parts: count, format, pattern, replacement, case } = self else {
             return Ok((parts[0] == default_realm).then(|| parts[1].to_owned()));
@@ -131,14 +131,14 @@ impl Rule {
         }
         let text = replacement.as_ref().map_or(text.clone(), |it| it.apply(&text));
         Ok(Some(match case {
-            Case::Kept => text,
-            Case::Lower => text.to_lowercase(),
-            Case::Upper => text.to_uppercase(),
+            NameCase::Kept => text,
+            NameCase::Lower => text.to_lowercase(),
+            NameCase::Upper => text.to_uppercase(),
         }))
     }
 }
 
-impl Replacement {
+impl NameSubstitution {
     fn apply(&self, text: &str) -> String {
         let count = if self.everywhere { 0 } else { 1 };
         let expanded = |groups: &Captures<'_>| expand(&self.to, groups);
@@ -146,7 +146,7 @@ impl Replacement {
     }
 }
 
-/// Puts the parts of a name where a format has their numbers.
+/// Replaces each `$n` in `format` by that part of the principal.
 fn fill(format: &str, parts: &[&str]) -> Result<String, String> {
     let mut pieces = format.split('$');
     let mut text = pieces.next().unwrap_or_default().to_owned();
@@ -168,7 +168,7 @@ mod tests {
 
     fn user(rules: &str, principal: &str) -> Result<String, String> {
         let rules: Vec<String> = rules.split(", ").map(str::to_owned).collect();
-        Rules::parse(&rules).expect("rules").user(principal, "EXAMPLE.COM")
+        KerberosNameRules::parse(&rules).expect("rules").user(principal, "EXAMPLE.COM")
     }
 
     /// All expected results are those of Apache Kafka 4.4.0.
@@ -232,7 +232,7 @@ mod tests {
             "",
             "RULE:[99999999999999999999:$1]",
         ] {
-            let refused = Rules::parse(&[bad.to_owned()]).expect_err(bad);
+            let refused = KerberosNameRules::parse(&[bad.to_owned()]).expect_err(bad);
             assert!(refused.starts_with("Invalid rule: "), "{refused}");
         }
     }

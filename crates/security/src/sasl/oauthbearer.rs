@@ -1,19 +1,19 @@
-//! OAUTHBEARER (RFC 7628): the client shows a token, and the token says who it is.
+//! OAUTHBEARER (RFC 7628): the client presents a token, which names its user.
 //!
 //! ```text
-//! client -> server   n,,^Aauth=Bearer TOKEN^A^A          Message   (^A is the byte 1)
+//! client -> server   n,,^Aauth=Bearer TOKEN^A^A          BearerMessage   (^A is the byte 1)
 //! client <- server   nothing, or why the token is refused as JSON. The client replies with ^A, and learns that it failed
 //! ```
 //!
-//! Without more settings, tokens are [`UnsecuredValidator`], as in Kafka: any client can make one. That is for tests. [`Signed`] ones are
-//! checked with the issuer's keys.
+//! Without more settings, [`UnsecuredValidator`] accepts unsigned tokens, as in Kafka. Any client can make one, so that is for tests only.
+//! [`SignedValidator`] checks tokens with the issuer's keys.
 
 pub mod issued;
 mod jwk;
 mod signed;
 
-pub use jwk::{Keys, KeysError};
-pub use signed::{NotAccepted, SignedValidator};
+pub use jwk::{JwkSet, JwkSetError};
+pub use signed::{SignedTokenError, SignedValidator};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD_INDIFFERENT as BASE64};
 use serde_json::{Map, Value, json};
@@ -22,29 +22,29 @@ use super::{AuthenticationRefusal, jaas, shown};
 
 /// A client's first message.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Message {
+pub struct BearerMessage {
     authzid: String,
     pub token: String,
 }
 
 /// The claims of a token that has been validated.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Claims {
+pub struct TokenClaims {
     pub user: String,
-    /// In milliseconds since the epoch.
+    /// The token's expiry, in milliseconds since the epoch.
     pub expires_at: i64,
 }
 
 /// Why a token is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Invalid {
-    /// The scope that the token lacks, if that is all.
+pub struct InvalidToken {
+    /// The required scope, if lacking it is the token's only fault.
     pub(crate) missing_scope: Option<String>,
-    /// The reason for this side's log. It has nothing of the token but its claims' names.
+    /// The reason for this side's log. Of the token, it shows only the names of claims.
     pub reason: String,
 }
 
-impl Invalid {
+impl InvalidToken {
     pub fn new(reason: impl Into<String>) -> Self {
         Self { missing_scope: None, reason: reason.into() }
     }
@@ -61,7 +61,7 @@ impl Invalid {
     }
 }
 
-impl Message {
+impl BearerMessage {
     pub fn new(token: &str) -> Self {
         Self { authzid: String::new(), token: token.to_owned() }
     }
@@ -80,7 +80,7 @@ impl Message {
         let mut auth = None;
         for pair in pairs.split_terminator('\x01') {
             let (name, value) = pair.split_once('=').ok_or_else(malformed)?;
-            // The others are extensions, which have no meaning here.
+            // All other pairs are extensions, which are ignored.
             if name == "auth" {
                 auth = Some(value);
             }
@@ -102,15 +102,15 @@ impl Message {
         format!("n,,\x01auth=Bearer {}\x01\x01", self.token).into_bytes()
     }
 
-    /// A client may name the user that its token names, and no other.
-    pub fn check_user(&self, claims: &Claims) -> Result<(), AuthenticationRefusal> {
+    /// Fails if the message names another user than its token does.
+    pub fn check_user(&self, claims: &TokenClaims) -> Result<(), AuthenticationRefusal> {
         if self.authzid.is_empty() || self.authzid == claims.user {
             return Ok(());
         }
         let requested = &self.authzid;
         let user = &claims.user;
         Err(AuthenticationRefusal {
-            told: Some(format!(
+            client_message: Some(format!(
                 "Authentication failed: Client requested an authorization id ({requested}) that is different from the token's \
                  principal name ({user})"
             )),
@@ -119,7 +119,7 @@ impl Message {
     }
 }
 
-impl std::fmt::Debug for Message {
+impl std::fmt::Debug for BearerMessage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("[hidden]")
     }
@@ -135,8 +135,8 @@ pub struct UnsecuredValidator {
 }
 
 impl UnsecuredValidator {
-    /// With the options that Kafka's validator takes from the login module. Fails with what is wrong.
-    pub fn of(entry: Option<&jaas::Entry>) -> Result<Self, String> {
+    /// Creates the validator from the options that Kafka's validator reads from the login module.
+    pub fn of(entry: Option<&jaas::JaasEntry>) -> Result<Self, String> {
         let option = |name: &str| {
             let name = format!("unsecuredValidator{name}");
             let value = entry.and_then(|entry| entry.option(&name));
@@ -155,28 +155,28 @@ impl UnsecuredValidator {
         })
     }
 
-    pub fn validate(&self, token: &str, now_ms: i64) -> Result<Claims, Invalid> {
+    pub fn validate(&self, token: &str, now_ms: i64) -> Result<TokenClaims, InvalidToken> {
         let mut parts = token.split('.');
         let (Some(header), Some(claims), Some(""), None) =
             (parts.next(), parts.next(), parts.next(), parts.next())
         else {
-            return Err(Invalid::new(
+            return Err(InvalidToken::new(
                 "the token is signed, or no token at all. Signed ones need sasl.oauthbearer.jwks.endpoint.url and \
                  OAuthBearerValidatorCallbackHandler",
             ));
         };
         let algorithm = object(header).and_then(|header| header.get("alg").cloned());
         if algorithm != Some(json!("none")) {
-            return Err(Invalid::new("the token has an algorithm, but no signature"));
+            return Err(InvalidToken::new("the token has an algorithm, but no signature"));
         }
-        let claims = object(claims).ok_or_else(|| Invalid::new("the token has no claims"))?;
+        let claims = object(claims).ok_or_else(|| InvalidToken::new("the token has no claims"))?;
         let claims = ClaimsReader { claims: &claims, now_ms, skew_ms: self.skew_ms };
         claims.check_issued(false)?;
         let found =
-            Claims { expires_at: claims.expires_at()?, user: claims.user(&self.user_claim)? };
+            TokenClaims { expires_at: claims.expires_at()?, user: claims.user(&self.user_claim)? };
         let scope = claims.scope(&self.scope_claim);
         if !self.required_scope.iter().all(|one| scope.contains(&one.as_str())) {
-            return Err(Invalid {
+            return Err(InvalidToken {
                 missing_scope: Some(self.required_scope.join(" ")),
                 reason: "the token has not the scope that is required".to_owned(),
             });
@@ -205,47 +205,47 @@ struct ClaimsReader<'a> {
 }
 
 impl ClaimsReader<'_> {
-    /// A moment in milliseconds. Tokens have seconds, with or without a fraction.
-    fn time(&self, name: &str) -> Result<Option<i64>, Invalid> {
+    /// Returns a claim's time in milliseconds, or `None` if the claim is missing. Tokens have seconds, with or without a fraction.
+    fn time(&self, name: &str) -> Result<Option<i64>, InvalidToken> {
         match self.claims.get(name) {
             None => Ok(None),
             Some(value) => match value.as_f64() {
-                // A time that is too large ends at the largest.
+                // The cast saturates for a time that is too large.
                 #[allow(clippy::cast_possible_truncation)]
                 Some(seconds) => Ok(Some((seconds * 1000.0) as i64)),
-                None => Err(Invalid::new(format!("the claim {name} is not a time"))),
+                None => Err(InvalidToken::new(format!("the claim {name} is not a time"))),
             },
         }
     }
 
-    fn expires_at(&self) -> Result<i64, Invalid> {
-        let missing = || Invalid::new("the token has no claim exp, which says when it ends");
+    fn expires_at(&self) -> Result<i64, InvalidToken> {
+        let missing = || InvalidToken::new("the token has no claim exp, which says when it ends");
         let expires_at = self.time("exp")?.ok_or_else(missing)?;
         if expires_at <= self.now_ms.saturating_sub(self.skew_ms) {
-            return Err(Invalid::new("the token has expired"));
+            return Err(InvalidToken::new("the token has expired"));
         }
         Ok(expires_at)
     }
 
-    fn check_issued(&self, is_required: bool) -> Result<(), Invalid> {
+    fn check_issued(&self, is_required: bool) -> Result<(), InvalidToken> {
         match self.time("iat")? {
-            None if is_required => Err(Invalid::new("the token has no claim iat")),
-            Some(issued) if self.now_ms.saturating_add(self.skew_ms) < issued => Err(Invalid::new(
+            None if is_required => Err(InvalidToken::new("the token has no claim iat")),
+            Some(issued) if self.now_ms.saturating_add(self.skew_ms) < issued => Err(InvalidToken::new(
                 "the token is from the future: the clocks of its issuer and of this broker differ",
             )),
             _ => Ok(()),
         }
     }
 
-    fn user(&self, claim: &str) -> Result<String, Invalid> {
+    fn user(&self, claim: &str) -> Result<String, InvalidToken> {
         let user = self.claims.get(claim).and_then(Value::as_str);
         let user = user.map(str::trim).filter(|user| !user.is_empty());
         let missing =
-            || Invalid::new(format!("the token has no claim {claim}, which names the user"));
+            || InvalidToken::new(format!("the token has no claim {claim}, which names the user"));
         user.map(str::to_owned).ok_or_else(missing)
     }
 
-    /// A list, or one text with blanks between.
+    /// Returns the scopes of a claim, which is a list or one string with spaces between the scopes.
     fn scope(&self, claim: &str) -> Vec<&str> {
         self.texts(claim).into_iter().flat_map(str::split_whitespace).collect()
     }
@@ -281,16 +281,16 @@ mod tests {
 
     #[test]
     fn a_message_has_a_token_and_may_name_its_user() {
-        let parse = |text: &str| Message::parse(text.as_bytes());
+        let parse = |text: &str| BearerMessage::parse(text.as_bytes());
         let message = parse("n,a=alice,\x01x=y=z\x01auth=bearer  abc\x01\x01").expect("a message");
         assert_eq!(message.token, "abc");
-        let claims = |user: &str| Claims { user: user.to_owned(), expires_at: 0 };
+        let claims = |user: &str| TokenClaims { user: user.to_owned(), expires_at: 0 };
         assert!(message.check_user(&claims("alice")).is_ok());
         assert!(message.check_user(&claims("bob")).is_err());
         let refused = message.check_user(&claims(&"line\n".repeat(1000)));
         let logged = refused.expect_err("another user").reason;
         assert!(!logged.contains('\n') && logged.len() < 300, "{logged}");
-        assert_eq!(Message::parse(&Message::new("abc").to_bytes()), Ok(Message::new("abc")));
+        assert_eq!(BearerMessage::parse(&BearerMessage::new("abc").to_bytes()), Ok(BearerMessage::new("abc")));
         for bad in [
             "",
             "n,,",
@@ -308,7 +308,7 @@ mod tests {
     fn an_unsecured_token_is_taken_until_it_expires() {
         let plain = UnsecuredValidator::of(None).expect("the defaults");
         let made = unsecured_token("alice", NOW, 1000);
-        let want = Claims { user: "alice".to_owned(), expires_at: NOW + 1000 };
+        let want = TokenClaims { user: "alice".to_owned(), expires_at: NOW + 1000 };
         assert_eq!(plain.validate(&made, NOW), Ok(want.clone()));
         assert!(plain.validate(&made, NOW + 1000).is_err());
         let skewed = validator("unsecuredValidatorAllowableClockSkewMs=\"500\"");
@@ -358,8 +358,8 @@ mod tests {
             text in "(n,|a=|,|\x01|auth=|Bearer |[.]|eyJhbGciOiJub25lIn0|[a-zA-Z0-9_-]|\\PC){0,20}",
             claims in "(\\{|\\}|\"exp\":|\"sub\":|\"iat\":|-?[0-9]{1,30}|1e999|\"a\"|,|\\[|\\]){0,12}",
         ) {
-            let _ = Message::parse(&bytes);
-            let _ = Message::parse(text.as_bytes());
+            let _ = BearerMessage::parse(&bytes);
+            let _ = BearerMessage::parse(text.as_bytes());
             let plain = UnsecuredValidator::of(None).unwrap();
             let _ = plain.validate(&text, NOW);
             let _ = plain.validate(&format!("eyJhbGciOiJub25lIn0.{}.", BASE64.encode(claims)), i64::MIN);

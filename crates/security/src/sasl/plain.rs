@@ -8,14 +8,14 @@ use super::{AuthenticationRefusal, Secret, jaas, shown};
 
 /// The users that may authenticate, with their passwords.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Accounts(BTreeMap<String, Secret>);
+pub struct PlainAccounts(BTreeMap<String, Secret>);
 
-/// Before the name of a user, in options of the module.
+/// The prefix of the login module's options that define accounts.
 const USER: &str = "user_";
 
-impl Accounts {
-    /// `user_alice="secret"` is an account of `alice`.
-    pub fn of(entry: &jaas::Entry) -> Self {
+impl PlainAccounts {
+    /// Reads the accounts of a JAAS entry, in which `user_alice="secret"` defines the account `alice`.
+    pub fn of(entry: &jaas::JaasEntry) -> Self {
         let users = entry
             .options()
             .filter_map(|(name, value)| Some((name.strip_prefix(USER)?.to_owned(), value.clone())));
@@ -26,7 +26,7 @@ impl Accounts {
         self.0.get(user).is_some_and(|known| known.is(password.reveal()))
     }
 
-    /// The user that a client's message names, if the password is right.
+    /// Returns the user that a client's message names, if the password is right.
     pub fn check(&self, message: &[u8]) -> Result<String, AuthenticationRefusal> {
         let text = String::from_utf8_lossy(message);
         let parts: Vec<&str> = text.split('\0').collect();
@@ -51,7 +51,7 @@ impl Accounts {
         let is_right = known.unwrap_or(&Secret::new("")).is(password);
         if !is_right {
             return Err(AuthenticationRefusal {
-                told: Some("Authentication failed: Invalid username or password".to_owned()),
+                client_message: Some("Authentication failed: Invalid username or password".to_owned()),
                 reason: match known {
                     Some(_) => format!("wrong password of user {}", shown(user)),
                     None => {
@@ -80,10 +80,10 @@ mod tests {
 
     use super::*;
 
-    fn accounts() -> Accounts {
+    fn accounts() -> PlainAccounts {
         let text = r#"org.apache.kafka.common.security.plain.PlainLoginModule required
             username="broker" password="x" user_broker="x" user_alice="geheim";"#;
-        Accounts::of(&jaas::parse(text).expect("an entry"))
+        PlainAccounts::of(&jaas::parse(text).expect("an entry"))
     }
 
     #[test]
@@ -107,7 +107,7 @@ mod tests {
             ("\0alice\0geheim\0", None),
         ] {
             let refused = check(message).expect_err(message);
-            assert_eq!(refused.told.as_deref(), want);
+            assert_eq!(refused.client_message.as_deref(), want);
             assert!(!refused.reason.contains("geheim"));
         }
         let own = message("alice", &Secret::new("geheim"));

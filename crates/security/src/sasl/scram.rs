@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! client -> server   n,,n=user,r=NONCE                 ClientFirst
-//! client <- server   r=NONCE+MORE,s=SALT,i=ROUNDS      Server::begin
-//! client -> server   c=biws,r=NONCE+MORE,p=PROOF       Client::prove
-//! client <- server   v=SIGNATURE                       Server::finish, Client::verify
+//! client <- server   r=NONCE+MORE,s=SALT,i=ROUNDS      ScramServer::begin
+//! client -> server   c=biws,r=NONCE+MORE,p=PROOF       ScramClient::prove
+//! client <- server   v=SIGNATURE                       ScramServer::finish, ExpectedSignature::verify
 //! ```
 //!
 //! - Names are not prepared by SASLprep: Kafka takes passwords as the bytes that they are.
@@ -22,16 +22,16 @@ use super::{AuthenticationRefusal, Secret, shown};
 /// The iteration counts that Kafka accepts for a new account.
 pub const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=16_384;
 
-/// A server that demands more iterations would only keep this side busy.
+/// The most iterations that a client accepts. A server that demands more would only keep it busy.
 const ITERATIONS_MAX: u32 = 1_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Hash {
+pub enum ScramHash {
     Sha256,
     Sha512,
 }
 
-impl Hash {
+impl ScramHash {
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
     pub fn mechanism(self) -> &'static str {
@@ -41,7 +41,7 @@ impl Hash {
         }
     }
 
-    /// Its number in Kafka's records and requests.
+    /// Returns the mechanism's number in Kafka's records and requests.
     pub fn code(self) -> i8 {
         match self {
             Self::Sha256 => 1,
@@ -86,21 +86,21 @@ impl Hash {
 
 /// The server's stored form of a password. It is enough to verify a client, and not enough to authenticate as one.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Credential {
+pub struct ScramCredential {
     pub salt: Vec<u8>,
     pub stored_key: Vec<u8>,
     pub server_key: Vec<u8>,
     pub iterations: u32,
 }
 
-impl Credential {
-    pub fn new(hash: Hash, password: &Secret, salt: Vec<u8>, iterations: u32) -> Self {
+impl ScramCredential {
+    pub fn new(hash: ScramHash, password: &Secret, salt: Vec<u8>, iterations: u32) -> Self {
         let salted = hash.salted_password(password, &salt, iterations);
         Self::of_salted_password(hash, &salted, salt, iterations)
     }
 
     pub fn of_salted_password(
-        hash: Hash,
+        hash: ScramHash,
         salted_password: &[u8],
         salt: Vec<u8>,
         iterations: u32,
@@ -118,10 +118,10 @@ impl Credential {
     /// on every broker that has the same `secret`.
     ///
     /// Any client can request the salt. The secret must therefore not come from a password: the salt would confirm guesses of it.
-    pub fn decoy(hash: Hash, user: &str, secret: &[u8], iterations: u32) -> Self {
+    pub fn decoy(hash: ScramHash, user: &str, secret: &[u8], iterations: u32) -> Self {
         let seed = hash.hmac(secret, user.as_bytes());
         Self {
-            salt: readable(&seed),
+            salt: base36(&seed),
             stored_key: hash.hmac(&seed, b"Stored Key"),
             server_key: hash.hmac(&seed, b"Server Key"),
             iterations,
@@ -130,7 +130,7 @@ impl Credential {
 
     /// Salts a password that is stored without a salt. Without a password the result is a [decoy](Self::decoy) that looks the same. It
     /// takes milliseconds.
-    pub fn salted_by_name(hash: Hash, user: &str, password: Option<&Secret>) -> Self {
+    pub fn salted_by_name(hash: ScramHash, user: &str, password: Option<&Secret>) -> Self {
         let decoy = Self::decoy(hash, user, &[], *ITERATIONS.start());
         match password {
             Some(password) => Self::new(hash, password, decoy.salt, decoy.iterations),
@@ -139,32 +139,32 @@ impl Credential {
     }
 }
 
-impl fmt::Debug for Credential {
+impl fmt::Debug for ScramCredential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "[hidden, {} iterations]", self.iterations)
     }
 }
 
-/// A salt as Kafka makes them: 130 random bits as a number to the base of 36.
+/// Returns a salt that looks like Kafka's, which are 130 random bits in base 36.
 pub fn new_salt() -> Vec<u8> {
-    readable(&random())
+    base36(&random())
 }
 
 /// Returns the random text that one side adds to an exchange, so that the exchange cannot be replayed.
 pub fn new_nonce() -> String {
-    String::from_utf8_lossy(&readable(&random())).into_owned()
+    String::from_utf8_lossy(&base36(&random())).into_owned()
 }
 
 fn random() -> [u8; 32] {
     let mut bytes = [0; 32];
-    // Fails if the system has no random numbers at all. An authentication that can be replayed is worse than none.
+    // This fails only if the system has no random numbers. An authentication that can be replayed would be worse than a panic.
     rand::fill(&mut bytes).expect("the system has random numbers");
     bytes
 }
 
-fn readable(random: &[u8]) -> Vec<u8> {
+fn base36(random: &[u8]) -> Vec<u8> {
     const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
-    /// How many of 256 numbers of 130 bits have 26 digits, and not 25.
+    /// Out of 256 random numbers of 130 bits, this many have 26 digits instead of 25.
     const LONG: u8 = 104;
     let long = random.first().is_some_and(|first| *first < LONG);
     let digits = random.iter().skip(1).take(25);
@@ -175,11 +175,11 @@ fn readable(random: &[u8]) -> Vec<u8> {
 /// A client's first message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientFirst {
-    /// A user, or the id of a delegation token.
+    /// The user's name, or the id of a delegation token.
     pub user: String,
     pub by_token: bool,
     nonce: String,
-    /// The text that both sides sign: the message from the name on.
+    /// The message from the user's name on, which both sides sign.
     bare: String,
 }
 
@@ -217,7 +217,7 @@ impl ClientFirst {
         for field in fields {
             match field.ok_or_else(malformed)? {
                 ("tokenauth", value) => by_token = value.eq_ignore_ascii_case("true"),
-                // A mandatory extension that this side does not know.
+                // `m` is a mandatory extension, and this side knows none.
                 ("m", _) => return Err(malformed()),
                 _ => (),
             }
@@ -226,7 +226,7 @@ impl ClientFirst {
     }
 }
 
-/// Commas and equals signs are written as `=2C` and `=3D`, and nothing else is.
+/// Decodes a user's name, in which commas and equals signs are written as `=2C` and `=3D`. Returns `None` if it is malformed.
 fn unescape(name: &str) -> Option<String> {
     let mut parts = name.split('=');
     let mut text = parts.next()?.to_owned();
@@ -242,22 +242,22 @@ fn unescape(name: &str) -> Option<String> {
     (!text.is_empty() && !text.contains('\0')).then_some(text)
 }
 
-/// The verifying side, after its first response.
+/// The server's side of one authentication, after its first response.
 #[derive(Debug)]
-pub struct Server {
-    hash: Hash,
-    credential: Credential,
+pub struct ScramServer {
+    hash: ScramHash,
+    credential: ScramCredential,
     nonce: String,
-    /// The text that both sides sign, so far.
-    said: String,
+    /// The messages so far, which both sides sign.
+    auth_message: String,
 }
 
-impl Server {
-    /// Returns the response to the client's first message too.
+impl ScramServer {
+    /// Begins an authentication, and returns its state and the response to the client's first message.
     pub fn begin(
-        hash: Hash,
+        hash: ScramHash,
         first: &ClientFirst,
-        credential: Credential,
+        credential: ScramCredential,
         nonce: &str,
     ) -> (Self, Vec<u8>) {
         let nonce = format!("{}{nonce}", first.nonce);
@@ -266,7 +266,7 @@ impl Server {
             STANDARD.encode(&credential.salt),
             credential.iterations
         );
-        let server = Self { hash, credential, nonce, said: format!("{},{response}", first.bare) };
+        let server = Self { hash, credential, nonce, auth_message: format!("{},{response}", first.bare) };
         (server, response.into_bytes())
     }
 
@@ -288,8 +288,8 @@ impl Server {
                 "the client's last message belongs to another exchange",
             ));
         }
-        let said = format!("{},{signed}", self.said);
-        let signature = self.hash.hmac(&self.credential.stored_key, said.as_bytes());
+        let auth_message = format!("{},{signed}", self.auth_message);
+        let signature = self.hash.hmac(&self.credential.stored_key, auth_message.as_bytes());
         if proof.len() != signature.len() {
             return Err(malformed());
         }
@@ -297,30 +297,29 @@ impl Server {
         let stored_key = self.hash.hash(&client_key);
         constant_time::verify_slices_are_equal(&stored_key, &self.credential.stored_key)
             .map_err(|_| AuthenticationRefusal::silently("wrong password"))?;
-        let signature = self.hash.hmac(&self.credential.server_key, said.as_bytes());
+        let signature = self.hash.hmac(&self.credential.server_key, auth_message.as_bytes());
         Ok(format!("v={}", STANDARD.encode(signature)).into_bytes())
     }
 }
 
-/// The side that logs in.
+/// The client's side of one authentication, after its first message.
 #[derive(Debug)]
-pub struct Client {
-    hash: Hash,
+pub struct ScramClient {
+    hash: ScramHash,
     password: Secret,
     nonce: String,
     bare: String,
 }
 
-/// The signature that the server must show in the end.
+/// The signature that the server's last message must have.
 #[derive(Debug)]
 pub(crate) struct ExpectedSignature(String);
 
-/// Why the side that logs in goes no further.
+/// Why the client's side of an authentication has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum ClientError {
+pub enum ScramClientError {
     #[error("the server's response is malformed")]
     Malformed,
-    /// The response belongs to another exchange.
     #[error("the server's response belongs to another exchange")]
     Nonce,
     /// The iteration count is higher than any server needs, or too low to be safe.
@@ -329,15 +328,14 @@ pub enum ClientError {
         min = ITERATIONS.start()
     )]
     Iterations(u32),
-    /// The server does not know the password either.
     #[error("the server has not proved that it knows the password")]
     Signature,
 }
 
-impl Client {
-    /// Returns the first message too. `by_token`: the user is the id of a delegation token.
+impl ScramClient {
+    /// Begins an authentication, and returns its state and the first message. With `by_token`, `user` is the id of a delegation token.
     pub fn begin(
-        hash: Hash,
+        hash: ScramHash,
         user: &str,
         password: &Secret,
         by_token: bool,
@@ -351,34 +349,34 @@ impl Client {
         (client, message)
     }
 
-    /// Responds to the server's first message.
-    pub(crate) fn prove(self, message: &[u8]) -> Result<(ExpectedSignature, Vec<u8>), ClientError> {
-        let response = std::str::from_utf8(message).map_err(|_| ClientError::Malformed)?;
+    /// Takes the server's first message. Returns the signature to expect from the server, and the message with the client's proof.
+    pub(crate) fn prove(self, message: &[u8]) -> Result<(ExpectedSignature, Vec<u8>), ScramClientError> {
+        let response = std::str::from_utf8(message).map_err(|_| ScramClientError::Malformed)?;
         let mut fields = response.split(',');
         let mut next = |name| {
             let field = fields.next().and_then(|field| field.strip_prefix(name));
-            field.ok_or(ClientError::Malformed)
+            field.ok_or(ScramClientError::Malformed)
         };
         let nonce = next("r=")?;
         let salt = STANDARD.decode(next("s=")?);
-        let salt = salt.map_err(|_| ClientError::Malformed)?;
+        let salt = salt.map_err(|_| ScramClientError::Malformed)?;
         let iterations = next("i=")?.parse();
-        let iterations: u32 = iterations.map_err(|_| ClientError::Malformed)?;
+        let iterations: u32 = iterations.map_err(|_| ScramClientError::Malformed)?;
         if !nonce.starts_with(&self.nonce) || nonce == self.nonce {
-            return Err(ClientError::Nonce);
+            return Err(ScramClientError::Nonce);
         }
         if !(*ITERATIONS.start()..=ITERATIONS_MAX).contains(&iterations) {
-            return Err(ClientError::Iterations(iterations));
+            return Err(ScramClientError::Iterations(iterations));
         }
         let salted = self.hash.salted_password(&self.password, &salt, iterations);
         let signed = format!("c=biws,r={nonce}");
-        let said = format!("{},{response},{signed}", self.bare);
+        let auth_message = format!("{},{response},{signed}", self.bare);
         let client_key = self.hash.hmac(&salted, b"Client Key");
         let stored_key = self.hash.hash(&client_key);
-        let signature = self.hash.hmac(&stored_key, said.as_bytes());
+        let signature = self.hash.hmac(&stored_key, auth_message.as_bytes());
         let proof = STANDARD.encode(xor(&client_key, &signature));
         let server_key = self.hash.hmac(&salted, b"Server Key");
-        let expected = self.hash.hmac(&server_key, said.as_bytes());
+        let expected = self.hash.hmac(&server_key, auth_message.as_bytes());
         let expected = ExpectedSignature(format!("v={}", STANDARD.encode(expected)));
         Ok((expected, format!("{signed},p={proof}").into_bytes()))
     }
@@ -386,9 +384,9 @@ impl Client {
 
 impl ExpectedSignature {
     /// Checks the server's last message.
-    pub(crate) fn verify(&self, message: &[u8]) -> Result<(), ClientError> {
+    pub(crate) fn verify(&self, message: &[u8]) -> Result<(), ScramClientError> {
         constant_time::verify_slices_are_equal(self.0.as_bytes(), message)
-            .map_err(|_| ClientError::Signature)
+            .map_err(|_| ScramClientError::Signature)
     }
 }
 
@@ -402,22 +400,22 @@ mod tests {
 
     use super::*;
 
-    fn credential(hash: Hash, password: &str) -> Credential {
-        Credential::new(hash, &Secret::new(password), b"salt".to_vec(), 4096)
+    fn credential(hash: ScramHash, password: &str) -> ScramCredential {
+        ScramCredential::new(hash, &Secret::new(password), b"salt".to_vec(), 4096)
     }
 
     /// Runs a whole authentication of `user`, whose messages `change` may spoil.
     fn log_in(
-        hash: Hash,
-        known: &Credential,
+        hash: ScramHash,
+        known: &ScramCredential,
         user: &str,
         password: &str,
         change: impl Fn(Vec<u8>) -> Vec<u8>,
     ) -> Result<String, String> {
         let password = Secret::new(password);
-        let (client, message) = Client::begin(hash, user, &password, false, "abc");
+        let (client, message) = ScramClient::begin(hash, user, &password, false, "abc");
         let first = ClientFirst::parse(&message).map_err(|err| err.reason)?;
-        let (server, response) = Server::begin(hash, &first, known.clone(), "XYZ");
+        let (server, response) = ScramServer::begin(hash, &first, known.clone(), "XYZ");
         let (expected, proof) = client.prove(&response).map_err(|err| err.to_string())?;
         let signature = server.finish(&change(proof)).map_err(|err| err.reason)?;
         expected.verify(&signature).map_err(|err| err.to_string())?;
@@ -429,7 +427,7 @@ mod tests {
     fn the_example_of_the_standard_is_reproduced() {
         let password = Secret::new("pencil");
         let nonce = "rOprNGfwEbeRWgbNEkqO";
-        let (client, first) = Client::begin(Hash::Sha256, "user", &password, false, nonce);
+        let (client, first) = ScramClient::begin(ScramHash::Sha256, "user", &password, false, nonce);
         assert_eq!(first, b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
         let response = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
         let (expected, last) = client.prove(response.as_bytes()).expect("a response");
@@ -439,12 +437,12 @@ mod tests {
         );
         let signature = b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
         assert_eq!(expected.verify(signature), Ok(()));
-        assert_eq!(expected.verify(b"v=AAAA"), Err(ClientError::Signature));
+        assert_eq!(expected.verify(b"v=AAAA"), Err(ScramClientError::Signature));
     }
 
     #[test]
     fn the_right_password_logs_in_and_no_other() {
-        for hash in Hash::ALL {
+        for hash in ScramHash::ALL {
             let known = credential(hash, "geheim");
             for user in ["alice", "a=b,c", "jörg"] {
                 let user = log_in(hash, &known, user, "geheim", |it| it).map(|it| it == user);
@@ -452,30 +450,30 @@ mod tests {
             }
             let wrong = log_in(hash, &known, "alice", "falsch", |it| it);
             assert_eq!(wrong, Err("wrong password".to_owned()));
-            let decoy = Credential::decoy(hash, "bob", b"secret", 4096);
+            let decoy = ScramCredential::decoy(hash, "bob", b"secret", 4096);
             assert_eq!(log_in(hash, &decoy, "bob", "geheim", |it| it), wrong);
-            let again = Credential::decoy(hash, "bob", b"secret", 4096);
+            let again = ScramCredential::decoy(hash, "bob", b"secret", 4096);
             assert!(again == decoy && (25..=26).contains(&decoy.salt.len()));
-            assert!(Credential::decoy(hash, "rob", b"secret", 4096) != decoy);
+            assert!(ScramCredential::decoy(hash, "rob", b"secret", 4096) != decoy);
         }
     }
 
     /// librdkafka before 2.6.1 sends such a nonce. Debian 12 has it.
     #[test]
     fn a_nonce_that_has_the_clients_part_twice_is_accepted_and_that_of_another_exchange_is_not() {
-        let hash = Hash::Sha256;
+        let hash = ScramHash::Sha256;
         let known = credential(hash, "geheim");
         let first = ClientFirst::parse(b"n,,n=alice,r=abc").expect("a message");
         for (nonce, is_accepted) in
             [("abcXYZ", true), ("abcabcXYZ", true), ("XYZ", false), ("abcXYZ1", false), ("", false)]
         {
-            let (server, response) = Server::begin(hash, &first, known.clone(), "XYZ");
+            let (server, response) = ScramServer::begin(hash, &first, known.clone(), "XYZ");
             // The proof is right for each of them.
-            let said =
+            let auth_message =
                 format!("{},{},c=biws,r={nonce}", first.bare, String::from_utf8_lossy(&response));
             let salted = hash.salted_password(&Secret::new("geheim"), b"salt", 4096);
             let key = hash.hmac(&salted, b"Client Key");
-            let proof = xor(&key, &hash.hmac(&known.stored_key, said.as_bytes()));
+            let proof = xor(&key, &hash.hmac(&known.stored_key, auth_message.as_bytes()));
             let last = format!("c=biws,r={nonce},p={}", STANDARD.encode(proof));
             assert_eq!(server.finish(last.as_bytes()).is_ok(), is_accepted, "{nonce}");
         }
@@ -511,13 +509,13 @@ mod tests {
             bytes: Vec<u8>,
             text in "(n,,|n,a=|n=|r=abc|r=|s=|i=|c=biws|p=|v=|,|=|4096|[a-zA-Z0-9+/=]|\\PC){0,20}",
         ) {
-            let known = Credential { salt: vec![1], stored_key: vec![2; 32], server_key: vec![3; 32], iterations: 4096 };
+            let known = ScramCredential { salt: vec![1], stored_key: vec![2; 32], server_key: vec![3; 32], iterations: 4096 };
             for message in [&bytes[..], text.as_bytes()] {
                 let _ = ClientFirst::parse(message);
                 let first = ClientFirst::parse(b"n,,n=a,r=abc").unwrap();
-                let (server, _) = Server::begin(Hash::Sha256, &first, known.clone(), "X");
+                let (server, _) = ScramServer::begin(ScramHash::Sha256, &first, known.clone(), "X");
                 prop_assert!(server.finish(message).is_err());
-                let (client, _) = Client::begin(Hash::Sha256, "a", &Secret::new("b"), false, "abc");
+                let (client, _) = ScramClient::begin(ScramHash::Sha256, "a", &Secret::new("b"), false, "abc");
                 let _ = client.prove(message);
             }
         }

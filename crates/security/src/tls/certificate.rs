@@ -9,16 +9,16 @@ use x509_cert::der::{
 };
 
 use super::{
-    der::{Element, Extension, INTEGER, Oid, SEQUENCE, SET, constructed, primitive},
+    der::{DerElement, X509Extension, INTEGER, Oid, SEQUENCE, SET, constructed, primitive},
     signature::{Algorithms, PublicKey, SignedEnvelope},
 };
 
 pub(super) const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 pub(super) const ALTERNATIVE_NAMES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
 
-/// The side of a connection that shows a certificate.
+/// The side of a connection that presents a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum KeyPurpose {
     Server,
     Client,
 }
@@ -33,43 +33,43 @@ pub(super) const ADDRESS: u8 = primitive(7);
 pub(super) struct Certificate {
     signed: SignedEnvelope,
     pub(super) is_version_1: bool,
-    /// Without leading zeros.
+    /// The serial number, without leading zeros.
     pub(super) serial_number: Vec<u8>,
-    subject_name: Name,
-    issuer_name: Name,
-    pub(super) subject: Canonical,
-    pub(super) issuer: Canonical,
-    /// From when until when it is valid, in seconds since the epoch.
+    subject_name: X500Name,
+    issuer_name: X500Name,
+    pub(super) subject: CanonicalName,
+    pub(super) issuer: CanonicalName,
+    /// The start and the end of the certificate's validity, in seconds since the epoch.
     pub(super) validity: (u64, u64),
     pub(super) key: PublicKey,
-    extensions: Vec<Extension>,
+    extensions: Vec<X509Extension>,
 }
 
 /// A distinguished name as it is encoded.
-pub(super) struct Name {
-    parts: Vec<Vec<Attribute>>,
+pub(super) struct X500Name {
+    parts: Vec<Vec<NameAttribute>>,
     encoded: Vec<u8>,
 }
 
-struct Attribute {
+struct NameAttribute {
     id: Oid,
-    /// `None` if the value is no string.
+    /// The value as text, or `None` if it is not a string.
     text: Option<String>,
     encoded_value: Vec<u8>,
 }
 
 /// A distinguished name as Java compares it: case, runs of blanks and the encoding of its texts do not matter.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Canonical(Vec<Vec<(Oid, Value)>>);
+pub(super) struct CanonicalName(Vec<Vec<(Oid, CanonicalValue)>>);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Value {
+enum CanonicalValue {
     Text(String),
     Bytes(Vec<u8>),
 }
 
-impl Purpose {
-    /// Does a list of extended key usages cover this purpose? The ids are not decoded: real ones have numbers of 128 bits.
+impl KeyPurpose {
+    /// Whether a list of extended key usages covers this purpose. The ids are not decoded, because real ones have numbers of 128 bits.
     pub(super) fn is_among(self, ids: &[AnyRef<'_>]) -> bool {
         const ANY: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
         const SERVER: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
@@ -82,7 +82,7 @@ impl Purpose {
     }
 }
 
-impl fmt::Display for Purpose {
+impl fmt::Display for KeyPurpose {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Server => "TLS servers",
@@ -91,12 +91,12 @@ impl fmt::Display for Purpose {
     }
 }
 
-impl Name {
+impl X500Name {
     pub(super) fn read(der: &[u8]) -> Option<Self> {
-        let parts = Element::of(der, SEQUENCE)?.fields().all(|part| {
-            let mut attributes = Element::of(part.encoded, SET)?.fields().all(Some)?;
+        let parts = DerElement::of(der, SEQUENCE)?.fields().all(|part| {
+            let mut attributes = DerElement::of(part.encoded, SET)?.fields().all(Some)?;
             attributes.sort_by_key(|it| it.encoded);
-            attributes.into_iter().map(Attribute::read).collect()
+            attributes.into_iter().map(NameAttribute::read).collect()
         });
         Some(Self { parts: parts?, encoded: der.to_vec() })
     }
@@ -108,15 +108,15 @@ impl Name {
         parts.collect::<Vec<_>>().join(",")
     }
 
-    /// Returns the name for a log: quoted, and not too long.
+    /// Returns the name for a log, quoted and shortened.
     pub(super) fn shown(&self) -> String {
         crate::sasl::shown(&self.written())
     }
 }
 
-impl Attribute {
-    fn read(element: Element<'_>) -> Option<Self> {
-        let mut fields = Element::of(element.encoded, SEQUENCE)?.fields();
+impl NameAttribute {
+    fn read(element: DerElement<'_>) -> Option<Self> {
+        let mut fields = DerElement::of(element.encoded, SEQUENCE)?.fields();
         let id = Oid::read(&mut fields)?;
         let value = fields.any()?;
         fields.is_empty().then(|| Self {
@@ -127,14 +127,14 @@ impl Attribute {
     }
 }
 
-impl Canonical {
-    pub(super) fn of(name: &Name) -> Self {
-        let value = |attribute: &Attribute| match &attribute.text {
+impl CanonicalName {
+    pub(super) fn of(name: &X500Name) -> Self {
+        let value = |attribute: &NameAttribute| match &attribute.text {
             Some(text) => {
                 let words: Vec<_> = text.split(' ').filter(|it| !it.is_empty()).collect();
-                Value::Text(words.join(" ").to_lowercase())
+                CanonicalValue::Text(words.join(" ").to_lowercase())
             }
-            None => Value::Bytes(attribute.encoded_value.clone()),
+            None => CanonicalValue::Bytes(attribute.encoded_value.clone()),
         };
         let parts = name.parts.iter().map(|part| {
             let mut part: Vec<_> = part.iter().map(|it| (it.id.clone(), value(it))).collect();
@@ -166,19 +166,19 @@ impl Certificate {
         };
         let serial_number = fields.take(INTEGER)?.magnitude().to_vec();
         signed.compare_algorithm(fields.take(SEQUENCE)?);
-        let issuer_name = Name::read(fields.any()?.encoded)?;
+        let issuer_name = X500Name::read(fields.any()?.encoded)?;
         let mut times = fields.take(SEQUENCE)?.fields();
         let validity = (times.time()?, times.time()?);
-        let subject_name = Name::read(fields.any()?.encoded)?;
+        let subject_name = X500Name::read(fields.any()?.encoded)?;
         let key = PublicKey::read(fields.take(SEQUENCE)?)?;
         let _unique_ids = (fields.take(primitive(1)), fields.take(primitive(2)));
-        let extensions = Extension::field(&mut fields, 3)?;
+        let extensions = X509Extension::field(&mut fields, 3)?;
         (times.is_empty() && fields.is_empty()).then(|| Self {
             signed,
             is_version_1: version == 0,
             serial_number,
-            subject: Canonical::of(&subject_name),
-            issuer: Canonical::of(&issuer_name),
+            subject: CanonicalName::of(&subject_name),
+            issuer: CanonicalName::of(&issuer_name),
             subject_name,
             issuer_name,
             validity,
@@ -187,19 +187,19 @@ impl Certificate {
         })
     }
 
-    /// The subject as Java writes it, which is what access control lists and super users refer to.
+    /// Returns the subject as Java writes it, which is the form that ACLs and `super.users` refer to.
     pub(super) fn subject(&self) -> String {
         self.subject_name.written()
     }
 
-    /// The texts of one attribute of the subject, in the order of the certificate.
+    /// Returns the texts of one attribute of the subject, in the order of the certificate.
     pub(super) fn subject_values(&self, id: ObjectIdentifier) -> impl Iterator<Item = String> {
         let attributes = self.subject_name.parts.iter().flatten();
         let named = attributes.filter(move |it| it.id.is(id));
         named.filter_map(|it| it.text.clone())
     }
 
-    /// The hosts that it is for: names first, then addresses.
+    /// Returns the hosts in the certificate's alternative names: DNS names first, then addresses.
     pub(super) fn hosts(&self) -> Vec<String> {
         let (mut names, addresses) = self.alternative_names();
         names.extend(addresses.iter().map(|address| match address[..] {
@@ -220,7 +220,7 @@ impl Certificate {
         self.names_as_issuer(self)
     }
 
-    /// The value of an extension. Fails if it cannot be decoded, or is there twice.
+    /// Decodes an extension, or returns `None` if it is absent. Fails if it is malformed or occurs twice.
     pub(super) fn extension<'a, T: Decode<'a>>(
         &'a self,
         id: ObjectIdentifier,
@@ -229,7 +229,7 @@ impl Certificate {
         value.transpose().map_err(|_| self.damaged(id))
     }
 
-    /// Fails if the extension is there twice.
+    /// Returns an extension's bytes, or `None` if it is absent. Fails if it occurs twice.
     pub(super) fn raw_extension(&self, id: ObjectIdentifier) -> Result<Option<&[u8]>, Error> {
         let mut found = self.extensions.iter().filter(|it| it.id.is(id));
         match (found.next(), found.next()) {
@@ -247,16 +247,16 @@ impl Certificate {
         critical.map(|it| &it.id)
     }
 
-    /// The alternative names. The tag of each is its form.
-    pub(super) fn general_names(&self) -> Result<Option<Vec<Element<'_>>>, Error> {
+    /// Returns the alternative names, or `None` without that extension. The tag of each name is its form.
+    pub(super) fn general_names(&self) -> Result<Option<Vec<DerElement<'_>>>, Error> {
         let read = |der| {
-            let names = Element::of(der, SEQUENCE).and_then(|it| it.fields().all(general_name));
+            let names = DerElement::of(der, SEQUENCE).and_then(|it| it.fields().all(general_name));
             names.ok_or_else(|| self.damaged(ALTERNATIVE_NAMES))
         };
         self.raw_extension(ALTERNATIVE_NAMES)?.map(read).transpose()
     }
 
-    /// Do both have the same key, subject and hosts? Then one is as good as the other, as after a renewal.
+    /// Whether both have the same key, subject and hosts, as after a renewal. One can then stand in for the other.
     pub(super) fn is_same_holder(&self, other: &Self) -> bool {
         self.encoded_subject() == other.encoded_subject()
             && self.key == other.key
@@ -271,8 +271,7 @@ impl Certificate {
         self.signed.is_by(&issuer.key, algorithms)
     }
 
-    /// Is it for this host? As Java decides: a certificate without any alternative name of a host is for the one that its
-    /// common name says.
+    /// Checks that the certificate is for this host. As in Java, the common name counts if no alternative name is a DNS name.
     pub(super) fn check_host(&self, host: &ServerName<'_>) -> Result<(), Error> {
         let (mut names, addresses) = self.alternative_names();
         let is_for = match host {
@@ -316,7 +315,7 @@ impl Certificate {
         (names, addresses)
     }
 
-    /// The subject for a log: quoted, and not too long.
+    /// Returns the subject for a log, quoted and shortened.
     pub(super) fn shown(&self) -> String {
         self.subject_name.shown()
     }
@@ -325,7 +324,7 @@ impl Certificate {
         self.issuer_name.shown()
     }
 
-    /// The error for the handshake. `why` continues the sentence "the certificate of NAME".
+    /// Returns an error for the handshake. `why` continues the sentence "the certificate of NAME".
     pub(super) fn refusal(&self, why: &str) -> Error {
         let text = format!("the certificate of {} {why}", self.shown());
         CertificateError::Other(other(text)).into()
@@ -336,14 +335,14 @@ impl Certificate {
     }
 }
 
-/// An error of TLS with a text of its own.
+/// Wraps a text in an error of rustls.
 fn other(text: String) -> OtherError {
     let error: Box<dyn std::error::Error + Send + Sync> = text.into();
     OtherError(Arc::from(error))
 }
 
-/// `None` unless the element is a general name. With another tag, a name would escape the constraints on its form.
-pub(super) fn general_name(name: Element<'_>) -> Option<Element<'_>> {
+/// Returns the element if it is a general name. With another tag, a name would escape the constraints on its form.
+pub(super) fn general_name(name: DerElement<'_>) -> Option<DerElement<'_>> {
     let others = [constructed(0), constructed(3), constructed(5), primitive(8)];
     let is_valid = match name.tag {
         MAIL | DNS | URI => name.contents.is_ascii(),
@@ -353,7 +352,7 @@ pub(super) fn general_name(name: Element<'_>) -> Option<Element<'_>> {
     is_valid.then_some(name)
 }
 
-/// A `*` stands for the first label of a name.
+/// Whether `pattern` matches the host `name`. A `*` stands for the first label.
 pub(super) fn is_name_of(pattern: &str, name: &str) -> bool {
     let name = name.trim_end_matches('.');
     match pattern.strip_prefix("*.") {
@@ -364,8 +363,8 @@ pub(super) fn is_name_of(pattern: &str, name: &str) -> bool {
     }
 }
 
-/// One attribute of a name. Only those that RFC 2253 knows have a word; others are numbers, with their value as bytes.
-fn attribute(attribute: &Attribute) -> String {
+/// Formats one attribute of a name. An attribute without a keyword in RFC 2253 is written as its OID, with its value in hex.
+fn attribute(attribute: &NameAttribute) -> String {
     let number = attribute.id.dotted();
     let word = match number.as_str() {
         "2.5.4.3" => "CN",
@@ -389,8 +388,8 @@ fn attribute(attribute: &Attribute) -> String {
     }
 }
 
-/// A value that is a text in one of its many encodings.
-fn text(value: Element<'_>) -> Option<String> {
+/// Decodes a value of one of the string types, or returns `None` for any other type.
+fn text(value: DerElement<'_>) -> Option<String> {
     const UTF8: u8 = 0x0c;
     const PRINTABLE: u8 = 0x13;
     const TELETEX: u8 = 0x14;

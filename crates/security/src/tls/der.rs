@@ -15,40 +15,40 @@ pub(super) const SET: u8 = 0x31;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 
-/// The tag of the primitive field `[number]`.
+/// Returns the tag of the primitive field `[number]`.
 pub(super) const fn primitive(number: u8) -> u8 {
     0x80 | number
 }
 
-/// The tag of the constructed field `[number]`.
+/// Returns the tag of the constructed field `[number]`.
 pub(super) const fn constructed(number: u8) -> u8 {
     0xa0 | number
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Element<'a> {
+pub(super) struct DerElement<'a> {
     pub(super) tag: u8,
     pub(super) contents: &'a [u8],
-    /// With the tag and the length.
+    /// The whole element, with its tag and its length.
     pub(super) encoded: &'a [u8],
 }
 
-/// The elements that are not read yet.
+/// A cursor over the elements that are not read yet.
 #[derive(Clone, Copy)]
-pub(super) struct Reader<'a>(pub(super) &'a [u8]);
+pub(super) struct DerReader<'a>(pub(super) &'a [u8]);
 
-impl<'a> Element<'a> {
-    /// `None` unless the bytes are exactly one element with this tag.
+impl<'a> DerElement<'a> {
+    /// Parses bytes that are exactly one element with this tag. Returns `None` for any others.
     pub(super) fn of(der: &'a [u8], tag: u8) -> Option<Self> {
-        let mut reader = Reader(der);
+        let mut reader = DerReader(der);
         reader.take(tag).filter(|_| reader.is_empty())
     }
 
-    pub(super) fn fields(self) -> Reader<'a> {
-        Reader(self.contents)
+    pub(super) fn fields(self) -> DerReader<'a> {
+        DerReader(self.contents)
     }
 
-    /// The contents of a bit string of whole bytes.
+    /// Returns the contents of a bit string, or `None` unless it consists of whole bytes.
     pub(super) fn bits(self) -> Option<&'a [u8]> {
         self.contents.strip_prefix(&[0])
     }
@@ -57,20 +57,20 @@ impl<'a> Element<'a> {
         self.contents != [0]
     }
 
-    /// An integer without its leading zeros.
+    /// Returns the bytes of an integer without its leading zeros.
     pub(super) fn magnitude(self) -> &'a [u8] {
         let zeros = self.contents.iter().take_while(|it| **it == 0).count();
         &self.contents[zeros..]
     }
 }
 
-impl<'a> Reader<'a> {
+impl<'a> DerReader<'a> {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The next element. `None` at the end and for a damaged one, which stays unread.
-    pub(super) fn any(&mut self) -> Option<Element<'a>> {
+    /// Reads the next element. Returns `None` at the end, and for a damaged element, which stays unread.
+    pub(super) fn any(&mut self) -> Option<DerElement<'a>> {
         let (&[tag, first], rest) = self.0.split_first_chunk()?;
         let (size, rest) = match first {
             // X.509 has no tags of several bytes.
@@ -86,17 +86,17 @@ impl<'a> Reader<'a> {
         let (contents, rest) = rest.split_at_checked(size)?;
         let encoded = &self.0[..self.0.len() - rest.len()];
         self.0 = rest;
-        Some(Element { tag, contents, encoded })
+        Some(DerElement { tag, contents, encoded })
     }
 
-    /// The next element, if it has this tag.
-    pub(super) fn take(&mut self, tag: u8) -> Option<Element<'a>> {
+    /// Reads the next element if it has this tag.
+    pub(super) fn take(&mut self, tag: u8) -> Option<DerElement<'a>> {
         self.0.first().filter(|it| **it == tag)?;
         self.any()
     }
 
-    /// Reads all remaining elements. `None` if one is damaged, or if `read` refuses it.
-    pub(super) fn all<T>(mut self, read: impl Fn(Element<'a>) -> Option<T>) -> Option<Vec<T>> {
+    /// Reads all remaining elements. Returns `None` if one is damaged, or if `read` refuses it.
+    pub(super) fn all<T>(mut self, read: impl Fn(DerElement<'a>) -> Option<T>) -> Option<Vec<T>> {
         let mut all = Vec::new();
         while !self.is_empty() {
             all.push(read(self.any()?)?);
@@ -108,7 +108,7 @@ impl<'a> Reader<'a> {
         matches!(self.0.first(), Some(&(UTC_TIME | GENERALIZED_TIME)))
     }
 
-    /// A time in seconds since the epoch. An earlier one counts as 0.
+    /// Reads a time, in seconds since the epoch. A time before the epoch counts as 0.
     pub(super) fn time(&mut self) -> Option<u64> {
         let element = self.any()?;
         let mut text = element.contents;
@@ -165,7 +165,7 @@ impl Oid {
     /// Java's limit. It bounds the quadratic cost of [`Oid::dotted`].
     const SIZE_MAX: usize = 4096;
 
-    pub(super) fn read(reader: &mut Reader<'_>) -> Option<Self> {
+    pub(super) fn read(reader: &mut DerReader<'_>) -> Option<Self> {
         let bytes = reader.take(OID)?.contents;
         let is_minimal = arcs(bytes).all(|arc| arc[0] != 0x80);
         let is_valid = *bytes.last()? < 0x80 && is_minimal && bytes.len() <= Self::SIZE_MAX;
@@ -202,7 +202,7 @@ fn arcs(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     bytes.split_inclusive(|byte| *byte < 0x80)
 }
 
-/// A number of any size, given in base 128.
+/// Formats a number of any size, whose digits are given in base 128.
 fn decimal(digits: &[u8]) -> String {
     const BASE: u64 = 1_000_000_000_000_000;
     let mut limbs = vec![0];
@@ -223,27 +223,27 @@ fn decimal(digits: &[u8]) -> String {
 }
 
 /// An extension of a certificate, of a revocation list or of its entry.
-pub(super) struct Extension {
+pub(super) struct X509Extension {
     pub(super) id: Oid,
     pub(super) is_critical: bool,
     pub(super) value: Vec<u8>,
 }
 
-impl Extension {
+impl X509Extension {
     pub(super) fn list(der: &[u8]) -> Option<Vec<Self>> {
-        Element::of(der, SEQUENCE)?.fields().all(|extension| {
-            let mut fields = Element::of(extension.encoded, SEQUENCE)?.fields();
+        DerElement::of(der, SEQUENCE)?.fields().all(|extension| {
+            let mut fields = DerElement::of(extension.encoded, SEQUENCE)?.fields();
             let extension = Self {
                 id: Oid::read(&mut fields)?,
-                is_critical: fields.take(BOOLEAN).is_some_and(Element::is_true),
+                is_critical: fields.take(BOOLEAN).is_some_and(DerElement::is_true),
                 value: fields.take(OCTET_STRING)?.contents.to_vec(),
             };
             fields.is_empty().then_some(extension)
         })
     }
 
-    /// The list in the optional field `[number]`.
-    pub(super) fn field(fields: &mut Reader<'_>, number: u8) -> Option<Vec<Self>> {
+    /// Reads the extensions in the optional field `[number]`. The list is empty if the field is absent.
+    pub(super) fn field(fields: &mut DerReader<'_>, number: u8) -> Option<Vec<Self>> {
         let field = fields.take(constructed(number));
         field.map_or(Some(Vec::new()), |it| Self::list(it.contents))
     }
@@ -271,13 +271,13 @@ mod tests {
             (OCTET_STRING, "700101000000Z", None),
         ] {
             let der = [&[tag, u8::try_from(text.len()).unwrap()], text.as_bytes()].concat();
-            assert_eq!(Reader(&der).time(), wanted, "{text}");
+            assert_eq!(DerReader(&der).time(), wanted, "{text}");
         }
     }
 
     #[test]
     fn an_identifier_has_one_encoding() {
-        let read = |der: &[u8]| Oid::read(&mut Reader(der)).map(|it| it.dotted());
+        let read = |der: &[u8]| Oid::read(&mut DerReader(der)).map(|it| it.dotted());
         assert_eq!(read(&[OID, 3, 0x55, 0x1d, 0x0f]).unwrap(), "2.5.29.15");
         assert_eq!(read(&[OID, 3, 0x88, 0x37, 0]).unwrap(), "2.999.0");
         assert_eq!(read(&[OID, 2, 0x81, 0]).unwrap(), "2.48");

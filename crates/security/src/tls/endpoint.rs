@@ -30,7 +30,7 @@ use super::{
     settings::{CRL_LOCATION, ClientAuth, DefaultTrust, TlsSettings, StoreSource, TlsVersion, check_type},
     signature::signing_key,
     store::{self, StoreError, KeyAndChain, TrustedCertificate},
-    trust::{ClientVerifier, ServerVerifier, TrustAnchors},
+    trust::{ClientVerifier, ServerVerifier, TrustStore},
 };
 use crate::{principal::Principal, sasl::Secret};
 
@@ -67,7 +67,7 @@ struct LoadedConfig<C> {
 #[derive(Debug)]
 struct InterNodeTrust {
     key: Arc<CertifiedKey>,
-    trust: TrustAnchors,
+    trust: TrustStore,
 }
 
 /// The identity in the certificate that this side presents.
@@ -321,7 +321,7 @@ impl TlsSide for ServerConfig {
                     "ssl.truststore.location",
                     "it is not set, and certificates are requested from clients (ssl.client.auth): a store must say whose are accepted",
                 ))?;
-                let trust = TrustAnchors::new(&trusted, &read.lists, KeyPurpose::Client, &read.provider)
+                let trust = TrustStore::new(&trusted, &read.lists, KeyPurpose::Client, &read.provider)
                     .map_err(|why| TlsError::of(CRL_LOCATION, why))?;
                 let clients = ClientVerifier::new(trust, client_auth == ClientAuth::Required)
                     .map_err(|why| at(&settings.truststore, TRUSTSTORE, why))?;
@@ -447,9 +447,9 @@ fn key_files(path: &Path) -> Vec<PathBuf> {
 
 /// Returns the certificates that servers are checked against: the trust store of `ssl.*`, else that of Java's properties, else the
 /// system's.
-fn trust_in_servers(settings: &TlsSettings, read: &StoreContents) -> Result<TrustAnchors, TlsError> {
+fn trust_in_servers(settings: &TlsSettings, read: &StoreContents) -> Result<TrustStore, TlsError> {
     let trust = |store: &[TrustedCertificate]| {
-        TrustAnchors::new(store, &read.lists, KeyPurpose::Server, &read.provider)
+        TrustStore::new(store, &read.lists, KeyPurpose::Server, &read.provider)
     };
     let trust = match &read.trusted {
         Some(own) => trust(own),

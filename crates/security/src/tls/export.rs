@@ -4,14 +4,14 @@ use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use rustls::pki_types::PrivateKeyDer;
 
 use super::{
-    Error, Settings,
-    certificate::Purpose,
+    TlsError, TlsSettings,
+    certificate::KeyPurpose,
     endpoint::{TRUSTSTORE, keys_of, trusted},
 };
 
-impl Settings {
+impl TlsSettings {
     /// Reads the stores, and returns the settings that hold their contents. Those name no file and need no password.
-    pub fn stores_as_pem(&self) -> Result<Vec<(&'static str, String)>, Error> {
+    pub fn stores_as_pem(&self) -> Result<Vec<(&'static str, String)>, TlsError> {
         let mut settings = Vec::new();
         match &keys_of(self)?[..] {
             [] => (),
@@ -27,14 +27,14 @@ impl Settings {
             }
             keys => {
                 let why = format!("it has {} private keys, and one is expected", keys.len());
-                return Err(Error::of("ssl.keystore.location", why));
+                return Err(TlsError::of("ssl.keystore.location", why));
             }
         }
         if let Some(trusted) = trusted(&self.truststore, TRUSTSTORE)? {
             // Without openssl's note, such a certificate would be trusted.
-            if trusted.iter().any(|it| it.rejected.contains(&Purpose::Server)) {
+            if trusted.iter().any(|it| it.rejected.contains(&KeyPurpose::Server)) {
                 let why = "it has a certificate that is rejected for servers: remove that one";
-                return Err(Error::of("ssl.truststore.location", why));
+                return Err(TlsError::of("ssl.truststore.location", why));
             }
             let certificates = trusted.iter().map(|it| section("CERTIFICATE", &it.der));
             settings.push(("ssl.truststore.certificates", certificates.collect()));

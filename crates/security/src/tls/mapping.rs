@@ -1,58 +1,58 @@
-//! `ssl.principal.mapping.rules`: from the subject of a certificate to the name of its holder.
+//! `ssl.principal.mapping.rules`: the mapping from a certificate's subject to the name of a user.
 
 use regex::Regex;
 
 use crate::replacement::expand;
 
-/// The rules in their order. The first that fits the whole subject gives the name.
+/// The mapping rules in their order. The first that matches the whole subject gives the name.
 #[derive(Debug, Clone)]
-pub struct Mapping {
+pub struct PrincipalMapping {
     text: String,
-    rules: Vec<Rule>,
+    rules: Vec<MappingRule>,
 }
 
 #[derive(Debug, Clone)]
-enum Rule {
+enum MappingRule {
     /// The subject is the name.
     Default,
     Replace {
         pattern: Regex,
         replacement: String,
-        case: Case,
+        case: MappedCase,
     },
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Case {
+enum MappedCase {
     Kept,
     Lower,
     Upper,
 }
 
-impl PartialEq for Mapping {
+impl PartialEq for PrincipalMapping {
     fn eq(&self, other: &Self) -> bool {
         self.text == other.text
     }
 }
 
-impl Eq for Mapping {}
+impl Eq for PrincipalMapping {}
 
-impl Default for Mapping {
+impl Default for PrincipalMapping {
     fn default() -> Self {
-        Self { text: "DEFAULT".to_owned(), rules: vec![Rule::Default] }
+        Self { text: "DEFAULT".to_owned(), rules: vec![MappingRule::Default] }
     }
 }
 
-impl Mapping {
-    /// Reads `DEFAULT` and `RULE:pattern/replacement/[LU]`, with commas between them and also inside of rules.
+impl PrincipalMapping {
+    /// Parses a comma-separated list of `DEFAULT` and `RULE:pattern/replacement/[LU]`. A rule may itself contain commas.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut rules = Vec::new();
         let mut rest = text.trim();
         while !rest.is_empty() {
             let (rule, after) = match rest.strip_prefix("RULE:") {
-                Some(after) => replacing(after)?,
+                Some(after) => parse_rule(after)?,
                 None => match rest.strip_prefix("DEFAULT") {
-                    Some(after) => (Rule::Default, after),
+                    Some(after) => (MappingRule::Default, after),
                     None => return Err(format!("Invalid rule: {rest}")),
                 },
             };
@@ -70,40 +70,40 @@ impl Mapping {
         Ok(Self { text: text.to_owned(), rules })
     }
 
-    /// The name for this subject; `None` if no rule fits, which ends the connection.
+    /// Returns the user's name for this subject, or `None` if no rule matches, which ends the connection.
     pub fn apply(&self, subject: &str) -> Option<String> {
         self.rules.iter().find_map(|rule| match rule {
-            Rule::Default => Some(subject.to_owned()),
-            Rule::Replace { pattern, replacement, case } => {
+            MappingRule::Default => Some(subject.to_owned()),
+            MappingRule::Replace { pattern, replacement, case } => {
                 let groups = pattern.captures(subject)?;
                 let name = expand(replacement, &groups);
                 Some(match case {
-                    Case::Kept => name,
-                    Case::Lower => name.to_lowercase(),
-                    Case::Upper => name.to_uppercase(),
+                    MappedCase::Kept => name,
+                    MappedCase::Lower => name.to_lowercase(),
+                    MappedCase::Upper => name.to_uppercase(),
                 })
             }
         })
     }
 }
 
-/// A rule from behind its `RULE:`, and what follows it.
-fn replacing(text: &str) -> Result<(Rule, &str), String> {
+/// Parses the text that follows `RULE:`. Returns the rule and the rest of the text.
+fn parse_rule(text: &str) -> Result<(MappingRule, &str), String> {
     let invalid =
         || format!("Invalid rule: RULE:{text} is not of the form RULE:pattern/replacement/");
     let (pattern, rest) = until_slash(text).ok_or_else(invalid)?;
     let (replacement, rest) = until_slash(rest).ok_or_else(invalid)?;
     let (case, rest) = match rest.as_bytes().first() {
-        Some(b'L') => (Case::Lower, &rest[1..]),
-        Some(b'U') => (Case::Upper, &rest[1..]),
-        _ => (Case::Kept, rest),
+        Some(b'L') => (MappedCase::Lower, &rest[1..]),
+        Some(b'U') => (MappedCase::Upper, &rest[1..]),
+        _ => (MappedCase::Kept, rest),
     };
     let pattern = Regex::new(&format!("^(?:{})$", with_plain_hyphens(pattern)))
         .map_err(|err| format!("Invalid rule: the pattern `{pattern}` cannot be used: {err}"))?;
-    Ok((Rule::Replace { pattern, replacement: replacement.to_owned(), case }, rest))
+    Ok((MappingRule::Replace { pattern, replacement: replacement.to_owned(), case }, rest))
 }
 
-/// Java reads the hyphen of `[\w-.]` as itself. The library would refuse it as a range.
+/// Escapes the hyphen in classes like `[\w-.]`. Java reads it as a literal, but the regex crate would refuse it as a range.
 fn with_plain_hyphens(pattern: &str) -> String {
     let escape = |part: &str| {
         let classes = [r"\w", r"\d", r"\s"].into_iter();
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn the_first_rule_that_fits_gives_the_name() {
         let rules = r"RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/, RULE:^CN=(.*?),OU=(.*?),O=(.*?),L=(.*?),ST=(.*?),C=(.*?)$/$1@$2/L, RULE:^.*[Cc][Nn]=([a-zA-Z0-9.]*).*$/$1/U,DEFAULT";
-        let mapping = Mapping::parse(rules).expect("rules");
+        let mapping = PrincipalMapping::parse(rules).expect("rules");
         let names = [
             ("CN=duke,OU=ServiceUsers,O=Org,C=US", "duke"),
             ("CN=Adm,OU=Ops,O=A,L=B,ST=C,C=DE", "adm@ops"),
@@ -150,16 +150,16 @@ mod tests {
 
     #[test]
     fn without_a_rule_that_fits_there_is_no_name() {
-        let mapping = Mapping::parse("RULE:^CN=(\\w+)$/$1$3\\$/").expect("a rule");
+        let mapping = PrincipalMapping::parse("RULE:^CN=(\\w+)$/$1$3\\$/").expect("a rule");
         assert_eq!(mapping.apply("CN=a,O=b"), None);
         assert_eq!(mapping.apply("CN=a").as_deref(), Some("a$3$"));
-        let slash = Mapping::parse(r"RULE:^(.*)\/(.*)$/$2\/$1/").expect("a rule");
+        let slash = PrincipalMapping::parse(r"RULE:^(.*)\/(.*)$/$2\/$1/").expect("a rule");
         assert_eq!(slash.apply("a/b").as_deref(), Some("b/a"));
     }
 
     #[test]
     fn a_hyphen_after_a_class_is_a_hyphen_as_in_java() {
-        let mapping = Mapping::parse(r"RULE:^CN=([\w-.]+),O=\d-.*$/$1/").expect("a rule");
+        let mapping = PrincipalMapping::parse(r"RULE:^CN=([\w-.]+),O=\d-.*$/$1/").expect("a rule");
         assert_eq!(mapping.apply("CN=a-b.c,O=1-x").as_deref(), Some("a-b.c"));
     }
 
@@ -174,8 +174,8 @@ mod tests {
             "DEFAULT RULE:a/b/",
             "RULE:a/b/LU",
         ] {
-            assert!(Mapping::parse(bad).is_err(), "{bad}");
+            assert!(PrincipalMapping::parse(bad).is_err(), "{bad}");
         }
-        assert_eq!(Mapping::parse(" "), Ok(Mapping::default()));
+        assert_eq!(PrincipalMapping::parse(" "), Ok(PrincipalMapping::default()));
     }
 }

@@ -9,10 +9,10 @@ use x509_cert::der::asn1::ObjectIdentifier;
 
 use super::{
     certificate::{
-        self, ADDRESS, ALTERNATIVE_NAMES, COMMON_NAME, Canonical, Certificate, DIRECTORY, DNS,
+        X500Name, ADDRESS, ALTERNATIVE_NAMES, COMMON_NAME, CanonicalName, Certificate, DIRECTORY, DNS,
         MAIL, URI, general_name, is_name_of,
     },
-    der::{Element, SEQUENCE, constructed, primitive},
+    der::{DerElement, SEQUENCE, constructed, primitive},
 };
 
 pub(super) const NAME_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.30");
@@ -23,23 +23,23 @@ const EMAIL_ADDRESS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.11
 const COMPARISONS_MAX: usize = 250_000;
 
 /// A name of a certificate, or the base of a constraint. Texts are in lower case.
-enum Name {
+enum GeneralName {
     Dns(String),
     /// In a constraint the mask follows the address.
     Address(Vec<u8>),
-    Directory(Canonical),
+    Directory(CanonicalName),
     Mail(String),
     Uri(String),
-    /// With the tag of its form.
+    /// A name of any other form, of which only the tag is kept.
     Other(u8),
 }
 
 /// Which common names are taken for the name of a host.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Hosts {
-    /// Also a single word, as in Java.
+pub(super) enum HostRule {
+    /// A single word counts as a host too, as in Java.
     Any,
-    /// A single word is the name of a user.
+    /// Only a name with a dot counts. A single word is the name of a user.
     WithDot,
 }
 
@@ -48,7 +48,7 @@ pub(super) fn check(
     ca: &Certificate,
     leaf: &Certificate,
     intermediates: &[&Certificate],
-    hosts: Hosts,
+    hosts: HostRule,
 ) -> Result<(), Error> {
     let Some(constraints) = ca.raw_extension(NAME_CONSTRAINTS)? else {
         return Ok(());
@@ -56,7 +56,7 @@ pub(super) fn check(
     let [permitted, excluded] = bases(constraints).ok_or_else(|| ca.damaged(NAME_CONSTRAINTS))?;
 
     let mut names = names_of(leaf)?;
-    names.extend(common_names_as_hosts(leaf, &names, hosts));
+    names.extend(implied_hosts(leaf, &names, hosts));
     // A CA's certificate for its own new key is exempt.
     for intermediate in intermediates.iter().filter(|it| !it.is_self_issued()) {
         names.extend(names_of(intermediate)?);
@@ -64,8 +64,8 @@ pub(super) fn check(
     if COMPARISONS_MAX < names.len().saturating_mul(permitted.len() + excluded.len()) {
         return Err(ca.refusal("has too many name constraints for the names below it"));
     }
-    let is_allowed = |name: &Name| {
-        let has_form = |base: &&Name| base.has_form_of(name);
+    let is_allowed = |name: &GeneralName| {
+        let has_form = |base: &&GeneralName| base.has_form_of(name);
         let mut permitted = permitted.iter().filter(has_form).peekable();
         let mut excluded = excluded.iter().filter(has_form);
         (permitted.peek().is_none() || permitted.any(|it| it.contains(name) == Some(true)))
@@ -81,15 +81,15 @@ pub(super) fn check(
     }
 }
 
-/// The permitted and the excluded bases. `None` if a subtree has a minimum or a maximum, which RFC 5280 forbids.
-fn bases(constraints: &[u8]) -> Option<[Vec<Name>; 2]> {
-    let base = |subtree: Element<'_>| {
-        let mut fields = Element::of(subtree.encoded, SEQUENCE)?.fields();
-        let base = Name::of(general_name(fields.any()?)?)?;
+/// Returns the permitted and the excluded bases, or `None` if a subtree has a minimum or a maximum, which RFC 5280 forbids.
+fn bases(constraints: &[u8]) -> Option<[Vec<GeneralName>; 2]> {
+    let base = |subtree: DerElement<'_>| {
+        let mut fields = DerElement::of(subtree.encoded, SEQUENCE)?.fields();
+        let base = GeneralName::of(general_name(fields.any()?)?)?;
         let has_minimum = fields.take(primitive(0)).is_some_and(|it| it.contents != [0]);
         (!has_minimum && fields.is_empty()).then_some(base)
     };
-    let mut fields = Element::of(constraints, SEQUENCE)?.fields();
+    let mut fields = DerElement::of(constraints, SEQUENCE)?.fields();
     let mut list = |number| match fields.take(constructed(number)) {
         Some(subtrees) => subtrees.fields().all(base),
         None => Some(Vec::new()),
@@ -98,42 +98,42 @@ fn bases(constraints: &[u8]) -> Option<[Vec<Name>; 2]> {
     fields.is_empty().then_some(lists)
 }
 
-fn names_of(certificate: &Certificate) -> Result<Vec<Name>, Error> {
-    let mut names: Vec<Name> = match certificate.general_names()? {
+fn names_of(certificate: &Certificate) -> Result<Vec<GeneralName>, Error> {
+    let mut names: Vec<GeneralName> = match certificate.general_names()? {
         Some(names) => {
-            let names: Option<Vec<Name>> = names.into_iter().map(Name::of).collect();
+            let names: Option<Vec<GeneralName>> = names.into_iter().map(GeneralName::of).collect();
             names.ok_or_else(|| certificate.damaged(ALTERNATIVE_NAMES))?
         }
         None => {
             let addresses = certificate.subject_values(EMAIL_ADDRESS);
-            addresses.map(|it| Name::Mail(lower(&it))).collect()
+            addresses.map(|it| GeneralName::Mail(lower(&it))).collect()
         }
     };
     if !certificate.subject.is_empty() {
-        names.push(Name::Directory(certificate.subject.clone()));
+        names.push(GeneralName::Directory(certificate.subject.clone()));
     }
     Ok(names)
 }
 
-/// A common name that looks like a host stands in for one, unless an alternative name has that form.
-fn common_names_as_hosts(leaf: &Certificate, names: &[Name], hosts: Hosts) -> Vec<Name> {
+/// Returns the common names that look like hosts, except those of a form that an alternative name already has.
+fn implied_hosts(leaf: &Certificate, names: &[GeneralName], hosts: HostRule) -> Vec<GeneralName> {
     let as_host = |text: String| match text.parse() {
-        Ok(IpAddr::V4(address)) => Some(Name::Address(address.octets().into())),
-        Ok(IpAddr::V6(address)) => Some(Name::Address(address.octets().into())),
-        Err(_) if hosts == Hosts::WithDot && !text.contains('.') => None,
-        Err(_) => is_host(text.trim_start_matches("*.")).then(|| Name::Dns(lower(&text))),
+        Ok(IpAddr::V4(address)) => Some(GeneralName::Address(address.octets().into())),
+        Ok(IpAddr::V6(address)) => Some(GeneralName::Address(address.octets().into())),
+        Err(_) if hosts == HostRule::WithDot && !text.contains('.') => None,
+        Err(_) => is_host(text.trim_start_matches("*.")).then(|| GeneralName::Dns(lower(&text))),
     };
     let hosts = leaf.subject_values(COMMON_NAME).filter_map(as_host);
     hosts.filter(|host| !names.iter().any(|it| it.has_form_of(host))).collect()
 }
 
-impl Name {
-    fn of(name: Element<'_>) -> Option<Self> {
+impl GeneralName {
+    fn of(name: DerElement<'_>) -> Option<Self> {
         let text = || lower(&String::from_utf8_lossy(name.contents));
         Some(match name.tag {
             DNS => Self::Dns(text()),
             ADDRESS => Self::Address(name.contents.into()),
-            DIRECTORY => Self::Directory(Canonical::of(&certificate::Name::read(name.contents)?)),
+            DIRECTORY => Self::Directory(CanonicalName::of(&X500Name::read(name.contents)?)),
             MAIL => Self::Mail(text()),
             URI => Self::Uri(text()),
             other => Self::Other(other),
@@ -147,7 +147,7 @@ impl Name {
         }
     }
 
-    /// Is the name within this base? `None` if it is partly so, or if the two cannot be compared.
+    /// Whether the name is within this base. Returns `None` if it is partly so, or if the two cannot be compared.
     fn contains(&self, name: &Self) -> Option<bool> {
         match (self, name) {
             (Self::Dns(base), Self::Dns(name)) => {
@@ -177,7 +177,7 @@ impl Name {
     }
 }
 
-/// A base with a leading dot stands for the hosts below it, and any other for one host.
+/// Whether `base` covers `host`. A base with a leading dot stands for the hosts below it, and any other for one host.
 fn has_host(base: &str, host: &str) -> bool {
     base == host || base.starts_with('.') && host.ends_with(base)
 }
@@ -187,7 +187,7 @@ fn is_host(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(is_allowed)
 }
 
-/// Without a final dot, which names the same host.
+/// Returns the name in lower case and without a final dot, which names the same host.
 fn lower(text: &str) -> String {
     text.trim_end_matches('.').to_ascii_lowercase()
 }

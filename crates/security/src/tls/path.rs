@@ -11,8 +11,8 @@ use x509_cert::{
 };
 
 use super::{
-    certificate::{ALTERNATIVE_NAMES, Certificate, Purpose},
-    name_constraints::{self, Hosts, NAME_CONSTRAINTS},
+    certificate::{ALTERNATIVE_NAMES, Certificate, KeyPurpose},
+    name_constraints::{self, HostRule, NAME_CONSTRAINTS},
 };
 
 const KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.15");
@@ -40,7 +40,7 @@ const UNDERSTOOD: [ObjectIdentifier; 10] = [
 
 const ANY_POLICY: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.32.0");
 
-/// Bits of the key usage.
+/// The numbers of the bits in the key usage extension.
 const DIGITAL_SIGNATURE: usize = 0;
 const KEY_CERT_SIGN: usize = 5;
 const CRL_SIGN: usize = 6;
@@ -50,22 +50,22 @@ const CRL_SIGN: usize = 6;
 pub(super) fn check(
     shown: &[&Certificate],
     trusted: &Certificate,
-    purpose: Purpose,
+    purpose: KeyPurpose,
     now: UnixTime,
 ) -> Result<(), Error> {
     let [leaf, intermediates @ ..] = shown else {
         return Err(Error::NoCertificatesPresented);
     };
-    // Version 1 cannot say what it is. Only a root is taken for a CA: all others belong to peers.
+    // A certificate of version 1 cannot say whether it is a CA. Only a self-issued one is taken for a CA.
     if !(trusted.is_version_1 && trusted.is_self_issued()) {
         check_ca(trusted)?;
     }
     // Java accepts the client `CN=alice` of a trusted CA that is constrained to a domain.
     let hosts = match purpose {
-        Purpose::Client => Hosts::WithDot,
-        Purpose::Server => Hosts::Any,
+        KeyPurpose::Client => HostRule::WithDot,
+        KeyPurpose::Server => HostRule::Any,
     };
-    // From the top, so that a certificate is evaluated only once its issuer is known to be a CA.
+    // The path is checked from the top, so that a certificate is evaluated only once its issuer is known to be a CA.
     name_constraints::check(trusted, leaf, intermediates, hosts)?;
     for (index, ca) in intermediates.iter().enumerate().rev() {
         let below = &intermediates[..index];
@@ -74,7 +74,7 @@ pub(super) fn check(
             return Err(ca.refusal("has more CAs below it than its path length allows"));
         }
         check_any(ca, purpose, now)?;
-        name_constraints::check(ca, leaf, below, Hosts::Any)?;
+        name_constraints::check(ca, leaf, below, HostRule::Any)?;
     }
     check_any(leaf, purpose, now)?;
     check_leaf(leaf, purpose)?;
@@ -91,7 +91,7 @@ pub(super) fn may_sign_lists(ca: &Certificate) -> bool {
     allows(ca, KEY_USAGE, CRL_SIGN) == Ok(true)
 }
 
-/// Returns the path length: how many CAs may follow.
+/// Checks that the certificate may issue others. Returns its path length, which limits the number of CAs below it.
 fn check_ca(ca: &Certificate) -> Result<Option<u64>, Error> {
     // x509-cert's own type takes no length above 255, and Java's libraries write 2147483647.
     let fields: Vec<AnyRef<'_>> = ca.extension(BASIC_CONSTRAINTS)?.unwrap_or_default();
@@ -105,8 +105,8 @@ fn check_ca(ca: &Certificate) -> Result<Option<u64>, Error> {
     length.map_err(|_| ca.damaged(BASIC_CONSTRAINTS))
 }
 
-/// The rules for the peer's certificate and for intermediates alike.
-fn check_any(certificate: &Certificate, purpose: Purpose, now: UnixTime) -> Result<(), Error> {
+/// Checks the rules that hold for the peer's certificate and for intermediates alike.
+fn check_any(certificate: &Certificate, purpose: KeyPurpose, now: UnixTime) -> Result<(), Error> {
     let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
     let (begin, end) = certificate.validity;
     let time = now;
@@ -130,14 +130,14 @@ fn check_any(certificate: &Certificate, purpose: Purpose, now: UnixTime) -> Resu
     Ok(())
 }
 
-fn check_leaf(leaf: &Certificate, purpose: Purpose) -> Result<(), Error> {
+fn check_leaf(leaf: &Certificate, purpose: KeyPurpose) -> Result<(), Error> {
     // With every cipher suite that is served, the key signs the handshake.
     if !allows(leaf, KEY_USAGE, DIGITAL_SIGNATURE)? {
         return Err(leaf.refusal("has a key usage without digitalSignature"));
     }
     let bit = match purpose {
-        Purpose::Client => 0,
-        Purpose::Server => 1,
+        KeyPurpose::Client => 0,
+        KeyPurpose::Server => 1,
     };
     if !allows(leaf, NETSCAPE_TYPE, bit)? {
         return Err(leaf.refusal(&format!("is not for {purpose} (Netscape certificate type)")));
@@ -145,7 +145,7 @@ fn check_leaf(leaf: &Certificate, purpose: Purpose) -> Result<(), Error> {
     Ok(())
 }
 
-/// A certificate without the extension allows everything.
+/// Whether the extension has this bit set. A certificate without the extension allows everything.
 fn allows(certificate: &Certificate, id: ObjectIdentifier, bit: usize) -> Result<bool, Error> {
     let bits = certificate.extension::<BitStringRef<'_>>(id)?;
     Ok(bits.is_none_or(|it| it.bits().nth(bit) == Some(true)))

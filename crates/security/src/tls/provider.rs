@@ -1,11 +1,11 @@
-//! Which cipher suites are offered, and which library computes them.
+//! The cipher suites that are offered, and the library that computes them.
 
 use rustls::crypto::{CryptoProvider, aws_lc_rs, ring};
 
-use super::{Error, settings::Settings};
+use super::{TlsError, settings::TlsSettings};
 
-/// With the cipher suites that `ssl.cipher.suites` allows, by IANA's names. Fails if none of them is known.
-pub(super) fn provider(settings: &Settings) -> Result<CryptoProvider, Error> {
+/// Returns a provider with the cipher suites that `ssl.cipher.suites` lists by IANA's names. Fails if none of them is known.
+pub(super) fn provider(settings: &TlsSettings) -> Result<CryptoProvider, TlsError> {
     let mut provider = fastest();
     if settings.cipher_suites.is_empty() {
         return Ok(provider);
@@ -16,7 +16,7 @@ pub(super) fn provider(settings: &Settings) -> Result<CryptoProvider, Error> {
     let known: Vec<String> = provider.cipher_suites.iter().map(name).collect();
     provider.cipher_suites.retain(|suite| settings.cipher_suites.contains(&name(suite)));
     if provider.cipher_suites.is_empty() {
-        Err(Error::of(
+        Err(TlsError::of(
             "ssl.cipher.suites",
             format!("none of them is known here; these are: {}", known.join(", ")),
         ))
@@ -25,11 +25,11 @@ pub(super) fn provider(settings: &Settings) -> Result<CryptoProvider, Error> {
     }
 }
 
-/// AWS-LC signs, verifies and agrees on keys everywhere.
+/// Returns AWS-LC's provider, with ring's cipher suites where those are faster. Signatures and key agreement always use AWS-LC.
 fn fastest() -> CryptoProvider {
     let mut provider = aws_lc_rs::default_provider();
     if is_ring_faster() {
-        // Only those of TLS 1.3: a suite of TLS 1.2 also limits the kinds of signatures.
+        // Only the suites of TLS 1.3 are replaced, because a suite of TLS 1.2 also limits the kinds of signatures.
         let of_ring = ring::ALL_CIPHER_SUITES.iter();
         let of_ring = of_ring.filter(|suite| suite.tls13().is_some());
         for suite in &mut provider.cipher_suites {

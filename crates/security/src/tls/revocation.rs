@@ -9,8 +9,8 @@ use rustls::{CertificateError, Error, OtherError, pki_types::UnixTime};
 use x509_cert::der::{DateTime, asn1::ObjectIdentifier};
 
 use super::{
-    certificate::{Canonical, Certificate, Name},
-    der::{Element, Extension, INTEGER, SEQUENCE, constructed, primitive},
+    certificate::{CanonicalName, Certificate, X500Name},
+    der::{DerElement, X509Extension, INTEGER, SEQUENCE, constructed, primitive},
     path,
     settings::CRL_LOCATION,
     signature::{Algorithms, PublicKey, SignedEnvelope},
@@ -22,40 +22,39 @@ const DISTRIBUTION_POINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.
 
 const DAMAGED: &str = "it is not a certificate revocation list, or is damaged";
 
-/// The lists of a listener. Without any, nothing is checked.
-pub(super) struct Lists {
-    pub(super) lists: Vec<List>,
-    /// Each issuer in a path must have a current list.
+/// The revocation lists of a listener. Without any, nothing is checked.
+pub(super) struct CrlSet {
+    pub(super) lists: Vec<Crl>,
+    /// Whether each issuer in a path must have a current list.
     pub(super) are_required: bool,
 }
 
-pub(super) struct List {
+pub(super) struct Crl {
     signed: SignedEnvelope,
     /// The key that is known to have signed the list. It saves hashing a large list in every handshake.
     signer: OnceLock<PublicKey>,
-    issuer: Canonical,
+    issuer: CanonicalName,
     shown_issuer: String,
-    /// In seconds since the epoch. `u64::MAX` if the list has none.
+    /// When the list expires, in seconds since the epoch, or `u64::MAX` if it names no time.
     next_update: u64,
-    scope: Scope,
+    scope: CrlScope,
     serial_numbers: HashSet<Vec<u8>>,
 }
 
 /// The certificates for which a list is complete: its issuing distribution point.
 #[derive(Default)]
-struct Scope {
-    /// Encoded names. If there are any, a certificate must have one among its distribution points.
+struct CrlScope {
+    /// The encoded names of the point. If there are any, a certificate must have one among its distribution points.
     points: Vec<Vec<u8>>,
     omits_cas: bool,
     omits_peers: bool,
 }
 
-/// Why a certificate is refused that a list has.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct RevocationError(String);
 
-impl Lists {
+impl CrlSet {
     /// Checks a path that is otherwise valid. Each of `shown` is signed by the next, and the last by `trusted`.
     pub(super) fn check(
         &self,
@@ -71,7 +70,7 @@ impl Lists {
         let mut unknown = Ok(());
         for (certificate, issuer) in shown.iter().copied().zip(issuers) {
             let named = self.naming_issuer_of(certificate);
-            let valid: Vec<&List> = named.filter(|it| it.is_by(issuer, algorithms)).collect();
+            let valid: Vec<&Crl> = named.filter(|it| it.is_by(issuer, algorithms)).collect();
             if valid.iter().any(|it| it.has(certificate)) {
                 return Err(revoked(certificate));
             }
@@ -83,7 +82,7 @@ impl Lists {
     fn check_coverage(
         &self,
         certificate: &Certificate,
-        valid: &[&List],
+        valid: &[&Crl],
         now: UnixTime,
     ) -> Result<(), Error> {
         let covering = valid.iter().filter(|it| it.scope.covers(certificate));
@@ -112,12 +111,12 @@ impl Lists {
         algorithms: Algorithms<'_>,
     ) -> Result<(), Error> {
         let mut certificate = stored;
-        // Cross-signed CAs form a cycle.
+        // The loop is bounded, because cross-signed CAs form a cycle.
         for _ in 0..store.len() * usize::from(!self.lists.is_empty()) {
             let mut named = store.iter().filter(|it| certificate.names_as_issuer(it));
             let issuer = named.find(|it| certificate.is_signed_by(it, algorithms));
             // Without the issuer no signature can be verified, and the operator's file is believed.
-            let is_valid = |list: &List| issuer.is_none_or(|it| list.is_by(it, algorithms));
+            let is_valid = |list: &Crl| issuer.is_none_or(|it| list.is_by(it, algorithms));
             let mut lists = self.naming_issuer_of(certificate);
             if lists.any(|it| it.has(certificate) && is_valid(it)) {
                 return Err(revoked(certificate));
@@ -149,7 +148,7 @@ impl Lists {
         Ok(())
     }
 
-    /// When the first issuer is left without a current list, in seconds since the epoch.
+    /// Returns when the first issuer is left without a current list, in seconds since the epoch.
     pub(super) fn expire_at(&self) -> Option<u64> {
         let newest = self.lists.iter().filter_map(|list| {
             let all = self.lists.iter();
@@ -160,13 +159,13 @@ impl Lists {
         newest.min().filter(|it| *it != u64::MAX)
     }
 
-    fn naming_issuer_of(&self, certificate: &Certificate) -> impl Iterator<Item = &List> {
+    fn naming_issuer_of(&self, certificate: &Certificate) -> impl Iterator<Item = &Crl> {
         let all = self.lists.iter();
         all.filter(move |it| it.issuer == certificate.issuer)
     }
 }
 
-impl List {
+impl Crl {
     pub(super) fn read(der: &[u8]) -> Result<Self, String> {
         let (mut list, extensions) = Self::parse(der).ok_or(DAMAGED)?;
         let issuer = &list.shown_issuer;
@@ -176,7 +175,7 @@ impl List {
                     "the list of {issuer} is a delta CRL: use the CA's complete list"
                 ));
             } else if extension.id.is(ISSUING_POINT) {
-                list.scope = Scope::read(&extension.value).ok_or_else(|| {
+                list.scope = CrlScope::read(&extension.value).ok_or_else(|| {
                     format!("the list of {issuer} is an indirect CRL, or its issuing distribution point is damaged")
                 })?;
             } else if extension.is_critical {
@@ -189,37 +188,37 @@ impl List {
         Ok(list)
     }
 
-    /// Also returns the list's extensions, followed by the critical ones of its entries.
-    fn parse(der: &[u8]) -> Option<(Self, Vec<Extension>)> {
+    /// Returns the list and its extensions, followed by the critical extensions of its entries.
+    fn parse(der: &[u8]) -> Option<(Self, Vec<X509Extension>)> {
         let (mut signed, mut fields) = SignedEnvelope::read(der)?;
         let _version = fields.take(INTEGER);
         signed.compare_algorithm(fields.take(SEQUENCE)?);
-        let issuer = Name::read(fields.take(SEQUENCE)?.encoded)?;
+        let issuer = X500Name::read(fields.take(SEQUENCE)?.encoded)?;
         // A list from a CA whose clock is ahead must not lock all clients out, so `thisUpdate` does not count.
         fields.time()?;
         let next_update = if fields.is_at_time() { fields.time()? } else { u64::MAX };
         let mut serial_numbers = HashSet::new();
         let mut critical = Vec::new();
-        if let Some(mut entries) = fields.take(SEQUENCE).map(Element::fields) {
+        if let Some(mut entries) = fields.take(SEQUENCE).map(DerElement::fields) {
             while !entries.is_empty() {
                 let mut entry = entries.take(SEQUENCE)?.fields();
                 serial_numbers.insert(entry.take(INTEGER)?.magnitude().to_vec());
                 entry.time()?;
                 if !entry.is_empty() {
-                    let extensions = Extension::list(entry.0)?.into_iter();
+                    let extensions = X509Extension::list(entry.0)?.into_iter();
                     critical.extend(extensions.filter(|it| it.is_critical));
                 }
             }
         }
-        let mut extensions = Extension::field(&mut fields, 0)?;
+        let mut extensions = X509Extension::field(&mut fields, 0)?;
         extensions.append(&mut critical);
         let list = Self {
             signed,
             signer: OnceLock::new(),
-            issuer: Canonical::of(&issuer),
+            issuer: CanonicalName::of(&issuer),
             shown_issuer: issuer.shown(),
             next_update,
-            scope: Scope::default(),
+            scope: CrlScope::default(),
             serial_numbers,
         };
         fields.is_empty().then_some((list, extensions))
@@ -238,13 +237,13 @@ impl List {
     }
 }
 
-impl Scope {
-    /// `None` if it is damaged, or if the list has the certificates of other issuers.
+impl CrlScope {
+    /// Returns `None` if the extension is damaged, or if the list has the certificates of other issuers.
     fn read(der: &[u8]) -> Option<Self> {
-        let mut fields = Element::of(der, SEQUENCE)?.fields();
+        let mut fields = DerElement::of(der, SEQUENCE)?.fields();
         let points = fields.take(constructed(0));
         let points = points.map_or(Some(Vec::new()), point_names)?;
-        let mut flag = |number| fields.take(primitive(number)).is_some_and(Element::is_true);
+        let mut flag = |number| fields.take(primitive(number)).is_some_and(DerElement::is_true);
         let [peers, cas, some_reasons, is_indirect, attributes] = [1, 2, 3, 4, 5].map(&mut flag);
         let scope = Self {
             points,
@@ -263,15 +262,15 @@ impl Scope {
 
 fn distribution_points(certificate: &Certificate) -> Option<Vec<Vec<u8>>> {
     let der = certificate.raw_extension(DISTRIBUTION_POINTS).ok()??;
-    let points = Element::of(der, SEQUENCE)?.fields().all(|point| {
+    let points = DerElement::of(der, SEQUENCE)?.fields().all(|point| {
         let name = point.fields().take(constructed(0));
         name.map_or(Some(Vec::new()), point_names)
     });
     Some(points?.concat())
 }
 
-/// The encoded names in the field `distributionPoint`.
-fn point_names(field: Element<'_>) -> Option<Vec<Vec<u8>>> {
+/// Returns the encoded names in the field `distributionPoint`.
+fn point_names(field: DerElement<'_>) -> Option<Vec<Vec<u8>>> {
     match field.fields().any()? {
         full if full.tag == constructed(0) => full.fields().all(|it| Some(it.encoded.to_vec())),
         relative => Some(vec![relative.encoded.to_vec()]),
@@ -282,7 +281,7 @@ pub(super) fn is_revocation(error: &Error) -> bool {
     matches!(error, Error::InvalidCertificate(CertificateError::Other(it)) if it.0.is::<RevocationError>())
 }
 
-/// rustls' own variant for this would keep the certificate's name out of the log.
+/// Returns the error for a revoked certificate. rustls' own variant would keep the certificate's name out of the log.
 fn revoked(certificate: &Certificate) -> Error {
     let serial = certificate.serial_number.iter().take(32);
     let serial: String = serial.map(|byte| format!("{byte:02X}")).collect();

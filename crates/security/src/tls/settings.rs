@@ -2,30 +2,30 @@
 
 use std::path::PathBuf;
 
-use super::{Error, mapping::Mapping};
+use super::{TlsError, mapping::PrincipalMapping};
 use crate::sasl::Secret;
 
 pub(super) const CRL_LOCATION: &str = "sordini.ssl.crl.location";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Settings {
-    pub(super) keystore: Source,
+pub struct TlsSettings {
+    pub(super) keystore: StoreSource,
     pub(super) key_password: Option<Secret>,
-    pub(super) truststore: Source,
+    pub(super) truststore: StoreSource,
     pub(super) default_trust: DefaultTrust,
     /// The files with certificate revocation lists.
     pub(super) crl_files: Vec<PathBuf>,
     /// `sordini.ssl.crl.required`
     pub(super) requires_crls: bool,
-    pub(super) versions: Vec<Version>,
-    /// Their names at IANA; none means all.
+    pub(super) versions: Vec<TlsVersion>,
+    /// The allowed cipher suites, by IANA's names. An empty list allows all.
     pub(super) cipher_suites: Vec<String>,
     pub client_auth: ClientAuth,
     pub(super) checks_hosts: bool,
-    pub(super) mapping: Mapping,
-    /// May another certificate have another subject, or fewer names, than the one before?
+    pub(super) mapping: PrincipalMapping,
+    /// Whether a new certificate may have another subject, and whether it may lack hosts of the previous one.
     pub(super) may_change: (bool, bool),
-    /// Other nodes connect to the listener, with the same settings. [`Settings::read`] leaves it `false`.
+    /// Whether other nodes connect to the listener, with the same settings. [`TlsSettings::read`] leaves it `false`.
     pub is_between_nodes: bool,
 }
 
@@ -33,7 +33,7 @@ pub struct Settings {
 /// read only where a server is verified and `ssl.*` names no trust store. The default is none.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DefaultTrust {
-    pub(super) source: Source,
+    pub(super) source: StoreSource,
     pub(super) kind: String,
 }
 
@@ -42,11 +42,11 @@ impl DefaultTrust {
     pub(super) const PASSWORD: &str = "javax.net.ssl.trustStorePassword";
     pub(super) const TYPE: &str = "javax.net.ssl.trustStoreType";
 
-    /// `property` gives the value of a system property. An empty one is not set.
+    /// Reads the system properties through `property`. An empty value counts as not set.
     pub fn read(property: impl Fn(&str) -> Option<String>) -> Self {
         let get = |name| property(name).filter(|value| !value.is_empty());
         Self {
-            source: get(Self::LOCATION).map_or(Source::None, |path| Source::File {
+            source: get(Self::LOCATION).map_or(StoreSource::None, |path| StoreSource::File {
                 path: path.into(),
                 password: get(Self::PASSWORD).map(Secret::new),
             }),
@@ -55,16 +55,16 @@ impl DefaultTrust {
     }
 }
 
-/// Where certificates are.
+/// The location of a key store or a trust store.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum StoreSource {
     #[default]
     None,
     File {
         path: PathBuf,
         password: Option<Secret>,
     },
-    /// PEM in the settings themselves.
+    /// The settings themselves hold the store, as PEM.
     Inline {
         key: Option<Secret>,
         certificates: Secret,
@@ -72,7 +72,7 @@ pub(super) enum Source {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Version {
+pub(super) enum TlsVersion {
     Tls12,
     Tls13,
 }
@@ -81,14 +81,14 @@ pub(super) enum Version {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientAuth {
     None,
-    /// A client without a certificate is let in as `User:ANONYMOUS`.
+    /// A client without a certificate is admitted as `User:ANONYMOUS`.
     Requested,
     Required,
 }
 
-impl Settings {
-    /// Reads the settings through `get`. Lists have commas. `None` stands for Kafka's default.
-    pub fn read(mut get: impl FnMut(&'static str) -> Option<String>) -> Result<Self, Error> {
+impl TlsSettings {
+    /// Reads the settings through `get`, which returns a list with commas, and `None` for Kafka's default.
+    pub fn read(mut get: impl FnMut(&'static str) -> Option<String>) -> Result<Self, TlsError> {
         let mut secret = |key| get(key).map(Secret::new);
         let key_password = secret("ssl.key.password");
         let key = secret("ssl.keystore.key");
@@ -97,51 +97,51 @@ impl Settings {
         let passwords = (secret("ssl.keystore.password"), secret("ssl.truststore.password"));
         let keystore = match (get("ssl.keystore.location"), key, chain) {
             (Some(_), Some(_), _) | (Some(_), _, Some(_)) => {
-                return Err(Error::of(
+                return Err(TlsError::of(
                     "ssl.keystore.location",
                     "the key is given in a file and in ssl.keystore.key: one of them must go",
                 ));
             }
-            (Some(path), None, None) => Source::File { path: path.into(), password: passwords.0 },
+            (Some(path), None, None) => StoreSource::File { path: path.into(), password: passwords.0 },
             (None, Some(key), Some(certificates)) => {
-                Source::Inline { key: Some(key), certificates }
+                StoreSource::Inline { key: Some(key), certificates }
             }
             (None, Some(_), None) => {
-                return Err(Error::of(
+                return Err(TlsError::of(
                     "ssl.keystore.certificate.chain",
                     "it is missing: ssl.keystore.key is set",
                 ));
             }
             (None, None, Some(_)) => {
-                return Err(Error::of(
+                return Err(TlsError::of(
                     "ssl.keystore.key",
                     "it is missing: ssl.keystore.certificate.chain is set",
                 ));
             }
             (None, None, None) if passwords.0.is_some() => {
-                return Err(Error::of(
+                return Err(TlsError::of(
                     "ssl.keystore.location",
                     "SSL key store is not specified, but key store password is specified.",
                 ));
             }
-            (None, None, None) => Source::None,
+            (None, None, None) => StoreSource::None,
         };
         let truststore = match (get("ssl.truststore.location"), trusted) {
             (Some(_), Some(_)) => {
-                return Err(Error::of(
+                return Err(TlsError::of(
                     "ssl.truststore.location",
                     "certificates are given in a file and in ssl.truststore.certificates: one of them must go",
                 ));
             }
-            (Some(path), None) => Source::File { path: path.into(), password: passwords.1 },
-            (None, Some(certificates)) => Source::Inline { key: None, certificates },
+            (Some(path), None) => StoreSource::File { path: path.into(), password: passwords.1 },
+            (None, Some(certificates)) => StoreSource::Inline { key: None, certificates },
             (None, None) if passwords.1.is_some() => {
-                return Err(Error::of(
+                return Err(TlsError::of(
                     "ssl.truststore.location",
                     "SSL trust store is not specified, but trust store password is specified.",
                 ));
             }
-            (None, None) => Source::None,
+            (None, None) => StoreSource::None,
         };
         for key in ["ssl.keystore.type", "ssl.truststore.type"] {
             check_type(key, &get(key).unwrap_or_default())?;
@@ -171,7 +171,7 @@ impl Settings {
                 Some("") => false,
                 Some(name) if name.eq_ignore_ascii_case("https") => true,
                 Some(name) => {
-                    return Err(Error::of(
+                    return Err(TlsError::of(
                         "ssl.endpoint.identification.algorithm",
                         format!(
                             "{name} is not known: https checks the host's name, and an empty value does not"
@@ -179,8 +179,8 @@ impl Settings {
                     ));
                 }
             },
-            mapping: Mapping::parse(&mapping)
-                .map_err(|why| Error::of("ssl.principal.mapping.rules", why))?,
+            mapping: PrincipalMapping::parse(&mapping)
+                .map_err(|why| TlsError::of("ssl.principal.mapping.rules", why))?,
             may_change: (
                 get("ssl.allow.dn.changes").as_deref() == Some("true"),
                 get("ssl.allow.san.changes").as_deref() == Some("true"),
@@ -189,31 +189,31 @@ impl Settings {
         })
     }
 
-    /// With a trust store for the case that `ssl.*` names none.
+    /// Adds the trust store that is used if `ssl.*` names none.
     #[must_use]
     pub fn or_trusting(mut self, default: &DefaultTrust) -> Self {
-        if self.truststore == Source::None {
+        if self.truststore == StoreSource::None {
             self.default_trust = default.clone();
         }
         self
     }
 
-    /// Are the certificates of peers checked against revocation lists?
+    /// Whether the certificates of peers are checked against revocation lists.
     pub fn checks_revocation(&self) -> bool {
         !self.crl_files.is_empty()
     }
 
-    /// Does this node have a certificate?
+    /// Whether a key store is configured.
     pub fn has_key(&self) -> bool {
-        self.keystore != Source::None
+        self.keystore != StoreSource::None
     }
 }
 
-/// The file itself says which of the known types it has.
-pub(super) fn check_type(key: &'static str, kind: &str) -> Result<(), Error> {
+/// Refuses an unknown type of store. The value has no other effect, because a store's format is detected from its bytes.
+pub(super) fn check_type(key: &'static str, kind: &str) -> Result<(), TlsError> {
     match kind.to_uppercase().as_str() {
         "" | "JKS" | "PKCS12" | "PEM" => Ok(()),
-        kind => Err(Error::of(
+        kind => Err(TlsError::of(
             key,
             format!("stores of the type {kind} cannot be read: JKS, PKCS12 and PEM can"),
         )),
@@ -225,18 +225,18 @@ fn listed(text: &str) -> Vec<String> {
     names.map(str::to_owned).collect()
 }
 
-/// Old files name TLSv1 and TLSv1.1 as well. Java has turned them off, and so they go without a word.
-fn versions(text: &str) -> Result<Vec<Version>, Error> {
+/// Parses `ssl.enabled.protocols`. Old files also name TLSv1 and TLSv1.1, which Java has disabled, so these are silently ignored.
+fn versions(text: &str) -> Result<Vec<TlsVersion>, TlsError> {
     const KEY: &str = "ssl.enabled.protocols";
     let mut versions = Vec::new();
     let names = listed(text);
     for name in &names {
         match name.as_str() {
-            "TLSv1.2" => versions.push(Version::Tls12),
-            "TLSv1.3" => versions.push(Version::Tls13),
+            "TLSv1.2" => versions.push(TlsVersion::Tls12),
+            "TLSv1.3" => versions.push(TlsVersion::Tls13),
             "TLSv1" | "TLSv1.1" | "SSLv2Hello" | "SSLv3" => (),
             name => {
-                return Err(Error::of(
+                return Err(TlsError::of(
                     KEY,
                     format!("{name} is no protocol: TLSv1.2 and TLSv1.3 are"),
                 ));
@@ -244,8 +244,8 @@ fn versions(text: &str) -> Result<Vec<Version>, Error> {
         }
     }
     match (names.is_empty(), versions.is_empty()) {
-        (true, _) => Ok(vec![Version::Tls12, Version::Tls13]),
-        (false, true) => Err(Error::of(
+        (true, _) => Ok(vec![TlsVersion::Tls12, TlsVersion::Tls13]),
+        (false, true) => Err(TlsError::of(
             KEY,
             format!("{text} is not safe any more: TLSv1.2 or TLSv1.3 must be among them"),
         )),

@@ -19,7 +19,7 @@ use rustls::{
 };
 use x509_cert::der::{Decode, asn1::ObjectIdentifier};
 
-use super::der::{BIT_STRING, Element, INTEGER, OCTET_STRING, Oid, Reader, SEQUENCE, constructed};
+use super::der::{BIT_STRING, DerElement, INTEGER, OCTET_STRING, Oid, DerReader, SEQUENCE, constructed};
 
 const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");
 const MGF1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.8");
@@ -39,26 +39,26 @@ pub(super) struct PublicKey {
 pub(super) struct SignedEnvelope {
     message: Vec<u8>,
     algorithm: Vec<u8>,
-    /// `None` if it does not consist of whole bytes.
+    /// `None` if the signature cannot be valid, as when it does not consist of whole bytes.
     signature: Option<Vec<u8>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Digest {
+pub(super) enum PssDigest {
     Sha256,
     Sha384,
     Sha512,
 }
 
-/// The parameters of a signature. In a key they are restrictions, and the salt's size is a minimum (RFC 4055).
+/// The parameters of an RSA-PSS signature. In a key they are restrictions, and the salt's size is a minimum (RFC 4055).
 #[derive(Clone, Copy)]
-struct Pss {
-    digest: Digest,
+struct PssParameters {
+    digest: PssDigest,
     salt_size: u16,
 }
 
 impl PublicKey {
-    pub(super) fn read(info: Element<'_>) -> Option<Self> {
+    pub(super) fn read(info: DerElement<'_>) -> Option<Self> {
         let mut fields = info.fields();
         let key = Self {
             algorithm: fields.take(SEQUENCE)?.contents.to_vec(),
@@ -68,7 +68,7 @@ impl PublicKey {
         fields.is_empty().then_some(key)
     }
 
-    /// Did this key sign the message, by one of these algorithms?
+    /// Whether this key has signed the message, by one of these algorithms.
     pub(super) fn has_signed<'a>(
         &self,
         message: &[u8],
@@ -81,41 +81,41 @@ impl PublicKey {
         })
     }
 
-    /// Is this an RSA-PSS key that has signed the handshake by [`Digest::scheme`]?
+    /// Whether this is an RSA-PSS key that has signed the handshake by [`PssDigest::scheme`].
     pub(super) fn has_signed_handshake(
         &self,
         message: &[u8],
         signature: &[u8],
-        by: Digest,
+        by: PssDigest,
     ) -> bool {
         parameters(&self.algorithm, PSS).is_some()
             && self.has_signed_by_pss(message, signature, by.in_handshake())
     }
 
-    fn has_signed_by_pss(&self, message: &[u8], signature: &[u8], pss: Pss) -> bool {
+    fn has_signed_by_pss(&self, message: &[u8], signature: &[u8], pss: PssParameters) -> bool {
         let algorithm = match pss.digest {
-            Digest::Sha256 => RSA_PSS_2048_8192_SHA256,
-            Digest::Sha384 => RSA_PSS_2048_8192_SHA384,
-            Digest::Sha512 => RSA_PSS_2048_8192_SHA512,
+            PssDigest::Sha256 => RSA_PSS_2048_8192_SHA256,
+            PssDigest::Sha384 => RSA_PSS_2048_8192_SHA384,
+            PssDigest::Sha512 => RSA_PSS_2048_8192_SHA512,
         };
         let algorithm = algorithm.with_pss_salt_length(RsaPssSaltLength::Custom(pss.salt_size));
         self.allows(pss) && algorithm.verify_sig(&self.bits, message, signature).is_ok()
     }
 
-    fn allows(&self, pss: Pss) -> bool {
+    fn allows(&self, pss: PssParameters) -> bool {
         match parameters(&self.algorithm, PSS) {
             None => parameters(&self.algorithm, RSA).is_some(),
             Some([]) => true,
-            Some(limits) => Pss::read(limits)
+            Some(limits) => PssParameters::read(limits)
                 .is_some_and(|it| it.digest == pss.digest && it.salt_size <= pss.salt_size),
         }
     }
 }
 
 impl SignedEnvelope {
-    /// Also returns the fields of the signed part.
-    pub(super) fn read(der: &[u8]) -> Option<(Self, Reader<'_>)> {
-        let mut fields = Element::of(der, SEQUENCE)?.fields();
+    /// Returns the envelope, and a reader of the fields of its signed part.
+    pub(super) fn read(der: &[u8]) -> Option<(Self, DerReader<'_>)> {
+        let mut fields = DerElement::of(der, SEQUENCE)?.fields();
         let message = fields.take(SEQUENCE)?;
         let signed = Self {
             message: message.encoded.to_vec(),
@@ -126,7 +126,7 @@ impl SignedEnvelope {
     }
 
     /// The algorithm is named twice, and only the inner name is signed. If they differ, no signature is valid.
-    pub(super) fn compare_algorithm(&mut self, inner: Element<'_>) {
+    pub(super) fn compare_algorithm(&mut self, inner: DerElement<'_>) {
         if inner.contents != self.algorithm {
             self.signature = None;
         }
@@ -137,7 +137,7 @@ impl SignedEnvelope {
             return false;
         };
         if let Some(pss) = parameters(&self.algorithm, PSS) {
-            let pss = Pss::read(pss);
+            let pss = PssParameters::read(pss);
             return pss.is_some_and(|it| key.has_signed_by_pss(&self.message, signature, it));
         }
         let all = algorithms.iter().copied();
@@ -146,10 +146,10 @@ impl SignedEnvelope {
     }
 }
 
-impl Digest {
+impl PssDigest {
     pub(super) const ALL: [Self; 3] = [Self::Sha256, Self::Sha384, Self::Sha512];
 
-    /// `rsa_pss_pss_*`, the schemes of RSA-PSS keys. rustls drops them from the messages of TLS 1.2.
+    /// Returns the digest's `rsa_pss_pss_*` scheme, which RSA-PSS keys use. rustls drops these from the messages of TLS 1.2.
     pub(super) fn scheme(self) -> SignatureScheme {
         SignatureScheme::from(match self {
             Self::Sha256 => 0x0809_u16,
@@ -158,18 +158,18 @@ impl Digest {
         })
     }
 
-    fn in_handshake(self) -> Pss {
+    fn in_handshake(self) -> PssParameters {
         let salt_size = match self {
             Self::Sha256 => 32,
             Self::Sha384 => 48,
             Self::Sha512 => 64,
         };
-        Pss { digest: self, salt_size }
+        PssParameters { digest: self, salt_size }
     }
 
     fn read(identifier: &[u8]) -> Option<Self> {
-        let id = Oid::read(&mut Element::of(identifier, SEQUENCE)?.fields())?;
-        // 2.16.840.1.101.3.4.2
+        let id = Oid::read(&mut DerElement::of(identifier, SEQUENCE)?.fields())?;
+        // The OIDs of SHA-2 begin with 2.16.840.1.101.3.4.2.
         match id.0.strip_prefix(&[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2])? {
             [1] => Some(Self::Sha256),
             [2] => Some(Self::Sha384),
@@ -179,13 +179,13 @@ impl Digest {
     }
 }
 
-impl Pss {
-    /// `None` for SHA-1, which is the default, and if the mask has another digest than the message.
+impl PssParameters {
+    /// Returns `None` for SHA-1, which is the default, and if the mask has another digest than the message.
     fn read(der: &[u8]) -> Option<Self> {
-        let mut fields = Element::of(der, SEQUENCE)?.fields();
-        let digest = Digest::read(fields.take(constructed(0))?.contents)?;
-        let mask = Element::of(fields.take(constructed(1))?.contents, SEQUENCE)?;
-        let of_mask = Digest::read(parameters(mask.contents, MGF1)?)?;
+        let mut fields = DerElement::of(der, SEQUENCE)?.fields();
+        let digest = PssDigest::read(fields.take(constructed(0))?.contents)?;
+        let mask = DerElement::of(fields.take(constructed(1))?.contents, SEQUENCE)?;
+        let of_mask = PssDigest::read(parameters(mask.contents, MGF1)?)?;
         let mut number = |field, default| match fields.take(constructed(field)) {
             Some(it) => u16::from_der(it.contents).ok(),
             None => Some(default),
@@ -197,13 +197,13 @@ impl Pss {
     }
 }
 
-/// The parameters in the contents of an algorithm identifier, if it names this algorithm.
+/// Returns the parameters in the contents of an algorithm identifier, or `None` if it names another algorithm than `id`.
 fn parameters(algorithm: &[u8], id: ObjectIdentifier) -> Option<&[u8]> {
-    let mut fields = Reader(algorithm);
+    let mut fields = DerReader(algorithm);
     Oid::read(&mut fields)?.is(id).then_some(fields.0)
 }
 
-/// Loads the private key of a certificate that has the key `public`. `None` if the two do not belong together.
+/// Loads the private key of a certificate that has the key `public`. Returns `None` if the two do not belong together.
 pub(super) fn signing_key(
     private: PrivateKeyDer<'static>,
     public: &PublicKey,
@@ -212,18 +212,18 @@ pub(super) fn signing_key(
     let private = pss_as_pkcs1(&private).unwrap_or(private);
     let key = provider.key_provider.load_private_key(private)?;
     let own = key.public_key();
-    let own = own.and_then(|it| PublicKey::read(Element::of(&it, SEQUENCE)?));
+    let own = own.and_then(|it| PublicKey::read(DerElement::of(&it, SEQUENCE)?));
     if parameters(&public.algorithm, PSS).is_none() {
         return Ok(own.is_none_or(|it| it == *public).then_some(key));
     }
-    let digests = Digest::ALL.into_iter();
+    let digests = PssDigest::ALL.into_iter();
     let digests = digests.filter(|it| public.allows(it.in_handshake()));
     let key: Arc<dyn SigningKey> = Arc::new(PssKey(key, digests.collect()));
     Ok(own.is_some_and(|it| it.bits == public.bits).then_some(key))
 }
 
 fn pss_as_pkcs1(private: &PrivateKeyDer<'_>) -> Option<PrivateKeyDer<'static>> {
-    let mut fields = Element::of(private.secret_der(), SEQUENCE)?.fields();
+    let mut fields = DerElement::of(private.secret_der(), SEQUENCE)?.fields();
     fields.take(INTEGER)?;
     parameters(fields.take(SEQUENCE)?.contents, PSS)?;
     Some(PrivatePkcs1KeyDer::from(fields.take(OCTET_STRING)?.contents.to_vec()).into())
@@ -231,7 +231,7 @@ fn pss_as_pkcs1(private: &PrivateKeyDer<'_>) -> Option<PrivateKeyDer<'static>> {
 
 /// An RSA-PSS key signs as an RSA key does, under the names of other schemes.
 #[derive(Debug)]
-struct PssKey(Arc<dyn SigningKey>, Vec<Digest>);
+struct PssKey(Arc<dyn SigningKey>, Vec<PssDigest>);
 
 #[derive(Debug)]
 struct PssSigner(Box<dyn Signer>, SignatureScheme);
@@ -240,9 +240,9 @@ impl SigningKey for PssKey {
     fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
         let digest = self.1.iter().find(|it| offered.contains(&it.scheme()))?;
         let signer = self.0.choose_scheme(&[match digest {
-            Digest::Sha256 => SignatureScheme::RSA_PSS_SHA256,
-            Digest::Sha384 => SignatureScheme::RSA_PSS_SHA384,
-            Digest::Sha512 => SignatureScheme::RSA_PSS_SHA512,
+            PssDigest::Sha256 => SignatureScheme::RSA_PSS_SHA256,
+            PssDigest::Sha384 => SignatureScheme::RSA_PSS_SHA384,
+            PssDigest::Sha512 => SignatureScheme::RSA_PSS_SHA512,
         }])?;
         Some(Box::new(PssSigner(signer, digest.scheme())))
     }

@@ -17,10 +17,10 @@ use rustls::{
 };
 
 use super::{
-    certificate::{Certificate, Purpose},
+    certificate::{Certificate, KeyPurpose},
     path,
-    revocation::Lists,
-    signature::Digest,
+    revocation::CrlSet,
+    signature::PssDigest,
     store::TrustedCertificate,
 };
 
@@ -31,18 +31,18 @@ const INTERMEDIATES_MAX: usize = 6;
 const SIGNATURES_MAX: usize = 32;
 
 /// The certificates of a trust store that count for one purpose.
-pub(super) struct Trust {
+pub(super) struct TrustStore {
     certificates: Vec<Certificate>,
-    /// The standing of each certificate: an error if it is revoked.
+    /// The result of the revocation check for each of `certificates`.
     standings: Vec<Result<(), Error>>,
-    lists: Arc<Lists>,
-    purpose: Purpose,
+    lists: Arc<CrlSet>,
+    purpose: KeyPurpose,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 /// A depth-first search from a peer's certificate to the trust store. Peers send intermediates in any order.
-struct Search<'a> {
-    trust: &'a Trust,
+struct PathSearch<'a> {
+    trust: &'a TrustStore,
     intermediates: &'a [Certificate],
     now: UnixTime,
     signatures_left: usize,
@@ -50,19 +50,19 @@ struct Search<'a> {
     refusal: Option<Error>,
 }
 
-impl fmt::Debug for Trust {
+impl fmt::Debug for TrustStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Trust({} certificates)", self.certificates.len())
     }
 }
 
-impl Trust {
-    /// Certificates that cannot be read are left out: a system's own list has such.
-    /// Fails if a revocation list is not valid for the trusted CA that it names.
+impl TrustStore {
+    /// Skips certificates that cannot be read, since a system's own list has some. Fails if a revocation list is not valid for the trusted
+    /// CA that it names.
     pub(super) fn new(
         store: &[TrustedCertificate],
-        lists: &Arc<Lists>,
-        purpose: Purpose,
+        lists: &Arc<CrlSet>,
+        purpose: KeyPurpose,
         provider: &CryptoProvider,
     ) -> Result<Self, String> {
         let usable = store.iter().filter(|it| !it.rejected.contains(&purpose));
@@ -79,8 +79,8 @@ impl Trust {
         })
     }
 
-    /// Is this chain accepted, whatever host it is for? A certificate that is in the store itself is accepted, as in Java, unless it
-    /// is revoked.
+    /// Checks that the chain is trusted, whatever host it is for. A certificate that is in the store itself is accepted, as in Java, unless
+    /// it is revoked.
     pub(super) fn check(
         &self,
         leaf: &CertificateDer<'_>,
@@ -98,7 +98,7 @@ impl Trust {
         }
         let intermediates = intermediates.iter().flat_map(|it| Certificate::read(it));
         let intermediates: Vec<_> = intermediates.collect();
-        let mut search = Search {
+        let mut search = PathSearch {
             trust: self,
             intermediates: &intermediates,
             now,
@@ -123,11 +123,11 @@ impl Trust {
 
     fn schemes(&self) -> Vec<SignatureScheme> {
         let mut schemes = self.algorithms.supported_schemes();
-        schemes.extend(Digest::ALL.map(Digest::scheme));
+        schemes.extend(PssDigest::ALL.map(PssDigest::scheme));
         schemes
     }
 
-    /// Does the peer have the key of its certificate? rustls' function for this cannot read every certificate that is accepted.
+    /// Checks that the peer has the key of its certificate. rustls' function for this cannot read every certificate that is accepted.
     fn check_tls12(
         &self,
         message: &[u8],
@@ -153,7 +153,7 @@ impl Trust {
     ) -> Result<HandshakeSignatureValid, Error> {
         let certificate = Certificate::read(cert)?;
         let key = &certificate.key;
-        let mut digests = Digest::ALL.into_iter();
+        let mut digests = PssDigest::ALL.into_iter();
         if let Some(digest) = digests.find(|it| it.scheme() == signature.scheme) {
             return if key.has_signed_handshake(message, signature.signature(), digest) {
                 Ok(HandshakeSignatureValid::assertion())
@@ -166,8 +166,8 @@ impl Trust {
     }
 }
 
-impl Search<'_> {
-    /// Is there a valid path that begins with `below` and `last`?
+impl PathSearch<'_> {
+    /// Whether there is a valid path that begins with `below` and `last`.
     fn completes(&mut self, below: &[&Certificate], last: &Certificate) -> bool {
         let trust = self.trust;
         let intermediates = self.intermediates;
@@ -202,18 +202,17 @@ impl Search<'_> {
     }
 }
 
-/// Looks at the certificates of clients.
 #[derive(Debug)]
-pub(super) struct Clients {
-    trust: Trust,
+pub(super) struct ClientVerifier {
+    trust: TrustStore,
     is_required: bool,
-    /// The accepted issuers of a client's certificate. Java's clients show none if theirs has another issuer.
+    /// The accepted issuers of a client's certificate. Java's clients present none if theirs has another issuer.
     hints: Vec<DistinguishedName>,
 }
 
-impl Clients {
+impl ClientVerifier {
     /// Fails if the store would accept no client.
-    pub(super) fn new(trust: Trust, is_required: bool) -> Result<Self, String> {
+    pub(super) fn new(trust: TrustStore, is_required: bool) -> Result<Self, String> {
         if trust.certificates.is_empty() {
             return Err("each of its certificates is damaged or rejects clients".to_owned());
         }
@@ -223,7 +222,7 @@ impl Clients {
     }
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         self.is_required
     }
@@ -265,15 +264,15 @@ impl ClientCertVerifier for Clients {
     }
 }
 
-/// Looks at the certificates of brokers that this node connects to.
+/// The verifier of the certificates of servers that this node connects to.
 #[derive(Debug)]
-pub(super) struct Servers {
-    pub(super) trust: Trust,
+pub(super) struct ServerVerifier {
+    pub(super) trust: TrustStore,
     /// `ssl.endpoint.identification.algorithm=https`
     pub(super) checks_hosts: bool,
 }
 
-impl ServerCertVerifier for Servers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,

@@ -30,7 +30,7 @@ pub(crate) fn jaas(keytab: &str, principal: &str) -> String {
     format!("{module} keyTab=\"{keytab}\" principal=\"{principal}\";")
 }
 
-pub(crate) fn entry(keytab: &str, principal: &str) -> jaas::Entry {
+pub(crate) fn entry(keytab: &str, principal: &str) -> jaas::JaasEntry {
     jaas::parse(&jaas(keytab, principal)).expect("an entry")
 }
 

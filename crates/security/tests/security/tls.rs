@@ -20,7 +20,7 @@ use rustls::{
     SignatureScheme,
     sign::{CertifiedKey, SingleCertAndKey},
 };
-use security::tls::{Client, Error, Server, Settings, server_name};
+use security::tls::{TlsClient, TlsError, TlsServer, TlsSettings, server_name};
 
 /// In seconds since the epoch: a day in 2096, before `future.pem` is valid.
 const NOW: u64 = 4_000_000_000;
@@ -48,7 +48,7 @@ fn every_store_gives_the_key_and_its_certificates() {
             ("ssl.keystore.password", password.to_owned()),
             ("ssl.key.password", key_password.to_owned()),
         ];
-        let server = Server::open(settings(&server).unwrap()).unwrap_or_else(|err| panic!("{err}"));
+        let server = TlsServer::open(settings(&server).unwrap()).unwrap_or_else(|err| panic!("{err}"));
         assert_eq!(
             shake(&server, &client("ca.pem", "", "localhost")),
             Ok("User:ANONYMOUS".to_owned()),
@@ -70,7 +70,7 @@ fn every_trust_store_names_its_authority() {
             ("ssl.truststore.location", path(file)),
             ("ssl.truststore.password", password.to_owned()),
         ];
-        let client = Client::open(settings(&client).unwrap()).unwrap_or_else(|err| panic!("{err}"));
+        let client = TlsClient::open(settings(&client).unwrap()).unwrap_or_else(|err| panic!("{err}"));
         assert_eq!(
             shake(&server("server", ""), &(client, "localhost")).as_deref(),
             Ok("User:ANONYMOUS"),
@@ -86,7 +86,7 @@ fn a_key_may_stand_in_the_settings() {
         ("ssl.keystore.key", text("server.key")),
         ("ssl.keystore.certificate.chain", text("server.pem")),
     ];
-    let server = Server::open(settings(&inline).unwrap()).unwrap();
+    let server = TlsServer::open(settings(&inline).unwrap()).unwrap();
     assert!(shake(&server, &client("ca.pem", "", "localhost")).is_ok());
 }
 
@@ -104,8 +104,8 @@ fn stores_work_without_their_files_once_they_are_pem() {
             ("ssl.truststore.location", path("trust.p12")),
             ("ssl.truststore.password", "changeit".to_owned()),
         ]);
-        let client = (Client::open(client).unwrap(), "localhost");
-        assert!(shake(&Server::open(server).unwrap(), &client).is_ok(), "{file}");
+        let client = (TlsClient::open(client).unwrap(), "localhost");
+        assert!(shake(&TlsServer::open(server).unwrap(), &client).is_ok(), "{file}");
     }
 }
 
@@ -120,7 +120,7 @@ fn pem_may_be_on_one_line() {
             ("ssl.truststore.certificates", joined("trust.pem")),
             ("ssl.client.auth", "required".to_owned()),
         ];
-        let server = Server::open(settings(&inline).unwrap()).unwrap();
+        let server = TlsServer::open(settings(&inline).unwrap()).unwrap();
         for name in ["client", "self-signed"] {
             shake(&server, &client("ca.pem", name, "localhost")).unwrap();
         }
@@ -135,7 +135,7 @@ fn no_part_of_a_damaged_key_is_in_the_error() {
     {
         let mut own = of_server("server", "");
         own[0].1 = damaged;
-        let refused = Server::open(settings(&own).unwrap()).unwrap_err();
+        let refused = TlsServer::open(settings(&own).unwrap()).unwrap_err();
         assert_eq!(
             refused.to_string(),
             "ssl.keystore.key: its PEM section number 1 is incomplete, or is not base64"
@@ -150,7 +150,7 @@ fn a_key_store_that_is_used_as_trust_store_vouches_only_for_its_own_certificate(
         let mut own = of_server("server", "required");
         own.insert(0, ("ssl.truststore.location", path(file)));
         own.push(("ssl.truststore.password", "changeit".to_owned()));
-        let server = Server::open(settings(&own).unwrap()).unwrap();
+        let server = TlsServer::open(settings(&own).unwrap()).unwrap();
         let accepts = |name| shake(&server, &client("ca.pem", name, "localhost")).is_ok();
         assert_eq!(["server", "client"].map(accepts), [true, false], "{file}");
     }
@@ -197,7 +197,7 @@ fn a_chain_counts_as_far_as_each_of_its_certificates_may_issue_the_next() {
     let outcomes = cases.map(|(trusted, name, _)| {
         let mut own = of_server("server", "required");
         own.insert(0, ("ssl.truststore.location", path(trusted)));
-        let server = Server::open(settings(&own).unwrap()).unwrap();
+        let server = TlsServer::open(settings(&own).unwrap()).unwrap();
         let outcome = shake(&server, &client("ca.pem", name, "localhost"));
         (trusted, name, outcome.is_ok())
     });
@@ -224,7 +224,7 @@ fn a_server_must_be_the_expected_host_unless_the_check_is_off() {
         ("ssl.truststore.location", path("ca.pem")),
         ("ssl.endpoint.identification.algorithm", String::new()),
     ];
-    let careless = (Client::open(settings(&careless).unwrap()).unwrap(), "broker");
+    let careless = (TlsClient::open(settings(&careless).unwrap()).unwrap(), "broker");
     assert!(shake(&server("server", ""), &careless).is_ok());
     assert!(shake(&server("unknown", ""), &careless).is_err());
 }
@@ -242,8 +242,8 @@ fn a_certificate_counts_only_together_with_its_key() {
         let mut own = of_server("server", "required");
         own.push(("ssl.enabled.protocols", version.to_owned()));
         let own = settings(&own).unwrap();
-        let server = Server::open(own.clone()).unwrap().config();
-        let client = Client::open(own).unwrap().config();
+        let server = TlsServer::open(own.clone()).unwrap().config();
+        let client = TlsClient::open(own).unwrap().config();
         let mut false_server = ServerConfig::clone(&server);
         false_server.cert_resolver = stolen.clone();
         let mut false_client = ClientConfig::clone(&client);
@@ -260,7 +260,7 @@ fn names_of_certificates_are_mapped() {
     let rules = "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/U".to_owned();
     let mut settings_of_server = of_server("server", "required");
     settings_of_server.push(("ssl.principal.mapping.rules", rules));
-    let server = Server::open(settings(&settings_of_server).unwrap()).unwrap();
+    let server = TlsServer::open(settings(&settings_of_server).unwrap()).unwrap();
     assert_eq!(
         shake(&server, &client("ca.pem", "client", "localhost")).as_deref(),
         Ok("User:BILLING")
@@ -278,17 +278,17 @@ fn protocols_and_cipher_suites_are_chosen() {
     let mut only = of_server("server", "");
     only.push(("ssl.enabled.protocols", "TLSv1.2,TLSv1.1".to_owned()));
     only.push(("ssl.cipher.suites", suite.to_owned()));
-    let server = Server::open(settings(&only).unwrap()).unwrap();
+    let server = TlsServer::open(settings(&only).unwrap()).unwrap();
     assert!(shake(&server, &client("ca.pem", "", "localhost")).is_ok());
     let newer = [
         ("ssl.truststore.location", path("ca.pem")),
         ("ssl.enabled.protocols", "TLSv1.3".to_owned()),
     ];
-    let newer = (Client::open(settings(&newer).unwrap()).unwrap(), "localhost");
+    let newer = (TlsClient::open(settings(&newer).unwrap()).unwrap(), "localhost");
     assert!(shake(&server, &newer).is_err());
     let mut unknown = of_server("server", "");
     unknown.push(("ssl.cipher.suites", "TLS_RSA_WITH_AES_128_CBC_SHA".to_owned()));
-    let refused = Server::open(settings(&unknown).unwrap()).unwrap_err().to_string();
+    let refused = TlsServer::open(settings(&unknown).unwrap()).unwrap_err().to_string();
     assert!(refused.contains(suite), "{refused}");
 }
 
@@ -341,7 +341,7 @@ fn what_cannot_be_used_is_said_with_key_and_file_but_not_with_its_password() {
         ),
     ];
     for (settings_of_server, key, reason) in cases {
-        let refused = settings(&settings_of_server).and_then(Server::open).unwrap_err().to_string();
+        let refused = settings(&settings_of_server).and_then(TlsServer::open).unwrap_err().to_string();
         assert!(refused.starts_with(key) && refused.contains(reason), "{refused}");
         assert!(!refused.contains(secret), "{refused}");
     }
@@ -361,7 +361,7 @@ fn a_damaged_store_is_refused_wherever_it_ends() {
                     (key, file.display().to_string()),
                     ("ssl.key.password", "keypass".to_owned()),
                 ];
-                let read = settings(&location).and_then(Server::open);
+                let read = settings(&location).and_then(TlsServer::open);
                 assert!(read.is_err(), "{store} up to {size}");
             }
         }
@@ -386,7 +386,7 @@ fn a_certificate_is_exchanged_when_its_file_changes_and_a_bad_one_is_not() {
             ("ssl.allow.san.changes", more.to_owned()),
         ]
     };
-    let server = Server::open(settings(&location("")).unwrap()).unwrap();
+    let server = TlsServer::open(settings(&location("")).unwrap()).unwrap();
     assert!(!is_outdated(&server));
 
     write(text("ec.key") + &text("ec.pem"));
@@ -396,10 +396,10 @@ fn a_certificate_is_exchanged_when_its_file_changes_and_a_bad_one_is_not() {
     assert!(!is_outdated(&server), "what was refused is not tried again until it changes");
     assert!(shake(&server, &client("ca.pem", "", "localhost")).is_ok(), "the old one goes on");
 
-    server.exchange(settings(&location("true")).unwrap(), NOW).unwrap();
+    server.reload(settings(&location("true")).unwrap(), NOW).unwrap();
     assert!(shake(&server, &client("ca.pem", "", "localhost")).is_err());
     assert!(shake(&server, &client("ec.pem", "", "localhost")).is_ok());
-    assert!(server.ends_at().is_some_and(|end| 4_900_000_000 < end));
+    assert!(server.expires_at().is_some_and(|end| 4_900_000_000 < end));
 
     write("nothing".to_owned());
     assert!(reload(&server).unwrap_err().to_string().contains("server.pem"));
@@ -412,7 +412,7 @@ fn a_store_is_read_again_when_its_permissions_change() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, text("server-all.pem")).unwrap();
     let location = [("ssl.keystore.location", file.path().display().to_string())];
-    let server = Server::open(settings(&location).unwrap()).unwrap();
+    let server = TlsServer::open(settings(&location).unwrap()).unwrap();
     // The clock of a file system moves in steps.
     let deadline = Instant::now() + Duration::from_secs(5);
     while !is_outdated(&server) {
@@ -436,24 +436,24 @@ fn between_nodes_a_certificate_is_taken_when_it_has_become_valid() {
         settings.is_between_nodes = true;
         settings
     };
-    let server = Server::open(between_nodes("ec.pem", &["ec.pem"])).unwrap();
+    let server = TlsServer::open(between_nodes("ec.pem", &["ec.pem"])).unwrap();
     let renewed = between_nodes("future.pem", &["later.pem"]);
-    server.exchange(renewed.clone(), NOW).unwrap_err();
+    server.reload(renewed.clone(), NOW).unwrap_err();
     assert!(!server.is_outdated(&renewed, NOW) && server.is_outdated(&renewed, VALID));
-    server.exchange(renewed, VALID).unwrap();
+    server.reload(renewed, VALID).unwrap();
 
     // The way out of an expired certificate can begin with a new authority.
     let more_trust = between_nodes("future.pem", &["later.pem", "ca.pem"]);
-    server.exchange(more_trust, EXPIRED).unwrap();
+    server.reload(more_trust, EXPIRED).unwrap();
 }
 
 /// Would the server read its files again?
-fn is_outdated(server: &Server) -> bool {
+fn is_outdated(server: &TlsServer) -> bool {
     server.is_outdated(&server.settings(), NOW)
 }
 
-fn reload(server: &Server) -> Result<(), Error> {
-    server.exchange(server.settings(), NOW)
+fn reload(server: &TlsServer) -> Result<(), TlsError> {
+    server.reload(server.settings(), NOW)
 }
 
 fn path(file: &str) -> String {
@@ -466,8 +466,8 @@ fn text(file: &str) -> String {
 }
 
 /// Empty values are not set, but for the one that means something empty.
-fn settings(pairs: &[(&str, String)]) -> Result<Settings, Error> {
-    Settings::read(|key| {
+fn settings(pairs: &[(&str, String)]) -> Result<TlsSettings, TlsError> {
+    TlsSettings::read(|key| {
         let (_, value) = pairs.iter().find(|(name, _)| *name == key)?;
         let means_something = key == "ssl.endpoint.identification.algorithm";
         (means_something || !value.is_empty()).then(|| value.clone())
@@ -483,22 +483,22 @@ fn of_server(name: &str, client_auth: &str) -> Vec<(&'static str, String)> {
     ]
 }
 
-fn server(name: &str, client_auth: &str) -> Server {
-    Server::open(settings(&of_server(name, client_auth)).unwrap()).unwrap()
+fn server(name: &str, client_auth: &str) -> TlsServer {
+    TlsServer::open(settings(&of_server(name, client_auth)).unwrap()).unwrap()
 }
 
 /// A client that trusts the certificates of a file, has its own certificate or none, and expects this host.
-fn client<'a>(trusted: &str, name: &str, host: &'a str) -> (Client, &'a str) {
+fn client<'a>(trusted: &str, name: &str, host: &'a str) -> (TlsClient, &'a str) {
     let mut client = vec![("ssl.truststore.location", path(trusted))];
     if !name.is_empty() {
         client.push(("ssl.keystore.key", text(&format!("{name}.key"))));
         client.push(("ssl.keystore.certificate.chain", text(&format!("{name}.pem"))));
     }
-    (Client::open(settings(&client).unwrap()).unwrap(), host)
+    (TlsClient::open(settings(&client).unwrap()).unwrap(), host)
 }
 
 /// Connects, and tells who the server takes the client for, or why there is no connection.
-fn shake(server: &Server, (client, host): &(Client, &str)) -> Result<String, String> {
+fn shake(server: &TlsServer, (client, host): &(TlsClient, &str)) -> Result<String, String> {
     let there = connect(server.config(), client.config(), host)?;
     Ok(server.principal(there.peer_certificates())?.to_string())
 }

@@ -9,23 +9,23 @@ use protocol::api::ApiKey;
 use tracing::{debug, enabled, info, trace};
 
 use crate::{
-    acl::{Operation, ResourceType, authorizer::Rule},
+    acl::{Operation, ResourceType, authorizer::DecidingRule},
     escape::Escaped,
     principal::Principal,
 };
 
-/// The name of Apache Kafka's logger for this.
+/// The name of the authorizer's logger in Apache Kafka.
 const LOG: &str = "kafka::authorizer::logger";
 
-/// Lines for one request at each [`Level`]. Further decisions are only counted.
+/// The most lines for one request at each [`DecisionLevel`]. Further decisions are only counted.
 const LINES_MAX: usize = 1000;
 
-/// Bytes of a name, a principal or a rule in a line.
+/// The most bytes of a name, a principal or a rule in a line.
 const TEXT_MAX: usize = 1024;
 
-/// Which decisions are logged at which level. Each level has its own lines, so that no number of other decisions hides a denial.
+/// The class of a decision, which sets its log level. Each class has its own limit of lines, so other decisions cannot hide a denial.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Level {
+pub(super) enum DecisionLevel {
     /// INFO: the client has named the resource, and is denied.
     Denied,
     /// DEBUG: the client has named the resource, and is allowed.
@@ -34,14 +34,14 @@ pub(super) enum Level {
     Filtered,
 }
 
-const LEVELS: [Level; 3] = [Level::Denied, Level::Allowed, Level::Filtered];
+const LEVELS: [DecisionLevel; 3] = [DecisionLevel::Denied, DecisionLevel::Allowed, DecisionLevel::Filtered];
 
-impl Level {
+impl DecisionLevel {
     pub(super) fn is_enabled(self) -> bool {
         match self {
-            Level::Denied => enabled!(target: LOG, tracing::Level::INFO),
-            Level::Allowed => enabled!(target: LOG, tracing::Level::DEBUG),
-            Level::Filtered => enabled!(target: LOG, tracing::Level::TRACE),
+            DecisionLevel::Denied => enabled!(target: LOG, tracing::Level::INFO),
+            DecisionLevel::Allowed => enabled!(target: LOG, tracing::Level::DEBUG),
+            DecisionLevel::Filtered => enabled!(target: LOG, tracing::Level::TRACE),
         }
     }
 
@@ -49,25 +49,25 @@ impl Level {
         // A program that embeds the broker has its own subscriber, which may escape nothing.
         let line = Escaped(line);
         match self {
-            Level::Denied => info!(target: LOG, "{line}"),
-            Level::Allowed => debug!(target: LOG, "{line}"),
-            Level::Filtered => trace!(target: LOG, "{line}"),
+            DecisionLevel::Denied => info!(target: LOG, "{line}"),
+            DecisionLevel::Allowed => debug!(target: LOG, "{line}"),
+            DecisionLevel::Filtered => trace!(target: LOG, "{line}"),
         }
     }
 }
 
 /// The decisions of a request that are yet to be logged.
 #[derive(Default)]
-pub(super) struct Audit([Decisions; LEVELS.len()]);
+pub(super) struct DecisionLog([LevelDecisions; LEVELS.len()]);
 
 #[derive(Default)]
-struct Decisions {
-    by_resource: HashMap<(Operation, ResourceType, String), Decision>,
-    /// Decisions about resources beyond [`LINES_MAX`].
+struct LevelDecisions {
+    by_resource: HashMap<(Operation, ResourceType, String), LoggedDecision>,
+    /// The number of decisions that found no room within [`LINES_MAX`].
     unlisted: u64,
 }
 
-struct Decision {
+struct LoggedDecision {
     /// Lines are in the order in which the request names its resources.
     position: usize,
     is_allowed: bool,
@@ -75,14 +75,14 @@ struct Decision {
     count: u64,
 }
 
-impl Audit {
+impl DecisionLog {
     pub(super) fn record(
         &mut self,
-        level: Level,
+        level: DecisionLevel,
         operation: Operation,
         kind: ResourceType,
         name: &str,
-        rule: Rule<'_>,
+        rule: DecidingRule<'_>,
     ) {
         let decisions = &mut self.0[level as usize];
         let position = decisions.by_resource.len();
@@ -90,7 +90,7 @@ impl Audit {
         if let Some(known) = decisions.by_resource.get_mut(&resource) {
             known.count += 1;
         } else if position < LINES_MAX {
-            let decision = Decision {
+            let decision = LoggedDecision {
                 position,
                 is_allowed: rule.allows(),
                 rule: shortened(&rule.to_string()),
@@ -108,7 +108,7 @@ impl Audit {
             let mut listed: Vec<_> = decisions.by_resource.into_iter().collect();
             listed.sort_unstable_by_key(|(_, decision)| decision.position);
             for ((operation, kind, name), decision) in listed {
-                let Decision { rule, count, .. } = &decision;
+                let LoggedDecision { rule, count, .. } = &decision;
                 let outcome = if decision.is_allowed { "Allowed" } else { "Denied" };
                 level.log(format_args!(
                     "Principal = {principal} is {outcome} operation = {operation} from host = {host} on resource = \

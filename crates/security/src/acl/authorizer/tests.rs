@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, hint::black_box, sync::Arc, time::Instant};
 use proptest::prelude::*;
 
 use super::*;
-use crate::acl::{CLUSTER_NAME, Parts, WILDCARD_PRINCIPAL, filter::Filter};
+use crate::acl::{CLUSTER_NAME, AclFields, WILDCARD_PRINCIPAL, filter::AclFilter};
 
 const ALICE: &str = "User:alice";
 
@@ -70,7 +70,7 @@ prop_compose! {
         operation in 2i8..13,
         permission in prop_oneof![Just(2i8), Just(3), Just(3)],
     ) -> Acl {
-        let parts = Parts { resource_type, pattern_type, name: &name, principal, host, operation, permission };
+        let parts = AclFields { resource_type, pattern_type, name: &name, principal, host, operation, permission };
         Acl::new(&parts)
     }
 }
@@ -89,7 +89,7 @@ proptest! {
         allow_if_no_acl: bool,
     ) {
         let authorizer = Authorizer { allow_if_no_acl, ..Authorizer::default() };
-        let mut acls = Acls::default();
+        let mut acls = AclIndex::default();
         let mut plain = BTreeMap::new();
         let mut copies = Vec::new();
         for (id, change) in changes {
@@ -112,7 +112,7 @@ proptest! {
         for (resource_type, name, operation, host) in questions {
             let host = ["10.0.0.1", "10.0.0.3"][host];
             let principal = Principal::parse(ALICE).expect("a principal");
-            let client = Client { principal: &principal, host: host.parse().expect("an address") };
+            let client = ClientIdentity { principal: &principal, host: host.parse().expect("an address") };
             let resource_type = ResourceType(resource_type);
             let operation = Operation(operation);
             let rule = authorizer.decide(&acls, client, operation, resource_type, &name);
@@ -126,7 +126,7 @@ proptest! {
 /// it being a prefix; then questions, as `PRINCIPAL OPERATION TYPE NAME = RULE`.
 #[track_caller]
 fn check(authorizer: &Authorizer, script: &str) {
-    let mut acls = Acls::default();
+    let mut acls = AclIndex::default();
     for (line, id) in script.lines().map(str::trim).zip(0u128..) {
         let operation = |text| Operation::parse(text).expect("an operation");
         let resource_type = |text| ResourceType::parse(text).expect("a type");
@@ -138,7 +138,7 @@ fn check(authorizer: &Authorizer, script: &str) {
                     Some(prefix) => (prefix, PatternType::PREFIXED),
                     None => (name, PatternType::LITERAL),
                 };
-                let acl = Acl::new(&Parts {
+                let acl = Acl::new(&AclFields {
                     resource_type: resource_type(kind).0,
                     pattern_type: pattern_type.0,
                     name,
@@ -151,7 +151,7 @@ fn check(authorizer: &Authorizer, script: &str) {
             }
             [principal, wanted, kind, name, "=", verdict] => {
                 let principal = Principal::parse(principal).expect("a principal");
-                let client = Client { principal: &principal, host: [10, 0, 0, 1].into() };
+                let client = ClientIdentity { principal: &principal, host: [10, 0, 0, 1].into() };
                 let wanted = operation(wanted);
                 let kind = resource_type(kind);
                 let shown = match name {
@@ -163,7 +163,7 @@ fn check(authorizer: &Authorizer, script: &str) {
                         }
                     }
                     _ => match authorizer.decide(&acls, client, wanted, kind, name) {
-                        Rule::Matching(acl) => acl.permission.word().to_lowercase(),
+                        DecidingRule::Matching(acl) => acl.permission.word().to_lowercase(),
                         rule => rule.to_string(),
                     },
                 };
@@ -249,7 +249,7 @@ fn super_users_have_a_type_and_semicolons_between_them() {
 #[test]
 fn a_filter_finds_what_holds_for_a_resource_or_what_is_called_so() {
     let acl = |pattern_type: PatternType, name| {
-        Acl::new(&Parts {
+        Acl::new(&AclFields {
             resource_type: 2,
             pattern_type: pattern_type.0,
             name,
@@ -267,8 +267,8 @@ fn a_filter_finds_what_holds_for_a_resource_or_what_is_called_so() {
         acl(PatternType::LITERAL, "ord"),
     ];
     let found = |pattern_type, name: &str| {
-        let filter = Filter { pattern_type, name: Some(name.to_owned()), ..Filter::EVERYTHING };
-        let found = acls.iter().enumerate().filter(|(_, acl)| filter.finds(acl));
+        let filter = AclFilter { pattern_type, name: Some(name.to_owned()), ..AclFilter::EVERYTHING };
+        let found = acls.iter().enumerate().filter(|(_, acl)| filter.matches(acl));
         found.map(|(index, _)| index).collect::<Vec<_>>()
     };
     assert_eq!(found(PatternType::LITERAL, "orders"), [0]);
@@ -276,9 +276,9 @@ fn a_filter_finds_what_holds_for_a_resource_or_what_is_called_so() {
     assert_eq!(found(PatternType::ANY, "orders"), [0, 3]);
     assert_eq!(found(PatternType::MATCH, "orders"), [0, 1, 2, 3]);
     assert_eq!(found(PatternType::MATCH, "ord"), [1, 2, 4]);
-    assert!(acls.iter().all(|acl| Filter::EVERYTHING.finds(acl)));
-    let of_bob = Filter { principal: Some("User:bob".to_owned()), ..Filter::EVERYTHING };
-    assert!(!acls.iter().any(|acl| of_bob.finds(acl)));
+    assert!(acls.iter().all(|acl| AclFilter::EVERYTHING.matches(acl)));
+    let of_bob = AclFilter { principal: Some("User:bob".to_owned()), ..AclFilter::EVERYTHING };
+    assert!(!acls.iter().any(|acl| of_bob.matches(acl)));
 }
 
 /// Measures a query and a change with 100,000 entries. It only prints, since only a quiet machine can judge:
@@ -293,13 +293,13 @@ fn a_hundred_thousand_entries() {
         resident.parse::<usize>().expect("a number")
     };
     let before = pages();
-    let mut acls = Acls::default();
+    let mut acls = AclIndex::default();
     for index in 0..100_000u32 {
         let (name, pattern_type) = match index % 10 {
             0 => (format!("team-{}-", index / 10), 4),
             _ => (format!("team-{}-orders-{index}", index / 10), 3),
         };
-        let acl = Acl::new(&Parts {
+        let acl = Acl::new(&AclFields {
             resource_type: 2,
             pattern_type,
             name: &name,
@@ -312,7 +312,7 @@ fn a_hundred_thousand_entries() {
     }
     println!("memory: {} MiB", (pages() - before) / 256);
     let principal = Principal::user("app-77");
-    let client = Client { principal: &principal, host: [10, 0, 0, 1].into() };
+    let client = ClientIdentity { principal: &principal, host: [10, 0, 0, 1].into() };
     let authorizer = Authorizer::default();
     let begun = Instant::now();
     for _ in 0..1_000_000 {
@@ -324,7 +324,7 @@ fn a_hundred_thousand_entries() {
     let begun = Instant::now();
     for id in 0..1000u128 {
         let published = Arc::new(acls.clone());
-        let acl = Acl::new(&Parts {
+        let acl = Acl::new(&AclFields {
             resource_type: 4,
             pattern_type: 3,
             name: CLUSTER_NAME,

@@ -1,7 +1,7 @@
 //! The calls into the system's Kerberos library.
 //!
-//! `libgssapi` has all of it but one thing: credentials from a file that the caller names. Its own come from the file that the
-//! environment names, and listeners may have a file each.
+//! `libgssapi` wraps all of them but one, which reads credentials from a given file. It reads only the file that the environment names, but
+//! listeners may have a file each.
 
 use std::{ffi::CString, ptr};
 
@@ -18,23 +18,23 @@ use libgssapi_sys::{
     gss_key_value_element_desc, gss_key_value_set_desc, gss_name_t, gss_release_name,
 };
 
-use super::{Error, Keys, Tickets};
+use super::{KerberosError, KeytabPrincipal, TicketSource};
 
 pub(super) const IS_PRESENT: bool = true;
 
-/// Where the numbers of Kerberos errors begin in this library.
+/// The number of the first Kerberos error in this library.
 const KERBEROS_ERRORS: u32 = (-1_765_328_384_i32).cast_unsigned();
 
-/// The client's account or ticket is not valid yet, or the ticket was shown before. Apache Kafka takes these for temporary.
+/// The errors for an account or a ticket that is not valid yet, and for a replayed ticket. Apache Kafka treats these as temporary.
 const TEMPORARY: [u32; 3] = [21, 33, 34];
 
 #[derive(Debug)]
-pub(super) enum Context {
+pub(super) enum GssContext {
     Server(ServerCtx),
     Client(ClientCtx),
 }
 
-impl From<Status> for Error {
+impl From<Status> for KerberosError {
     fn from(status: Status) -> Self {
         Self {
             reason: status.to_string(),
@@ -44,9 +44,9 @@ impl From<Status> for Error {
     }
 }
 
-impl Context {
+impl GssContext {
     /// Creates the context that authenticates a client to the owner of these keys.
-    pub(super) fn accept(keys: &Keys) -> Result<Self, Error> {
+    pub(super) fn accept(keys: &KeytabPrincipal) -> Result<Self, KerberosError> {
         let keytab = keys.keytab.as_deref().map(|path| ("keytab", path));
         let store: Vec<_> = keytab.into_iter().collect();
         let credentials = acquire(Some(&keys.principal), GSS_C_ACCEPT, &store)?;
@@ -54,16 +54,16 @@ impl Context {
     }
 
     /// Creates the context for authenticating to a service on another host.
-    pub(super) fn initiate(tickets: &Tickets, service: &str, host: &str) -> Result<Self, Error> {
+    pub(super) fn initiate(tickets: &TicketSource, service: &str, host: &str) -> Result<Self, KerberosError> {
         let credentials = match tickets {
-            Tickets::ByKeys(Keys { keytab, principal }) => {
+            TicketSource::ByKeys(KeytabPrincipal { keytab, principal }) => {
                 // Tickets are kept in memory, and renewed by the keys.
                 let cache = format!("MEMORY:{principal}");
                 let keytab = keytab.as_deref().map(|path| ("client_keytab", path));
                 let store: Vec<_> = keytab.into_iter().chain([("ccache", &*cache)]).collect();
                 acquire(Some(principal), GSS_C_INITIATE, &store)?
             }
-            Tickets::In(cache) => {
+            TicketSource::In(cache) => {
                 let cache = cache.as_deref().map(|name| ("ccache", name));
                 let store: Vec<_> = cache.into_iter().collect();
                 acquire(None, GSS_C_INITIATE, &store)?
@@ -76,8 +76,8 @@ impl Context {
         Ok(Self::Client(context))
     }
 
-    /// Takes a token of the other side, and returns one for it, which may be empty.
-    pub(super) fn step(&mut self, token: Option<&[u8]>) -> Result<Vec<u8>, Error> {
+    /// Takes the other side's token, and returns the token to send back, which may be empty.
+    pub(super) fn step(&mut self, token: Option<&[u8]>) -> Result<Vec<u8>, KerberosError> {
         let token = match self {
             Self::Server(context) => context.step(token.unwrap_or_default(), None)?,
             Self::Client(context) => context.step(token, None)?,
@@ -93,7 +93,7 @@ impl Context {
     }
 
     /// Signs a message.
-    pub(super) fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, Error> {
+    pub(super) fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, KerberosError> {
         let wrapped = match self {
             Self::Server(context) => context.wrap(false, message)?,
             Self::Client(context) => context.wrap(false, message)?,
@@ -101,7 +101,7 @@ impl Context {
         Ok(wrapped.to_vec())
     }
 
-    pub(super) fn unwrap(&mut self, message: &[u8]) -> Result<Vec<u8>, Error> {
+    pub(super) fn unwrap(&mut self, message: &[u8]) -> Result<Vec<u8>, KerberosError> {
         let unwrapped = match self {
             Self::Server(context) => context.unwrap(message)?,
             Self::Client(context) => context.unwrap(message)?,
@@ -109,8 +109,8 @@ impl Context {
         Ok(unwrapped.to_vec())
     }
 
-    /// The name in the client's ticket.
-    pub(super) fn client(&self) -> Result<String, Error> {
+    /// Returns the principal in the client's ticket.
+    pub(super) fn client(&self) -> Result<String, KerberosError> {
         let name = match self {
             Self::Server(context) => context.source_name()?,
             Self::Client(context) => context.source_name()?,
@@ -119,9 +119,9 @@ impl Context {
     }
 }
 
-/// That of `krb5.conf`; empty if it has none.
+/// Returns the default realm of `krb5.conf`, or an empty string if it has none.
 pub(super) fn default_realm() -> String {
-    // A name without a realm gets it.
+    // The library appends the default realm to a name that has none.
     let name = Name::new(b"a", Some(GSS_NT_KRB5_PRINCIPAL))
         .and_then(|name| name.canonicalize(Some(GSS_MECH_KRB5)))
         .and_then(|name| name.display_name());
@@ -137,20 +137,20 @@ fn describe(oid: &Oid<'static>) -> gss_OID_desc {
     }
 }
 
-fn checked(major: u32, minor: u32) -> Result<(), Error> {
+fn checked(major: u32, minor: u32) -> Result<(), KerberosError> {
     match major {
         GSS_S_COMPLETE => Ok(()),
-        _ => Err(Error::from(Status { major: MajorFlags::from_bits_retain(major), minor })),
+        _ => Err(KerberosError::from(Status { major: MajorFlags::from_bits_retain(major), minor })),
     }
 }
 
-/// Credentials of Kerberos. `store` says where they are, by the keys of MIT Kerberos.
-fn acquire(principal: Option<&str>, usage: u32, store: &[(&str, &str)]) -> Result<Cred, Error> {
+/// Acquires Kerberos credentials. `store` says where they are, by the keys that MIT Kerberos defines.
+fn acquire(principal: Option<&str>, usage: u32, store: &[(&str, &str)]) -> Result<Cred, KerberosError> {
     let text = |text: &str| {
-        CString::new(text).map_err(|_| Error::new(format!("{text:?} has a zero byte")))
+        CString::new(text).map_err(|_| KerberosError::new(format!("{text:?} has a zero byte")))
     };
     let pairs = store.iter().map(|(key, value)| Ok((text(key)?, text(value)?)));
-    let pairs = pairs.collect::<Result<Vec<_>, Error>>()?;
+    let pairs = pairs.collect::<Result<Vec<_>, KerberosError>>()?;
     let elements = pairs.iter().map(|(key, value)| gss_key_value_element_desc {
         key: key.as_ptr(),
         value: value.as_ptr(),
@@ -180,15 +180,15 @@ fn acquire(principal: Option<&str>, usage: u32, store: &[(&str, &str)]) -> Resul
         )
     };
     checked(major, minor)?;
-    // SAFETY: they were just made, and nothing else owns them.
+    // SAFETY: the call has just created the credentials, and nothing else owns them.
     Ok(unsafe { Cred::from_c(credentials) })
 }
 
-/// A principal, as the call above wants it.
+/// A principal in the form that `gss_acquire_cred_from` takes.
 struct RawName(gss_name_t);
 
 impl RawName {
-    fn new(principal: &str) -> Result<Self, Error> {
+    fn new(principal: &str) -> Result<Self, KerberosError> {
         let mut text = gss_buffer_desc {
             length: principal.len(),
             value: principal.as_ptr().cast_mut().cast(),

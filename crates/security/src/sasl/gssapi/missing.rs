@@ -1,27 +1,27 @@
-//! In place of the system's Kerberos library, in a program that is built without it: there are no contexts.
+//! The stand-in for the system's Kerberos library, in a build without it. Every attempt to create a context fails.
 
-use super::{Error, Keys, Tickets};
+use super::{KerberosError, KeytabPrincipal, TicketSource};
 
 pub(super) const IS_PRESENT: bool = false;
 
 /// This type has no values, because no context can be created without the library.
 #[derive(Debug)]
-pub(super) enum Context {}
+pub(super) enum GssContext {}
 
-fn missing<T>() -> Result<T, Error> {
-    Err(Error::new("this program is built without Kerberos"))
+fn missing<T>() -> Result<T, KerberosError> {
+    Err(KerberosError::new("this program is built without Kerberos"))
 }
 
-impl Context {
-    pub(super) fn accept(_: &Keys) -> Result<Self, Error> {
+impl GssContext {
+    pub(super) fn accept(_: &KeytabPrincipal) -> Result<Self, KerberosError> {
         missing()
     }
 
-    pub(super) fn initiate(_: &Tickets, _: &str, _: &str) -> Result<Self, Error> {
+    pub(super) fn initiate(_: &TicketSource, _: &str, _: &str) -> Result<Self, KerberosError> {
         missing()
     }
 
-    pub(super) fn step(&mut self, _: Option<&[u8]>) -> Result<Vec<u8>, Error> {
+    pub(super) fn step(&mut self, _: Option<&[u8]>) -> Result<Vec<u8>, KerberosError> {
         match *self {}
     }
 
@@ -29,15 +29,15 @@ impl Context {
         match *self {}
     }
 
-    pub(super) fn wrap(&mut self, _: &[u8]) -> Result<Vec<u8>, Error> {
+    pub(super) fn wrap(&mut self, _: &[u8]) -> Result<Vec<u8>, KerberosError> {
         match *self {}
     }
 
-    pub(super) fn unwrap(&mut self, _: &[u8]) -> Result<Vec<u8>, Error> {
+    pub(super) fn unwrap(&mut self, _: &[u8]) -> Result<Vec<u8>, KerberosError> {
         match *self {}
     }
 
-    pub(super) fn client(&self) -> Result<String, Error> {
+    pub(super) fn client(&self) -> Result<String, KerberosError> {
         match *self {}
     }
 }

@@ -12,56 +12,56 @@ use serde_json::Value;
 
 /// The keys of an issuer that verify signatures. There may be none.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Keys(Vec<Key>);
+pub struct JwkSet(Vec<JsonWebKey>);
 
-/// Why a text is no JWK set.
+/// Why a text is not a JWK set.
 #[derive(Debug, thiserror::Error)]
 #[error("no JWK set: {0}")]
-pub struct KeysError(String);
+pub struct JwkSetError(String);
 
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Key {
+pub(super) struct JsonWebKey {
     id: Option<String>,
-    public: Public,
+    public: JwkMaterial,
 }
 
 #[derive(Clone, PartialEq, Eq)]
-enum Public {
+enum JwkMaterial {
     Rsa { n: Vec<u8>, e: Vec<u8> },
     Point { curve: String, encoded: Vec<u8> },
 }
 
-/// A token's `alg`.
+/// The signature algorithm that a token's `alg` names.
 #[derive(Clone, Copy)]
-pub(super) enum Algorithm {
+pub(super) enum JwsAlgorithm {
     Rsa(&'static RsaParameters),
     Curve(&'static str, &'static dyn VerificationAlgorithm),
 }
 
-impl Keys {
+impl JwkSet {
     /// Fails only if the text is no JSON object with a list `keys`. Entries that cannot be used are ignored (RFC 7517, section 5):
     /// they must not hide that the issuer has withdrawn a key.
-    pub fn parse(text: &str) -> Result<Self, KeysError> {
+    pub fn parse(text: &str) -> Result<Self, JwkSetError> {
         let set = serde_json::from_str::<Value>(text.trim_start_matches('\u{feff}'));
-        let set = set.map_err(|err| KeysError(err.to_string()))?;
+        let set = set.map_err(|err| JwkSetError(err.to_string()))?;
         let entries = set["keys"].as_array();
-        let entries = entries.ok_or_else(|| KeysError("it has no list `keys`".to_owned()))?;
-        Ok(Self(entries.iter().filter_map(Key::read).collect()))
+        let entries = entries.ok_or_else(|| JwkSetError("it has no list `keys`".to_owned()))?;
+        Ok(Self(entries.iter().filter_map(JsonWebKey::read).collect()))
     }
 
-    /// No token is accepted then.
+    /// Whether the set has no usable key, in which case no token is accepted.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The keys that may have signed a token. Ids need not be unique, and a token need not name one.
-    pub(super) fn matching(&self, id: Option<&str>, algorithm: Algorithm) -> Vec<&Key> {
+    /// Returns the keys that may have signed a token. Ids need not be unique, and a token need not name one.
+    pub(super) fn matching(&self, id: Option<&str>, algorithm: JwsAlgorithm) -> Vec<&JsonWebKey> {
         let keys = self.0.iter().filter(|key| key.fits(algorithm));
         keys.filter(|key| id.is_none() || key.id.as_deref() == id).collect()
     }
 }
 
-impl Key {
+impl JsonWebKey {
     fn read(jwk: &Value) -> Option<Self> {
         let may_verify = |all: &Vec<Value>| all.iter().any(|it| it == "verify");
         let encrypts = |name: &str| name.starts_with("ECDH") || name.starts_with("RSA");
@@ -72,9 +72,9 @@ impl Key {
             return None;
         }
         let curve = jwk["crv"].as_str().unwrap_or_default();
-        let on_curve = |encoded| Public::Point { curve: curve.to_owned(), encoded };
+        let on_curve = |encoded| JwkMaterial::Point { curve: curve.to_owned(), encoded };
         let public = match (jwk["kty"].as_str()?, curve) {
-            ("RSA", _) => Public::Rsa { n: number(&jwk["n"])?, e: number(&jwk["e"])? },
+            ("RSA", _) => JwkMaterial::Rsa { n: number(&jwk["n"])?, e: number(&jwk["e"])? },
             ("EC", "P-256") => on_curve(point(jwk, 32)?),
             ("EC", "P-384") => on_curve(point(jwk, 48)?),
             ("EC", "P-521") => on_curve(point(jwk, 66)?),
@@ -85,26 +85,26 @@ impl Key {
         Some(Self { id, public })
     }
 
-    fn fits(&self, algorithm: Algorithm) -> bool {
+    fn fits(&self, algorithm: JwsAlgorithm) -> bool {
         match (&self.public, algorithm) {
-            (Public::Rsa { .. }, Algorithm::Rsa(_)) => true,
-            (Public::Point { curve, .. }, Algorithm::Curve(needed, _)) => curve == needed,
+            (JwkMaterial::Rsa { .. }, JwsAlgorithm::Rsa(_)) => true,
+            (JwkMaterial::Point { curve, .. }, JwsAlgorithm::Curve(needed, _)) => curve == needed,
             _ => false,
         }
     }
 
     pub(super) fn has_signed(
         &self,
-        algorithm: Algorithm,
+        algorithm: JwsAlgorithm,
         message: &[u8],
         signature: &[u8],
     ) -> bool {
         match (&self.public, algorithm) {
-            (Public::Rsa { n, e }, Algorithm::Rsa(padding)) => {
+            (JwkMaterial::Rsa { n, e }, JwsAlgorithm::Rsa(padding)) => {
                 let key = RsaPublicKeyComponents { n, e };
                 key.verify(padding, message, signature).is_ok()
             }
-            (Public::Point { encoded, .. }, Algorithm::Curve(_, algorithm)) => {
+            (JwkMaterial::Point { encoded, .. }, JwsAlgorithm::Curve(_, algorithm)) => {
                 let key = UnparsedPublicKey::new(algorithm, encoded);
                 key.verify(message, signature).is_ok()
             }
@@ -113,8 +113,8 @@ impl Key {
     }
 }
 
-impl Algorithm {
-    /// `None` for `none`, for shared secrets, and for unknown names.
+impl JwsAlgorithm {
+    /// Returns `None` for the algorithm `none`, for algorithms with shared secrets, and for unknown names.
     pub(super) fn named(name: &str) -> Option<Self> {
         Some(match name {
             "RS256" => Self::Rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
@@ -132,7 +132,7 @@ impl Algorithm {
     }
 }
 
-/// The uncompressed form of SEC 1, in which both coordinates have `size` bytes.
+/// Returns the key's point in the uncompressed form of SEC 1, in which both coordinates have `size` bytes.
 fn point(jwk: &Value, size: usize) -> Option<Vec<u8>> {
     let mut point = vec![4];
     for coordinate in [number(&jwk["x"])?, number(&jwk["y"])?] {
@@ -142,19 +142,19 @@ fn point(jwk: &Value, size: usize) -> Option<Vec<u8>> {
     Some(point)
 }
 
-/// Without leading zeros. Issuers that are written in Java add one for the sign.
+/// Decodes a number, and drops its leading zeros. Issuers that are written in Java add one for the sign.
 fn number(member: &Value) -> Option<Vec<u8>> {
     let bytes = bytes(member)?.into_iter();
     Some(bytes.skip_while(|byte| *byte == 0).collect())
 }
 
-/// Both alphabets of base64, with or without padding and line breaks, as Kafka reads them.
+/// Decodes either alphabet of base64, with or without padding and line breaks, as Kafka does.
 fn bytes(member: &Value) -> Option<Vec<u8>> {
     let text: String = member.as_str()?.split_whitespace().collect();
     BASE64.decode(text.replace('+', "-").replace('/', "_")).ok()
 }
 
-impl fmt::Debug for Keys {
+impl fmt::Debug for JwkSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} keys", self.0.len())
     }

@@ -5,37 +5,37 @@ use std::collections::BTreeSet;
 use base64::Engine;
 use serde_json::{Map, Value};
 
-use super::{BASE64, Claims, ClaimsReader, Invalid, Keys, jwk::Algorithm, object};
+use super::{BASE64, TokenClaims, ClaimsReader, InvalidToken, JwkSet, jwk::JwsAlgorithm, object};
 
-/// How many keys are tried for one token. Each costs the verification of a signature.
+/// The most keys that are tried for one token. Each costs the verification of a signature.
 const CANDIDATES_MAX: usize = 8;
 
-/// The claims that a token must have, besides being signed with one of the keys.
+/// A validator that requires a signature by one of the issuer's keys, and these claims.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignedValidator {
-    /// `None`: whatever it says.
+    /// A token must name one of these audiences. `None` accepts any audience.
     pub audience: Option<Vec<String>>,
     pub issuer: Option<String>,
     pub user_claim: String,
-    /// A token needs no scope. If it has some, none is empty or there twice, as in Kafka.
+    /// The claim with the scopes. A token needs none, but as in Kafka no scope may be empty or repeated.
     pub scope_claim: String,
     pub skew_ms: i64,
 }
 
 /// Why a signed token is not accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum NotAccepted {
-    Invalid(Invalid),
-    /// Signed with a key that is not in the set. The issuer may have new ones.
+pub enum SignedTokenError {
+    Invalid(InvalidToken),
+    /// The token names this key id, which is not in the set. The issuer may have new keys.
     UnknownKey(String),
 }
 
-fn invalid(reason: &str) -> NotAccepted {
-    NotAccepted::Invalid(Invalid::new(reason))
+fn invalid(reason: &str) -> SignedTokenError {
+    SignedTokenError::Invalid(InvalidToken::new(reason))
 }
 
 impl SignedValidator {
-    pub fn validate(&self, token: &str, keys: &Keys, now_ms: i64) -> Result<Claims, NotAccepted> {
+    pub fn validate(&self, token: &str, keys: &JwkSet, now_ms: i64) -> Result<TokenClaims, SignedTokenError> {
         let malformed = || invalid("the token is not signed, or no token at all");
         let (signed, signature) = token.rsplit_once('.').ok_or_else(malformed)?;
         let (header, claims) = signed.split_once('.').ok_or_else(malformed)?;
@@ -43,7 +43,7 @@ impl SignedValidator {
         let signature = BASE64.decode(signature).map_err(|_| malformed())?;
         let algorithm = match header["alg"].as_str() {
             None | Some("none") => return Err(malformed()),
-            Some(name) => Algorithm::named(name).ok_or_else(|| {
+            Some(name) => JwsAlgorithm::named(name).ok_or_else(|| {
                 invalid("the token is signed with a shared secret, or by an unknown algorithm")
             })?,
         };
@@ -54,7 +54,7 @@ impl SignedValidator {
         let candidates = keys.matching(id, algorithm);
         if candidates.is_empty() {
             return Err(match id {
-                Some(id) => NotAccepted::UnknownKey(id.to_owned()),
+                Some(id) => SignedTokenError::UnknownKey(id.to_owned()),
                 None => invalid("the token names no key, and none fits its algorithm"),
             });
         }
@@ -63,26 +63,26 @@ impl SignedValidator {
             return Err(invalid("the signature of the token is wrong"));
         }
         let claims = object(claims).ok_or_else(|| invalid("the token has no claims"))?;
-        self.check(&claims, now_ms).map_err(NotAccepted::Invalid)
+        self.check(&claims, now_ms).map_err(SignedTokenError::Invalid)
     }
 
-    fn check(&self, claims: &Map<String, Value>, now_ms: i64) -> Result<Claims, Invalid> {
+    fn check(&self, claims: &Map<String, Value>, now_ms: i64) -> Result<TokenClaims, InvalidToken> {
         let read = ClaimsReader { claims, now_ms, skew_ms: self.skew_ms };
         read.check_issued(true)?;
         if read.time("nbf")?.is_some_and(|from| now_ms.saturating_add(self.skew_ms) < from) {
-            return Err(Invalid::new("the token is not valid yet"));
+            return Err(InvalidToken::new("the token is not valid yet"));
         }
         if let Some(expected) = &self.audience
             && !read.texts("aud").iter().any(|one| expected.iter().any(|it| it == one))
         {
-            return Err(Invalid::new(
+            return Err(InvalidToken::new(
                 "the token is for another audience than sasl.oauthbearer.expected.audience",
             ));
         }
         if let Some(issuer) = &self.issuer
             && claims.get("iss").and_then(Value::as_str) != Some(issuer)
         {
-            return Err(Invalid::new(
+            return Err(InvalidToken::new(
                 "the token is of another issuer than sasl.oauthbearer.expected.issuer",
             ));
         }
@@ -90,11 +90,11 @@ impl SignedValidator {
         let mut seen = BTreeSet::new();
         if !scopes.iter().all(|scope| !scope.trim().is_empty() && seen.insert(scope.trim())) {
             let claim = &self.scope_claim;
-            return Err(Invalid::new(format!(
+            return Err(InvalidToken::new(format!(
                 "the claim {claim} has a scope that is empty or there twice"
             )));
         }
-        Ok(Claims { expires_at: read.expires_at()?, user: read.user(&self.user_claim)? })
+        Ok(TokenClaims { expires_at: read.expires_at()?, user: read.user(&self.user_claim)? })
     }
 }
 
@@ -120,7 +120,7 @@ mod tests {
     const NOW: i64 = 1_700_000_000_000;
 
     /// An issuer with one key, and the set that it publishes.
-    fn issuer(id: &str) -> (EncodingKey, Keys) {
+    fn issuer(id: &str) -> (EncodingKey, JwkSet) {
         let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).expect("a key");
         let der = pair.to_pkcs8v1().expect("its bytes");
         let key = EncodingKey::from_ec_der(der.as_ref());
@@ -128,7 +128,7 @@ mod tests {
         jwk.common.key_id = Some(id.to_owned());
         let text =
             json!({"keys": [jwk, {"kty": "oct", "kid": "secret", "k": "c2VjcmV0"}]}).to_string();
-        (key, Keys::parse(&text).expect("a set"))
+        (key, JwkSet::parse(&text).expect("a set"))
     }
 
     fn sign(key: &EncodingKey, id: Option<&str>, claims: &Value) -> String {
@@ -164,18 +164,18 @@ mod tests {
             let claims = check(&sign(&key, id, &good)).expect("a good token");
             assert_eq!((claims.user.as_str(), claims.expires_at), ("alice", NOW + 60_000));
         }
-        assert!(matches!(check(&sign(&stranger, Some("k1"), &good)), Err(NotAccepted::Invalid(_))));
+        assert!(matches!(check(&sign(&stranger, Some("k1"), &good)), Err(SignedTokenError::Invalid(_))));
         assert_eq!(
             check(&sign(&key, Some("k2"), &good)),
-            Err(NotAccepted::UnknownKey("k2".to_owned()))
+            Err(SignedTokenError::UnknownKey("k2".to_owned()))
         );
         let unsecured = super::super::unsecured_token("alice", NOW, 1000);
-        assert!(matches!(check(&unsecured), Err(NotAccepted::Invalid(_))));
+        assert!(matches!(check(&unsecured), Err(SignedTokenError::Invalid(_))));
         // The set has a shared secret, which any reader of the set can sign with.
         let mut header = Header::new(Algorithm::HS256);
         header.kid = Some("secret".to_owned());
         let forged = encode(&header, &good, &EncodingKey::from_secret(b"secret").unwrap()).unwrap();
-        assert!(matches!(check(&forged), Err(NotAccepted::Invalid(_))));
+        assert!(matches!(check(&forged), Err(SignedTokenError::Invalid(_))));
     }
 
     #[test]
@@ -183,7 +183,7 @@ mod tests {
         let (key, keys) = issuer("k1");
         let refused =
             |claims: &Value| match rules().validate(&sign(&key, Some("k1"), claims), &keys, NOW) {
-                Err(NotAccepted::Invalid(invalid)) => invalid.reason,
+                Err(SignedTokenError::Invalid(invalid)) => invalid.reason,
                 other => panic!("{other:?} for {claims}"),
             };
         let now = NOW / 1000;
@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn text_that_is_no_jwk_set_is_refused() {
         for bad in ["", "{}", "[[]]", r#"{"keys":{}}"#, "<html>"] {
-            assert!(Keys::parse(bad).is_err(), "{bad}");
+            assert!(JwkSet::parse(bad).is_err(), "{bad}");
         }
     }
 
@@ -215,7 +215,7 @@ mod tests {
     fn a_set_without_a_key_for_signatures_is_valid_and_accepts_no_token() {
         let (jwk, token) = rsa(Algorithm::RS256);
         assert_eq!(check(&[&jwk], &token), Ok(()));
-        let unknown = Err(NotAccepted::UnknownKey("k".to_owned()));
+        let unknown = Err(SignedTokenError::UnknownKey("k".to_owned()));
         assert_eq!(check(&[], &token), unknown);
         for (member, value) in [
             ("use", json!("enc")),
@@ -310,8 +310,8 @@ mod tests {
         assert!(check(&[&jwk], &token).is_err());
     }
 
-    fn check(set: &[&Value], token: &str) -> Result<(), NotAccepted> {
-        let keys = Keys::parse(&json!({"keys": set}).to_string()).expect("a set");
+    fn check(set: &[&Value], token: &str) -> Result<(), SignedTokenError> {
+        let keys = JwkSet::parse(&json!({"keys": set}).to_string()).expect("a set");
         rules().validate(token, &keys, NOW).map(drop)
     }
 

@@ -1,4 +1,4 @@
-//! Java's own key stores (JKS), which are older than PKCS12 and still everywhere.
+//! Java's own key stores (JKS), which are older than PKCS12 and still widely used.
 
 use aws_lc_rs::{
     constant_time,
@@ -6,7 +6,7 @@ use aws_lc_rs::{
 };
 use x509_cert::der::{Decode, SliceReader, asn1::AnyRef};
 
-use super::{Entry, Flaw, OpenedStore};
+use super::{KeyEntry, StoreError, OpenedStore};
 
 pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 
@@ -15,25 +15,25 @@ const DIGEST: usize = 20;
 const KEY: u32 = 1;
 const CERTIFICATE: u32 = 2;
 
-/// Reads a store. Its certificates lie there in clear, so that a store that is only read for these needs no password.
-/// Without `key_password` its keys are left out.
+/// Reads a store. Its certificates are not encrypted, so reading only these needs no password. Without `key_password`, the keys are left
+/// out.
 pub(super) fn read(
     bytes: &[u8],
     password: Option<&str>,
     key_password: Option<&str>,
-) -> Result<OpenedStore, Flaw> {
+) -> Result<OpenedStore, StoreError> {
     let end = bytes.len().checked_sub(DIGEST).ok_or_else(damaged)?;
     let (content, digest) = bytes.split_at(end);
     if let Some(password) = password {
         let own = sha1(&[&utf16(password), b"Mighty Aphrodite", content]);
-        constant_time::verify_slices_are_equal(&own, digest).map_err(|_| Flaw::Password)?;
+        constant_time::verify_slices_are_equal(&own, digest).map_err(|_| StoreError::Password)?;
     }
-    let mut input = Input(content);
+    let mut input = JksReader(content);
     input.take(4)?;
     let version = input.number()?;
     let count = input.number()?;
     let mut opened = OpenedStore::default();
-    // A count is only a claim.
+    // The count comes from the file, so no memory is reserved for it.
     for _ in 0..count {
         let kind = input.number()?;
         input.text()?;
@@ -48,7 +48,7 @@ pub(super) fn read(
                 }
                 opened.trusted.extend(chain.first().cloned());
                 let key = key_password.map(|password| open(sealed, password)).transpose()?;
-                opened.keys.extend(key.map(|key| Entry { key, chain }));
+                opened.keys.extend(key.map(|key| KeyEntry { key, chain }));
             }
             CERTIFICATE => opened.trusted.push(certificate(&mut input, version)?),
             _ => return Err(damaged()),
@@ -57,16 +57,16 @@ pub(super) fn read(
     Ok(opened)
 }
 
-fn certificate(input: &mut Input<'_>, version: u32) -> Result<Vec<u8>, Flaw> {
+fn certificate(input: &mut JksReader<'_>, version: u32) -> Result<Vec<u8>, StoreError> {
     if version != 1 {
         input.text()?;
     }
     Ok(input.bytes()?.to_vec())
 }
 
-/// A key is sealed by a cipher of Java's own: it is mixed with hashes of the password, each made from the one before.
-fn open(sealed: &[u8], password: &str) -> Result<Vec<u8>, Flaw> {
-    // The name of the cipher, and what it has made.
+/// Decrypts a key. Java's own cipher XORs it with a chain of hashes of the password, each made from the one before.
+fn open(sealed: &[u8], password: &str) -> Result<Vec<u8>, StoreError> {
+    // The sequence has the cipher's identifier, and then the encrypted data.
     let parts = || {
         let whole = AnyRef::from_der(sealed).ok()?;
         let mut parts = SliceReader::new(whole.value()).ok()?;
@@ -88,7 +88,7 @@ fn open(sealed: &[u8], password: &str) -> Result<Vec<u8>, Flaw> {
     }
     match constant_time::verify_slices_are_equal(&sha1(&[&password, &key]), digest) {
         Ok(()) => Ok(key),
-        Err(_) => Err(Flaw::KeyPassword),
+        Err(_) => Err(StoreError::KeyPassword),
     }
 }
 
@@ -102,30 +102,30 @@ fn utf16(text: &str) -> Vec<u8> {
     text.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-fn damaged() -> Flaw {
-    Flaw::Damaged("it is no complete JKS store".to_owned())
+fn damaged() -> StoreError {
+    StoreError::Damaged("it is no complete JKS store".to_owned())
 }
 
-struct Input<'a>(&'a [u8]);
+struct JksReader<'a>(&'a [u8]);
 
-impl<'a> Input<'a> {
-    fn take(&mut self, size: usize) -> Result<&'a [u8], Flaw> {
+impl<'a> JksReader<'a> {
+    fn take(&mut self, size: usize) -> Result<&'a [u8], StoreError> {
         let (taken, rest) = self.0.split_at_checked(size).ok_or_else(damaged)?;
         self.0 = rest;
         Ok(taken)
     }
 
-    fn number(&mut self) -> Result<u32, Flaw> {
+    fn number(&mut self) -> Result<u32, StoreError> {
         let bytes = self.take(4)?;
         Ok(bytes.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte)))
     }
 
-    fn bytes(&mut self) -> Result<&'a [u8], Flaw> {
+    fn bytes(&mut self) -> Result<&'a [u8], StoreError> {
         let size = self.number()?;
         self.take(usize::try_from(size).unwrap_or(usize::MAX))
     }
 
-    fn text(&mut self) -> Result<&'a [u8], Flaw> {
+    fn text(&mut self) -> Result<&'a [u8], StoreError> {
         let size = self.take(2)?;
         self.take(usize::from(u16::from_be_bytes([size[0], size[1]])))
     }

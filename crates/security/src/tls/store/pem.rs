@@ -8,21 +8,21 @@ use rustls::pki_types::{
 };
 use x509_cert::der::{Decode, Tag, TagNumber, Tagged, asn1::AnyRef};
 
-use super::{Flaw, TrustedCertificate, sealed};
-use crate::tls::certificate::Purpose;
+use super::{StoreError, TrustedCertificate, sealed};
+use crate::tls::certificate::KeyPurpose;
 
-struct Section<'a> {
-    /// From 1, without the sections that are commented out.
+struct PemSection<'a> {
+    /// The section's number, counted from 1, without the sections that are commented out.
     number: usize,
     label: &'a str,
     body: &'a str,
 }
 
-/// The private key in a text. Apache Kafka takes only PKCS#8; what older commands of openssl write is taken here, too.
-pub(crate) fn key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, Flaw> {
+/// Returns the private key in a text. Apache Kafka takes only PKCS#8, but the formats of older openssl commands are accepted too.
+pub(crate) fn key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, StoreError> {
     let text = without_comments(text);
     if text.contains("Proc-Type: 4,ENCRYPTED") {
-        return Err(Flaw::Damaged(
+        return Err(StoreError::Damaged(
             "its key is encrypted in the old way of openssl; `openssl pkcs8 -topk8` writes it anew"
                 .to_owned(),
         ));
@@ -34,52 +34,52 @@ pub(crate) fn key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'s
             "RSA PRIVATE KEY" => PrivatePkcs1KeyDer::from(section.der()?).into(),
             "EC PRIVATE KEY" => PrivateSec1KeyDer::from(section.der()?).into(),
             "ENCRYPTED PRIVATE KEY" => {
-                sealed::open(&section.der()?, password.ok_or(Flaw::NoKeyPassword)?)?.into()
+                sealed::open(&section.der()?, password.ok_or(StoreError::NoKeyPassword)?)?.into()
             }
             _ => continue,
         });
     }
     match keys.len() {
-        0 => Err(Flaw::Damaged("there is no private key in it".to_owned())),
+        0 => Err(StoreError::Damaged("there is no private key in it".to_owned())),
         1 => Ok(keys.remove(0)),
         count => {
-            Err(Flaw::Damaged(format!("there are {count} private keys in it, and one is expected")))
+            Err(StoreError::Damaged(format!("there are {count} private keys in it, and one is expected")))
         }
     }
 }
 
-/// The certificates in a text. There is at least one.
-pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, Flaw> {
+/// Returns the certificates in a text. Fails if it has none.
+pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, StoreError> {
     Ok(trusted(text)?.into_iter().map(|it| it.der).collect())
 }
 
-/// The certificates in a text, with what openssl has noted about them. There is at least one.
-pub(super) fn trusted(text: &str) -> Result<Vec<TrustedCertificate>, Flaw> {
+/// Returns the certificates in a text, with openssl's trust settings. Fails if it has none.
+pub(super) fn trusted(text: &str) -> Result<Vec<TrustedCertificate>, StoreError> {
     let text = without_comments(text);
     let mut certificates = Vec::new();
     for section in sections(&text)? {
         if let "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE" = section.label {
             let why = || format!("its PEM section number {} is no certificate", section.number);
             let read = with_rejections(&section.der()?);
-            certificates.push(read.ok_or_else(|| Flaw::Damaged(why()))?);
+            certificates.push(read.ok_or_else(|| StoreError::Damaged(why()))?);
         }
     }
     if certificates.is_empty() {
-        Err(Flaw::Damaged("there is no certificate in it".to_owned()))
+        Err(StoreError::Damaged("there is no certificate in it".to_owned()))
     } else {
         Ok(certificates)
     }
 }
 
-/// The certificate revocation lists in a text. There is at least one.
-pub(super) fn revocation_lists(text: &str) -> Result<Vec<Vec<u8>>, Flaw> {
+/// Returns the certificate revocation lists in a text. Fails if it has none.
+pub(super) fn revocation_lists(text: &str) -> Result<Vec<Vec<u8>>, StoreError> {
     let text = without_comments(text);
     let mut lists = sections(&text)?;
     lists.retain(|it| matches!(it.label, "X509 CRL" | "CRL"));
     if lists.is_empty() {
-        Err(Flaw::Damaged("there is no PEM section X509 CRL in it".to_owned()))
+        Err(StoreError::Damaged("there is no PEM section X509 CRL in it".to_owned()))
     } else {
-        lists.iter().map(Section::der).collect()
+        lists.iter().map(PemSection::der).collect()
     }
 }
 
@@ -99,7 +99,7 @@ fn with_rejections(der: &[u8]) -> Option<TrustedCertificate> {
             };
             let list = AnyRef::new(Tag::Sequence, field.value()).ok()?;
             let ids: Vec<AnyRef<'_>> = list.decode_as().ok()?;
-            let purposes = [Purpose::Client, Purpose::Server].into_iter();
+            let purposes = [KeyPurpose::Client, KeyPurpose::Server].into_iter();
             let rejected = purposes.filter(|it| it.is_among(&ids) == rejects_listed);
             trusted.rejected.extend(rejected);
         }
@@ -107,7 +107,7 @@ fn with_rejections(der: &[u8]) -> Option<TrustedCertificate> {
     Some(trusted)
 }
 
-/// Without the lines that begin with `#`. A text of one line stays whole: a properties file has joined it with its comments.
+/// Drops the lines that begin with `#`. A text of one line stays whole, because a properties file has joined it with its comments.
 fn without_comments(text: &str) -> String {
     let lines = text.trim().split(['\n', '\r']);
     if lines.clone().nth(1).is_none() {
@@ -117,8 +117,8 @@ fn without_comments(text: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Text between sections is ignored, and so is a section whose beginning or body is commented out.
-fn sections(text: &str) -> Result<Vec<Section<'_>>, Flaw> {
+/// Splits a text into its sections. Text between them is ignored, and so is a section whose beginning or body is commented out.
+fn sections(text: &str) -> Result<Vec<PemSection<'_>>, StoreError> {
     let mut sections = Vec::new();
     let parts = text.split("-----BEGIN ");
     for (before, begun) in parts.clone().zip(parts.skip(1)) {
@@ -127,19 +127,19 @@ fn sections(text: &str) -> Result<Vec<Section<'_>>, Flaw> {
         let whole = rest.split_once(&format!("-----END {label}-----"));
         let body = whole.ok_or_else(|| broken(number))?.0.trim();
         if !body.is_empty() && !body.starts_with('#') && !before.ends_with('#') {
-            sections.push(Section { number, label, body });
+            sections.push(PemSection { number, label, body });
         }
     }
     Ok(sections)
 }
 
-impl Section<'_> {
-    fn der(&self) -> Result<Vec<u8>, Flaw> {
+impl PemSection<'_> {
+    fn der(&self) -> Result<Vec<u8>, StoreError> {
         let body: String = self.body.split_whitespace().collect();
         BASE64.decode(body).map_err(|_| broken(self.number))
     }
 }
 
-fn broken(number: usize) -> Flaw {
-    Flaw::Damaged(format!("its PEM section number {number} is incomplete, or is not base64"))
+fn broken(number: usize) -> StoreError {
+    StoreError::Damaged(format!("its PEM section number {number} is incomplete, or is not base64"))
 }

@@ -9,9 +9,9 @@ use pkcs12::{
 };
 use rustls::pki_types::PrivatePkcs8KeyDer;
 
-use super::Flaw;
+use super::StoreError;
 
-pub(super) fn open(der: &[u8], password: &str) -> Result<PrivatePkcs8KeyDer<'static>, Flaw> {
+pub(super) fn open(der: &[u8], password: &str) -> Result<PrivatePkcs8KeyDer<'static>, StoreError> {
     let key = match (
         EncryptedPrivateKeyInfo::from_der(der),
         EncryptedPrivateKeyInfoRef::from_der(der),
@@ -23,14 +23,14 @@ pub(super) fn open(der: &[u8], password: &str) -> Result<PrivatePkcs8KeyDer<'sta
             sealed.decrypt(password).ok().map(|it| it.as_bytes().to_vec())
         }
         _ => {
-            return Err(Flaw::Damaged(
+            return Err(StoreError::Damaged(
                 "its key is damaged, or encrypted by an unknown cipher; `openssl pkcs8 -topk8 -v2 aes256` writes it anew".to_owned(),
             ));
         }
     };
     // One wrong password in 256 gives a padding that fits.
     let key = key.filter(|key| PrivateKeyInfoRef::from_der(key).is_ok());
-    key.map(Into::into).ok_or(Flaw::KeyPassword)
+    key.map(Into::into).ok_or(StoreError::KeyPassword)
 }
 
 /// Guides for Apache Kafka recommend this cipher of RFC 7292: `openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES`.

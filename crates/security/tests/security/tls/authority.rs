@@ -2,7 +2,7 @@
 
 use std::{cell::Cell, fs, process::Command};
 
-use security::tls::{Client, Error, Server, Settings};
+use security::tls::{TlsClient, TlsError, TlsServer, TlsSettings};
 use tempfile::TempDir;
 
 use super::{of_server, path, settings, shake};
@@ -150,7 +150,7 @@ impl Pki {
     }
 
     /// The settings of a side that shows this chain, and trusts the authority of the stores.
-    pub(super) fn showing(&self, chain: &[&Holder]) -> Settings {
+    pub(super) fn showing(&self, chain: &[&Holder]) -> TlsSettings {
         let key = fs::read_to_string(self.path(&chain[0].key)).unwrap();
         let pairs = [
             ("ssl.keystore.key", key),
@@ -161,7 +161,7 @@ impl Pki {
     }
 
     /// The settings of a side that verifies its peers.
-    pub(super) fn judge(&self, trusted: &[&Holder], more: &[(&str, &str)]) -> Settings {
+    pub(super) fn judge(&self, trusted: &[&Holder], more: &[(&str, &str)]) -> TlsSettings {
         let mut pairs: Vec<_> = more.iter().map(|it| (it.0, it.1.to_owned())).collect();
         pairs.push(("ssl.truststore.location", String::new()));
         pairs.push(("ssl.truststore.certificates", self.pem(trusted)));
@@ -171,18 +171,18 @@ impl Pki {
     }
 
     /// The principal of a client that shows this chain.
-    pub(super) fn log_in(&self, server: &Server, chain: &[&Holder]) -> Result<String, String> {
-        let client = Client::open(self.showing(chain)).map_err(|err| err.to_string())?;
+    pub(super) fn log_in(&self, server: &TlsServer, chain: &[&Holder]) -> Result<String, String> {
+        let client = TlsClient::open(self.showing(chain)).map_err(|err| err.to_string())?;
         shake(server, &(client, "localhost"))
     }
 
     /// The outcome when a client shows the chain, and when a server does.
-    pub(super) fn outcomes(&self, judge: &Settings, chain: &[&Holder]) -> [Result<(), String>; 2] {
-        let text = |err: Error| err.to_string();
-        let of_client = || self.log_in(&Server::open(judge.clone()).map_err(text)?, chain);
+    pub(super) fn outcomes(&self, judge: &TlsSettings, chain: &[&Holder]) -> [Result<(), String>; 2] {
+        let text = |err: TlsError| err.to_string();
+        let of_client = || self.log_in(&TlsServer::open(judge.clone()).map_err(text)?, chain);
         let of_server = || {
-            let server = Server::open(self.showing(chain)).map_err(text)?;
-            shake(&server, &(Client::open(judge.clone()).map_err(text)?, "localhost"))
+            let server = TlsServer::open(self.showing(chain)).map_err(text)?;
+            shake(&server, &(TlsClient::open(judge.clone()).map_err(text)?, "localhost"))
         };
         [of_client().map(drop), of_server().map(drop)]
     }

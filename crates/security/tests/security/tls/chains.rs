@@ -2,7 +2,7 @@
 //!
 //! Java 17's trust manager decides the same, except where a test says otherwise.
 
-use security::tls::{Client, Server};
+use security::tls::{TlsClient, TlsServer};
 
 use super::{settings, shake, text};
 
@@ -207,8 +207,8 @@ fn outcomes_of(key: &str, shown: &str, trusted: &str) -> [Result<(), String>; 2]
         let tested = side(version, key, shown, &text("ca.pem"));
         let judge = side(version, &text("server.key"), &text("server.pem"), trusted);
         [(&judge, &tested), (&tested, &judge)].map(|(server, client)| {
-            let server = Server::open(server.clone()).unwrap();
-            let client = Client::open(client.clone()).unwrap();
+            let server = TlsServer::open(server.clone()).unwrap();
+            let client = TlsClient::open(client.clone()).unwrap();
             shake(&server, &(client, "localhost")).map(drop)
         })
     });

@@ -4,7 +4,7 @@
 //! `anyExtendedKeyUsage`, a key usage without `digitalSignature`, and common names as hosts. `chains.rs` covers those.
 //! `SORDINI_CHAINS=2000` compares more chains.
 
-use security::tls::{Client, Server, Settings};
+use security::tls::{TlsClient, TlsServer, TlsSettings};
 
 use super::{
     authority::{CA, EXPIRED_LIST, Holder, Pki, Spec, UUID, with},
@@ -63,7 +63,7 @@ fn rare_identifiers_count_like_any_other() {
     let pki = Pki::new();
     let root = pki.issue("root", None, with(CA));
     let judge = pki.judge(&[&root], &[]);
-    let server = Server::open(judge).unwrap();
+    let server = TlsServer::open(judge).unwrap();
     let named = Spec { subject: "/byUuid=a/byExample=b", ..Spec::default() };
     let leaf = pki.issue("leaf", Some(&root), named);
     let principal = format!("User:CN=leaf,2.999.1=#0c0162,{UUID}=#0c0161");
@@ -75,10 +75,10 @@ fn rare_identifiers_count_like_any_other() {
 
     let names = format!("subjectAltName=otherName:{UUID};UTF8:a,DNS:a.example");
     let leaf = pki.issue("leaf", Some(&root), with(&names));
-    let server = Server::open(pki.showing(&[&leaf])).unwrap();
+    let server = TlsServer::open(pki.showing(&[&leaf])).unwrap();
     let trusting =
-        Settings::read(|key| (key == "ssl.truststore.location").then(|| pki.path("root.pem")));
-    let client = || Client::open(trusting.clone().unwrap()).unwrap();
+        TlsSettings::read(|key| (key == "ssl.truststore.location").then(|| pki.path("root.pem")));
+    let client = || TlsClient::open(trusting.clone().unwrap()).unwrap();
     let accepts = |host| shake(&server, &(client(), host)).is_ok();
     assert_eq!(["a.example", "leaf"].map(accepts), [true, false]);
 }

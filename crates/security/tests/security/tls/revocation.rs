@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use security::tls::{Client, Server, Settings};
+use security::tls::{TlsClient, TlsServer, TlsSettings};
 
 use super::{
     authority::{CA, EXPIRED_LIST, Holder, Pki, Spec, with},
@@ -63,7 +63,7 @@ fn a_missing_or_expired_list_refuses_its_cas_certificates_if_lists_are_required(
     it.check(&only_root, false, &it.bob, "");
     it.check(&stale, false, &it.bob, "");
     it.check(&stale, false, &it.alice, "is revoked");
-    let expiry = |lists: &str| Server::open(it.judge(lists, true)).unwrap().lists_expire_at();
+    let expiry = |lists: &str| TlsServer::open(it.judge(lists, true)).unwrap().lists_expire_at();
     assert_eq!(expiry(&stale), Some(1_580_515_200));
 
     let renewed = stale + &it.list(&it.ca, &[]);
@@ -139,12 +139,12 @@ fn lists_are_read_as_tools_and_editors_save_them() {
         files.map(|(at, file)| it.pki.write(&at.to_string(), file)).collect();
     locations.push([it.pki.write("a", &pems[0]), it.pki.write("b", &ders[1])].join(", "));
     for location in locations {
-        let server = Server::open(it.pki.judge(&[&it.root], &[(LOCATION, &location)])).unwrap();
+        let server = TlsServer::open(it.pki.judge(&[&it.root], &[(LOCATION, &location)])).unwrap();
         let accepts = |peer| it.pki.log_in(&server, &[peer, &it.ca]).is_ok();
         assert_eq!([&it.alice, &it.bob].map(accepts), [false, true], "{location}");
     }
 
-    let open = |file: &str| Server::open(it.pki.judge(&[&it.root], &[(LOCATION, file)]));
+    let open = |file: &str| TlsServer::open(it.pki.judge(&[&it.root], &[(LOCATION, file)]));
     it.pki.run("x509 -in root.pem -outform DER -out root.der");
     let mut unusable =
         ["missing", "root.pem", "root.der", ""].map(|name| it.pki.path(name)).to_vec();
@@ -156,7 +156,7 @@ fn lists_are_read_as_tools_and_editors_save_them() {
         assert!(refusal.starts_with(&format!("{LOCATION}: {file}: ")), "{refusal}");
     }
     // No damage to a list admits the certificate that it revokes.
-    let client = (Client::open(it.pki.showing(&[&it.alice, &it.ca])).unwrap(), "localhost");
+    let client = (TlsClient::open(it.pki.showing(&[&it.alice, &it.ca])).unwrap(), "localhost");
     for at in 0..ders[1].len() {
         let mut damaged = ders[1].clone();
         damaged[at] ^= 0x81;
@@ -170,8 +170,8 @@ fn lists_are_read_as_tools_and_editors_save_them() {
 fn a_new_list_holds_for_resumed_sessions_and_a_damaged_one_changes_nothing() {
     let it = Family::new();
     let of_root = it.list(&it.root, &[]);
-    let server = Server::open(it.judge(&(of_root.clone() + &it.list(&it.ca, &[])), true)).unwrap();
-    let alice = (Client::open(it.pki.showing(&[&it.alice, &it.ca])).unwrap(), "localhost");
+    let server = TlsServer::open(it.judge(&(of_root.clone() + &it.list(&it.ca, &[])), true)).unwrap();
+    let alice = (TlsClient::open(it.pki.showing(&[&it.alice, &it.ca])).unwrap(), "localhost");
     shake(&server, &alice).unwrap();
     assert!(!is_outdated(&server));
     it.pki.write("lists", of_root + &it.list(&it.ca, &[&it.alice]));
@@ -201,10 +201,10 @@ fn between_nodes_a_list_may_revoke_the_certificate_in_use_but_not_omit_its_ca() 
         settings
     };
     it.pki.write("lists", it.list(&it.ca, &[]));
-    let server = Server::open(of_node(&it.alice)).unwrap();
+    let server = TlsServer::open(of_node(&it.alice)).unwrap();
     it.pki.write("lists", it.list(&it.root, &[]));
     // A day in 2023, on which the lists have not expired.
-    let exchange = |own| server.exchange(of_node(own), 1_700_000_000);
+    let exchange = |own| server.reload(of_node(own), 1_700_000_000);
     exchange(&it.alice).unwrap_err();
     it.pki.write("lists", it.list(&it.ca, &[&it.alice]));
     exchange(&it.alice).unwrap();
@@ -229,7 +229,7 @@ impl Family {
         self.pki.list(issuer, revoked, Spec::default())
     }
 
-    fn judge(&self, lists: &str, is_required: bool) -> Settings {
+    fn judge(&self, lists: &str, is_required: bool) -> TlsSettings {
         let (file, required) = (self.pki.write("lists", lists), is_required.to_string());
         let more = [(LOCATION, &*file), ("sordini.ssl.crl.required", &required)];
         self.pki.judge(&[&self.root], &more)

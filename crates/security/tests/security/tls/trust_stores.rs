@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use security::tls::{Client, DefaultTrust, Server, Settings};
+use security::tls::{TlsClient, DefaultTrust, TlsServer, TlsSettings};
 
 use super::{client, of_server, path, server, settings, shake, text};
 
@@ -70,8 +70,8 @@ fn a_trusted_certificate_does_not_count_for_a_purpose_that_it_rejects_or_omits()
 fn javas_trust_store_verifies_servers_and_admits_no_client() {
     let (ca, stranger) = (path("trust.p12"), path("stranger.pem"));
     let java = [("", &*ca), ("Password", "changeit"), ("Type", "pkcs12")];
-    Client::open(with_java("", "", &java)).unwrap();
-    let refusal = Server::open(with_java("", "required", &java)).unwrap_err().to_string();
+    TlsClient::open(with_java("", "", &java)).unwrap();
+    let refusal = TlsServer::open(with_java("", "required", &java)).unwrap_err().to_string();
     assert!(refusal.starts_with("ssl.truststore.location"), "{refusal}");
     assert_eq!(accepts(with_java(&stranger, "required", &java)), Ok([false; 2]));
 }
@@ -84,15 +84,15 @@ fn javas_trust_store_must_be_usable_only_where_it_is_needed() {
         ([("", &*sealed), ("Password", "x")], "trustStorePassword: "),
         ([("", "NONE"), ("Type", "PKCS11")], "trustStoreType: "),
     ] {
-        let refusal = Client::open(with_java("", "", &java)).unwrap_err().to_string();
+        let refusal = TlsClient::open(with_java("", "", &java)).unwrap_err().to_string();
         assert!(refusal.starts_with(&format!("javax.net.ssl.{key}")), "{refusal}");
-        Server::open(with_java("", "", &java)).unwrap();
-        Client::open(with_java(&path("ca.pem"), "", &java)).unwrap();
+        TlsServer::open(with_java("", "", &java)).unwrap();
+        TlsClient::open(with_java(&path("ca.pem"), "", &java)).unwrap();
     }
 }
 
 /// The names in `java` follow `javax.net.ssl.trustStore`.
-fn with_java(location: &str, client_auth: &str, java: &[(&str, &str)]) -> Settings {
+fn with_java(location: &str, client_auth: &str, java: &[(&str, &str)]) -> TlsSettings {
     let mut own = of_server("server", client_auth);
     own.insert(0, ("ssl.truststore.location", location.to_owned()));
     let default = DefaultTrust::read(|name| {
@@ -109,9 +109,9 @@ fn trusts(store: &[u8]) -> Result<[bool; 2], String> {
     accepts(with_java(&file.path().display().to_string(), "required", &[]))
 }
 
-fn accepts(own: Settings) -> Result<[bool; 2], String> {
-    let as_server = Server::open(own.clone()).map_err(|err| err.to_string())?;
-    let as_client = Client::open(own).map_err(|err| err.to_string())?;
+fn accepts(own: TlsSettings) -> Result<[bool; 2], String> {
+    let as_server = TlsServer::open(own.clone()).map_err(|err| err.to_string())?;
+    let as_client = TlsClient::open(own).map_err(|err| err.to_string())?;
     Ok([
         shake(&as_server, &client("ca.pem", "client", "localhost")).is_ok(),
         shake(&server("server", ""), &(as_client, "localhost")).is_ok(),
