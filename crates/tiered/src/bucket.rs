@@ -28,35 +28,35 @@ use storage::{aborted::AbortedTxn, disk::File, log::TimestampOffset};
 use uuid::Uuid;
 
 pub use self::inventory::ListedSegment;
-pub use self::settings::{Invalid, Settings};
+pub use self::settings::{InvalidBucketSetting, BucketSettings};
 use self::{
-    batches::Checker,
-    cache::Cache,
-    cursors::Cursors,
+    batches::BatchChecker,
+    cache::DownloadCache,
+    cursors::ReadCursors,
     manifest::IndexFile,
-    names::{Layout, Name},
-    store::Store,
-    upload::{Pace, Source},
+    names::{KeyLayout, ObjectName},
+    store::StoreClient,
+    upload::{UploadPacer, UploadSource},
 };
-use crate::segment::{PartitionId, Segment};
+use crate::segment::{PartitionId, RemoteLogSegment};
 
 /// The most objects that one call of [`Bucket::list`] returns.
 const LISTED_MAX: usize = 1000;
 
-/// A bucket or a directory, with the cache of what was read from it.
-pub struct Bucket(Arc<Shared>);
+/// A bucket or a directory, with the cache of its downloads.
+pub struct Bucket(Arc<BucketInner>);
 
 /// The parts of a bucket that downloads keep using after their caller is gone.
-struct Shared {
-    settings: Settings,
-    layout: Layout,
-    store: Store,
-    cache: Arc<Cache>,
-    cursors: Cursors,
-    pace: Pace,
+struct BucketInner {
+    settings: BucketSettings,
+    layout: KeyLayout,
+    store: StoreClient,
+    cache: Arc<DownloadCache>,
+    cursors: ReadCursors,
+    pace: UploadPacer,
 }
 
-/// The text is one sentence for the operator, and holds no secret.
+/// Why a call to the bucket has failed. The text is one sentence for the operator, and holds no secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The request failed or timed out. It may succeed later.
@@ -69,12 +69,12 @@ pub enum Error {
 
 /// The files of a local segment.
 #[derive(Debug)]
-pub struct Upload {
+pub struct SegmentUpload {
     pub log: Arc<dyn File>,
     pub offset_index: Bytes,
     pub time_index: Bytes,
     pub txn_index: Option<Bytes>,
-    /// At the next segment's base offset.
+    /// The producer state at the next segment's base offset.
     pub producer_snapshot: Bytes,
     pub leader_epochs: Bytes,
 }
@@ -85,12 +85,12 @@ pub struct IndexFiles {
     pub offset_index: Bytes,
     pub time_index: Bytes,
     pub txn_index: Option<Bytes>,
-    /// At the next segment's base offset.
+    /// The producer state at the next segment's base offset.
     pub producer_snapshot: Bytes,
     pub leader_epochs: Bytes,
 }
 
-/// The contents of the two files that a replica needs in order to begin behind a remote segment.
+/// The contents of the two files that a replica needs in order to start its log after a remote segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuxState {
     pub producer_snapshot: Bytes,
@@ -99,33 +99,33 @@ pub struct AuxState {
 
 /// One of a segment's objects. `Display` gives its name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Object {
+pub struct BucketObject {
     pub segment_id: Uuid,
-    name: Name,
+    name: ObjectName,
 }
 
 impl Bucket {
-    /// Sends no request.
+    /// Opens the bucket, without sending a request.
     ///
     /// # Errors
     /// If there are no usable credentials, or the build lacks the feature.
-    pub fn open(settings: &Settings) -> Result<Bucket, Error> {
+    pub fn open(settings: &BucketSettings) -> Result<Bucket, Error> {
         // A quarter of the bound is for the buffers of connections and decoders.
         let transfer_bytes = settings.cache_bytes() / 4;
-        Ok(Bucket(Arc::new(Shared {
+        Ok(Bucket(Arc::new(BucketInner {
             settings: settings.clone(),
-            layout: Layout::new(settings),
-            store: Store::open(settings, transfer_bytes)?,
-            cache: Cache::new(settings, settings.cache_bytes() - transfer_bytes),
-            cursors: Cursors::default(),
-            pace: Pace::new(settings.upload_bytes_per_second()),
+            layout: KeyLayout::new(settings),
+            store: StoreClient::open(settings, transfer_bytes)?,
+            cache: DownloadCache::new(settings, settings.cache_bytes() - transfer_bytes),
+            cursors: ReadCursors::default(),
+            pace: UploadPacer::new(settings.upload_bytes_per_second()),
         })))
     }
 
     /// Tries the endpoint, the credentials and the bucket's name with one listing. Writes nothing.
     ///
     /// # Errors
-    /// The server's reason, and the setting to look at. Also for a storage class that cannot be read at once.
+    /// If the listing fails, or the storage class cannot be read at once. The text has the reason and the setting to check.
     pub async fn check(&self) -> Result<(), Error> {
         if let Some(why) = self.0.settings.refused_class() {
             return Err(Error::Unavailable(format!("the bucket cannot be used: {why}")));
@@ -138,42 +138,42 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Unavailable`], also if the local file is short or unreadable. [`Self::delete`] removes what is left.
-    pub async fn upload(&self, segment: &Segment, files: Upload) -> Result<(), Error> {
+    pub async fn upload(&self, segment: &RemoteLogSegment, files: SegmentUpload) -> Result<(), Error> {
         let (log, files) = files.split();
-        upload::upload(&self.0, segment, files, Source::File(log), None).await
+        upload::upload(&self.0, segment, files, UploadSource::File(log), None).await
     }
 
     /// Works like [`Self::upload`], but checks each batch: its framing, its CRC, its offsets and its leader epoch.
     ///
     /// # Errors
     /// [`Error::Damaged`] if the local file is damaged or short. The text names the offset, and no manifest is written.
-    pub async fn upload_checked(&self, segment: &Segment, files: Upload) -> Result<(), Error> {
-        let ((log, files), checker) = (files.split(), Some(Checker::new(segment)));
-        upload::upload(&self.0, segment, files, Source::File(log), checker).await
+    pub async fn upload_checked(&self, segment: &RemoteLogSegment, files: SegmentUpload) -> Result<(), Error> {
+        let ((log, files), checker) = (files.split(), Some(BatchChecker::new(segment)));
+        upload::upload(&self.0, segment, files, UploadSource::File(log), checker).await
     }
 
     /// Works like [`Self::upload_checked`], from pieces of any size.
     ///
     /// # Errors
-    /// Also the stream's error as it is, and [`Error::Damaged`] if the pieces do not add up to `segment.size_bytes`.
+    /// It also returns the stream's error unchanged, and [`Error::Damaged`] if the pieces do not add up to `segment.size_bytes`.
     pub async fn upload_stream(
         &self,
-        segment: &Segment,
+        segment: &RemoteLogSegment,
         files: IndexFiles,
         log: impl Stream<Item = Result<Bytes, Error>> + Send,
     ) -> Result<(), Error> {
-        let source = Source::Stream { pieces: log.fuse().boxed(), rest: Bytes::new() };
-        upload::upload(&self.0, segment, files, source, Some(Checker::new(segment))).await
+        let source = UploadSource::Stream { pieces: log.fuse().boxed(), rest: Bytes::new() };
+        upload::upload(&self.0, segment, files, source, Some(BatchChecker::new(segment))).await
     }
 
-    /// Is not cached. The result is `false` only if the store says for certain that the manifest is missing.
-    pub async fn has_manifest(&self, segment: &Segment) -> Result<bool, Error> {
+    /// Whether the segment's manifest exists, bypassing the cache. It is `false` only if the store says for certain that it is missing.
+    pub async fn has_manifest(&self, segment: &RemoteLogSegment) -> Result<bool, Error> {
         let names = self.0.layout.names(segment)?;
         Ok(self.0.store.size(&names.manifest).await?.is_some())
     }
 
     /// Deletes the segment's objects. A missing object is no error, but a missing bucket is.
-    pub async fn delete(&self, segment: &Segment) -> Result<(), Error> {
+    pub async fn delete(&self, segment: &RemoteLogSegment) -> Result<(), Error> {
         // No object can have an invalid name.
         if let Ok(names) = self.0.layout.names(segment) {
             // The manifest goes first: while it exists, the segment is whole.
@@ -185,15 +185,15 @@ impl Bucket {
         Ok(())
     }
 
-    /// Whole, checked batches, from the one that holds `offset` or follows it, as far as they lie below the offset `end`.
+    /// Returns whole, checked batches, from the one that holds `offset` or follows it, as far as they lie below the offset `end`.
     /// They are at most `max_bytes`, unless the first alone is larger. The result is empty if the segment has no such batch.
     /// It shares no memory with the cache.
     ///
     /// # Errors
-    /// Only for the first batch. A failure at a later one ends the result.
+    /// If the first batch cannot be read. A failure at a later one only ends the result.
     pub async fn read(
         &self,
-        segment: &Segment,
+        segment: &RemoteLogSegment,
         offset: i64,
         end: i64,
         max_bytes: usize,
@@ -202,8 +202,8 @@ impl Bucket {
         self.0.forget_if_damaged(segment, read)
     }
 
-    /// The aborted transactions whose markers are in the segment, by ascending marker.
-    pub async fn aborted(&self, segment: &Segment) -> Result<Arc<[AbortedTxn]>, Error> {
+    /// Returns the aborted transactions whose markers are in the segment, in the order of their markers.
+    pub async fn aborted(&self, segment: &RemoteLogSegment) -> Result<Arc<[AbortedTxn]>, Error> {
         if segment.txn_index_empty {
             return Ok(Arc::default());
         }
@@ -211,10 +211,10 @@ impl Bucket {
         self.0.forget_if_damaged(segment, aborted)
     }
 
-    /// The first record among `offsets` whose time (ms) is `timestamp` or later.
+    /// Returns the first record among `offsets` whose timestamp is `timestamp` or later, if any.
     pub async fn find_timestamp(
         &self,
-        segment: &Segment,
+        segment: &RemoteLogSegment,
         timestamp: i64,
         offsets: Range<i64>,
     ) -> Result<Option<TimestampOffset>, Error> {
@@ -222,8 +222,8 @@ impl Bucket {
         self.0.forget_if_damaged(segment, found)
     }
 
-    /// Is not cached.
-    pub async fn aux_state(&self, segment: &Segment) -> Result<AuxState, Error> {
+    /// Downloads the segment's producer snapshot and leader epochs, which are not cached.
+    pub async fn aux_state(&self, segment: &RemoteLogSegment) -> Result<AuxState, Error> {
         let file = |file| indexes::uncached(&self.0, segment, file);
         let files =
             tokio::try_join!(file(IndexFile::ProducerSnapshot), file(IndexFile::LeaderEpochs));
@@ -231,14 +231,14 @@ impl Bucket {
         Ok(AuxState { producer_snapshot, leader_epochs })
     }
 
-    /// At most 1,000 of the partition's objects for which `is_wanted(start_offset, segment_id)` holds, in no order. Objects
+    /// Returns at most 1,000 of the partition's objects for which `is_wanted(start_offset, segment_id)` holds, in no order. Objects
     /// whose names do not have the layout's form are left out.
     pub async fn list(
         &self,
         topic: &str,
         partition: PartitionId,
         mut is_wanted: impl FnMut(i64, Uuid) -> bool + Send,
-    ) -> Result<Vec<Object>, Error> {
+    ) -> Result<Vec<BucketObject>, Error> {
         let directory = self.0.layout.directory(topic, partition)?;
         let mut objects = Vec::new();
         let visit = |file: &str| {
@@ -246,7 +246,7 @@ impl Bucket {
                 && is_wanted(start_offset, segment_id)
             {
                 let name = directory.join(file);
-                objects.push(Object { segment_id, name });
+                objects.push(BucketObject { segment_id, name });
             }
             objects.len() < LISTED_MAX
         };
@@ -254,18 +254,18 @@ impl Bucket {
         Ok(objects)
     }
 
-    /// A missing object is no error.
-    pub async fn delete_object(&self, object: &Object) -> Result<(), Error> {
+    /// Deletes one object. A missing object is no error.
+    pub async fn delete_object(&self, object: &BucketObject) -> Result<(), Error> {
         self.0.store.delete(&object.name).await
     }
 
-    /// The memory of cached records, manifests and indexes, and the room reserved for those that are being downloaded.
+    /// Returns the memory of cached records, manifests and indexes, and the room reserved for those that are being downloaded.
     pub fn cached_bytes(&self) -> u64 {
         self.0.cache.used_bytes()
     }
 }
 
-impl Upload {
+impl SegmentUpload {
     fn split(self) -> (Arc<dyn File>, IndexFiles) {
         let files = IndexFiles {
             offset_index: self.offset_index,
@@ -278,11 +278,12 @@ impl Upload {
     }
 }
 
-impl Shared {
-    /// The damage may lie in any of the segment's objects. The next call downloads them again, and so sees a repair.
+impl BucketInner {
+    /// Drops all of the segment from the cache if `result` reports damage, which may lie in any of its objects. The next call downloads
+    /// them again, and so sees a repair.
     fn forget_if_damaged<T>(
         &self,
-        segment: &Segment,
+        segment: &RemoteLogSegment,
         result: Result<T, Error>,
     ) -> Result<T, Error> {
         if let Err(Error::Damaged(_)) = result {
@@ -304,18 +305,18 @@ impl fmt::Debug for Bucket {
 }
 
 impl Error {
-    fn damaged(name: &Name, why: impl fmt::Display) -> Error {
+    fn damaged(name: &ObjectName, why: impl fmt::Display) -> Error {
         Error::Damaged(format!("the object {name} is damaged: {why}"))
     }
 }
 
-impl fmt::Display for Object {
+impl fmt::Display for BucketObject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.name.fmt(f)
     }
 }
 
-/// A size that is known to fit into memory.
-fn in_memory(size: u64) -> usize {
+/// Converts a size that is known to fit into memory.
+fn to_usize(size: u64) -> usize {
     usize::try_from(size).unwrap_or(usize::MAX)
 }

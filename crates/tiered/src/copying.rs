@@ -1,8 +1,8 @@
-//! Which local segments a leader copies now (pure).
+//! The choice of the local segments that a leader copies now (pure).
 
 use storage::{config::Tiering, log::LocalSegment};
 
-/// The segments that are due, oldest first. `uncopied` ends with the active segment, and `now` is in ms since the epoch.
+/// Returns the segments that are due, oldest first. `uncopied` ends with the active segment, and `now` is in ms since the epoch.
 ///
 /// A segment is due when it is sealed, all of it is below the last stable offset, and it has reached one of the two copy lags.
 pub fn due<'a>(
@@ -18,7 +18,7 @@ pub fn due<'a>(
     let due = sealed.iter().take_while(|segment| {
         following -= segment.size_bytes;
         let age_ms = now.saturating_sub(segment.largest_timestamp);
-        // A timestamp in the future would hold the segment back for any time.
+        // A timestamp in the future counts as old, because it could hold the segment back without limit.
         let is_old = 0 <= config.copy_lag_ms && !(0..config.copy_lag_ms).contains(&age_ms);
         let is_far = u64::try_from(config.copy_lag_bytes).is_ok_and(|lag| lag <= following);
         segment.next_offset <= last_stable_offset && (is_old || is_far)

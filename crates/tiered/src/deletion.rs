@@ -1,4 +1,4 @@
-//! When a copy that has not finished may be deleted (pure).
+//! The rules for deleting a copy that has not finished (pure).
 //!
 //! The metadata does not show that a copy has failed. Its COPY_SEGMENT_FINISHED may be committed later, and replicas then delete their
 //! local segments. Or the metadata is a backup, and the copy has finished in the cluster that the backup is from. Only the process that
@@ -14,30 +14,31 @@ mod model;
 
 use crate::{
     lineage::Lineage,
-    segment::{Segment, State},
+    segment::{RemoteLogSegment, SegmentState},
 };
 
 /// The leader's verdict on a segment whose copy or deletion has not finished.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum DeletionVerdict {
     Keep,
     Delete,
     DeleteUnlessItHasManifest,
 }
 
-/// `copied_end` is the end of the chain of finished copies that begins at the segment's start, or at `start_offset` if that is later.
+/// Decides whether to delete the segment. `copied_end` is the end of the chain of finished copies that begins at the segment's start, or at
+/// `start_offset` if that is later.
 pub fn of_unfinished(
-    segment: &Segment,
+    segment: &RemoteLogSegment,
     lineage: &Lineage,
     start_offset: i64,
     copied_end: i64,
-) -> Verdict {
+) -> DeletionVerdict {
     match segment.state {
-        State::DeleteStarted => Verdict::Delete,
+        SegmentState::DeleteStarted => DeletionVerdict::Delete,
         // A leader that has not heard of its successor must leave that one's copies alone.
-        State::CopyStarted if lineage.is_before(segment) => Verdict::Keep,
-        State::CopyStarted if segment.end_offset < start_offset => Verdict::Delete,
-        State::CopyStarted if segment.end_offset < copied_end => Verdict::DeleteUnlessItHasManifest,
-        _ => Verdict::Keep,
+        SegmentState::CopyStarted if lineage.is_before(segment) => DeletionVerdict::Keep,
+        SegmentState::CopyStarted if segment.end_offset < start_offset => DeletionVerdict::Delete,
+        SegmentState::CopyStarted if segment.end_offset < copied_end => DeletionVerdict::DeleteUnlessItHasManifest,
+        _ => DeletionVerdict::Keep,
     }
 }

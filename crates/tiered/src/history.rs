@@ -13,32 +13,32 @@ use protocol::batch::BatchHeader;
 use storage::checkpoint::parse_epochs;
 use uuid::Uuid;
 
-use crate::{lineage::Lineage, segment::Segment};
+use crate::{lineage::Lineage, segment::RemoteLogSegment};
 
-/// The records up to the end of one segment.
+/// One version of a partition's records, up to the end of the segment `last`.
 #[derive(Debug, Clone)]
-pub struct History {
+pub struct PartitionHistory {
     pub lineage: Lineage,
     /// The segments with any of its records, by start offset. The end of one may belong to another history.
-    pub segments: Vec<Segment>,
-    pub last: Segment,
+    pub segments: Vec<RemoteLogSegment>,
+    pub last: RemoteLogSegment,
 }
 
 /// Two segments that have the same leader epoch at the last offset that both have.
 #[derive(Debug, Clone, Copy)]
-pub struct Overlap<'a> {
-    /// In the order of their uploads.
-    pub segments: [&'a Segment; 2],
+pub struct SegmentOverlap<'a> {
+    /// The two segments, in the order of their uploads.
+    pub segments: [&'a RemoteLogSegment; 2],
     pub offset: i64,
 }
 
-impl History {
-    /// The history that ends with `last`, which is among `all`. `epoch_file` is its leader epoch file, and may be empty. `conflicts` are
-    /// the [`overlaps`] whose segments have different batches.
+impl PartitionHistory {
+    /// Builds the history that ends with `last`, which is among `all`. `epoch_file` is its leader epoch file, and may be empty. `conflicts`
+    /// are the [`overlaps`] whose segments have different batches.
     pub fn of(
-        last: &Segment,
-        all: &[Segment],
-        conflicts: &[Overlap<'_>],
+        last: &RemoteLogSegment,
+        all: &[RemoteLogSegment],
+        conflicts: &[SegmentOverlap<'_>],
         epoch_file: &[u8],
     ) -> Self {
         let excluded: HashSet<Uuid> = conflicts
@@ -49,26 +49,26 @@ impl History {
             })
             .collect();
         let earlier = all.iter().filter(|it| rank(it) <= rank(last) && !excluded.contains(&it.id));
-        let mut segments: Vec<Segment> = earlier.cloned().collect();
+        let mut segments: Vec<RemoteLogSegment> = earlier.cloned().collect();
         let lineage = lineage(last, &segments, epoch_file);
         segments.retain(|it| !lineage.shared(it).is_empty());
         segments.sort_by_key(|it| it.start_offset);
         Self { lineage, segments, last: last.clone() }
     }
 
-    /// The segments that have no record of another history, by start offset.
-    pub fn whole(&self) -> impl Iterator<Item = &Segment> {
+    /// Returns the segments that have no record of another history, by start offset.
+    pub fn whole(&self) -> impl Iterator<Item = &RemoteLogSegment> {
         self.segments.iter().filter(|it| self.lineage.has(it))
     }
 }
 
-/// The segment with the highest leader epoch, and among those the highest offset.
-pub(crate) fn newest<'a>(segments: impl IntoIterator<Item = &'a Segment>) -> Option<&'a Segment> {
+/// Returns the segment with the highest leader epoch, and among those the highest offset.
+pub(crate) fn newest<'a>(segments: impl IntoIterator<Item = &'a RemoteLogSegment>) -> Option<&'a RemoteLogSegment> {
     segments.into_iter().max_by_key(|it| rank(it))
 }
 
-pub(crate) fn overlaps(segments: &[Segment]) -> Vec<Overlap<'_>> {
-    let mut sorted: Vec<&Segment> = segments.iter().collect();
+pub(crate) fn overlaps(segments: &[RemoteLogSegment]) -> Vec<SegmentOverlap<'_>> {
+    let mut sorted: Vec<&RemoteLogSegment> = segments.iter().collect();
     sorted.sort_by_key(|it| it.start_offset);
     let mut overlaps = Vec::new();
     for (at, one) in sorted.iter().enumerate() {
@@ -78,15 +78,15 @@ pub(crate) fn overlaps(segments: &[Segment]) -> Vec<Overlap<'_>> {
             if one.epoch_at(offset) == other.epoch_at(offset) {
                 let mut segments = [*one, *other];
                 segments.sort_by_key(|it| upload_order(it));
-                overlaps.push(Overlap { segments, offset });
+                overlaps.push(SegmentOverlap { segments, offset });
             }
         }
     }
     overlaps
 }
 
-/// Whether two logs have the same batch at an offset. `None` if one has none, or if compaction may have changed it: replicas compact at
-/// different times.
+/// Whether two logs have the same batch at an offset. Returns `None` if one has none, or if compaction may have changed it: replicas
+/// compact at different times.
 pub fn is_same_batch(one: Option<BatchHeader>, other: Option<BatchHeader>) -> Option<bool> {
     let is_as_written = |it: &BatchHeader| {
         i64::from(it.record_count) == it.next_offset() - it.base_offset && !it.has_delete_horizon()
@@ -98,9 +98,9 @@ pub fn is_same_batch(one: Option<BatchHeader>, other: Option<BatchHeader>) -> Op
     overlap.then(|| identity(one) == identity(other))
 }
 
-/// Those of `offsets` that none of the segments has. The segments ascend by start offset.
+/// Returns the ranges within `offsets` that no segment covers. The segments must ascend by start offset.
 pub fn gaps<'a>(
-    segments: impl Iterator<Item = &'a Segment>,
+    segments: impl Iterator<Item = &'a RemoteLogSegment>,
     offsets: &Range<i64>,
 ) -> Vec<Range<i64>> {
     let mut gaps = Vec::new();
@@ -114,17 +114,17 @@ pub fn gaps<'a>(
     gaps
 }
 
-fn rank(segment: &Segment) -> (Option<i32>, i64, Uuid) {
+fn rank(segment: &RemoteLogSegment) -> (Option<i32>, i64, Uuid) {
     let epoch = segment.epoch_at(segment.end_offset);
     (epoch, segment.end_offset, segment.id)
 }
 
-fn upload_order(segment: &Segment) -> (i64, Uuid) {
+fn upload_order(segment: &RemoteLogSegment) -> (i64, Uuid) {
     (segment.event_timestamp_ms, segment.id)
 }
 
-/// The leader epochs before the end of `last`, as far back as its epoch file and the other segments tell them.
-fn lineage(last: &Segment, segments: &[Segment], epoch_file: &[u8]) -> Lineage {
+/// Returns the leader epochs before the end of `last`, as far back as its epoch file and the other segments have them.
+fn lineage(last: &RemoteLogSegment, segments: &[RemoteLogSegment], epoch_file: &[u8]) -> Lineage {
     let mut lineage = Lineage {
         epochs: parse_epochs(epoch_file).unwrap_or_default(),
         end_offset: last.next_offset(),
@@ -163,14 +163,14 @@ mod tests {
     fn two_runs_in_one_epoch_keep_their_own_segments() {
         // The backup ends at 10. The lost run has come to 40, and the restored one to 30.
         let starts = [0, 10, 20, 30, 10, 20].into_iter().zip(1..);
-        let all = Vec::from_iter(starts.map(|(start, time)| Segment {
+        let all = Vec::from_iter(starts.map(|(start, time)| RemoteLogSegment {
             id: Uuid::from_u128(time),
             event_timestamp_ms: time.try_into().unwrap(),
             ..segment(&[(0, start)], start + 10)
         }));
         let conflicts = overlaps(&all);
         let ids = |last: usize| {
-            let history = History::of(&all[last], &all, &conflicts, b"");
+            let history = PartitionHistory::of(&all[last], &all, &conflicts, b"");
             Vec::from_iter(history.whole().map(|it| it.id.as_u128()))
         };
         assert_eq!((ids(3), ids(5)), (vec![1, 2, 3, 4], vec![1, 5, 6]));

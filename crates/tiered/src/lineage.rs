@@ -7,7 +7,7 @@
 
 use std::ops::Range;
 
-use crate::segment::{Segment, State};
+use crate::segment::{RemoteLogSegment, SegmentState};
 
 /// The history of a replica's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,26 +19,27 @@ pub struct Lineage {
 }
 
 impl Lineage {
-    /// The offsets of a finished segment that hold this log's records. They are its first ones, and may be none.
-    pub fn shared(&self, segment: &Segment) -> Range<i64> {
+    /// Returns the offsets of a finished segment that hold this log's records. They are its first ones, and may be none.
+    pub fn shared(&self, segment: &RemoteLogSegment) -> Range<i64> {
         let ends = spans(&segment.epochs, segment.next_offset()).filter_map(|(epoch, theirs)| {
             let at = self.epochs.binary_search_by_key(&epoch, |it| it.0).ok()?;
             let (_, ours) = spans(&self.epochs[at..], self.end_offset).next()?;
             let end = ours.end.min(theirs.end);
             (ours.start.max(theirs.start) < end).then_some(end)
         });
-        let end = ends.max().filter(|_| segment.state == State::CopyFinished);
+        let end = ends.max().filter(|_| segment.state == SegmentState::CopyFinished);
         segment.start_offset..end.unwrap_or(segment.start_offset)
     }
 
     /// Whether the segment is finished, and all of it is this log's. Only such a segment counts as a copy.
-    pub fn has(&self, segment: &Segment) -> bool {
+    pub fn has(&self, segment: &RemoteLogSegment) -> bool {
         let shared = self.shared(segment);
         !shared.is_empty() && shared.end == segment.next_offset()
     }
 
-    /// Extends the copied offsets, which end at `end`, by a segment that leaves no gap. Segments must come by ascending end.
-    pub fn extend(&self, end: i64, segment: &Segment) -> i64 {
+    /// Returns the end of the copied offsets, which was `end`, after adding a segment that leaves no gap. Segments must come by ascending
+    /// end.
+    pub fn extend(&self, end: i64, segment: &RemoteLogSegment) -> i64 {
         if segment.start_offset <= end && self.has(segment) {
             end.max(segment.next_offset())
         } else {
@@ -47,31 +48,31 @@ impl Lineage {
     }
 
     /// Whether the segment has records of a later leader than any that this log knows.
-    pub(crate) fn is_before(&self, segment: &Segment) -> bool {
+    pub(crate) fn is_before(&self, segment: &RemoteLogSegment) -> bool {
         self.epochs.last().map(|it| it.0) < segment.epochs.last().map(|it| it.0)
     }
 
-    /// The leader epoch of the record at `offset`. `None` before the first known epoch.
+    /// Returns the leader epoch of the record at `offset`, or `None` before the first known epoch.
     pub fn epoch_at(&self, offset: i64) -> Option<i32> {
         self.epochs.iter().rfind(|it| it.1 <= offset).map(|it| it.0)
     }
 
-    /// The first offset with a known epoch.
+    /// Returns the first offset with a known epoch.
     pub fn start_offset(&self) -> i64 {
         self.epochs.first().map_or(self.end_offset, |it| it.1)
     }
 
-    /// The epochs of these offsets, as the metadata of their segment has them.
+    /// Returns the epochs of these offsets, in the form that their segment's metadata has.
     pub fn epochs_of(&self, offsets: Range<i64>) -> Vec<(i32, i64)> {
         let spans = spans(&self.epochs, self.end_offset);
         let within = spans.filter(|(_, span)| span.start < offsets.end && offsets.start < span.end);
         within.map(|(epoch, span)| (epoch, span.start.max(offsets.start))).collect()
     }
 
-    /// The epochs before the known ones, as far back as `segments` tell them. Segments must come by ascending end.
+    /// Returns the epochs before the known ones, as far back as `segments` have them. Segments must come by ascending end.
     ///
     /// If two histories lead up to the known one, the later leader's holds.
-    pub fn earlier_epochs(&self, mut segments: Vec<Segment>) -> Vec<(i32, i64)> {
+    pub fn earlier_epochs(&self, mut segments: Vec<RemoteLogSegment>) -> Vec<(i32, i64)> {
         let Some(&(mut epoch, mut offset)) = self.epochs.first() else {
             return Vec::new();
         };
@@ -81,7 +82,7 @@ impl Lineage {
             let reaching = segments.iter().rev().take_while(|it| offset <= it.next_offset());
             let fitting = reaching.filter_map(|it| {
                 let before = it.epoch_at(offset - 1).filter(|before| *before <= epoch)?;
-                (it.state == State::CopyFinished).then_some((before, it))
+                (it.state == SegmentState::CopyFinished).then_some((before, it))
             });
             let Some((_, segment)) = fitting.max_by_key(|(before, _)| *before) else {
                 break;
@@ -96,7 +97,7 @@ impl Lineage {
     }
 }
 
-/// Each epoch with its offsets. The last one ends at `end`.
+/// Returns each epoch with its offsets. The last one ends at `end`.
 fn spans(epochs: &[(i32, i64)], end: i64) -> impl Iterator<Item = (i32, Range<i64>)> {
     let ends = epochs.iter().skip(1).map(|next| next.1).chain([end]);
     let spans = epochs.iter().zip(ends);
@@ -111,8 +112,8 @@ pub(crate) mod tests {
     use crate::segment::PartitionId;
 
     /// A finished segment of 100 bytes that ends before `next_offset`.
-    pub(crate) fn segment(epochs: &[(i32, i64)], next_offset: i64) -> Segment {
-        Segment {
+    pub(crate) fn segment(epochs: &[(i32, i64)], next_offset: i64) -> RemoteLogSegment {
+        RemoteLogSegment {
             partition: PartitionId { topic_id: Uuid::nil(), index: 0 },
             topic: "t".to_owned(),
             id: Uuid::nil(),
@@ -125,7 +126,7 @@ pub(crate) mod tests {
             size_bytes: 100,
             custom_metadata: None,
             txn_index_empty: true,
-            state: State::CopyFinished,
+            state: SegmentState::CopyFinished,
         }
     }
 
@@ -159,7 +160,7 @@ pub(crate) mod tests {
     #[test]
     fn only_finished_segments_without_a_gap_count_as_copied() {
         let log = lineage(&[(0, 0)], 100);
-        let unfinished = Segment { state: State::CopyStarted, ..segment(&[(0, 25)], 40) };
+        let unfinished = RemoteLogSegment { state: SegmentState::CopyStarted, ..segment(&[(0, 25)], 40) };
         let segments = [
             segment(&[(0, 0)], 10),
             segment(&[(0, 15)], 20),

@@ -17,31 +17,31 @@ use protocol::{
 };
 use uuid::Uuid;
 
-pub use self::catalog::Catalog;
-use crate::segment::{PartitionId, Segment, State};
+pub use self::catalog::SegmentCatalog;
+use crate::segment::{PartitionId, RemoteLogSegment, SegmentState};
 
 pub const TOPIC: &str = "__remote_log_metadata";
 
 /// The change that a record makes to a segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Change {
-    Add(Segment),
-    Update(Update),
+pub(crate) enum SegmentChange {
+    Add(RemoteLogSegment),
+    Update(SegmentUpdate),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Update {
+pub(crate) struct SegmentUpdate {
     partition: PartitionId,
     id: Uuid,
     broker_id: i32,
     event_timestamp_ms: i64,
     custom_metadata: Option<Bytes>,
-    state: State,
+    state: SegmentState,
 }
 
-/// The partition of the metadata topic, among `partition_count`, that holds all records about `partition`.
+/// Returns the partition of the metadata topic, among `partition_count`, that holds all records about `partition`.
 pub fn partition_of(partition: PartitionId, partition_count: i32) -> i32 {
-    // Java's `Objects.hash(low bits, high bits, partition)`.
+    // Kafka hashes the partition by Java's `Objects.hash(low bits, high bits, partition)`.
     let (high, low) = partition.topic_id.as_u64_pair();
     #[allow(clippy::cast_possible_truncation, reason = "Java's `Long.hashCode`")]
     let fold = |bits: u64| (bits ^ bits >> 32) as i32;
@@ -50,16 +50,16 @@ pub fn partition_of(partition: PartitionId, partition_count: i32) -> i32 {
     partitioner::of_key(&hash.to_be_bytes(), partition_count)
 }
 
-/// The value of the record that starts the copy of `segment`, whatever its `state` is.
+/// Returns the value of the record that starts the copy of `segment`, whatever its `state` is.
 ///
 /// # Panics
 /// If the topic's name is longer than 32,767 bytes. No valid name is.
-pub fn started(segment: &Segment) -> Bytes {
-    encode(segment, State::CopyStarted)
+pub fn started(segment: &RemoteLogSegment) -> Bytes {
+    encode(segment, SegmentState::CopyStarted)
 }
 
-/// The value of the record that gives `segment` a new state. `now` is in ms since the epoch. Panics as [`started`] does.
-pub fn updated(segment: &Segment, state: State, broker_id: i32, now: i64) -> Bytes {
+/// Returns the value of the record that gives `segment` a new state. `now` is in ms since the epoch. Panics as [`started`] does.
+pub fn updated(segment: &RemoteLogSegment, state: SegmentState, broker_id: i32, now: i64) -> Bytes {
     let record = RemoteLogSegmentMetadataUpdateRecord {
         remote_log_segment_id: record_id(segment),
         broker_id,
@@ -71,16 +71,16 @@ pub fn updated(segment: &Segment, state: State, broker_id: i32, now: i64) -> Byt
     RemoteLogRecord::from(record).encode()
 }
 
-/// The values of the records about a whole segment that was found in the bucket. They keep the time of its upload, which tells its
+/// Returns the values of the records about a whole segment that was found in the bucket. They keep the time of its upload, which tells its
 /// [history](crate::history). In one batch, they show no unfinished copy. Panics as [`started`] does.
-pub fn found(segment: &Segment) -> [Bytes; 2] {
+pub fn found(segment: &RemoteLogSegment) -> [Bytes; 2] {
     let broker_id = segment.broker_id;
     let time = segment.event_timestamp_ms;
-    [started(segment), updated(segment, State::CopyFinished, broker_id, time)]
+    [started(segment), updated(segment, SegmentState::CopyFinished, broker_id, time)]
 }
 
-/// A whole segment in `state`, which decodes as [`Change::Add`].
-pub(crate) fn encode(segment: &Segment, state: State) -> Bytes {
+/// Encodes all of a segment's metadata, with `state`. The value decodes as [`SegmentChange::Add`].
+pub(crate) fn encode(segment: &RemoteLogSegment, state: SegmentState) -> Bytes {
     let epochs = segment.epochs.iter();
     let epochs = epochs.map(|&(leader_epoch, offset)| SegmentLeaderEpoch { leader_epoch, offset });
     let record = RemoteLogSegmentMetadataRecord {
@@ -91,7 +91,7 @@ pub(crate) fn encode(segment: &Segment, state: State) -> Bytes {
         max_timestamp_ms: segment.max_timestamp_ms,
         event_timestamp_ms: segment.event_timestamp_ms,
         segment_leader_epochs: epochs.collect(),
-        // `segment.bytes` is at most this.
+        // The size fits, because `segment.bytes` is an `i32` too.
         segment_size_in_bytes: i32::try_from(segment.size_bytes).unwrap_or(i32::MAX),
         custom_metadata: segment.custom_metadata.clone(),
         remote_log_segment_state: state as i8,
@@ -100,12 +100,12 @@ pub(crate) fn encode(segment: &Segment, state: State) -> Bytes {
     RemoteLogRecord::from(record).encode()
 }
 
-impl Change {
-    /// `None` for the types of records that change no segment. The error says why the record cannot be used.
-    pub(crate) fn decode(value: Bytes) -> Result<Option<Change>, String> {
+impl SegmentChange {
+    /// Returns `None` for the types of records that change no segment. An error says why the record cannot be used.
+    pub(crate) fn decode(value: Bytes) -> Result<Option<SegmentChange>, String> {
         match RemoteLogRecord::decode(value).map_err(|err| err.to_string())? {
-            RemoteLogRecord::Segment(record) => Ok(Some(Change::Add(segment(record)?))),
-            RemoteLogRecord::Update(record) => Ok(Some(Change::Update(Update {
+            RemoteLogRecord::Segment(record) => Ok(Some(SegmentChange::Add(segment(record)?))),
+            RemoteLogRecord::Update(record) => Ok(Some(SegmentChange::Update(SegmentUpdate {
                 partition: partition(&record.remote_log_segment_id),
                 id: record.remote_log_segment_id.id,
                 broker_id: record.broker_id,
@@ -117,28 +117,28 @@ impl Change {
         }
     }
 
-    /// The partition and the id of the segment.
+    /// Returns the partition and the id of the changed segment.
     pub(crate) fn subject(&self) -> (PartitionId, Uuid) {
         match self {
-            Change::Add(segment) => (segment.partition, segment.id),
-            Change::Update(update) => (update.partition, update.id),
+            SegmentChange::Add(segment) => (segment.partition, segment.id),
+            SegmentChange::Update(update) => (update.partition, update.id),
         }
     }
 
     /// Changes `known`, which is `None` before the copy starts and after the deletion finishes. A change that is not allowed
     /// leaves it as it is, and the error says why.
-    pub(crate) fn apply(self, known: &mut Option<Segment>) -> Result<(), String> {
-        use State::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
+    pub(crate) fn apply(self, known: &mut Option<RemoteLogSegment>) -> Result<(), String> {
+        use SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
         let update = match self {
-            Change::Add(segment) if segment.state == CopyStarted => {
+            SegmentChange::Add(segment) if segment.state == CopyStarted => {
                 // A repeated record must not take a finished segment back.
                 known.get_or_insert(segment);
                 return Ok(());
             }
-            Change::Add(segment) => {
+            SegmentChange::Add(segment) => {
                 return Err(format!("a new segment is in the state {:?}", segment.state));
             }
-            Change::Update(update) => update,
+            SegmentChange::Update(update) => update,
         };
         match (known.as_mut(), update.state) {
             (None, DeleteFinished) => {}
@@ -150,7 +150,7 @@ impl Change {
                     segment.state = to;
                     segment.broker_id = update.broker_id;
                     segment.event_timestamp_ms = update.event_timestamp_ms;
-                    // It may name the segment's objects, so an update without it does not remove it.
+                    // Custom metadata may name the segment's objects, so an update without it does not remove it.
                     if update.custom_metadata.is_some() {
                         segment.custom_metadata = update.custom_metadata;
                     }
@@ -165,7 +165,7 @@ impl Change {
     }
 }
 
-fn segment(record: RemoteLogSegmentMetadataRecord) -> Result<Segment, String> {
+fn segment(record: RemoteLogSegmentMetadataRecord) -> Result<RemoteLogSegment, String> {
     let start_offset = record.start_offset;
     let end_offset = record.end_offset;
     if start_offset < 0 || end_offset < start_offset || end_offset == i64::MAX {
@@ -180,7 +180,7 @@ fn segment(record: RemoteLogSegmentMetadataRecord) -> Result<Segment, String> {
     // Apache Kafka reads the epochs into a sorted map.
     let epochs = record.segment_leader_epochs.iter();
     let epochs: BTreeMap<i32, i64> = epochs.map(|it| (it.leader_epoch, it.offset)).collect();
-    Ok(Segment {
+    Ok(RemoteLogSegment {
         partition: partition(&id),
         topic: id.topic_id_partition.name,
         id: id.id,
@@ -197,17 +197,17 @@ fn segment(record: RemoteLogSegmentMetadataRecord) -> Result<Segment, String> {
     })
 }
 
-/// A copy, because a slice would keep its whole batch in memory.
+/// Copies the bytes, because a slice would keep its whole batch in memory.
 fn detached(bytes: Option<Bytes>) -> Option<Bytes> {
     bytes.as_deref().map(Bytes::copy_from_slice)
 }
 
-fn state(number: i8) -> Result<State, String> {
+fn state(number: i8) -> Result<SegmentState, String> {
     match number {
-        0 => Ok(State::CopyStarted),
-        1 => Ok(State::CopyFinished),
-        2 => Ok(State::DeleteStarted),
-        3 => Ok(State::DeleteFinished),
+        0 => Ok(SegmentState::CopyStarted),
+        1 => Ok(SegmentState::CopyFinished),
+        2 => Ok(SegmentState::DeleteStarted),
+        3 => Ok(SegmentState::DeleteFinished),
         _ => Err(format!("the state {number} is not known")),
     }
 }
@@ -216,7 +216,7 @@ fn partition(id: &RemoteLogSegmentId) -> PartitionId {
     PartitionId { topic_id: id.topic_id_partition.id, index: id.topic_id_partition.partition }
 }
 
-fn record_id(segment: &Segment) -> RemoteLogSegmentId {
+fn record_id(segment: &RemoteLogSegment) -> RemoteLogSegmentId {
     RemoteLogSegmentId {
         topic_id_partition: TopicIdPartition {
             name: segment.topic.clone(),
@@ -244,8 +244,8 @@ mod tests {
         records.map(|record| record.unwrap().value.unwrap()).collect()
     }
 
-    fn sample() -> Segment {
-        Segment {
+    fn sample() -> RemoteLogSegment {
+        RemoteLogSegment {
             partition: PartitionId {
                 topic_id: Uuid::from_u64_pair((-5i64).cast_unsigned(), 77),
                 index: 3,
@@ -261,7 +261,7 @@ mod tests {
             size_bytes: 4096,
             custom_metadata: Some(Bytes::from_static(&[1, 2, 3])),
             txn_index_empty: false,
-            state: State::CopyStarted,
+            state: SegmentState::CopyStarted,
         }
     }
 
@@ -272,13 +272,13 @@ mod tests {
             let values = values(dir);
             assert_eq!(values.len(), count);
             for value in values {
-                let change = Change::decode(value.clone()).unwrap().unwrap();
+                let change = SegmentChange::decode(value.clone()).unwrap().unwrap();
                 let (partition, id) = change.subject();
                 assert_eq!(partition_of(partition, 7), metadata_partition);
-                let known: &mut Option<Segment> = segments.entry(id).or_default();
+                let known: &mut Option<RemoteLogSegment> = segments.entry(id).or_default();
                 let ours = match &change {
-                    Change::Add(segment) => started(segment),
-                    Change::Update(it) => updated(
+                    SegmentChange::Add(segment) => started(segment),
+                    SegmentChange::Update(it) => updated(
                         known.as_ref().unwrap(),
                         it.state,
                         it.broker_id,
@@ -294,11 +294,11 @@ mod tests {
     #[test]
     fn each_type_of_record_is_as_kafka_serializes_it() {
         let values = values("remote-types");
-        assert_eq!(Change::decode(values[0].clone()), Ok(Some(Change::Add(sample()))));
-        assert_eq!(started(&Segment { state: State::CopyFinished, ..sample() }), values[0]);
-        assert_eq!(updated(&sample(), State::CopyFinished, 3, 1_700_000_000_002), values[1]);
-        assert_eq!(Change::decode(values[2].clone()), Ok(None));
-        assert_eq!(Change::decode(values[3].clone()), Ok(None));
+        assert_eq!(SegmentChange::decode(values[0].clone()), Ok(Some(SegmentChange::Add(sample()))));
+        assert_eq!(started(&RemoteLogSegment { state: SegmentState::CopyFinished, ..sample() }), values[0]);
+        assert_eq!(updated(&sample(), SegmentState::CopyFinished, 3, 1_700_000_000_002), values[1]);
+        assert_eq!(SegmentChange::decode(values[2].clone()), Ok(None));
+        assert_eq!(SegmentChange::decode(values[3].clone()), Ok(None));
     }
 
     /// The results of Apache Kafka's `RemoteLogMetadataTopicPartitioner`.
@@ -335,7 +335,7 @@ mod tests {
             };
             fault(&mut record);
             let value = RemoteLogRecord::from(record.clone()).encode();
-            assert!(Change::decode(value).is_err(), "{record:?}");
+            assert!(SegmentChange::decode(value).is_err(), "{record:?}");
         }
     }
 }

@@ -23,11 +23,11 @@ use storage::{
 };
 use uuid::Uuid;
 
-pub use self::indexer::Indexer;
+pub use self::indexer::SegmentIndexer;
 use crate::{
     bucket::IndexFiles,
-    history::History,
-    segment::{Segment, State},
+    history::PartitionHistory,
+    segment::{RemoteLogSegment, SegmentState},
 };
 
 /// The config of a topic that is being restored. It refuses every write, and followers do not check the size of batches.
@@ -38,11 +38,11 @@ const LEADER_EPOCH: Range<usize> = 12..16;
 
 /// A segment of the history that is restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Link {
-    pub source: Segment,
+pub struct ChainLink {
+    pub source: RemoteLogSegment,
     /// The offset after the last one that is copied. Later records of the segment belong to another history.
     pub next_offset: i64,
-    /// The transactions to abort behind it. The caller fills them in before a gap, and at the end.
+    /// The transactions to abort after the segment. The caller fills them in before a gap, and at the end.
     pub open: Vec<OpenTransaction>,
 }
 
@@ -53,9 +53,9 @@ pub struct OpenTransaction {
     pub producer_epoch: i16,
 }
 
-/// The topic that is restored to.
+/// The new topic that a restore fills.
 #[derive(Debug, Clone, Copy)]
-pub struct Target<'a> {
+pub struct RestoreTarget<'a> {
     pub topic: &'a str,
     pub topic_id: Uuid,
 }
@@ -63,26 +63,26 @@ pub struct Target<'a> {
 /// A segment of the new topic.
 #[derive(Debug, Clone)]
 pub struct RestoredSegment<'a> {
-    /// Its size is the source's, which is too large if the link is cut.
-    pub segment: Segment,
-    pub content: Content<'a>,
+    /// The segment's metadata. Its size is the source's, which is too large if the link is cut.
+    pub segment: RemoteLogSegment,
+    pub content: RestoredContent<'a>,
     log_start_offset: i64,
     is_last: bool,
 }
 
 #[derive(Debug, Clone)]
-pub enum Content<'a> {
-    Copy(&'a Link),
-    /// Abort markers.
+pub enum RestoredContent<'a> {
+    Copy(&'a ChainLink),
+    /// The abort markers of the transactions that were left open.
     Markers {
         batches: Bytes,
         txn_index: Bytes,
     },
 }
 
-/// The fewest segments that hold all offsets of the history, ascending. They may overlap, and leave gaps.
-pub fn chain(history: &History) -> Vec<Link> {
-    let links = history.segments.iter().map(|source| Link {
+/// Returns the fewest segments that hold all offsets of the history, ascending. They may overlap, and leave gaps.
+pub fn chain(history: &PartitionHistory) -> Vec<ChainLink> {
+    let links = history.segments.iter().map(|source| ChainLink {
         next_offset: history.lineage.shared(source).end,
         source: source.clone(),
         open: Vec::new(),
@@ -102,15 +102,15 @@ pub fn chain(history: &History) -> Vec<Link> {
     chain
 }
 
-/// The offsets between the links that none has.
-pub fn gaps(chain: &[Link]) -> impl Iterator<Item = Range<i64>> {
+/// Returns the ranges of offsets between the links that no link has.
+pub fn gaps(chain: &[ChainLink]) -> impl Iterator<Item = Range<i64>> {
     let between =
         chain.array_windows().map(|[link, next]| link.next_offset..next.source.start_offset);
     between.filter(|gap| !gap.is_empty())
 }
 
-/// The segments of one partition of the new topic, ascending. The same chain and target give the same ids and the same bytes.
-pub fn restored<'a>(chain: &'a [Link], target: Target<'_>) -> Vec<RestoredSegment<'a>> {
+/// Returns the segments of one partition of the new topic, ascending. The same chain and target give the same ids and the same bytes.
+pub fn restored<'a>(chain: &'a [ChainLink], target: RestoreTarget<'_>) -> Vec<RestoredSegment<'a>> {
     let log_start_offset = chain.first().map_or(0, |it| it.source.start_offset);
     let mut all: Vec<RestoredSegment<'a>> = Vec::new();
     for (at, link) in chain.iter().enumerate() {
@@ -125,8 +125,8 @@ pub fn restored<'a>(chain: &'a [Link], target: Target<'_>) -> Vec<RestoredSegmen
         copy.topic = target.topic.to_owned();
         (copy.end_offset, copy.epochs) = (link.next_offset - 1, vec![(0, copy.start_offset)]);
         copy.custom_metadata = None;
-        copy.state = State::CopyFinished;
-        push(copy.clone(), Content::Copy(link));
+        copy.state = SegmentState::CopyFinished;
+        push(copy.clone(), RestoredContent::Copy(link));
         if !open.is_empty() {
             let (segment, content) = markers(&copy, open);
             push(segment, content);
@@ -142,7 +142,7 @@ pub fn restored<'a>(chain: &'a [Link], target: Target<'_>) -> Vec<RestoredSegmen
     all
 }
 
-/// Equal for a source segment, with a nil `topic_id`, and for each segment that was restored from it into the topic `topic_id`.
+/// Returns a number that a source segment, with a nil `topic_id`, shares with each segment restored from it into the topic `topic_id`.
 pub fn origin(segment_id: Uuid, topic_id: Uuid) -> u64 {
     segment_id.as_u64_pair().0 ^ topic_id.as_u64_pair().0
 }
@@ -160,15 +160,15 @@ pub fn with_first_epoch(batches: Bytes) -> Bytes {
     batches.freeze()
 }
 
-impl Link {
+impl ChainLink {
     pub fn is_cut(&self) -> bool {
         self.next_offset < self.source.next_offset()
     }
 
-    /// The transactions that are open at the link's end, oldest first. `files` are the source's.
+    /// Returns the transactions that are open at the link's end, oldest first. `files` are the source's.
     ///
     /// # Errors
-    /// Why the producer snapshot cannot be read.
+    /// If the producer snapshot cannot be read.
     pub fn open_transactions(
         &self,
         files: &IndexFiles,
@@ -192,7 +192,7 @@ impl Link {
 }
 
 impl RestoredSegment<'_> {
-    /// `source` has the index files of a copy's source.
+    /// Returns the segment's index files. For a copy, `source` has those of the source segment.
     pub fn index_files(&self, source: Option<IndexFiles>) -> IndexFiles {
         let no_producers = Bytes::from(ProducerTable::default().encode());
         let mut files = source.unwrap_or_else(|| IndexFiles {
@@ -203,8 +203,8 @@ impl RestoredSegment<'_> {
             leader_epochs: Bytes::new(),
         });
         match &self.content {
-            Content::Markers { txn_index, .. } => files.txn_index = Some(txn_index.clone()),
-            Content::Copy(link) if link.is_cut() => {
+            RestoredContent::Markers { txn_index, .. } => files.txn_index = Some(txn_index.clone()),
+            RestoredContent::Copy(link) if link.is_cut() => {
                 let count = link.next_offset - link.source.start_offset;
                 keep(&mut files.offset_index, |it: &OffsetEntry| {
                     i64::from(it.relative_offset) < count
@@ -216,7 +216,7 @@ impl RestoredSegment<'_> {
                     index.truncate(kept * aborted::ENTRY_SIZE);
                 }
             }
-            Content::Copy(_) => {}
+            RestoredContent::Copy(_) => {}
         }
         if self.is_last {
             files.producer_snapshot = no_producers;
@@ -225,12 +225,12 @@ impl RestoredSegment<'_> {
         files
     }
 
-    /// A cluster that still runs changes the chain between two attempts. The id's lower half therefore depends on everything that changes
-    /// the segment's objects, so that no object of an earlier attempt is taken for another.
+    /// Derives the segment's id. A cluster that still runs changes the chain between two attempts. The id's lower half therefore depends on
+    /// everything that changes the segment's objects, so that no object of an earlier attempt is taken for another.
     fn id(&self, topic_id: Uuid) -> Uuid {
         let (kind, next_offset) = match self.content {
-            Content::Copy(link) => (0, link.next_offset),
-            Content::Markers { .. } => (1, 0),
+            RestoredContent::Copy(link) => (0, link.next_offset),
+            RestoredContent::Markers { .. } => (1, 0),
         };
         let start = if self.is_last { self.log_start_offset } else { -1 };
         let parts = [kind, next_offset, self.segment.end_offset, start].into_iter();
@@ -242,8 +242,8 @@ impl RestoredSegment<'_> {
     }
 }
 
-/// The segment behind `previous` that aborts these transactions.
-fn markers(previous: &Segment, open: &[OpenTransaction]) -> (Segment, Content<'static>) {
+/// Returns the segment after `previous` that aborts these transactions.
+fn markers(previous: &RemoteLogSegment, open: &[OpenTransaction]) -> (RemoteLogSegment, RestoredContent<'static>) {
     let (key, value) = ControlRecord::Abort(EndTxnMarker { coordinator_epoch: 0 }).encode();
     let mut batches = Vec::new();
     let mut txn_index = Vec::new();
@@ -269,7 +269,7 @@ fn markers(previous: &Segment, open: &[OpenTransaction]) -> (Segment, Content<'s
         };
         txn_index.extend(aborted.encode());
     }
-    let segment = Segment {
+    let segment = RemoteLogSegment {
         start_offset,
         end_offset,
         epochs: vec![(0, start_offset)],
@@ -279,10 +279,10 @@ fn markers(previous: &Segment, open: &[OpenTransaction]) -> (Segment, Content<'s
     };
     let batches = batches.into();
     let txn_index = txn_index.into();
-    (segment, Content::Markers { batches, txn_index })
+    (segment, RestoredContent::Markers { batches, txn_index })
 }
 
-/// Cuts an index file behind the entries that are wanted.
+/// Truncates an index file after the entries that are wanted.
 fn keep<E: IndexEntry>(file: &mut Bytes, is_wanted: impl FnMut(&E) -> bool) {
     let count = decode_ascending::<E>(file).partition_point(is_wanted);
     file.truncate(count * E::SIZE);
@@ -293,16 +293,16 @@ mod tests {
     use super::*;
     use crate::{history, lineage::tests::segment};
 
-    const TARGET: Target<'static> = Target { topic: "new", topic_id: Uuid::from_u128(7 << 64 | 7) };
+    const TARGET: RestoreTarget<'static> = RestoreTarget { topic: "new", topic_id: Uuid::from_u128(7 << 64 | 7) };
 
     /// Returns the chain of the history with the highest leader epoch.
     #[allow(clippy::needless_pass_by_value)]
-    fn chain(segments: Vec<Segment>, epoch_file: &[u8]) -> Vec<Link> {
+    fn chain(segments: Vec<RemoteLogSegment>, epoch_file: &[u8]) -> Vec<ChainLink> {
         let last = history::newest(&segments).unwrap();
-        super::chain(&History::of(last, &segments, &[], epoch_file))
+        super::chain(&PartitionHistory::of(last, &segments, &[], epoch_file))
     }
 
-    fn offsets(chain: &[Link]) -> Vec<Range<i64>> {
+    fn offsets(chain: &[ChainLink]) -> Vec<Range<i64>> {
         chain.iter().map(|it| it.source.start_offset..it.next_offset).collect()
     }
 

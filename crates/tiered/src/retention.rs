@@ -1,4 +1,4 @@
-//! Which remote segments a leader deletes (pure).
+//! The choice of the remote segments that a leader deletes (pure).
 
 use std::ops::ControlFlow;
 
@@ -6,12 +6,12 @@ use storage::config::LogSettings;
 
 use crate::{
     lineage::Lineage,
-    segment::{Segment, State},
+    segment::{RemoteLogSegment, SegmentState},
 };
 
 /// One pass of retention over a partition's segments, by ascending end.
 #[derive(Debug)]
-pub struct Retention<'a> {
+pub struct RemoteRetention<'a> {
     pub lineage: &'a Lineage,
     pub config: &'a LogSettings,
     /// The log start offset. The pass raises it, and it must be durable before a segment is deleted.
@@ -19,15 +19,15 @@ pub struct Retention<'a> {
     pub high_watermark: i64,
     /// The size of the log: the remote segments of its lineage, and the local ones that are not copied. The pass lowers it.
     pub size_bytes: u64,
-    /// In ms since the epoch.
+    /// The current time, in ms since the epoch.
     pub now: i64,
 }
 
-impl Retention<'_> {
-    /// Whether the next segment is deleted. `Break` if it and all later ones stay.
-    pub fn deletes(&mut self, segment: &Segment) -> ControlFlow<(), bool> {
+impl RemoteRetention<'_> {
+    /// Decides whether the next segment is deleted. Returns `Break` if it and all later ones stay.
+    pub fn deletes(&mut self, segment: &RemoteLogSegment) -> ControlFlow<(), bool> {
         // A leader that has not heard of its successor must leave that one's copies alone.
-        if segment.state != State::CopyFinished || self.lineage.is_before(segment) {
+        if segment.state != SegmentState::CopyFinished || self.lineage.is_before(segment) {
             return ControlFlow::Continue(false);
         }
         if segment.end_offset < self.start_offset {
@@ -38,7 +38,7 @@ impl Retention<'_> {
         let is_old =
             0 <= retention_ms && retention_ms < self.now.saturating_sub(segment.max_timestamp_ms);
         if !self.lineage.has(segment) {
-            // Its history has lost an election, or this log has replaced a lost one. It may be the only copy of its records.
+            // The segment's history has lost an election, or this log has replaced a lost one. It may be the only copy of its records.
             return ControlFlow::Continue(delete && is_old);
         }
         let is_excess = u64::try_from(retention_bytes).is_ok_and(|keep| keep <= left);
@@ -59,12 +59,12 @@ mod tests {
     /// The ends of the deleted segments, and the new start offset. The time is 100, and a segment's timestamp is its end.
     fn check(
         lineage: &Lineage,
-        segments: &[Segment],
+        segments: &[RemoteLogSegment],
         start_offset: i64,
         (retention_ms, retention_bytes): (i64, i64),
     ) -> (Vec<i64>, i64) {
         let config = LogSettings { retention_ms, retention_bytes, ..LogSettings::default() };
-        let mut pass = Retention {
+        let mut pass = RemoteRetention {
             lineage,
             config: &config,
             start_offset,
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn overlapping_and_failed_copies_do_not_stop_retention() {
-        let failed = Segment { state: State::CopyStarted, ..segment(&[(0, 0)], 9) };
+        let failed = RemoteLogSegment { state: SegmentState::CopyStarted, ..segment(&[(0, 0)], 9) };
         let segments =
             [failed, segment(&[(0, 0)], 10), segment(&[(0, 5)], 20), segment(&[(0, 20)], 30)];
         assert_eq!(check(&lineage(&[(0, 0)], 45), &segments, 0, (75, -1)), (vec![10, 20], 20));

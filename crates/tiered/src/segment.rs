@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use uuid::Uuid;
 
-/// A partition. A new topic with an old name has another id.
+/// A partition, by its topic's id. A new topic with an old name has another id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionId {
     pub topic_id: Uuid,
@@ -12,7 +12,7 @@ pub struct PartitionId {
 
 /// The states of a remote segment, with Kafka's numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum State {
+pub enum SegmentState {
     CopyStarted = 0,
     /// The only state in which the segment is read.
     CopyFinished = 1,
@@ -22,7 +22,7 @@ pub enum State {
 
 /// One copy of a segment. Another attempt to copy the same records has another id.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Segment {
+pub struct RemoteLogSegment {
     pub partition: PartitionId,
     pub topic: String,
     pub id: Uuid,
@@ -39,20 +39,20 @@ pub struct Segment {
     pub epochs: Vec<(i32, i64)>,
     /// The size of the records, without indexes.
     pub size_bytes: u64,
-    /// Belongs to the storage plug-in that made the copy.
+    /// Opaque data of the storage plug-in that made the copy.
     pub custom_metadata: Option<Bytes>,
-    /// No aborted transaction ends in the segment (KIP-1058). `false` may also mean that this is not known.
+    /// Whether no aborted transaction ends in the segment (KIP-1058). `false` may also mean that this is not known.
     pub txn_index_empty: bool,
-    pub state: State,
+    pub state: SegmentState,
 }
 
-impl Segment {
-    /// The offset after its last.
+impl RemoteLogSegment {
+    /// Returns the offset after the segment's last one.
     pub fn next_offset(&self) -> i64 {
         self.end_offset.saturating_add(1)
     }
 
-    /// The leader epoch of the record at `offset`; `None` outside of the segment.
+    /// Returns the leader epoch of the record at `offset`, or `None` outside of the segment.
     pub fn epoch_at(&self, offset: i64) -> Option<i32> {
         let (epoch, _) = self.epochs.iter().rfind(|(_, first)| *first <= offset)?;
         (offset <= self.end_offset).then_some(*epoch)

@@ -10,9 +10,9 @@ use network::clock;
 use protocol::error::ErrorCode;
 use replication::{partition::Partition, replica::follower::PartitionRequest};
 use storage::log::LogState;
-use tiered::segment::{Segment, State};
+use tiered::segment::{RemoteLogSegment, SegmentState};
 
-use super::{Error, Task, Tiering, id_of, stats::Operation};
+use super::{Error, TieringTask, Tiering, id_of, stats::RemoteOperation};
 
 impl Tiering {
     pub(super) fn serve_followers(&self) {
@@ -25,11 +25,11 @@ impl Tiering {
             };
             let tiering = Tiering { host, remote };
             let partition = Arc::clone(partition);
-            tiering.spawn(Task::Follow(id_of(&partition)), |tiering| async move {
+            tiering.spawn(TieringTask::Follow(id_of(&partition)), |tiering| async move {
                 let begun = tiering.begin_at_tier(&partition, fetched).await;
                 tiering.remote.stats.count(
                     &partition.name().topic,
-                    Operation::BuildState,
+                    RemoteOperation::BuildState,
                     begun.as_ref().map(|()| 0),
                 );
                 tiering.check("begin the replica after the remote segments", &partition, begun);
@@ -86,7 +86,7 @@ impl Tiering {
         partition: &Partition,
         leader: &Leader<'_>,
         offset: i64,
-    ) -> Result<Segment, Error> {
+    ) -> Result<RemoteLogSegment, Error> {
         let id = id_of(partition);
         let index = self.current_index(id).await?;
         let candidates =
@@ -94,7 +94,7 @@ impl Tiering {
                 let mut found = Vec::new();
                 index.scan(id, offset, |it| {
                     found.extend(Some(it).filter(|it| {
-                        it.start_offset <= offset + 1 && it.state == State::CopyFinished
+                        it.start_offset <= offset + 1 && it.state == SegmentState::CopyFinished
                     }));
                     ControlFlow::Continue(())
                 })?;

@@ -7,16 +7,16 @@ use replication::partition::{FetchIsolation, Partition};
 use storage::log::{LocalSegment, Log};
 use tiered::{
     copying,
-    deletion::{self, Verdict},
-    index::Index,
+    deletion::{self, DeletionVerdict},
+    index::RemoteIndex,
     lineage::Lineage,
-    retention::Retention,
-    segment::{PartitionId, Segment, State},
+    retention::RemoteRetention,
+    segment::{PartitionId, RemoteLogSegment, SegmentState},
 };
 
 use super::{
     Error, Tiering, copied_end, id_of, lineage_of, repair::raise_start_offset, segment_deletion,
-    stats::Gauges, stop_if,
+    stats::TieringGauges, stop_if,
 };
 
 /// The most segments that a round copies, so that retention runs in between.
@@ -26,17 +26,17 @@ const COPIES_MAX: usize = 16;
 const FAILED_COPIES_MAX: usize = 8;
 
 /// The work of one round.
-struct Plan {
+struct RoundPlan {
     leader_epoch: i32,
     lineage: Lineage,
     /// Segments that have expired, and those whose deletion has begun.
-    to_delete: Vec<Segment>,
-    /// Unfinished copies that others have replaced. They are deleted unless they have a manifest.
-    replaced: Vec<Segment>,
+    to_delete: Vec<RemoteLogSegment>,
+    /// Unfinished copies whose records are in finished ones. They are deleted unless they have a manifest.
+    replaced: Vec<RemoteLogSegment>,
     /// How many of `to_delete` are failed copies that must be repeated.
     failed_copies: usize,
     to_copy: Vec<LocalSegment>,
-    gauges: Gauges,
+    gauges: TieringGauges,
 }
 
 impl Tiering {
@@ -75,7 +75,7 @@ impl Tiering {
         !plan.to_copy.is_empty() || (is_deleted && !plan.to_delete.is_empty())
     }
 
-    async fn plan(&self, partition: &Arc<Partition>) -> Result<Plan, Error> {
+    async fn plan(&self, partition: &Arc<Partition>) -> Result<RoundPlan, Error> {
         let id = id_of(partition);
         let leader_epoch = partition.check_epoch(-1)?;
         let index = match self.current_index(id).await {
@@ -85,7 +85,7 @@ impl Tiering {
                 let index = self.remote.index();
                 let partition = Arc::clone(partition);
                 let backlog = self.blocking(move || {
-                    Ok(Backlog::of(&index, &partition, &partition.log())?.gauges)
+                    Ok(CopyBacklog::of(&index, &partition, &partition.log())?.gauges)
                 });
                 self.remote.stats.set(id, backlog.await?);
                 return Err(err);
@@ -111,17 +111,17 @@ impl Tiering {
 }
 
 /// The local segments that have no copy.
-struct Backlog {
+struct CopyBacklog {
     lineage: Lineage,
     copied_end: i64,
-    /// Includes the active segment.
+    /// The size of the segments without a copy, including the active one.
     uncopied_bytes: u64,
     due: Vec<LocalSegment>,
-    gauges: Gauges,
+    gauges: TieringGauges,
 }
 
-impl Backlog {
-    fn of(index: &Index, partition: &Partition, log: &Log) -> Result<Self, Error> {
+impl CopyBacklog {
+    fn of(index: &RemoteIndex, partition: &Partition, log: &Log) -> Result<Self, Error> {
         let id = id_of(partition);
         let now = clock::now();
         let tiering = log.settings().tiering.ok_or(Error::Superseded)?;
@@ -138,23 +138,23 @@ impl Backlog {
         // A segment that only the configured copy lag holds back is not late.
         let late = copying::due(&uncopied, i64::MAX, &tiering, now).first();
         let summary = index.summary(id)?;
-        let gauges = Gauges {
+        let gauges = TieringGauges {
             copy_lag_bytes: size(waiting),
             copy_lag_segments: waiting.len() as u64,
             waiting_since_ms: late.map(|it| log.modified(it)).transpose()?,
             remote_bytes: summary.as_ref().map_or(0, |it| it.finished_bytes),
             metadata_count: summary.map_or(0, |it| it.count),
-            ..Gauges::default()
+            ..TieringGauges::default()
         };
         Ok(Self { lineage, copied_end, uncopied_bytes: size(&uncopied), due, gauges })
     }
 }
 
 /// Plans a round. Raises the log start offset, durably, before the round deletes segments below it. Blocks.
-fn plan(index: &Index, partition: &Arc<Partition>, leader_epoch: i32) -> Result<Plan, Error> {
+fn plan(index: &RemoteIndex, partition: &Arc<Partition>, leader_epoch: i32) -> Result<RoundPlan, Error> {
     let id = id_of(partition);
     let log = partition.log();
-    let backlog = Backlog::of(index, partition, &log)?;
+    let backlog = CopyBacklog::of(index, partition, &log)?;
     let lineage = &backlog.lineage;
     let config = log.settings();
     let start_offset = log.start_offset();
@@ -163,9 +163,9 @@ fn plan(index: &Index, partition: &Arc<Partition>, leader_epoch: i32) -> Result<
     let mut replaced = Vec::new();
     for segment in index.unfinished(id)? {
         match verdict(index, lineage, start_offset, &segment)? {
-            Verdict::Keep => (),
-            Verdict::Delete => to_delete.push(segment),
-            Verdict::DeleteUnlessItHasManifest => replaced.push(segment),
+            DeletionVerdict::Keep => (),
+            DeletionVerdict::Delete => to_delete.push(segment),
+            DeletionVerdict::DeleteUnlessItHasManifest => replaced.push(segment),
         }
     }
     let failed_copies = to_delete.iter().filter(|it| backlog.copied_end <= it.end_offset).count();
@@ -178,7 +178,7 @@ fn plan(index: &Index, partition: &Arc<Partition>, leader_epoch: i32) -> Result<
         }
         _ => estimate,
     };
-    let mut retention = Retention {
+    let mut retention = RemoteRetention {
         lineage,
         config: &config,
         start_offset,
@@ -200,13 +200,13 @@ fn plan(index: &Index, partition: &Arc<Partition>, leader_epoch: i32) -> Result<
     if !to_delete.is_empty() {
         raise_start_offset(partition, retention.start_offset)?;
     }
-    let gauges = Gauges {
+    let gauges = TieringGauges {
         delete_lag_bytes: to_delete.iter().map(|it| it.size_bytes).sum(),
         delete_lag_segments: to_delete.len() as u64,
         log_bytes: retention.size_bytes,
         ..backlog.gauges
     };
-    Ok(Plan {
+    Ok(RoundPlan {
         leader_epoch,
         lineage: backlog.lineage,
         to_delete,
@@ -218,13 +218,13 @@ fn plan(index: &Index, partition: &Arc<Partition>, leader_epoch: i32) -> Result<
 }
 
 fn verdict(
-    index: &Index,
+    index: &RemoteIndex,
     lineage: &Lineage,
     start_offset: i64,
-    unfinished: &Segment,
-) -> Result<Verdict, Error> {
+    unfinished: &RemoteLogSegment,
+) -> Result<DeletionVerdict, Error> {
     let mut copied_end = unfinished.start_offset.max(start_offset);
-    if unfinished.state == State::CopyStarted {
+    if unfinished.state == SegmentState::CopyStarted {
         index.scan(unfinished.partition, copied_end, |segment| {
             copied_end = lineage.extend(copied_end, &segment);
             stop_if(unfinished.end_offset < copied_end)
@@ -234,7 +234,7 @@ fn verdict(
 }
 
 fn size_of(
-    index: &Index,
+    index: &RemoteIndex,
     id: PartitionId,
     lineage: &Lineage,
     start_offset: i64,

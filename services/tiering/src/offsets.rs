@@ -7,9 +7,9 @@ use network::task;
 use replication::partition::{self, Partition};
 use storage::log::TimestampOffset;
 use tiered::{
-    index::Index,
+    index::RemoteIndex,
     lineage::Lineage,
-    segment::{PartitionId, Segment},
+    segment::{PartitionId, RemoteLogSegment},
 };
 
 use super::{Error, Tiering, copied_end, id_of, lineage_of, stop_if};
@@ -40,7 +40,7 @@ pub async fn offset_for_timestamp(
 }
 
 impl Tiering {
-    /// The first offset that is not copied. `None` if no record at or after the log start offset has been copied.
+    /// Returns the first offset that is not copied, or `None` if no record at or after the log start offset has been copied.
     pub async fn first_uncopied(&self, partition: &Partition) -> Result<Option<i64>, Error> {
         let id = id_of(partition);
         let log = partition.log();
@@ -99,15 +99,15 @@ impl Tiering {
     }
 }
 
-/// Passes the unbroken chain of segments that begins with `offsets` and is older than `timestamp`. Returns the offset at which it ends.
-/// If a segment continues it within `offsets`, also returns that segment and the end of its part of them. Blocks.
+/// Skips the unbroken chain of segments that begins at the start of `offsets` and is older than `timestamp`, and returns its end. If a
+/// segment continues it within `offsets`, also returns that segment and the end of its part of them. Blocks.
 fn next_candidate(
-    index: &Index,
+    index: &RemoteIndex,
     id: PartitionId,
     lineage: &Lineage,
     timestamp: i64,
     offsets: Range<i64>,
-) -> Result<(i64, Option<(Segment, i64)>), Error> {
+) -> Result<(i64, Option<(RemoteLogSegment, i64)>), Error> {
     let mut next = offsets.start;
     let mut candidate = None;
     index.scan(id, next, |segment| {

@@ -11,24 +11,24 @@ use protocol::{
 use replication::partition::{FetchIsolation, Partition, ReadSource};
 use storage::aborted::AbortedTxn;
 use tiered::{
-    index::Index,
+    index::RemoteIndex,
     lineage::Lineage,
-    segment::{PartitionId, Segment},
+    segment::{PartitionId, RemoteLogSegment},
 };
 
-use super::{Error, RemoteRead, Tiering, id_of, lineage_of, stats::Operation, stop_if};
+use super::{Error, RemoteRead, Tiering, id_of, lineage_of, stats::RemoteOperation, stop_if};
 
 /// The size limit of a read, unless the first batch is larger. It bounds the memory of pending reads.
 const READ_MAX_BYTES: usize = 1 << 20;
 
-/// How many segments with aborted transactions one scan of the index returns.
+/// The most segments with aborted transactions that one scan of the index returns.
 const PAGE: usize = 64;
 
 /// Batches from remote storage.
 #[derive(Debug, Clone, Default)]
 pub struct RemoteRecords {
     pub bytes: Bytes,
-    /// The aborted transactions that overlap these batches. Only set for `read_committed`.
+    /// The aborted transactions that overlap these batches. They are set only for `read_committed`.
     pub aborted: Vec<AbortedTxn>,
 }
 
@@ -65,7 +65,7 @@ impl Tiering {
             return Err(Error::NoSegment(wanted.offset));
         }
         let size = read.as_ref().map(|it| it.bytes.len() as u64);
-        self.remote.stats.count(&partition.name().topic, Operation::Fetch, size);
+        self.remote.stats.count(&partition.name().topic, RemoteOperation::Fetch, size);
         match size {
             Ok(size) => {
                 limits
@@ -119,7 +119,7 @@ impl Tiering {
         self.blocking(read_local).await
     }
 
-    /// The remote copy of local batches, for a repair. CORRUPT_MESSAGE if there is no intact one.
+    /// Reads the remote copy of local batches, for a repair. Fails with CORRUPT_MESSAGE if there is no intact copy.
     pub async fn read_copy(
         &self,
         partition: &Partition,
@@ -141,10 +141,10 @@ impl Tiering {
         &self,
         partition: &Partition,
         offset: i64,
-    ) -> Result<(Segment, i64), Error> {
+    ) -> Result<(RemoteLogSegment, i64), Error> {
         let id = id_of(partition);
         let lineage = self.lineage_from(partition, offset).await?;
-        let find = |index: Arc<Index>| {
+        let find = |index: Arc<RemoteIndex>| {
             let lineage = Arc::clone(&lineage);
             self.blocking(move || {
                 let mut found = None;
@@ -162,13 +162,13 @@ impl Tiering {
         }
     }
 
-    /// The aborted transactions with records in `from..to`, which lie in `first`.
+    /// Returns the aborted transactions with records in `from..to`, which lie in `first`.
     ///
     /// Their markers may be in any later segment. The search ends at the first marker after which no such transaction was open.
     async fn aborted(
         &self,
         partition: &Partition,
-        first: Segment,
+        first: RemoteLogSegment,
         from: i64,
         to: i64,
     ) -> Result<Vec<AbortedTxn>, Error> {
@@ -211,13 +211,13 @@ impl Tiering {
     }
 }
 
-/// The next segments in which aborted transactions of these offsets may end, by ascending start.
+/// Returns the next segments in which aborted transactions of these offsets may end, by ascending start.
 fn with_aborted(
-    index: &Index,
+    index: &RemoteIndex,
     id: PartitionId,
     lineage: &Lineage,
     offsets: Range<i64>,
-) -> Result<Vec<Segment>, Error> {
+) -> Result<Vec<RemoteLogSegment>, Error> {
     let mut segments = Vec::new();
     index.scan_with_aborted(id, offsets.start, |segment| {
         let shared = lineage.shared(&segment);

@@ -8,16 +8,17 @@ use std::{ops::ControlFlow, sync::Arc};
 use replication::partition::{Partition, checkpoint_start_offsets};
 use storage::log::Log;
 use tiered::{
-    index::Index,
+    index::RemoteIndex,
     lineage::Lineage,
-    segment::{PartitionId, State},
+    segment::{PartitionId, SegmentState},
 };
 use tracing::{info, warn};
 
 use super::{Error, Tiering, id_of, lineage_of, stop_if};
 
 impl Tiering {
-    /// The replica's lineage, back to `offset`. Epochs that were lost with `leader-epoch-checkpoint` are restored from the metadata.
+    /// Returns the replica's lineage, back to `offset`. Epochs that were lost with `leader-epoch-checkpoint` are restored from the
+    /// metadata.
     pub(super) async fn lineage_from(
         &self,
         partition: &Partition,
@@ -43,7 +44,7 @@ impl Tiering {
     /// earlier leader, or was down when the topic became tiered.
     pub(super) async fn repair_start_offset(
         &self,
-        index: &Arc<Index>,
+        index: &Arc<RemoteIndex>,
         partition: &Arc<Partition>,
         leader_epoch: i32,
     ) -> Result<(), Error> {
@@ -99,14 +100,14 @@ pub(super) fn raise_start_offset(partition: &Arc<Partition>, offset: i64) -> Res
     Ok(written.try_for_each(|outcome| outcome)?)
 }
 
-/// The first offset of the remote and local segments that belong, or may belong, to this log.
-fn first_offset(index: &Index, id: PartitionId, log: &Log) -> Result<i64, Error> {
+/// Returns the first offset of the remote and local segments that belong, or may belong, to this log.
+fn first_offset(index: &RemoteIndex, id: PartitionId, log: &Log) -> Result<i64, Error> {
     let start = log.start_offset();
     let mut first = log.local_start_offset();
     let lineage = restore_epochs(index, id, log)?;
     index.scan(id, start, |segment| {
         // A segment with an unknown epoch may still belong to this log.
-        let is_unknown = segment.state == State::CopyFinished
+        let is_unknown = segment.state == SegmentState::CopyFinished
             && start.max(segment.start_offset) < lineage.start_offset();
         if is_unknown || start.max(segment.start_offset) < lineage.shared(&segment).end {
             first = first.min(segment.start_offset);
@@ -116,7 +117,7 @@ fn first_offset(index: &Index, id: PartitionId, log: &Log) -> Result<i64, Error>
     Ok(first)
 }
 
-fn restore_epochs(index: &Index, id: PartitionId, log: &Log) -> Result<Lineage, Error> {
+fn restore_epochs(index: &RemoteIndex, id: PartitionId, log: &Log) -> Result<Lineage, Error> {
     let start = log.start_offset();
     let lineage = lineage_of(log);
     if lineage.start_offset() <= start {

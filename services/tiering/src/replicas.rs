@@ -7,8 +7,8 @@ use futures_util::{Stream, TryStreamExt, stream};
 use protocol::error::ErrorCode;
 use replication::partition::Partition;
 use tiered::{
-    bucket::{self, IndexFiles, Upload},
-    segment::Segment,
+    bucket::{self, IndexFiles, SegmentUpload},
+    segment::RemoteLogSegment,
 };
 use tracing::{error, warn};
 
@@ -17,12 +17,13 @@ use super::{Error, Tiering};
 const FETCH_MAX_BYTES: i32 = 4 << 20;
 
 impl Tiering {
-    /// `damage` says what is wrong with `local`. It is uploaded as it is only if no replica has a whole segment.
+    /// Uploads a follower's batches in place of `local`, of which `damage` says what is wrong. The damaged file is uploaded only if no
+    /// replica has a whole segment.
     pub(super) async fn upload_from_follower(
         &self,
         partition: &Partition,
-        segment: &Segment,
-        local: Upload,
+        segment: &RemoteLogSegment,
+        local: SegmentUpload,
         damage: &str,
     ) -> Result<(), Error> {
         let name = partition.name();
@@ -56,17 +57,17 @@ impl Tiering {
                 "{damage}, and a follower's segment could not be copied in its place: {why}"
             )));
         }
-        // Its other records are still good, and the disk would fill behind it.
+        // The segment's other records are still good, and without a copy the disk would fill up.
         bucket.upload(segment, local).await?;
         error!(partition = %name, "a segment is damaged on every replica, and was copied as it is: {damage}");
         Ok(())
     }
 
-    /// The segment's batches, as a consumer gets them from this follower. It must be in the ISR, so that they are of this log's history.
+    /// Fetches the segment's batches from a follower, as a consumer does. It must be in the ISR, so that they are of this log's history.
     fn batches_of<'a>(
         &'a self,
         follower: i32,
-        segment: &'a Segment,
+        segment: &'a RemoteLogSegment,
     ) -> impl Stream<Item = Result<Bytes, bucket::Error>> + Send + 'a {
         let fetches = stream::try_unfold(segment.start_offset, move |offset| async move {
             if segment.end_offset < offset {

@@ -1,7 +1,8 @@
-//! A leader's log goes on after the remote segments, if they reach further: it has lost records, or `sordini tiered restore` has added them.
+//! The resumption of a leader's log after remote segments that reach beyond its end: the log has lost records, or `sordini tiered restore`
+//! has added them.
 //!
 //! No disk shows that it is a backup, and the metadata of the segments may be as old. So every log that no leader has confirmed is
-//! compared with the bucket itself. It is held until then, however long the bucket is away.
+//! compared with the bucket itself. It is held, and refuses requests, until then, however long the bucket is away.
 //!
 //! `sordini.remote.log.check.timeout.ms` limits that time, except for a log that is known to end before a segment that may be its own.
 //! Records that a log takes before the comparison begin another [history](tiered::history).
@@ -25,10 +26,10 @@ use replication::partition::{LeaderEnd, Partition};
 use storage::{checkpoint::parse_epochs, log::LogState, producers::ProducerTable};
 use tiered::{
     bucket::{self, ListedSegment},
-    history::{self, History},
+    history::{self, PartitionHistory},
     lineage::Lineage,
     metadata::TOPIC,
-    segment::{Segment, State},
+    segment::{RemoteLogSegment, SegmentState},
 };
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, warn};
@@ -38,20 +39,20 @@ use super::{Error, Tiering, batch_at, id_of, lineage_of};
 /// How often a log that is held checks its timeout, which may change at any time.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A log that is held for so long is worth a warning.
+/// A warning is logged when a log has been held for this long.
 const WARNING_DELAY: Duration = Duration::from_secs(5);
 
 /// The longest pause between two attempts for a log that is held.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// How many manifests of a partition are read at a time.
+/// The most manifests of a partition that are read at a time.
 const CONCURRENCY: usize = 8;
 
 /// One leader's comparison of its log with remote storage.
-struct Comparison<'a> {
+struct BucketComparison<'a> {
     tiering: &'a Tiering,
     partition: &'a Arc<Partition>,
-    /// An attempt has found a segment beyond the log's end.
+    /// Whether an attempt has found a segment beyond the log's end.
     is_behind: AtomicBool,
 }
 
@@ -66,7 +67,7 @@ impl Tiering {
     /// Returns when the log's end is confirmed, or another broker leads.
     pub(super) async fn resume(self, partition: Arc<Partition>) {
         let comparison =
-            Comparison { tiering: &self, partition: &partition, is_behind: AtomicBool::new(false) };
+            BucketComparison { tiering: &self, partition: &partition, is_behind: AtomicBool::new(false) };
         let mut attempts = pin!(comparison.repeat());
         let mut count = self.remote.comparison_count.load(Relaxed);
         // The time counts from the last comparison that has ended on this broker, because all partitions share the bucket.
@@ -102,12 +103,12 @@ impl Tiering {
     }
 }
 
-impl Comparison<'_> {
+impl BucketComparison<'_> {
     async fn repeat(&self) {
         let tiering = self.tiering;
         let partition = self.partition;
         while let Some(end) = partition.leader_end() {
-            // The tool writes metadata for its segments, so a log that only waits for those needs no listing.
+            // `sordini tiered restore` writes metadata for its segments, so a log that only waits for those needs no listing.
             let is_unconfirmed = partition.is_tiered_end_unconfirmed();
             let compared = self.attempt(end, is_unconfirmed).await;
             if tiering.check("compare the log with remote storage", partition, compared).is_some()
@@ -146,12 +147,12 @@ impl Comparison<'_> {
             if may_continue(&history.last, &lineage)
                 && self.is_beginning_of(&history, &lineage).await?
             {
-                // A record that is written from now on would have the offset of one that gets metadata.
+                // The log is held, because a record written from now on would take an offset of a segment that is about to be recorded.
                 partition.hold_for_remote_check(end)?;
                 let is_unrecorded: HashSet<_> = unrecorded.iter().map(|it| it.id).collect();
                 let missing = history.whole().filter(|it| is_unrecorded.contains(&it.id));
                 tiering.record_found(&Vec::from_iter(missing)).await?;
-                return self.go_on_after(&history, end, lists).await;
+                return self.continue_after(&history, end, lists).await;
             }
         }
         warn!(
@@ -163,9 +164,9 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// The whole segments in the bucket that the metadata lacks and that may reach the local log, and whether the metadata has one beyond
-    /// the log's end. Either source alone can show that the log is behind, so neither waits for the other.
-    async fn survey(&self, lineage: &Lineage, lists: bool) -> Result<(Vec<Segment>, bool), Error> {
+    /// Returns the whole segments in the bucket that the metadata lacks and that may reach the local log, and whether the metadata has one
+    /// beyond the log's end. Either source alone can show that the log is behind, so neither waits for the other.
+    async fn survey(&self, lineage: &Lineage, lists: bool) -> Result<(Vec<RemoteLogSegment>, bool), Error> {
         let bucket = &self.tiering.remote.bucket;
         let name = self.partition.name();
         let local_start = self.partition.log().local_start_offset();
@@ -206,8 +207,8 @@ impl Comparison<'_> {
         Ok((described.into_iter().flatten().collect(), is_recorded_beyond))
     }
 
-    /// The finished segments that end at or after `offset`.
-    async fn recorded(&self, offset: i64) -> Result<Vec<Segment>, Error> {
+    /// Returns the finished segments of the metadata that end at or after `offset`.
+    async fn recorded(&self, offset: i64) -> Result<Vec<RemoteLogSegment>, Error> {
         if self.tiering.host.image().topic(TOPIC).is_none() {
             return Ok(Vec::new());
         }
@@ -216,7 +217,7 @@ impl Comparison<'_> {
         let scan = move || {
             let mut segments = Vec::new();
             index.scan(id, offset.max(0), |segment| {
-                segments.extend(Some(segment).filter(|it| it.state == State::CopyFinished));
+                segments.extend(Some(segment).filter(|it| it.state == SegmentState::CopyFinished));
                 ControlFlow::Continue(())
             })?;
             Ok(segments)
@@ -224,17 +225,17 @@ impl Comparison<'_> {
         self.tiering.blocking(scan).await
     }
 
-    /// A copy that has a manifest is whole, even if the record of its end is missing.
+    /// Whether the metadata has the segment beyond `CopyStarted`. A copy with a manifest is whole even if the record of its end is missing.
     async fn is_in_metadata(&self, listed: &ListedSegment) -> Result<bool, Error> {
         let index = self.tiering.remote.index();
         let partition = listed.partition();
         let id = listed.id();
         let find = move || Ok(index.segment(partition, id)?);
-        Ok(self.tiering.blocking(find).await?.is_some_and(|it| it.state != State::CopyStarted))
+        Ok(self.tiering.blocking(find).await?.is_some_and(|it| it.state != SegmentState::CopyStarted))
     }
 
-    /// Whether the history has the log's last batch, and all of its local records that it has not deleted.
-    async fn is_beginning_of(&self, history: &History, lineage: &Lineage) -> Result<bool, Error> {
+    /// Whether the history continues this log: it has the log's last batch, and all local records from the history's own start on.
+    async fn is_beginning_of(&self, history: &PartitionHistory, lineage: &Lineage) -> Result<bool, Error> {
         let log = self.partition.log();
         let offset = lineage.end_offset - 1;
         let theirs = &history.lineage;
@@ -257,7 +258,7 @@ impl Comparison<'_> {
         {
             return Ok(false);
         }
-        let holds = |it: &&Segment| it.start_offset <= offset && offset <= it.end_offset;
+        let holds = |it: &&RemoteLogSegment| it.start_offset <= offset && offset <= it.end_offset;
         let Some(segment) = history.whole().find(holds) else {
             return Ok(true);
         };
@@ -273,10 +274,11 @@ impl Comparison<'_> {
         Ok(history::is_same_batch(own, bucket.batch_at(segment, offset).await?) != Some(false))
     }
 
-    /// Records that no copy has may have had the last epoch too, so a log that has lost records takes a later one.
-    async fn go_on_after(
+    /// Continues the log after the history's last segment. Records without a copy may have had that segment's last epoch too, so a log that
+    /// has lost records takes a later one.
+    async fn continue_after(
         &self,
-        history: &History,
+        history: &PartitionHistory,
         end: LeaderEnd,
         has_lost: bool,
     ) -> Result<(), Error> {
@@ -319,8 +321,9 @@ impl Comparison<'_> {
         tiering.blocking(resume).await
     }
 
-    /// Restored metadata gives out producer ids again. With the state of its predecessor, a producer's batch could pass for a duplicate.
-    async fn state_after(&self, segment: &Segment) -> Result<LogState, Error> {
+    /// Returns the log's state after the segment, keeping only producers with open transactions. Restored metadata gives out producer ids
+    /// again, and with its predecessor's state a producer's batch could pass for a duplicate.
+    async fn state_after(&self, segment: &RemoteLogSegment) -> Result<LogState, Error> {
         let files = self.tiering.remote.bucket.aux_state(segment).await?;
         let offset = segment.next_offset();
         let damaged =
@@ -335,7 +338,7 @@ impl Comparison<'_> {
         })
     }
 
-    /// Returns when this broker has applied the new epoch.
+    /// Has the controller raise the leader epoch above `above`. Returns when this broker has applied the new epoch.
     async fn raise_leader_epoch(&self, above: i32) -> Result<(), Error> {
         let host = &self.tiering.host;
         let name = self.partition.name();
@@ -361,7 +364,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Another leader may have written since the comparison began.
+    /// Confirms the log's end, unless the leader epoch has changed: another leader may have written since the comparison began.
     fn confirm(&self, end: LeaderEnd) {
         if self.partition.leader_end().is_some_and(|it| it.leader_epoch == end.leader_epoch) {
             self.partition.confirm_tiered_end();
@@ -369,8 +372,8 @@ impl Comparison<'_> {
     }
 }
 
-/// Whether the segment reaches beyond the log's end, and is not of a leader before the one of the log's last record.
-fn may_continue(segment: &Segment, lineage: &Lineage) -> bool {
+/// Whether the segment reaches beyond the log's end, with a leader epoch that is not older than that of the log's last record.
+fn may_continue(segment: &RemoteLogSegment, lineage: &Lineage) -> bool {
     lineage.end_offset <= segment.end_offset
         && lineage.epoch_at(lineage.end_offset - 1) <= segment.epoch_at(segment.end_offset)
 }

@@ -10,14 +10,14 @@ use network::clock;
 use replication::partition::Partition;
 use storage::log::{LocalSegment, SegmentFiles};
 use tiered::{
-    bucket::{self, Upload},
+    bucket::{self, SegmentUpload},
     lineage::Lineage,
-    segment::{Segment, State},
+    segment::{RemoteLogSegment, SegmentState},
 };
 use tracing::info;
 use uuid::Uuid;
 
-use super::{Error, Tiering, id_of, stats::Operation};
+use super::{Error, Tiering, id_of, stats::RemoteOperation};
 
 impl Tiering {
     /// Copies a sealed segment of a partition that this broker leads in `leader_epoch`.
@@ -35,7 +35,7 @@ impl Tiering {
 
         let copied = self.upload(partition, leader_epoch, lineage, *local).await;
         let size = copied.as_ref().map(|()| local.size_bytes);
-        self.remote.stats.count(&partition.name().topic, Operation::Copy, size);
+        self.remote.stats.count(&partition.name().topic, RemoteOperation::Copy, size);
         copied
     }
 
@@ -54,7 +54,7 @@ impl Tiering {
         check_wanted()?;
         let log = partition.log();
         let files = self.blocking(move || Ok(log.segment_files(&local, clock::now())?)).await?;
-        let segment = Segment {
+        let segment = RemoteLogSegment {
             partition: id_of(partition),
             topic: partition.name().topic.to_string(),
             id: Uuid::new_v4(),
@@ -67,7 +67,7 @@ impl Tiering {
             size_bytes: local.size_bytes,
             custom_metadata: None,
             txn_index_empty: files.txn_index.is_none(),
-            state: State::CopyStarted,
+            state: SegmentState::CopyStarted,
         };
         if segment.epochs.is_empty() {
             let why = format!(
@@ -88,9 +88,9 @@ impl Tiering {
             self.check("delete a failed copy", partition, self.abandon(&segment).await);
             return Err(err);
         }
-        self.record(slice::from_ref(&segment), State::CopyFinished).await?;
+        self.record(slice::from_ref(&segment), SegmentState::CopyFinished).await?;
         // Replicas may have relied on the copy by now, so only the broker that has recorded its deletion deletes it.
-        if self.state_of(&segment).await? != Some(State::CopyFinished) {
+        if self.state_of(&segment).await? != Some(SegmentState::CopyFinished) {
             return Err(Error::Superseded);
         }
         info!(
@@ -103,21 +103,21 @@ impl Tiering {
         Ok(())
     }
 
-    /// Has a copy deleted for which this process has sent no COPY_SEGMENT_FINISHED.
-    async fn abandon(&self, segment: &Segment) -> Result<(), Error> {
+    /// Begins the deletion of a copy for which this process has sent no COPY_SEGMENT_FINISHED.
+    async fn abandon(&self, segment: &RemoteLogSegment) -> Result<(), Error> {
         match self.state_of(segment).await? {
-            Some(State::CopyStarted) => {
-                self.record(slice::from_ref(segment), State::DeleteStarted).await
+            Some(SegmentState::CopyStarted) => {
+                self.record(slice::from_ref(segment), SegmentState::DeleteStarted).await
             }
             // Another broker deletes the segment, and misses the objects that have arrived later.
-            None | Some(State::DeleteStarted) => Ok(self.remote.bucket.delete(segment).await?),
-            Some(State::CopyFinished | State::DeleteFinished) => Ok(()),
+            None | Some(SegmentState::DeleteStarted) => Ok(self.remote.bucket.delete(segment).await?),
+            Some(SegmentState::CopyFinished | SegmentState::DeleteFinished) => Ok(()),
         }
     }
 }
 
-fn upload_of(files: &SegmentFiles) -> Upload {
-    Upload {
+fn upload_of(files: &SegmentFiles) -> SegmentUpload {
+    SegmentUpload {
         log: Arc::clone(&files.log),
         offset_index: files.offset_index.clone(),
         time_index: files.time_index.clone(),

@@ -1,23 +1,23 @@
 //! The deletion of remote segments: DELETE_SEGMENT_STARTED, the objects, DELETE_SEGMENT_FINISHED.
 
-use tiered::segment::{Segment, State};
+use tiered::segment::{RemoteLogSegment, SegmentState};
 use tracing::info;
 
-use super::{Error, Tiering, stats::Operation};
+use super::{Error, Tiering, stats::RemoteOperation};
 
 /// The most segments whose state changes go into one record batch.
 pub(super) const BATCH_MAX: usize = 100;
 
 impl Tiering {
     /// Deletes at most [`BATCH_MAX`] segments of one partition, in their order.
-    pub(super) async fn delete(&self, segments: &[Segment]) -> Result<(), Error> {
+    pub(super) async fn delete(&self, segments: &[RemoteLogSegment]) -> Result<(), Error> {
         if segments.is_empty() {
             return Ok(());
         }
         let expirers = &self.remote.limits.expirers;
         let _expirer = expirers.enter(|| self.setting(|it| it.expiration_threads)).await;
-        let new = segments.iter().filter(|it| it.state != State::DeleteStarted);
-        self.record(&new.cloned().collect::<Vec<_>>(), State::DeleteStarted).await?;
+        let new = segments.iter().filter(|it| it.state != SegmentState::DeleteStarted);
+        self.record(&new.cloned().collect::<Vec<_>>(), SegmentState::DeleteStarted).await?;
 
         let mut count = 0;
         let deleting = async {
@@ -28,13 +28,13 @@ impl Tiering {
             Ok(())
         };
         let deleted = deleting.await;
-        self.record(&segments[..count], State::DeleteFinished).await?;
+        self.record(&segments[..count], SegmentState::DeleteFinished).await?;
         deleted
     }
 
-    async fn delete_objects(&self, segment: &Segment) -> Result<(), Error> {
+    async fn delete_objects(&self, segment: &RemoteLogSegment) -> Result<(), Error> {
         let deleted = self.remote.bucket.delete(segment).await.map_err(Error::from);
-        self.remote.stats.count(&segment.topic, Operation::Delete, deleted.as_ref().map(|()| 0));
+        self.remote.stats.count(&segment.topic, RemoteOperation::Delete, deleted.as_ref().map(|()| 0));
         deleted?;
         info!(
             partition = %format_args!("{}-{}", segment.topic, segment.partition.index),

@@ -6,41 +6,41 @@ use std::fmt;
 
 use protocol::batch::{BatchHeader, HEADER_SIZE};
 
-use super::{Error, in_memory};
-use crate::segment::Segment;
+use super::{Error, to_usize};
+use crate::segment::RemoteLogSegment;
 
 /// Where the bytes under a batch's CRC begin.
 const CRC_START: usize = 21;
 
-pub(super) struct Checker {
-    segment: Segment,
-    /// Where the current batch begins.
+pub(super) struct BatchChecker {
+    segment: RemoteLogSegment,
+    /// The position at which the current batch begins.
     position: u64,
-    /// The offset after the batch before it.
+    /// The offset after the previous batch.
     next_offset: i64,
     previous_epoch: Option<i32>,
-    /// The damage of the batch before it, unless the current batch has the same leader epoch.
-    suspicion: Option<Error>,
-    /// The bytes of a header that is not whole yet.
+    /// The error for the previous batch's unexpected leader epoch. It is dropped if the current batch has the same epoch.
+    epoch_error: Option<Error>,
+    /// The bytes of a header that is not complete yet.
     head: Vec<u8>,
-    body: Option<Body>,
+    body: Option<BatchBody>,
 }
 
-/// A batch whose header has passed.
-struct Body {
+/// A batch whose header has been checked, and whose remaining bytes are still to come.
+struct BatchBody {
     header: BatchHeader,
     missing_bytes: usize,
     crc: u32,
 }
 
-impl Checker {
-    pub(super) fn new(segment: &Segment) -> Checker {
-        Checker {
+impl BatchChecker {
+    pub(super) fn new(segment: &RemoteLogSegment) -> BatchChecker {
+        BatchChecker {
             segment: segment.clone(),
             position: 0,
             next_offset: segment.start_offset,
             previous_epoch: None,
-            suspicion: None,
+            epoch_error: None,
             head: Vec::with_capacity(HEADER_SIZE),
             body: None,
         }
@@ -77,9 +77,9 @@ impl Checker {
         Ok(())
     }
 
-    fn begin(&mut self) -> Result<Body, Error> {
+    fn begin(&mut self) -> Result<BatchBody, Error> {
         let header = BatchHeader::parse(&self.head).map_err(|err| self.damaged(err))?;
-        if header.size > in_memory(self.segment.size_bytes - self.position) {
+        if header.size > to_usize(self.segment.size_bytes - self.position) {
             return Err(self.damaged("it is longer than the rest of the segment"));
         }
         let first = header.base_offset;
@@ -92,13 +92,13 @@ impl Checker {
         }
         let crc = crc32c::crc32c(&self.head[CRC_START..]);
         self.head.clear();
-        Ok(Body { header, missing_bytes: header.size - HEADER_SIZE, crc })
+        Ok(BatchBody { header, missing_bytes: header.size - HEADER_SIZE, crc })
     }
 
-    fn end(&mut self, Body { header, crc, .. }: &Body) -> Result<(), Error> {
+    fn end(&mut self, BatchBody { header, crc, .. }: &BatchBody) -> Result<(), Error> {
         let epoch = header.leader_epoch;
         let is_as_previous = self.previous_epoch == Some(epoch);
-        if let Some(damage) = self.suspicion.take().filter(|_| !is_as_previous) {
+        if let Some(damage) = self.epoch_error.take().filter(|_| !is_as_previous) {
             return Err(damage);
         }
         if *crc != header.crc {
@@ -110,13 +110,13 @@ impl Checker {
             && ![expected, -1].contains(&epoch)
         {
             let why = format!("its leader epoch is {epoch} instead of {expected}");
-            self.suspicion = Some(self.damaged(why));
+            self.epoch_error = Some(self.damaged(why));
         }
         self.position += header.size as u64;
         self.next_offset = header.next_offset();
         self.previous_epoch = Some(epoch);
         let is_last = self.position == self.segment.size_bytes;
-        self.suspicion.take_if(|_| is_last).map_or(Ok(()), Err)
+        self.epoch_error.take_if(|_| is_last).map_or(Ok(()), Err)
     }
 
     pub(super) fn damaged(&self, why: impl fmt::Display) -> Error {

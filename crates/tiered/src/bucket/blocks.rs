@@ -10,43 +10,43 @@ use uuid::Uuid;
 use zstd::stream::raw::{DParameter, Decoder, Operation};
 
 use super::{
-    Error, Shared,
-    cache::{CachedValue, Key, Part, Promise},
-    in_memory,
-    manifest::{Chunks, Manifest},
-    names::Name,
-    settings::Kind,
-    store::Transfer,
+    Error, BucketInner,
+    cache::{CachedValue, CacheKey, CachedPart, EntryPromise},
+    to_usize,
+    manifest::{CompressedChunks, Manifest},
+    names::ObjectName,
+    settings::StoreKind,
+    store::TransferKind,
     upload::PART_SIZE,
 };
 
 pub(super) const BLOCK_SIZE: u64 = 256 << 10;
 
-/// The plug-in's usual chunk. A request for smaller chunks downloads this much.
+/// The usual chunk size of Aiven's plug-in. If an object's chunks are smaller, one request downloads this much.
 const CHUNK_SIZE: u64 = 4 << 20;
 
 /// The plug-in compresses at zstd's default level, whose window is 2 MiB. A damaged frame may demand any size.
 const WINDOW_LOG_MAX: u32 = 23;
 
 /// The `.log` object of one segment.
-pub(super) struct Log {
-    pub(super) shared: Arc<Shared>,
+pub(super) struct LogObject {
+    pub(super) shared: Arc<BucketInner>,
     pub(super) segment_id: Uuid,
-    pub(super) name: Name,
-    /// Before compression.
+    pub(super) name: ObjectName,
+    /// The log's size before compression.
     pub(super) size: u64,
     pub(super) manifest: Arc<CachedValue<Manifest>>,
 }
 
 /// The blocks that one request has yet to deliver, each with its size.
 #[derive(Default)]
-struct Run {
-    promises: VecDeque<(Promise, usize)>,
+struct BlockRun {
+    promises: VecDeque<(EntryPromise, usize)>,
     block: Vec<u8>,
 }
 
-impl Log {
-    /// If the block must be downloaded, so are those up to the position `horizon`, as far as there is room.
+impl LogObject {
+    /// Returns a block. If it must be downloaded, the following blocks up to the position `horizon` are too, as far as the cache has room.
     pub(super) async fn block(
         self: &Arc<Self>,
         number: u64,
@@ -55,18 +55,18 @@ impl Log {
         let size = self.block_size(number);
         let (pending, promise) = self.shared.cache.demand(self.key(number), size).await?;
         if let Some(promise) = promise {
-            let mut run = Run::default();
+            let mut run = BlockRun::default();
             run.promises.push_back((promise, size));
-            self.download_behind(number, horizon, run);
+            self.download_after(number, horizon, run);
         }
         pending.wait().await
     }
 
-    /// Begins to download the blocks behind the one at `position`, unless [`Self::block`] is about to do so.
+    /// Begins to download the blocks after the one at `position`, unless [`Self::block`] is about to do so.
     pub(super) fn read_ahead(self: &Arc<Self>, position: u64, horizon: u64) {
         let number = position / BLOCK_SIZE;
         if self.shared.cache.contains(self.key(number)) {
-            self.download_behind(number, horizon, Run::default());
+            self.download_after(number, horizon, BlockRun::default());
         }
     }
 
@@ -74,8 +74,8 @@ impl Log {
         self.shared.cache.release(self.key(number));
     }
 
-    /// `run` is empty, or holds the block `number`.
-    fn download_behind(self: &Arc<Self>, number: u64, mut horizon: u64, mut run: Run) {
+    /// Starts the downloads of the blocks after `number`, up to the position `horizon`. `run` is empty, or holds the block `number`.
+    fn download_after(self: &Arc<Self>, number: u64, mut horizon: u64, mut run: BlockRun) {
         let cache = &self.shared.cache;
         // A range that crosses the parts of an upload costs the server more.
         let mut run_blocks = PART_SIZE / BLOCK_SIZE;
@@ -118,7 +118,7 @@ impl Log {
         }
     }
 
-    async fn download(self: Arc<Self>, range: Range<u64>, mut run: Run) {
+    async fn download(self: Arc<Self>, range: Range<u64>, mut run: BlockRun) {
         let result = match &self.manifest.chunks {
             None => self.download_plain(range, &mut run).await,
             Some(chunks) => self.download_compressed(chunks, range, &mut run).await,
@@ -129,33 +129,33 @@ impl Log {
         }
     }
 
-    async fn download_plain(&self, range: Range<u64>, run: &mut Run) -> Result<(), Error> {
+    async fn download_plain(&self, range: Range<u64>, run: &mut BlockRun) -> Result<(), Error> {
         let sink = |piece: Bytes| {
-            // A directory's pieces are the blocks. A connection's piece would pin a larger buffer.
+            // A directory delivers whole blocks. A connection's pieces are copied, because they would pin a larger buffer.
             match self.shared.settings.kind {
-                Kind::Directory => run.deliver(piece),
+                StoreKind::Directory => run.deliver(piece),
                 _ => run.copy(&piece),
             }
             Ok(())
         };
         let store = &self.shared.store;
-        store.stream(&self.name, self.size, range, Transfer::Plain, sink).await
+        store.stream(&self.name, self.size, range, TransferKind::Plain, sink).await
     }
 
     async fn download_compressed(
         &self,
-        chunks: &Chunks,
+        chunks: &CompressedChunks,
         range: Range<u64>,
-        run: &mut Run,
+        run: &mut BlockRun,
     ) -> Result<(), Error> {
         let first = range.start / chunks.original_size;
         let end = range.end.div_ceil(chunks.original_size);
         // Invariant: the manifest has a position for each chunk of `self.size` bytes, and one more.
-        let frames = chunks.positions[in_memory(first)]..chunks.positions[in_memory(end)];
+        let frames = chunks.positions[to_usize(first)]..chunks.positions[to_usize(end)];
         let object_size = chunks.positions[chunks.positions.len() - 1];
-        let mut unwanted = in_memory(range.start % chunks.original_size);
+        let mut unwanted = to_usize(range.start % chunks.original_size);
         let damaged = |err| Error::damaged(&self.name, format!("zstd fails: {err}"));
-        // Allocated with the first piece, when the transfer has its memory.
+        // The decoder is allocated with the first piece, when the transfer's memory has been granted.
         let mut state = None;
         let sink = |piece: Bytes| {
             let (decoder, output) = match &mut state {
@@ -176,19 +176,19 @@ impl Log {
             Ok(())
         };
         let store = &self.shared.store;
-        store.stream(&self.name, object_size, frames, Transfer::Compressed, sink).await
+        store.stream(&self.name, object_size, frames, TransferKind::Compressed, sink).await
     }
 
     fn block_size(&self, number: u64) -> usize {
-        in_memory(BLOCK_SIZE.min(self.size - number * BLOCK_SIZE))
+        to_usize(BLOCK_SIZE.min(self.size - number * BLOCK_SIZE))
     }
 
-    fn key(&self, number: u64) -> Key {
-        (self.segment_id, Part::Block(number))
+    fn key(&self, number: u64) -> CacheKey {
+        (self.segment_id, CachedPart::Block(number))
     }
 }
 
-impl Run {
+impl BlockRun {
     fn copy(&mut self, mut bytes: &[u8]) {
         while let Some(&(_, size)) = self.promises.front().filter(|_| !bytes.is_empty()) {
             let missing = size - self.block.len();

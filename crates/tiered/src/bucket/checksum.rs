@@ -1,4 +1,4 @@
-//! The checksums by which an object is compared with what was sent (pure).
+//! The checksums by which an object is compared with the bytes that were sent (pure).
 
 /// A checksum that a store has computed from the bytes that it received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -10,7 +10,7 @@ pub(super) enum Checksum {
 }
 
 /// The size and the CRC-64/NVME of the bytes so far. A build without stores opens no bucket, and needs no CRC.
-pub(super) struct Digest {
+pub(super) struct ObjectDigest {
     size: u64,
     #[cfg(feature = "stores")]
     crc: crc_fast::Digest,
@@ -20,22 +20,22 @@ impl Checksum {
     pub(super) fn matches(self, bytes: &[u8]) -> bool {
         self == match self {
             Checksum::Crc32c(_) => Checksum::Crc32c(crc32c::crc32c(bytes)),
-            Checksum::Crc64(_) => Digest::of(&[bytes]).checksum(),
+            Checksum::Crc64(_) => ObjectDigest::of(&[bytes]).checksum(),
         }
     }
 }
 
-impl Digest {
-    pub(super) fn new() -> Digest {
-        Digest {
+impl ObjectDigest {
+    pub(super) fn new() -> ObjectDigest {
+        ObjectDigest {
             size: 0,
             #[cfg(feature = "stores")]
             crc: crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc64Nvme),
         }
     }
 
-    pub(super) fn of(pieces: &[impl AsRef<[u8]>]) -> Digest {
-        let mut digest = Digest::new();
+    pub(super) fn of(pieces: &[impl AsRef<[u8]>]) -> ObjectDigest {
+        let mut digest = ObjectDigest::new();
         pieces.iter().for_each(|it| digest.update(it.as_ref()));
         digest
     }

@@ -8,17 +8,17 @@ use std::{collections::BTreeMap, fs, path::Path};
 use serde_json::Value;
 
 use super::{
-    Settings,
-    settings::{self as key, AwsProvider, Kind, MACHINE_CREDENTIALS, is_endpoint, is_name},
+    BucketSettings,
+    settings::{self as key, AwsProvider, StoreKind, MACHINE_CREDENTIALS, is_endpoint, is_name},
 };
 
-/// Gives the value of a variable of the environment.
-pub(super) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+/// A function that returns the value of an environment variable.
+pub(super) type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// How to reach a store. It has no `Debug`, because it holds secrets.
+/// The endpoint and the credentials of a store. It has no `Debug`, because it holds secrets.
 #[derive(Default)]
-pub(super) struct Access {
-    /// By the names of `object_store`.
+pub(super) struct StoreAccess {
+    /// The client's options, by the names that `object_store` gives them.
     pub(super) options: BTreeMap<&'static str, String>,
     /// Where the credentials come from, for error messages.
     pub(super) source: String,
@@ -26,29 +26,30 @@ pub(super) struct Access {
     pub(super) secrets: Vec<String>,
 }
 
-impl Settings {
-    /// Why the store would have no usable credentials, with these variables of the environment. It sends no request.
+impl BucketSettings {
+    /// Returns why the store would have no usable credentials with these environment variables, or `None` if it has some. It sends no
+    /// request.
     pub fn missing_credentials(&self, variable: impl Fn(&str) -> Option<String>) -> Option<String> {
-        Access::new(self, &variable).err()
+        StoreAccess::new(self, &variable).err()
     }
 }
 
-impl Access {
-    /// Sends no request. It reads the file of GCS credentials, if there is one.
-    pub(super) fn new(settings: &Settings, variables: Variables<'_>) -> Result<Access, String> {
+impl StoreAccess {
+    /// Collects the options without sending a request. It reads the file of GCS credentials, if there is one.
+    pub(super) fn new(settings: &BucketSettings, variables: EnvLookup<'_>) -> Result<StoreAccess, String> {
         let variables = &|name: &str| {
             let value = variables(name)?.trim().to_owned();
             (!value.is_empty()).then_some(value)
         };
-        let mut access = Access::default();
+        let mut access = StoreAccess::default();
         match settings.kind {
-            Kind::Directory => {}
-            Kind::S3 => {
+            StoreKind::Directory => {}
+            StoreKind::S3 => {
                 access.s3_location(settings, variables)?;
                 access.s3_credentials(settings, variables)?;
             }
-            Kind::Gcs => access.gcs(settings, variables)?,
-            Kind::Azure => access.azure(settings, variables)?,
+            StoreKind::Gcs => access.gcs(settings, variables)?,
+            StoreKind::Azure => access.azure(settings, variables)?,
         }
         // The library panics at a value that cannot be in a header.
         let is_printable = |secret: &String| secret.bytes().all(|it| (b' '..=b'~').contains(&it));
@@ -62,7 +63,7 @@ impl Access {
         }
     }
 
-    fn s3_location(&mut self, settings: &Settings, variables: Variables<'_>) -> Result<(), String> {
+    fn s3_location(&mut self, settings: &BucketSettings, variables: EnvLookup<'_>) -> Result<(), String> {
         let either = |key, names: [&str; 2]| {
             let set = settings.text(key).map(str::to_owned);
             set.or_else(|| names.into_iter().find_map(variables))
@@ -99,15 +100,15 @@ impl Access {
 
     fn s3_credentials(
         &mut self,
-        settings: &Settings,
-        variables: Variables<'_>,
+        settings: &BucketSettings,
+        variables: EnvLookup<'_>,
     ) -> Result<(), String> {
         let may_use = |provider| {
             [Some(AwsProvider::Chain), Some(provider)].contains(&settings.aws_provider())
         };
         let both = |first, second| variables(first).zip(variables(second));
         if let Some(id) = settings.text(key::AWS_KEY_ID) {
-            self.source = format!("{} and {}", full(key::AWS_KEY_ID), full(key::AWS_SECRET));
+            self.source = format!("{} and {}", full_key(key::AWS_KEY_ID), full_key(key::AWS_SECRET));
             self.set_secret("access_key_id", Some(id));
             self.set_secret("secret_access_key", settings.text(key::AWS_SECRET));
             self.set_secret("token", settings.text(key::AWS_TOKEN));
@@ -131,10 +132,10 @@ impl Access {
         } else {
             let missing = format!(
                 "S3 has no credentials: set {} and {}, or the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN",
-                full(key::AWS_KEY_ID),
-                full(key::AWS_SECRET)
+                full_key(key::AWS_KEY_ID),
+                full_key(key::AWS_SECRET)
             );
-            self.machine(settings, &missing)?;
+            self.use_machine_identity(settings, &missing)?;
             let relative = variables("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
             let pod = both(
                 "AWS_CONTAINER_CREDENTIALS_FULL_URI",
@@ -146,27 +147,27 @@ impl Access {
                 self.set("container_credentials_full_uri", url);
                 self.set("container_authorization_token_file", token_file);
             } else if !may_use(AwsProvider::Instance) {
-                let class = full(key::AWS_PROVIDER);
+                let class = full_key(key::AWS_PROVIDER);
                 return Err(format!("the variables that {class} needs are not set"));
             }
         }
         Ok(())
     }
 
-    fn gcs(&mut self, settings: &Settings, variables: Variables<'_>) -> Result<(), String> {
+    fn gcs(&mut self, settings: &BucketSettings, variables: EnvLookup<'_>) -> Result<(), String> {
         self.set("bucket", settings.text(key::GCS_BUCKET));
         let url = settings.text(key::GCS_ENDPOINT);
         self.set("base_url", url.map(|url| url.trim_end_matches('/')));
         let of_gcloud = variables("HOME")
             .map(|home| format!("{home}/.config/gcloud/application_default_credentials.json"));
         let (source, path) = if let Some(json) = settings.text(key::GCS_JSON) {
-            self.source = full(key::GCS_JSON);
+            self.source = full_key(key::GCS_JSON);
             return self.gcs_json(json, None);
         } else if let Some(path) = settings.text(key::GCS_PATH) {
-            (full(key::GCS_PATH), path.to_owned())
+            (full_key(key::GCS_PATH), path.to_owned())
         } else if settings.flag(key::GCS_DEFAULT) == Some(false) {
-            // The plug-in's way to reach an emulator. The empty token keeps the library from looking for credentials.
-            self.source = full(key::GCS_DEFAULT);
+            // This is the plug-in's way to reach an emulator. The empty token keeps the library from looking for credentials.
+            self.source = full_key(key::GCS_DEFAULT);
             self.set("skip_signature", Some("true"));
             self.set("bearer_token", Some(""));
             return Ok(());
@@ -177,10 +178,10 @@ impl Access {
         } else {
             let missing = format!(
                 "GCS has no credentials: set {} or {}, or the variable GOOGLE_APPLICATION_CREDENTIALS",
-                full(key::GCS_PATH),
-                full(key::GCS_JSON)
+                full_key(key::GCS_PATH),
+                full_key(key::GCS_JSON)
             );
-            return self.machine(settings, &missing);
+            return self.use_machine_identity(settings, &missing);
         };
         self.source = source;
         let json = fs::read_to_string(&path)
@@ -211,7 +212,7 @@ impl Access {
         Ok(())
     }
 
-    fn azure(&mut self, settings: &Settings, variables: Variables<'_>) -> Result<(), String> {
+    fn azure(&mut self, settings: &BucketSettings, variables: EnvLookup<'_>) -> Result<(), String> {
         self.set("container_name", settings.text(key::AZURE_CONTAINER));
         let set = |key| settings.text(key).map(str::to_owned);
         let any = |names: &[&str]| names.iter().copied().find_map(variables);
@@ -221,9 +222,9 @@ impl Access {
         let mut sas = set(key::AZURE_SAS);
         let mut connection = set(key::AZURE_CONNECTION);
         self.source = match (&connection, &access_key, &sas) {
-            (Some(_), ..) => full(key::AZURE_CONNECTION),
-            (_, Some(_), _) => full(key::AZURE_KEY),
-            (.., Some(_)) => full(key::AZURE_SAS),
+            (Some(_), ..) => full_key(key::AZURE_CONNECTION),
+            (_, Some(_), _) => full_key(key::AZURE_KEY),
+            (.., Some(_)) => full_key(key::AZURE_SAS),
             _ => {
                 connection = variables("AZURE_STORAGE_CONNECTION_STRING")
                     .filter(|_| account.is_none() && url.is_none());
@@ -253,7 +254,7 @@ impl Access {
             // Only the default endpoint and a key's signature need the name.
             .or_else(|| (url.is_some() && access_key.is_none()).then(|| "unnamed".into()))
             .filter(|account| is_name(account))
-            .ok_or_else(|| format!("Azure has no account: set {}", full(key::AZURE_ACCOUNT)))?;
+            .ok_or_else(|| format!("Azure has no account: set {}", full_key(key::AZURE_ACCOUNT)))?;
         self.set("account_name", Some(account));
         self.set("endpoint", url);
 
@@ -266,7 +267,7 @@ impl Access {
         } else if let Some(sas) = sas {
             let signatures = sas.split(['?', '&']).filter_map(|it| it.strip_prefix("sig="));
             for signature in signatures {
-                // A server may repeat it with or without its escapes.
+                // A server may repeat the signature with or without its escapes.
                 let escapes = [("%2B", "+"), ("%2F", "/"), ("%3D", "=")].iter();
                 let plain = escapes.fold(signature.to_owned(), |text, (escape, plain)| {
                     let text = text.replace(escape, plain);
@@ -290,11 +291,11 @@ impl Access {
         } else {
             let missing = format!(
                 "Azure has no credentials: set {}, {} or {}, or the variables of a service principal or a workload identity",
-                full(key::AZURE_KEY),
-                full(key::AZURE_SAS),
-                full(key::AZURE_CONNECTION)
+                full_key(key::AZURE_KEY),
+                full_key(key::AZURE_SAS),
+                full_key(key::AZURE_CONNECTION)
             );
-            self.machine(settings, &missing)?;
+            self.use_machine_identity(settings, &missing)?;
             self.set("client_id", variables("AZURE_CLIENT_ID"));
             self.set("msi_endpoint", variables("IDENTITY_ENDPOINT"));
             "managed_identity"
@@ -303,9 +304,9 @@ impl Access {
         Ok(())
     }
 
-    /// The only way to an `Access` without credentials. No variable can open it.
-    fn machine(&mut self, settings: &Settings, missing: &str) -> Result<(), String> {
-        let switch = full(MACHINE_CREDENTIALS);
+    /// Selects the machine's identity if the settings allow it. No variable can, and this is the only way to do without credentials.
+    fn use_machine_identity(&mut self, settings: &BucketSettings, missing: &str) -> Result<(), String> {
+        let switch = full_key(MACHINE_CREDENTIALS);
         if settings.flag(MACHINE_CREDENTIALS) != Some(true) {
             return Err(format!("{missing}, or {switch}=true for the machine's own identity"));
         }
@@ -333,6 +334,6 @@ fn endpoint(url: Option<String>, source: &str) -> Result<Option<String>, String>
     }
 }
 
-pub(super) fn full(key: &str) -> String {
+pub(super) fn full_key(key: &str) -> String {
     format!("rsm.config.{key}")
 }

@@ -6,14 +6,14 @@ use protocol::batch::BatchHeader;
 
 use super::{Bucket, Error, indexes, manifest::IndexFile};
 use crate::{
-    history::{self, History},
-    segment::Segment,
+    history::{self, PartitionHistory},
+    segment::RemoteLogSegment,
 };
 
 impl Bucket {
-    /// The histories of finished segments of one partition, the one with the latest upload first. Damage is no error: leader epochs alone
-    /// then decide.
-    pub async fn histories(&self, segments: &[Segment]) -> Result<Vec<History>, Error> {
+    /// Returns the histories of one partition's finished segments, the one with the latest upload first. Damage is no error: leader epochs
+    /// alone then decide.
+    pub async fn histories(&self, segments: &[RemoteLogSegment]) -> Result<Vec<PartitionHistory>, Error> {
         let mut conflicts = Vec::new();
         for overlap in history::overlaps(segments) {
             let [one, other] = overlap.segments;
@@ -29,7 +29,7 @@ impl Bucket {
         {
             let epoch_file = indexes::uncached(&self.0, last, IndexFile::LeaderEpochs).await;
             let epoch_file = unless_damaged(self.0.forget_if_damaged(last, epoch_file))?;
-            let history = History::of(last, segments, &conflicts, &epoch_file.unwrap_or_default());
+            let history = PartitionHistory::of(last, segments, &conflicts, &epoch_file.unwrap_or_default());
             assigned.extend(history.whole().chain([last]).map(|it| it.id));
             histories.push(history);
         }
@@ -37,10 +37,10 @@ impl Bucket {
         Ok(histories)
     }
 
-    /// The header of the batch that holds `offset` or follows it. `None` if the segment has none, or is damaged there.
+    /// Returns the header of the batch that holds `offset` or follows it, or `None` if the segment has none or is damaged there.
     pub async fn batch_at(
         &self,
-        segment: &Segment,
+        segment: &RemoteLogSegment,
         offset: i64,
     ) -> Result<Option<BatchHeader>, Error> {
         let bytes = unless_damaged(self.read(segment, offset, i64::MAX, 1).await)?;

@@ -12,42 +12,42 @@ use storage::{
 };
 
 use super::{
-    Error, Shared,
-    cache::{CachedValue, Part},
-    in_memory,
+    Error, BucketInner,
+    cache::{CachedValue, CachedPart},
+    to_usize,
     manifest::{self, IndexFile, Manifest},
-    names::Name,
+    names::ObjectName,
 };
-use crate::segment::Segment;
+use crate::segment::RemoteLogSegment;
 
-/// The entries of an index that are kept: one for each 128 KiB of a segment of 1 GiB.
+/// The most entries of an index that are kept: one for each 128 KiB of a segment of 1 GiB.
 const ENTRIES_MAX: usize = 8192;
 
 /// The room for a manifest until its size is known.
 const MANIFEST_ESTIMATE: usize = 16 << 10;
 
 pub(super) async fn manifest(
-    shared: &Arc<Shared>,
-    segment: &Segment,
+    shared: &Arc<BucketInner>,
+    segment: &RemoteLogSegment,
 ) -> Result<Arc<CachedValue<Manifest>>, Error> {
-    let load = |shared: Arc<Shared>, segment: Segment| async move {
+    let load = |shared: Arc<BucketInner>, segment: RemoteLogSegment| async move {
         let name = shared.layout.names(&segment)?.manifest;
         let bytes = shared.store.whole(&name, manifest::SIZE_MAX).await?;
         let manifest =
             Manifest::decode(&bytes, &segment).map_err(|why| Error::damaged(&name, why))?;
         Ok((manifest.memory_bytes(), manifest))
     };
-    cached(shared, segment, Part::Manifest, MANIFEST_ESTIMATE, load).await
+    cached(shared, segment, CachedPart::Manifest, MANIFEST_ESTIMATE, load).await
 }
 
-/// The offset and the position of the last entry whose batches all lie below `offset`.
+/// Returns the offset and the position of the last index entry whose batches all lie below `offset`, if any.
 pub(super) async fn entry_below(
-    shared: &Arc<Shared>,
-    segment: &Segment,
+    shared: &Arc<BucketInner>,
+    segment: &RemoteLogSegment,
     offset: i64,
 ) -> Result<Option<(i64, u64)>, Error> {
-    let decode = |bytes: &[u8], _: &Segment| Some(thinned::<OffsetEntry>(decode_ascending(bytes)));
-    let entries = entries(shared, segment, Part::Offsets, IndexFile::Offsets, decode).await?;
+    let decode = |bytes: &[u8], _: &RemoteLogSegment| Some(thinned::<OffsetEntry>(decode_ascending(bytes)));
+    let entries = entries(shared, segment, CachedPart::Offsets, IndexFile::Offsets, decode).await?;
     let offset_of = |entry: &OffsetEntry| absolute(segment, entry.relative_offset);
     let count = entries.partition_point(|entry| offset_of(entry) < offset);
     // An entry beyond the log is ignored, as a missing one is: the read then begins earlier.
@@ -57,14 +57,14 @@ pub(super) async fn entry_below(
     }))
 }
 
-/// An offset up to which all records are older than `timestamp`.
+/// Returns an offset up to which all records are older than `timestamp`, or `None` if the time index has none.
 pub(super) async fn offset_older_than(
-    shared: &Arc<Shared>,
-    segment: &Segment,
+    shared: &Arc<BucketInner>,
+    segment: &RemoteLogSegment,
     timestamp: i64,
 ) -> Result<Option<i64>, Error> {
-    let decode = |bytes: &[u8], _: &Segment| Some(thinned::<TimeEntry>(decode_ascending(bytes)));
-    let entries = entries(shared, segment, Part::Times, IndexFile::Times, decode).await?;
+    let decode = |bytes: &[u8], _: &RemoteLogSegment| Some(thinned::<TimeEntry>(decode_ascending(bytes)));
+    let entries = entries(shared, segment, CachedPart::Times, IndexFile::Times, decode).await?;
     let count = entries.partition_point(|entry| entry.timestamp < timestamp);
     let older = entries[..count].iter().rev();
     let mut offsets = older.map(|entry| absolute(segment, entry.relative_offset));
@@ -72,24 +72,24 @@ pub(super) async fn offset_older_than(
 }
 
 pub(super) async fn aborted(
-    shared: &Arc<Shared>,
-    segment: &Segment,
+    shared: &Arc<BucketInner>,
+    segment: &RemoteLogSegment,
 ) -> Result<Arc<[AbortedTxn]>, Error> {
     // A lost entry would show aborted records to consumers, so every entry must be valid.
-    let decode = |bytes: &[u8], segment: &Segment| {
+    let decode = |bytes: &[u8], segment: &RemoteLogSegment| {
         let entries = aborted::decode_all(bytes);
         let offsets = segment.start_offset..=segment.end_offset;
         let is_whole = entries.len() * aborted::ENTRY_SIZE == bytes.len();
         let is_inside = entries.iter().all(|it| offsets.contains(&it.last_offset));
         (is_whole && is_inside).then(|| entries.into())
     };
-    let entries = entries(shared, segment, Part::Aborted, IndexFile::Aborted, decode).await?;
+    let entries = entries(shared, segment, CachedPart::Aborted, IndexFile::Aborted, decode).await?;
     Ok(Arc::clone(&**entries))
 }
 
 pub(super) async fn uncached(
-    shared: &Arc<Shared>,
-    segment: &Segment,
+    shared: &Arc<BucketInner>,
+    segment: &RemoteLogSegment,
     file: IndexFile,
 ) -> Result<Bytes, Error> {
     let manifest = manifest(shared, segment).await?;
@@ -98,17 +98,17 @@ pub(super) async fn uncached(
 }
 
 async fn entries<E: Send + Sync + 'static>(
-    shared: &Arc<Shared>,
-    segment: &Segment,
-    part: Part,
+    shared: &Arc<BucketInner>,
+    segment: &RemoteLogSegment,
+    part: CachedPart,
     file: IndexFile,
-    decode: impl FnOnce(&[u8], &Segment) -> Option<Arc<[E]>> + Send + 'static,
+    decode: impl FnOnce(&[u8], &RemoteLogSegment) -> Option<Arc<[E]>> + Send + 'static,
 ) -> Result<Arc<CachedValue<Arc<[E]>>>, Error> {
     let manifest = manifest(shared, segment).await?;
     let range = &manifest.file(file).range;
     // The file and its entries are in memory together for a moment.
-    let estimate = 2 * in_memory(range.end - range.start);
-    let load = |shared: Arc<Shared>, segment: Segment| async move {
+    let estimate = 2 * to_usize(range.end - range.start);
+    let load = |shared: Arc<BucketInner>, segment: RemoteLogSegment| async move {
         let name = shared.layout.names(&segment)?.indexes;
         let bytes = download(&shared, &name, &manifest, file).await?;
         let entries = decode(&bytes, &segment)
@@ -118,13 +118,13 @@ async fn entries<E: Send + Sync + 'static>(
     cached(shared, segment, part, estimate, load).await
 }
 
-/// `load` returns the value's size in memory, and the value. It runs to its end even if the caller is dropped.
+/// Returns a part from the cache, or else from `load`, which also returns its size in memory. The load goes on if the caller is dropped.
 async fn cached<T, F>(
-    shared: &Arc<Shared>,
-    segment: &Segment,
-    part: Part,
+    shared: &Arc<BucketInner>,
+    segment: &RemoteLogSegment,
+    part: CachedPart,
     estimate: usize,
-    load: impl FnOnce(Arc<Shared>, Segment) -> F,
+    load: impl FnOnce(Arc<BucketInner>, RemoteLogSegment) -> F,
 ) -> Result<Arc<CachedValue<T>>, Error>
 where
     T: Send + Sync + 'static,
@@ -145,8 +145,8 @@ where
 }
 
 async fn download(
-    shared: &Shared,
-    name: &Name,
+    shared: &BucketInner,
+    name: &ObjectName,
     manifest: &Manifest,
     file: IndexFile,
 ) -> Result<Vec<u8>, Error> {
@@ -165,6 +165,6 @@ fn thinned<E>(entries: Vec<E>) -> Arc<[E]> {
     entries.into_iter().step_by(step).collect()
 }
 
-fn absolute(segment: &Segment, relative_offset: i32) -> i64 {
+fn absolute(segment: &RemoteLogSegment, relative_offset: i32) -> i64 {
     segment.start_offset.saturating_add(relative_offset.into())
 }

@@ -14,11 +14,11 @@ use storage::{
 use uuid::Uuid;
 
 use super::{
-    Bucket, Error, IndexFiles, in_memory, indexes,
+    Bucket, Error, IndexFiles, to_usize, indexes,
     manifest::{self, IndexFile, Manifest},
-    names::{self, Names},
+    names::{self, ObjectNames},
 };
-use crate::segment::{PartitionId, Segment, State};
+use crate::segment::{PartitionId, RemoteLogSegment, SegmentState};
 
 /// The size of the pieces of [`Bucket::batches`], unless one batch is larger.
 const PIECE_SIZE: usize = 1 << 20;
@@ -27,14 +27,14 @@ const PIECE_SIZE: usize = 1 << 20;
 #[derive(Debug)]
 pub struct ListedSegment {
     /// Only the fields that decide the objects' names are filled in.
-    pub(super) named: Segment,
-    pub(super) names: Names,
+    pub(super) named: RemoteLogSegment,
+    pub(super) names: ObjectNames,
     /// The sizes of the log, the indexes and the manifest. `None` if the object was not found.
     sizes: [Option<u64>; 3],
 }
 
 impl Bucket {
-    /// The segments of one topic name or of all, by partition and start offset. Objects with names of another form are left out.
+    /// Lists the segments of one topic name or of all, by partition and start offset. Objects with names of another form are left out.
     ///
     /// `key_prefix` replaces `key.prefix`, and becomes the custom metadata of the segments. `on_object` is called for each object.
     pub async fn inventory(
@@ -49,7 +49,7 @@ impl Bucket {
         Ok(listed)
     }
 
-    /// The segments of one partition, by start offset.
+    /// Lists the segments of one partition, by start offset.
     pub async fn inventory_of(
         &self,
         topic: &str,
@@ -59,7 +59,7 @@ impl Bucket {
         self.list_segments(None, &start, || ()).await
     }
 
-    /// `start` is the beginning of the keys after their prefix.
+    /// Lists the segments whose keys, after their prefix, begin with `start`.
     async fn list_segments(
         &self,
         key_prefix: Option<&str>,
@@ -88,11 +88,11 @@ impl Bucket {
         Ok(found.into_values().collect())
     }
 
-    /// The metadata of a listed segment, from its manifest. Its state is [`State::CopyFinished`].
+    /// Reads the metadata of a listed segment from its manifest. Its state is [`SegmentState::CopyFinished`].
     ///
     /// # Errors
     /// [`Error::Damaged`] unless the three objects exist, with the sizes that the manifest gives.
-    pub async fn describe(&self, listed: &ListedSegment) -> Result<Segment, Error> {
+    pub async fn describe(&self, listed: &ListedSegment) -> Result<RemoteLogSegment, Error> {
         let name = &listed.names.manifest;
         let bytes = self.0.store.whole(name, manifest::SIZE_MAX).await?;
         let described = manifest::describe(&bytes, &listed.named);
@@ -104,7 +104,7 @@ impl Bucket {
     /// Checks the segment's manifest, and the sizes of its other objects. `listed` saves the requests for the sizes.
     pub async fn check_objects(
         &self,
-        segment: &Segment,
+        segment: &RemoteLogSegment,
         listed: Option<&ListedSegment>,
     ) -> Result<(), Error> {
         let name = self.0.layout.names(segment)?.manifest;
@@ -115,7 +115,7 @@ impl Bucket {
     }
 
     /// Reads and checks all batches and index files of the segment.
-    pub async fn check_contents(&self, segment: &Segment) -> Result<(), Error> {
+    pub async fn check_contents(&self, segment: &RemoteLogSegment) -> Result<(), Error> {
         let names = self.0.layout.names(segment)?;
         let files = self.check_index_files(segment).await?;
         let entries = decode_ascending::<OffsetEntry>(&files.offset_index).into_iter();
@@ -143,8 +143,9 @@ impl Bucket {
         }
     }
 
-    /// A damaged transaction index would show aborted records, and the plug-in's manifest has no checksum for it.
-    pub(super) async fn check_index_files(&self, segment: &Segment) -> Result<IndexFiles, Error> {
+    /// Downloads and checks the index files. A damaged transaction index would show aborted records, and the plug-in's manifest has no
+    /// checksum for it.
+    pub(super) async fn check_index_files(&self, segment: &RemoteLogSegment) -> Result<IndexFiles, Error> {
         let files = self.index_files(segment).await?;
         let name = self.0.layout.names(segment)?.indexes;
         decode_snapshot(&files.producer_snapshot).map_err(|why| Error::damaged(&name, why))?;
@@ -152,15 +153,15 @@ impl Bucket {
         Ok(files)
     }
 
-    /// All index files of the segment, by one download.
-    pub async fn index_files(&self, segment: &Segment) -> Result<IndexFiles, Error> {
+    /// Returns all index files of the segment, from one download.
+    pub async fn index_files(&self, segment: &RemoteLogSegment) -> Result<IndexFiles, Error> {
         let manifest = indexes::manifest(&self.0, segment).await?;
         let name = self.0.layout.names(segment)?.indexes;
         let size = manifest.indexes_size;
         let all = Bytes::from(self.0.store.range(&name, size, 0..size).await?);
         let file = |file| {
             let extent = manifest.file(file);
-            let bytes = all.slice(in_memory(extent.range.start)..in_memory(extent.range.end));
+            let bytes = all.slice(to_usize(extent.range.start)..to_usize(extent.range.end));
             if extent.crc.is_some_and(|crc| crc != crc32c::crc32c(&bytes)) {
                 let why = format!("the index {file:?} does not have the checksum in the manifest");
                 return Err(Error::damaged(&name, why));
@@ -176,10 +177,10 @@ impl Bucket {
         })
     }
 
-    /// The segment's batches below the offset `end`, checked, in pieces of whole batches.
+    /// Returns the segment's checked batches below the offset `end`, in pieces of whole batches.
     pub fn batches<'a>(
         &'a self,
-        segment: &'a Segment,
+        segment: &'a RemoteLogSegment,
         end: i64,
     ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'a {
         stream::try_unfold(segment.start_offset, move |offset| async move {
@@ -206,7 +207,7 @@ impl Bucket {
 
     async fn check_sizes(
         &self,
-        segment: &Segment,
+        segment: &RemoteLogSegment,
         manifest: &Manifest,
         listed: Option<&ListedSegment>,
     ) -> Result<(), Error> {
@@ -249,7 +250,7 @@ impl ListedSegment {
         self.named.start_offset
     }
 
-    /// The size of the object with the records, if it was found.
+    /// Returns the size of the object with the records, or `None` if it was not found.
     pub fn log_size_bytes(&self) -> Option<u64> {
         self.sizes[0]
     }
@@ -276,7 +277,7 @@ impl fmt::Display for ListedSegment {
     }
 }
 
-/// The headers of the whole batches at the start of `bytes`.
+/// Returns the headers of the whole batches at the start of `bytes`.
 fn headers(mut bytes: &[u8]) -> impl Iterator<Item = BatchHeader> {
     std::iter::from_fn(move || {
         let header = BatchHeader::parse(bytes).ok()?;
@@ -285,11 +286,11 @@ fn headers(mut bytes: &[u8]) -> impl Iterator<Item = BatchHeader> {
     })
 }
 
-/// A segment with only the fields that are in the name of its object. `key` lacks the key prefix.
-fn named_by(key: &str) -> Option<Segment> {
+/// Returns a segment with only the fields that an object's name has, or `None` for another form of name. `key` lacks the key prefix.
+fn named_by(key: &str) -> Option<RemoteLogSegment> {
     let (topic, partition, file) = names::parse_directory(key)?;
     let (start_offset, id) = names::parse(file)?;
-    Some(Segment {
+    Some(RemoteLogSegment {
         partition,
         topic: topic.to_owned(),
         id,
@@ -302,6 +303,6 @@ fn named_by(key: &str) -> Option<Segment> {
         size_bytes: 0,
         custom_metadata: None,
         txn_index_empty: false,
-        state: State::CopyFinished,
+        state: SegmentState::CopyFinished,
     })
 }

@@ -11,18 +11,18 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use storage::properties::encode_uuid;
 
-use crate::segment::Segment;
+use crate::segment::RemoteLogSegment;
 
 /// The largest manifest that is read. One of 1 KiB is usual.
 pub(super) const SIZE_MAX: u64 = 1 << 20;
 
-/// Enough for chunks of 8 KiB in the largest segment.
+/// The most chunks of a log. It is enough for chunks of 8 KiB in the largest segment.
 const CHUNK_COUNT_MAX: usize = 1 << 18;
 
 /// The largest index file that is read. A producer snapshot of this size has over 5 million producers.
 const INDEX_SIZE_MAX: u64 = 256 << 20;
 
-/// No log reaches this offset. It leaves room for the offsets behind a described segment.
+/// No log reaches this offset. It leaves room for the offsets after a described segment.
 pub(super) const OFFSET_MAX: i64 = 1 << 62;
 
 /// The files in the `.indexes` object, in their order.
@@ -40,17 +40,17 @@ const FIELDS: [&str; 5] = ["offset", "timestamp", "producerSnapshot", "leaderEpo
 
 #[derive(Debug)]
 pub(super) struct Manifest {
-    /// `None` for a plain log.
-    pub(super) chunks: Option<Chunks>,
+    /// `None` if the log is not compressed.
+    pub(super) chunks: Option<CompressedChunks>,
     /// The size of the `.indexes` object.
     pub(super) indexes_size: u64,
-    files: [Extent; 5],
+    files: [IndexExtent; 5],
 }
 
-/// A compressed log is a row of zstd frames, one for each chunk of the original.
+/// The layout of a compressed log, which is a sequence of zstd frames, one for each chunk of the original.
 #[derive(Debug)]
-pub(super) struct Chunks {
-    /// The size of each chunk but the last, before compression. Positive.
+pub(super) struct CompressedChunks {
+    /// The size of each chunk but the last, before compression. It is positive.
     pub(super) original_size: u64,
     /// Where each frame begins, and then the object's size.
     pub(super) positions: Vec<u64>,
@@ -58,9 +58,9 @@ pub(super) struct Chunks {
 
 /// An index file in the `.indexes` object. An absent file is an empty one.
 #[derive(Debug, Default)]
-pub(super) struct Extent {
+pub(super) struct IndexExtent {
     pub(super) range: Range<u64>,
-    /// The plug-in writes none.
+    /// The file's CRC-32C. Manifests of Aiven's plug-in have none.
     pub(super) crc: Option<u32>,
 }
 
@@ -104,7 +104,7 @@ struct StoredId {
 /// The fields that repeat the segment's metadata. Reads do not need them.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Description {
+struct DescribingManifest {
     chunk_index: ChunkIndex,
     remote_log_segment_metadata: DescribedSegment,
 }
@@ -120,12 +120,13 @@ struct DescribedSegment {
     segment_leader_epochs: BTreeMap<i32, i64>,
 }
 
-/// The segment that a manifest describes. `named` has the fields that are in the manifest's name. Fails as [`Manifest::decode`] does.
-pub(super) fn describe(bytes: &[u8], named: &Segment) -> Result<(Segment, Manifest), String> {
-    let description: Description = serde_json::from_slice(bytes)
+/// Returns the segment that a manifest describes. `named` has the fields that are in the manifest's name. Fails as [`Manifest::decode`]
+/// does.
+pub(super) fn describe(bytes: &[u8], named: &RemoteLogSegment) -> Result<(RemoteLogSegment, Manifest), String> {
+    let description: DescribingManifest = serde_json::from_slice(bytes)
         .map_err(|err| format!("it does not describe its segment, at column {}", err.column()))?;
     let stored = description.remote_log_segment_metadata;
-    let mut segment = Segment {
+    let mut segment = RemoteLogSegment {
         end_offset: stored.end_offset,
         broker_id: stored.broker_id,
         max_timestamp_ms: stored.max_timestamp_ms,
@@ -150,8 +151,8 @@ pub(super) fn describe(bytes: &[u8], named: &Segment) -> Result<(Segment, Manife
     Ok((segment, manifest))
 }
 
-/// The manifest of a plain log. `files` are in the order of [`IndexFile`].
-pub(super) fn encode(segment: &Segment, chunk_size: u64, files: &[Option<Bytes>; 5]) -> Bytes {
+/// Encodes the manifest of an uncompressed log. `files` are in the order of [`IndexFile`].
+pub(super) fn encode(segment: &RemoteLogSegment, chunk_size: u64, files: &[Option<Bytes>; 5]) -> Bytes {
     let mut extents = json!({});
     let mut crcs = json!({});
     let mut position = 0;
@@ -196,9 +197,8 @@ pub(super) fn encode(segment: &Segment, chunk_size: u64, files: &[Option<Bytes>;
 }
 
 impl Manifest {
-    /// # Errors
-    /// Why the bytes are not a readable manifest of this segment. The text quotes none of them.
-    pub(super) fn decode(bytes: &[u8], segment: &Segment) -> Result<Manifest, String> {
+    /// Decodes the manifest of this segment. An error says why the bytes are not that, and quotes none of them.
+    pub(super) fn decode(bytes: &[u8], segment: &RemoteLogSegment) -> Result<Manifest, String> {
         let stored: StoredManifest = serde_json::from_slice(bytes)
             .map_err(|err| format!("it is no manifest, at column {}", err.column()))?;
         let index = &stored.chunk_index;
@@ -221,10 +221,10 @@ impl Manifest {
         }
         let chunks = match (stored.compression, &index.transformed_chunks) {
             (false, None) => None,
-            _ => Some(Chunks::decode(index).ok_or("its list of compressed chunks is invalid")?),
+            _ => Some(CompressedChunks::decode(index).ok_or("its list of compressed chunks is invalid")?),
         };
         let crcs = metadata.as_ref().and_then(|it| it.index_crc32c.as_ref());
-        let mut files: [Extent; 5] = Default::default();
+        let mut files: [IndexExtent; 5] = Default::default();
         let mut end = 0;
         for (field, file) in FIELDS.into_iter().zip(&mut files) {
             let size = match stored.segment_indexes.get(field) {
@@ -242,7 +242,7 @@ impl Manifest {
         Ok(Manifest { chunks, indexes_size: end, files })
     }
 
-    pub(super) fn file(&self, file: IndexFile) -> &Extent {
+    pub(super) fn file(&self, file: IndexFile) -> &IndexExtent {
         &self.files[file as usize]
     }
 
@@ -252,10 +252,10 @@ impl Manifest {
     }
 }
 
-impl Chunks {
+impl CompressedChunks {
     /// The sizes are base64 of zstd of: their count (4 bytes), the smallest (4), a width (1), each size but the last minus the
     /// smallest, and the last size (4). A single size follows the count directly.
-    fn decode(index: &ChunkIndex) -> Option<Chunks> {
+    fn decode(index: &ChunkIndex) -> Option<CompressedChunks> {
         let packed = STANDARD.decode(index.transformed_chunks.as_ref()?).ok()?;
         let sizes = zstd::bulk::decompress(&packed, 4 * CHUNK_COUNT_MAX + 9).ok()?;
         let mut sizes = &sizes[..];
@@ -281,6 +281,6 @@ impl Chunks {
         }
         positions
             .is_sorted_by(|a, b| a < b)
-            .then_some(Chunks { original_size: original_size.into(), positions })
+            .then_some(CompressedChunks { original_size: original_size.into(), positions })
     }
 }

@@ -12,10 +12,10 @@ use storage::properties::{decode_uuid, encode_uuid};
 use uuid::Uuid;
 
 use super::{
-    Error, Settings,
+    Error, BucketSettings,
     settings::{KEY_PREFIX, KEY_PREFIX_MASK, is_object_name},
 };
-use crate::segment::{PartitionId, Segment};
+use crate::segment::{PartitionId, RemoteLogSegment};
 
 /// The length of an encoded topic id.
 const ID_SIZE: usize = 22;
@@ -26,35 +26,36 @@ const SUFFIXES: [&str; 3] = ["log", "indexes", "rsm-manifest"];
 const PREFIX_TAG: usize = 1;
 const KEY_TAG: usize = 2;
 
-pub(super) struct Layout {
+pub(super) struct KeyLayout {
     prefix: String,
     is_masked: bool,
 }
 
 /// The name of an object or a directory, which cannot lead out of the bucket. `Display` and `Debug` obey `key.prefix.mask`.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Name {
+pub(super) struct ObjectName {
     key: String,
     masked_size: usize,
 }
 
 #[derive(Debug)]
-pub(super) struct Names {
-    pub(super) log: Name,
-    pub(super) indexes: Name,
-    pub(super) manifest: Name,
+pub(super) struct ObjectNames {
+    pub(super) log: ObjectName,
+    pub(super) indexes: ObjectName,
+    pub(super) manifest: ObjectName,
 }
 
-impl Layout {
-    pub(super) fn new(settings: &Settings) -> Layout {
-        Layout {
+impl KeyLayout {
+    pub(super) fn new(settings: &BucketSettings) -> KeyLayout {
+        KeyLayout {
             prefix: settings.text(KEY_PREFIX).unwrap_or_default().to_owned(),
             is_masked: settings.flag(KEY_PREFIX_MASK) == Some(true),
         }
     }
 
-    /// The plug-in's custom metadata overrides the prefix and the rest. Custom metadata of another form is ignored.
-    pub(super) fn names(&self, segment: &Segment) -> Result<Names, Error> {
+    /// Returns the names of a segment's objects. The plug-in's custom metadata overrides the prefix and the rest. Custom metadata of
+    /// another form is ignored.
+    pub(super) fn names(&self, segment: &RemoteLogSegment) -> Result<ObjectNames, Error> {
         let custom = segment.custom_metadata.as_deref().unwrap_or_default();
         let prefix = custom_field(custom, PREFIX_TAG).unwrap_or(&self.prefix);
         let stem = match custom_field(custom, KEY_TAG) {
@@ -68,47 +69,47 @@ impl Layout {
         };
         let [log, indexes, manifest] =
             SUFFIXES.map(|suffix| self.name(prefix, &format!("{stem}.{suffix}")).checked());
-        Ok(Names { log: log?, indexes: indexes?, manifest: manifest? })
+        Ok(ObjectNames { log: log?, indexes: indexes?, manifest: manifest? })
     }
 
     pub(super) fn prefix(&self) -> &str {
         &self.prefix
     }
 
-    pub(super) fn directory(&self, topic: &str, partition: PartitionId) -> Result<Name, Error> {
+    pub(super) fn directory(&self, topic: &str, partition: PartitionId) -> Result<ObjectName, Error> {
         self.name(&self.prefix, &directory(topic, partition)).checked()
     }
 
-    /// A directory under the prefix that no topic has, so that listing it costs nothing.
-    pub(super) fn unused_directory(&self) -> Name {
+    /// Returns a directory under the prefix that no topic has, so that listing it costs nothing.
+    pub(super) fn unused_directory(&self) -> ObjectName {
         self.name(&self.prefix, "check")
     }
 
-    fn name(&self, prefix: &str, rest: &str) -> Name {
-        Name {
+    fn name(&self, prefix: &str, rest: &str) -> ObjectName {
+        ObjectName {
             key: format!("{prefix}{rest}"),
             masked_size: if self.is_masked { prefix.len() } else { 0 },
         }
     }
 }
 
-impl Names {
-    pub(super) fn all(&self) -> [&Name; 3] {
+impl ObjectNames {
+    pub(super) fn all(&self) -> [&ObjectName; 3] {
         [&self.log, &self.indexes, &self.manifest]
     }
 }
 
-impl Name {
+impl ObjectName {
     pub(super) fn key(&self) -> &str {
         &self.key
     }
 
-    /// `file` is a name that [`parse`] accepts.
-    pub(super) fn join(&self, file: &str) -> Name {
-        Name { key: format!("{}/{file}", self.key), masked_size: self.masked_size }
+    /// Returns the name of a file in this directory. `file` must be a name that [`parse`] accepts.
+    pub(super) fn join(&self, file: &str) -> ObjectName {
+        ObjectName { key: format!("{}/{file}", self.key), masked_size: self.masked_size }
     }
 
-    fn checked(self) -> Result<Name, Error> {
+    fn checked(self) -> Result<ObjectName, Error> {
         if is_object_name(&self.key) {
             Ok(self)
         } else {
@@ -119,7 +120,7 @@ impl Name {
     }
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for ObjectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.masked_size {
             0 => f.write_str(&self.key),
@@ -128,13 +129,13 @@ impl fmt::Display for Name {
     }
 }
 
-impl fmt::Debug for Name {
+impl fmt::Debug for ObjectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.to_string())
     }
 }
 
-/// The start offset and the segment id in the last part of an object's name.
+/// Parses the last part of an object's name into the start offset and the segment id.
 pub(super) fn parse(file: &str) -> Option<(i64, Uuid)> {
     let (stem, suffix) = file.split_once('.')?;
     let (digits, id) = stem.split_once('-')?;
@@ -143,11 +144,11 @@ pub(super) fn parse(file: &str) -> Option<(i64, Uuid)> {
     (is_offset && SUFFIXES.contains(&suffix)).then_some(parsed)
 }
 
-/// The topic, the partition and the last part of an object's name that lacks the key prefix.
+/// Splits an object's name, without the key prefix, into the topic, the partition and the last part.
 pub(super) fn parse_directory(key: &str) -> Option<(&str, PartitionId, &str)> {
     let (topic_and_id, rest) = key.split_once('/')?;
     let (index, file) = rest.split_once('/')?;
-    // An id may have dashes too.
+    // The name is split by length, because an id may have dashes too.
     let (topic, id) = topic_and_id.split_at_checked(topic_and_id.len().checked_sub(ID_SIZE)?)?;
     let topic = topic.strip_suffix('-').filter(|it| topic_name::check(it).is_ok())?;
     let partition = PartitionId {
@@ -157,7 +158,7 @@ pub(super) fn parse_directory(key: &str) -> Option<(&str, PartitionId, &str)> {
     Some((topic, partition, file))
 }
 
-/// The plug-in's custom metadata that overrides only the prefix.
+/// Returns custom metadata, in the plug-in's format, that overrides only the prefix.
 pub(super) fn custom_prefix(prefix: &str) -> Bytes {
     let mut field = Vec::new();
     put_varint(&mut field, prefix.len() + 1);
@@ -174,7 +175,7 @@ pub(super) fn directory(topic: &str, partition: PartitionId) -> String {
     format!("{topic}-{topic_id}/{}", partition.index)
 }
 
-/// The compact string with this tag in a section of Kafka's tagged fields.
+/// Returns the compact string with this tag in a section of Kafka's tagged fields, if any.
 fn custom_field(mut bytes: &[u8], wanted: usize) -> Option<&str> {
     for _ in 0..varint(&mut bytes)? {
         let tag = varint(&mut bytes)?;

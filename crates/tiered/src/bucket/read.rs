@@ -15,12 +15,12 @@ use protocol::batch::{Batch, BatchHeader, HEADER_SIZE};
 use storage::log::TimestampOffset;
 
 use super::{
-    Error, Shared,
-    blocks::{BLOCK_SIZE, Log},
-    cursors::{Cursor, Place},
-    in_memory, indexes,
+    Error, BucketInner,
+    blocks::{BLOCK_SIZE, LogObject},
+    cursors::{ReadCursor, BatchStart},
+    to_usize, indexes,
 };
-use crate::segment::Segment;
+use crate::segment::RemoteLogSegment;
 
 const HEADER: u64 = HEADER_SIZE as u64;
 
@@ -30,26 +30,26 @@ const CRC_START: u64 = 21;
 /// A larger batch is verified before memory is allocated for it, because its length may be damaged.
 const TRUSTED_SIZE: usize = 4 << 20;
 
-/// The credit of a reader at a segment's start, which has probably read the segment before.
+/// The initial streak of a reader at a segment's start, which has probably read the previous segment.
 const FIRST_STREAK: u64 = 1 << 20;
 
 /// A copy of a range of the log. It grows at its end.
-struct Window<'a> {
-    log: &'a Arc<Log>,
-    segment: &'a Segment,
+struct LogWindow<'a> {
+    log: &'a Arc<LogObject>,
+    segment: &'a RemoteLogSegment,
     start: u64,
     bytes: Vec<u8>,
-    /// The size up to which more is copied than was requested.
+    /// The size to which the window is filled, even if fewer bytes are requested.
     goal: u64,
     /// The position up to which blocks are read ahead.
     horizon: u64,
-    /// The block that was copied from last.
+    /// The number of the last block that was copied from.
     block: Option<u64>,
 }
 
 pub(super) async fn read(
-    shared: &Arc<Shared>,
-    segment: &Segment,
+    shared: &Arc<BucketInner>,
+    segment: &RemoteLogSegment,
     offsets: Range<i64>,
     max_bytes: usize,
 ) -> Result<Bytes, Error> {
@@ -60,7 +60,7 @@ pub(super) async fn read(
     let mut cursor = cursor(shared, segment, offset).await?;
     let cursors = &shared.cursors;
     cursors.replace(segment.id, offset, Some(cursor.clone()));
-    let log = Arc::new(Log {
+    let log = Arc::new(LogObject {
         shared: Arc::clone(shared),
         segment_id: segment.id,
         name: shared.layout.names(segment)?.log,
@@ -70,7 +70,7 @@ pub(super) async fn read(
     let place = cursor.place(offset);
     let max_bytes = segment.size_bytes.min(max_bytes as u64);
     let ahead = shared.settings.read_ahead_bytes();
-    let mut window = Window::new(&log, segment, place.position);
+    let mut window = LogWindow::new(&log, segment, place.position);
     window.goal = max_bytes + HEADER;
     window.horizon = place.position + window.goal + ahead.min(4 * cursor.streak_bytes);
     log.read_ahead(place.position, window.horizon);
@@ -78,7 +78,7 @@ pub(super) async fn read(
     let (from, first) = window.seek(place, offset).await?;
     let mut to = from;
     if let Some(first) = first {
-        // Checked even if it is not returned: damage may be what has moved it beyond the end.
+        // The batch is checked even if it is not returned, because damage may have moved its offsets beyond the end.
         window.check(&from, &first).await?;
         if first.last_offset() < offsets.end {
             to = from.after(&first);
@@ -99,8 +99,8 @@ pub(super) async fn read(
 }
 
 pub(super) async fn find_timestamp(
-    shared: &Arc<Shared>,
-    segment: &Segment,
+    shared: &Arc<BucketInner>,
+    segment: &RemoteLogSegment,
     timestamp: i64,
     offsets: Range<i64>,
 ) -> Result<Option<TimestampOffset>, Error> {
@@ -144,8 +144,8 @@ pub(super) async fn find_timestamp(
     Ok(None)
 }
 
-/// The cursor of the read that this one continues, or a new one.
-async fn cursor(shared: &Arc<Shared>, segment: &Segment, offset: i64) -> Result<Cursor, Error> {
+/// Returns the cursor of the read that this one continues, or a new one.
+async fn cursor(shared: &Arc<BucketInner>, segment: &RemoteLogSegment, offset: i64) -> Result<ReadCursor, Error> {
     if let Some(cursor) = shared.cursors.find(segment.id, offset) {
         return Ok(cursor);
     }
@@ -154,13 +154,13 @@ async fn cursor(shared: &Arc<Shared>, segment: &Segment, offset: i64) -> Result<
     } else {
         (indexes::entry_below(shared, segment, offset).await?, 0)
     };
-    let place = Place {
+    let place = BatchStart {
         position: entry.map_or(0, |(_, position)| position),
         next_offset: segment.start_offset,
         previous_epoch: None,
         indexed_offset: entry.map(|(offset, _)| offset),
     };
-    Ok(Cursor {
+    Ok(ReadCursor {
         segment_id: segment.id,
         offsets: offset..=offset,
         from: place,
@@ -169,17 +169,17 @@ async fn cursor(shared: &Arc<Shared>, segment: &Segment, offset: i64) -> Result<
     })
 }
 
-impl<'a> Window<'a> {
-    fn new(log: &'a Arc<Log>, segment: &'a Segment, start: u64) -> Window<'a> {
-        Window { log, segment, start, bytes: Vec::new(), goal: 0, horizon: 0, block: None }
+impl<'a> LogWindow<'a> {
+    fn new(log: &'a Arc<LogObject>, segment: &'a RemoteLogSegment, start: u64) -> LogWindow<'a> {
+        LogWindow { log, segment, start, bytes: Vec::new(), goal: 0, horizon: 0, block: None }
     }
 
     /// Moves the window's start to the first batch that ends at or after `offset`, or to the log's end.
     async fn seek(
         &mut self,
-        mut place: Place,
+        mut place: BatchStart,
         offset: i64,
-    ) -> Result<(Place, Option<BatchHeader>), Error> {
+    ) -> Result<(BatchStart, Option<BatchHeader>), Error> {
         let mut passed = None;
         let found = loop {
             if self.end() < place.position + HEADER {
@@ -196,14 +196,14 @@ impl<'a> Window<'a> {
         if let Some((passed, header)) = passed
             && found.is_none_or(|found| found.base_offset > place.next_offset)
         {
-            self.verify_in_passing(&passed, &header).await?;
+            self.verify_streaming(&passed, &header).await?;
         }
         self.advance(place.position);
         Ok((place, found))
     }
 
     /// Moves `to` over the valid batches that end below the offset `end` and within the position `limit`.
-    async fn extend(&mut self, to: &mut Place, end: i64, limit: u64) -> Result<(), Error> {
+    async fn extend(&mut self, to: &mut BatchStart, end: i64, limit: u64) -> Result<(), Error> {
         while to.next_offset < end
             && to.position + HEADER <= limit
             && let Some(header) = self.header(to).await?
@@ -216,8 +216,8 @@ impl<'a> Window<'a> {
         Ok(())
     }
 
-    /// The header at a place, if it fits there. `None` at the log's end.
-    async fn header(&mut self, place: &Place) -> Result<Option<BatchHeader>, Error> {
+    /// Returns the header at `place`, or `None` at the log's end. Fails if the batch's size or offsets do not fit there.
+    async fn header(&mut self, place: &BatchStart) -> Result<Option<BatchHeader>, Error> {
         let position = place.position;
         let size = self.log.size;
         if position == size {
@@ -240,10 +240,10 @@ impl<'a> Window<'a> {
     }
 
     /// Copies the batch into the window, and checks what [`Self::header`] has not.
-    async fn check(&mut self, place: &Place, header: &BatchHeader) -> Result<(), Error> {
+    async fn check(&mut self, place: &BatchStart, header: &BatchHeader) -> Result<(), Error> {
         let behind = place.after(header);
         if header.size > TRUSTED_SIZE {
-            self.verify_in_passing(place, header).await?;
+            self.verify_streaming(place, header).await?;
         }
         let covered = place.position + CRC_START..behind.position;
         if crc32c::crc32c(self.get(covered).await?) != header.crc {
@@ -267,12 +267,12 @@ impl<'a> Window<'a> {
     }
 
     /// Checks a batch's CRC with one block in memory at a time.
-    async fn verify_in_passing(&self, place: &Place, header: &BatchHeader) -> Result<(), Error> {
+    async fn verify_streaming(&self, place: &BatchStart, header: &BatchHeader) -> Result<(), Error> {
         let behind = place.after(header);
-        // A damaged length hardly ever leads to a header, and this saves the download.
-        let mut window = Window::new(self.log, self.segment, behind.position);
+        // The next header is checked first. A damaged length hardly ever leads to a valid one, so this saves the download.
+        let mut window = LogWindow::new(self.log, self.segment, behind.position);
         window.header(&behind).await?;
-        let mut window = Window::new(self.log, self.segment, place.position + CRC_START);
+        let mut window = LogWindow::new(self.log, self.segment, place.position + CRC_START);
         window.horizon = behind.position;
         let mut crc = 0;
         while window.start < behind.position {
@@ -283,7 +283,7 @@ impl<'a> Window<'a> {
         if crc == header.crc { Ok(()) } else { Err(self.damaged(place, "its CRC is wrong")) }
     }
 
-    /// `range` lies between the window's start and the log's end.
+    /// Returns the bytes of `range`, which must lie between the window's start and the log's end.
     async fn get(&mut self, range: Range<u64>) -> Result<&[u8], Error> {
         while self.end() < range.end {
             let number = self.end() / BLOCK_SIZE;
@@ -292,27 +292,27 @@ impl<'a> Window<'a> {
             }
             let block = self.log.block(number, self.horizon.max(range.end)).await?;
             let goal = self.start + self.goal.min(TRUSTED_SIZE as u64);
-            let wanted = in_memory(goal.min(self.log.size).max(range.end) - self.end());
-            let rest = &block[in_memory(self.end() % BLOCK_SIZE)..];
+            let wanted = to_usize(goal.min(self.log.size).max(range.end) - self.end());
+            let rest = &block[to_usize(self.end() % BLOCK_SIZE)..];
             self.bytes.reserve(wanted);
             self.bytes.extend_from_slice(&rest[..wanted.min(rest.len())]);
         }
-        Ok(&self.bytes[in_memory(range.start - self.start)..in_memory(range.end - self.start)])
+        Ok(&self.bytes[to_usize(range.start - self.start)..to_usize(range.end - self.start)])
     }
 
     fn advance(&mut self, start: u64) {
-        let passed = in_memory(start - self.start);
+        let passed = to_usize(start - self.start);
         self.bytes.drain(..passed.min(self.bytes.len()));
         self.start = start;
     }
 
-    /// The bytes up to the position `end`.
+    /// Returns the window's bytes up to the position `end`.
     fn finish(mut self, end: u64) -> Bytes {
         let is_consumed = |number: &u64| end >= self.log.size.min((number + 1) * BLOCK_SIZE);
         if let Some(number) = self.block.filter(is_consumed) {
             self.log.release(number);
         }
-        self.bytes.truncate(in_memory(end - self.start));
+        self.bytes.truncate(to_usize(end - self.start));
         if self.bytes.len() < self.bytes.capacity() / 2 {
             self.bytes.shrink_to_fit();
         }
@@ -323,7 +323,7 @@ impl<'a> Window<'a> {
         self.start + self.bytes.len() as u64
     }
 
-    fn damaged(&self, place: &Place, why: impl fmt::Display) -> Error {
+    fn damaged(&self, place: &BatchStart, why: impl fmt::Display) -> Error {
         let source = match place.indexed_offset {
             Some(_) => ", to which the segment's .indexes object leads,",
             None => "",

@@ -5,20 +5,20 @@ use futures_util::{Stream, TryStreamExt, stream};
 use protocol::batch::{Batch, BatchHeader, HEADER_SIZE};
 
 use super::{
-    Bucket, Error, ListedSegment, in_memory,
-    manifest::{self, Chunks, OFFSET_MAX},
+    Bucket, Error, ListedSegment, to_usize,
+    manifest::{self, CompressedChunks, OFFSET_MAX},
 };
-use crate::segment::Segment;
+use crate::segment::RemoteLogSegment;
 
 /// The size of one download from a plain log.
 const PIECE_SIZE: u64 = 4 << 20;
 
-/// Reads a log from its start, without an index.
-struct Reader<'a> {
+/// A reader of a log from its start, without an index.
+struct SalvageReader<'a> {
     bucket: &'a Bucket,
     listed: &'a ListedSegment,
-    /// `None` for a plain log.
-    chunks: Option<Chunks>,
+    /// `None` if the log is not compressed.
+    chunks: Option<CompressedChunks>,
     object_size: u64,
     piece_count: usize,
     /// The downloaded bytes after the last batch.
@@ -33,11 +33,11 @@ impl Bucket {
     pub async fn examine(
         &self,
         listed: &ListedSegment,
-        may_end_early: impl FnOnce(&Segment) -> bool,
-    ) -> Result<Segment, Error> {
+        may_end_early: impl FnOnce(&RemoteLogSegment) -> bool,
+    ) -> Result<RemoteLogSegment, Error> {
         let segment = self.describe(listed).await?;
         self.check_index_files(&segment).await?;
-        let unbounded = Segment { end_offset: OFFSET_MAX, ..segment.clone() };
+        let unbounded = RemoteLogSegment { end_offset: OFFSET_MAX, ..segment.clone() };
         let last = self.read(&unbounded, segment.end_offset, i64::MAX, 1).await?;
         let beyond = self.read(&unbounded, segment.next_offset(), i64::MAX, 1).await?;
         self.0.forget(segment.id);
@@ -48,11 +48,11 @@ impl Bucket {
         Ok(segment)
     }
 
-    /// The metadata of a listed segment, from its batches. Its `txn_index_empty` is not known, and so `false`.
+    /// Derives the metadata of a listed segment from its batches. Its `txn_index_empty` is not known, and so `false`.
     ///
     /// # Errors
     /// [`Error::Damaged`] if the log is missing, empty, short or altered.
-    pub async fn describe_by_batches(&self, listed: &ListedSegment) -> Result<Segment, Error> {
+    pub async fn describe_by_batches(&self, listed: &ListedSegment) -> Result<RemoteLogSegment, Error> {
         let mut segment = listed.named.clone();
         let mut batches = std::pin::pin!(self.batches_without_index(listed, i64::MAX));
         while let Some(batch) = batches.try_next().await? {
@@ -78,26 +78,26 @@ impl Bucket {
         Ok(segment)
     }
 
-    /// The batches of a listed segment below the offset `end`, checked.
+    /// Returns the checked batches of a listed segment below the offset `end`.
     pub fn batches_without_index<'a>(
         &'a self,
         listed: &'a ListedSegment,
         end: i64,
     ) -> impl Stream<Item = Result<Batch, Error>> + Send + 'a {
-        let batches = move |reader: Reader<'a>| {
+        let batches = move |reader: SalvageReader<'a>| {
             stream::try_unfold(reader, move |mut reader| async move {
                 let batch = reader.next().await?;
                 Ok(batch.filter(|it| it.header().last_offset() < end).map(|it| (it, reader)))
             })
         };
-        stream::once(Reader::open(self, listed)).map_ok(batches).try_flatten()
+        stream::once(SalvageReader::open(self, listed)).map_ok(batches).try_flatten()
     }
 
-    /// Returns the manifest's content, and its chunks. `None` if it is missing or invalid.
+    /// Returns the segment and the chunks that the manifest describes, or `None` if it is missing or invalid.
     async fn readable_manifest(
         &self,
         listed: &ListedSegment,
-    ) -> Result<Option<(Segment, Option<Chunks>)>, Error> {
+    ) -> Result<Option<(RemoteLogSegment, Option<CompressedChunks>)>, Error> {
         let bytes = match self.0.store.whole(&listed.names.manifest, manifest::SIZE_MAX).await {
             Err(Error::Damaged(_)) => return Ok(None),
             bytes => bytes?,
@@ -107,7 +107,7 @@ impl Bucket {
     }
 }
 
-impl<'a> Reader<'a> {
+impl<'a> SalvageReader<'a> {
     async fn open(bucket: &'a Bucket, listed: &'a ListedSegment) -> Result<Self, Error> {
         let missing = || Error::Damaged(format!("the object {} is missing", listed.names.log));
         Ok(Self {
@@ -161,7 +161,7 @@ impl<'a> Reader<'a> {
         let name = &self.listed.names.log;
         let piece = store.range(name, self.object_size, range).await?;
         let piece = match &self.chunks {
-            Some(chunks) => zstd::bulk::decompress(&piece, in_memory(chunks.original_size))
+            Some(chunks) => zstd::bulk::decompress(&piece, to_usize(chunks.original_size))
                 .map_err(|err| self.damaged(err))?,
             None => piece,
         };

@@ -49,72 +49,72 @@ const INT_MAX: i64 = i32::MAX as i64;
 const MIB: i64 = 1 << 20;
 
 /// The keys that have an effect.
-const KEYS: [(&str, Type); 35] = [
-    (BACKEND, Type::Text),
-    (KEY_PREFIX, Type::Prefix),
-    (KEY_PREFIX_MASK, Type::Flag),
-    (CHUNK_SIZE, Type::Number(1..=INT_MAX / 2)),
-    (UPLOAD_RATE, Type::Number(MIB..=1_000_000_000)),
-    (CACHE_SIZE, Type::Number(-1..=i64::MAX)),
-    (CACHE_RETENTION, Type::Number(-1..=i64::MAX)),
-    (READ_AHEAD, Type::Number(0..=INT_MAX)),
-    (MACHINE_CREDENTIALS, Type::Flag),
-    (ROOT, Type::Text),
-    (S3_BUCKET, Type::Name),
-    (S3_REGION, Type::Name),
-    (S3_ENDPOINT, Type::Url),
-    (S3_PATH_STYLE, Type::Flag),
-    (S3_STORAGE_CLASS, Type::Name),
-    (S3_LEGACY_CHECKSUM, Type::Flag),
-    (CALL_TIMEOUT, Type::Number(1..=i64::MAX)),
-    (ATTEMPT_TIMEOUT, Type::Number(1..=i64::MAX)),
-    (AWS_KEY_ID, Type::Secret),
-    (AWS_SECRET, Type::Secret),
-    (AWS_TOKEN, Type::Secret),
-    (AWS_PROVIDER, Type::Text),
-    (AWS_CERTIFICATE_CHECK, Type::Flag),
-    (GCS_BUCKET, Type::Name),
-    (GCS_ENDPOINT, Type::Url),
-    (GCS_JSON, Type::Secret),
-    (GCS_PATH, Type::Text),
-    (GCS_DEFAULT, Type::Flag),
-    (AZURE_CONTAINER, Type::Name),
-    (AZURE_ACCOUNT, Type::Name),
-    (AZURE_ENDPOINT, Type::Url),
-    (AZURE_KEY, Type::Secret),
-    (AZURE_SAS, Type::Secret),
-    (AZURE_CONNECTION, Type::Secret),
-    // It tells whether `CACHE_SIZE` means memory.
-    (CACHE_CLASS, Type::Text),
+const KEYS: [(&str, ValueSyntax); 35] = [
+    (BACKEND, ValueSyntax::Text),
+    (KEY_PREFIX, ValueSyntax::Prefix),
+    (KEY_PREFIX_MASK, ValueSyntax::Flag),
+    (CHUNK_SIZE, ValueSyntax::Number(1..=INT_MAX / 2)),
+    (UPLOAD_RATE, ValueSyntax::Number(MIB..=1_000_000_000)),
+    (CACHE_SIZE, ValueSyntax::Number(-1..=i64::MAX)),
+    (CACHE_RETENTION, ValueSyntax::Number(-1..=i64::MAX)),
+    (READ_AHEAD, ValueSyntax::Number(0..=INT_MAX)),
+    (MACHINE_CREDENTIALS, ValueSyntax::Flag),
+    (ROOT, ValueSyntax::Text),
+    (S3_BUCKET, ValueSyntax::Name),
+    (S3_REGION, ValueSyntax::Name),
+    (S3_ENDPOINT, ValueSyntax::Url),
+    (S3_PATH_STYLE, ValueSyntax::Flag),
+    (S3_STORAGE_CLASS, ValueSyntax::Name),
+    (S3_LEGACY_CHECKSUM, ValueSyntax::Flag),
+    (CALL_TIMEOUT, ValueSyntax::Number(1..=i64::MAX)),
+    (ATTEMPT_TIMEOUT, ValueSyntax::Number(1..=i64::MAX)),
+    (AWS_KEY_ID, ValueSyntax::Secret),
+    (AWS_SECRET, ValueSyntax::Secret),
+    (AWS_TOKEN, ValueSyntax::Secret),
+    (AWS_PROVIDER, ValueSyntax::Text),
+    (AWS_CERTIFICATE_CHECK, ValueSyntax::Flag),
+    (GCS_BUCKET, ValueSyntax::Name),
+    (GCS_ENDPOINT, ValueSyntax::Url),
+    (GCS_JSON, ValueSyntax::Secret),
+    (GCS_PATH, ValueSyntax::Text),
+    (GCS_DEFAULT, ValueSyntax::Flag),
+    (AZURE_CONTAINER, ValueSyntax::Name),
+    (AZURE_ACCOUNT, ValueSyntax::Name),
+    (AZURE_ENDPOINT, ValueSyntax::Url),
+    (AZURE_KEY, ValueSyntax::Secret),
+    (AZURE_SAS, ValueSyntax::Secret),
+    (AZURE_CONNECTION, ValueSyntax::Secret),
+    // The class decides whether `CACHE_SIZE` means memory.
+    (CACHE_CLASS, ValueSyntax::Text),
 ];
 
 /// Each store with its class in the plug-in, and the key that names its bucket.
-const STORES: [(Kind, &str, &str); 4] = [
-    (Kind::Directory, "filesystem.FileSystemStorage", ROOT),
-    (Kind::S3, "s3.S3Storage", S3_BUCKET),
-    (Kind::Gcs, "gcs.GcsStorage", GCS_BUCKET),
-    (Kind::Azure, "azure.AzureBlobStorage", AZURE_CONTAINER),
+const STORES: [(StoreKind, &str, &str); 4] = [
+    (StoreKind::Directory, "filesystem.FileSystemStorage", ROOT),
+    (StoreKind::S3, "s3.S3Storage", S3_BUCKET),
+    (StoreKind::Gcs, "gcs.GcsStorage", GCS_BUCKET),
+    (StoreKind::Azure, "azure.AzureBlobStorage", AZURE_CONTAINER),
 ];
 
-/// Valid settings. `Debug` hides the secrets.
+/// The validated settings of a bucket. `Debug` hides the secrets.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Settings {
-    pub(super) kind: Kind,
-    /// Only keys that have an effect, with values of their type that are not empty.
+pub struct BucketSettings {
+    pub(super) kind: StoreKind,
+    /// The non-empty values of the keys that have an effect. Each is valid for its key's type.
     values: BTreeMap<&'static str, String>,
 }
 
 /// A setting that is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Invalid {
-    /// Without the broker's prefix. Empty for the class.
+pub struct InvalidBucketSetting {
+    /// The key, without the broker's prefix. It is empty if the class is refused.
     pub key: String,
-    /// Never holds a secret.
+    /// The reason, which never holds a secret.
     pub why: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum StoreKind {
     Directory,
     S3,
     Gcs,
@@ -132,10 +132,10 @@ pub(super) enum AwsProvider {
 }
 
 #[derive(PartialEq)]
-enum Type {
+enum ValueSyntax {
     Text,
     Secret,
-    /// Becomes part of a URL or a header.
+    /// A name that becomes part of a URL or a header.
     Name,
     Prefix,
     Url,
@@ -143,16 +143,16 @@ enum Type {
     Number(RangeInclusive<i64>),
 }
 
-impl Settings {
+impl BucketSettings {
     /// `class` is `remote.log.storage.manager.class.name`. Without it and without `storage.backend.class`, the key that
     /// names a bucket or a directory selects the store. An empty value counts as not set.
     ///
     /// # Errors
-    /// Every setting that is refused. Another class is the only error, because the keys then belong to that class.
+    /// It returns every setting that is refused. An unknown class is reported alone, because the keys then belong to that class.
     pub fn parse(
         class: Option<&str>,
         keys: &BTreeMap<String, String>,
-    ) -> Result<Settings, Vec<Invalid>> {
+    ) -> Result<BucketSettings, Vec<InvalidBucketSetting>> {
         if let Some(class) = class.map(str::trim).filter(|it| !["", CLASS].contains(it)) {
             let why = format!(
                 "{class} is not built in, and plug-ins cannot be loaded. The built-in tiered storage reads only the objects of {CLASS}"
@@ -173,7 +173,7 @@ impl Settings {
         }
         match select(&values) {
             Ok(kind) => {
-                let settings = Settings { kind, values };
+                let settings = BucketSettings { kind, values };
                 errors.extend(settings.conflict());
                 if errors.is_empty() {
                     return Ok(settings);
@@ -187,21 +187,21 @@ impl Settings {
     /// Whether the value must not be shown. That holds for every key that we do not know.
     pub fn is_secret(key: &str) -> bool {
         let known = KEYS.iter().find(|(known, _)| *known == key);
-        known.is_none_or(|(_, of)| *of == Type::Secret)
+        known.is_none_or(|(_, of)| *of == ValueSyntax::Secret)
     }
 
-    /// False for a key that is accepted and ignored.
+    /// Whether the key has an effect. Many others are accepted and ignored.
     pub fn has_effect(key: &str) -> bool {
         KEYS.iter().any(|(known, _)| *known == key)
     }
 
-    /// The bucket's path, if it is a directory.
+    /// Returns the bucket's path, or `None` if it is not a directory.
     pub fn directory(&self) -> Option<&str> {
         let root = self.values.get(ROOT).map(String::as_str);
-        root.filter(|_| self.kind == Kind::Directory)
+        root.filter(|_| self.kind == StoreKind::Directory)
     }
 
-    /// The bound of the cache: 128 MiB by default, less in a process with less than 1 GiB, and at least 8 MiB.
+    /// Returns the bound of the cache: 128 MiB by default, less in a process with less than 1 GiB, and at least 8 MiB.
     ///
     /// The plug-in's "no bound" and the size of its cache on disk are no amounts of memory, so they give the default.
     pub fn cache_bytes(&self) -> u64 {
@@ -211,7 +211,7 @@ impl Settings {
         size.unwrap_or(protocol::memory::scaled(128 << 20) as u64).max(8 << 20)
     }
 
-    /// How long the cache keeps what is not read. `None`: until the room is needed.
+    /// Returns how long the cache keeps an entry that is not read, or `None` if it keeps it until the room is needed.
     pub(crate) fn cache_retention(&self) -> Option<Duration> {
         match self.text(CACHE_RETENTION) {
             Some(_) => self.number(CACHE_RETENTION).map(Duration::from_millis),
@@ -219,12 +219,12 @@ impl Settings {
         }
     }
 
-    /// How far the cache downloads ahead of one reader, at most.
+    /// Returns the most bytes that the cache downloads ahead of one reader.
     pub(crate) fn read_ahead_bytes(&self) -> u64 {
         self.number(READ_AHEAD).unwrap_or(32 << 20)
     }
 
-    /// The unit in which the plug-in reads the objects that we write.
+    /// Returns the unit in which the plug-in reads the objects that we write.
     pub(crate) fn chunk_bytes(&self) -> u64 {
         self.number(CHUNK_SIZE).unwrap_or(4 << 20)
     }
@@ -234,21 +234,22 @@ impl Settings {
         self.number(UPLOAD_RATE)
     }
 
-    /// How long a request with all its retries may go without progress. At most a day.
+    /// Returns how long a request with all its retries may go without progress, which is at most a day.
     pub(crate) fn call_timeout(&self) -> Duration {
         let default = self.number(ATTEMPT_TIMEOUT).unwrap_or(0).max(60_000);
         Duration::from_millis(self.number(CALL_TIMEOUT).unwrap_or(default).min(86_400_000))
     }
 
-    /// How long one attempt of a request may go without progress.
+    /// Returns how long one attempt of a request may go without progress.
     pub(crate) fn attempt_timeout(&self) -> Duration {
         let timeout = Duration::from_millis(self.number(ATTEMPT_TIMEOUT).unwrap_or(30_000));
         timeout.min(self.call_timeout())
     }
 
-    /// Why nothing may be uploaded. [`Self::parse`] accepts such a class, so that the broker starts and serves its local logs.
+    /// Returns why the storage class forbids uploads, if it does. [`Self::parse`] accepts such a class, so that the broker starts and
+    /// serves its local logs.
     pub(super) fn refused_class(&self) -> Option<String> {
-        let class = self.text(S3_STORAGE_CLASS).filter(|_| self.kind == Kind::S3)?;
+        let class = self.text(S3_STORAGE_CLASS).filter(|_| self.kind == StoreKind::S3)?;
         let is_archive = ["GLACIER", "DEEP_ARCHIVE"].contains(&&*class.to_ascii_uppercase());
         is_archive.then(|| {
             format!(
@@ -265,12 +266,12 @@ impl Settings {
         self.text(key).map(|it| it.eq_ignore_ascii_case("true"))
     }
 
-    /// `None` also for -1.
+    /// Returns `None` if the key is not set, or is -1.
     fn number(&self, key: &str) -> Option<u64> {
         self.text(key)?.parse().ok()
     }
 
-    /// `None` for a class that we have no equivalent of.
+    /// Returns the configured provider, or `None` for a class that we have no equivalent of.
     pub(super) fn aws_provider(&self) -> Option<AwsProvider> {
         let Some(class) = self.text(AWS_PROVIDER) else {
             return Some(AwsProvider::Chain);
@@ -285,8 +286,8 @@ impl Settings {
         })
     }
 
-    /// The first of the selected store's settings that does not fit the others.
-    fn conflict(&self) -> Option<Invalid> {
+    /// Returns the first of the selected store's settings that conflicts with the others, if any.
+    fn conflict(&self) -> Option<InvalidBucketSetting> {
         let has = |key| self.text(key).is_some();
         let needs = |key, other| {
             (has(key) && !has(other)).then(|| invalid(key, format!("needs {other} too")))
@@ -296,21 +297,21 @@ impl Settings {
             Some(invalid(key, format!("cannot be set together with {other}")))
         };
         match self.kind {
-            Kind::Directory => None,
-            Kind::S3 => needs(AWS_KEY_ID, AWS_SECRET)
+            StoreKind::Directory => None,
+            StoreKind::S3 => needs(AWS_KEY_ID, AWS_SECRET)
                 .or_else(|| needs(AWS_SECRET, AWS_KEY_ID))
                 .or_else(|| needs(AWS_TOKEN, AWS_KEY_ID))
                 .or_else(|| excludes(AWS_PROVIDER, &[AWS_KEY_ID]))
                 .or_else(|| self.refused_provider()),
-            Kind::Gcs => excludes(GCS_JSON, &[GCS_PATH]),
-            Kind::Azure => {
+            StoreKind::Gcs => excludes(GCS_JSON, &[GCS_PATH]),
+            StoreKind::Azure => {
                 excludes(AZURE_CONNECTION, &[AZURE_ACCOUNT, AZURE_KEY, AZURE_SAS, AZURE_ENDPOINT])
                     .or_else(|| excludes(AZURE_KEY, &[AZURE_SAS]))
             }
         }
     }
 
-    fn refused_provider(&self) -> Option<Invalid> {
+    fn refused_provider(&self) -> Option<InvalidBucketSetting> {
         let class = self.text(AWS_PROVIDER)?;
         let why = match self.aws_provider() {
             None => format!(
@@ -329,11 +330,11 @@ impl Settings {
     }
 }
 
-impl fmt::Debug for Settings {
+impl fmt::Debug for BucketSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = self.values.iter().map(|(key, value)| {
             let is_masked = *key == KEY_PREFIX && self.flag(KEY_PREFIX_MASK) == Some(true);
-            if is_masked || Settings::is_secret(key) {
+            if is_masked || BucketSettings::is_secret(key) {
                 (key, "[hidden]")
             } else {
                 (key, value.as_str())
@@ -343,24 +344,24 @@ impl fmt::Debug for Settings {
     }
 }
 
-impl Type {
-    /// The reason does not repeat the value: a URL, for one, may hold a password.
+impl ValueSyntax {
+    /// Checks a value. The error does not repeat it, because a URL, for one, may hold a password.
     fn check(&self, value: &str) -> Result<(), String> {
         let (is_valid, expected) = match self {
-            Type::Text | Type::Secret => return Ok(()),
-            Type::Name => (is_name(value), "a name of letters, digits, '.', '-' and '_'".into()),
-            Type::Prefix => (
+            ValueSyntax::Text | ValueSyntax::Secret => return Ok(()),
+            ValueSyntax::Name => (is_name(value), "a name of letters, digits, '.', '-' and '_'".into()),
+            ValueSyntax::Prefix => (
                 is_object_name(&format!("{value}x")),
                 "a path without a leading '/', '//', '.', '..' and control characters".into(),
             ),
-            Type::Url => (
+            ValueSyntax::Url => (
                 is_endpoint(value),
                 "a URL such as https://host:port, without a user or a query".into(),
             ),
-            Type::Flag => {
+            ValueSyntax::Flag => {
                 (["true", "false"].contains(&&*value.to_ascii_lowercase()), "true or false".into())
             }
-            Type::Number(range) => (
+            ValueSyntax::Number(range) => (
                 value.parse().is_ok_and(|number| range.contains(&number)),
                 format!("a number from {} to {}", range.start(), range.end()),
             ),
@@ -401,7 +402,7 @@ pub(super) fn is_endpoint(url: &str) -> bool {
     is_host && port.parse::<u16>().is_ok() && path.split('/').all(is_name)
 }
 
-/// Why a key without an effect cannot be ignored.
+/// Returns why a key that has no effect here must be refused, or `None` if it can be ignored.
 fn refusal(key: &str, value: &str) -> Option<&'static str> {
     let is_off = value.eq_ignore_ascii_case("false");
     let is_encryption = |word| ["sse", "kms", "encryption"].contains(&word);
@@ -426,7 +427,7 @@ fn refusal(key: &str, value: &str) -> Option<&'static str> {
     })
 }
 
-fn select(values: &BTreeMap<&'static str, String>) -> Result<Kind, Invalid> {
+fn select(values: &BTreeMap<&'static str, String>) -> Result<StoreKind, InvalidBucketSetting> {
     if let Some(class) = values.get(BACKEND) {
         let name = class.strip_prefix(BACKEND_PACKAGE);
         return match STORES.iter().find(|(_, known, _)| Some(*known) == name) {
@@ -452,6 +453,6 @@ fn select(values: &BTreeMap<&'static str, String>) -> Result<Kind, Invalid> {
     }
 }
 
-fn invalid(key: &str, why: impl Into<String>) -> Invalid {
-    Invalid { key: key.to_owned(), why: why.into() }
+fn invalid(key: &str, why: impl Into<String>) -> InvalidBucketSetting {
+    InvalidBucketSetting { key: key.to_owned(), why: why.into() }
 }

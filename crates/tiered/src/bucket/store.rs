@@ -14,101 +14,101 @@ use tokio::{
     sync::{Semaphore, SemaphorePermit},
 };
 
-use self::{directory::Directory, progress::Progress};
+use self::{directory::DirectoryStore, progress::ProgressClock};
 use super::{
-    Error, Settings,
-    checksum::{Checksum, Digest},
-    in_memory,
-    names::Name,
-    settings::{Kind, ROOT},
+    Error, BucketSettings,
+    checksum::{Checksum, ObjectDigest},
+    to_usize,
+    names::ObjectName,
+    settings::{StoreKind, ROOT},
 };
 
 /// The memory of a download outside of the cache: the buffers of its connection, and of an idle one.
 const TRANSFER_BYTES: u64 = 2 << 20;
 
-/// More downloads at once only take sockets.
+/// The most concurrent downloads. More would only take sockets.
 const TRANSFERS_MAX: u64 = 256;
 
-pub(super) struct Store {
-    backend: Box<dyn Backend>,
-    deadline: Deadline,
+pub(super) struct StoreClient {
+    backend: Box<dyn StoreBackend>,
+    deadline: StoreTimeout,
     transfers: Semaphore,
     /// The progress of all downloads together.
-    downloads: Progress,
+    downloads: ProgressClock,
 }
 
 /// A download's memory, in units of [`TRANSFER_BYTES`].
 #[derive(Clone, Copy)]
-pub(super) enum Transfer {
+pub(super) enum TransferKind {
     Plain = 1,
-    /// With a decoder's window.
+    /// A compressed download also needs a decoder's window.
     Compressed = 2,
 }
 
 /// An object that is written in parts. Dropping it before it is complete aborts it.
-pub(super) struct Multipart {
-    parts: Option<Box<dyn Parts>>,
-    name: Arc<Name>,
-    deadline: Deadline,
+pub(super) struct MultipartObject {
+    parts: Option<Box<dyn PartWriter>>,
+    name: Arc<ObjectName>,
+    deadline: StoreTimeout,
 }
 
 #[derive(Clone, Copy)]
-struct Deadline {
+struct StoreTimeout {
     timeout: Duration,
     /// The setting that says where the store is.
     setting: &'static str,
 }
 
-type Request<'a, T> = BoxFuture<'a, Result<T, Failure>>;
+type StoreFuture<'a, T> = BoxFuture<'a, Result<T, StoreFailure>>;
 
-trait Backend: Send + Sync {
-    /// The setting that says where the store is.
+trait StoreBackend: Send + Sync {
+    /// Returns the key of the setting that says where the store is.
     fn setting(&self) -> &'static str;
-    /// `range` is not empty. `None` is the whole object.
-    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> Request<'a, Download>;
-    fn size<'a>(&'a self, key: &'a str) -> Request<'a, u64>;
+    /// Begins to download `range`, which must not be empty, or with `None` the whole object.
+    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, ObjectDownload>;
+    fn size<'a>(&'a self, key: &'a str) -> StoreFuture<'a, u64>;
     /// Reads an object that should have `size` bytes, past every cache that can be bypassed. Notes its progress.
-    fn digest<'a>(&'a self, key: &'a str, size: u64) -> Request<'a, Digest>;
-    fn put<'a>(&'a self, key: &'a str, pieces: Vec<Bytes>) -> Request<'a, ()>;
-    fn multipart<'a>(&'a self, key: &'a str) -> Request<'a, Box<dyn Parts>>;
-    fn delete<'a>(&'a self, key: &'a str) -> Request<'a, ()>;
-    /// The names in a directory, without the directory's.
-    fn list(&self, directory: &str) -> BoxStream<'static, Result<String, Failure>>;
-    /// The keys that begin with `prefix`, with their objects' sizes.
-    fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), Failure>>;
+    fn digest<'a>(&'a self, key: &'a str, size: u64) -> StoreFuture<'a, ObjectDigest>;
+    fn put<'a>(&'a self, key: &'a str, pieces: Vec<Bytes>) -> StoreFuture<'a, ()>;
+    fn multipart<'a>(&'a self, key: &'a str) -> StoreFuture<'a, Box<dyn PartWriter>>;
+    fn delete<'a>(&'a self, key: &'a str) -> StoreFuture<'a, ()>;
+    /// Lists the names in a directory, without the directory's own name.
+    fn list(&self, directory: &str) -> BoxStream<'static, Result<String, StoreFailure>>;
+    /// Lists the keys that begin with `prefix`, with their objects' sizes.
+    fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), StoreFailure>>;
 }
 
-/// A request returns the checksum that the store has computed for the part or for the object, if it reports one.
-trait Parts: Send {
-    /// Parts are in the order of these calls, and may be sent side by side.
-    fn put(&mut self, part: Bytes) -> Request<'static, Option<Checksum>>;
-    fn complete(&mut self) -> Request<'_, Option<Checksum>>;
-    fn abort(&mut self) -> Request<'_, ()>;
+/// A backend's upload in parts. Each call returns the checksum that the store has computed for the part or the object, if it reports one.
+trait PartWriter: Send {
+    /// Sends the next part. Parts keep the order of these calls, and may be sent concurrently.
+    fn put(&mut self, part: Bytes) -> StoreFuture<'static, Option<Checksum>>;
+    fn complete(&mut self) -> StoreFuture<'_, Option<Checksum>>;
+    fn abort(&mut self) -> StoreFuture<'_, ()>;
 }
 
-struct Download {
+struct ObjectDownload {
     object_size: u64,
-    body: BoxStream<'static, Result<Bytes, Failure>>,
+    body: BoxStream<'static, Result<Bytes, StoreFailure>>,
 }
 
-enum Failure {
+enum StoreFailure {
     /// The bucket exists, and the object does not.
     Missing,
     Damaged(String),
-    /// The reason, with the setting to look at.
+    /// Any other failure. The text has the reason and the setting to check.
     Other(String),
 }
 
-impl Store {
+impl StoreClient {
     /// Downloads together take at most `transfer_bytes` outside of the cache.
-    pub(super) fn open(settings: &Settings, transfer_bytes: u64) -> Result<Store, Error> {
-        let backend: Box<dyn Backend> = match settings.kind {
-            Kind::Directory if crate::IS_BUILT => Box::new(Directory::new(
+    pub(super) fn open(settings: &BucketSettings, transfer_bytes: u64) -> Result<StoreClient, Error> {
+        let backend: Box<dyn StoreBackend> = match settings.kind {
+            StoreKind::Directory if crate::IS_BUILT => Box::new(DirectoryStore::new(
                 settings.text(ROOT).unwrap_or_default(),
                 settings.attempt_timeout(),
             )),
             #[cfg(feature = "stores")]
-            _ => Box::new(cloud::Cloud::open(settings).map_err(Error::Unavailable)?),
+            _ => Box::new(cloud::CloudStore::open(settings).map_err(Error::Unavailable)?),
             #[cfg(not(feature = "stores"))]
             _ => {
                 let why = "this build has no tiered storage: it needs the cargo feature tiered";
@@ -116,46 +116,46 @@ impl Store {
             }
         };
         let transfers = transfer_bytes / TRANSFER_BYTES;
-        let transfers = transfers.clamp(Transfer::Compressed as u64, TRANSFERS_MAX);
-        Ok(Store {
-            deadline: Deadline { timeout: settings.call_timeout(), setting: backend.setting() },
+        let transfers = transfers.clamp(TransferKind::Compressed as u64, TRANSFERS_MAX);
+        Ok(StoreClient {
+            deadline: StoreTimeout { timeout: settings.call_timeout(), setting: backend.setting() },
             backend,
-            downloads: Progress::new(),
-            transfers: Semaphore::new(in_memory(transfers)),
+            downloads: ProgressClock::new(),
+            transfers: Semaphore::new(to_usize(transfers)),
         })
     }
 
-    pub(super) async fn check(&self, directory: &Name) -> Result<(), Error> {
+    pub(super) async fn check(&self, directory: &ObjectName) -> Result<(), Error> {
         let mut names = self.backend.list(directory.key());
         match self.deadline.limit(names.try_next()).await {
-            Ok(_) | Err(Failure::Missing) => Ok(()),
-            Err(Failure::Damaged(why) | Failure::Other(why)) => {
+            Ok(_) | Err(StoreFailure::Missing) => Ok(()),
+            Err(StoreFailure::Damaged(why) | StoreFailure::Other(why)) => {
                 Err(Error::Unavailable(format!("the bucket cannot be used: {why}")))
             }
         }
     }
 
-    /// The size of an object. `None` if it is missing.
-    pub(super) async fn size(&self, name: &Name) -> Result<Option<u64>, Error> {
+    /// Returns the size of an object, or `None` if it is missing.
+    pub(super) async fn size(&self, name: &ObjectName) -> Result<Option<u64>, Error> {
         let request = async {
             match self.backend.get(name.key(), None).await {
-                Err(Failure::Missing) => Ok(None),
+                Err(StoreFailure::Missing) => Ok(None),
                 download => Ok(Some(download?.object_size)),
             }
         };
         self.deadline.other("read", name, request).await
     }
 
-    /// An object of at most `size_max` bytes.
-    pub(super) async fn whole(&self, name: &Name, size_max: u64) -> Result<Vec<u8>, Error> {
-        let _transfer = self.turn(name, Transfer::Plain).await?;
+    /// Downloads a whole object. Fails if it has more than `size_max` bytes.
+    pub(super) async fn whole(&self, name: &ObjectName, size_max: u64) -> Result<Vec<u8>, Error> {
+        let _transfer = self.turn(name, TransferKind::Plain).await?;
         let request = async {
             let mut download = self.backend.get(name.key(), None).await?;
             let mut bytes = Vec::new();
             while let Some(piece) = download.body.try_next().await? {
                 self.note_download();
                 if (bytes.len() + piece.len()) as u64 > size_max {
-                    return Err(Failure::Damaged(format!("it has over {size_max} bytes")));
+                    return Err(StoreFailure::Damaged(format!("it has over {size_max} bytes")));
                 }
                 bytes.extend_from_slice(&piece);
             }
@@ -164,31 +164,31 @@ impl Store {
         self.deadline.read(name, request).await
     }
 
-    /// A range of an object that must have `object_size` bytes. Nothing is allocated before that is known.
+    /// Downloads a range of an object that must have `object_size` bytes. Nothing is allocated before that size is confirmed.
     pub(super) async fn range(
         &self,
-        name: &Name,
+        name: &ObjectName,
         object_size: u64,
         range: Range<u64>,
     ) -> Result<Vec<u8>, Error> {
         let mut bytes = Vec::new();
-        let size = in_memory(range.end - range.start);
+        let size = to_usize(range.end - range.start);
         let sink = |piece: Bytes| {
             bytes.reserve_exact(size - bytes.len());
             bytes.extend_from_slice(&piece);
             Ok(())
         };
-        self.stream(name, object_size, range, Transfer::Plain, sink).await?;
+        self.stream(name, object_size, range, TransferKind::Plain, sink).await?;
         Ok(bytes)
     }
 
     /// Works like [`Self::range`], piece by piece. `sink` never gets more than the range.
     pub(super) async fn stream(
         &self,
-        name: &Name,
+        name: &ObjectName,
         object_size: u64,
         range: Range<u64>,
-        transfer: Transfer,
+        transfer: TransferKind,
         mut sink: impl FnMut(Bytes) -> Result<(), Error>,
     ) -> Result<(), Error> {
         if range.is_empty() {
@@ -199,12 +199,12 @@ impl Store {
         let request = async {
             let mut download = self.backend.get(name.key(), Some(range)).await?;
             if download.object_size != object_size {
-                return Err(Failure::Damaged(format!(
+                return Err(StoreFailure::Damaged(format!(
                     "it has {} bytes, and its manifest says {object_size}",
                     download.object_size
                 )));
             }
-            let wrong_size = || Failure::Other("the response is not as long as its range".into());
+            let wrong_size = || StoreFailure::Other("the response is not as long as its range".into());
             while let Some(piece) = download.body.try_next().await? {
                 self.note_download();
                 let rest = missing.checked_sub(piece.len() as u64);
@@ -219,7 +219,7 @@ impl Store {
     }
 
     /// Waits for a download's memory, as long as other downloads make progress.
-    async fn turn(&self, name: &Name, transfer: Transfer) -> Result<SemaphorePermit<'_>, Error> {
+    async fn turn(&self, name: &ObjectName, transfer: TransferKind) -> Result<SemaphorePermit<'_>, Error> {
         let permit = self.transfers.acquire_many(transfer as u32);
         match self.downloads.watch(self.deadline.timeout, permit).await {
             Some(Ok(permit)) => Ok(permit),
@@ -231,57 +231,57 @@ impl Store {
     }
 
     fn note_download(&self) {
-        Progress::current().note();
+        ProgressClock::current().note();
         self.downloads.note();
     }
 
     /// Compares an object with what was written. The download's memory counts as the upload's.
-    pub(super) async fn read_back(&self, name: &Name, written: &Digest) -> Result<(), Error> {
+    pub(super) async fn read_back(&self, name: &ObjectName, written: &ObjectDigest) -> Result<(), Error> {
         let request = async {
             let read = self.backend.digest(name.key(), written.size()).await?;
             check_size(read.size(), written.size())?;
             if read.checksum() == written.checksum() {
                 Ok(())
             } else {
-                Err(Failure::Damaged("it was read back with other bytes than were written".into()))
+                Err(StoreFailure::Damaged("it was read back with other bytes than were written".into()))
             }
         };
         self.deadline.other("verify", name, request).await
     }
 
-    pub(super) async fn confirm_size(&self, name: &Name, size: u64) -> Result<(), Error> {
+    pub(super) async fn confirm_size(&self, name: &ObjectName, size: u64) -> Result<(), Error> {
         let request = async { check_size(self.backend.size(name.key()).await?, size) };
         self.deadline.other("verify", name, request).await
     }
 
-    pub(super) async fn put(&self, name: &Name, pieces: Vec<Bytes>) -> Result<(), Error> {
+    pub(super) async fn put(&self, name: &ObjectName, pieces: Vec<Bytes>) -> Result<(), Error> {
         let request = self.backend.put(name.key(), pieces);
         self.deadline.other("write", name, request).await
     }
 
-    pub(super) async fn multipart(&self, name: &Name) -> Result<Multipart, Error> {
+    pub(super) async fn multipart(&self, name: &ObjectName) -> Result<MultipartObject, Error> {
         let request = self.backend.multipart(name.key());
-        Ok(Multipart {
+        Ok(MultipartObject {
             parts: Some(self.deadline.other("write", name, request).await?),
             name: Arc::new(name.clone()),
             deadline: self.deadline,
         })
     }
 
-    pub(super) async fn delete(&self, name: &Name) -> Result<(), Error> {
+    pub(super) async fn delete(&self, name: &ObjectName) -> Result<(), Error> {
         let request = async {
             match self.backend.delete(name.key()).await {
-                Err(Failure::Missing) => Ok(()),
+                Err(StoreFailure::Missing) => Ok(()),
                 result => result,
             }
         };
         self.deadline.other("delete", name, request).await
     }
 
-    /// Goes on while `visit` returns true. The timeout holds for each page of the listing.
+    /// Visits the names in a directory while `visit` returns true. The timeout applies to each page of the listing.
     pub(super) async fn list(
         &self,
-        directory: &Name,
+        directory: &ObjectName,
         mut visit: impl FnMut(&str) -> bool,
     ) -> Result<(), Error> {
         let mut names = self.backend.list(directory.key());
@@ -299,7 +299,7 @@ impl Store {
         mut visit: impl FnMut(&str, u64) -> bool,
     ) -> Result<(), Error> {
         let mut objects = self.backend.list_all(prefix);
-        // The prefix may be masked.
+        // An error does not name the prefix, which may be masked.
         while let Some((key, size)) =
             self.deadline.other("list", "the bucket", objects.try_next()).await?
             && visit(&key, size)
@@ -308,7 +308,7 @@ impl Store {
     }
 }
 
-impl Multipart {
+impl MultipartObject {
     pub(super) fn put(
         &mut self,
         part: Bytes,
@@ -329,7 +329,7 @@ impl Multipart {
     }
 }
 
-impl Drop for Multipart {
+impl Drop for MultipartObject {
     fn drop(&mut self) {
         if let (Some(mut parts), Ok(runtime)) = (self.parts.take(), Handle::try_current()) {
             let deadline = self.deadline;
@@ -339,16 +339,16 @@ impl Drop for Multipart {
     }
 }
 
-impl Deadline {
+impl StoreTimeout {
     async fn read<T>(
         self,
-        name: &Name,
-        request: impl Future<Output = Result<T, Failure>>,
+        name: &ObjectName,
+        request: impl Future<Output = Result<T, StoreFailure>>,
     ) -> Result<T, Error> {
         self.limit(request).await.map_err(|failure| match failure {
-            Failure::Missing => Error::Damaged(format!("the object {name} is missing")),
-            Failure::Damaged(why) => Error::damaged(name, why),
-            Failure::Other(why) => Error::Unavailable(format!("cannot read {name}: {why}")),
+            StoreFailure::Missing => Error::Damaged(format!("the object {name} is missing")),
+            StoreFailure::Damaged(why) => Error::damaged(name, why),
+            StoreFailure::Other(why) => Error::Unavailable(format!("cannot read {name}: {why}")),
         })
     }
 
@@ -356,12 +356,12 @@ impl Deadline {
         self,
         verb: &str,
         name: impl fmt::Display,
-        request: impl Future<Output = Result<T, Failure>>,
+        request: impl Future<Output = Result<T, StoreFailure>>,
     ) -> Result<T, Error> {
         self.limit(request).await.map_err(|failure| {
             let why = match failure {
-                Failure::Missing => with_hint("it was not found", self.setting),
-                Failure::Damaged(why) | Failure::Other(why) => why,
+                StoreFailure::Missing => with_hint("it was not found", self.setting),
+                StoreFailure::Damaged(why) | StoreFailure::Other(why) => why,
             };
             Error::Unavailable(format!("cannot {verb} {name}: {why}"))
         })
@@ -369,10 +369,10 @@ impl Deadline {
 
     async fn limit<T>(
         self,
-        request: impl Future<Output = Result<T, Failure>>,
-    ) -> Result<T, Failure> {
+        request: impl Future<Output = Result<T, StoreFailure>>,
+    ) -> Result<T, StoreFailure> {
         let result = progress::limit(self.timeout, request).await;
-        result.unwrap_or_else(|| Err(Failure::Other(self.timed_out())))
+        result.unwrap_or_else(|| Err(StoreFailure::Other(self.timed_out())))
     }
 
     fn timed_out(self) -> String {
@@ -380,11 +380,11 @@ impl Deadline {
     }
 }
 
-fn check_size(found: u64, written: u64) -> Result<(), Failure> {
+fn check_size(found: u64, written: u64) -> Result<(), StoreFailure> {
     if found == written {
         Ok(())
     } else {
-        Err(Failure::Damaged(format!("it has {found} bytes, and {written} were written")))
+        Err(StoreFailure::Damaged(format!("it has {found} bytes, and {written} were written")))
     }
 }
 

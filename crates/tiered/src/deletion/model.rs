@@ -10,12 +10,12 @@ use proptest::prelude::*;
 use storage::config::LogSettings;
 use uuid::Uuid;
 
-use super::{Verdict, of_unfinished};
+use super::{DeletionVerdict, of_unfinished};
 use crate::{
     lineage::{Lineage, tests::segment},
-    metadata::{self, Change},
-    retention::Retention,
-    segment::{Segment, State},
+    metadata::{self, SegmentChange},
+    retention::RemoteRetention,
+    segment::{RemoteLogSegment, SegmentState},
 };
 
 /// The two replicas roll after this many records, so their copies overlap.
@@ -47,9 +47,9 @@ enum Event {
 
 #[derive(Debug, Clone)]
 enum Step {
-    Write(State),
+    Write(SegmentState),
     /// Waits for the commit of the write before it.
-    Await(State),
+    Await(SegmentState),
     PutRecords,
     PutManifest,
     StopIfManifest,
@@ -60,7 +60,7 @@ enum Step {
 /// A round that copies or deletes one segment.
 #[derive(Debug, Clone)]
 struct Round {
-    segment: Segment,
+    segment: RemoteLogSegment,
     steps: VecDeque<Step>,
 }
 
@@ -70,14 +70,14 @@ struct Cluster {
     start_offset: i64,
     local_starts: [i64; 2],
     leader: usize,
-    segments: BTreeMap<Uuid, Segment>,
-    uncommitted: Vec<Change>,
+    segments: BTreeMap<Uuid, RemoteLogSegment>,
+    uncommitted: Vec<SegmentChange>,
     rounds: Vec<Round>,
 }
 
 #[derive(Debug, Default)]
 struct Bucket {
-    records: BTreeMap<Uuid, Segment>,
+    records: BTreeMap<Uuid, RemoteLogSegment>,
     manifests: BTreeSet<Uuid>,
 }
 
@@ -215,7 +215,7 @@ impl World {
                 match event {
                     Event::Step(_) => cluster.step(&mut round, &mut self.bucket),
                     Event::Fail(_) if round.is_uploading() => {
-                        round.steps = [Step::Write(State::DeleteStarted)].into()
+                        round.steps = [Step::Write(SegmentState::DeleteStarted)].into()
                     }
                     _ => round.steps.clear(),
                 }
@@ -230,8 +230,8 @@ impl World {
     }
 
     fn first_lost(&self) -> Option<i64> {
-        let is_usable = |it: &&Segment| {
-            let is_named = self.real.state_of(it) == Some(State::CopyFinished);
+        let is_usable = |it: &&RemoteLogSegment| {
+            let is_named = self.real.state_of(it) == Some(SegmentState::CopyFinished);
             self.bucket.manifests.contains(&it.id) && (is_named || !self.has_its_metadata)
         };
         let copies: Vec<_> = self.bucket.records.values().filter(is_usable).collect();
@@ -257,11 +257,11 @@ impl Cluster {
         self.leader = 1 - self.leader;
     }
 
-    fn state_of(&self, segment: &Segment) -> Option<State> {
+    fn state_of(&self, segment: &RemoteLogSegment) -> Option<SegmentState> {
         self.segments.get(&segment.id).map(|it| it.state)
     }
 
-    fn by_end(&self) -> Vec<&Segment> {
+    fn by_end(&self) -> Vec<&RemoteLogSegment> {
         let mut segments: Vec<_> = self.segments.values().collect();
         segments.sort_by_key(|it| it.end_offset);
         segments
@@ -279,7 +279,7 @@ impl Cluster {
 
     fn plan_deletion(&mut self, now: i64) -> Option<Round> {
         let config = LogSettings { retention_ms: RETENTION_MS, ..LogSettings::default() };
-        let mut retention = Retention {
+        let mut retention = RemoteRetention {
             lineage: &self.lineage,
             config: &config,
             start_offset: self.start_offset,
@@ -290,22 +290,22 @@ impl Cluster {
         let segments = self.by_end();
         let mut expired =
             segments.iter().map_while(|it| Some((*it, retention.deletes(it).continue_value()?)));
-        let expired = expired.find_map(|(it, deletes)| deletes.then_some((it, Verdict::Delete)));
+        let expired = expired.find_map(|(it, deletes)| deletes.then_some((it, DeletionVerdict::Delete)));
         let unfinished = segments.iter().rev().map(|it| {
             let copied_end = self.copied_end(it.start_offset.max(self.start_offset));
             (*it, of_unfinished(it, &self.lineage, self.start_offset, copied_end))
         });
         let (segment, verdict) =
-            expired.into_iter().chain(unfinished).find(|it| it.1 != Verdict::Keep)?;
+            expired.into_iter().chain(unfinished).find(|it| it.1 != DeletionVerdict::Keep)?;
         let segment = segment.clone();
         self.start_offset = retention.start_offset;
-        let check = (verdict == Verdict::DeleteUnlessItHasManifest).then_some(Step::StopIfManifest);
+        let check = (verdict == DeletionVerdict::DeleteUnlessItHasManifest).then_some(Step::StopIfManifest);
         let steps = check.into_iter().chain([
-            Step::Write(State::DeleteStarted),
-            Step::Await(State::DeleteStarted),
+            Step::Write(SegmentState::DeleteStarted),
+            Step::Await(SegmentState::DeleteStarted),
             Step::DeleteManifest,
             Step::DeleteRecords,
-            Step::Write(State::DeleteFinished),
+            Step::Write(SegmentState::DeleteFinished),
         ]);
         Some(Round { segment, steps: steps.collect() })
     }
@@ -316,17 +316,17 @@ impl Cluster {
             self.copied_end(self.local_starts[self.leader].max(self.start_offset)) / size * size;
         let offsets =
             Some(base_offset..base_offset + size).filter(|it| it.end <= self.lineage.end_offset)?;
-        let segment = Segment {
+        let segment = RemoteLogSegment {
             id,
             max_timestamp_ms: offsets.end - 1,
             ..segment(&self.lineage.epochs_of(offsets.clone()), offsets.end)
         };
         let steps = [
-            Step::Write(State::CopyStarted),
-            Step::Await(State::CopyStarted),
+            Step::Write(SegmentState::CopyStarted),
+            Step::Await(SegmentState::CopyStarted),
             Step::PutRecords,
             Step::PutManifest,
-            Step::Write(State::CopyFinished),
+            Step::Write(SegmentState::CopyFinished),
         ];
         Some(Round { segment, steps: steps.into() })
     }
@@ -337,10 +337,10 @@ impl Cluster {
         match round.steps[0] {
             Step::Write(state) => {
                 let value = match state {
-                    State::CopyStarted => metadata::started(segment),
+                    SegmentState::CopyStarted => metadata::started(segment),
                     _ => metadata::updated(segment, state, 1, 0),
                 };
-                self.uncommitted.extend(Change::decode(value).unwrap());
+                self.uncommitted.extend(SegmentChange::decode(value).unwrap());
             }
             Step::Await(state) if self.state_of(segment) != Some(state) => return,
             Step::Await(_) => (),
@@ -379,7 +379,7 @@ impl Round {
     fn is_uploading(&self) -> bool {
         matches!(
             self.steps[0],
-            Step::PutRecords | Step::PutManifest | Step::Write(State::CopyFinished)
+            Step::PutRecords | Step::PutManifest | Step::Write(SegmentState::CopyFinished)
         )
     }
 }

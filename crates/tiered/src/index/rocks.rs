@@ -23,7 +23,7 @@ use storage::{directory::space::preallocation, disk};
 
 use super::{
     Error,
-    rows::{Snapshot, Store, Visit, Writes},
+    rows::{RowSnapshot, RowStore, RowVisitor, RowWrites},
 };
 
 const VERSION_KEY: &[u8] = b"v";
@@ -54,7 +54,7 @@ struct RocksStore {
 }
 
 /// Opens the store, and creates it if there is none.
-pub(super) fn open(dir: &Path) -> Result<Box<dyn Store>, Error> {
+pub(super) fn open(dir: &Path) -> Result<Box<dyn RowStore>, Error> {
     check_disk(dir, 0)?;
     let db = DB::open(&options(), dir).map_err(to_error)?;
     match db.get(VERSION_KEY).map_err(to_error)? {
@@ -70,7 +70,7 @@ pub(super) fn open(dir: &Path) -> Result<Box<dyn Store>, Error> {
 }
 
 /// Creates an empty store that uses no disk.
-pub(super) fn in_memory() -> Result<Box<dyn Store>, Error> {
+pub(super) fn in_memory() -> Result<Box<dyn RowStore>, Error> {
     let mut options = options();
     options.set_env(&Env::mem_env().map_err(to_error)?);
     // The crate creates this directory on the real disk, so it must exist already. Nothing is written there.
@@ -108,8 +108,8 @@ fn check_space(dir: &Path, size_bytes: u64) -> Result<(), Error> {
 }
 
 /// Replaces the content of `dir` with an empty store.
-pub(super) fn create(dir: &Path) -> Result<Box<dyn Store>, Error> {
-    // A store that has filled its disk would fill it again.
+pub(super) fn create(dir: &Path) -> Result<Box<dyn RowStore>, Error> {
+    // The space is checked before the removal, because a store that has filled its disk would fill it again.
     let space = check_space(dir, 0);
     // `CURRENT` is removed first. Without it, RocksDB ignores the files that a crash during the removal leaves behind.
     let _ = fs::remove_file(dir.join("CURRENT"));
@@ -132,7 +132,7 @@ fn options() -> Options {
     table.set_cache_index_and_filter_blocks(true);
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_pin_top_level_index_and_filter(true);
-    // Each new segment is looked up, to find a repeated record.
+    // The filter speeds up the look-up of each new segment, which detects a repeated record.
     table.set_bloom_filter(10.0, false);
     table.set_partition_filters(true);
     // Builds link different releases of RocksDB, and each must read the files of the others.
@@ -148,13 +148,13 @@ fn options() -> Options {
     options.set_max_bytes_for_level_base(4 * WRITE_BUFFER_BYTES as u64);
 
     options.set_max_open_files(OPEN_FILES_MAX);
-    // Each shard would keep at least one file open.
+    // There is one shard, because each would keep at least one file open.
     options.set_table_cache_num_shard_bits(0);
     // One thread flushes, and one compacts.
     options.set_max_background_jobs(2);
     options.set_max_file_opening_threads(1);
     options.set_skip_stats_update_on_db_open(true);
-    // The manifest is read whole at each start.
+    // The manifest is kept small, because it is read whole at each start.
     options.set_max_manifest_file_size(1 << 20);
     options.set_manifest_preallocation_size(64 << 10);
 
@@ -166,12 +166,12 @@ fn options() -> Options {
     options
 }
 
-impl Store for RocksStore {
-    fn snapshot(&self) -> Box<dyn Snapshot + '_> {
+impl RowStore for RocksStore {
+    fn snapshot(&self) -> Box<dyn RowSnapshot + '_> {
         Box::new(self.db.snapshot())
     }
 
-    fn write(&self, mut writes: Writes) -> Result<(), Error> {
+    fn write(&self, mut writes: RowWrites) -> Result<(), Error> {
         if writes.is_empty() {
             return Ok(());
         }
@@ -202,13 +202,13 @@ impl Store for RocksStore {
     }
 }
 
-impl Snapshot for rocksdb::Snapshot<'_> {
+impl RowSnapshot for rocksdb::Snapshot<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let value = self.get_opt(key, ReadOptions::default()).map_err(to_error)?;
         Ok(value.map(Bytes::from))
     }
 
-    fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
+    fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), Error> {
         let mut options = ReadOptions::default();
         options.set_iterate_range(PrefixRange(prefix));
         let mut rows = self.raw_iterator_opt(options);

@@ -8,7 +8,7 @@
 //! | `x` P end offset, segment id | the same, if the segment may have aborted transactions |
 //! | `u` P end offset, segment id | the same, if its copy or its deletion is unfinished |
 //! | `i` P segment id | the end offset, because an update names only the id |
-//! | `p` P | the [`Summary`] |
+//! | `p` P | the [`RemoteSummary`] |
 //! | `o` P of the metadata topic | the next offset |
 //! | `v` | the version of this format, which the store checks |
 
@@ -20,46 +20,46 @@ use std::{
 use bytes::{Buf, BufMut, Bytes};
 use uuid::Uuid;
 
-use super::{Error, Summary};
+use super::{Error, RemoteSummary};
 use crate::{
-    metadata::{self, Change},
-    segment::{PartitionId, Segment, State},
+    metadata::{self, SegmentChange},
+    segment::{PartitionId, RemoteLogSegment, SegmentState},
 };
 
 const END_OFFSETS: u8 = b'i';
 const SUMMARIES: u8 = b'p';
 const NEXT_OFFSETS: u8 = b'o';
 
-/// An ordered map of bytes.
-pub(super) trait Store: Send + Sync {
-    fn snapshot(&self) -> Box<dyn Snapshot + '_>;
+/// An ordered map from keys to values, both bytes.
+pub(super) trait RowStore: Send + Sync {
+    fn snapshot(&self) -> Box<dyn RowSnapshot + '_>;
     /// Writes all or nothing.
-    fn write(&self, writes: Writes) -> Result<(), Error>;
+    fn write(&self, writes: RowWrites) -> Result<(), Error>;
     fn flush(&self) -> Result<(), Error>;
-    /// The size of the rows that have left the write buffers.
+    /// Returns the size of the rows that have left the write buffers.
     #[cfg(feature = "stores")]
     fn size_bytes(&self) -> u64 {
         0
     }
 }
 
-/// The rows of a [`Store`] at one moment.
-pub(super) trait Snapshot {
+/// The rows of a [`RowStore`] at one moment.
+pub(super) trait RowSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error>;
     /// Visits the rows whose keys begin with `prefix`, from the key `from` on. Returns the first error, also the visitor's.
-    fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error>;
+    fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), Error>;
 }
 
-/// Takes a key and its value.
-pub(super) type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, Error> + 'a;
+/// A visitor of rows, which takes a key and its value.
+pub(super) type RowVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, Error> + 'a;
 
 /// Distinct keys and their new values. `None` deletes the row.
-pub(super) type Writes = Vec<(Vec<u8>, Option<Bytes>)>;
+pub(super) type RowWrites = Vec<(Vec<u8>, Option<Bytes>)>;
 
 /// The rows that hold whole segments.
 #[derive(Debug, Clone, Copy)]
 #[repr(u8)]
-pub(super) enum Table {
+pub(super) enum SegmentTable {
     Segments = b's',
     WithAborted = b'x',
     Unfinished = b'u',
@@ -67,20 +67,20 @@ pub(super) enum Table {
 
 /// The effect of some records of one metadata partition, before it is written.
 pub(super) struct PendingRows<'a> {
-    rows: Box<dyn Snapshot + 'a>,
+    rows: Box<dyn RowSnapshot + 'a>,
     source: PartitionId,
     stored_offset: i64,
     next_offset: i64,
     /// Each segment as it is stored, and as it is after the records.
-    segments: BTreeMap<(PartitionId, Uuid), (Option<Segment>, Option<Segment>)>,
-    summaries: BTreeMap<PartitionId, Summary>,
+    segments: BTreeMap<(PartitionId, Uuid), (Option<RemoteLogSegment>, Option<RemoteLogSegment>)>,
+    summaries: BTreeMap<PartitionId, RemoteSummary>,
     size_bytes: usize,
 }
 
 impl<'a> PendingRows<'a> {
     /// No other change may be written between `rows` and [`PendingRows::into_writes`].
     pub(super) fn new(
-        rows: Box<dyn Snapshot + 'a>,
+        rows: Box<dyn RowSnapshot + 'a>,
         source: PartitionId,
     ) -> Result<PendingRows<'a>, Error> {
         let stored_offset = next_offset(&*rows, source)?;
@@ -99,7 +99,7 @@ impl<'a> PendingRows<'a> {
         self.next_offset
     }
 
-    /// The size of the records so far.
+    /// Returns the size of the records that were pushed so far.
     pub(super) fn size_bytes(&self) -> usize {
         self.size_bytes
     }
@@ -112,7 +112,7 @@ impl<'a> PendingRows<'a> {
     /// Applies the value of a record. The inner error says why the record has no effect.
     pub(super) fn push(&mut self, value: Bytes) -> Result<Result<(), String>, Error> {
         self.size_bytes += value.len();
-        let change = match Change::decode(value) {
+        let change = match SegmentChange::decode(value) {
             Ok(Some(change)) => change,
             other => return Ok(other.map(drop)),
         };
@@ -136,7 +136,7 @@ impl<'a> PendingRows<'a> {
             Entry::Vacant(entry) => {
                 entry.insert(match (summary(&*self.rows, partition)?, &*known) {
                     (Some(summary), _) => summary,
-                    (None, Some(first)) if before.is_none() => Summary {
+                    (None, Some(first)) if before.is_none() => RemoteSummary {
                         partition,
                         topic: first.topic.clone(),
                         finished_bytes: 0,
@@ -152,9 +152,9 @@ impl<'a> PendingRows<'a> {
         Ok(Ok(()))
     }
 
-    /// Empty if no record was new.
-    pub(super) fn into_writes(self) -> Writes {
-        let mut writes = Writes::new();
+    /// Returns the changed rows. There are none if no record was new.
+    pub(super) fn into_writes(self) -> RowWrites {
+        let mut writes = RowWrites::new();
         for (stored, now) in self.segments.into_values().filter(|(stored, now)| stored != now) {
             let old = stored.as_ref().map(rows_of).unwrap_or_default();
             let mut new = now.as_ref().map(rows_of).unwrap_or_default();
@@ -177,11 +177,11 @@ impl<'a> PendingRows<'a> {
     }
 }
 
-pub(super) fn next_offset(rows: &dyn Snapshot, source: PartitionId) -> Result<i64, Error> {
+pub(super) fn next_offset(rows: &dyn RowSnapshot, source: PartitionId) -> Result<i64, Error> {
     if let Some(offset) = offset_at(rows, &prefix(NEXT_OFFSETS, source))? {
         return Ok(offset);
     }
-    // Rows of a deleted metadata topic would count as copies here, and nowhere else.
+    // Rows from an earlier metadata topic are refused, because they would count as copies on this broker alone.
     let own = [&[NEXT_OFFSETS][..], source.topic_id.as_bytes()].concat();
     rows.scan(&[NEXT_OFFSETS], &[NEXT_OFFSETS], &mut |key, _| {
         if key.starts_with(&own) {
@@ -194,11 +194,11 @@ pub(super) fn next_offset(rows: &dyn Snapshot, source: PartitionId) -> Result<i6
 }
 
 pub(super) fn scan(
-    rows: &dyn Snapshot,
-    table: Table,
+    rows: &dyn RowSnapshot,
+    table: SegmentTable,
     partition: PartitionId,
     offset: i64,
-    visit: &mut dyn FnMut(Segment) -> ControlFlow<()>,
+    visit: &mut dyn FnMut(RemoteLogSegment) -> ControlFlow<()>,
 ) -> Result<(), Error> {
     // No end offset is negative, and a negative one would sort last.
     let from = segment_key(table, partition, offset.max(0), Uuid::nil());
@@ -208,28 +208,28 @@ pub(super) fn scan(
 }
 
 pub(super) fn segment(
-    rows: &dyn Snapshot,
+    rows: &dyn RowSnapshot,
     partition: PartitionId,
     id: Uuid,
-) -> Result<Option<Segment>, Error> {
+) -> Result<Option<RemoteLogSegment>, Error> {
     let Some(end_offset) = offset_at(rows, &id_key(partition, id))? else {
         return Ok(None);
     };
-    let key = segment_key(Table::Segments, partition, end_offset, id);
+    let key = segment_key(SegmentTable::Segments, partition, end_offset, id);
     let value = rows.get(&key)?.ok_or_else(|| damaged(END_OFFSETS))?;
-    decode_segment(Table::Segments, &key, value).map(Some)
+    decode_segment(SegmentTable::Segments, &key, value).map(Some)
 }
 
 pub(super) fn summary(
-    rows: &dyn Snapshot,
+    rows: &dyn RowSnapshot,
     partition: PartitionId,
-) -> Result<Option<Summary>, Error> {
+) -> Result<Option<RemoteSummary>, Error> {
     let key = prefix(SUMMARIES, partition);
     let decode = |value: Bytes| decode_summary(&key, &value).ok_or_else(|| damaged(SUMMARIES));
     rows.get(&key)?.map(decode).transpose()
 }
 
-pub(super) fn summaries(rows: &dyn Snapshot) -> Result<Vec<Summary>, Error> {
+pub(super) fn summaries(rows: &dyn RowSnapshot) -> Result<Vec<RemoteSummary>, Error> {
     let mut summaries = Vec::new();
     rows.scan(&[SUMMARIES], &[SUMMARIES], &mut |key, value| {
         let summary = decode_summary(key, value).ok_or_else(|| damaged(SUMMARIES))?;
@@ -241,19 +241,19 @@ pub(super) fn summaries(rows: &dyn Snapshot) -> Result<Vec<Summary>, Error> {
     Ok(summaries)
 }
 
-/// Counts one step of a segment from the state `before`. `None` if the totals cannot be right.
-fn count(summary: &mut Summary, before: Option<State>, after: Option<&Segment>) -> Option<()> {
+/// Adds a segment's change of state to the totals. Returns `None` if they overflow or underflow, which means damage.
+fn count(summary: &mut RemoteSummary, before: Option<SegmentState>, after: Option<&RemoteLogSegment>) -> Option<()> {
     let Some(segment) = after else {
         summary.count = summary.count.checked_sub(1)?;
         return Some(());
     };
     match (before, segment.state) {
         (None, _) => summary.count = summary.count.checked_add(1)?,
-        (Some(State::CopyStarted), State::CopyFinished) => {
+        (Some(SegmentState::CopyStarted), SegmentState::CopyFinished) => {
             summary.finished_count = summary.finished_count.checked_add(1)?;
             summary.finished_bytes = summary.finished_bytes.checked_add(segment.size_bytes)?;
         }
-        (Some(State::CopyFinished), State::DeleteStarted) => {
+        (Some(SegmentState::CopyFinished), SegmentState::DeleteStarted) => {
             summary.finished_count = summary.finished_count.checked_sub(1)?;
             summary.finished_bytes = summary.finished_bytes.checked_sub(segment.size_bytes)?;
             summary.deleted_end = summary.deleted_end.max(segment.end_offset + 1);
@@ -263,14 +263,14 @@ fn count(summary: &mut Summary, before: Option<State>, after: Option<&Segment>) 
     Some(())
 }
 
-fn rows_of(segment: &Segment) -> BTreeMap<Vec<u8>, Bytes> {
-    let Segment { partition, end_offset, id, state, .. } = *segment;
+fn rows_of(segment: &RemoteLogSegment) -> BTreeMap<Vec<u8>, Bytes> {
+    let RemoteLogSegment { partition, end_offset, id, state, .. } = *segment;
     let value = metadata::encode(segment, state);
     let mut rows = BTreeMap::from([(id_key(partition, id), encode_offset(end_offset))]);
     for (table, has_row) in [
-        (Table::Segments, true),
-        (Table::WithAborted, !segment.txn_index_empty),
-        (Table::Unfinished, state != State::CopyFinished),
+        (SegmentTable::Segments, true),
+        (SegmentTable::WithAborted, !segment.txn_index_empty),
+        (SegmentTable::Unfinished, state != SegmentState::CopyFinished),
     ] {
         if has_row {
             rows.insert(segment_key(table, partition, end_offset, id), value.clone());
@@ -280,7 +280,7 @@ fn rows_of(segment: &Segment) -> BTreeMap<Vec<u8>, Bytes> {
 }
 
 fn prefix(letter: u8, partition: PartitionId) -> Vec<u8> {
-    // The size of the longest key.
+    // The longest key has 45 bytes.
     let mut key = Vec::with_capacity(45);
     key.put_u8(letter);
     key.put_slice(partition.topic_id.as_bytes());
@@ -288,7 +288,7 @@ fn prefix(letter: u8, partition: PartitionId) -> Vec<u8> {
     key
 }
 
-fn segment_key(table: Table, partition: PartitionId, end_offset: i64, id: Uuid) -> Vec<u8> {
+fn segment_key(table: SegmentTable, partition: PartitionId, end_offset: i64, id: Uuid) -> Vec<u8> {
     let mut key = prefix(table as u8, partition);
     key.put_i64(end_offset);
     key.put_slice(id.as_bytes());
@@ -301,9 +301,9 @@ fn id_key(partition: PartitionId, id: Uuid) -> Vec<u8> {
     key
 }
 
-fn decode_segment(table: Table, key: &[u8], value: Bytes) -> Result<Segment, Error> {
-    match Change::decode(value) {
-        Ok(Some(Change::Add(it)))
+fn decode_segment(table: SegmentTable, key: &[u8], value: Bytes) -> Result<RemoteLogSegment, Error> {
+    match SegmentChange::decode(value) {
+        Ok(Some(SegmentChange::Add(it)))
             if key == segment_key(table, it.partition, it.end_offset, it.id) =>
         {
             Ok(it)
@@ -316,7 +316,7 @@ fn encode_offset(offset: i64) -> Bytes {
     Bytes::copy_from_slice(&offset.to_be_bytes())
 }
 
-fn offset_at(rows: &dyn Snapshot, key: &[u8]) -> Result<Option<i64>, Error> {
+fn offset_at(rows: &dyn RowSnapshot, key: &[u8]) -> Result<Option<i64>, Error> {
     let decode = |value: Bytes| {
         let offset = value[..].try_into().ok().map(i64::from_be_bytes);
         offset.filter(|offset| 0 <= *offset).ok_or_else(|| damaged(key[0]))
@@ -324,7 +324,7 @@ fn offset_at(rows: &dyn Snapshot, key: &[u8]) -> Result<Option<i64>, Error> {
     rows.get(key)?.map(decode).transpose()
 }
 
-fn encode_summary(summary: &Summary) -> Bytes {
+fn encode_summary(summary: &RemoteSummary) -> Bytes {
     let mut value = Vec::new();
     value.put_u64(summary.finished_bytes);
     value.put_u64(summary.finished_count);
@@ -334,9 +334,9 @@ fn encode_summary(summary: &Summary) -> Bytes {
     value.into()
 }
 
-fn decode_summary(key: &[u8], mut value: &[u8]) -> Option<Summary> {
+fn decode_summary(key: &[u8], mut value: &[u8]) -> Option<RemoteSummary> {
     let mut key = key.get(1..)?;
-    Some(Summary {
+    Some(RemoteSummary {
         partition: PartitionId {
             topic_id: Uuid::from_u128(key.try_get_u128().ok()?),
             index: key.try_get_i32().ok()?,

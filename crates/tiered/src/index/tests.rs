@@ -13,12 +13,12 @@ use bytes::Bytes;
 use protocol::{batch::BatchBuilder, compression::Compression};
 
 use super::{
-    rows::{Snapshot, Visit, Writes},
+    rows::{RowSnapshot, RowVisitor, RowWrites},
     *,
 };
 use crate::{
     metadata::{started, updated},
-    segment::State,
+    segment::SegmentState,
 };
 
 const SOURCE: Uuid = Uuid::from_u128(5);
@@ -34,20 +34,20 @@ struct Memory {
 }
 
 impl Memory {
-    fn index(&self) -> Index {
-        Index::new(Path::new(""), Box::new(self.clone()))
+    fn index(&self) -> RemoteIndex {
+        RemoteIndex::new(Path::new(""), Box::new(self.clone()))
     }
 }
 
-impl Store for Memory {
-    fn snapshot(&self) -> Box<dyn Snapshot + '_> {
-        Box::new(self.rows.lock().unwrap().clone())
+impl RowStore for Memory {
+    fn snapshot(&self) -> Box<dyn RowSnapshot + '_> {
+        Box::new(self.rows.lock().clone())
     }
 
-    fn write(&self, writes: Writes) -> Result<(), Error> {
-        let mut rows = self.rows.lock().unwrap();
+    fn write(&self, writes: RowWrites) -> Result<(), Error> {
+        let mut rows = self.rows.lock();
         if !writes.is_empty() {
-            self.writes.lock().unwrap().push(writes.len());
+            self.writes.lock().push(writes.len());
         }
         for (key, value) in writes {
             match value {
@@ -63,12 +63,12 @@ impl Store for Memory {
     }
 }
 
-impl Snapshot for Rows {
+impl RowSnapshot for Rows {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         Ok(BTreeMap::get(self, key).cloned())
     }
 
-    fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
+    fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), Error> {
         for (key, value) in self.range(from.to_vec()..) {
             if !key.starts_with(prefix) || visit(key, value)?.is_break() {
                 break;
@@ -79,9 +79,9 @@ impl Snapshot for Rows {
 }
 
 /// The segment of the offsets from `10 * number`.
-fn segment(number: u32) -> Segment {
+fn segment(number: u32) -> RemoteLogSegment {
     let start_offset = 10 * i64::from(number);
-    Segment {
+    RemoteLogSegment {
         partition: PARTITION,
         topic: "orders".to_owned(),
         id: Uuid::from_u128(
@@ -96,7 +96,7 @@ fn segment(number: u32) -> Segment {
         size_bytes: 100,
         custom_metadata: None,
         txn_index_empty: true,
-        state: State::CopyStarted,
+        state: SegmentState::CopyStarted,
     }
 }
 
@@ -109,15 +109,15 @@ fn batch(base_offset: i64, values: impl IntoIterator<Item = Bytes>) -> Batch {
 }
 
 /// Applies two records for each segment, from the offset `2 * numbers.start`.
-fn copy(index: &Index, numbers: std::ops::Range<u32>) -> Result<(), Error> {
+fn copy(index: &RemoteIndex, numbers: std::ops::Range<u32>) -> Result<(), Error> {
     let base_offset = 2 * i64::from(numbers.start);
     let values = numbers
         .map(segment)
-        .flat_map(|it| [started(&it), updated(&it, State::CopyFinished, 1, 3000)]);
+        .flat_map(|it| [started(&it), updated(&it, SegmentState::CopyFinished, 1, 3000)]);
     index.apply(SOURCE, 0, &[batch(base_offset, values)])
 }
 
-fn scanned(index: &Index, partition: PartitionId, offset: i64) -> Result<Vec<Segment>, Error> {
+fn scanned(index: &RemoteIndex, partition: PartitionId, offset: i64) -> Result<Vec<RemoteLogSegment>, Error> {
     let mut segments = Vec::new();
     index.scan(partition, offset, |segment| {
         segments.push(segment);
@@ -133,7 +133,7 @@ fn records_that_cannot_be_used_are_passed_and_the_offset_moves_on() {
     mixed.push(0, None, Some(&[1, 9, 0]), &[]);
     mixed.push(0, None, Some(&started(&segment(0))[..20]), &[]);
     mixed.push(0, Some(b"key"), Some(&started(&segment(1))), &[]);
-    let finished = crate::metadata::encode(&segment(2), State::CopyFinished);
+    let finished = crate::metadata::encode(&segment(2), SegmentState::CopyFinished);
     mixed.push(0, None, Some(&finished), &[]);
     let mut control = BatchBuilder::new().base_offset(5).control();
     control.push(0, None, Some(&started(&segment(3))), &[]);
@@ -142,7 +142,7 @@ fn records_that_cannot_be_used_are_passed_and_the_offset_moves_on() {
     assert_eq!(scanned(&index, PARTITION, 0).unwrap(), [segment(1)]);
     assert_eq!(index.next_offset(SOURCE, 0), Ok(6));
     assert_eq!(index.next_offset(SOURCE, 1), Ok(0));
-    assert_eq!(*index.skipped_count.lock().unwrap(), 3);
+    assert_eq!(*index.skipped_count.lock(), 3);
     assert!(!index.is_damaged());
     // An index of an earlier metadata topic needs a rebuild.
     assert!(index.next_offset(Uuid::max(), 0).is_err() && index.is_damaged());
@@ -154,7 +154,7 @@ fn a_large_call_is_written_in_parts_and_its_repetition_writes_nothing() {
     let index = store.index();
     for _ in 0..2 {
         copy(&index, 0..10_000).unwrap();
-        assert_eq!(store.writes.lock().unwrap().len(), 2);
+        assert_eq!(store.writes.lock().len(), 2);
     }
     assert_eq!(index.next_offset(SOURCE, 0), Ok(20_000));
     assert_eq!(index.summary(PARTITION).unwrap().unwrap().finished_count, 10_000);
@@ -192,16 +192,16 @@ fn concurrent_calls_count_each_segment_once() {
 #[test]
 fn a_damaged_row_is_an_error_and_never_a_panic() {
     let whole = Memory::default();
-    let first = Segment { txn_index_empty: false, ..segment(0) };
+    let first = RemoteLogSegment { txn_index_empty: false, ..segment(0) };
     whole.index().apply(SOURCE, 0, &[batch(0, [started(&first)])]).unwrap();
-    let rows = whole.rows.lock().unwrap().clone();
+    let rows = whole.rows.lock().clone();
     assert_eq!(rows.len(), 6);
     let use_all_rows = |key: &[u8], value: Bytes| {
         let store = Memory::default();
-        *store.rows.lock().unwrap() = rows.clone();
-        store.rows.lock().unwrap().insert(key.to_vec(), value);
+        *store.rows.lock() = rows.clone();
+        store.rows.lock().insert(key.to_vec(), value);
         let index = store.index();
-        let states = [State::CopyFinished, State::DeleteStarted, State::DeleteFinished];
+        let states = [SegmentState::CopyFinished, SegmentState::DeleteStarted, SegmentState::DeleteFinished];
         let results = [
             scanned(&index, PARTITION, 0).map(drop),
             index.scan_with_aborted(PARTITION, 0, |_| ControlFlow::Continue(())),
@@ -230,6 +230,6 @@ fn a_damaged_row_is_an_error_and_never_a_panic() {
 #[test]
 fn a_build_without_the_feature_opens_no_index() {
     let dir = tempfile::tempdir().unwrap();
-    let err = Index::open(dir.path()).unwrap_err();
+    let err = RemoteIndex::open(dir.path()).unwrap_err();
     assert!(err.to_string().contains("feature `tiered`"), "{err}");
 }

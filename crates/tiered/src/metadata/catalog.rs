@@ -8,25 +8,25 @@ use std::collections::{HashMap, HashSet};
 use bytes::Bytes;
 use uuid::Uuid;
 
-use super::Change;
-use crate::segment::{Segment, State};
+use super::SegmentChange;
+use crate::segment::{RemoteLogSegment, SegmentState};
 
 #[derive(Debug, Default)]
-pub struct Catalog {
-    segments: HashMap<Uuid, Segment>,
+pub struct SegmentCatalog {
+    segments: HashMap<Uuid, RemoteLogSegment>,
     deleted: HashSet<Uuid>,
 }
 
-impl Catalog {
+impl SegmentCatalog {
     /// Applies the value of a record. As in a broker, an unreadable record or a forbidden change of state has no effect.
     pub fn apply(&mut self, value: Bytes) {
-        let Ok(Some(change)) = Change::decode(value) else {
+        let Ok(Some(change)) = SegmentChange::decode(value) else {
             return;
         };
         let (_, id) = change.subject();
         // The deletion counts even if the record that started the copy is lost.
-        if let Change::Update(update) = &change
-            && matches!(update.state, State::DeleteStarted | State::DeleteFinished)
+        if let SegmentChange::Update(update) = &change
+            && matches!(update.state, SegmentState::DeleteStarted | SegmentState::DeleteFinished)
         {
             self.deleted.insert(id);
         }
@@ -35,13 +35,13 @@ impl Catalog {
         self.segments.extend(known.map(|segment| (id, segment)));
     }
 
-    /// `None` also after the segment's deletion has finished.
-    pub fn segment(&self, id: Uuid) -> Option<&Segment> {
+    /// Returns a segment, or `None` if it is unknown or its deletion has finished.
+    pub fn segment(&self, id: Uuid) -> Option<&RemoteLogSegment> {
         self.segments.get(&id)
     }
 
-    /// In no order.
-    pub fn segments(&self) -> impl Iterator<Item = &Segment> {
+    /// Returns all segments, in no order.
+    pub fn segments(&self) -> impl Iterator<Item = &RemoteLogSegment> {
         self.segments.values()
     }
 

@@ -16,7 +16,7 @@ use crate::bucket::IndexFiles;
 const INTERVAL_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Default)]
-pub struct Indexer {
+pub struct SegmentIndexer {
     start_offset: i64,
     /// An earlier segment has the markers below this offset.
     known_end: i64,
@@ -24,7 +24,7 @@ pub struct Indexer {
     indexed_position: usize,
     newest: Option<TimeEntry>,
     indexed_timestamp: Option<i64>,
-    /// By first offset.
+    /// The open transactions, by first offset.
     open: BTreeMap<i64, OpenTransaction>,
     /// The keys of `open`, by producer id.
     first_offsets: HashMap<i64, i64>,
@@ -33,7 +33,7 @@ pub struct Indexer {
     txn_index: Vec<u8>,
 }
 
-impl Indexer {
+impl SegmentIndexer {
     /// `open` are the transactions that are open at `known_end`, where the previous segment ends.
     pub fn new(start_offset: i64, known_end: i64, open: &[OpenTransaction]) -> Self {
         Self {
@@ -70,7 +70,7 @@ impl Indexer {
         self.position += header.size;
     }
 
-    /// The files, and the transactions that are open at the end, oldest first. The snapshot has no producer.
+    /// Returns the files, and the transactions that are open at the end, oldest first. The snapshot has no producer.
     pub fn finish(mut self) -> (IndexFiles, Vec<OpenTransaction>) {
         self.index_time();
         let files = IndexFiles {

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use protocol::batch::Batch;
 use storage::aborted::AbortedTxn;
 use tiered::{
-    bucket::{Bucket, Settings},
-    segment::{PartitionId, Segment, State},
+    bucket::{Bucket, BucketSettings},
+    segment::{PartitionId, RemoteLogSegment, SegmentState},
 };
 use uuid::Uuid;
 
@@ -31,10 +31,10 @@ async fn compressed_objects_are_read() {
     check(&segment("compressed", topic_id, id)).await;
 }
 
-async fn check(segment: &Segment) {
+async fn check(segment: &RemoteLogSegment) {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/bucket/aiven");
     let keys = BTreeMap::from([("storage.root".to_owned(), root.to_owned())]);
-    let settings = Settings::parse(None, &keys).expect("valid settings");
+    let settings = BucketSettings::parse(None, &keys).expect("valid settings");
     let bucket = Bucket::open(&settings).expect("a directory");
 
     for first in 0..10 {
@@ -69,8 +69,8 @@ async fn check(segment: &Segment) {
     assert_eq!(snapshot[2..6], crc32c::crc32c(&snapshot[6..]).to_be_bytes());
 }
 
-fn segment(topic: &str, topic_id: u128, id: u128) -> Segment {
-    Segment {
+fn segment(topic: &str, topic_id: u128, id: u128) -> RemoteLogSegment {
+    RemoteLogSegment {
         partition: PartitionId { topic_id: Uuid::from_u128(topic_id), index: 0 },
         topic: topic.to_owned(),
         id: Uuid::from_u128(id),
@@ -84,6 +84,6 @@ fn segment(topic: &str, topic_id: u128, id: u128) -> Segment {
         size_bytes: 1484,
         custom_metadata: None,
         txn_index_empty: false,
-        state: State::CopyFinished,
+        state: SegmentState::CopyFinished,
     }
 }

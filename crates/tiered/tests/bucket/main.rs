@@ -18,7 +18,7 @@ mod uploads;
 
 use std::{collections::BTreeMap, fmt::Debug, path::Path};
 
-use tiered::bucket::{Bucket, Error, Settings};
+use tiered::bucket::{Bucket, Error, BucketSettings};
 
 type Keys<'a> = &'a [(&'a str, &'a str)];
 
@@ -31,7 +31,7 @@ fn map(keys: Keys<'_>) -> BTreeMap<String, String> {
 
 /// Later keys replace earlier ones.
 fn open(keys: Keys<'_>, more: Keys<'_>) -> Bucket {
-    let settings = Settings::parse(None, &map(&[keys, more].concat())).unwrap();
+    let settings = BucketSettings::parse(None, &map(&[keys, more].concat())).unwrap();
     Bucket::open(&settings).unwrap()
 }
 

@@ -13,8 +13,8 @@ use storage::{
     properties::encode_uuid,
 };
 use tiered::{
-    bucket::{Bucket, Error, Upload},
-    segment::{PartitionId, Segment, State},
+    bucket::{Bucket, Error, SegmentUpload},
+    segment::{PartitionId, RemoteLogSegment, SegmentState},
 };
 use uuid::Uuid;
 
@@ -35,7 +35,7 @@ pub(crate) struct Shape {
 
 #[derive(Clone)]
 pub(crate) struct Sample {
-    pub(crate) segment: Segment,
+    pub(crate) segment: RemoteLogSegment,
     pub(crate) log: Bytes,
     pub(crate) batches: Vec<(Range<usize>, BatchHeader)>,
     pub(crate) aborted: Vec<AbortedTxn>,
@@ -92,7 +92,7 @@ impl Sample {
             last_offset: offset - 1,
             last_stable_offset: offset,
         });
-        let segment = Segment {
+        let segment = RemoteLogSegment {
             partition: PartitionId { topic_id: Uuid::from_u128(1), index: 7 },
             topic: "my-topic.a".into(),
             id: Uuid::new_v4(),
@@ -105,7 +105,7 @@ impl Sample {
             size_bytes: log.len() as u64,
             custom_metadata: None,
             txn_index_empty: aborted.is_none(),
-            state: State::CopyFinished,
+            state: SegmentState::CopyFinished,
         };
         Sample {
             segment,
@@ -117,11 +117,11 @@ impl Sample {
         }
     }
 
-    pub(crate) fn files(&self) -> Upload {
+    pub(crate) fn files(&self) -> SegmentUpload {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, &self.log).unwrap();
         let txn_index = self.aborted.first().map(|it| it.encode().to_vec().into());
-        Upload {
+        SegmentUpload {
             log: disk::real().open(file.path(), OpenMode::Open).unwrap().into(),
             offset_index: self.offset_index.clone(),
             time_index: self.time_index.clone(),

@@ -1,6 +1,6 @@
 //! Settings, and the decision where credentials come from. No bucket is opened here.
 
-use tiered::bucket::Settings;
+use tiered::bucket::BucketSettings;
 
 use crate::{Keys, MIB, containing, map};
 
@@ -12,8 +12,8 @@ const AZURE: Keys<'_> =
 const MACHINE: (&str, &str) = ("storage.machine.credentials.enabled", "true");
 const PROVIDER: &str = "storage.aws.credentials.provider.class";
 
-fn parse(keys: Keys<'_>) -> Settings {
-    Settings::parse(None, &map(keys)).unwrap()
+fn parse(keys: Keys<'_>) -> BucketSettings {
+    BucketSettings::parse(None, &map(keys)).unwrap()
 }
 
 fn missing_credentials(keys: Keys<'_>, variables: Keys<'_>) -> Option<String> {
@@ -38,21 +38,21 @@ fn the_settings_of_the_plug_in_are_accepted_and_their_secrets_hidden() {
         ("segment.format", "kafka"),
         ("unknown.password", "sesame3"),
     ]);
-    let settings = Settings::parse(Some(CLASS), &keys).unwrap();
+    let settings = BucketSettings::parse(Some(CLASS), &keys).unwrap();
     assert!(!containing(format!("{settings:?}"), &["S3Storage"]).contains("sesame"));
     for (key, value) in &keys {
-        assert!(!value.contains("sesame") || Settings::is_secret(key));
+        assert!(!value.contains("sesame") || BucketSettings::is_secret(key));
     }
-    assert!(!Settings::is_secret(S3.0) && Settings::has_effect(S3.0));
-    assert!(!Settings::has_effect("compression.enabled"));
+    assert!(!BucketSettings::is_secret(S3.0) && BucketSettings::has_effect(S3.0));
+    assert!(!BucketSettings::has_effect("compression.enabled"));
 }
 
 #[test]
 fn a_setting_that_cannot_be_honoured_is_refused_by_name() {
-    let other = Settings::parse(Some("org.Other"), &map(&[S3])).unwrap_err();
+    let other = BucketSettings::parse(Some("org.Other"), &map(&[S3])).unwrap_err();
     assert_eq!(other[0].key, "");
     containing(&other[0].why, &["org.Other"]);
-    assert_eq!(Settings::parse(None, &map(&[])).unwrap_err()[0].key, S3.0);
+    assert_eq!(BucketSettings::parse(None, &map(&[])).unwrap_err()[0].key, S3.0);
     for (key, value) in [
         ("storage.backend.class", "org.Other"),
         ("encryption.enabled", "true"),
@@ -76,7 +76,7 @@ fn a_setting_that_cannot_be_honoured_is_refused_by_name() {
         ("key.prefix", "../"),
         ("chunk.size", "0"),
     ] {
-        let errors = Settings::parse(None, &map(&[S3, (key, value)])).unwrap_err();
+        let errors = BucketSettings::parse(None, &map(&[S3, (key, value)])).unwrap_err();
         assert_eq!((errors.len(), &*errors[0].key), (1, key), "{value}");
         assert!(!errors[0].why.contains("sesame"));
     }

@@ -23,23 +23,23 @@ use object_store::{
     path::{Error as PathError, Path},
 };
 
-use self::sender::Sender;
-use super::{Backend, Download, Failure, Parts, Request, check_size};
+use self::sender::LargeBodySender;
+use super::{StoreBackend, ObjectDownload, StoreFailure, PartWriter, StoreFuture, check_size};
 use crate::bucket::{
-    Settings,
-    checksum::{Checksum, Digest},
-    credentials::{Access, full},
-    settings::{self as key, Kind},
+    BucketSettings,
+    checksum::{Checksum, ObjectDigest},
+    credentials::{StoreAccess, full_key},
+    settings::{self as key, StoreKind},
     upload::PART_SIZE,
 };
 
-/// The characters of a server's reason that are shown.
+/// The most characters of a server's reason that are shown.
 const REASON_MAX: usize = 300;
 
 /// A longer word in a reason is probably a token that we do not know.
 const WORD_MAX: usize = 60;
 
-/// How the library's text for a response with an error begins.
+/// The beginning of the library's message for an error response.
 const STATUS: &str = "Server returned non-2xx status code: ";
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -48,47 +48,47 @@ const IDLE_CONNECTIONS_MAX: usize = 16;
 /// The range of one request of a verification. The library resumes a broken download only within the call's timeout.
 const READ_BACK_SIZE: u64 = 8 * PART_SIZE;
 
-pub(super) struct Cloud {
-    store: Box<dyn Client>,
+pub(super) struct CloudStore {
+    store: Box<dyn CloudClient>,
     attributes: Attributes,
-    explainer: Arc<Explainer>,
+    explainer: Arc<ErrorExplainer>,
 }
 
-trait Client: ObjectStore + PaginatedListStore {}
+trait CloudClient: ObjectStore + PaginatedListStore {}
 
-impl<T: ObjectStore + PaginatedListStore> Client for T {}
+impl<T: ObjectStore + PaginatedListStore> CloudClient for T {}
 
 struct CloudParts {
     upload: Box<dyn MultipartUpload>,
-    explainer: Arc<Explainer>,
+    explainer: Arc<ErrorExplainer>,
 }
 
-/// Turns the library's errors into failures that name a setting.
-struct Explainer {
-    kind: Kind,
+/// A translator of the library's errors into failures that name a setting.
+struct ErrorExplainer {
+    kind: StoreKind,
     bucket_setting: &'static str,
     endpoint_setting: &'static str,
     credentials_source: String,
     secrets: Vec<String>,
 }
 
-impl Cloud {
-    pub(super) fn open(settings: &Settings) -> Result<Cloud, String> {
-        let access = Access::new(settings, &|name| std::env::var(name).ok())?;
+impl CloudStore {
+    pub(super) fn open(settings: &BucketSettings) -> Result<CloudStore, String> {
+        let access = StoreAccess::new(settings, &|name| std::env::var(name).ok())?;
         let store = build(settings, &access);
-        let explainer = Explainer::new(settings, access);
+        let explainer = ErrorExplainer::new(settings, access);
         let store = store.map_err(|err| {
             let why = explainer.cause(&err);
             let source = &explainer.credentials_source;
             format!("the bucket cannot be used: {} (check {source})", shortened(&why))
         })?;
         let class = settings.text(key::S3_STORAGE_CLASS);
-        let class = class.filter(|_| settings.kind == Kind::S3);
+        let class = class.filter(|_| settings.kind == StoreKind::S3);
         let class = class.map(|class| (Attribute::StorageClass, class.to_owned()));
-        Ok(Cloud { store, attributes: class.into_iter().collect(), explainer: Arc::new(explainer) })
+        Ok(CloudStore { store, attributes: class.into_iter().collect(), explainer: Arc::new(explainer) })
     }
 
-    fn request<'a, T, F>(&'a self, key: &str, send: impl FnOnce(Path) -> F) -> Request<'a, T>
+    fn request<'a, T, F>(&'a self, key: &str, send: impl FnOnce(Path) -> F) -> StoreFuture<'a, T>
     where
         T: Send + 'a,
         F: Future<Output = object_store::Result<T>> + Send + 'a,
@@ -104,7 +104,7 @@ impl Cloud {
         &self,
         key: &str,
         send: impl FnOnce(Path) -> F,
-    ) -> Result<T, Failure>
+    ) -> Result<T, StoreFailure>
     where
         F: Future<Output = object_store::Result<T>>,
     {
@@ -122,15 +122,15 @@ impl Cloud {
                 return Err(self.explainer.failure(&err));
             }
         }
-        Err(Failure::Missing)
+        Err(StoreFailure::Missing)
     }
 
-    async fn download(&self, key: &str, options: GetOptions) -> Result<Download, Failure> {
+    async fn download(&self, key: &str, options: GetOptions) -> Result<ObjectDownload, StoreFailure> {
         let get = |path| async move { self.store.get_opts(&path, options).await };
         let result = self.request_existing(key, get).await?;
         let object_size = result.meta.size;
         let body = result.into_stream().map_err(self.explainer.explain()).boxed();
-        Ok(Download { object_size, body })
+        Ok(ObjectDownload { object_size, body })
     }
 }
 
@@ -140,12 +140,12 @@ fn uncached() -> GetOptions {
     options
 }
 
-fn build(settings: &Settings, access: &Access) -> object_store::Result<Box<dyn Client>> {
+fn build(settings: &BucketSettings, access: &StoreAccess) -> object_store::Result<Box<dyn CloudClient>> {
     let has = |option| access.options.contains_key(option);
     let mut urls = ["endpoint", "base_url"].into_iter();
     let is_plain = urls.any(|it| has(it) && access.options[it].starts_with("http://"));
     let mut identity_keys = ["role_arn", "tenant_id", "application_credentials"].into_iter();
-    let options = sender::Options {
+    let options = sender::SenderOptions {
         // Plain HTTP is used only where the operator has written it.
         allows_http: is_plain,
         // The library fails on a machine without certificates, even if it will need none.
@@ -161,7 +161,7 @@ fn build(settings: &Settings, access: &Access) -> object_store::Result<Box<dyn C
         .with_read_timeout(options.attempt_timeout)
         .with_pool_idle_timeout(IDLE_TIMEOUT)
         .with_pool_max_idle_per_host(IDLE_CONNECTIONS_MAX);
-    let connector = http::Connector(Arc::new(Sender::new(options)));
+    let connector = http::LimitedConnector(Arc::new(LargeBodySender::new(options)));
     // Callers try again themselves, so a bucket that is away is reported within seconds.
     let retry = RetryConfig {
         backoff: BackoffConfig::default(),
@@ -180,29 +180,29 @@ fn build(settings: &Settings, access: &Access) -> object_store::Result<Box<dyn C
     }
     // Not every look-alike of S3 or GCS has the request that deletes many objects.
     Ok(match settings.kind {
-        Kind::Gcs => configured!(GoogleCloudStorageBuilder::new().with_disable_bulk_delete(true)),
-        Kind::Azure => configured!(MicrosoftAzureBuilder::new()),
+        StoreKind::Gcs => configured!(GoogleCloudStorageBuilder::new().with_disable_bulk_delete(true)),
+        StoreKind::Azure => configured!(MicrosoftAzureBuilder::new()),
         _ => configured!(AmazonS3Builder::new().with_disable_bulk_delete(true)),
     })
 }
 
-impl Backend for Cloud {
+impl StoreBackend for CloudStore {
     fn setting(&self) -> &'static str {
         self.explainer.endpoint_setting
     }
 
-    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> Request<'a, Download> {
+    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, ObjectDownload> {
         Box::pin(self.download(key, GetOptions::new().with_range(range)))
     }
 
-    fn size<'a>(&'a self, key: &'a str) -> Request<'a, u64> {
+    fn size<'a>(&'a self, key: &'a str) -> StoreFuture<'a, u64> {
         let head = self.download(key, uncached().with_head(true));
         Box::pin(head.map_ok(|it| it.object_size))
     }
 
-    fn digest<'a>(&'a self, key: &'a str, size: u64) -> Request<'a, Digest> {
+    fn digest<'a>(&'a self, key: &'a str, size: u64) -> StoreFuture<'a, ObjectDigest> {
         Box::pin(async move {
-            let mut digest = Digest::new();
+            let mut digest = ObjectDigest::new();
             for index in 0..size.div_ceil(READ_BACK_SIZE).max(1) {
                 let range = index * READ_BACK_SIZE..size.min((index + 1) * READ_BACK_SIZE);
                 // An empty object has no range, and the response to a request without one is cut at 16 MiB.
@@ -219,7 +219,7 @@ impl Backend for Cloud {
         })
     }
 
-    fn put<'a>(&'a self, key: &'a str, pieces: Vec<Bytes>) -> Request<'a, ()> {
+    fn put<'a>(&'a self, key: &'a str, pieces: Vec<Bytes>) -> StoreFuture<'a, ()> {
         self.request(key, |path| async move {
             let payload = PutPayload::from_iter(pieces);
             let options = self.attributes.clone();
@@ -228,7 +228,7 @@ impl Backend for Cloud {
         })
     }
 
-    fn multipart<'a>(&'a self, key: &'a str) -> Request<'a, Box<dyn Parts>> {
+    fn multipart<'a>(&'a self, key: &'a str) -> StoreFuture<'a, Box<dyn PartWriter>> {
         self.request(key, |path| async move {
             let options = self.attributes.clone().into();
             let upload = self.store.put_multipart_opts(&path, options).await?;
@@ -237,12 +237,12 @@ impl Backend for Cloud {
         })
     }
 
-    fn delete<'a>(&'a self, key: &'a str) -> Request<'a, ()> {
+    fn delete<'a>(&'a self, key: &'a str) -> StoreFuture<'a, ()> {
         let delete = move |path| async move { self.store.delete(&path).await };
         Box::pin(self.request_existing(key, delete))
     }
 
-    fn list(&self, directory: &str) -> BoxStream<'static, Result<String, Failure>> {
+    fn list(&self, directory: &str) -> BoxStream<'static, Result<String, StoreFailure>> {
         let objects = match Path::parse(directory) {
             Ok(path) => self.store.list(Some(&path)),
             Err(err) => stream::iter([Err(err.into())]).boxed(),
@@ -255,7 +255,7 @@ impl Backend for Cloud {
         names.map_err(self.explainer.explain()).boxed()
     }
 
-    fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), Failure>> {
+    fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), StoreFailure>> {
         let first = Some(PaginatedListOptions::default());
         let pages = stream::try_unfold(first, move |options| async move {
             let Some(options) = options else {
@@ -277,42 +277,42 @@ impl Backend for Cloud {
     }
 }
 
-impl Parts for CloudParts {
-    fn put(&mut self, part: Bytes) -> Request<'static, Option<Checksum>> {
+impl PartWriter for CloudParts {
+    fn put(&mut self, part: Bytes) -> StoreFuture<'static, Option<Checksum>> {
         let sent = http::reported_checksum(self.upload.put_part(part.into()));
         Box::pin(sent.map_err(self.explainer.explain()))
     }
 
-    fn complete(&mut self) -> Request<'_, Option<Checksum>> {
+    fn complete(&mut self) -> StoreFuture<'_, Option<Checksum>> {
         let sent = http::reported_checksum(self.upload.complete());
         Box::pin(sent.map_err(self.explainer.explain()))
     }
 
-    fn abort(&mut self) -> Request<'_, ()> {
+    fn abort(&mut self) -> StoreFuture<'_, ()> {
         Box::pin(self.upload.abort().map_err(self.explainer.explain()))
     }
 }
 
-impl Explainer {
-    fn new(settings: &Settings, access: Access) -> Explainer {
+impl ErrorExplainer {
+    fn new(settings: &BucketSettings, access: StoreAccess) -> ErrorExplainer {
         let (bucket_setting, endpoint_setting) = match settings.kind {
-            Kind::Gcs => (key::GCS_BUCKET, key::GCS_ENDPOINT),
-            Kind::Azure if settings.text(key::AZURE_CONNECTION).is_some() => {
+            StoreKind::Gcs => (key::GCS_BUCKET, key::GCS_ENDPOINT),
+            StoreKind::Azure if settings.text(key::AZURE_CONNECTION).is_some() => {
                 (key::AZURE_CONTAINER, key::AZURE_CONNECTION)
             }
-            Kind::Azure if settings.text(key::AZURE_ENDPOINT).is_none() => {
+            StoreKind::Azure if settings.text(key::AZURE_ENDPOINT).is_none() => {
                 (key::AZURE_CONTAINER, key::AZURE_ACCOUNT)
             }
-            Kind::Azure => (key::AZURE_CONTAINER, key::AZURE_ENDPOINT),
+            StoreKind::Azure => (key::AZURE_CONTAINER, key::AZURE_ENDPOINT),
             _ => (key::S3_BUCKET, key::S3_ENDPOINT),
         };
         let mut secrets = access.secrets;
         if settings.flag(key::KEY_PREFIX_MASK) == Some(true) {
             secrets.extend(settings.text(key::KEY_PREFIX).map(str::to_owned));
         }
-        // One secret may be a part of another.
+        // The longest secret is hidden first, because one may be a part of another.
         secrets.sort_by_key(|secret| usize::MAX - secret.len());
-        Explainer {
+        ErrorExplainer {
             kind: settings.kind,
             bucket_setting,
             endpoint_setting,
@@ -321,12 +321,12 @@ impl Explainer {
         }
     }
 
-    fn explain(self: &Arc<Self>) -> impl Fn(object_store::Error) -> Failure + Send + use<> {
+    fn explain(self: &Arc<Self>) -> impl Fn(object_store::Error) -> StoreFailure + Send + use<> {
         let this = Arc::clone(self);
         move |err| this.failure(&err)
     }
 
-    fn failure(&self, err: &object_store::Error) -> Failure {
+    fn failure(&self, err: &object_store::Error) -> StoreFailure {
         if let object_store::Error::InvalidPath { source } = err {
             return self.foreign_key(source);
         }
@@ -340,44 +340,45 @@ impl Explainer {
         // Any web server has a page for 404, and that says nothing about the object.
         let has_no_object = ["NoSuchKey", "BlobNotFound"].contains(&code);
         if is_not_found && has_no_object && !has_no_bucket {
-            return Failure::Missing;
+            return StoreFailure::Missing;
         }
         if status.starts_with("416") {
-            return Failure::Damaged("it is shorter than its manifest says".into());
+            return StoreFailure::Damaged("it is shorter than its manifest says".into());
         }
-        let is_s3 = self.kind == Kind::S3;
+        let is_s3 = self.kind == StoreKind::S3;
         let hint = if has_no_bucket || code == "InvalidBucketName" {
-            full(self.bucket_setting)
+            full_key(self.bucket_setting)
         } else if is_s3 && ["InvalidStorageClass", "InvalidObjectState"].contains(&code) {
-            full(key::S3_STORAGE_CLASS)
+            full_key(key::S3_STORAGE_CLASS)
         } else if is_s3 && self.cause(err).contains("region") {
-            full(key::S3_REGION)
+            full_key(key::S3_REGION)
         } else if is_s3 && code != "BadDigest" && is_about_checksums(status, body) {
-            full(key::S3_LEGACY_CHECKSUM)
+            full_key(key::S3_LEGACY_CHECKSUM)
         } else if status.starts_with("401") || status.starts_with("403") || code.contains("Token") {
             self.credentials_source.clone()
         } else if code.is_empty() {
-            full(self.endpoint_setting)
+            full_key(self.endpoint_setting)
         } else {
-            format!("the server of {}", full(self.bucket_setting))
+            format!("the server of {}", full_key(self.bucket_setting))
         };
-        Failure::Other(format!("{} (check {hint})", shortened(&self.cause(err))))
+        StoreFailure::Other(format!("{} (check {hint})", shortened(&self.cause(err))))
     }
 
-    /// The library refuses a whole page of a listing for one key that is no path, so the key cannot be skipped.
-    fn foreign_key(&self, err: &PathError) -> Failure {
+    /// Returns the failure for a key that is not a valid path. The library refuses its whole page of a listing, so it cannot be skipped.
+    fn foreign_key(&self, err: &PathError) -> StoreFailure {
         let key = match err {
             PathError::EmptySegment { path } | PathError::BadSegment { path, .. } => path.clone(),
             err => err.to_string(),
         };
         let key: String = self.hidden(key).chars().take(REASON_MAX).collect();
-        Failure::Other(format!(
+        StoreFailure::Other(format!(
             "the key {key:?} is not sordini's, and a key with `//` or a control character ends a listing. Rename that object, or add \
              --topic, which lists only the keys of one topic"
         ))
     }
 
-    /// Keeps only the code and the message of an XML body: the rest may repeat the request's headers.
+    /// Returns the innermost cause. Of an XML body it keeps only the code and the message, because the rest may repeat the request's
+    /// headers.
     fn cause(&self, err: &object_store::Error) -> String {
         let cause = innermost(err);
         let cause = cause.trim_prefix(STATUS);
@@ -397,7 +398,7 @@ impl Explainer {
     }
 }
 
-/// Azure's response to a deletion has a reason, and no body.
+/// Whether the error is a 404 without a body. Azure's response to a deletion is one.
 fn is_bare_404(err: &object_store::Error) -> bool {
     let cause = innermost(err);
     let response = cause.strip_prefix(STATUS).unwrap_or_default();
@@ -421,7 +422,7 @@ fn is_about_checksums(status: &str, body: &str) -> bool {
     is_refusal && (message.contains("checksum") || message.contains("sha256"))
 }
 
-/// One short line, without the queries of URLs and without words that look like tokens.
+/// Returns the text as one short line, without the signatures of URLs and without words that look like tokens.
 fn shortened(text: &str) -> String {
     let words = text.split(|c: char| c.is_whitespace() || c.is_control());
     let words = words.filter(|word| !word.is_empty()).take(REASON_MAX);

@@ -25,21 +25,21 @@ use storage::disk::{DIRECTORY_MODE, FILE_MODE};
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::{
-    Backend, Download, Failure, Parts, Request,
-    progress::{Progress, buffer_time},
+    StoreBackend, ObjectDownload, StoreFailure, PartWriter, StoreFuture,
+    progress::{ProgressClock, buffer_time},
     with_hint,
 };
 use crate::bucket::{
     blocks::BLOCK_SIZE,
-    checksum::{Checksum, Digest},
-    in_memory,
+    checksum::{Checksum, ObjectDigest},
+    to_usize,
     settings::ROOT,
 };
 
-/// A network file system that hangs keeps its threads, and the broker needs the rest for its logs.
+/// The most blocking threads. A network file system that hangs keeps its threads, and the broker needs the rest for its logs.
 const THREADS_MAX: usize = 64;
 
-/// The names that a thread lists at a time.
+/// The number of names that a thread lists at a time.
 const PAGE: usize = 1000;
 
 /// The most bytes in a file name, on the usual file systems.
@@ -48,7 +48,7 @@ const NAME_MAX: usize = 255;
 /// A longer name is cut after this many bytes, or after the character that they end in.
 const NAME_CUT: usize = 200;
 
-/// Ends the name of a directory that holds the rest of a name.
+/// The suffix of a directory that holds the rest of a name that was cut.
 const CONTINUED: &str = "~~";
 
 /// The bytes that one read of a verification takes.
@@ -58,14 +58,14 @@ const READ_BACK_SIZE: usize = 1 << 20;
 const ALIGNMENT: usize = 4096;
 
 #[derive(Clone)]
-pub(super) struct Directory {
+pub(super) struct DirectoryStore {
     root: Arc<Path>,
     attempt_timeout: Duration,
     threads: Arc<Semaphore>,
 }
 
 struct OpenFile {
-    directory: Directory,
+    directory: DirectoryStore,
     path: PathBuf,
     file: Arc<File>,
     size: u64,
@@ -76,19 +76,19 @@ struct ReadBack {
     path: PathBuf,
     file: File,
     buffer: Vec<u8>,
-    digest: Digest,
+    digest: ObjectDigest,
 }
 
-/// A recursive listing. Each directory comes with the beginning that its keys share.
-struct Walk {
+/// A recursive listing. Each directory is kept with the prefix that its keys share.
+struct DirectoryWalk {
     prefix: String,
     unread: Vec<(String, PathBuf)>,
     open: Option<(String, fs::ReadDir)>,
 }
 
-impl Directory {
-    pub(super) fn new(root: &str, attempt_timeout: Duration) -> Directory {
-        Directory {
+impl DirectoryStore {
+    pub(super) fn new(root: &str, attempt_timeout: Duration) -> DirectoryStore {
+        DirectoryStore {
             attempt_timeout,
             root: Path::new(root).into(),
             threads: Arc::new(Semaphore::new(THREADS_MAX)),
@@ -99,18 +99,18 @@ impl Directory {
     fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
-    ) -> Request<'static, T> {
-        let Directory { root, threads, .. } = self.clone();
+    ) -> StoreFuture<'static, T> {
+        let DirectoryStore { root, threads, .. } = self.clone();
         Box::pin(async move {
             let thread = threads.acquire_owned().await;
             let done = spawn_blocking(move || {
                 let _thread = thread;
                 work(&root).map_err(|err| match err.kind() {
-                    ErrorKind::NotFound if root.is_dir() => Failure::Missing,
-                    _ => Failure::Other(with_hint(&format!("{}: {err}", root.display()), ROOT)),
+                    ErrorKind::NotFound if root.is_dir() => StoreFailure::Missing,
+                    _ => StoreFailure::Other(with_hint(&format!("{}: {err}", root.display()), ROOT)),
                 })
             });
-            done.await.map_err(|err| Failure::Other(err.to_string()))?
+            done.await.map_err(|err| StoreFailure::Other(err.to_string()))?
         })
     }
 
@@ -119,23 +119,23 @@ impl Directory {
         &self,
         size: usize,
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
-    ) -> Request<'static, T> {
+    ) -> StoreFuture<'static, T> {
         let time = buffer_time(size as u64, self.attempt_timeout);
         let written = self.run(work);
         Box::pin(async move {
-            Progress::current().allow(time);
+            ProgressClock::current().allow(time);
             written.await
         })
     }
 }
 
-impl Backend for Directory {
+impl StoreBackend for DirectoryStore {
     fn setting(&self) -> &'static str {
         ROOT
     }
 
     /// The body's pieces are blocks, which the cache keeps as they are.
-    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> Request<'a, Download> {
+    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, ObjectDownload> {
         let path = path_of(&self.root, key);
         let open = self.run(move |_| {
             let file = File::open(path)?;
@@ -145,34 +145,34 @@ impl Backend for Directory {
         Box::pin(async move {
             let (object_size, file) = open.await?;
             let Range { start, end } = range.unwrap_or(0..object_size);
-            let positions = stream::iter((start..end).step_by(in_memory(BLOCK_SIZE)));
+            let positions = stream::iter((start..end).step_by(to_usize(BLOCK_SIZE)));
             let body = positions.then(move |position| {
                 let file = Arc::clone(&file);
                 directory.run(move |_| {
-                    let mut piece = vec![0; in_memory(BLOCK_SIZE.min(end - position))];
+                    let mut piece = vec![0; to_usize(BLOCK_SIZE.min(end - position))];
                     file.read_exact_at(&mut piece, position)?;
                     Ok(Bytes::from(piece))
                 })
             });
             let body = body.boxed();
-            Ok(Download { object_size, body })
+            Ok(ObjectDownload { object_size, body })
         })
     }
 
-    fn size<'a>(&'a self, key: &'a str) -> Request<'a, u64> {
+    fn size<'a>(&'a self, key: &'a str) -> StoreFuture<'a, u64> {
         let path = path_of(&self.root, key);
         // NFS contacts its server when a file is opened, and may serve a bare stat from its cache.
         self.run(move |_| Ok(File::open(path)?.metadata()?.len()))
     }
 
-    fn digest<'a>(&'a self, key: &'a str, size: u64) -> Request<'a, Digest> {
+    fn digest<'a>(&'a self, key: &'a str, size: u64) -> StoreFuture<'a, ObjectDigest> {
         let path = path_of(&self.root, key);
         Box::pin(async move {
             let mut file = self.run(move |_| ReadBack::open(path)).await?;
             loop {
                 let read;
                 (read, file) = self.run(move |_| Ok((file.read()?, file))).await?;
-                Progress::current().note();
+                ProgressClock::current().note();
                 if read == 0 || file.digest.size() > size {
                     return Ok(file.digest);
                 }
@@ -180,7 +180,7 @@ impl Backend for Directory {
         })
     }
 
-    fn put<'a>(&'a self, key: &'a str, pieces: Vec<Bytes>) -> Request<'a, ()> {
+    fn put<'a>(&'a self, key: &'a str, pieces: Vec<Bytes>) -> StoreFuture<'a, ()> {
         let path = path_of(&self.root, key);
         self.write(pieces.iter().map(Bytes::len).sum(), move |root| {
             let mut file = create(root, &path)?;
@@ -189,7 +189,7 @@ impl Backend for Directory {
         })
     }
 
-    fn multipart<'a>(&'a self, key: &'a str) -> Request<'a, Box<dyn Parts>> {
+    fn multipart<'a>(&'a self, key: &'a str) -> StoreFuture<'a, Box<dyn PartWriter>> {
         let directory = self.clone();
         let path = path_of(&self.root, key);
         self.run(move |root| {
@@ -204,12 +204,12 @@ impl Backend for Directory {
         })
     }
 
-    fn delete<'a>(&'a self, key: &'a str) -> Request<'a, ()> {
+    fn delete<'a>(&'a self, key: &'a str) -> StoreFuture<'a, ()> {
         let path = path_of(&self.root, key);
         self.run(move |root| remove(root, &path))
     }
 
-    fn list(&self, directory: &str) -> BoxStream<'static, Result<String, Failure>> {
+    fn list(&self, directory: &str) -> BoxStream<'static, Result<String, StoreFailure>> {
         let this = self.clone();
         let path = path_of(&self.root, directory);
         let pages = stream::try_unfold(None, move |entries: Option<fs::ReadDir>| {
@@ -231,9 +231,9 @@ impl Backend for Directory {
         pages.try_flatten().boxed()
     }
 
-    fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), Failure>> {
+    fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), StoreFailure>> {
         let first = prefix.rfind('/').map_or("", |end| &prefix[..=end]);
-        let walk = Walk {
+        let walk = DirectoryWalk {
             prefix: prefix.to_owned(),
             unread: vec![(first.to_owned(), path_of(&self.root, first))],
             open: None,
@@ -248,8 +248,8 @@ impl Backend for Directory {
     }
 }
 
-impl Parts for OpenFile {
-    fn put(&mut self, part: Bytes) -> Request<'static, Option<Checksum>> {
+impl PartWriter for OpenFile {
+    fn put(&mut self, part: Bytes) -> StoreFuture<'static, Option<Checksum>> {
         let file = Arc::clone(&self.file);
         let position = self.size;
         self.size += part.len() as u64;
@@ -260,13 +260,13 @@ impl Parts for OpenFile {
         })
     }
 
-    fn complete(&mut self) -> Request<'_, Option<Checksum>> {
+    fn complete(&mut self) -> StoreFuture<'_, Option<Checksum>> {
         let path = self.path.clone();
         let file = Arc::clone(&self.file);
         self.directory.run(move |root| sync(root, &path, &file).map(|()| None))
     }
 
-    fn abort(&mut self) -> Request<'_, ()> {
+    fn abort(&mut self) -> StoreFuture<'_, ()> {
         let path = self.path.clone();
         self.directory.run(move |root| remove(root, &path))
     }
@@ -280,7 +280,7 @@ impl ReadBack {
             path,
             file,
             buffer: vec![0; READ_BACK_SIZE + ALIGNMENT],
-            digest: Digest::new(),
+            digest: ObjectDigest::new(),
         })
     }
 
@@ -302,8 +302,8 @@ impl ReadBack {
     }
 }
 
-impl Walk {
-    /// `None` at the end. A file or a directory that is deleted meanwhile is left out.
+impl DirectoryWalk {
+    /// Returns the next keys with their sizes, or `None` at the end. A file or a directory that is deleted meanwhile is left out.
     fn next_page(&mut self, root: &Path) -> io::Result<Option<Vec<(String, u64)>>> {
         let is_deleted = |err: &io::Error| err.kind() == ErrorKind::NotFound && root.is_dir();
         let mut page = Vec::new();
@@ -388,7 +388,7 @@ fn remove(root: &Path, path: &Path) -> io::Result<()> {
     File::open(kept.unwrap_or(root))?.sync_all()
 }
 
-/// The innermost first.
+/// Returns the directories between `path` and `root`, the innermost first.
 fn parents_below<'a>(root: &'a Path, path: &'a Path) -> impl Iterator<Item = &'a Path> {
     let parents = path.ancestors().skip(1);
     parents.take_while(move |parent| *parent != root)
@@ -401,7 +401,7 @@ mod tests {
     #[tokio::test]
     async fn a_recursive_listing_gives_long_keys_as_they_were_written() {
         let root = tempfile::tempdir().unwrap();
-        let directory = Directory::new(root.path().to_str().unwrap(), Duration::from_secs(60));
+        let directory = DirectoryStore::new(root.path().to_str().unwrap(), Duration::from_secs(60));
         let long = format!("p/a{}/0/x", "é".repeat(300));
         let keys = ["p/ab/0/x", &long, "p/b/0/x", "q"];
         for key in keys {

@@ -29,12 +29,12 @@ fn copied(dir: &Path) -> TempDir {
 }
 
 /// The number of segments, after a check that the rows are those of the offset.
-fn segment_count(index: &Index) -> Result<u32, Error> {
+fn segment_count(index: &RemoteIndex) -> Result<u32, Error> {
     let count = u32::try_from(index.next_offset(SOURCE, 0)? / 2).unwrap();
     let ids: Vec<Uuid> = scanned(index, PARTITION, 0)?.iter().map(|it| it.id).collect();
     assert_eq!(ids, (0..count).map(|number| segment(number).id).collect::<Vec<_>>());
     for id in ids {
-        assert_eq!(index.segment(PARTITION, id)?.unwrap().state, State::CopyFinished);
+        assert_eq!(index.segment(PARTITION, id)?.unwrap().state, SegmentState::CopyFinished);
     }
     assert_eq!(index.summary(PARTITION)?.map_or(0, |it| it.finished_count), u64::from(count));
     Ok(count)
@@ -46,7 +46,7 @@ fn the_rows_follow_the_model_across_restarts() {
         let dir = tempdir().unwrap();
         // The second call of each pair reads from memory and from files.
         loop {
-            let index = Index::open(dir.path()).unwrap();
+            let index = RemoteIndex::open(dir.path()).unwrap();
             if !(next_call(&index) && next_call(&index)) {
                 break;
             }
@@ -57,26 +57,26 @@ fn the_rows_follow_the_model_across_restarts() {
 #[test]
 fn a_kill_loses_only_what_was_not_flushed() {
     let dir = tempdir().unwrap();
-    let index = Index::open(dir.path()).unwrap();
+    let index = RemoteIndex::open(dir.path()).unwrap();
     copy(&index, 0..10).unwrap();
-    assert_eq!(segment_count(&Index::open(copied(dir.path()).path()).unwrap()), Ok(0));
+    assert_eq!(segment_count(&RemoteIndex::open(copied(dir.path()).path()).unwrap()), Ok(0));
     index.flush().unwrap();
     copy(&index, 10..20).unwrap();
 
     let killed = copied(dir.path());
-    let restarted = Index::open(killed.path()).unwrap();
+    let restarted = RemoteIndex::open(killed.path()).unwrap();
     assert_eq!(segment_count(&restarted), Ok(10));
     copy(&restarted, 5..20).unwrap();
     assert_eq!(segment_count(&restarted), Ok(20));
 
     drop(index);
-    assert_eq!(segment_count(&Index::open(dir.path()).unwrap()), Ok(20));
+    assert_eq!(segment_count(&RemoteIndex::open(dir.path()).unwrap()), Ok(20));
 }
 
 #[test]
 fn a_flush_without_a_change_writes_no_file() {
     let dir = tempdir().unwrap();
-    let index = Index::open(dir.path()).unwrap();
+    let index = RemoteIndex::open(dir.path()).unwrap();
     for _ in 0..3 {
         copy(&index, 0..10).unwrap();
         index.flush().unwrap();
@@ -87,7 +87,7 @@ fn a_flush_without_a_change_writes_no_file() {
 #[test]
 fn a_lost_or_damaged_file_gives_an_earlier_state_or_an_error() {
     let whole = tempdir().unwrap();
-    let index = Index::open(whole.path()).unwrap();
+    let index = RemoteIndex::open(whole.path()).unwrap();
     copy(&index, 0..150).unwrap();
     index.flush().unwrap();
     copy(&index, 150..300).unwrap();
@@ -112,7 +112,7 @@ fn a_lost_or_damaged_file_gives_an_earlier_state_or_an_error() {
                 Some(bytes) => fs::write(&path, bytes).unwrap(),
                 None => fs::remove_file(&path).unwrap(),
             }
-            let mut index = Index::open(dir.path()).unwrap_or_else(|err| panic!("{path:?}: {err}"));
+            let mut index = RemoteIndex::open(dir.path()).unwrap_or_else(|err| panic!("{path:?}: {err}"));
             let count = segment_count(&index).ok();
             assert_eq!(index.is_damaged(), count.is_none(), "{path:?}");
             if index.is_damaged() {
@@ -131,7 +131,7 @@ fn a_lost_or_damaged_file_gives_an_earlier_state_or_an_error() {
 #[test]
 fn a_failed_read_is_not_the_end_of_a_scan() {
     let dir = tempdir().unwrap();
-    copy(&Index::open(dir.path()).unwrap(), 0..2000).unwrap();
+    copy(&RemoteIndex::open(dir.path()).unwrap(), 0..2000).unwrap();
     let table = tables(dir.path()).pop().unwrap();
     let mut bytes = fs::read(&table).unwrap();
     // The rows of the scan are the second half of the file.
@@ -139,7 +139,7 @@ fn a_failed_read_is_not_the_end_of_a_scan() {
     bytes[at] ^= 1;
     fs::write(&table, bytes).unwrap();
 
-    let index = Index::open(dir.path()).unwrap();
+    let index = RemoteIndex::open(dir.path()).unwrap();
     let mut count = 0;
     let result = index.scan(PARTITION, 0, |_| {
         count += 1;
@@ -153,18 +153,18 @@ fn a_failed_read_is_not_the_end_of_a_scan() {
 fn an_index_of_another_format_is_replaced() {
     for version in [Some([2]), None] {
         let dir = tempdir().unwrap();
-        copy(&Index::open(dir.path()).unwrap(), 0..3).unwrap();
+        copy(&RemoteIndex::open(dir.path()).unwrap(), 0..3).unwrap();
         let store = rocks::open(dir.path()).unwrap();
         store.write(vec![(b"v".to_vec(), version.map(|it| it.to_vec().into()))]).unwrap();
         drop(store);
-        assert_eq!(segment_count(&Index::open(dir.path()).unwrap()), Ok(0));
+        assert_eq!(segment_count(&RemoteIndex::open(dir.path()).unwrap()), Ok(0));
     }
 }
 
 #[test]
 fn a_scan_sees_one_state() {
     let dir = tempdir().unwrap();
-    let index = Index::open(dir.path()).unwrap();
+    let index = RemoteIndex::open(dir.path()).unwrap();
     copy(&index, 0..2).unwrap();
     let mut count = 0;
     let visit = |_| {
@@ -179,7 +179,7 @@ fn a_scan_sees_one_state() {
 #[test]
 fn after_a_rebuild_only_the_new_index_works() {
     let dir = tempdir().unwrap();
-    let old = Index::open(dir.path()).unwrap();
+    let old = RemoteIndex::open(dir.path()).unwrap();
     copy(&old, 0..3).unwrap();
     let new = old.rebuild().unwrap();
     assert_eq!((segment_count(&new), new.is_damaged()), (Ok(0), false));
@@ -188,14 +188,14 @@ fn after_a_rebuild_only_the_new_index_works() {
     assert!(old.next_offset(SOURCE, 0).is_err() && scanned(&old, PARTITION, 0).is_err());
     assert!(copy(&old, 0..3).is_err() && old.flush().is_err() && old.rebuild().is_err());
     drop((old, new));
-    assert_eq!(segment_count(&Index::open(dir.path()).unwrap()), Ok(2));
+    assert_eq!(segment_count(&RemoteIndex::open(dir.path()).unwrap()), Ok(2));
 }
 
 #[test]
 fn a_rebuild_that_failed_can_be_tried_again() {
     let root = tempdir().unwrap();
     let dir = root.path().join("index");
-    let old = Index::open(&dir).unwrap();
+    let old = RemoteIndex::open(&dir).unwrap();
     fs::remove_dir_all(&dir).unwrap();
     fs::write(&dir, "").unwrap();
     assert!(old.rebuild().is_err());
@@ -208,13 +208,13 @@ fn a_rebuild_that_failed_can_be_tried_again() {
 fn an_open_index_is_left_alone_until_it_is_closed() {
     let root = tempdir().unwrap();
     let dir = root.path().join("cache/index");
-    let first = Index::open(&dir).unwrap();
+    let first = RemoteIndex::open(&dir).unwrap();
     copy(&first, 0..3).unwrap();
-    assert!(Index::open(&dir).is_err());
+    assert!(RemoteIndex::open(&dir).is_err());
     first.close().unwrap();
     assert!(first.summaries().is_err() && !first.is_damaged());
     assert!(first.rebuild().is_err());
-    assert_eq!(segment_count(&Index::open(&dir).unwrap()), Ok(3));
+    assert_eq!(segment_count(&RemoteIndex::open(&dir).unwrap()), Ok(3));
 }
 
 /// The rows exceed the write buffers, so that tables are written too.
@@ -222,7 +222,7 @@ fn an_open_index_is_left_alone_until_it_is_closed() {
 fn an_index_in_memory_writes_no_file() {
     let root = tempdir().unwrap();
     let dir = root.path().join("index");
-    let index = Index::in_memory(&dir).unwrap();
+    let index = RemoteIndex::in_memory(&dir).unwrap();
     copy(&index, 0..100_000).unwrap();
     index.flush().unwrap();
     assert_eq!(index.summary(PARTITION).unwrap().unwrap().count, 100_000);

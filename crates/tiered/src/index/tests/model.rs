@@ -8,8 +8,8 @@ use proptest::{
 
 use super::*;
 
-const STATES: [State; 4] =
-    [State::CopyStarted, State::CopyFinished, State::DeleteStarted, State::DeleteFinished];
+const STATES: [SegmentState; 4] =
+    [SegmentState::CopyStarted, SegmentState::CopyFinished, SegmentState::DeleteStarted, SegmentState::DeleteFinished];
 
 /// Neighbours in the order of keys, and the last of all.
 const PARTITIONS: [PartitionId; 3] = [
@@ -23,7 +23,7 @@ type Step = (usize, u8, usize, u8);
 
 #[derive(Default)]
 struct Model {
-    segments: Vec<Segment>,
+    segments: Vec<RemoteLogSegment>,
     /// Has each partition that ever had a segment.
     deleted_ends: BTreeMap<PartitionId, i64>,
 }
@@ -31,7 +31,7 @@ struct Model {
 impl Model {
     /// Applies the step, and returns its record.
     fn step(&mut self, (partition, id, kind, other): Step) -> Bytes {
-        let new = Segment {
+        let new = RemoteLogSegment {
             partition: PARTITIONS[partition],
             id: Uuid::from_u128(id.into()),
             size_bytes: other.into(),
@@ -68,13 +68,13 @@ impl Model {
         updated(&new, state, other.into(), other.into())
     }
 
-    fn check(&self, index: &Index) {
+    fn check(&self, index: &RemoteIndex) {
         let mut summaries = Vec::new();
         for partition in PARTITIONS {
             let mut all = self.segments.clone();
             all.retain(|it| it.partition == partition);
             all.sort_by_key(|it| (it.end_offset, it.id));
-            let only = |keep: &dyn Fn(&Segment) -> bool| -> Vec<Segment> {
+            let only = |keep: &dyn Fn(&RemoteLogSegment) -> bool| -> Vec<RemoteLogSegment> {
                 all.iter().filter(|it| keep(it)).cloned().collect()
             };
             for offset in [-1, 9, 10, 39, 40] {
@@ -95,10 +95,10 @@ impl Model {
             }
             assert_eq!(
                 index.unfinished(partition).unwrap(),
-                only(&|it| it.state != State::CopyFinished)
+                only(&|it| it.state != SegmentState::CopyFinished)
             );
-            let finished = only(&|it| it.state == State::CopyFinished);
-            let summary = self.deleted_ends.get(&partition).map(|&deleted_end| Summary {
+            let finished = only(&|it| it.state == SegmentState::CopyFinished);
+            let summary = self.deleted_ends.get(&partition).map(|&deleted_end| RemoteSummary {
                 partition,
                 topic: "orders".to_owned(),
                 finished_bytes: finished.iter().map(|it| it.size_bytes).sum(),
@@ -115,7 +115,7 @@ impl Model {
 
 /// Each call brings some new records, and begins with some that have been applied. `drive` gets a function
 /// that checks an index and makes the next call, and that returns false after the last.
-pub(super) fn run(cases: u32, drive: impl Fn(&mut dyn FnMut(&Index) -> bool)) {
+pub(super) fn run(cases: u32, drive: impl Fn(&mut dyn FnMut(&RemoteIndex) -> bool)) {
     let step = (0..PARTITIONS.len(), 0..4u8, 0..6usize, any::<u8>());
     let calls = vec((vec(step, 1..40), 0..30usize, 1..8usize), 1..10);
     let config = Config {

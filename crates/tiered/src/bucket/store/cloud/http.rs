@@ -21,11 +21,11 @@ use reqwest::{
 
 use super::{
     element,
-    sender::{PIECE_SIZE, Sender},
+    sender::{PIECE_SIZE, LargeBodySender},
 };
-use crate::bucket::{checksum::Checksum, store::progress::Progress};
+use crate::bucket::{checksum::Checksum, store::progress::ProgressClock};
 
-/// Azure's pages of 5,000 names are the largest: about 4 MiB.
+/// The limit for a response that is read whole. Azure's pages of 5,000 names are the largest, at about 4 MiB.
 const SUCCESS_BYTES_MAX: usize = 16 << 20;
 
 const ERROR_BYTES_MAX: usize = 16 << 10;
@@ -36,16 +36,16 @@ tokio::task_local! {
 }
 
 #[derive(Debug)]
-pub(super) struct Connector(pub(super) Arc<Sender>);
+pub(super) struct LimitedConnector(pub(super) Arc<LargeBodySender>);
 
-/// The extension of a request that a caching proxy must pass on.
+/// The request extension that makes a caching proxy pass the request on.
 #[derive(Clone)]
 pub(super) struct BypassCache;
 
 #[derive(Debug)]
 struct LimitedClient {
     client: HttpClient,
-    sender: Arc<Sender>,
+    sender: Arc<LargeBodySender>,
 }
 
 /// Runs a request that writes, and returns the checksum that the store has computed.
@@ -56,7 +56,7 @@ pub(super) async fn reported_checksum<T>(
     REPORTED.scope(Cell::new(None), reported).await
 }
 
-impl HttpConnector for Connector {
+impl HttpConnector for LimitedConnector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let client = ReqwestConnector::default().connect(options)?;
         let sender = Arc::clone(&self.0);
@@ -65,7 +65,7 @@ impl HttpConnector for Connector {
 }
 
 impl HttpService for LimitedClient {
-    // The signature that `async_trait` makes of an `async fn`.
+    // This is the signature that `async_trait` makes of an `async fn`.
     fn call<'a, 'b>(
         &'a self,
         mut request: HttpRequest,
@@ -97,7 +97,7 @@ impl HttpService for LimitedClient {
                 200..300 => SUCCESS_BYTES_MAX,
                 _ => ERROR_BYTES_MAX,
             };
-            let progress = Progress::current();
+            let progress = ProgressClock::current();
             let (head, body) = response.into_parts();
             let mut body = HttpResponseBody::new(body.map_frame(move |frame| {
                 // Neither errors nor a response without an end keep a call alive.
@@ -119,7 +119,8 @@ fn report(checksum: Option<Checksum>) {
     let _ = REPORTED.try_with(|reported| reported.set(checksum));
 }
 
-/// The checksum of a request's body, by GCS or Azure. S3's header is no proof: the request has it too, and a server may just repeat it.
+/// Returns the checksum that GCS or Azure has computed of a request's body. S3's header is no proof: the request has it too, and a server
+/// may just repeat it.
 fn computed_checksum(headers: &HeaderMap) -> Option<Checksum> {
     if let Some(crc) = headers.get("x-ms-content-crc64") {
         return Some(Checksum::Crc64(u64::from_le_bytes(decoded(crc.to_str().ok()?)?)));
@@ -147,7 +148,7 @@ fn decoded<const N: usize>(base64: &str) -> Option<[u8; N]> {
     STANDARD.decode(base64).ok()?.try_into().ok()
 }
 
-/// The part of `data` that fits into `room`, which shrinks by it.
+/// Returns the part of `data` that fits into `room`, and subtracts its size from `room`.
 fn cut(mut data: Bytes, room: &mut usize) -> Bytes {
     data.truncate(*room);
     *room -= data.len();
