@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use registry::{
-    framing::{self, FramedPayload, Part, SchemaId},
+    framing::{self, FramedPayload, RecordPart, SchemaId},
     json::Json,
-    json_schema::Policy,
-    rest::{Authorizer, Level, Operation, Request, Resource, Server},
-    schema::{Format, Schema},
-    source::Source,
-    state::State,
+    json_schema::CompatibilityPolicy,
+    rest::{RestAuthorizer, CompatibilityLevel, RestOperation, RestRequest, RestResource, ServerInfo},
+    schema::{SchemaType, ParsedSchema},
+    source::SchemaSource,
+    state::RegistryState,
 };
 
 /// Our parser agrees with `serde_json`, and reads what it prints.
@@ -32,30 +32,30 @@ pub(crate) fn json(data: &[u8]) {
 }
 
 pub(crate) fn avro(data: &[u8]) {
-    schemas(Format::Avro, data);
+    schemas(SchemaType::Avro, data);
 }
 
 pub(crate) fn protobuf(data: &[u8]) {
-    schemas(Format::Protobuf, data);
+    schemas(SchemaType::Protobuf, data);
 }
 
 pub(crate) fn json_schema(data: &[u8]) {
-    schemas(Format::Json, data);
+    schemas(SchemaType::Json, data);
 }
 
 /// The input is a schema, another one, and a payload, with zero bytes between them. The first
 /// schema may refer to the second as `other`.
-fn schemas(format: Format, data: &[u8]) {
+fn schemas(format: SchemaType, data: &[u8]) {
     let mut parts = data.splitn(3, |byte| *byte == 0);
     let mut next = || parts.next().unwrap_or_default();
     let (text, other_text) = (String::from_utf8_lossy(next()), String::from_utf8_lossy(next()));
     // A stored Protobuf file need not keep protoc's rules.
     let read = match format {
-        Format::Protobuf => Schema::parse_stored,
-        Format::Avro | Format::Json => Schema::parse,
+        SchemaType::Protobuf => ParsedSchema::parse_stored,
+        SchemaType::Avro | SchemaType::Json => ParsedSchema::parse,
     };
     let other = read(format, &other_text, &[]).ok();
-    let reference = other.as_ref().map(|_| Source { name: "other", text: &other_text });
+    let reference = other.as_ref().map(|_| SchemaSource { name: "other", text: &other_text });
     let parse = |text: &str| read(format, text, reference.as_slice());
     let Ok(schema) = parse(&text) else {
         return;
@@ -65,16 +65,16 @@ fn schemas(format: Format, data: &[u8]) {
     let reparsed = parse(&printed).expect(&printed);
     assert_eq!(reparsed.print(), printed);
     assert_eq!(parse(&normalized).expect(&normalized).normalized(), normalized);
-    if format == Format::Protobuf {
-        let is_admitted = |text: &str| Schema::parse(format, text, reference.as_slice()).is_ok();
+    if format == SchemaType::Protobuf {
+        let is_admitted = |text: &str| ParsedSchema::parse(format, text, reference.as_slice()).is_ok();
         assert_eq!(is_admitted(&text), is_admitted(&printed), "{printed}");
     }
     for name in ["resolved", "serialized"] {
         let _ = schema.formatted(name);
     }
 
-    let compare = |reader: &Schema, writer: &Schema| {
-        reader.incompatibilities(writer, Policy::Strict, &mut 100_000)
+    let compare = |reader: &ParsedSchema, writer: &ParsedSchema| {
+        reader.incompatibilities(writer, CompatibilityPolicy::Strict, &mut 100_000)
     };
     // An Avro record cannot read itself if one field's alias is the name of another.
     for fault in compare(&reparsed, &schema).unwrap_or_default() {
@@ -89,7 +89,7 @@ fn schemas(format: Format, data: &[u8]) {
 }
 
 /// A valid payload is still valid after the way through JSON, and so is a payload made from JSON.
-fn payload(schema: &Schema, payload: &[u8]) {
+fn payload(schema: &ParsedSchema, payload: &[u8]) {
     let indexes = [0];
     let json = match (schema.validate(&indexes, payload), schema.to_json(&indexes, payload)) {
         (Ok(()), Ok(json)) => json,
@@ -103,8 +103,8 @@ fn payload(schema: &Schema, payload: &[u8]) {
 /// A prefix means the same in the data and in a header, and the same once it is written anew.
 pub(crate) fn framing(data: &[u8]) {
     fn split(data: &[u8]) -> Option<(SchemaId, Vec<u32>, &[u8])> {
-        let framed = FramedPayload::parse(Part::Value, data, [].into_iter()).ok()?;
-        let (indexes, payload) = framed.split(Format::Protobuf).ok()?;
+        let framed = FramedPayload::parse(RecordPart::Value, data, [].into_iter()).ok()?;
+        let (indexes, payload) = framed.split(SchemaType::Protobuf).ok()?;
         Some((framed.id, indexes.to_vec(), payload))
     }
     let Some((id, indexes, payload)) = split(data) else {
@@ -113,9 +113,9 @@ pub(crate) fn framing(data: &[u8]) {
     assert!(!indexes.is_empty() && data.ends_with(payload));
 
     let prefix = &data[..data.len() - payload.len()];
-    let headers = [(Part::Value.header().as_bytes(), Some(prefix))];
-    let framed = FramedPayload::parse(Part::Value, payload, headers.into_iter()).unwrap();
-    let (in_header, bare) = framed.split(Format::Protobuf).unwrap();
+    let headers = [(RecordPart::Value.header().as_bytes(), Some(prefix))];
+    let framed = FramedPayload::parse(RecordPart::Value, payload, headers.into_iter()).unwrap();
+    let (in_header, bare) = framed.split(SchemaType::Protobuf).unwrap();
     assert_eq!((framed.id, &*in_header, bare), (id, &*indexes, payload));
 
     if let SchemaId::Id(number) = id {
@@ -127,7 +127,7 @@ pub(crate) fn framing(data: &[u8]) {
 /// Each line is a record of `_schemas`: a key and, after a tab, a value. Whatever they are, the
 /// counts agree with the lists that the API serves.
 pub(crate) fn replay(data: &[u8]) {
-    let mut state = State::default();
+    let mut state = RegistryState::default();
     for (offset, line) in (0..).zip(data.split(|byte| *byte == b'\n')) {
         let mut parts = line.splitn(2, |byte| *byte == b'\t');
         state.replay(offset, 0, parts.next(), parts.next());
@@ -142,24 +142,24 @@ pub(crate) fn replay(data: &[u8]) {
 }
 
 /// The length of the list at `path`.
-fn count(state: &State, path: &str) -> usize {
-    let server = Server {
+fn count(state: &RegistryState, path: &str) -> usize {
+    let server = ServerInfo {
         cluster_id: String::new(),
         version: String::new(),
         commit_id: String::new(),
-        compatibility: Level::Backward,
+        compatibility: CompatibilityLevel::Backward,
         records_size_max: 1 << 20,
     };
     let request = http::Request::get(path).body(Bytes::new()).unwrap();
-    let decision = Request::parse(&request).unwrap().decide(state, &server, &AllowAll);
+    let decision = RestRequest::parse(&request).unwrap().decide(state, &server, &AllowAll);
     let list = serde_json::from_slice::<Vec<serde::de::IgnoredAny>>(decision.response.body());
     list.expect(path).len()
 }
 
 struct AllowAll;
 
-impl Authorizer for AllowAll {
-    fn allows(&self, _: Operation, _: Resource<'_>) -> bool {
+impl RestAuthorizer for AllowAll {
+    fn allows(&self, _: RestOperation, _: RestResource<'_>) -> bool {
         true
     }
 

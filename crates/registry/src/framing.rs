@@ -13,14 +13,14 @@ use std::{fmt, ops::Deref};
 use prost::encoding::{decode_varint, encode_varint};
 use uuid::Uuid;
 
-use crate::{schema::Format, source::Invalid};
+use crate::{schema::SchemaType, source::{InvalidInput, Result}};
 
 const MAGIC_ID: u8 = 0;
 const MAGIC_GUID: u8 = 1;
 
 /// The part of a record that has a schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
+pub enum RecordPart {
     Key,
     Value,
 }
@@ -28,7 +28,7 @@ pub enum Part {
 /// A record's reference to its schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum SchemaId {
-    /// Unique within a context.
+    /// An id, which is unique within a context.
     Id(i32),
     Guid(Uuid),
 }
@@ -45,12 +45,12 @@ pub struct FramedPayload<'a> {
 
 /// The path to a Protobuf message: its index among the file's messages, then among the nested ones of each level.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Indexes {
+pub struct MessageIndexes {
     count: usize,
-    path: [u32; Indexes::COUNT_MAX],
+    path: [u32; MessageIndexes::COUNT_MAX],
 }
 
-/// The bytes in front of a payload. `indexes` is empty unless the schema is Protobuf.
+/// Returns the bytes in front of a payload. `indexes` is empty unless the schema is Protobuf.
 pub fn prefix(id: i32, indexes: &[u32]) -> Vec<u8> {
     with_indexes([&[MAGIC_ID][..], &id.to_be_bytes()].concat(), indexes)
 }
@@ -82,10 +82,10 @@ impl<'a> FramedPayload<'a> {
     /// If there is no id. A malformed header is an error, whatever `data` begins with.
     #[inline]
     pub fn parse(
-        part: Part,
+        part: RecordPart,
         data: &'a [u8],
         headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
-    ) -> Result<Self, Invalid> {
+    ) -> Result<Self> {
         let named = headers.filter(|(name, _)| *name == part.header().as_bytes());
         let header = named.last().and_then(|(_, value)| value);
         let Some((id, rest)) = split_id(header.unwrap_or(data)) else {
@@ -94,17 +94,14 @@ impl<'a> FramedPayload<'a> {
         Ok(Self { id, rest, bare_payload: header.map(|_| data) })
     }
 
-    /// The message indexes, which are empty unless `format` is Protobuf, and the payload.
-    ///
-    /// # Errors
-    /// If the indexes are malformed.
+    /// Returns the message indexes, which are empty unless `format` is Protobuf, and the payload. Fails if the indexes are malformed.
     #[inline]
-    pub fn split(&self, format: Format) -> Result<(Indexes, &'a [u8]), Invalid> {
+    pub fn split(&self, format: SchemaType) -> Result<(MessageIndexes, &'a [u8])> {
         let mut rest = self.rest;
         let indexes = match format {
-            Format::Avro | Format::Json => Indexes::default(),
-            Format::Protobuf => Indexes::take(&mut rest).ok_or_else(|| {
-                Invalid::new("the Protobuf message indexes after the schema id are malformed")
+            SchemaType::Avro | SchemaType::Json => MessageIndexes::default(),
+            SchemaType::Protobuf => MessageIndexes::take(&mut rest).ok_or_else(|| {
+                InvalidInput::new("the Protobuf message indexes after the schema id are malformed")
             })?,
         };
         Ok((indexes, self.bare_payload.unwrap_or(rest)))
@@ -127,21 +124,21 @@ fn split_id(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
 }
 
 #[cold]
-fn no_id(header: Option<&str>, bytes: &[u8]) -> Invalid {
+fn no_id(header: Option<&str>, bytes: &[u8]) -> InvalidInput {
     let place = header.map_or(String::new(), |name| format!(" in the header {name}"));
     match bytes.first() {
-        None | Some(&(MAGIC_ID | MAGIC_GUID)) => Invalid::new(format_args!(
+        None | Some(&(MAGIC_ID | MAGIC_GUID)) => InvalidInput::new(format_args!(
             "no schema id{place}: too short, with a size of {}",
             bytes.len()
         )),
         Some(magic) => {
-            Invalid::new(format_args!("no schema id{place}: unknown magic byte {magic:#04x}"))
+            InvalidInput::new(format_args!("no schema id{place}: unknown magic byte {magic:#04x}"))
         }
     }
 }
 
-impl Part {
-    /// The name of the header that may hold the schema id.
+impl RecordPart {
+    /// Returns the name of the header that may hold the schema id.
     pub fn header(self) -> &'static str {
         match self {
             Self::Key => "__key_schema_id",
@@ -150,7 +147,7 @@ impl Part {
     }
 }
 
-impl Indexes {
+impl MessageIndexes {
     /// Messages do not nest deeper in a schema that can be parsed.
     const COUNT_MAX: usize = 32;
 
@@ -169,7 +166,7 @@ impl Indexes {
     }
 }
 
-impl Deref for Indexes {
+impl Deref for MessageIndexes {
     type Target = [u32];
 
     fn deref(&self) -> &[u32] {
@@ -177,8 +174,8 @@ impl Deref for Indexes {
     }
 }
 
-/// `key` or `value`, as at the end of a subject.
-impl fmt::Display for Part {
+/// Writes `key` or `value`, as at the end of a subject.
+impl fmt::Display for RecordPart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Key => "key",
@@ -187,7 +184,6 @@ impl fmt::Display for Part {
     }
 }
 
-/// The bare number or GUID.
 impl fmt::Display for SchemaId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

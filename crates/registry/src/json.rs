@@ -11,8 +11,8 @@ use std::fmt::{self, Write};
 
 use get_size2::GetSize;
 
-use self::tape::{Tape, Value, View};
-use crate::source::Invalid;
+use self::tape::{JsonTape, TapeValue, JsonView};
+use crate::source::Result;
 
 /// The most arrays and objects within each other. Debezium's schemas have about 30. Code that
 /// recurses over a parsed value has 20 KiB for each level on a stack of 2 MiB.
@@ -27,104 +27,103 @@ pub enum Json {
     Number(String),
     String(String),
     Array(Vec<Json>),
-    /// In the order written. A repeated key has its last value at its first place, as in Jackson.
+    /// The members, in the order written. As in Jackson, a repeated key keeps its first position and its last value.
     Object(Vec<(String, Json)>),
 }
 
-/// Prints as a JSON string, with the escapes that Jackson writes.
+/// A text that displays as a JSON string, with the escapes that Jackson writes.
 #[derive(Debug, Clone, Copy)]
 pub struct Quoted<'a>(pub &'a str);
 
 impl Json {
-    /// Refuses all but RFC 8259, half a surrogate pair, and nesting beyond [`DEPTH_MAX`]. The
-    /// error names the line and the column.
-    pub fn parse(text: &str) -> Result<Json, Invalid> {
-        Json::parse_at_most(text, usize::MAX)
+    /// Parses RFC 8259, but refuses half a surrogate pair and nesting beyond [`DEPTH_MAX`]. An error names the line and the column.
+    pub fn parse(text: &str) -> Result<Self> {
+        Self::parse_at_most(text, usize::MAX)
     }
 
     /// Works like [`Json::parse`], but stops after `values_max` values and names. A value takes up to 32 times the bytes of its text.
-    pub(crate) fn parse_at_most(text: &str, values_max: usize) -> Result<Json, Invalid> {
-        Ok(Json::of(Tape::parse(text, values_max)?.root()))
+    pub(crate) fn parse_at_most(text: &str, values_max: usize) -> Result<Self> {
+        Ok(Self::of(JsonTape::parse(text, values_max)?.root()))
     }
 
-    fn of(value: Value<'_>) -> Json {
+    fn of(value: TapeValue<'_>) -> Self {
         match value.view() {
-            View::Null => Json::Null,
-            View::Bool(value) => Json::Bool(value),
-            View::Number(text) => Json::Number(text.to_owned()),
-            View::String(text) => Json::String(text.decoded().into_owned()),
-            View::Array(items) => {
+            JsonView::Null => Self::Null,
+            JsonView::Bool(value) => Self::Bool(value),
+            JsonView::Number(text) => Self::Number(text.to_owned()),
+            JsonView::String(text) => Self::String(text.decoded().into_owned()),
+            JsonView::Array(items) => {
                 let mut all = Vec::with_capacity(items.len());
-                all.extend(items.map(Json::of));
-                Json::Array(all)
+                all.extend(items.map(Self::of));
+                Self::Array(all)
             }
-            View::Object(members) => {
+            JsonView::Object(members) => {
                 let mut all = Vec::with_capacity(members.len());
-                all.extend(members.map(|(name, value)| (name.into_owned(), Json::of(value))));
-                Json::Object(without_repeated_keys(all))
+                all.extend(members.map(|(name, value)| (name.into_owned(), Self::of(value))));
+                Self::Object(without_repeated_keys(all))
             }
         }
     }
 
-    /// A member of an object. The search is linear: index a large object to look up many keys.
-    pub fn get(&self, key: &str) -> Option<&Json> {
+    /// Returns a member of an object. The search is linear, so index a large object to look up many keys.
+    pub fn get(&self, key: &str) -> Option<&Self> {
         let member = self.as_object()?.iter().find(|(name, _)| name == key);
         member.map(|(_, value)| value)
     }
 
     pub fn as_str(&self) -> Option<&str> {
         match self {
-            Json::String(text) => Some(text),
+            Self::String(text) => Some(text),
             _ => None,
         }
     }
 
-    pub fn as_array(&self) -> Option<&[Json]> {
+    pub fn as_array(&self) -> Option<&[Self]> {
         match self {
-            Json::Array(items) => Some(items),
+            Self::Array(items) => Some(items),
             _ => None,
         }
     }
 
-    pub fn as_object(&self) -> Option<&[(String, Json)]> {
+    pub fn as_object(&self) -> Option<&[(String, Self)]> {
         match self {
-            Json::Object(members) => Some(members),
+            Self::Object(members) => Some(members),
             _ => None,
         }
     }
 
     pub(crate) fn as_bool(&self) -> Option<bool> {
         match self {
-            Json::Bool(value) => Some(*value),
+            Self::Bool(value) => Some(*value),
             _ => None,
         }
     }
 
-    /// `None` for a number out of range, or written with a fraction or an exponent.
+    /// Returns `None` for a number that is out of range, or written with a fraction or an exponent.
     pub fn as_i64(&self) -> Option<i64> {
         match self {
-            Json::Number(text) => text.parse().ok(),
+            Self::Number(text) => text.parse().ok(),
             _ => None,
         }
     }
 
-    /// The nearest double, which is infinite for `1e999`.
+    /// Returns the nearest double, which is infinite for `1e999`.
     pub(crate) fn as_f64(&self) -> Option<f64> {
         match self {
-            Json::Number(text) => text.parse().ok(),
+            Self::Number(text) => text.parse().ok(),
             _ => None,
         }
     }
 
-    /// A copy with the keys sorted at every depth, by UTF-16 units as Java sorts strings.
-    pub fn sorted(&self) -> Json {
+    /// Returns a copy with the keys sorted at every depth, by UTF-16 units as Java sorts strings.
+    pub fn sorted(&self) -> Self {
         match self {
-            Json::Array(items) => Json::Array(items.iter().map(Json::sorted).collect()),
-            Json::Object(members) => {
+            Self::Array(items) => Self::Array(items.iter().map(Self::sorted).collect()),
+            Self::Object(members) => {
                 let members = members.iter().map(|(k, v)| (k.clone(), v.sorted()));
                 let mut members: Vec<_> = members.collect();
                 members.sort_by(|a, b| a.0.encode_utf16().cmp(b.0.encode_utf16()));
-                Json::Object(members)
+                Self::Object(members)
             }
             scalar => scalar.clone(),
         }
@@ -132,15 +131,15 @@ impl Json {
 
     fn write(&self, f: &mut fmt::Formatter<'_>, depth: usize) -> fmt::Result {
         match self {
-            Json::Null => f.write_str("null"),
-            Json::Bool(value) => write!(f, "{value}"),
-            Json::Number(text) => f.write_str(text),
-            Json::String(text) => write!(f, "{}", Quoted(text)),
-            Json::Array(items) => {
+            Self::Null => f.write_str("null"),
+            Self::Bool(value) => write!(f, "{value}"),
+            Self::Number(text) => f.write_str(text),
+            Self::String(text) => write!(f, "{}", Quoted(text)),
+            Self::Array(items) => {
                 let items = items.iter().map(|item| (None, item));
                 write_list(f, depth, ['[', ']'], items)
             }
-            Json::Object(members) => {
+            Self::Object(members) => {
                 let members = members.iter().map(|(k, v)| (Some(k.as_str()), v));
                 write_list(f, depth, ['{', '}'], members)
             }
@@ -220,7 +219,7 @@ fn without_repeated_keys(mut members: Vec<(String, Json)>) -> Vec<(String, Json)
 }
 
 fn has_repeated_keys(members: &[(String, Json)]) -> bool {
-    /// So few keys are compared in pairs sooner than they are copied and sorted.
+    /// Up to this many keys, comparing them in pairs is faster than sorting them.
     const FEW: usize = 8;
     if members.len() <= FEW {
         let is_repeated = |at: usize| members[..at].iter().any(|(key, _)| *key == members[at].0);

@@ -30,33 +30,31 @@ use get_size2::GetSize;
 use prost::Message;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 
-use self::syntax::File;
-use self::types::{Id, Types};
-use crate::{
-    json::output::Style,
-    source::{Invalid, Source},
-};
+use self::syntax::ProtoFile;
+use self::types::{ScopeId, TypeTree};
+use crate::json::output::JsonStyle;
+use crate::source::{InvalidInput, Result, SchemaSource};
 
 /// A file with all that it imports. Every type name in it resolves.
 ///
 /// Methods with `indexes` take the path to a message, as a record's prefix has it: an index among the file's messages, then among the
 /// nested ones.
 #[derive(Debug)]
-pub struct Schema {
+pub struct ProtobufSchema {
     /// The schema's own file is the first.
-    files: Vec<Arc<File>>,
-    types: Types,
-    /// Only the JSON mapping needs it.
-    pool: OnceLock<Result<DescriptorPool, Invalid>>,
+    files: Vec<Arc<ProtoFile>>,
+    types: TypeTree,
+    /// The descriptors of `prost-reflect`, which only the JSON mapping needs.
+    pool: OnceLock<Result<DescriptorPool>>,
 }
 
-impl Schema {
+impl ProtobufSchema {
     /// The path of the schema's own file in a descriptor, as Confluent names it.
     const PATH: &str = "default";
 
-    /// Imports come from `references`, or else from the built-in files of Google and Confluent.
-    pub fn parse(text: &str, references: &[Source<'_>]) -> Result<Self, Invalid> {
-        let schema = Self::link(read(text, &Types::default())?, references)?;
+    /// Parses a file. Its imports come from `references`, or else from the built-in files of Google and Confluent.
+    pub fn parse(text: &str, references: &[SchemaSource<'_>]) -> Result<Self> {
+        let schema = Self::link(read(text, &TypeTree::default())?, references)?;
         if as_descriptor(text).is_none() {
             return Ok(schema);
         }
@@ -64,18 +62,18 @@ impl Schema {
         Self::link(read(text, &schema.types)?, references)
     }
 
-    /// The text as Confluent stores it.
+    /// Returns the text as Confluent stores it.
     pub fn print(&self) -> String {
         print::file(self.file())
     }
 
-    /// The same text for all spellings of a file, and for its descriptor.
+    /// Returns a text that is the same for all spellings of a file, and for its descriptor.
     pub fn normalized(&self) -> String {
         print::file(&normalize::file(self.file(), &self.types))
     }
 
-    /// The only format is `serialized`: a `FileDescriptorProto` in base64. It lacks the options that no import defines.
-    pub fn formatted(&self, format: &str) -> Result<Option<String>, Invalid> {
+    /// For the format `serialized`, returns a `FileDescriptorProto` in base64. It lacks the options that no import defines.
+    pub fn formatted(&self, format: &str) -> Result<Option<String>> {
         if !format.eq_ignore_ascii_case("serialized") {
             return Ok(None);
         }
@@ -83,47 +81,47 @@ impl Schema {
         Ok(Some(BASE64_STANDARD.encode(descriptor.encode_to_vec())))
     }
 
-    /// Why data of `writer` cannot be read with this schema, in at most 100 messages. Fails when `steps` is used up.
+    /// Returns up to 100 reasons why this schema cannot read data of `writer`. Fails if `steps` run out.
     pub fn incompatibilities(
         &self,
         writer: &Self,
         steps: &mut u64,
-    ) -> Result<Vec<String>, Invalid> {
+    ) -> Result<Vec<String>> {
         compare::schemas(self, writer, steps)
     }
 
-    /// The message's full name.
+    /// Returns the full name of the message at `indexes`, if there is one.
     pub fn record_name(&self, indexes: &[u32]) -> Option<&str> {
         Some(&self.types[self.types.at(indexes)?].name)
     }
 
-    /// The indexes of a message of the schema's own file. The name may lack the package.
+    /// Returns the indexes of a message of the schema's own file, if it has one of that name. The name may lack the package.
     pub fn indexes_of(&self, message_name: &str) -> Option<Vec<u32>> {
         self.types.indexes_of(message_name)
     }
 
     /// Checks wire types, UTF-8, required fields and depth. Unknown fields pass.
-    pub fn validate(&self, indexes: &[u32], payload: &[u8]) -> Result<(), Invalid> {
+    pub fn validate(&self, indexes: &[u32], payload: &[u8]) -> Result<()> {
         validate::payload(&self.types, self.message(indexes)?, payload)
     }
 
-    /// Protobuf's JSON mapping, on one line. Fails also for a schema that protoc would refuse.
-    pub fn to_json(&self, indexes: &[u32], payload: &[u8]) -> Result<String, Invalid> {
-        self.to_json_in(Style::Standard, indexes, payload)
+    /// Converts a payload by Protobuf's JSON mapping, to one line. It also fails for a schema that protoc would refuse.
+    pub fn to_json(&self, indexes: &[u32], payload: &[u8]) -> Result<String> {
+        self.to_json_in(JsonStyle::Standard, indexes, payload)
     }
 
     pub(crate) fn to_json_in(
         &self,
-        style: Style,
+        style: JsonStyle,
         indexes: &[u32],
         payload: &[u8],
-    ) -> Result<String, Invalid> {
+    ) -> Result<String> {
         self.validate(indexes, payload)?;
         mapping::to_json(self.descriptor(indexes)?, payload, style)
     }
 
-    /// The reverse of [`Self::to_json`]. Unknown fields are refused.
-    pub fn from_json(&self, indexes: &[u32], json: &str) -> Result<Vec<u8>, Invalid> {
+    /// Reverses [`Self::to_json`]. Unknown fields are refused.
+    pub fn from_json(&self, indexes: &[u32], json: &str) -> Result<Vec<u8>> {
         let payload = mapping::from_json(self.descriptor(indexes)?, json)?;
         self.validate(indexes, &payload)?;
         Ok(payload)
@@ -131,27 +129,27 @@ impl Schema {
 
     pub(crate) fn sample(&self, indexes: &[u32]) -> Option<String> {
         let payload = sample::of(&self.descriptor(indexes).ok()?)?.encode_to_vec();
-        self.to_json_in(Style::Readable, indexes, &payload).ok()
+        self.to_json_in(JsonStyle::Readable, indexes, &payload).ok()
     }
 
     /// Fails for a file that protoc refuses.
-    pub(crate) fn check_rules(&self) -> Result<(), Invalid> {
+    pub(crate) fn check_rules(&self) -> Result<()> {
         rules::check(self.file(), &self.types)
     }
 
-    /// Equal for two spellings of a file only if a record's indexes name the same message in both.
+    /// Returns a text that two spellings of a file share only if a record's indexes name the same message in both.
     pub(crate) fn layout(&self) -> String {
         format!("{:?}", self.types.indexed_messages())
     }
 
-    /// In bytes. The pool counts as much again as the rest, also before it exists.
+    /// Returns the size in memory, in bytes. The pool counts as much again as the rest, even before it exists.
     pub(crate) fn memory(&self) -> usize {
-        let files = self.files.iter().map(|it| File::get_size(it));
+        let files = self.files.iter().map(|it| ProtoFile::get_size(it));
         2 * (files.sum::<usize>() + self.types.get_size())
     }
 
     /// Loads each file that `file` imports, directly or not, once.
-    fn link(file: File, references: &[Source<'_>]) -> Result<Self, Invalid> {
+    fn link(file: ProtoFile, references: &[SchemaSource<'_>]) -> Result<Self> {
         let texts: HashMap<_, _> = references.iter().map(|it| (it.name, it.text)).collect();
         let mut files = vec![Arc::new(file)];
         let mut seen = HashSet::new();
@@ -163,45 +161,45 @@ impl Schema {
                     continue;
                 }
                 let file = match texts.get(path.as_str()) {
-                    Some(text) => read(text, &Types::default())
+                    Some(text) => read(text, &TypeTree::default())
                         .map(|file| Some(Arc::new(file)))
-                        .map_err(|reason| Invalid::new(format_args!("in {path}: {reason}")))?,
+                        .map_err(|reason| InvalidInput::new(format_args!("in {path}: {reason}")))?,
                     None => builtin::file(path),
                 };
                 files.extend(file);
             }
         }
-        let types = Types::link(&files.iter().map(Arc::as_ref).collect::<Vec<_>>())?;
+        let types = TypeTree::link(&files.iter().map(Arc::as_ref).collect::<Vec<_>>())?;
         Ok(Self { files, types, pool: OnceLock::new() })
     }
 
-    fn file(&self) -> &File {
+    fn file(&self) -> &ProtoFile {
         &self.files[0]
     }
 
-    fn message(&self, indexes: &[u32]) -> Result<Id, Invalid> {
+    fn message(&self, indexes: &[u32]) -> Result<ScopeId> {
         let missing =
-            || Invalid::new(format_args!("the schema has no message at the indexes {indexes:?}"));
+            || InvalidInput::new(format_args!("the schema has no message at the indexes {indexes:?}"));
         self.types.at(indexes).ok_or_else(missing)
     }
 
-    fn descriptor(&self, indexes: &[u32]) -> Result<MessageDescriptor, Invalid> {
+    fn descriptor(&self, indexes: &[u32]) -> Result<MessageDescriptor> {
         let name = &self.types[self.message(indexes)?].name;
         let pool = self.pool.get_or_init(|| mapping::pool(&self.files, &self.types));
-        let message = pool.as_ref().map_err(Invalid::clone)?.get_message_by_name(name);
-        message.ok_or_else(|| Invalid::new(format_args!("the schema has no message {name}")))
+        let message = pool.as_ref().map_err(InvalidInput::clone)?.get_message_by_name(name);
+        message.ok_or_else(|| InvalidInput::new(format_args!("the schema has no message {name}")))
     }
 }
 
-fn read(text: &str, types: &Types) -> Result<File, Invalid> {
+fn read(text: &str, types: &TypeTree) -> Result<ProtoFile> {
     match as_descriptor(text) {
-        // The detour holds a descriptor to the rules of text, so the stored text is sure to parse.
+        // Printing and parsing holds a descriptor to the rules of text, so the stored text is sure to parse.
         Some(bytes) => parse::file(&print::file(&descriptor::decode(&bytes, Some(types))?)),
         None => parse::file(text),
     }
 }
 
-/// Every statement has a `;` or a `{`, so text with a statement is never base64. A comment can be.
+/// Decodes a text that is base64. A file with a statement never is, because it has a `;` or a `{`, but a comment can be.
 fn as_descriptor(text: &str) -> Option<Vec<u8>> {
     let text = text.trim();
     (!text.starts_with("//")).then(|| BASE64_STANDARD.decode(text).ok())?

@@ -3,7 +3,7 @@
 //! Compaction compares keys byte for byte, so keys are written exactly as Confluent writes them. They are read in any spelling:
 //! other registries order the fields differently, or add their own.
 //!
-//! Confluent's reader stops for good at an unknown `keytype`. The one record of our own is therefore a NOOP: see [`Key::Retired`].
+//! Confluent's reader stops for good at an unknown `keytype`. The one record of our own is therefore a NOOP: see [`RegistryKey::Retired`].
 
 pub(crate) mod config;
 pub(crate) mod content;
@@ -17,28 +17,28 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use self::{
-    content::Content,
-    fields::{Fields, ToJson},
+    content::SchemaContent,
+    fields::{JsonFields, ToJson},
 };
-use crate::{json::Json, source::Invalid};
+use crate::{json::Json, source::{InvalidInput, Result}};
 
 /// A record to append. Without a value it is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Record {
+pub struct RegistryRecord {
     pub key: Bytes,
     pub value: Option<Bytes>,
 }
 
 /// The meaning of a key. Subjects and contexts are spelled as in [`subject`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Key {
-    Item(String, Item),
+pub(crate) enum RegistryKey {
+    Item(String, SubjectItem),
     /// Soft-deletes the subject's versions that precede it in the log, up to the version in its value.
     DeleteSubject(String),
     /// Forgets the soft-deleted versions of a subject or a context, although their records stay. Only other registries write it.
     ClearSubject(String),
     Context(String),
-    /// A hard-deleted id of a context, with its GUID as the value. It outlives compaction, so the id is never assigned again.
+    /// A hard-deleted id of a context, with its GUID as the value. The record outlives compaction, so the id is never assigned again.
     ///
     /// It is a NOOP with a subject. Confluent overwrites the plain NOOP key with tombstones, and Karapace changes the spelling of all
     /// its keys when it meets one with other fields.
@@ -48,7 +48,7 @@ pub(crate) enum Key {
 
 /// The part of a subject that a key sets, and that its tombstone removes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Item {
+pub(crate) enum SubjectItem {
     Version(i32),
     Config,
     Mode,
@@ -58,17 +58,17 @@ pub(crate) enum Item {
 pub(crate) struct SchemaValue {
     pub(crate) id: i32,
     pub(crate) guid: Uuid,
-    pub(crate) content: Content,
+    pub(crate) content: SchemaContent,
     pub(crate) is_deleted: bool,
-    /// A soft delete writes them back.
-    pub(crate) unknown: Fields,
+    /// The fields that this registry does not know. A soft delete writes them back.
+    pub(crate) unknown: JsonFields,
 }
 
-/// The subject of a [`Key::Retired`], between the context and the id.
+/// The part of a [`RegistryKey::Retired`]'s subject between the context and the id.
 const RETIRED: &str = "__sordini_retired_id_";
 
-impl Record {
-    pub(crate) fn new(key: &Key, value: &Fields) -> Self {
+impl RegistryRecord {
+    pub(crate) fn new(key: &RegistryKey, value: &JsonFields) -> Self {
         Self {
             key: key.to_json().to_string().into(),
             value: Some(value.to_json().to_string().into()),
@@ -79,44 +79,44 @@ impl Record {
         Self { key: Bytes::copy_from_slice(spelling), value: None }
     }
 
-    /// In bytes.
+    /// Returns the bytes of the key and the value together.
     pub(crate) fn size(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
     }
 }
 
-impl Key {
-    /// Also returns Redpanda's `seq`, the offset at which the writer expected the record.
-    pub(crate) fn parse(spelling: &[u8]) -> Result<(Self, Option<i64>), Invalid> {
-        let mut fields = Fields::parse(spelling)?;
+impl RegistryKey {
+    /// Parses a key. Also returns Redpanda's `seq`, the offset at which the writer expected the record.
+    pub(crate) fn parse(spelling: &[u8]) -> Result<(Self, Option<i64>)> {
+        let mut fields = JsonFields::parse(spelling)?;
         let name = fields.string("subject")?.unwrap_or_default();
         let name = subject::canonical(&name).to_owned();
-        let key = match fields.required("keytype", Fields::string)?.as_str() {
-            "SCHEMA" => match fields.required("version", Fields::integer)? {
-                version @ 1.. => Self::Item(name, Item::Version(version)),
-                _ => return Err(Invalid::new("the version is below 1")),
+        let key = match fields.required("keytype", JsonFields::string)?.as_str() {
+            "SCHEMA" => match fields.required("version", JsonFields::integer)? {
+                version @ 1.. => Self::Item(name, SubjectItem::Version(version)),
+                _ => return Err(InvalidInput::new("the version is below 1")),
             },
-            "CONFIG" => Self::Item(name, Item::Config),
-            "MODE" => Self::Item(name, Item::Mode),
+            "CONFIG" => Self::Item(name, SubjectItem::Config),
+            "MODE" => Self::Item(name, SubjectItem::Mode),
             "DELETE_SUBJECT" => Self::DeleteSubject(name),
             "CLEAR_SUBJECT" => Self::ClearSubject(name),
             "CONTEXT" => {
-                Self::Context(subject::context_named(&fields.required("context", Fields::string)?))
+                Self::Context(subject::context_named(&fields.required("context", JsonFields::string)?))
             }
             "NOOP" => {
                 let (context, rest) = subject::split(&name);
                 let id = rest.strip_prefix(RETIRED).and_then(|id| id.parse().ok());
                 id.map_or(Self::Noop, |id| Self::Retired(context.to_owned(), id))
             }
-            other => return Err(Invalid::new(format_args!("unknown keytype {other:?}"))),
+            other => return Err(InvalidInput::new(format_args!("unknown keytype {other:?}"))),
         };
         Ok((key, fields.integer("seq")?))
     }
 }
 
-impl ToJson for Key {
+impl ToJson for RegistryKey {
     fn to_json(&self) -> Json {
-        let of_type = |keytype: &str| Fields::default().with("keytype", keytype);
+        let of_type = |keytype: &str| JsonFields::default().with("keytype", keytype);
         let of_subject = |keytype: &str, name: &str| {
             let name = Some(name).filter(|name| !name.is_empty());
             let mut fields = of_type(keytype);
@@ -124,12 +124,12 @@ impl ToJson for Key {
             fields
         };
         let fields = match self {
-            Self::Item(name, Item::Version(version)) => {
+            Self::Item(name, SubjectItem::Version(version)) => {
                 let fields = of_subject("SCHEMA", name).with("version", version);
                 return fields.with("magic", 1).into();
             }
-            Self::Item(name, Item::Config) => of_subject("CONFIG", name),
-            Self::Item(name, Item::Mode) => of_subject("MODE", name),
+            Self::Item(name, SubjectItem::Config) => of_subject("CONFIG", name),
+            Self::Item(name, SubjectItem::Mode) => of_subject("MODE", name),
             Self::DeleteSubject(name) => of_subject("DELETE_SUBJECT", name),
             Self::ClearSubject(name) => of_subject("CLEAR_SUBJECT", name),
             Self::Context(context) => of_type("CONTEXT").and(context_fields(context)),
@@ -140,29 +140,29 @@ impl ToJson for Key {
     }
 }
 
-/// The value of a CONTEXT record, which its key repeats.
-pub(crate) fn context_fields(context: &str) -> Fields {
-    let fields = Fields::default().with("tenant", "default");
+/// Returns the value of a CONTEXT record, which its key repeats.
+pub(crate) fn context_fields(context: &str) -> JsonFields {
+    let fields = JsonFields::default().with("tenant", "default");
     fields.with("context", subject::context_name(context))
 }
 
 impl SchemaValue {
-    pub(crate) fn new(id: i32, content: Content) -> Self {
-        Self { id, guid: content.guid(), content, is_deleted: false, unknown: Fields::default() }
+    pub(crate) fn new(id: i32, content: SchemaContent) -> Self {
+        Self { id, guid: content.guid(), content, is_deleted: false, unknown: JsonFields::default() }
     }
 
-    pub(crate) fn parse(mut fields: Fields) -> Result<Self, Invalid> {
+    pub(crate) fn parse(mut fields: JsonFields) -> Result<Self> {
         fields.take("subject");
         fields.take("version");
-        let text = fields.required("schema", Fields::string)?;
-        let content = Content::take(text, &mut fields)?;
+        let text = fields.required("schema", JsonFields::string)?;
+        let content = SchemaContent::take(text, &mut fields)?;
         // Confluent adds `md5` when it encrypts sensitive metadata, because the content then no longer gives the GUID.
         let md5 = fields.string("md5")?.and_then(|md5| {
             let bytes = BASE64_STANDARD.decode(&md5).unwrap_or_default();
             Uuid::from_slice(&bytes).or_else(|_| md5.parse()).ok()
         });
         Ok(Self {
-            id: fields.required("id", Fields::integer)?,
+            id: fields.required("id", JsonFields::integer)?,
             guid: md5.unwrap_or_else(|| content.guid()),
             content,
             is_deleted: fields.boolean("deleted")?.unwrap_or(false),
@@ -170,9 +170,9 @@ impl SchemaValue {
         })
     }
 
-    pub(crate) fn into_record(self, subject: &str, version: i32) -> Record {
+    pub(crate) fn into_record(self, subject: &str, version: i32) -> RegistryRecord {
         let md5 = (self.guid != self.content.guid()).then(|| BASE64_STANDARD.encode(self.guid));
-        let value = Fields::default()
+        let value = JsonFields::default()
             .with("subject", subject)
             .with("version", version)
             .with("id", self.id)
@@ -180,6 +180,6 @@ impl SchemaValue {
             .and(self.content.fields())
             .with("deleted", self.is_deleted)
             .and(self.unknown);
-        Record::new(&Key::Item(subject.into(), Item::Version(version)), &value)
+        RegistryRecord::new(&RegistryKey::Item(subject.into(), SubjectItem::Version(version)), &value)
     }
 }

@@ -23,70 +23,70 @@ use http::{Response, StatusCode};
 
 pub use self::access::topic as topic_of;
 pub use self::{
-    access::{Authorizer, Operation, Resource},
+    access::{RestAuthorizer, RestOperation, RestResource},
     error::Error,
 };
 use self::{
     media::MediaType,
-    query::Query,
-    route::{Action, Route, SubjectRoute},
+    query::RestQuery,
+    route::{SettingAction, RestRoute, SubjectRoute},
 };
-pub use crate::record::config::Level;
+pub use crate::record::config::CompatibilityLevel;
 use crate::{
     record::{
-        Record,
-        fields::{Fields, ToJson},
+        RegistryRecord,
+        fields::{JsonFields, ToJson},
     },
-    state::State,
+    state::RegistryState,
 };
 
-/// In bytes.
+/// The largest body of a request, in bytes.
 pub const BODY_SIZE_MAX: usize = 1 << 20;
 
 /// The node's identity and settings.
 #[derive(Debug, Clone)]
-pub struct Server {
+pub struct ServerInfo {
     pub cluster_id: String,
     pub version: String,
     pub commit_id: String,
     /// The level of subjects for which no config sets one.
-    pub compatibility: Level,
+    pub compatibility: CompatibilityLevel,
     /// The most bytes that the keys and values of one decision may have together.
     pub records_size_max: usize,
 }
 
 /// A request whose route, parameters and body are well-formed.
 #[derive(Debug)]
-pub struct Request {
-    route: Route,
-    query: Query,
+pub struct RestRequest {
+    route: RestRoute,
+    query: RestQuery,
     media_type: MediaType,
 }
 
 #[derive(Debug)]
-pub struct Decision {
-    /// One batch. Empty if the request changes nothing.
-    pub records: Vec<Record>,
-    /// It holds once the records are committed.
+pub struct RestDecision {
+    /// The records to append as one batch. There are none if the request changes nothing.
+    pub records: Vec<RegistryRecord>,
+    /// The response, which is valid once the records are committed.
     pub response: Response<Bytes>,
 }
 
 /// A request while it is decided.
-struct Call<'a> {
-    state: &'a State,
-    server: &'a Server,
-    authorizer: &'a dyn Authorizer,
-    query: &'a Query,
+struct RestCall<'a> {
+    state: &'a RegistryState,
+    server: &'a ServerInfo,
+    authorizer: &'a dyn RestAuthorizer,
+    query: &'a RestQuery,
 }
 
 /// The outcome of a request that succeeds.
-struct Reply {
-    records: Vec<Record>,
+struct RestReply {
+    records: Vec<RegistryRecord>,
     body: String,
 }
 
-impl Request {
-    /// Checks all that needs no state. No schema is parsed.
+impl RestRequest {
+    /// Parses a request, with all checks that need no state. No schema is parsed.
     pub fn parse(request: &http::Request<Bytes>) -> Result<Self, Error> {
         if BODY_SIZE_MAX < request.body().len() {
             return Err(Error::of_status(StatusCode::PAYLOAD_TOO_LARGE));
@@ -95,19 +95,19 @@ impl Request {
         Ok(Self { route, query, media_type: MediaType::accepted(request.headers())? })
     }
 
-    /// The subject whose schemas the request is about, with its context. That is the target of an alias.
-    pub fn subject<'a>(&'a self, state: &'a State) -> Option<&'a str> {
+    /// Returns the subject whose schemas the request is about, with its context. For an alias, that is its target.
+    pub fn subject<'a>(&'a self, state: &'a RegistryState) -> Option<&'a str> {
         match &self.route {
-            Route::Subject(name, _) => Some(state.follow_alias(name)),
+            RestRoute::Subject(name, _) => Some(state.follow_alias(name)),
             _ => None,
         }
     }
 
-    /// The name of the change that the request would make, its subject or context, and its parameters. `None` if it only reads.
-    pub fn change<'a>(&'a self, state: &'a State) -> Option<(&'static str, &'a str, Vec<String>)> {
+    /// Returns the name, the subject or context, and the parameters of the change that the request makes, or `None` for a read.
+    pub fn change<'a>(&'a self, state: &'a RegistryState) -> Option<(&'static str, &'a str, Vec<String>)> {
         let mut parameters = Vec::new();
         let (operation, name) = match &self.route {
-            Route::Subject(name, route) => {
+            RestRoute::Subject(name, route) => {
                 let operation = match route {
                     SubjectRoute::Register(_) => "RegisterSchema",
                     SubjectRoute::Delete => "DeleteSubject",
@@ -125,22 +125,22 @@ impl Request {
                 };
                 (operation, state.follow_alias(name))
             }
-            Route::DeleteContext(name) => ("DeleteSchemaContext", name.as_str()),
-            Route::Config(name, Action::Put(_)) => ("SetSchemaConfig", name.as_str()),
-            Route::Config(name, Action::Delete) => ("DeleteSchemaConfig", name.as_str()),
-            Route::Mode(name, Action::Put(_)) => ("SetSchemaMode", name.as_str()),
-            Route::Mode(name, Action::Delete) => ("DeleteSchemaMode", name.as_str()),
-            Route::Config(_, Action::Get)
-            | Route::Mode(_, Action::Get)
-            | Route::Constant(_)
-            | Route::ClusterId
-            | Route::ServerVersion
-            | Route::Contexts
-            | Route::Subjects
-            | Route::Schemas
-            | Route::Schema(..) => return None,
+            RestRoute::DeleteContext(name) => ("DeleteSchemaContext", name.as_str()),
+            RestRoute::Config(name, SettingAction::Put(_)) => ("SetSchemaConfig", name.as_str()),
+            RestRoute::Config(name, SettingAction::Delete) => ("DeleteSchemaConfig", name.as_str()),
+            RestRoute::Mode(name, SettingAction::Put(_)) => ("SetSchemaMode", name.as_str()),
+            RestRoute::Mode(name, SettingAction::Delete) => ("DeleteSchemaMode", name.as_str()),
+            RestRoute::Config(_, SettingAction::Get)
+            | RestRoute::Mode(_, SettingAction::Get)
+            | RestRoute::Constant(_)
+            | RestRoute::ClusterId
+            | RestRoute::ServerVersion
+            | RestRoute::Contexts
+            | RestRoute::Subjects
+            | RestRoute::Schemas
+            | RestRoute::Schema(..) => return None,
         };
-        let Query { permanent, force, recursive, .. } = self.query;
+        let RestQuery { permanent, force, recursive, .. } = self.query;
         let flags = [("permanent", permanent), ("force", force), ("recursive", recursive)];
         parameters.extend(
             flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| format!("{flag}=true")),
@@ -148,27 +148,27 @@ impl Request {
         Some((operation, name, parameters))
     }
 
-    /// The response, if it needs no parser and is right even from an old state: that of a constant route, or a known id or GUID.
+    /// Returns the response if it needs no parser and is right even from an old state: for a constant route, or a known id or GUID.
     pub fn known(
         &self,
-        state: &State,
-        server: &Server,
-        authorizer: &dyn Authorizer,
+        state: &RegistryState,
+        server: &ServerInfo,
+        authorizer: &dyn RestAuthorizer,
     ) -> Option<Response<Bytes>> {
         let call = self.call(state, server, authorizer);
         let is_known = match &self.route {
-            Route::Constant(_) | Route::ClusterId | Route::ServerVersion => true,
-            route => !self.query.fetch_max_id && call.is_settled(route),
+            RestRoute::Constant(_) | RestRoute::ClusterId | RestRoute::ServerVersion => true,
+            route => !self.query.fetch_max_id && call.is_final(route),
         };
         is_known.then(|| self.decide(state, server, authorizer).response)
     }
 
-    /// The response for a known id or GUID, for a node that cannot catch up. It may parse the schema.
+    /// Returns the response for a known id or GUID, on a node that cannot catch up. It may parse the schema.
     pub fn known_slowly(
         &self,
-        state: &State,
-        server: &Server,
-        authorizer: &dyn Authorizer,
+        state: &RegistryState,
+        server: &ServerInfo,
+        authorizer: &dyn RestAuthorizer,
     ) -> Option<Response<Bytes>> {
         let call = self.call(state, server, authorizer);
         if self.query.fetch_max_id || !call.is_known(&self.route) {
@@ -178,52 +178,52 @@ impl Request {
     }
 
     /// Decides any request, on a state that has caught up. It may parse and compare schemas, so it may take seconds.
-    pub fn decide(&self, state: &State, server: &Server, authorizer: &dyn Authorizer) -> Decision {
+    pub fn decide(&self, state: &RegistryState, server: &ServerInfo, authorizer: &dyn RestAuthorizer) -> RestDecision {
         match self.call(state, server, authorizer).dispatch(&self.route) {
-            Ok(Reply { records, body }) => {
+            Ok(RestReply { records, body }) => {
                 let status = match self.route {
-                    Route::DeleteContext(_) => StatusCode::NO_CONTENT,
+                    RestRoute::DeleteContext(_) => StatusCode::NO_CONTENT,
                     _ => StatusCode::OK,
                 };
                 let response = self.media_type.response(status, body);
-                Decision { records, response }
+                RestDecision { records, response }
             }
             Err(error) => {
-                Decision { records: Vec::new(), response: error.response_as(self.media_type) }
+                RestDecision { records: Vec::new(), response: error.response_as(self.media_type) }
             }
         }
     }
 
     fn call<'a>(
         &'a self,
-        state: &'a State,
-        server: &'a Server,
-        authorizer: &'a dyn Authorizer,
-    ) -> Call<'a> {
-        Call { state, server, authorizer, query: &self.query }
+        state: &'a RegistryState,
+        server: &'a ServerInfo,
+        authorizer: &'a dyn RestAuthorizer,
+    ) -> RestCall<'a> {
+        RestCall { state, server, authorizer, query: &self.query }
     }
 }
 
-impl Call<'_> {
-    fn dispatch(&self, route: &Route) -> Result<Reply, Error> {
+impl RestCall<'_> {
+    fn dispatch(&self, route: &RestRoute) -> Result<RestReply, Error> {
         match route {
-            Route::Constant(body) => Ok(Reply::text(*body)),
-            Route::ClusterId => Ok(self.cluster_id()),
-            Route::ServerVersion => Ok(self.server_version()),
-            Route::Contexts => Ok(self.contexts()),
-            Route::DeleteContext(context) => self.delete_context(context),
-            Route::Subjects => Ok(self.subjects()),
-            Route::Schemas => Ok(self.schemas()),
-            Route::Schema(key, view) => self.schema(*key, *view),
-            Route::Subject(name, route) => {
+            RestRoute::Constant(body) => Ok(RestReply::text(*body)),
+            RestRoute::ClusterId => Ok(self.cluster_id()),
+            RestRoute::ServerVersion => Ok(self.server_version()),
+            RestRoute::Contexts => Ok(self.contexts()),
+            RestRoute::DeleteContext(context) => self.delete_context(context),
+            RestRoute::Subjects => Ok(self.subjects()),
+            RestRoute::Schemas => Ok(self.schemas()),
+            RestRoute::Schema(key, view) => self.schema(*key, *view),
+            RestRoute::Subject(name, route) => {
                 self.dispatch_subject(self.state.follow_alias(name), route)
             }
-            Route::Config(scope, action) => self.config(scope, action),
-            Route::Mode(scope, action) => self.mode(scope, action),
+            RestRoute::Config(scope, action) => self.config(scope, action),
+            RestRoute::Mode(scope, action) => self.mode(scope, action),
         }
     }
 
-    fn dispatch_subject(&self, name: &str, route: &SubjectRoute) -> Result<Reply, Error> {
+    fn dispatch_subject(&self, name: &str, route: &SubjectRoute) -> Result<RestReply, Error> {
         match route {
             SubjectRoute::Versions => self.versions(name),
             SubjectRoute::Version(version) => self.version(name, *version),
@@ -238,28 +238,28 @@ impl Call<'_> {
         }
     }
 
-    fn cluster_id(&self) -> Reply {
+    fn cluster_id(&self) -> RestReply {
         let id = &self.server.cluster_id;
-        let clusters = Fields::default()
+        let clusters = JsonFields::default()
             .with("kafka-cluster", id)
             .with("schema-registry-cluster", "schema-registry");
-        let scope = Fields::default().with("path", Vec::<String>::new());
+        let scope = JsonFields::default().with("path", Vec::<String>::new());
         let scope = scope.with("clusters", clusters);
-        Reply::of(Fields::default().with("scope", scope).with("id", id))
+        RestReply::of(JsonFields::default().with("scope", scope).with("id", id))
     }
 
-    fn server_version(&self) -> Reply {
-        let fields = Fields::default().with("version", &self.server.version);
-        Reply::of(fields.with("commitId", &self.server.commit_id))
+    fn server_version(&self) -> RestReply {
+        let fields = JsonFields::default().with("version", &self.server.version);
+        RestReply::of(fields.with("commitId", &self.server.commit_id))
     }
 
-    /// The part of a list that `offset` and `limit` select.
-    fn page(&self, items: impl Iterator<Item: ToJson>) -> Reply {
-        Reply::of(self.query.page(items).collect::<Vec<_>>())
+    /// Returns the part of a list that `offset` and `limit` select.
+    fn page(&self, items: impl Iterator<Item: ToJson>) -> RestReply {
+        RestReply::of(self.query.page(items).collect::<Vec<_>>())
     }
 }
 
-impl Reply {
+impl RestReply {
     fn of(body: impl ToJson) -> Self {
         Self::text(body.to_json().to_string())
     }

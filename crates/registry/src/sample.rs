@@ -1,25 +1,25 @@
 //! The bounds on making a sample value of a schema, whose types may be recursive, or exponentially wide.
 
-/// The most values within each other.
+/// The deepest nesting of values.
 const DEPTH_MAX: usize = 32;
 
-/// About the bytes of a sample's text, of which each value counts as `VALUE_SIZE` besides its names.
+/// The approximate limit of a sample's text, in bytes. Each value counts as `VALUE_SIZE` besides its names.
 const SIZE_MAX: usize = 64 << 10;
 const VALUE_SIZE: usize = 16;
 
-/// `K` identifies a type that can contain itself.
-pub(crate) struct Bounds<K> {
+/// The remaining budget of a sample. `K` identifies a type that can contain itself.
+pub(crate) struct SampleBounds<K = usize> {
     /// The types of the enclosing values.
     open: Vec<Option<K>>,
     size_left: usize,
 }
 
-impl<K: PartialEq> Bounds<K> {
+impl<K: PartialEq> SampleBounds<K> {
     pub(crate) fn new() -> Self {
         Self { open: Vec::new(), size_left: SIZE_MAX }
     }
 
-    /// Makes one value. `None` beyond the bounds, and within another value of the type `key`.
+    /// Makes one value. Returns `None` beyond the bounds, and within another value of the type `key`.
     pub(crate) fn value<T>(
         &mut self,
         key: Option<K>,
@@ -41,7 +41,7 @@ impl<K: PartialEq> Bounds<K> {
         Some(())
     }
 
-    /// A copy of a name or a value of the schema.
+    /// Counts a name or a value of the schema, and returns a copy of it.
     pub(crate) fn text(&mut self, text: &str) -> Option<String> {
         self.spend(text.len()).map(|()| text.to_owned())
     }

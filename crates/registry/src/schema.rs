@@ -11,28 +11,28 @@ use prost_types::FileDescriptorProto;
 use crate::{
     avro,
     json::Json,
-    json_schema::{self, Policy},
+    json_schema::{self, CompatibilityPolicy},
     protobuf,
-    source::{Invalid, Source},
+    source::{InvalidInput, Result, SchemaSource},
 };
 
 /// The `schemaType` of the REST API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Format {
+pub enum SchemaType {
     #[default]
     Avro,
     Protobuf,
     Json,
 }
 
-impl Format {
-    /// Whether [`Schema::formatted`] knows this value of the parameter `format`.
+impl SchemaType {
+    /// Whether [`ParsedSchema::formatted`] knows this value of the parameter `format`.
     pub(crate) fn has_form(self, form: &str) -> bool {
         matches!((self, form), (Self::Avro, "resolved") | (Self::Protobuf, "serialized"))
     }
 }
 
-impl fmt::Display for Format {
+impl fmt::Display for SchemaType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::Avro => "AVRO",
@@ -42,15 +42,15 @@ impl fmt::Display for Format {
     }
 }
 
-impl FromStr for Format {
-    type Err = Invalid;
+impl FromStr for SchemaType {
+    type Err = InvalidInput;
 
-    fn from_str(name: &str) -> Result<Self, Invalid> {
+    fn from_str(name: &str) -> Result<Self> {
         match name {
             "AVRO" => Ok(Self::Avro),
             "PROTOBUF" => Ok(Self::Protobuf),
             "JSON" => Ok(Self::Json),
-            _ => Err(Invalid::new(format_args!(
+            _ => Err(InvalidInput::new(format_args!(
                 "the schema type {name:?} is not AVRO, PROTOBUF or JSON"
             ))),
         }
@@ -58,51 +58,51 @@ impl FromStr for Format {
 }
 
 #[derive(Debug)]
-pub enum Schema {
-    Avro(Box<avro::Schema>),
-    Protobuf(Box<protobuf::Schema>),
-    Json(Box<json_schema::Schema>),
+pub enum ParsedSchema {
+    Avro(Box<avro::AvroSchema>),
+    Protobuf(Box<protobuf::ProtobufSchema>),
+    Json(Box<json_schema::JsonSchema>),
 }
 
-impl Schema {
-    /// `references` is the transitive closure: each schema once, after the schemas that it refers to.
-    pub fn parse(format: Format, text: &str, references: &[Source<'_>]) -> Result<Self, Invalid> {
+impl ParsedSchema {
+    /// Parses a new schema. `references` is the transitive closure: each schema once, after the schemas that it refers to.
+    pub fn parse(format: SchemaType, text: &str, references: &[SchemaSource<'_>]) -> Result<Self> {
         Ok(match format {
-            Format::Avro => Self::Avro(avro::Schema::parse(text, references)?.into()),
-            Format::Protobuf => {
-                let schema = protobuf::Schema::parse(text, references)?;
+            SchemaType::Avro => Self::Avro(avro::AvroSchema::parse(text, references)?.into()),
+            SchemaType::Protobuf => {
+                let schema = protobuf::ProtobufSchema::parse(text, references)?;
                 schema.check_rules()?;
                 Self::Protobuf(schema.into())
             }
-            Format::Json => Self::Json(json_schema::Schema::parse(text, references)?.into()),
+            SchemaType::Json => Self::Json(json_schema::JsonSchema::parse(text, references)?.into()),
         })
     }
 
     /// Works like [`Self::parse`], for a schema that a registry has already accepted. Older registries took more Avro names and defaults,
     /// and Protobuf that protoc refuses.
     pub fn parse_stored(
-        format: Format,
+        format: SchemaType,
         text: &str,
-        references: &[Source<'_>],
-    ) -> Result<Self, Invalid> {
+        references: &[SchemaSource<'_>],
+    ) -> Result<Self> {
         match format {
-            Format::Avro => Ok(Self::Avro(avro::Schema::parse_stored(text, references)?.into())),
-            Format::Protobuf => {
-                Ok(Self::Protobuf(protobuf::Schema::parse(text, references)?.into()))
+            SchemaType::Avro => Ok(Self::Avro(avro::AvroSchema::parse_stored(text, references)?.into())),
+            SchemaType::Protobuf => {
+                Ok(Self::Protobuf(protobuf::ProtobufSchema::parse(text, references)?.into()))
             }
-            Format::Json => Self::parse(format, text, references),
+            SchemaType::Json => Self::parse(format, text, references),
         }
     }
 
-    pub fn format(&self) -> Format {
+    pub fn format(&self) -> SchemaType {
         match self {
-            Self::Avro(_) => Format::Avro,
-            Self::Protobuf(_) => Format::Protobuf,
-            Self::Json(_) => Format::Json,
+            Self::Avro(_) => SchemaType::Avro,
+            Self::Protobuf(_) => SchemaType::Protobuf,
+            Self::Json(_) => SchemaType::Json,
         }
     }
 
-    /// The text that the registry stores.
+    /// Returns the text that the registry stores.
     pub fn print(&self) -> String {
         match self {
             Self::Avro(schema) => schema.print(),
@@ -111,7 +111,7 @@ impl Schema {
         }
     }
 
-    /// The text that the registry stores under `normalize`.
+    /// Returns the text that the registry stores under `normalize`.
     pub fn normalized(&self) -> String {
         match self {
             Self::Avro(schema) => schema.normalized(),
@@ -120,8 +120,8 @@ impl Schema {
         }
     }
 
-    /// Avro as `resolved`, or Protobuf as `serialized`. `None` if the schema has no such form.
-    pub fn formatted(&self, format: &str) -> Result<Option<String>, Invalid> {
+    /// Returns Avro as `resolved`, or Protobuf as `serialized`, or `None` if the schema has no such form.
+    pub fn formatted(&self, format: &str) -> Result<Option<String>> {
         match self {
             Self::Avro(schema) => schema.formatted(format),
             Self::Protobuf(schema) => schema.formatted(format),
@@ -129,13 +129,13 @@ impl Schema {
         }
     }
 
-    /// Why data of `writer` cannot be read with this schema: empty if it can. Fails when `steps` are used up.
+    /// Returns the reasons why this schema cannot read data of `writer`, of which there may be none. Fails if `steps` run out.
     pub fn incompatibilities(
         &self,
         writer: &Self,
-        policy: Policy,
+        policy: CompatibilityPolicy,
         steps: &mut u64,
-    ) -> Result<Vec<String>, Invalid> {
+    ) -> Result<Vec<String>> {
         match (self, writer) {
             (Self::Avro(reader), Self::Avro(writer)) => reader.incompatibilities(writer, steps),
             (Self::Protobuf(reader), Self::Protobuf(writer)) => {
@@ -148,7 +148,7 @@ impl Schema {
         }
     }
 
-    /// The name that `RecordNameStrategy` uses: the full name, or the title of a JSON Schema.
+    /// Returns the name that `RecordNameStrategy` uses: the full name, or the title of a JSON Schema.
     pub fn record_name(&self, indexes: &[u32]) -> Option<&str> {
         match self {
             Self::Avro(schema) => schema.record_name(),
@@ -157,7 +157,7 @@ impl Schema {
         }
     }
 
-    /// The indexes of a Protobuf message. `None` if there is no such message, and for the other formats.
+    /// Returns the indexes of a Protobuf message, or `None` if there is no such message, and for the other formats.
     pub fn indexes_of(&self, message_name: &str) -> Option<Vec<u32>> {
         match self {
             Self::Protobuf(schema) => schema.indexes_of(message_name),
@@ -166,7 +166,7 @@ impl Schema {
     }
 
     /// Checks a payload without its framing.
-    pub fn validate(&self, indexes: &[u32], payload: &[u8]) -> Result<(), Invalid> {
+    pub fn validate(&self, indexes: &[u32], payload: &[u8]) -> Result<()> {
         match self {
             Self::Avro(schema) => schema.validate(payload),
             Self::Protobuf(schema) => schema.validate(indexes, payload),
@@ -174,8 +174,8 @@ impl Schema {
         }
     }
 
-    /// A payload as one line of JSON.
-    pub fn to_json(&self, indexes: &[u32], payload: &[u8]) -> Result<String, Invalid> {
+    /// Converts a payload to one line of JSON.
+    pub fn to_json(&self, indexes: &[u32], payload: &[u8]) -> Result<String> {
         match self {
             Self::Avro(schema) => schema.to_json(payload),
             Self::Protobuf(schema) => schema.to_json(indexes, payload),
@@ -183,8 +183,8 @@ impl Schema {
         }
     }
 
-    /// The payload that `json` describes.
-    pub fn from_json(&self, indexes: &[u32], json: &str) -> Result<Vec<u8>, Invalid> {
+    /// Returns the payload that `json` describes.
+    pub fn from_json(&self, indexes: &[u32], json: &str) -> Result<Vec<u8>> {
         match self {
             Self::Avro(schema) => schema.from_json(json),
             Self::Protobuf(schema) => schema.from_json(indexes, json),
@@ -192,27 +192,27 @@ impl Schema {
         }
     }
 
-    /// Like [`Self::to_json`], for people: Avro's logical types are decoded, and Protobuf's fields with default values are there.
-    pub fn to_readable_json(&self, indexes: &[u32], payload: &[u8]) -> Result<String, Invalid> {
+    /// Like [`Self::to_json`], for people: Avro's logical types are decoded, and Protobuf's fields with default values are shown.
+    pub fn to_readable_json(&self, indexes: &[u32], payload: &[u8]) -> Result<String> {
         match self {
             Self::Avro(schema) => schema.to_readable_json(payload),
             Self::Protobuf(schema) => {
-                schema.to_json_in(crate::json::output::Style::Readable, indexes, payload)
+                schema.to_json_in(crate::json::output::JsonStyle::Readable, indexes, payload)
             }
             Self::Json(schema) => schema.to_json(payload),
         }
     }
 
-    /// The reverse of [`Self::to_readable_json`].
-    pub fn from_readable_json(&self, indexes: &[u32], json: &str) -> Result<Vec<u8>, Invalid> {
+    /// Reverses [`Self::to_readable_json`].
+    pub fn from_readable_json(&self, indexes: &[u32], json: &str) -> Result<Vec<u8>> {
         match self {
             Self::Avro(schema) => schema.from_readable_json(json),
             Self::Protobuf(_) | Self::Json(_) => self.from_json(indexes, json),
         }
     }
 
-    /// A value in readable JSON that shows the schema's fields, for a person to edit. That of a JSON Schema may not be valid. `None` if
-    /// it would be endless or very large.
+    /// Returns a value in readable JSON that shows the schema's fields, for a person to edit. That of a JSON Schema may not be valid.
+    /// Returns `None` if it would be endless or very large.
     pub fn sample(&self, indexes: &[u32]) -> Option<String> {
         match self {
             Self::Avro(schema) => schema.sample(),
@@ -222,14 +222,14 @@ impl Schema {
     }
 
     /// Prepares the check of payloads. Fails with the reason if the schema can check none.
-    pub(crate) fn compile(&self) -> Result<(), Invalid> {
+    pub(crate) fn compile(&self) -> Result<()> {
         match self {
             Self::Json(schema) => schema.compile(),
             Self::Avro(_) | Self::Protobuf(_) => Ok(()),
         }
     }
 
-    /// About the bytes that the schema holds once it is compiled. It compiles the schema.
+    /// Compiles the schema, and returns its approximate size in memory, in bytes.
     pub(crate) fn memory(&self) -> usize {
         match self {
             Self::Avro(schema) => schema.memory(),
@@ -238,7 +238,7 @@ impl Schema {
         }
     }
 
-    /// Two spellings of a schema give a record's indexes the same meaning only if their layouts are equal.
+    /// Returns a text that two spellings of a schema share only if they give a record's indexes the same meaning.
     pub(crate) fn layout(&self) -> String {
         match self {
             Self::Protobuf(schema) => schema.layout(),
@@ -246,7 +246,7 @@ impl Schema {
         }
     }
 
-    /// The fields of the Avro record, of the file's outermost messages, or of the JSON object.
+    /// Returns the names of the fields of the Avro record, of the file's outermost messages, or of the JSON object.
     pub(crate) fn field_names(&self) -> Option<Vec<String>> {
         match self {
             Self::Avro(schema) => {

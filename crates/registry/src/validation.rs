@@ -19,25 +19,25 @@ use protocol::{
 };
 
 use crate::{
-    framing::{FramedPayload, Indexes, Part, SchemaId},
+    framing::{FramedPayload, MessageIndexes, RecordPart, SchemaId},
     record::subject::DEFAULT_CONTEXT,
-    schema::Schema,
-    source::Invalid,
-    state::{State, StoredSchema},
+    schema::ParsedSchema,
+    source::InvalidInput,
+    state::{RegistryState, StoredSchema},
 };
 
-/// The largest payload that [`Effort::Quick`] checks, in bytes.
+/// The largest payload that [`CheckEffort::Quick`] checks, in bytes.
 const QUICK_PAYLOAD_SIZE_MAX: usize = 256 << 10;
 
-/// Checks records of one topic against one state.
-pub struct Validator<'a> {
+/// A validator of one topic's records against one state.
+pub struct RecordValidator<'a> {
     key: Option<PartValidator<'a>>,
     value: Option<PartValidator<'a>>,
 }
 
 /// How long the check of one record may take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Effort {
+pub enum CheckEffort {
     /// The effort for a thread that serves other clients too. It parses no schema, checks no large payload, and gives up on JSON
     /// that patterns or combinators make costly.
     Quick,
@@ -46,25 +46,25 @@ pub enum Effort {
 
 /// Why a record does not pass.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum RecordFault {
     /// The record is malformed, or its payload does not fit its schema.
     #[error("Invalid {0}: {1}")]
-    Invalid(Part, Invalid),
+    Invalid(RecordPart, InvalidInput),
     /// The state does not have the record's schema under its subject. A newer state may.
     #[error("Invalid {0}: {1}")]
-    Unregistered(Part, Invalid),
-    /// The check takes more than [`Effort::Quick`].
+    Unregistered(RecordPart, InvalidInput),
+    /// The check takes more than [`CheckEffort::Quick`].
     #[error("The record has not been checked")]
     Costly,
 }
 
 struct PartValidator<'a> {
-    state: &'a State,
+    state: &'a RegistryState,
     topic: &'a str,
-    part: Part,
+    part: RecordPart,
     check: Check,
     is_contract: bool,
-    effort: Effort,
+    effort: CheckEffort,
     last: Option<KnownSchema<'a>>,
 }
 
@@ -72,14 +72,14 @@ struct PartValidator<'a> {
 struct KnownSchema<'a> {
     id: SchemaId,
     stored: &'a StoredSchema,
-    /// `None` if the id alone decides.
-    schema: Option<Arc<Schema>>,
+    /// The parsed schema, or `None` if the id alone decides.
+    schema: Option<Arc<ParsedSchema>>,
     /// The last message whose name gave a subject that has the schema.
-    named: Option<Indexes>,
+    named: Option<MessageIndexes>,
 }
 
-impl<'a> Validator<'a> {
-    pub fn new(state: &'a State, topic: &'a str, validation: Validation, effort: Effort) -> Self {
+impl<'a> RecordValidator<'a> {
+    pub fn new(state: &'a RegistryState, topic: &'a str, validation: Validation, effort: CheckEffort) -> Self {
         let of = |part, check: Option<Check>| {
             check.map(|check| PartValidator {
                 state,
@@ -91,21 +91,20 @@ impl<'a> Validator<'a> {
                 last: None,
             })
         };
-        Self { key: of(Part::Key, validation.key), value: of(Part::Value, validation.value) }
+        Self { key: of(RecordPart::Key, validation.key), value: of(RecordPart::Value, validation.value) }
     }
 
-    /// Makes the schemas of those parts a contract for which `is_contract` holds.
-    pub fn with_contracts(mut self, is_contract: impl Fn(Part) -> bool) -> Self {
+    /// Makes the schemas of keys or values a contract, if `is_contract` holds for that part.
+    pub fn with_contracts(mut self, is_contract: impl Fn(RecordPart) -> bool) -> Self {
         for validator in [&mut self.key, &mut self.value].into_iter().flatten() {
             validator.is_contract = validator.check.includes_payload && is_contract(validator.part);
         }
         self
     }
 
-    /// # Errors
-    /// The fault of the key, or else that of the value.
+    /// Checks a record. The error is the fault of the key, or else that of the value.
     #[inline]
-    pub fn check(&mut self, record: &RecordView<'_>) -> Result<(), Fault> {
+    pub fn check(&mut self, record: &RecordView<'_>) -> Result<(), RecordFault> {
         if let (Some(validator), Some(key)) = (&mut self.key, record.key) {
             validator.check(key, record)?;
         }
@@ -118,7 +117,7 @@ impl<'a> Validator<'a> {
 
 impl<'a> PartValidator<'a> {
     #[inline]
-    fn check(&mut self, data: &[u8], record: &RecordView<'_>) -> Result<(), Fault> {
+    fn check(&mut self, data: &[u8], record: &RecordView<'_>) -> Result<(), RecordFault> {
         let framed = FramedPayload::parse(self.part, data, record.headers());
         let framed = framed.map_err(|reason| self.invalid(reason))?;
         match &self.last {
@@ -127,7 +126,7 @@ impl<'a> PartValidator<'a> {
         }
     }
 
-    fn check_with_schema(&mut self, framed: &FramedPayload<'_>) -> Result<(), Fault> {
+    fn check_with_schema(&mut self, framed: &FramedPayload<'_>) -> Result<(), RecordFault> {
         let mut known = match self.last.take() {
             Some(last) if last.id == framed.id => last,
             _ => self.look_up(framed.id)?,
@@ -137,7 +136,7 @@ impl<'a> PartValidator<'a> {
         checked
     }
 
-    fn look_up(&self, id: SchemaId) -> Result<KnownSchema<'a>, Fault> {
+    fn look_up(&self, id: SchemaId) -> Result<KnownSchema<'a>, RecordFault> {
         // With the other strategies, only the schema tells the subject.
         let subject = (self.check.strategy == Strategy::TopicName)
             .then(|| format!("{}-{}", self.topic, self.part));
@@ -168,21 +167,21 @@ impl<'a> PartValidator<'a> {
         })
     }
 
-    fn parsed(&self, id: SchemaId, stored: &StoredSchema) -> Result<Arc<Schema>, Fault> {
+    fn parsed(&self, id: SchemaId, stored: &StoredSchema) -> Result<Arc<ParsedSchema>, RecordFault> {
         let parsed = match self.effort {
-            Effort::Quick => stored.cached().ok_or(Fault::Costly)?,
-            Effort::Unlimited => self.state.parsed(stored),
+            CheckEffort::Quick => stored.cached().ok_or(RecordFault::Costly)?,
+            CheckEffort::Unlimited => self.state.parsed(stored),
         };
         // A newer state may have a reference that this one lacks.
         parsed.map_err(|err| self.unregistered(format_args!("schema {id} cannot be parsed: {err}")))
     }
 
-    /// The checks that need the parsed schema: the subject of the record's name, and the payload.
+    /// Applies the checks that need the parsed schema: the subject of the record's name, and the payload.
     fn check_message(
         &self,
         known: &mut KnownSchema<'_>,
         framed: &FramedPayload<'_>,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), RecordFault> {
         let (id, Some(schema)) = (known.id, &known.schema) else {
             return Ok(());
         };
@@ -205,12 +204,12 @@ impl<'a> PartValidator<'a> {
             return Ok(());
         }
         let verdict = match (self.effort, &**schema) {
-            (Effort::Quick, _) if QUICK_PAYLOAD_SIZE_MAX < payload.len() => None,
-            (Effort::Quick, Schema::Json(schema)) => schema.validate_quickly(payload),
+            (CheckEffort::Quick, _) if QUICK_PAYLOAD_SIZE_MAX < payload.len() => None,
+            (CheckEffort::Quick, ParsedSchema::Json(schema)) => schema.validate_quickly(payload),
             _ => Some(schema.validate(&indexes, payload)),
         };
-        verdict.ok_or(Fault::Costly)?.map_err(|err| {
-            self.invalid(Invalid::new(format_args!("the payload does not fit schema {id}: {err}")))
+        verdict.ok_or(RecordFault::Costly)?.map_err(|err| {
+            self.invalid(InvalidInput::new(format_args!("the payload does not fit schema {id}: {err}")))
         })
     }
 
@@ -219,7 +218,7 @@ impl<'a> PartValidator<'a> {
         id: SchemaId,
         stored: &StoredSchema,
         subject: &str,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), RecordFault> {
         if self.is_contract {
             let is_live = self.state.is_live_version(stored, subject);
             let reason = format_args!("schema {id} is not a live version of the subject {subject}");
@@ -232,12 +231,12 @@ impl<'a> PartValidator<'a> {
         Ok(())
     }
 
-    fn invalid(&self, reason: Invalid) -> Fault {
-        Fault::Invalid(self.part, reason)
+    fn invalid(&self, reason: InvalidInput) -> RecordFault {
+        RecordFault::Invalid(self.part, reason)
     }
 
-    fn unregistered(&self, reason: fmt::Arguments<'_>) -> Fault {
-        Fault::Unregistered(self.part, Invalid::new(reason))
+    fn unregistered(&self, reason: fmt::Arguments<'_>) -> RecordFault {
+        RecordFault::Unregistered(self.part, InvalidInput::new(reason))
     }
 }
 

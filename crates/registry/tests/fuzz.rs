@@ -7,7 +7,7 @@ use proptest::{
     sample::{Index, select},
     test_runner::{Config, RngSeed},
 };
-use registry::schema::{Format, Schema};
+use registry::schema::{SchemaType, ParsedSchema};
 
 #[path = "../fuzz/bodies.rs"]
 mod bodies;
@@ -131,17 +131,17 @@ proptest! {
     }
 
     #[test]
-    fn avro(data in schemas(Format::Avro, AVRO)) {
+    fn avro(data in schemas(SchemaType::Avro, AVRO)) {
         bodies::avro(&data.0);
     }
 
     #[test]
-    fn protobuf(data in schemas(Format::Protobuf, PROTOBUF)) {
+    fn protobuf(data in schemas(SchemaType::Protobuf, PROTOBUF)) {
         bodies::protobuf(&data.0);
     }
 
     #[test]
-    fn json_schema(data in schemas(Format::Json, JSON_SCHEMA)) {
+    fn json_schema(data in schemas(SchemaType::Json, JSON_SCHEMA)) {
         bodies::json_schema(&data.0);
     }
 
@@ -165,11 +165,11 @@ impl std::fmt::Debug for Input {
     }
 }
 
-fn schemas(format: Format, seeds: Seeds) -> impl Strategy<Value = Input> {
+fn schemas(format: SchemaType, seeds: Seeds) -> impl Strategy<Value = Input> {
     let text = |text: &str| edited(Just(text.to_owned()));
     let encode = |(text, value): &(&'static str, &'static str)| {
         // A seed that needs its reference has no binary payload.
-        let schema = Schema::parse(format, text, &[]).ok();
+        let schema = ParsedSchema::parse(format, text, &[]).ok();
         let payload = schema.map(|it| it.from_json(&[0], value).expect(value));
         (*text, *value, payload.unwrap_or_default())
     };

@@ -1,8 +1,8 @@
 //! The memory that a producer can make a broker hold. It is alone in its program, whose memory is measured.
 
 use registry::{
-    schema::{Format, Schema},
-    state::State,
+    schema::{SchemaType, ParsedSchema},
+    state::RegistryState,
 };
 use serde_json::json;
 
@@ -10,7 +10,7 @@ const MIB: usize = 1 << 20;
 
 #[test]
 fn payloads_and_parsed_schemas_take_bounded_memory() {
-    let schema = Schema::parse(Format::Json, r#"{"type":"array"}"#, &[]).unwrap();
+    let schema = ParsedSchema::parse(SchemaType::Json, r#"{"type":"array"}"#, &[]).unwrap();
     let mut grown = Vec::new();
     for (size, is_valid) in [(MIB, true), (16 * MIB, false)] {
         let payload = format!("[{}[]]", "[0],".repeat(size / 4));
@@ -19,7 +19,7 @@ fn payloads_and_parsed_schemas_take_bounded_memory() {
         grown.push(("payload", bytes, (10 * size).min(3 * 16 * MIB), verdict == is_valid));
     }
 
-    let mut state = State::default();
+    let mut state = RegistryState::default();
     for id in 0..8 {
         let names = (0..30_000).map(|index| format!(r#""{id}-{index}":{{"enum":["a","b",3]}}"#));
         let text = format!(r#"{{"properties":{{{}}}}}"#, Vec::from_iter(names).join(","));

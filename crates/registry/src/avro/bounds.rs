@@ -2,25 +2,17 @@
 //!
 //! Named types make a schema a graph. A short text can therefore describe a value that is endlessly deep, or exponentially wide.
 
-use crate::source::Invalid;
+use crate::source::InvalidInput;
 
 /// How many records, arrays, maps and unions may enclose a value or a type. Every walk recurses. In the dev profile, the comparison
 /// then takes about half of a thread's 2 MiB of stack.
 pub(super) const DEPTH_MAX: usize = 256;
 
-pub(super) fn too_deep() -> Invalid {
-    Invalid::new("the schema's types nest too deep")
+pub(super) fn too_deep() -> InvalidInput {
+    InvalidInput::new("the schema's types nest too deep")
 }
 
-/// Takes `cost` from `steps`. If there are too few, it takes them all and returns false.
-#[must_use]
-pub(super) fn spend(steps: &mut u64, cost: usize) -> bool {
-    let left = steps.checked_sub(cost as u64);
-    *steps = left.unwrap_or(0);
-    left.is_some()
-}
-
-/// The steps that it takes to hash, compare or copy a text.
+/// Returns the steps that it takes to hash, compare or copy a text.
 pub(super) fn cost(text: &str) -> usize {
     1 + text.len() / 32
 }

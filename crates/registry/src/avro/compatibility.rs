@@ -3,29 +3,25 @@
 //! Names match without their namespaces. A pair of named types that is met inside itself counts as compatible there, which ends
 //! the walk through recursive types.
 
-use std::{
-    collections::{HashMap, HashSet},
-    fmt::{self, Write},
-};
+use std::collections::{HashMap, HashSet};
+use std::fmt::{self, Write};
 
-use super::{
-    bounds::{DEPTH_MAX, cost, spend, too_deep},
-    model::{Body, Definition, Field, Kind, Model, Type},
-};
-use crate::source::Invalid;
+use super::bounds::{DEPTH_MAX, cost, too_deep};
+use super::model::{NamedBody, NamedType, AvroField, AvroKind, AvroModel, AvroType};
+use crate::source::{InvalidInput, Result, spend};
 
 const MESSAGES_MAX: usize = 100;
 
 /// Whether the reader reads all data of the writer. An error ends the comparison.
-type Verdict = Result<bool, Invalid>;
+type Verdict = Result<bool>;
 
-struct Comparison<'a> {
-    reader: &'a [Definition],
-    writer: &'a [Definition],
+struct AvroComparison<'a> {
+    reader: &'a [NamedType],
+    writer: &'a [NamedType],
     steps: &'a mut u64,
-    /// By the indexes of the reader's and the writer's definition.
-    verdicts: HashMap<(usize, usize, Mode), bool>,
-    mode: Mode,
+    /// The verdicts so far, by the indexes of the reader's and the writer's definition.
+    verdicts: HashMap<(usize, usize, ReportMode), bool>,
+    mode: ReportMode,
     /// A JSON pointer into the reader's schema. The index of a union's branch is the writer's.
     path: String,
     depth: usize,
@@ -33,14 +29,14 @@ struct Comparison<'a> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Mode {
+enum ReportMode {
     /// Every difference gets a message.
     Report,
     /// A branch of the reader's union is being tried, and another may fit.
     Try,
 }
 
-enum Difference<'a> {
+enum AvroMismatch<'a> {
     /// The keywords of the reader's and the writer's type.
     Type(&'a str, &'a str),
     /// The writer's keyword.
@@ -55,16 +51,16 @@ enum Difference<'a> {
 }
 
 pub(super) fn compare(
-    reader: &Model,
-    writer: &Model,
+    reader: &AvroModel,
+    writer: &AvroModel,
     steps: &mut u64,
-) -> Result<Vec<String>, Invalid> {
-    let mut comparison = Comparison {
+) -> Result<Vec<String>> {
+    let mut comparison = AvroComparison {
         reader: &reader.definitions,
         writer: &writer.definitions,
         steps,
         verdicts: HashMap::new(),
-        mode: Mode::Report,
+        mode: ReportMode::Report,
         path: String::new(),
         depth: 0,
         messages: Vec::new(),
@@ -73,43 +69,42 @@ pub(super) fn compare(
     Ok(comparison.messages)
 }
 
-impl Comparison<'_> {
-    fn types(&mut self, reader: &Type, writer: &Type) -> Verdict {
+impl AvroComparison<'_> {
+    fn types(&mut self, reader: &AvroType, writer: &AvroType) -> Verdict {
         self.spend(1)?;
         let keywords = (reader.kind.keyword(self.reader), writer.kind.keyword(self.writer));
         match (&reader.kind, &writer.kind) {
-            (_, Kind::Union(branches)) => {
+            (_, AvroKind::Union(branches)) => {
                 let mut reads_all = true;
                 for (index, branch) in branches.iter().enumerate() {
                     reads_all &= self.inside(format_args!("/{index}"), reader, branch)?;
                 }
                 Ok(reads_all)
             }
-            (Kind::Union(branches), _) => Ok(self.any_branch(branches, writer)?
-                || self.differs("", Difference::Branch(keywords.1))),
-            (Kind::Array(reader), Kind::Array(writer)) => self.inside("/items", reader, writer),
-            (Kind::Map(reader), Kind::Map(writer)) => self.inside("/values", reader, writer),
-            (Kind::Named(reader), Kind::Named(writer)) if keywords.0 == keywords.1 => {
+            (AvroKind::Union(branches), _) => Ok(self.any_branch(branches, writer)?
+                || self.differs("", AvroMismatch::Branch(keywords.1))),
+            (AvroKind::Array(reader), AvroKind::Array(writer)) => self.inside("/items", reader, writer),
+            (AvroKind::Map(reader), AvroKind::Map(writer)) => self.inside("/values", reader, writer),
+            (AvroKind::Named(reader), AvroKind::Named(writer)) if keywords.0 == keywords.1 => {
                 self.named(*reader, *writer)
             }
-            (Kind::Long, Kind::Int)
-            | (Kind::Float, Kind::Int | Kind::Long)
-            | (Kind::Double, Kind::Int | Kind::Long | Kind::Float)
-            | (Kind::Bytes, Kind::String)
-            | (Kind::String, Kind::Bytes) => Ok(true),
+            (AvroKind::Long, AvroKind::Int)
+            | (AvroKind::Float, AvroKind::Int | AvroKind::Long)
+            | (AvroKind::Double, AvroKind::Int | AvroKind::Long | AvroKind::Float)
+            | (AvroKind::Bytes, AvroKind::String)
+            | (AvroKind::String, AvroKind::Bytes) => Ok(true),
             _ => Ok(keywords.0 == keywords.1
-                || self.differs("", Difference::Type(keywords.0, keywords.1))),
+                || self.differs("", AvroMismatch::Type(keywords.0, keywords.1))),
         }
     }
 
     /// Compares two types one level further in.
-    fn inside(&mut self, segment: impl fmt::Display, reader: &Type, writer: &Type) -> Verdict {
+    fn inside(&mut self, tail: impl fmt::Display, reader: &AvroType, writer: &AvroType) -> Verdict {
         if self.depth == DEPTH_MAX {
             return Err(too_deep());
         }
         let path_size = self.path.len();
-        // Writing to a string does not fail.
-        let _ = write!(self.path, "{segment}");
+        let _ = write!(self.path, "{tail}");
         self.depth += 1;
         let verdict = self.types(reader, writer);
         self.depth -= 1;
@@ -117,8 +112,8 @@ impl Comparison<'_> {
         verdict
     }
 
-    fn any_branch(&mut self, branches: &[Type], writer: &Type) -> Verdict {
-        let mode = std::mem::replace(&mut self.mode, Mode::Try);
+    fn any_branch(&mut self, branches: &[AvroType], writer: &AvroType) -> Verdict {
+        let mode = std::mem::replace(&mut self.mode, ReportMode::Try);
         let mut verdicts = branches.iter().map(|branch| self.types(branch, writer));
         let verdict = verdicts.find(|verdict| *verdict != Ok(false));
         self.mode = mode;
@@ -132,28 +127,28 @@ impl Comparison<'_> {
         self.spend(cost(reader.name.full()) - 1 + name_cost * (1 + reader.aliases.len()))?;
         let has_name =
             reader.name.short() == writer.name.short() || reader.aliases.contains(&writer.name);
-        if !has_name && self.mode == Mode::Try {
+        if !has_name && self.mode == ReportMode::Try {
             return Ok(false);
         }
 
         // A verdict from a try has left no messages, so a report cannot use it.
         let key = |mode| (reader_index, writer_index, mode);
         let known =
-            [Mode::Report, self.mode].into_iter().find_map(|mode| self.verdicts.get(&key(mode)));
+            [ReportMode::Report, self.mode].into_iter().find_map(|mode| self.verdicts.get(&key(mode)));
         if let Some(verdict) = known {
             return Ok(*verdict);
         }
         self.verdicts.insert(key(self.mode), true);
-        let mut verdict = has_name || self.differs("/name", Difference::Name(writer.name.full()));
+        let mut verdict = has_name || self.differs("/name", AvroMismatch::Name(writer.name.full()));
         verdict &= match (&reader.body, &writer.body) {
-            (Body::Record { fields: reader, .. }, Body::Record { fields: writer, .. }) => {
+            (NamedBody::Record { fields: reader, .. }, NamedBody::Record { fields: writer, .. }) => {
                 self.fields(reader, writer)?
             }
-            (Body::Enum { symbols: reader, default: None }, Body::Enum { symbols: writer, .. }) => {
+            (NamedBody::Enum { symbols: reader, default: None }, NamedBody::Enum { symbols: writer, .. }) => {
                 self.symbols(reader, writer)?
             }
-            (Body::Fixed { size: reader }, Body::Fixed { size: writer }) => {
-                reader == writer || self.differs("/size", Difference::Size(*reader, *writer))
+            (NamedBody::Fixed { size: reader }, NamedBody::Fixed { size: writer }) => {
+                reader == writer || self.differs("/size", AvroMismatch::Size(*reader, *writer))
             }
             // An enum with a default reads any symbol.
             _ => true,
@@ -162,7 +157,7 @@ impl Comparison<'_> {
         Ok(verdict)
     }
 
-    fn fields(&mut self, reader: &[Field], writer: &[Field]) -> Verdict {
+    fn fields(&mut self, reader: &[AvroField], writer: &[AvroField]) -> Verdict {
         self.spend(writer.iter().map(|field| cost(&field.name)).sum())?;
         let written: HashMap<_, _> = writer.iter().map(|field| (&field.name, &field.ty)).collect();
         let mut reads_all = true;
@@ -174,10 +169,10 @@ impl Comparison<'_> {
             reads_all &= match matches.next() {
                 None => {
                     field.default.is_some()
-                        || self.differs(place, Difference::NoDefault(&field.name))
+                        || self.differs(place, AvroMismatch::NoDefault(&field.name))
                 }
                 Some((first, _)) if matches.any(|(other, _)| other != first) => {
-                    self.differs(place, Difference::Ambiguous(&field.name))
+                    self.differs(place, AvroMismatch::Ambiguous(&field.name))
                 }
                 Some((_, ty)) => self.inside(format_args!("{place}/type"), &field.ty, ty)?,
             };
@@ -190,26 +185,26 @@ impl Comparison<'_> {
         let known: HashSet<_> = reader.iter().collect();
         let missing: Vec<_> =
             writer.iter().filter(|symbol| !known.contains(symbol)).map(String::as_str).collect();
-        Ok(missing.is_empty() || self.differs("/symbols", Difference::Symbols(missing)))
+        Ok(missing.is_empty() || self.differs("/symbols", AvroMismatch::Symbols(missing)))
     }
 
     /// Notes a difference, and returns its verdict: false.
-    fn differs(&mut self, segment: impl fmt::Display, difference: Difference<'_>) -> bool {
-        if self.mode == Mode::Report && self.messages.len() < MESSAGES_MAX {
-            let path = format!("{}{segment}", self.path);
+    fn differs(&mut self, tail: impl fmt::Display, difference: AvroMismatch<'_>) -> bool {
+        if self.mode == ReportMode::Report && self.messages.len() < MESSAGES_MAX {
+            let path = format!("{}{tail}", self.path);
             self.messages.push(difference.message(if path.is_empty() { "/" } else { &path }));
         }
         false
     }
 
-    fn spend(&mut self, cost: usize) -> Result<(), Invalid> {
+    fn spend(&mut self, cost: usize) -> Result<()> {
         let is_paid = spend(self.steps, cost);
-        is_paid.ok_or_else(|| Invalid::new("the comparison takes too many steps"))
+        is_paid.ok_or_else(|| InvalidInput::new("the comparison takes too many steps"))
     }
 }
 
-impl Difference<'_> {
-    /// In the shape of Confluent's messages, with Java's names of the errors and Java's details.
+impl AvroMismatch<'_> {
+    /// Formats the difference like Confluent's messages, with Java's error names and details.
     fn message(self, path: &str) -> String {
         let (error_type, description, details) = match self {
             Self::Type(reader, writer) => (

@@ -4,19 +4,17 @@
 
 use std::collections::HashMap;
 
-use super::{
-    bounds::{DEPTH_MAX, cost, spend, too_deep},
-    model::{Body, Definition, Field, Kind, Type},
-    number,
-};
-use crate::{json::Json, source::Invalid};
+use super::bounds::{DEPTH_MAX, cost, too_deep};
+use super::model::{NamedBody, NamedType, AvroField, AvroKind, AvroType};
+use super::number;
+use crate::{json::Json, source::{InvalidInput, Result, spend}};
 
 /// The most steps for all defaults of a schema. A default is tried on each branch of a union, and takes missing fields from others.
 const STEPS_MAX: u64 = 1_000_000;
 
-/// A default as Java keeps it. That of a `float` or a `double` may be given as a string.
-pub(super) fn parse(default: &Json, ty: &Type) -> Json {
-    if let (Kind::Float | Kind::Double, Json::String(text)) = (&ty.kind, default)
+/// Returns a default as Java keeps it. That of a `float` or a `double` may be given as a string.
+pub(super) fn parse(default: &Json, ty: &AvroType) -> Json {
+    if let (AvroKind::Float | AvroKind::Double, Json::String(text)) = (&ty.kind, default)
         && let Ok(value) = text.trim().parse::<f64>()
         && value.is_finite()
     {
@@ -26,17 +24,17 @@ pub(super) fn parse(default: &Json, ty: &Type) -> Json {
 }
 
 /// Checks that each default in the definitions from `first` on has its field's type.
-pub(super) fn check(definitions: &[Definition], first: usize) -> Result<(), Invalid> {
-    let mut defaults = Defaults::new(definitions);
+pub(super) fn check(definitions: &[NamedType], first: usize) -> Result<()> {
+    let mut defaults = DefaultsChecker::new(definitions);
     for definition in &definitions[first..] {
-        let Body::Record { fields, .. } = &definition.body else {
+        let NamedBody::Record { fields, .. } = &definition.body else {
             continue;
         };
         for field in fields {
             if let Some(default) = &field.default
                 && !defaults.has_fitting_default(field, 0)?
             {
-                return Err(Invalid::new(format_args!(
+                return Err(InvalidInput::new(format_args!(
                     "invalid default for the field {} of {}: expected {}, found {default}",
                     field.name,
                     definition.name.full(),
@@ -48,39 +46,39 @@ pub(super) fn check(definitions: &[Definition], first: usize) -> Result<(), Inva
     Ok(())
 }
 
-/// Matches the defaults of one schema with their types, in a bounded number of steps.
-pub(super) struct Defaults<'a> {
-    definitions: &'a [Definition],
+/// A matcher of one schema's defaults with their types, which takes a bounded number of steps.
+pub(super) struct DefaultsChecker<'a> {
+    definitions: &'a [NamedType],
     steps: u64,
 }
 
-impl<'a> Defaults<'a> {
-    pub(super) fn new(definitions: &'a [Definition]) -> Self {
+impl<'a> DefaultsChecker<'a> {
+    pub(super) fn new(definitions: &'a [NamedType]) -> Self {
         Self { definitions, steps: STEPS_MAX }
     }
 
-    /// `value` with each number written as its type has it: `1.0` for the `double` 1. A value that does not fit stays as it is.
-    pub(super) fn normalize(&mut self, value: &Json, ty: &Type) -> Json {
+    /// Returns `value` with each number written as its type has it: `1.0` for the `double` 1. A value that does not fit is unchanged.
+    pub(super) fn normalize(&mut self, value: &Json, ty: &AvroType) -> Json {
         let definitions = self.definitions;
         let normalized = match (&ty.kind, value) {
-            (Kind::Float, Json::Number(text)) => {
+            (AvroKind::Float, Json::Number(text)) => {
                 text.parse().ok().filter(|value: &f32| value.is_finite()).map(number::float)
             }
-            (Kind::Double, Json::Number(text)) => {
+            (AvroKind::Double, Json::Number(text)) => {
                 text.parse().ok().filter(|value: &f64| value.is_finite()).map(number::float)
             }
-            (Kind::Array(item), Json::Array(items)) => {
+            (AvroKind::Array(item), Json::Array(items)) => {
                 Some(Json::Array(items.iter().map(|value| self.normalize(value, item)).collect()))
             }
-            (Kind::Map(item), Json::Object(members)) => {
+            (AvroKind::Map(item), Json::Object(members)) => {
                 Some(self.normalize_members(members, |_| Some(item)))
             }
-            (Kind::Union(branches), _) => {
+            (AvroKind::Union(branches), _) => {
                 let branch = self.first_fitting(value, branches, 0).ok().flatten();
                 branch.map(|branch| self.normalize(value, branch))
             }
-            (Kind::Named(index), Json::Object(members)) => match &definitions[*index].body {
-                Body::Record { fields, .. }
+            (AvroKind::Named(index), Json::Object(members)) => match &definitions[*index].body {
+                NamedBody::Record { fields, .. }
                     if fields.iter().all(|field| spend(&mut self.steps, cost(&field.name))) =>
                 {
                     let types: HashMap<_, _> =
@@ -97,7 +95,7 @@ impl<'a> Defaults<'a> {
     fn normalize_members<'t>(
         &mut self,
         members: &[(String, Json)],
-        type_of: impl Fn(&str) -> Option<&'t Type>,
+        type_of: impl Fn(&str) -> Option<&'t AvroType>,
     ) -> Json {
         let members = members.iter().map(|(key, value)| {
             let value = type_of(key).map_or_else(|| value.clone(), |ty| self.normalize(value, ty));
@@ -106,39 +104,39 @@ impl<'a> Defaults<'a> {
         Json::Object(members.collect())
     }
 
-    fn has_fitting_default(&mut self, field: &Field, depth: usize) -> Result<bool, Invalid> {
+    fn has_fitting_default(&mut self, field: &AvroField, depth: usize) -> Result<bool> {
         match (&field.default, &field.ty.kind) {
             (None, _) => Ok(false),
-            (Some(Json::String(text)), Kind::Float | Kind::Double) => {
+            (Some(Json::String(text)), AvroKind::Float | AvroKind::Double) => {
                 Ok(number::is_non_finite(text))
             }
             (Some(default), _) => self.fits(default, &field.ty, depth),
         }
     }
 
-    fn fits(&mut self, value: &Json, ty: &Type, depth: usize) -> Result<bool, Invalid> {
+    fn fits(&mut self, value: &Json, ty: &AvroType, depth: usize) -> Result<bool> {
         if DEPTH_MAX < depth {
             return Err(too_deep());
         }
         self.spend(1)?;
         let definitions = self.definitions;
         Ok(match (&ty.kind, value) {
-            (Kind::Null, Json::Null)
-            | (Kind::Boolean, Json::Bool(_))
-            | (Kind::Float | Kind::Double, Json::Number(_))
-            | (Kind::Bytes | Kind::String, Json::String(_)) => true,
-            (Kind::Int, _) => number::integer::<i32>(value).is_some(),
-            (Kind::Long, _) => number::integer::<i64>(value).is_some(),
-            (Kind::Array(item), Json::Array(items)) => {
+            (AvroKind::Null, Json::Null)
+            | (AvroKind::Boolean, Json::Bool(_))
+            | (AvroKind::Float | AvroKind::Double, Json::Number(_))
+            | (AvroKind::Bytes | AvroKind::String, Json::String(_)) => true,
+            (AvroKind::Int, _) => number::integer::<i32>(value).is_some(),
+            (AvroKind::Long, _) => number::integer::<i64>(value).is_some(),
+            (AvroKind::Array(item), Json::Array(items)) => {
                 self.all_fit(items.iter(), item, depth + 1)?
             }
-            (Kind::Map(item), Json::Object(members)) => {
+            (AvroKind::Map(item), Json::Object(members)) => {
                 self.all_fit(members.iter().map(|(_, value)| value), item, depth + 1)?
             }
-            (Kind::Union(branches), _) => self.first_fitting(value, branches, depth + 1)?.is_some(),
-            (Kind::Named(index), _) => match &definitions[*index].body {
-                Body::Record { fields, .. } => self.fits_record(value, fields, depth + 1)?,
-                Body::Enum { .. } | Body::Fixed { .. } => value.as_str().is_some(),
+            (AvroKind::Union(branches), _) => self.first_fitting(value, branches, depth + 1)?.is_some(),
+            (AvroKind::Named(index), _) => match &definitions[*index].body {
+                NamedBody::Record { fields, .. } => self.fits_record(value, fields, depth + 1)?,
+                NamedBody::Enum { .. } | NamedBody::Fixed { .. } => value.as_str().is_some(),
             },
             _ => false,
         })
@@ -147,9 +145,9 @@ impl<'a> Defaults<'a> {
     fn all_fit<'v>(
         &mut self,
         values: impl Iterator<Item = &'v Json>,
-        ty: &Type,
+        ty: &AvroType,
         depth: usize,
-    ) -> Result<bool, Invalid> {
+    ) -> Result<bool> {
         for value in values {
             if !self.fits(value, ty, depth)? {
                 return Ok(false);
@@ -161,9 +159,9 @@ impl<'a> Defaults<'a> {
     fn first_fitting<'t>(
         &mut self,
         value: &Json,
-        branches: &'t [Type],
+        branches: &'t [AvroType],
         depth: usize,
-    ) -> Result<Option<&'t Type>, Invalid> {
+    ) -> Result<Option<&'t AvroType>> {
         for branch in branches {
             if self.fits(value, branch, depth)? {
                 return Ok(Some(branch));
@@ -175,9 +173,9 @@ impl<'a> Defaults<'a> {
     fn fits_record(
         &mut self,
         value: &Json,
-        fields: &[Field],
+        fields: &[AvroField],
         depth: usize,
-    ) -> Result<bool, Invalid> {
+    ) -> Result<bool> {
         let Some(members) = value.as_object() else {
             return Ok(false);
         };
@@ -195,8 +193,8 @@ impl<'a> Defaults<'a> {
         Ok(true)
     }
 
-    fn spend(&mut self, cost: usize) -> Result<(), Invalid> {
+    fn spend(&mut self, cost: usize) -> Result<()> {
         let is_paid = spend(&mut self.steps, cost);
-        is_paid.ok_or_else(|| Invalid::new("the schema's defaults take too many steps to check"))
+        is_paid.ok_or_else(|| InvalidInput::new("the schema's defaults take too many steps to check"))
     }
 }

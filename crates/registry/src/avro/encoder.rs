@@ -1,41 +1,39 @@
-//! From Avro's JSON encoding to its binary one.
+//! The conversion of Avro's JSON encoding to its binary one.
 
 use std::{collections::HashMap, str::FromStr};
 
-use super::{
-    bounds::{DEPTH_MAX, cost, spend},
-    fault::Fault,
-    logical::Logical,
-    model::{Body, Definition, Field, Kind, Model, Type},
-    number,
-};
-use crate::{
-    json::{Json, output::Style},
-    source::Invalid,
-};
+use super::bounds::{DEPTH_MAX, cost};
+use super::fault::AvroFault;
+use super::logical::LogicalType;
+use super::model::{NamedBody, NamedType, AvroField, AvroKind, AvroModel, AvroType};
+use super::number;
+use crate::json::{Json, output::JsonStyle};
+use crate::source::{Result, spend};
 
 /// A text may take this many steps, and [`STEPS_PER_BYTE`] more for each of its bytes. Defaults and tries of branches multiply its values.
 const STEPS_MIN: u64 = 200_000;
 const STEPS_PER_BYTE: u64 = 64;
 
+type Encoded = Result<(), AvroFault>;
+
 /// Where a value comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Origin {
     Input,
-    /// A union's value has no wrapper and is of the first branch that it fits. A record's unknown members are ignored.
+    /// The value is a field's default. Its unions have no wrapper and take the first branch that fits. Unknown members are ignored.
     Default,
 }
 
-struct Encoder<'a> {
-    definitions: &'a [Definition],
+struct AvroEncoder<'a> {
+    definitions: &'a [NamedType],
     payload: Vec<u8>,
     steps: u64,
     depth: usize,
-    style: Style,
+    style: JsonStyle,
 }
 
-pub(super) fn from_json(model: &Model, text: &str, style: Style) -> Result<Vec<u8>, Invalid> {
-    let mut encoder = Encoder {
+pub(super) fn from_json(model: &AvroModel, text: &str, style: JsonStyle) -> Result<Vec<u8>> {
+    let mut encoder = AvroEncoder {
         definitions: &model.definitions,
         payload: Vec::new(),
         steps: STEPS_MIN + STEPS_PER_BYTE * text.len() as u64,
@@ -45,7 +43,7 @@ pub(super) fn from_json(model: &Model, text: &str, style: Style) -> Result<Vec<u
     let json = Json::parse(text)?;
     if model.is_bare() {
         let logical =
-            Logical::of(&model.root, &model.definitions).filter(|_| style == Style::Readable);
+            LogicalType::of(&model.root, &model.definitions).filter(|_| style == JsonStyle::Readable);
         let underlying = logical.map(|it| it.underlying(&json)).transpose()?.flatten();
         if let Some(bytes) = underlying.as_ref().unwrap_or(&json).as_str().and_then(latin1) {
             return Ok(bytes);
@@ -55,14 +53,14 @@ pub(super) fn from_json(model: &Model, text: &str, style: Style) -> Result<Vec<u
     Ok(encoder.payload)
 }
 
-impl Encoder<'_> {
-    fn value(&mut self, json: &Json, ty: &Type, origin: Origin) -> Result<(), Fault> {
+impl AvroEncoder<'_> {
+    fn value(&mut self, json: &Json, ty: &AvroType, origin: Origin) -> Encoded {
         if DEPTH_MAX < self.depth {
-            return Err(Fault::too_deep());
+            return Err(AvroFault::too_deep());
         }
         self.spend(scalar_text(json).map_or(1, cost))?;
-        if (self.style, origin) == (Style::Readable, Origin::Input)
-            && let Some(logical) = Logical::of(ty, self.definitions)
+        if (self.style, origin) == (JsonStyle::Readable, Origin::Input)
+            && let Some(logical) = LogicalType::of(ty, self.definitions)
             && let Some(underlying) = logical.underlying(json)?
         {
             self.spend(scalar_text(&underlying).map_or(1, cost))?;
@@ -70,11 +68,11 @@ impl Encoder<'_> {
         }
         self.depth += 1;
         let result = match (&ty.kind, json) {
-            (Kind::Array(item), Json::Array(items)) => self.array(items, item, origin),
-            (Kind::Map(item), Json::Object(members)) => self.map(members, item, origin),
-            (Kind::Union(branches), _) => self.union(json, branches, origin),
-            (Kind::Named(index), Json::Object(members)) => match &self.definitions[*index].body {
-                Body::Record { fields, .. } => self.record(members, fields, origin),
+            (AvroKind::Array(item), Json::Array(items)) => self.array(items, item, origin),
+            (AvroKind::Map(item), Json::Object(members)) => self.map(members, item, origin),
+            (AvroKind::Union(branches), _) => self.union(json, branches, origin),
+            (AvroKind::Named(index), Json::Object(members)) => match &self.definitions[*index].body {
+                NamedBody::Record { fields, .. } => self.record(members, fields, origin),
                 _ => self.scalar(json, &ty.kind),
             },
             _ => self.scalar(json, &ty.kind),
@@ -83,41 +81,41 @@ impl Encoder<'_> {
         result
     }
 
-    fn scalar(&mut self, json: &Json, kind: &Kind) -> Result<(), Fault> {
+    fn scalar(&mut self, json: &Json, kind: &AvroKind) -> Encoded {
         let definitions = self.definitions;
         let mismatch = || mismatch(json, kind.label(definitions));
         match (kind, json) {
-            (Kind::Null, Json::Null) => {}
-            (Kind::Boolean, Json::Bool(value)) => self.payload.push(u8::from(*value)),
-            (Kind::Int, _) => self.long(number::integer::<i32>(json).ok_or_else(mismatch)?.into()),
-            (Kind::Long, _) => self.long(number::integer(json).ok_or_else(mismatch)?),
-            (Kind::Float, _) => {
+            (AvroKind::Null, Json::Null) => {}
+            (AvroKind::Boolean, Json::Bool(value)) => self.payload.push(u8::from(*value)),
+            (AvroKind::Int, _) => self.long(number::integer::<i32>(json).ok_or_else(mismatch)?.into()),
+            (AvroKind::Long, _) => self.long(number::integer(json).ok_or_else(mismatch)?),
+            (AvroKind::Float, _) => {
                 self.payload.extend(float::<f32>(json).ok_or_else(mismatch)?.to_le_bytes())
             }
-            (Kind::Double, _) => {
+            (AvroKind::Double, _) => {
                 self.payload.extend(float::<f64>(json).ok_or_else(mismatch)?.to_le_bytes())
             }
-            (Kind::Bytes, Json::String(text)) => self.bytes(&latin1(text).ok_or_else(mismatch)?),
-            (Kind::String, Json::String(text)) => self.bytes(text.as_bytes()),
-            (Kind::Named(index), Json::String(text)) => match &definitions[*index].body {
-                Body::Enum { symbols, .. } => {
+            (AvroKind::Bytes, Json::String(text)) => self.bytes(&latin1(text).ok_or_else(mismatch)?),
+            (AvroKind::String, Json::String(text)) => self.bytes(text.as_bytes()),
+            (AvroKind::Named(index), Json::String(text)) => match &definitions[*index].body {
+                NamedBody::Enum { symbols, .. } => {
                     self.spend(symbols.len() / 32)?;
                     self.size(
                         symbols.iter().position(|symbol| symbol == text).ok_or_else(mismatch)?,
                     );
                 }
-                Body::Fixed { size } => {
+                NamedBody::Fixed { size } => {
                     let bytes = latin1(text).filter(|bytes| bytes.len() == *size);
                     self.payload.extend(bytes.ok_or_else(mismatch)?);
                 }
-                Body::Record { .. } => return Err(mismatch()),
+                NamedBody::Record { .. } => return Err(mismatch()),
             },
             _ => return Err(mismatch()),
         }
         Ok(())
     }
 
-    fn array(&mut self, items: &[Json], ty: &Type, origin: Origin) -> Result<(), Fault> {
+    fn array(&mut self, items: &[Json], ty: &AvroType, origin: Origin) -> Encoded {
         self.begin_block(items.len());
         for (index, item) in items.iter().enumerate() {
             self.value(item, ty, origin).map_err(|fault| fault.in_item(index))?;
@@ -126,7 +124,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn map(&mut self, members: &[(String, Json)], ty: &Type, origin: Origin) -> Result<(), Fault> {
+    fn map(&mut self, members: &[(String, Json)], ty: &AvroType, origin: Origin) -> Encoded {
         self.begin_block(members.len());
         for (key, value) in members {
             self.spend(cost(key))?;
@@ -140,29 +138,29 @@ impl Encoder<'_> {
     fn record(
         &mut self,
         members: &[(String, Json)],
-        fields: &[Field],
+        fields: &[AvroField],
         origin: Origin,
-    ) -> Result<(), Fault> {
+    ) -> Encoded {
         self.spend(members.iter().map(|(key, _)| cost(key)).sum())?;
         let mut unused: HashMap<_, _> = members.iter().map(|(key, value)| (key, value)).collect();
-        for Field { name, ty, default, .. } in fields {
+        for AvroField { name, ty, default, .. } in fields {
             self.spend(cost(name))?;
             let result = match (unused.remove(name), default) {
                 (Some(value), _) => self.value(value, ty, origin),
                 (None, Some(default)) => self.value(default, ty, Origin::Default),
-                (None, None) => Err(Fault::new("a field without a default is missing")),
+                (None, None) => Err(AvroFault::new("a field without a default is missing")),
             };
             result.map_err(|fault| fault.in_member(name))?;
         }
         match unused.into_keys().min() {
             Some(key) if origin == Origin::Input => {
-                Err(Fault::new("the record has no such field").in_member(key))
+                Err(AvroFault::new("the record has no such field").in_member(key))
             }
             _ => Ok(()),
         }
     }
 
-    fn union(&mut self, json: &Json, branches: &[Type], origin: Origin) -> Result<(), Fault> {
+    fn union(&mut self, json: &Json, branches: &[AvroType], origin: Origin) -> Encoded {
         let definitions = self.definitions;
         if let (Origin::Input, Some([(label, value)])) = (origin, json.as_object()) {
             self.spend(branches.len() / 32)?;
@@ -188,12 +186,12 @@ impl Encoder<'_> {
                     return Err(ambiguous(branch.kind.label(definitions)));
                 }
                 Ok(()) => fitting = Some(self.payload.split_off(start)),
-                Err(_) if matches!(branch.kind, Kind::Null) => {}
+                Err(_) if matches!(branch.kind, AvroKind::Null) => {}
                 Err(fault) => faults.push(fault),
             }
             self.payload.truncate(start);
         }
-        match (fitting, <[Fault; 1]>::try_from(faults)) {
+        match (fitting, <[AvroFault; 1]>::try_from(faults)) {
             (Some(bytes), _) => self.payload.extend(bytes),
             // The union is an optional value, whose own fault says more.
             (None, Ok([fault])) => return Err(fault),
@@ -202,7 +200,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// All items go into one block. No items need none, as an empty block is the end.
+    /// Begins the only block of an array or a map. An empty one gets no block, because the count 0 marks the end.
     fn begin_block(&mut self, count: usize) {
         if 0 < count {
             self.size(count);
@@ -228,9 +226,9 @@ impl Encoder<'_> {
         self.payload.push(zigzag.to_le_bytes()[0]);
     }
 
-    fn spend(&mut self, cost: usize) -> Result<(), Fault> {
+    fn spend(&mut self, cost: usize) -> Encoded {
         let is_paid = spend(&mut self.steps, cost);
-        is_paid.ok_or_else(|| Fault::new("the value takes too many steps to encode"))
+        is_paid.ok_or_else(|| AvroFault::new("the value takes too many steps to encode"))
     }
 }
 
@@ -241,7 +239,7 @@ fn scalar_text(json: &Json) -> Option<&str> {
     }
 }
 
-/// A number that is too large for the type is refused, and does not become infinite.
+/// Parses a float. A number that is too large for the type gives `None`, and does not become infinite.
 fn float<F: FromStr + Into<f64> + Copy>(json: &Json) -> Option<F> {
     match json {
         Json::Number(text) => text.parse().ok().filter(|value: &F| (*value).into().is_finite()),
@@ -254,17 +252,17 @@ fn latin1(text: &str) -> Option<Vec<u8>> {
     text.chars().map(|c| u8::try_from(c).ok()).collect()
 }
 
-fn mismatch(json: &Json, expected: &str) -> Fault {
+fn mismatch(json: &Json, expected: &str) -> AvroFault {
     let found = match json {
         Json::Array(_) => "an array".to_owned(),
         Json::Object(_) => "an object".to_owned(),
         _ => json.to_string(),
     };
-    Fault::new(format_args!("expected {expected:.200}, found {found:.100}"))
+    AvroFault::new(format_args!("expected {expected:.200}, found {found:.100}"))
 }
 
-fn ambiguous(label: &str) -> Fault {
-    Fault::new(format_args!(
+fn ambiguous(label: &str) -> AvroFault {
+    AvroFault::new(format_args!(
         "the value fits several branches and needs a wrapper, such as {{\"{label:.200}\": ...}},"
     ))
 }

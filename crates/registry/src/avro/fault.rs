@@ -3,21 +3,21 @@
 use std::fmt;
 
 use super::bounds::DEPTH_MAX;
-use crate::source::Invalid;
+use crate::source::InvalidInput;
 
-/// The path is collected while the error returns, so a valid payload pays nothing for it. The box keeps a `Result` in registers.
-pub(super) struct Fault(Box<Inner>);
+/// A fault with its path, which is collected on the way out, so a valid payload pays nothing. The box keeps a `Result` in registers.
+pub(super) struct AvroFault(Box<FaultDetails>);
 
-struct Inner {
+struct FaultDetails {
     reason: String,
-    /// The innermost first.
+    /// The segments of the path, the innermost first.
     segments: Vec<String>,
 }
 
-impl Fault {
+impl AvroFault {
     #[cold]
     pub(super) fn new(reason: impl fmt::Display) -> Self {
-        Self(Box::new(Inner { reason: reason.to_string(), segments: Vec::new() }))
+        Self(Box::new(FaultDetails { reason: reason.to_string(), segments: Vec::new() }))
     }
 
     #[cold]
@@ -41,8 +41,8 @@ impl Fault {
     }
 }
 
-impl From<Fault> for Invalid {
-    fn from(Fault(fault): Fault) -> Self {
+impl From<AvroFault> for InvalidInput {
+    fn from(AvroFault(fault): AvroFault) -> Self {
         let path: String = fault.segments.into_iter().rev().collect();
         Self::new(format_args!("{} at ${path}", fault.reason))
     }

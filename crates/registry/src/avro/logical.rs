@@ -6,29 +6,27 @@
 use chrono::{DateTime, NaiveDate, NaiveTime, Timelike};
 use uuid::Uuid;
 
-use super::{
-    fault::Fault,
-    model::{Body, Definition, Kind, Type},
-    number,
-};
+use super::fault::AvroFault;
+use super::model::{NamedBody, NamedType, AvroKind, AvroType};
+use super::number;
 use crate::json::Json;
 
 /// Only the first properties of a type are looked at, because that happens for each value.
 const PROPERTIES_MAX: usize = 16;
 
-/// The digits of an `i128`. Decimals with more stay bytes.
+/// The largest scale, which is the number of digits of an `i128`. Decimals with a larger one stay bytes.
 const SCALE_MAX: u32 = 38;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Logical {
-    /// `size` is that of a `fixed`.
+pub(super) enum LogicalType {
+    /// A decimal, whose `size` is set if its underlying type is a `fixed`.
     Decimal {
         scale: u32,
         size: Option<usize>,
     },
     Uuid,
     Date,
-    /// With `digits` after the seconds.
+    /// A time of day, with `digits` digits after the seconds.
     Time {
         digits: u32,
     },
@@ -38,11 +36,11 @@ pub(super) enum Logical {
     },
 }
 
-impl Logical {
-    pub(super) fn of(ty: &Type, definitions: &[Definition]) -> Option<Self> {
+impl LogicalType {
+    pub(super) fn of(ty: &AvroType, definitions: &[NamedType]) -> Option<Self> {
         let (properties, size) = match ty.kind {
-            Kind::Named(index) => match definitions[index].body {
-                Body::Fixed { size } => (&definitions[index].properties, Some(size)),
+            AvroKind::Named(index) => match definitions[index].body {
+                NamedBody::Fixed { size } => (&definitions[index].properties, Some(size)),
                 _ => return None,
             },
             _ => (&ty.properties, None),
@@ -52,16 +50,16 @@ impl Logical {
         };
         let name = get("logicalType")?.as_str()?;
         Some(match (&ty.kind, name) {
-            (Kind::Bytes | Kind::Named(_), "decimal") => {
+            (AvroKind::Bytes | AvroKind::Named(_), "decimal") => {
                 let scale =
                     get("scale").map_or(Some(0), number::integer).filter(|it| *it <= SCALE_MAX)?;
                 Self::Decimal { scale, size }
             }
             (_, "uuid") if size == Some(16) => Self::Uuid,
-            (Kind::Int, "date") => Self::Date,
-            (Kind::Int, "time-millis") => Self::Time { digits: 3 },
-            (Kind::Long, "time-micros") => Self::Time { digits: 6 },
-            (Kind::Long, _) => {
+            (AvroKind::Int, "date") => Self::Date,
+            (AvroKind::Int, "time-millis") => Self::Time { digits: 3 },
+            (AvroKind::Long, "time-micros") => Self::Time { digits: 6 },
+            (AvroKind::Long, _) => {
                 let unit = name.trim_start_matches("local-").strip_prefix("timestamp-")?;
                 let (_, digits) = [("millis", 3), ("micros", 6), ("nanos", 9)]
                     .into_iter()
@@ -84,7 +82,7 @@ impl Logical {
         };
         let range = match self {
             Self::Time { .. } => 0..86_400,
-            // The years 0 to 9999.
+            // This range has the years 0 to 9999.
             _ => -62_167_219_200..253_402_300_800,
         };
         let time = DateTime::from_timestamp(seconds, 0).filter(|_| range.contains(&seconds))?;
@@ -113,8 +111,8 @@ impl Logical {
         Some(Json::Number(if unscaled < 0 { format!("-{text}") } else { text }))
     }
 
-    /// The value in the underlying type's JSON. `None` if it has that form already.
-    pub(super) fn underlying(self, json: &Json) -> Result<Option<Json>, Fault> {
+    /// Converts a readable value to the JSON of the underlying type. Returns `None` if it has that form already.
+    pub(super) fn underlying(self, json: &Json) -> Result<Option<Json>, AvroFault> {
         let number = |it: Option<i64>| it.map(|it| Json::Number(it.to_string()));
         let bytes = |it: &[u8]| Json::String(it.iter().copied().map(char::from).collect());
         let (value, expected) = match (self, json) {
@@ -122,7 +120,7 @@ impl Logical {
                 decimal(text, scale, size).as_deref().map(bytes),
                 "a decimal that fits the scale and the size",
             ),
-            // As bytes, `"12.50"` would be another number.
+            // A short string is refused, because as bytes `"12.50"` would be another number.
             (Self::Decimal { .. }, Json::String(text))
                 if text.chars().count() <= size_of::<i128>() =>
             {
@@ -141,12 +139,12 @@ impl Logical {
             _ => return Ok(None),
         };
         let mismatch =
-            || Fault::new(format_args!("expected {expected}, found {:.100}", json.to_string()));
+            || AvroFault::new(format_args!("expected {expected}, found {:.100}", json.to_string()));
         value.map(Some).ok_or_else(mismatch)
     }
 }
 
-/// The number that a date or a time in readable JSON stands for.
+/// Returns the number that a date or a time in readable JSON stands for.
 pub fn number_of_time(text: &str) -> Option<i64> {
     let fraction = text.trim_end_matches('Z').rsplit_once('.');
     match fraction.map(|(_, digits)| digits.len()) {
@@ -169,23 +167,23 @@ fn time(text: &str, digits: u32) -> Option<i64> {
     in_unit(time.num_seconds_from_midnight().into(), time.nanosecond(), digits)
 }
 
-/// A time without an offset is in UTC.
+/// Parses a timestamp. One without an offset is in UTC.
 fn timestamp(text: &str, digits: u32) -> Option<i64> {
     let time = DateTime::parse_from_rfc3339(text)
         .or_else(|_| DateTime::parse_from_rfc3339(&format!("{text}Z")));
     time.ok().and_then(|it| in_unit(it.timestamp(), it.nanosecond(), digits))
 }
 
-/// `None` if the unit is too coarse for the time, or its range too small.
+/// Converts a time to the unit with `digits` decimals. Returns `None` if that loses precision or overflows.
 fn in_unit(seconds: i64, nanos: u32, digits: u32) -> Option<i64> {
     let nanos = i128::from(seconds) * 1_000_000_000 + i128::from(nanos);
     let unit = 10_i128.pow(9 - digits);
     (nanos / unit).try_into().ok().filter(|_| nanos % unit == 0)
 }
 
-/// Big-endian two's complement, in `size` bytes or in as few as possible.
+/// Encodes a decimal as big-endian two's complement, in `size` bytes or else in as few as possible.
 fn decimal(text: &str, scale: u32, size: Option<usize>) -> Option<Vec<u8>> {
-    /// A schema may claim any size.
+    /// The size is bounded, because a schema may claim any.
     const SIZE_MAX: usize = 1024;
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let fraction = Some(fraction.trim_end_matches('0')).filter(|it| it.len() <= scale as usize)?;
@@ -203,13 +201,13 @@ mod tests {
     use proptest::proptest;
 
     use super::*;
-    use crate::avro::Schema;
+    use crate::avro::AvroSchema;
 
     /// An array, because a bare `bytes` has no length.
-    fn schema(ty: &str, logical: &str) -> Schema {
+    fn schema(ty: &str, logical: &str) -> AvroSchema {
         let items =
             format!(r#"{{"type": {ty}, "logicalType": "{logical}", "precision": 38, "scale": 2}}"#);
-        Schema::parse(&format!(r#"{{"type": "array", "items": {items}}}"#), &[]).unwrap()
+        AvroSchema::parse(&format!(r#"{{"type": "array", "items": {items}}}"#), &[]).unwrap()
     }
 
     const FIXED: &str = r#""fixed", "name": "F", "size": 16"#;
@@ -241,7 +239,7 @@ mod tests {
     #[test]
     fn a_bare_decimal_has_no_length() {
         let schema = r#"{"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}"#;
-        let schema = Schema::parse(schema, &[]).unwrap();
+        let schema = AvroSchema::parse(schema, &[]).unwrap();
         assert_eq!(schema.from_readable_json("12.50").unwrap(), [0x04, 0xe2]);
         assert_eq!(schema.to_readable_json(&[0x04, 0xe2]).unwrap(), "12.50");
     }
@@ -265,13 +263,13 @@ mod tests {
         fn a_readable_value_gives_back_its_number(number: i64, shift in 0..64_u32, unscaled: i128, digits in 1..4_u32) {
             let number = number >> shift;
             let digits = 3 * digits;
-            for logical in [Logical::Date, Logical::Time { digits }, Logical::Timestamp { digits, is_local: shift % 2 == 0 }] {
+            for logical in [LogicalType::Date, LogicalType::Time { digits }, LogicalType::Timestamp { digits, is_local: shift % 2 == 0 }] {
                 if let Some(Json::String(text)) = logical.of_number(number) {
                     assert_eq!(number_of_time(&text), Some(number), "{text}");
                 }
             }
             let bytes = (unscaled >> (2 * shift)).to_be_bytes();
-            let Some(Json::Number(text)) = (Logical::Decimal { scale: digits, size: None }).of_bytes(&bytes) else {
+            let Some(Json::Number(text)) = (LogicalType::Decimal { scale: digits, size: None }).of_bytes(&bytes) else {
                 panic!("no number");
             };
             assert_eq!(decimal(&text, digits, Some(16)).unwrap(), bytes, "{text}");

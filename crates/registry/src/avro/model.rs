@@ -5,10 +5,10 @@ use get_size2::GetSize;
 use crate::json::Json;
 
 #[derive(Debug, GetSize)]
-pub(super) struct Model {
-    pub(super) root: Type,
+pub(super) struct AvroModel {
+    pub(super) root: AvroType,
     /// The named types of the schema and of its references.
-    pub(super) definitions: Vec<Definition>,
+    pub(super) definitions: Vec<NamedType>,
     /// The definitions that are the root of a reference.
     pub(super) referenced: Vec<usize>,
 }
@@ -17,14 +17,14 @@ pub(super) struct Model {
 pub(super) type Properties = Vec<(String, Json)>;
 
 #[derive(Debug, PartialEq, GetSize)]
-pub(super) struct Type {
-    pub(super) kind: Kind,
-    /// Empty for a union, and for a named type, whose definition has them.
+pub(super) struct AvroType {
+    pub(super) kind: AvroKind,
+    /// The properties are empty for a union, and for a named type, whose definition has them.
     pub(super) properties: Properties,
 }
 
 #[derive(Debug, PartialEq, GetSize)]
-pub(super) enum Kind {
+pub(super) enum AvroKind {
     Null,
     Boolean,
     Int,
@@ -33,37 +33,37 @@ pub(super) enum Kind {
     Double,
     Bytes,
     String,
-    Array(Box<Type>),
-    Map(Box<Type>),
-    /// No branch is a union, and no two have the same [`Kind::label`].
-    Union(Vec<Type>),
-    /// An index into [`Model::definitions`].
+    Array(Box<AvroType>),
+    Map(Box<AvroType>),
+    /// No branch is a union, and no two have the same [`AvroKind::label`].
+    Union(Vec<AvroType>),
+    /// An index into [`AvroModel::definitions`].
     Named(usize),
 }
 
 #[derive(Debug, PartialEq, GetSize)]
-pub(super) struct Definition {
-    pub(super) name: Name,
+pub(super) struct NamedType {
+    pub(super) name: FullName,
     pub(super) doc: Option<String>,
-    pub(super) aliases: Vec<Name>,
+    pub(super) aliases: Vec<FullName>,
     pub(super) properties: Properties,
-    pub(super) body: Body,
+    pub(super) body: NamedBody,
 }
 
 #[derive(Debug, PartialEq, GetSize)]
-pub(super) enum Body {
-    Record { fields: Vec<Field>, is_error: bool },
+pub(super) enum NamedBody {
+    Record { fields: Vec<AvroField>, is_error: bool },
     Enum { symbols: Vec<String>, default: Option<String> },
     Fixed { size: usize },
 }
 
 #[derive(Debug, PartialEq, GetSize)]
-pub(super) struct Field {
+pub(super) struct AvroField {
     pub(super) name: String,
-    pub(super) ty: Type,
+    pub(super) ty: AvroType,
     pub(super) doc: Option<String>,
     pub(super) default: Option<Json>,
-    /// `None` is ascending.
+    /// The sort order, or `None` for ascending.
     pub(super) order: Option<&'static str>,
     pub(super) aliases: Vec<String>,
     pub(super) properties: Properties,
@@ -71,22 +71,22 @@ pub(super) struct Field {
 
 /// A full name. It has no dot if its namespace is empty.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, GetSize)]
-pub(super) struct Name(String);
+pub(super) struct FullName(String);
 
-impl Model {
+impl AvroModel {
     /// Whether a payload is the value's bytes without their length. Confluent's serializers write the schema `bytes` so.
     pub(super) fn is_bare(&self) -> bool {
-        self.root.kind == Kind::Bytes
+        self.root.kind == AvroKind::Bytes
     }
 }
 
-impl From<Kind> for Type {
-    fn from(kind: Kind) -> Self {
+impl From<AvroKind> for AvroType {
+    fn from(kind: AvroKind) -> Self {
         Self { kind, properties: Vec::new() }
     }
 }
 
-impl Kind {
+impl AvroKind {
     pub(super) fn primitive(name: &str) -> Option<Self> {
         Some(match name {
             "null" => Self::Null,
@@ -101,8 +101,8 @@ impl Kind {
         })
     }
 
-    /// Avro's word for this kind of type.
-    pub(super) fn keyword(&self, definitions: &[Definition]) -> &'static str {
+    /// Returns Avro's keyword for this kind of type.
+    pub(super) fn keyword(&self, definitions: &[NamedType]) -> &'static str {
         match self {
             Self::Null => "null",
             Self::Boolean => "boolean",
@@ -116,15 +116,15 @@ impl Kind {
             Self::Map(_) => "map",
             Self::Union(_) => "union",
             Self::Named(index) => match definitions[*index].body {
-                Body::Record { .. } => "record",
-                Body::Enum { .. } => "enum",
-                Body::Fixed { .. } => "fixed",
+                NamedBody::Record { .. } => "record",
+                NamedBody::Enum { .. } => "enum",
+                NamedBody::Fixed { .. } => "fixed",
             },
         }
     }
 
-    /// The name of this type as a union's branch: its full name, or else its keyword.
-    pub(super) fn label<'a>(&self, definitions: &'a [Definition]) -> &'a str {
+    /// Returns the name of this type as a union's branch: its full name, or else its keyword.
+    pub(super) fn label<'a>(&self, definitions: &'a [NamedType]) -> &'a str {
         match self {
             Self::Named(index) => definitions[*index].name.full(),
             _ => self.keyword(definitions),
@@ -132,8 +132,8 @@ impl Kind {
     }
 }
 
-impl Name {
-    /// A `name` with a dot has its own namespace.
+impl FullName {
+    /// Joins a name with its namespace. A `name` with a dot has its own, and `namespace` is then ignored.
     pub(super) fn new(name: &str, namespace: &str) -> Self {
         match name.rsplit_once('.').unwrap_or((namespace, name)) {
             ("", short) => Self(short.to_owned()),
@@ -153,10 +153,10 @@ impl Name {
         self.0.rsplit_once('.').map_or("", |(namespace, _)| namespace)
     }
 
-    /// The name as Java writes it inside `namespace`.
+    /// Returns the name as Java writes it inside `namespace`.
     pub(super) fn within(&self, namespace: &str) -> &str {
         let short = self.short();
-        let is_keyword = Kind::primitive(short).is_some()
+        let is_keyword = AvroKind::primitive(short).is_some()
             || ["record", "enum", "fixed", "array", "map", "union"].contains(&short);
         if self.namespace() == namespace && !is_keyword { short } else { self.full() }
     }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::json::Json;
 
-/// A `float` or a `double`: `1.0`, `1.0E7`, `"NaN"`.
+/// Spells a `float` or a `double` as Java does: `1.0`, `1.0E7`, `"NaN"`.
 pub(super) fn float<F>(value: F) -> Json
 where
     F: Into<f64> + Copy + fmt::Debug + fmt::UpperExp,
@@ -27,7 +27,7 @@ pub(super) fn is_non_finite(text: &str) -> bool {
     matches!(text, "NaN" | "Infinity" | "-Infinity")
 }
 
-/// The value of a number without fraction and exponent.
+/// Returns the value of a number without fraction and exponent, or `None` for any other JSON.
 pub(super) fn integer<I: std::str::FromStr>(json: &Json) -> Option<I> {
     match json {
         Json::Number(text) => text.parse().ok(),
@@ -35,7 +35,7 @@ pub(super) fn integer<I: std::str::FromStr>(json: &Json) -> Option<I> {
     }
 }
 
-/// `json` after Jackson has read and written it: a number with a fraction or an exponent has passed through a `double`.
+/// Returns `json` as Jackson writes it back: a number with a fraction or an exponent has passed through a `double`.
 pub(super) fn respelled(json: &Json) -> Json {
     match json {
         Json::Number(text) if text == "-0" => Json::Number("0".to_owned()),

@@ -1,25 +1,17 @@
-//! From text to a [`Model`].
+//! The parser of a schema's text, which builds an [`AvroModel`].
 //!
 //! As in Java, the text may have comments, a name may be used before its definition, and a `doc` or `namespace` that is no string
 //! counts as absent.
 
-use std::{
-    collections::{BTreeSet, HashMap, HashSet},
-    hash::Hash,
-};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::hash::Hash;
 
-use super::{
-    bounds::spend,
-    defaults,
-    model::{Body, Definition, Field, Kind, Model, Name, Properties, Type},
-    number,
-};
-use crate::{
-    json::{Json, Quoted},
-    source::{Invalid, Source},
-};
+use super::model::{NamedBody, NamedType, AvroField, AvroKind, AvroModel, FullName, Properties, AvroType};
+use super::{defaults, number};
+use crate::json::{Json, Quoted};
+use crate::source::{InvalidInput, Result, SchemaSource, spend};
 
-/// The bytes of all full names together, at each use. Every short name repeats its namespace, so the text's size does not bound them.
+/// The most bytes of all full names, counted at each use. Every short name repeats its namespace, so the text's size is no bound.
 pub(super) const NAMES_SIZE_MAX: u64 = 16 << 20;
 
 /// The keys that are no properties, even on a type that has no use for them.
@@ -28,16 +20,16 @@ const TYPE_KEYS: [&str; 10] =
 const FIELD_KEYS: [&str; 6] = ["name", "type", "doc", "default", "order", "aliases"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Checks {
+pub(super) enum ParseChecks {
     All,
-    /// Neither the letters of names nor the types of defaults.
+    /// Neither the characters of names nor the types of defaults are checked.
     Structure,
 }
 
-struct Parser {
-    checks: Checks,
-    definitions: Vec<Definition>,
-    indexes: HashMap<Name, usize>,
+struct AvroParser {
+    checks: ParseChecks,
+    definitions: Vec<NamedType>,
+    indexes: HashMap<FullName, usize>,
     /// The definitions that are only placeholders: their name was used, and no definition has begun.
     undefined: BTreeSet<usize>,
     /// The definitions before this index come from earlier texts.
@@ -47,12 +39,12 @@ struct Parser {
 
 pub(super) fn parse(
     text: &str,
-    references: &[Source<'_>],
-    checks: Checks,
-) -> Result<Model, Invalid> {
-    let mut parser = Parser {
-        // A reference is registered already.
-        checks: Checks::Structure,
+    references: &[SchemaSource<'_>],
+    checks: ParseChecks,
+) -> Result<AvroModel> {
+    let mut parser = AvroParser {
+        // References get the lenient checks, because they are registered already.
+        checks: ParseChecks::Structure,
         definitions: Vec::new(),
         indexes: HashMap::new(),
         undefined: BTreeSet::new(),
@@ -60,24 +52,24 @@ pub(super) fn parse(
         names_size_left: NAMES_SIZE_MAX,
     };
     let mut referenced = Vec::new();
-    for Source { name, text } in references {
+    for SchemaSource { name, text } in references {
         let root = parser.text(text).map_err(|why| {
-            Invalid::new(format_args!("in the reference {}: {why}", Quoted(name)))
+            InvalidInput::new(format_args!("in the reference {}: {why}", Quoted(name)))
         })?;
-        if let Kind::Named(index) = root.kind {
+        if let AvroKind::Named(index) = root.kind {
             referenced.push(index);
         }
     }
     parser.checks = checks;
     let root = parser.text(text)?;
-    if checks == Checks::All {
+    if checks == ParseChecks::All {
         defaults::check(&parser.definitions, parser.first_own)?;
     }
-    Ok(Model { root, definitions: parser.definitions, referenced })
+    Ok(AvroModel { root, definitions: parser.definitions, referenced })
 }
 
-impl Parser {
-    fn text(&mut self, text: &str) -> Result<Type, Invalid> {
+impl AvroParser {
+    fn text(&mut self, text: &str) -> Result<AvroType> {
         self.first_own = self.definitions.len();
         let root = self.ty(&Json::parse(&without_comments(text))?, "")?;
         match self.undefined.first() {
@@ -86,30 +78,30 @@ impl Parser {
         }
     }
 
-    /// Recurses as deep as the JSON nests, which is bounded.
-    fn ty(&mut self, json: &Json, namespace: &str) -> Result<Type, Invalid> {
+    /// Parses a type. It recurses as deep as the JSON nests, which is bounded.
+    fn ty(&mut self, json: &Json, namespace: &str) -> Result<AvroType> {
         let keyword = match json {
-            Json::String(name) => return self.by_name(name, namespace).map(Type::from),
-            Json::Array(branches) => return self.union(branches, namespace).map(Type::from),
+            Json::String(name) => return self.by_name(name, namespace).map(AvroType::from),
+            Json::Array(branches) => return self.union(branches, namespace).map(AvroType::from),
             Json::Object(_) => required(json, "type", "a string", Json::as_str)?,
-            _ => return Err(Invalid::new(format_args!("not a type: {json}"))),
+            _ => return Err(InvalidInput::new(format_args!("not a type: {json}"))),
         };
         let mut inner =
             |key| self.ty(required(json, key, "a type", Some)?, namespace).map(Box::new);
         let kind = match keyword {
-            "array" => Kind::Array(inner("items")?),
-            "map" => Kind::Map(inner("values")?),
+            "array" => AvroKind::Array(inner("items")?),
+            "map" => AvroKind::Map(inner("values")?),
             "record" | "error" | "enum" | "fixed" => self.define(json, keyword, namespace)?,
             name => self.by_name(name, namespace)?,
         };
         Ok(match kind {
-            Kind::Named(_) => kind.into(),
-            _ => Type { kind, properties: properties(json, &TYPE_KEYS) },
+            AvroKind::Named(_) => kind.into(),
+            _ => AvroType { kind, properties: properties(json, &TYPE_KEYS) },
         })
     }
 
-    fn by_name(&mut self, name: &str, namespace: &str) -> Result<Kind, Invalid> {
-        if let Some(primitive) = Kind::primitive(name) {
+    fn by_name(&mut self, name: &str, namespace: &str) -> Result<AvroKind> {
+        if let Some(primitive) = AvroKind::primitive(name) {
             return Ok(primitive);
         }
         // Java takes a leading dot for the empty namespace in a definition, but not in a use.
@@ -118,26 +110,26 @@ impl Parser {
         }
         let qualified = self.qualify(name, namespace)?;
         // A short name also finds a type without a namespace.
-        let known = self.indexes.get(&qualified).or_else(|| self.indexes.get(&Name::new(name, "")));
-        Ok(Kind::Named(known.copied().unwrap_or_else(|| self.declare(&qualified))))
+        let known = self.indexes.get(&qualified).or_else(|| self.indexes.get(&FullName::new(name, "")));
+        Ok(AvroKind::Named(known.copied().unwrap_or_else(|| self.declare(&qualified))))
     }
 
-    fn union(&mut self, branches: &[Json], namespace: &str) -> Result<Kind, Invalid> {
+    fn union(&mut self, branches: &[Json], namespace: &str) -> Result<AvroKind> {
         if branches.iter().any(|branch| branch.as_array().is_some()) {
-            return Err(Invalid::new("a union cannot be the branch of a union"));
+            return Err(InvalidInput::new("a union cannot be the branch of a union"));
         }
         let branches = branches.iter().map(|branch| self.ty(branch, namespace));
         let branches = branches.collect::<Result<Vec<_>, _>>()?;
         let labels = branches.iter().map(|branch| branch.kind.label(&self.definitions));
         check_distinct(labels, "duplicate in a union")?;
-        Ok(Kind::Union(branches))
+        Ok(AvroKind::Union(branches))
     }
 
-    fn define(&mut self, json: &Json, keyword: &str, enclosing: &str) -> Result<Kind, Invalid> {
+    fn define(&mut self, json: &Json, keyword: &str, enclosing: &str) -> Result<AvroKind> {
         let namespace = optional(json, "namespace").unwrap_or(enclosing);
         let name =
             self.checked_name(required(json, "name", "a string", Json::as_str)?, namespace)?;
-        if Kind::primitive(name.full()).is_some() {
+        if AvroKind::primitive(name.full()).is_some() {
             return Err(invalid("a type cannot have the name of a primitive", name.full()));
         }
         let index = self.indexes.get(&name).copied().unwrap_or_else(|| self.declare(&name));
@@ -151,16 +143,16 @@ impl Parser {
             }
             "fixed" => {
                 let size = |json| usize::try_from(number::integer::<i32>(json)?).ok();
-                Body::Fixed { size: required(json, "size", "a size", size)? }
+                NamedBody::Fixed { size: required(json, "size", "a size", size)? }
             }
-            _ => Body::Record {
+            _ => NamedBody::Record {
                 fields: self.fields(json, name.namespace())?,
                 is_error: keyword == "error",
             },
         };
         let namespace = name.namespace();
         let aliases = aliases(json)?.into_iter().map(|alias| self.checked_name(alias, namespace));
-        let definition = Definition {
+        let definition = NamedType {
             aliases: distinct(aliases.collect::<Result<_, _>>()?),
             doc: optional(json, "doc").map(str::to_owned),
             name,
@@ -175,10 +167,10 @@ impl Parser {
         } else if !may_repeat || self.definitions[index] != definition {
             return Err(invalid("cannot redefine", definition.name.full()));
         }
-        Ok(Kind::Named(index))
+        Ok(AvroKind::Named(index))
     }
 
-    fn enumeration(&self, json: &Json) -> Result<Body, Invalid> {
+    fn enumeration(&self, json: &Json) -> Result<NamedBody> {
         let symbols = required(json, "symbols", "an array of strings", strings)?;
         symbols.iter().try_for_each(|symbol| self.check_identifier(symbol))?;
         check_distinct(symbols.iter().copied(), "duplicate symbol")?;
@@ -186,13 +178,13 @@ impl Parser {
         if let Some(default) = default.filter(|default| !symbols.contains(default)) {
             return Err(invalid("the enum's default is none of its symbols", default));
         }
-        Ok(Body::Enum {
+        Ok(NamedBody::Enum {
             symbols: symbols.into_iter().map(str::to_owned).collect(),
             default: default.map(str::to_owned),
         })
     }
 
-    fn fields(&mut self, record: &Json, namespace: &str) -> Result<Vec<Field>, Invalid> {
+    fn fields(&mut self, record: &Json, namespace: &str) -> Result<Vec<AvroField>> {
         let mut fields = Vec::new();
         for field in required(record, "fields", "an array", Json::as_array)? {
             fields.push(self.field(field, namespace)?);
@@ -201,11 +193,11 @@ impl Parser {
         Ok(fields)
     }
 
-    fn field(&mut self, json: &Json, namespace: &str) -> Result<Field, Invalid> {
+    fn field(&mut self, json: &Json, namespace: &str) -> Result<AvroField> {
         let name = required(json, "name", "a string", Json::as_str)?;
         self.check_identifier(name)?;
         let ty = self.ty(required(json, "type", "a type", Some)?, namespace)?;
-        Ok(Field {
+        Ok(AvroField {
             name: name.to_owned(),
             doc: optional(json, "doc").map(str::to_owned),
             default: json.get("default").map(|default| defaults::parse(default, &ty)),
@@ -217,41 +209,41 @@ impl Parser {
     }
 
     /// Gives a new name its index, with a placeholder.
-    fn declare(&mut self, name: &Name) -> usize {
+    fn declare(&mut self, name: &FullName) -> usize {
         let index = self.definitions.len();
-        self.definitions.push(Definition {
+        self.definitions.push(NamedType {
             name: name.clone(),
             doc: None,
             aliases: Vec::new(),
             properties: Vec::new(),
-            body: Body::Record { fields: Vec::new(), is_error: false },
+            body: NamedBody::Record { fields: Vec::new(), is_error: false },
         });
         self.indexes.insert(name.clone(), index);
         self.undefined.insert(index);
         index
     }
 
-    fn qualify(&mut self, name: &str, namespace: &str) -> Result<Name, Invalid> {
-        let name = Name::new(name, namespace);
+    fn qualify(&mut self, name: &str, namespace: &str) -> Result<FullName> {
+        let name = FullName::new(name, namespace);
         if !spend(&mut self.names_size_left, name.full().len()) {
-            return Err(Invalid::new(format_args!(
+            return Err(InvalidInput::new(format_args!(
                 "the schema's full names have more than {NAMES_SIZE_MAX} bytes together"
             )));
         }
         Ok(name)
     }
 
-    fn checked_name(&mut self, name: &str, namespace: &str) -> Result<Name, Invalid> {
+    fn checked_name(&mut self, name: &str, namespace: &str) -> Result<FullName> {
         let name = self.qualify(name, namespace)?;
         name.full().split('.').try_for_each(|part| self.check_identifier(part))?;
         Ok(name)
     }
 
     /// The specification allows only ASCII. Java allows the letters and digits of Unicode.
-    fn check_identifier(&self, name: &str) -> Result<(), Invalid> {
+    fn check_identifier(&self, name: &str) -> Result<()> {
         let is_legal = name.starts_with(|c: char| c.is_alphabetic() || c == '_')
             && name.chars().all(|c| c.is_alphanumeric() || c == '_');
-        if is_legal || self.checks == Checks::Structure {
+        if is_legal || self.checks == ParseChecks::Structure {
             return Ok(());
         }
         Err(invalid("a name is a letter or _, then letters, digits and _", name))
@@ -290,9 +282,9 @@ fn required<'a, T>(
     key: &str,
     expected: &str,
     convert: impl FnOnce(&'a Json) -> Option<T>,
-) -> Result<T, Invalid> {
+) -> Result<T> {
     let value = object.get(key).and_then(convert);
-    value.ok_or_else(|| Invalid::new(format_args!("\"{key}\" must be {expected} in {object}")))
+    value.ok_or_else(|| InvalidInput::new(format_args!("\"{key}\" must be {expected} in {object}")))
 }
 
 fn optional<'a>(object: &'a Json, key: &str) -> Option<&'a str> {
@@ -303,14 +295,14 @@ fn strings(json: &Json) -> Option<Vec<&str>> {
     json.as_array()?.iter().map(Json::as_str).collect()
 }
 
-fn aliases(object: &Json) -> Result<Vec<&str>, Invalid> {
+fn aliases(object: &Json) -> Result<Vec<&str>> {
     match object.get("aliases") {
         Some(_) => required(object, "aliases", "an array of strings", strings),
         None => Ok(Vec::new()),
     }
 }
 
-fn order(field: &Json) -> Result<Option<&'static str>, Invalid> {
+fn order(field: &Json) -> Result<Option<&'static str>> {
     if field.get("order").is_none() {
         return Ok(None);
     }
@@ -341,11 +333,11 @@ fn distinct<T: Clone + Eq + Hash>(mut items: Vec<T>) -> Vec<T> {
 fn check_distinct<'a>(
     mut names: impl Iterator<Item = &'a str>,
     reason: &str,
-) -> Result<(), Invalid> {
+) -> Result<()> {
     let mut seen = HashSet::new();
     names.find(|name| !seen.insert(*name)).map_or(Ok(()), |name| Err(invalid(reason, name)))
 }
 
-fn invalid(reason: &str, name: &str) -> Invalid {
-    Invalid::new(format_args!("{reason}: {}", Quoted(name)))
+fn invalid(reason: &str, name: &str) -> InvalidInput {
+    InvalidInput::new(format_args!("{reason}: {}", Quoted(name)))
 }

@@ -1,20 +1,16 @@
-//! From a [`Model`] to text, byte for byte as Java prints it.
+//! The text of an [`AvroModel`], byte for byte as Java prints it.
 //!
 //! The text is a schema's identity, and its MD5 is the GUID in records. A named type is defined where it is first used.
 
-use super::{
-    bounds::too_deep,
-    defaults::Defaults,
-    model::{Body, Definition, Field, Kind, Model, Name, Properties, Type},
-    number,
-};
-use crate::{
-    json::{DEPTH_MAX, Json},
-    source::Invalid,
-};
+use super::bounds::too_deep;
+use super::defaults::DefaultsChecker;
+use super::model::{NamedBody, NamedType, AvroField, AvroKind, AvroModel, FullName, Properties, AvroType};
+use super::number;
+use crate::json::{DEPTH_MAX, Json};
+use crate::source::Result;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum PrintForm {
     /// The root of a reference is only named. Its inner types are inlined if the schema uses them.
     Stored,
     Normalized,
@@ -22,48 +18,48 @@ pub(super) enum Form {
     Resolved,
 }
 
-struct Printer<'a> {
-    definitions: &'a [Definition],
-    form: Form,
-    /// Whether the name of each definition is enough.
+struct AvroPrinter<'a> {
+    definitions: &'a [NamedType],
+    form: PrintForm,
+    /// For each definition, whether it is already defined, so that its name is enough.
     is_known: Vec<bool>,
-    defaults: Defaults<'a>,
+    defaults: DefaultsChecker<'a>,
 }
 
 /// The members of a JSON object that is being built.
 #[derive(Default)]
-struct Object(Vec<(String, Json)>);
+struct ObjectBuilder(Vec<(String, Json)>);
 
-/// Fails only if the types nest too deep.
-pub(super) fn print(model: &Model, form: Form) -> Result<String, Invalid> {
+/// Prints the schema. Fails only if the types nest too deep.
+pub(super) fn print(model: &AvroModel, form: PrintForm) -> Result<String> {
     let definitions = &model.definitions;
     let mut is_known = vec![false; definitions.len()];
     for index in &model.referenced {
-        is_known[*index] = form != Form::Resolved;
+        is_known[*index] = form != PrintForm::Resolved;
     }
-    let mut printer = Printer { definitions, form, is_known, defaults: Defaults::new(definitions) };
+    let mut printer = AvroPrinter { definitions, form, is_known, defaults: DefaultsChecker::new(definitions) };
     Ok(printer.ty(&model.root, "", 0)?.to_string())
 }
 
-impl Printer<'_> {
-    fn ty(&mut self, ty: &Type, namespace: &str, depth: usize) -> Result<Json, Invalid> {
+impl AvroPrinter<'_> {
+    fn ty(&mut self, ty: &AvroType, namespace: &str, depth: usize) -> Result<Json> {
         if DEPTH_MAX < depth {
             return Err(too_deep());
         }
         let keyword = ty.kind.keyword(self.definitions);
-        let mut object = Object::default();
+        let mut object = ObjectBuilder::default();
         object.add("type", string(keyword));
         match &ty.kind {
-            Kind::Named(index) => return self.named(*index, namespace, depth),
-            Kind::Union(branches) => {
+            AvroKind::Named(index) => return self.named(*index, namespace, depth),
+            AvroKind::Union(branches) => {
                 let mut printed = Vec::new();
                 for branch in branches {
                     printed.push(self.ty(branch, namespace, depth + 1)?);
                 }
                 return Ok(Json::Array(printed));
             }
-            Kind::Array(item) => object.add("items", self.ty(item, namespace, depth + 1)?),
-            Kind::Map(item) => object.add("values", self.ty(item, namespace, depth + 1)?),
+            AvroKind::Array(item) => object.add("items", self.ty(item, namespace, depth + 1)?),
+            AvroKind::Map(item) => object.add("values", self.ty(item, namespace, depth + 1)?),
             _ if ty.properties.is_empty() => return Ok(string(keyword)),
             _ => {}
         }
@@ -71,25 +67,25 @@ impl Printer<'_> {
         Ok(Json::Object(object.0))
     }
 
-    fn named(&mut self, index: usize, enclosing: &str, depth: usize) -> Result<Json, Invalid> {
-        let Definition { name, doc, aliases, properties, body } = &self.definitions[index];
+    fn named(&mut self, index: usize, enclosing: &str, depth: usize) -> Result<Json> {
+        let NamedType { name, doc, aliases, properties, body } = &self.definitions[index];
         if std::mem::replace(&mut self.is_known[index], true) {
             return Ok(string(name.within(enclosing)));
         }
         let keyword = match body {
-            Body::Record { is_error: true, .. } => "error",
-            _ => Kind::Named(index).keyword(self.definitions),
+            NamedBody::Record { is_error: true, .. } => "error",
+            _ => AvroKind::Named(index).keyword(self.definitions),
         };
         let namespace = name.namespace();
-        let doc = doc.as_deref().filter(|doc| !doc.is_empty() || self.form != Form::Normalized);
+        let doc = doc.as_deref().filter(|doc| !doc.is_empty() || self.form != PrintForm::Normalized);
 
-        let mut object = Object::default();
+        let mut object = ObjectBuilder::default();
         object.add("type", string(keyword));
         object.add("name", string(name.short()));
         object.add("namespace", (namespace != enclosing).then(|| string(namespace)));
         object.add("doc", doc.map(string));
         match body {
-            Body::Record { fields, .. } => {
+            NamedBody::Record { fields, .. } => {
                 let mut printed = Vec::new();
                 for field in fields {
                     let ty = self.ty(&field.ty, namespace, depth + 1)?;
@@ -97,26 +93,26 @@ impl Printer<'_> {
                 }
                 object.add("fields", Json::Array(printed));
             }
-            Body::Enum { symbols, default } => {
+            NamedBody::Enum { symbols, default } => {
                 object.add(
                     "symbols",
                     Json::Array(symbols.iter().map(|symbol| string(symbol)).collect()),
                 );
                 object.add("default", default.as_deref().map(string));
             }
-            Body::Fixed { size } => object.add("size", Json::Number(size.to_string())),
+            NamedBody::Fixed { size } => object.add("size", Json::Number(size.to_string())),
         }
         object.0.extend(self.properties(properties, keyword));
         object.add("aliases", self.aliases(aliases, |alias| type_alias(alias, namespace)));
         Ok(Json::Object(object.0))
     }
 
-    fn field(&mut self, field: &Field, ty: Json) -> Json {
+    fn field(&mut self, field: &AvroField, ty: Json) -> Json {
         let default = field.default.as_ref().map(|default| match self.form {
-            Form::Normalized => self.defaults.normalize(&default.sorted(), &field.ty),
-            Form::Stored | Form::Resolved => default.clone(),
+            PrintForm::Normalized => self.defaults.normalize(&default.sorted(), &field.ty),
+            PrintForm::Stored | PrintForm::Resolved => default.clone(),
         });
-        let mut object = Object::default();
+        let mut object = ObjectBuilder::default();
         object.add("name", string(&field.name));
         object.add("type", ty);
         object.add("doc", field.doc.as_deref().map(string));
@@ -129,14 +125,14 @@ impl Printer<'_> {
 
     fn aliases<T: Ord>(&self, aliases: &[T], print: impl Fn(&T) -> Json) -> Option<Json> {
         let mut aliases: Vec<_> = aliases.iter().collect();
-        if self.form == Form::Normalized {
+        if self.form == PrintForm::Normalized {
             aliases.sort();
         }
         (!aliases.is_empty()).then(|| Json::Array(aliases.into_iter().map(print).collect()))
     }
 
     fn properties(&self, properties: &Properties, keyword: &str) -> Properties {
-        if self.form != Form::Normalized {
+        if self.form != PrintForm::Normalized {
             return properties.clone();
         }
         let leading = logical_keys(properties, keyword);
@@ -147,13 +143,13 @@ impl Printer<'_> {
     }
 }
 
-impl Object {
+impl ObjectBuilder {
     fn add(&mut self, key: &str, value: impl Into<Option<Json>>) {
         self.0.extend(value.into().map(|value| (key.to_owned(), value)));
     }
 }
 
-/// The keys of a logical type that Java knows. Confluent's normal form has them before the other properties.
+/// Returns the keys of a logical type that Java knows. Confluent's normal form has them before the other properties.
 fn logical_keys(properties: &Properties, keyword: &str) -> &'static [&'static str] {
     let get =
         |wanted: &str| properties.iter().find(|(key, _)| key == wanted).map(|(_, value)| value);
@@ -174,7 +170,7 @@ fn logical_keys(properties: &Properties, keyword: &str) -> &'static [&'static st
     }
 }
 
-fn type_alias(alias: &Name, namespace: &str) -> Json {
+fn type_alias(alias: &FullName, namespace: &str) -> Json {
     if alias.namespace().is_empty() && !namespace.is_empty() {
         // Java drops the dot, which moves the alias into the type's namespace when the text is parsed again.
         return Json::String(format!(".{}", alias.full()));

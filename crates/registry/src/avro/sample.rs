@@ -2,83 +2,81 @@
 
 use uuid::Uuid;
 
-use super::{
-    logical::Logical,
-    model::{Body, Definition, Kind, Model, Type},
-};
-use crate::{json::Json, sample::Bounds};
+use super::logical::LogicalType;
+use super::model::{NamedBody, NamedType, AvroKind, AvroModel, AvroType};
+use crate::{json::Json, sample::SampleBounds};
 
-pub(super) fn of(model: &Model) -> Option<Json> {
-    value(&model.root, &model.definitions, &mut Bounds::new())
+pub(super) fn of(model: &AvroModel) -> Option<Json> {
+    value(&model.root, &model.definitions, &mut SampleBounds::new())
 }
 
-fn value(ty: &Type, definitions: &[Definition], bounds: &mut Bounds<usize>) -> Option<Json> {
+fn value(ty: &AvroType, types: &[NamedType], bounds: &mut SampleBounds) -> Option<Json> {
     let key = match ty.kind {
-        Kind::Named(index) => Some(index),
+        AvroKind::Named(index) => Some(index),
         _ => None,
     };
     bounds.value(key, |bounds| {
-        Some(match (&ty.kind, Logical::of(ty, definitions)) {
-            (_, Some(Logical::Uuid)) => Json::String(Uuid::nil().to_string()),
-            (_, Some(Logical::Decimal { size, .. })) => {
+        Some(match (&ty.kind, LogicalType::of(ty, types)) {
+            (_, Some(LogicalType::Uuid)) => Json::String(Uuid::nil().to_string()),
+            (_, Some(LogicalType::Decimal { size, .. })) => {
                 bounds.spend(size.unwrap_or(0))?;
                 Json::Number("0".to_owned())
             }
-            (Kind::String, _) if is_uuid(ty) => Json::String(Uuid::nil().to_string()),
-            (Kind::Null, _) => Json::Null,
-            (Kind::Boolean, _) => Json::Bool(false),
-            (Kind::Int | Kind::Long | Kind::Float | Kind::Double, _) => {
+            (AvroKind::String, _) if is_uuid(ty) => Json::String(Uuid::nil().to_string()),
+            (AvroKind::Null, _) => Json::Null,
+            (AvroKind::Boolean, _) => Json::Bool(false),
+            (AvroKind::Int | AvroKind::Long | AvroKind::Float | AvroKind::Double, _) => {
                 Json::Number("0".to_owned())
             }
-            (Kind::Bytes | Kind::String, _) => Json::String(String::new()),
-            (Kind::Array(item), _) => Json::Array(Vec::from_iter(value(item, definitions, bounds))),
-            (Kind::Map(item), _) => {
-                let entry = value(item, definitions, bounds).map(|it| ("key".to_owned(), it));
+            (AvroKind::Bytes | AvroKind::String, _) => Json::String(String::new()),
+            (AvroKind::Array(item), _) => Json::Array(Vec::from_iter(value(item, types, bounds))),
+            (AvroKind::Map(item), _) => {
+                let entry = value(item, types, bounds).map(|it| ("key".to_owned(), it));
                 Json::Object(Vec::from_iter(entry))
             }
-            (Kind::Union(branches), _) => union(branches, definitions, bounds)?,
-            (Kind::Named(index), _) => named(&definitions[*index].body, definitions, bounds)?,
+            (AvroKind::Union(branches), _) => union(branches, types, bounds)?,
+            (AvroKind::Named(index), _) => named(&types[*index].body, types, bounds)?,
         })
     })
 }
 
-/// Null says least about a type, so it is the last choice.
+/// Returns a sample of a union. Null says least about a type, so it is the last choice.
 fn union(
-    branches: &[Type],
-    definitions: &[Definition],
-    bounds: &mut Bounds<usize>,
+    branches: &[AvroType],
+    types: &[NamedType],
+    bounds: &mut SampleBounds,
 ) -> Option<Json> {
     let mut has_null = false;
     for branch in branches {
-        if matches!(branch.kind, Kind::Null) {
+        if matches!(branch.kind, AvroKind::Null) {
             has_null = true;
-        } else if let Some(value) = value(branch, definitions, bounds) {
-            let label = bounds.text(branch.kind.label(definitions))?;
+        } else if let Some(value) = value(branch, types, bounds) {
+            let label = bounds.text(branch.kind.label(types))?;
             return Some(Json::Object(vec![(label, value)]));
         }
     }
     has_null.then_some(Json::Null)
 }
 
-fn named(body: &Body, definitions: &[Definition], bounds: &mut Bounds<usize>) -> Option<Json> {
+fn named(body: &NamedBody, types: &[NamedType], bounds: &mut SampleBounds) -> Option<Json> {
     match body {
-        Body::Record { fields, .. } => {
+        NamedBody::Record { fields, .. } => {
             let mut members = Vec::new();
             for field in fields {
                 let name = bounds.text(&field.name)?;
                 if matches!(field.default, None | Some(Json::Null)) {
-                    members.push((name, value(&field.ty, definitions, bounds)?));
+                    members.push((name, value(&field.ty, types, bounds)?));
                 }
             }
             Some(Json::Object(members))
         }
-        Body::Enum { symbols, .. } => bounds.text(symbols.first()?).map(Json::String),
-        Body::Fixed { size } => bounds.spend(*size).map(|()| Json::String("0".repeat(*size))),
+        NamedBody::Enum { symbols, .. } => bounds.text(symbols.first()?).map(Json::String),
+        NamedBody::Fixed { size } => bounds.spend(*size).map(|()| Json::String("0".repeat(*size))),
     }
 }
 
-/// Such a string is shown as it is, so [`Logical`] does not know it. Java's reader fails unless it is a UUID.
-fn is_uuid(ty: &Type) -> bool {
+/// Whether a string has the logical type `uuid`, which [`LogicalType`] omits as it needs no conversion. Java's reader checks it.
+fn is_uuid(ty: &AvroType) -> bool {
     let mut properties = ty.properties.iter();
     properties.any(|(name, value)| name == "logicalType" && value.as_str() == Some("uuid"))
 }

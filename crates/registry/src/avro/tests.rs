@@ -6,23 +6,23 @@ mod payloads;
 mod random;
 mod texts;
 
-use super::Schema;
-use crate::source::{Invalid, Source};
+use super::AvroSchema;
+use crate::source::{InvalidInput, SchemaSource};
 
 fn json(text: &str) -> String {
     text.replace('\'', "\"")
 }
 
 /// The last text is the schema, and the others are its references.
-fn parse_all(texts: &[impl AsRef<str>]) -> Result<Schema, Invalid> {
+fn parse_all(texts: &[impl AsRef<str>]) -> Result<AvroSchema, InvalidInput> {
     let texts: Vec<_> = texts.iter().map(|text| json(text.as_ref())).collect();
     let (text, references) = texts.split_last().unwrap();
-    let references: Vec<_> = references.iter().map(|text| Source { name: "other", text }).collect();
-    Schema::parse(text, &references)
+    let references: Vec<_> = references.iter().map(|text| SchemaSource { name: "other", text }).collect();
+    AvroSchema::parse(text, &references)
 }
 
 #[track_caller]
-fn schema(text: &str) -> Schema {
+fn schema(text: &str) -> AvroSchema {
     parse_all(&[text]).unwrap()
 }
 
@@ -39,12 +39,12 @@ fn array(item: &str) -> String {
     format!("{{'type':'array','items':{item}}}")
 }
 
-fn compare(reader: &Schema, writer: &Schema) -> Result<Vec<String>, Invalid> {
+fn compare(reader: &AvroSchema, writer: &AvroSchema) -> Result<Vec<String>, InvalidInput> {
     reader.incompatibilities(writer, &mut 2_000_000)
 }
 
 #[track_caller]
-fn assert_refused<T>(result: Result<T, Invalid>, reason: &str) {
+fn assert_refused<T>(result: Result<T, InvalidInput>, reason: &str) {
     let actual = result.err().map_or("accepted".to_owned(), |why| why.to_string());
     assert!(actual.contains(reason), "{actual}, and not: {reason}");
 }

@@ -6,9 +6,9 @@ const HEADER: &[u8] = b"__value_schema_id";
 const GUID: &[u8] = b"\x010123456789abcdef";
 
 /// The id, the indexes and the payload of a value, or the reason for its refusal.
-fn read(format: Format, data: &[u8], headers: &[Header<'_>]) -> String {
+fn read(format: SchemaType, data: &[u8], headers: &[Header<'_>]) -> String {
     let read =
-        FramedPayload::parse(Part::Value, data, headers.iter().copied()).and_then(|framed| {
+        FramedPayload::parse(RecordPart::Value, data, headers.iter().copied()).and_then(|framed| {
             let (indexes, payload) = framed.split(format)?;
             Ok(format!("{} {:?} {}", framed.id, &*indexes, payload.escape_ascii()))
         });
@@ -29,7 +29,7 @@ fn the_last_header_takes_precedence_over_the_prefix() {
         (prefixed, &[(b"__key_schema_id", Some(GUID))], "258 [] abc"),
     ];
     for (data, headers, expected) in cases {
-        assert_eq!(read(Format::Avro, data, headers), expected);
+        assert_eq!(read(SchemaType::Avro, data, headers), expected);
     }
 }
 
@@ -47,7 +47,7 @@ fn a_missing_id_is_explained() {
         ),
     ];
     for (data, headers, expected) in cases {
-        assert_eq!(read(Format::Json, data, headers), expected);
+        assert_eq!(read(SchemaType::Json, data, headers), expected);
     }
 }
 
@@ -67,8 +67,8 @@ fn indexes_are_written_and_read_as_confluent_does() {
         assert_eq!(&prefix[5..], bytes);
         let expected = format!("7 {indexes:?} abc");
         let data = [&prefix[..], b"abc"].concat();
-        assert_eq!(read(Format::Protobuf, &data, &[]), expected);
-        assert_eq!(read(Format::Protobuf, b"abc", &[(HEADER, Some(&prefix))]), expected);
+        assert_eq!(read(SchemaType::Protobuf, &data, &[]), expected);
+        assert_eq!(read(SchemaType::Protobuf, b"abc", &[(HEADER, Some(&prefix))]), expected);
     }
 }
 
@@ -79,7 +79,7 @@ fn malformed_indexes_are_refused() {
     let cases: [&[u8]; 7] = [&[], &[1], &[2, 1], &[4, 2], &[0x80; 11], &huge_count, &too_deep];
     for indexes in cases {
         let data = [&[0, 0, 0, 0, 7], indexes].concat();
-        let read = read(Format::Protobuf, &data, &[]);
+        let read = read(SchemaType::Protobuf, &data, &[]);
         assert!(read.ends_with("are malformed"), "{indexes:?}: {read}");
     }
 }

@@ -5,36 +5,36 @@
 use std::{borrow::Cow, fmt};
 
 use super::{DEPTH_MAX, Quoted, needs_escape};
-use crate::source::Invalid;
+use crate::source::{InvalidInput, Result};
 
 /// A valid JSON text.
-pub(crate) struct Tape<'a> {
+pub(crate) struct JsonTape<'a> {
     text: &'a str,
-    /// In the order of the text. An object is followed by its members, each as a name and a value.
-    tokens: Vec<Token>,
+    /// The tokens, in the order of the text. An object is followed by its members, each as a name and a value.
+    tokens: Vec<TapeToken>,
 }
 
-/// A place on a tape. `{}` prints the value without spaces.
+/// A value on a tape. `{}` prints it without spaces.
 #[derive(Clone, Copy)]
-pub(crate) struct Value<'a> {
-    tape: &'a Tape<'a>,
+pub(crate) struct TapeValue<'a> {
+    tape: &'a JsonTape<'a>,
     index: usize,
 }
 
 #[derive(Clone, Copy)]
-pub(crate) enum View<'a> {
+pub(crate) enum JsonView<'a> {
     Null,
     Bool(bool),
     /// A number, as it was written.
     Number(&'a str),
-    String(Text<'a>),
-    Array(Items<'a>),
-    Object(Members<'a>),
+    String(RawString<'a>),
+    Array(TapeItems<'a>),
+    Object(TapeMembers<'a>),
 }
 
-/// The kind of a value, which is quicker to find out than its [`View`].
+/// The kind of a value, which is quicker to find out than its [`JsonView`].
 #[derive(Clone, Copy)]
-pub(crate) enum Kind {
+pub(crate) enum JsonKind {
     Null,
     Bool,
     /// A number that is written without a fraction and an exponent.
@@ -47,63 +47,63 @@ pub(crate) enum Kind {
 
 /// A string as written, without its quotes.
 #[derive(Clone, Copy)]
-pub(crate) struct Text<'a> {
+pub(crate) struct RawString<'a> {
     written: &'a str,
     has_escapes: bool,
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Items<'a> {
-    next: Value<'a>,
+pub(crate) struct TapeItems<'a> {
+    next: TapeValue<'a>,
     count: usize,
 }
 
-/// A name may occur more than once.
+/// An iterator over an object's members. A name may occur more than once.
 #[derive(Clone, Copy)]
-pub(crate) struct Members<'a>(Items<'a>);
+pub(crate) struct TapeMembers<'a>(TapeItems<'a>);
 
 #[derive(Clone, Copy)]
-enum Token {
+enum TapeToken {
     Null,
     Bool(bool),
-    Number { span: Span, is_integer: bool },
-    String { span: Span, has_escapes: bool },
-    Array(List),
-    Object(List),
+    Number { span: TextSpan, is_integer: bool },
+    String { span: TextSpan, has_escapes: bool },
+    Array(ListToken),
+    Object(ListToken),
 }
 
-/// In bytes of the text.
+/// A range of the text, in bytes.
 #[derive(Clone, Copy)]
-struct Span {
+struct TextSpan {
     start: u32,
     end: u32,
 }
 
 #[derive(Clone, Copy, Default)]
-struct List {
+struct ListToken {
     count: u32,
-    /// The index after the last token within it.
+    /// The index after the last token within the array or the object.
     end: u32,
 }
 
-struct Parser<'a> {
+struct TapeParser<'a> {
     text: &'a str,
     /// Invariant: at the boundary of a character, since the parser stops at ASCII only.
     at: usize,
-    tokens: Vec<Token>,
+    tokens: Vec<TapeToken>,
     tokens_max: usize,
 }
 
-impl<'a> Tape<'a> {
-    /// Refuses all but RFC 8259, half a surrogate pair, nesting beyond [`DEPTH_MAX`], and more than `tokens_max` values and names.
-    pub(crate) fn parse(text: &'a str, tokens_max: usize) -> Result<Self, Invalid> {
+impl<'a> JsonTape<'a> {
+    /// Parses RFC 8259. Refuses half a surrogate pair, nesting beyond [`DEPTH_MAX`], and more than `tokens_max` values and names.
+    pub(crate) fn parse(text: &'a str, tokens_max: usize) -> Result<Self> {
         if u32::try_from(text.len()).is_err() {
-            return Err(Invalid::new("the JSON has 4 GiB or more"));
+            return Err(InvalidInput::new("the JSON has 4 GiB or more"));
         }
-        let mut parser = Parser {
+        let mut parser = TapeParser {
             tokens: Vec::with_capacity((text.len() / 4).min(256)),
             tokens_max,
-            ..Parser::new(text)
+            ..TapeParser::new(text)
         };
         parser.value(0)?;
         match parser.next_token() {
@@ -112,59 +112,59 @@ impl<'a> Tape<'a> {
         }
     }
 
-    pub(crate) fn root(&self) -> Value<'_> {
-        Value { tape: self, index: 0 }
+    pub(crate) fn root(&self) -> TapeValue<'_> {
+        TapeValue { tape: self, index: 0 }
     }
 }
 
-impl<'a> Value<'a> {
+impl<'a> TapeValue<'a> {
     #[inline(always)]
-    pub(crate) fn view(self) -> View<'a> {
+    pub(crate) fn view(self) -> JsonView<'a> {
         let text = |span| self.text(span);
         let items =
-            |list: List| Items { next: self.at(self.index + 1), count: list.count as usize };
+            |list: ListToken| TapeItems { next: self.at(self.index + 1), count: list.count as usize };
         match self.tape.tokens[self.index] {
-            Token::Null => View::Null,
-            Token::Bool(value) => View::Bool(value),
-            Token::Number { span, .. } => View::Number(text(span)),
-            Token::String { span, has_escapes } => {
-                View::String(Text { written: text(span), has_escapes })
+            TapeToken::Null => JsonView::Null,
+            TapeToken::Bool(value) => JsonView::Bool(value),
+            TapeToken::Number { span, .. } => JsonView::Number(text(span)),
+            TapeToken::String { span, has_escapes } => {
+                JsonView::String(RawString { written: text(span), has_escapes })
             }
-            Token::Array(list) => View::Array(items(list)),
-            Token::Object(list) => View::Object(Members(items(list))),
+            TapeToken::Array(list) => JsonView::Array(items(list)),
+            TapeToken::Object(list) => JsonView::Object(TapeMembers(items(list))),
         }
     }
 
     #[inline(always)]
-    pub(crate) fn kind(self) -> Kind {
+    pub(crate) fn kind(self) -> JsonKind {
         match self.tape.tokens[self.index] {
-            Token::Null => Kind::Null,
-            Token::Bool(_) => Kind::Bool,
-            Token::Number { is_integer: true, .. } => Kind::Integer,
-            Token::Number { .. } => Kind::Number,
-            Token::String { .. } => Kind::String,
-            Token::Array(_) => Kind::Array,
-            Token::Object(_) => Kind::Object,
+            TapeToken::Null => JsonKind::Null,
+            TapeToken::Bool(_) => JsonKind::Bool,
+            TapeToken::Number { is_integer: true, .. } => JsonKind::Integer,
+            TapeToken::Number { .. } => JsonKind::Number,
+            TapeToken::String { .. } => JsonKind::String,
+            TapeToken::Array(_) => JsonKind::Array,
+            TapeToken::Object(_) => JsonKind::Object,
         }
     }
 
-    /// The name of the member whose value this is, as a string.
+    /// Returns the name of the member whose value this is, as a string value.
     pub(crate) fn name(self) -> Self {
         self.at(self.index - 1)
     }
 
-    /// The JSON pointer from the root. A name has that of its member.
+    /// Returns the value's JSON pointer from the root. A member's name has the pointer of its value.
     pub(crate) fn pointer(self) -> String {
         let mut pointer = String::new();
         let mut outer = self.at(0);
         let holds = |it: &Self| self.index < it.end();
         while outer.index < self.index {
             let step = match outer.view() {
-                View::Array(items) => {
+                JsonView::Array(items) => {
                     let item = items.enumerate().find(|it| holds(&it.1));
                     item.map(|(index, item)| (index.to_string(), item))
                 }
-                View::Object(mut members) => {
+                JsonView::Object(mut members) => {
                     let member = members.find(|it| holds(&it.1));
                     member.map(|(name, it)| (name.replace('~', "~0").replace('/', "~1"), it))
                 }
@@ -178,7 +178,7 @@ impl<'a> Value<'a> {
     }
 
     #[inline(always)]
-    fn text(self, span: Span) -> &'a str {
+    fn text(self, span: TextSpan) -> &'a str {
         &self.tape.text[span.start as usize..span.end as usize]
     }
 
@@ -190,28 +190,28 @@ impl<'a> Value<'a> {
     #[inline(always)]
     fn end(self) -> usize {
         match self.tape.tokens[self.index] {
-            Token::Array(list) | Token::Object(list) => list.end as usize,
+            TapeToken::Array(list) | TapeToken::Object(list) => list.end as usize,
             _ => self.index + 1,
         }
     }
 }
 
-impl fmt::Display for Value<'_> {
+impl fmt::Display for TapeValue<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let comma = |index| if index == 0 { "" } else { "," };
         match self.view() {
-            View::Null => f.write_str("null"),
-            View::Bool(value) => write!(f, "{value}"),
-            View::Number(text) => f.write_str(text),
-            View::String(text) => write!(f, "{}", Quoted(&text.decoded())),
-            View::Array(items) => {
+            JsonView::Null => f.write_str("null"),
+            JsonView::Bool(value) => write!(f, "{value}"),
+            JsonView::Number(text) => f.write_str(text),
+            JsonView::String(text) => write!(f, "{}", Quoted(&text.decoded())),
+            JsonView::Array(items) => {
                 f.write_str("[")?;
                 for (index, item) in items.enumerate() {
                     write!(f, "{}{item}", comma(index))?;
                 }
                 f.write_str("]")
             }
-            View::Object(members) => {
+            JsonView::Object(members) => {
                 f.write_str("{")?;
                 for (index, (name, value)) in members.enumerate() {
                     write!(f, "{}{}:{value}", comma(index), Quoted(&name))?;
@@ -222,22 +222,22 @@ impl fmt::Display for Value<'_> {
     }
 }
 
-impl<'a> Text<'a> {
+impl<'a> RawString<'a> {
     #[inline(always)]
     pub(crate) fn decoded(self) -> Cow<'a, str> {
         if self.has_escapes {
-            Cow::Owned(Parser::new(self.written).unescape())
+            Cow::Owned(TapeParser::new(self.written).unescape())
         } else {
             Cow::Borrowed(self.written)
         }
     }
 }
 
-impl<'a> Iterator for Items<'a> {
-    type Item = Value<'a>;
+impl<'a> Iterator for TapeItems<'a> {
+    type Item = TapeValue<'a>;
 
     #[inline(always)]
-    fn next(&mut self) -> Option<Value<'a>> {
+    fn next(&mut self) -> Option<TapeValue<'a>> {
         self.count = self.count.checked_sub(1)?;
         let item = self.next;
         self.next.index = item.end();
@@ -249,20 +249,20 @@ impl<'a> Iterator for Items<'a> {
     }
 }
 
-impl ExactSizeIterator for Items<'_> {}
+impl ExactSizeIterator for TapeItems<'_> {}
 
-impl<'a> Iterator for Members<'a> {
-    type Item = (Cow<'a, str>, Value<'a>);
+impl<'a> Iterator for TapeMembers<'a> {
+    type Item = (Cow<'a, str>, TapeValue<'a>);
 
     #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         self.0.next.index += 1;
         let value = self.0.next()?;
-        let Token::String { span, has_escapes } = value.tape.tokens[value.index - 1] else {
+        let TapeToken::String { span, has_escapes } = value.tape.tokens[value.index - 1] else {
             return None;
         };
         let written = value.text(span);
-        Some((Text { written, has_escapes }.decoded(), value))
+        Some((RawString { written, has_escapes }.decoded(), value))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -270,37 +270,37 @@ impl<'a> Iterator for Members<'a> {
     }
 }
 
-impl ExactSizeIterator for Members<'_> {}
+impl ExactSizeIterator for TapeMembers<'_> {}
 
-impl<'a> Parser<'a> {
+impl<'a> TapeParser<'a> {
     fn new(text: &'a str) -> Self {
         Self { text, at: 0, tokens: Vec::new(), tokens_max: 0 }
     }
 
     #[inline(always)]
-    fn value(&mut self, depth: usize) -> Result<(), Invalid> {
+    fn value(&mut self, depth: usize) -> Result<()> {
         let token = match self.next_token() {
             Some(b'"') => self.string()?,
             Some(b'-' | b'0'..=b'9') => self.number()?,
             Some(b'[') => return self.list(b']', depth),
             Some(b'{') => return self.list(b'}', depth),
-            _ if self.take_word("null") => Token::Null,
-            _ if self.take_word("true") => Token::Bool(true),
-            _ if self.take_word("false") => Token::Bool(false),
+            _ if self.take_word("null") => TapeToken::Null,
+            _ if self.take_word("true") => TapeToken::Bool(true),
+            _ if self.take_word("false") => TapeToken::Bool(false),
             _ => return Err(self.error("expected a value")),
         };
         self.push(token)
     }
 
-    /// An array or an object.
-    fn list(&mut self, close: u8, depth: usize) -> Result<(), Invalid> {
+    /// Parses an array or an object, which ends with `close`.
+    fn list(&mut self, close: u8, depth: usize) -> Result<()> {
         if depth == DEPTH_MAX {
             return Err(self.error(format_args!("the nesting is deeper than {DEPTH_MAX}")));
         }
         let index = self.tokens.len();
         let is_object = close == b'}';
-        let mut list = List::default();
-        self.push(Token::Null)?;
+        let mut list = ListToken::default();
+        self.push(TapeToken::Null)?;
         self.at += 1;
         while self.next_token() != Some(close) {
             if list.count != 0 && !self.take(b',') {
@@ -314,12 +314,12 @@ impl<'a> Parser<'a> {
         }
         self.at += 1;
         list.end = narrow(self.tokens.len());
-        self.tokens[index] = if is_object { Token::Object(list) } else { Token::Array(list) };
+        self.tokens[index] = if is_object { TapeToken::Object(list) } else { TapeToken::Array(list) };
         Ok(())
     }
 
     #[inline(always)]
-    fn name(&mut self) -> Result<(), Invalid> {
+    fn name(&mut self) -> Result<()> {
         if self.next_token() != Some(b'"') {
             return Err(self.error("expected a string"));
         }
@@ -332,7 +332,7 @@ impl<'a> Parser<'a> {
     }
 
     #[inline(always)]
-    fn push(&mut self, token: Token) -> Result<(), Invalid> {
+    fn push(&mut self, token: TapeToken) -> Result<()> {
         if self.tokens.len() == self.tokens_max {
             let limit = self.tokens_max;
             return Err(self.error(format_args!("there are more than {limit} values and names")));
@@ -342,7 +342,7 @@ impl<'a> Parser<'a> {
     }
 
     #[inline(always)]
-    fn number(&mut self) -> Result<Token, Invalid> {
+    fn number(&mut self) -> Result<TapeToken> {
         let start = self.at;
         self.take(b'-');
         if !self.take(b'0') {
@@ -356,11 +356,11 @@ impl<'a> Parser<'a> {
             let _signed = self.take(b'+') || self.take(b'-');
             self.digits()?;
         }
-        Ok(Token::Number { span: self.span_from(start), is_integer: self.at == end_of_integer })
+        Ok(TapeToken::Number { span: self.span_from(start), is_integer: self.at == end_of_integer })
     }
 
     #[inline(always)]
-    fn digits(&mut self) -> Result<(), Invalid> {
+    fn digits(&mut self) -> Result<()> {
         let start = self.at;
         while let Some(b'0'..=b'9') = self.peek() {
             self.at += 1;
@@ -371,9 +371,9 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// The next byte is the opening quote.
+    /// Parses a string. The next byte must be its opening quote.
     #[inline(always)]
-    fn string(&mut self) -> Result<Token, Invalid> {
+    fn string(&mut self) -> Result<TapeToken> {
         self.at += 1;
         let start = self.at;
         let mut has_escapes = false;
@@ -389,7 +389,7 @@ impl<'a> Parser<'a> {
         }
         let span = self.span_from(start);
         self.at += 1;
-        Ok(Token::String { span, has_escapes })
+        Ok(TapeToken::String { span, has_escapes })
     }
 
     /// Moves to the next byte that [`needs_escape`]. Most of a payload is strings, so it tests eight bytes at a time.
@@ -413,7 +413,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The text is that of a valid string.
+    /// Decodes the parser's text, which must be the inside of a valid string.
     fn unescape(mut self) -> String {
         let mut string = String::with_capacity(self.text.len());
         loop {
@@ -427,7 +427,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The next byte is a backslash. Returns the character that the escape stands for.
+    /// Reads an escape, which begins with the next byte. Returns the character that it stands for, or `None` if it is invalid.
     fn escaped(&mut self) -> Option<char> {
         self.at += 1;
         if self.take(b'u') {
@@ -452,7 +452,7 @@ impl<'a> Parser<'a> {
     }
 
     fn utf16_unit(&mut self) -> Option<u16> {
-        // `from_str_radix` would take a sign.
+        // A leading `+` is refused here, because `from_str_radix` would accept it.
         let digits = self.text.get(self.at..self.at + 4)?;
         let unit = u16::from_str_radix(digits.trim_start_matches('+').get(..4)?, 16).ok()?;
         self.at += 4;
@@ -490,17 +490,17 @@ impl<'a> Parser<'a> {
     }
 
     #[inline(always)]
-    fn span_from(&self, start: usize) -> Span {
-        Span { start: narrow(start), end: narrow(self.at) }
+    fn span_from(&self, start: usize) -> TextSpan {
+        TextSpan { start: narrow(start), end: narrow(self.at) }
     }
 
     #[cold]
-    fn error(&self, reason: impl fmt::Display) -> Invalid {
+    fn error(&self, reason: impl fmt::Display) -> InvalidInput {
         let before = &self.text[..self.at];
         let line = 1 + before.matches('\n').count();
         let last_line = before.rsplit('\n').next().unwrap_or_default();
         let column = 1 + last_line.chars().count();
-        Invalid::new(format_args!("invalid JSON at line {line}, column {column}: {reason}"))
+        InvalidInput::new(format_args!("invalid JSON at line {line}, column {column}: {reason}"))
     }
 }
 

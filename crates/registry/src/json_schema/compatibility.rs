@@ -1,4 +1,4 @@
-//! Compares two graphs, which may have cycles.
+//! The comparison of two graphs, which may have cycles.
 //!
 //! A pair of subschemas counts as compatible until `rules` finds a fault in it. Every pair that
 //! relied on it is then checked again. What remains is the greatest fixed point, so a cycle is
@@ -7,18 +7,16 @@
 mod rules;
 mod term;
 
-use std::{
-    collections::{HashMap, HashSet, VecDeque},
-    mem,
-};
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::mem;
 
-use self::{rules::Rules, term::Term};
-use super::{Policy, graph::Subschema, pattern::Pattern, steps::Steps};
-use crate::source::Invalid;
+use self::{rules::PairRules, term::Term};
+use super::{CompatibilityPolicy, graph::Subschema, pattern::JavaPattern, steps::Steps};
+use crate::source::{InvalidInput, Result, spend};
 
 const MESSAGES_MAX: usize = 100;
 
-/// In bytes. A longer path in a message loses its beginning.
+/// The most bytes of a path in a message. A longer one loses its beginning.
 const PATH_SIZE_MAX: usize = 500;
 
 /// Pairs nested deeper than this wait in the queue and not on the stack.
@@ -30,16 +28,16 @@ const PAIR_STEPS: usize = 10;
 /// The most steps that compiling a pattern may take, and one match.
 const PATTERN_STEPS_MAX: usize = 100_000;
 
-/// A step of a comparison takes as long as these steps of a match.
+/// One step of a comparison takes as long as this many steps of a match.
 const MATCH_STEPS_PER_STEP: usize = 8;
 
 pub(super) fn incompatibilities(
     writer: Subschema<'_>,
     reader: Subschema<'_>,
-    policy: Policy,
+    policy: CompatibilityPolicy,
     steps: &mut u64,
-) -> Result<Vec<String>, Invalid> {
-    let mut comparison = Comparison {
+) -> Result<Vec<String>> {
+    let mut comparison = GraphComparison {
         policy,
         steps,
         pairs: Vec::new(),
@@ -56,48 +54,48 @@ pub(super) fn incompatibilities(
     Ok(comparison.messages(root))
 }
 
-struct Comparison<'a> {
-    policy: Policy,
+struct GraphComparison<'a> {
+    policy: CompatibilityPolicy,
     steps: &'a mut u64,
-    pairs: Vec<Pair<'a>>,
+    pairs: Vec<TermPair<'a>>,
     ids: HashMap<(Term<'a>, Term<'a>), PairId>,
     queue: VecDeque<PairId>,
     depth: usize,
-    patterns: HashMap<&'a str, Pattern>,
+    patterns: HashMap<&'a str, JavaPattern>,
 }
 
 type PairId = usize;
 
-struct Pair<'a> {
+struct TermPair<'a> {
     writer: Term<'a>,
     reader: Term<'a>,
-    /// Empty while the pair counts as compatible. A fault is final.
-    faults: Vec<Fault>,
+    /// The pair counts as compatible while this is empty. A fault is final.
+    faults: Vec<PairFault>,
     /// The pairs that rely on this one being compatible.
     dependents: Vec<PairId>,
     queued: bool,
 }
 
-struct Fault {
-    /// From the pair to the fault: empty, or segments that each begin with a slash.
+struct PairFault {
+    /// The path from the pair to the fault. It is empty, or has segments that each begin with a slash.
     path: String,
-    cause: Cause,
+    cause: FaultCause,
 }
 
-enum Cause {
-    /// Confluent's `errorType`, and what the reader's schema does.
+enum FaultCause {
+    /// Confluent's `errorType`, and the words that follow "the reader's schema" in the message.
     Change(&'static str, &'static str),
     Nested(PairId),
 }
 
-impl<'a> Comparison<'a> {
+impl<'a> GraphComparison<'a> {
     /// Finds a pair, or adds and checks it.
-    fn pair(&mut self, writer: Term<'a>, reader: Term<'a>) -> Result<PairId, Invalid> {
+    fn pair(&mut self, writer: Term<'a>, reader: Term<'a>) -> Result<PairId> {
         self.spend(1)?;
         let next = self.pairs.len();
         let id = *self.ids.entry((writer, reader)).or_insert(next);
         if id == next {
-            self.pairs.push(Pair {
+            self.pairs.push(TermPair {
                 writer,
                 reader,
                 faults: Vec::new(),
@@ -113,13 +111,13 @@ impl<'a> Comparison<'a> {
         Ok(id)
     }
 
-    fn check(&mut self, id: PairId) -> Result<(), Invalid> {
+    fn check(&mut self, id: PairId) -> Result<()> {
         if !self.pairs[id].faults.is_empty() {
             return Ok(());
         }
         self.spend(PAIR_STEPS)?;
         self.depth += 1;
-        let faults = Rules::apply(self, id)?;
+        let faults = PairRules::apply(self, id)?;
         self.depth -= 1;
         if !faults.is_empty() {
             self.pairs[id].faults = faults;
@@ -145,17 +143,17 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    fn matches(&mut self, pattern: &'a str, name: &str) -> Result<bool, Invalid> {
+    fn matches(&mut self, pattern: &'a str, name: &str) -> Result<bool> {
         self.spend(1 + pattern.len() / 32)?;
         if !self.patterns.contains_key(pattern) {
             let mut steps = Steps(PATTERN_STEPS_MAX);
-            self.patterns.insert(pattern, Pattern::compile(pattern, &mut steps)?);
+            self.patterns.insert(pattern, JavaPattern::compile(pattern, &mut steps)?);
             // The patterns of a comparison stay in memory, so these steps count in full.
             self.spend(PATTERN_STEPS_MAX - steps.0)?;
         }
         let mut steps = Steps(PATTERN_STEPS_MAX);
         let Ok(is_match) = self.patterns[pattern].is_match(name, &mut steps) else {
-            return Err(Invalid::new(format_args!(
+            return Err(InvalidInput::new(format_args!(
                 "the pattern \"{pattern:.200}\" takes too many steps"
             )));
         };
@@ -163,11 +161,9 @@ impl<'a> Comparison<'a> {
         Ok(is_match)
     }
 
-    fn spend(&mut self, steps: usize) -> Result<(), Invalid> {
-        let left = self.steps.checked_sub(steps as u64);
-        *self.steps = left.unwrap_or(0);
-        left.map(drop)
-            .ok_or_else(|| Invalid::new("the comparison of the schemas takes too many steps"))
+    fn spend(&mut self, steps: usize) -> Result<()> {
+        spend(self.steps, steps)
+            .ok_or_else(|| InvalidInput::new("the comparison of the schemas takes too many steps"))
     }
 
     /// Reports the faults of a shared subschema once, at the shortest path to it.
@@ -176,12 +172,12 @@ impl<'a> Comparison<'a> {
         let mut seen = HashSet::from([root]);
         let mut queue = VecDeque::from([(root, String::new())]);
         while let Some((id, parent)) = queue.pop_front() {
-            for Fault { path, cause } in &self.pairs[id].faults {
+            for PairFault { path, cause } in &self.pairs[id].faults {
                 let path = shortened([parent.as_str(), path].concat());
                 match *cause {
-                    Cause::Nested(id) if seen.insert(id) => queue.push_back((id, path)),
-                    Cause::Nested(_) => {}
-                    Cause::Change(kind, change) => messages.push(format!(
+                    FaultCause::Nested(id) if seen.insert(id) => queue.push_back((id, path)),
+                    FaultCause::Nested(_) => {}
+                    FaultCause::Change(kind, change) => messages.push(format!(
                         "{{errorType:\"{kind}\", description:\"At path '#{path:/<1}' the reader's \
                          schema {change}\"}}"
                     )),

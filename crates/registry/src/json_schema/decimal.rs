@@ -50,7 +50,7 @@ fn respell(number: &str) -> Option<String> {
     Some(format!("{sign}{whole:0>1}{point}{fraction}{suffix}"))
 }
 
-/// The digits without sign and leading zeros, and the power of ten of the last one.
+/// Returns the digits without sign and leading zeros, and the power of ten of the last one.
 fn split(number: &str) -> Option<(String, i64)> {
     let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));

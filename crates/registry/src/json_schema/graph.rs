@@ -4,44 +4,38 @@
 //! `items` occurs only without `prefixItems`. The graph may have cycles and long paths, so no code
 //! may recurse over it without a bound.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
-    ops::Deref,
-};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Deref;
 
 use get_size2::GetSize;
 
-use super::{
-    pattern,
-    resolver::{Draft, Location, Resolver},
-};
-use crate::{
-    json::Json,
-    source::{Invalid, Source},
-};
+use super::resolver::{Draft, Location, RefResolver};
+use super::pattern;
+use crate::json::Json;
+use crate::source::{InvalidInput, Result, SchemaSource};
 
 /// The subschemas that are reachable from the root, which is the first.
 #[derive(Debug, GetSize)]
-pub(super) struct Graph(Vec<Node>);
+pub(super) struct SchemaGraph(Vec<SchemaNode>);
 
-/// An index into a [`Graph`].
-pub(super) type Id = usize;
+/// An index into a [`SchemaGraph`].
+pub(super) type NodeKey = usize;
 
 /// A node with its graph, so that its edges can be followed.
 #[derive(Clone, Copy)]
 pub(super) struct Subschema<'a> {
-    graph: &'a Graph,
-    pub(super) id: Id,
+    graph: &'a SchemaGraph,
+    pub(super) id: NodeKey,
 }
 
 #[derive(Debug, GetSize)]
-pub(super) struct Node {
-    /// Set for the schemas `true` and `false`.
+pub(super) struct SchemaNode {
+    /// The value of the schemas `true` and `false`, and `None` for all others.
     pub(super) literal: Option<bool>,
     pub(super) has_default: bool,
     /// Whether `connect.type` is `bytes`.
     pub(super) is_connect_bytes: bool,
-    /// Decides what `format` means.
+    /// The draft that decides what `format` means.
     #[get_size(ignore)]
     pub(super) format_draft: Draft,
     /// The keywords that constrain a value.
@@ -52,19 +46,19 @@ pub(super) struct Node {
 pub(super) enum Operand {
     /// A number, a string or a boolean.
     Scalar(Json),
-    Types(BTreeSet<Type>),
+    Types(BTreeSet<JsonType>),
     Names(BTreeSet<String>),
     NamesByName(BTreeMap<String, BTreeSet<String>>),
-    /// Printed with sorted keys, so that equal values have equal text.
+    /// JSON values, printed with sorted keys, so that equal values have equal text.
     Values(BTreeSet<String>),
-    Reference(Id),
-    Schema(Id),
-    Schemas(Vec<Id>),
-    SchemasByName(BTreeMap<String, Id>),
+    Reference(NodeKey),
+    Schema(NodeKey),
+    Schemas(Vec<NodeKey>),
+    SchemasByName(BTreeMap<String, NodeKey>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, GetSize)]
-pub(super) enum Type {
+pub(super) enum JsonType {
     Null,
     Boolean,
     Integer,
@@ -76,7 +70,7 @@ pub(super) enum Type {
 
 /// The form that a keyword's value must have.
 #[derive(Clone, Copy)]
-enum Syntax {
+enum ValueForm {
     Count,
     Number,
     Divisor,
@@ -98,60 +92,60 @@ enum Syntax {
 
 /// Each keyword with its first draft, and the type of the values that it constrains.
 #[rustfmt::skip]
-const KEYWORDS: [(&str, Draft, Syntax, Option<Type>); 42] = [
-    ("type",                  Draft::Four,   Syntax::Types,            None),
-    ("enum",                  Draft::Four,   Syntax::Values,           None),
-    ("const",                 Draft::Six,    Syntax::Value,            None),
-    ("format",                Draft::Four,   Syntax::Text,             None),
-    ("$ref",                  Draft::Four,   Syntax::Reference,        None),
-    ("$dynamicRef",           Draft::Modern, Syntax::DynamicReference, None),
-    ("$recursiveRef",         Draft::Modern, Syntax::DynamicReference, None),
-    ("allOf",                 Draft::Four,   Syntax::Schemas,          None),
-    ("anyOf",                 Draft::Four,   Syntax::Schemas,          None),
-    ("oneOf",                 Draft::Four,   Syntax::Schemas,          None),
-    ("not",                   Draft::Four,   Syntax::Schema,           None),
-    ("if",                    Draft::Seven,  Syntax::Schema,           None),
-    ("then",                  Draft::Seven,  Syntax::Schema,           None),
-    ("else",                  Draft::Seven,  Syntax::Schema,           None),
-    ("minimum",               Draft::Four,   Syntax::Number,           Some(Type::Number)),
-    ("maximum",               Draft::Four,   Syntax::Number,           Some(Type::Number)),
-    ("exclusiveMinimum",      Draft::Four,   Syntax::Number,           Some(Type::Number)),
-    ("exclusiveMaximum",      Draft::Four,   Syntax::Number,           Some(Type::Number)),
-    ("multipleOf",            Draft::Four,   Syntax::Divisor,          Some(Type::Number)),
-    ("minLength",             Draft::Four,   Syntax::Count,            Some(Type::String)),
-    ("maxLength",             Draft::Four,   Syntax::Count,            Some(Type::String)),
-    ("pattern",               Draft::Four,   Syntax::Pattern,          Some(Type::String)),
-    ("items",                 Draft::Four,   Syntax::Schema,           Some(Type::Array)),
-    ("prefixItems",           Draft::Modern, Syntax::Schemas,          Some(Type::Array)),
-    ("additionalItems",       Draft::Four,   Syntax::Schema,           Some(Type::Array)),
-    ("unevaluatedItems",      Draft::Modern, Syntax::Schema,           Some(Type::Array)),
-    ("minItems",              Draft::Four,   Syntax::Count,            Some(Type::Array)),
-    ("maxItems",              Draft::Four,   Syntax::Count,            Some(Type::Array)),
-    ("uniqueItems",           Draft::Four,   Syntax::Flag,             Some(Type::Array)),
-    ("contains",              Draft::Six,    Syntax::Schema,           Some(Type::Array)),
-    ("minContains",           Draft::Modern, Syntax::Count,            Some(Type::Array)),
-    ("maxContains",           Draft::Modern, Syntax::Count,            Some(Type::Array)),
-    ("properties",            Draft::Four,   Syntax::SchemasByName,    Some(Type::Object)),
-    ("patternProperties",     Draft::Four,   Syntax::SchemasByPattern, Some(Type::Object)),
-    ("additionalProperties",  Draft::Four,   Syntax::Schema,           Some(Type::Object)),
-    ("unevaluatedProperties", Draft::Modern, Syntax::Schema,           Some(Type::Object)),
-    ("propertyNames",         Draft::Six,    Syntax::Schema,           Some(Type::Object)),
-    ("required",              Draft::Four,   Syntax::Names,            Some(Type::Object)),
-    ("minProperties",         Draft::Four,   Syntax::Count,            Some(Type::Object)),
-    ("maxProperties",         Draft::Four,   Syntax::Count,            Some(Type::Object)),
-    ("dependentRequired",     Draft::Modern, Syntax::NamesByName,      Some(Type::Object)),
-    ("dependentSchemas",      Draft::Modern, Syntax::SchemasByName,    Some(Type::Object)),
+const KEYWORDS: [(&str, Draft, ValueForm, Option<JsonType>); 42] = [
+    ("type",                  Draft::Four,   ValueForm::Types,            None),
+    ("enum",                  Draft::Four,   ValueForm::Values,           None),
+    ("const",                 Draft::Six,    ValueForm::Value,            None),
+    ("format",                Draft::Four,   ValueForm::Text,             None),
+    ("$ref",                  Draft::Four,   ValueForm::Reference,        None),
+    ("$dynamicRef",           Draft::Modern, ValueForm::DynamicReference, None),
+    ("$recursiveRef",         Draft::Modern, ValueForm::DynamicReference, None),
+    ("allOf",                 Draft::Four,   ValueForm::Schemas,          None),
+    ("anyOf",                 Draft::Four,   ValueForm::Schemas,          None),
+    ("oneOf",                 Draft::Four,   ValueForm::Schemas,          None),
+    ("not",                   Draft::Four,   ValueForm::Schema,           None),
+    ("if",                    Draft::Seven,  ValueForm::Schema,           None),
+    ("then",                  Draft::Seven,  ValueForm::Schema,           None),
+    ("else",                  Draft::Seven,  ValueForm::Schema,           None),
+    ("minimum",               Draft::Four,   ValueForm::Number,           Some(JsonType::Number)),
+    ("maximum",               Draft::Four,   ValueForm::Number,           Some(JsonType::Number)),
+    ("exclusiveMinimum",      Draft::Four,   ValueForm::Number,           Some(JsonType::Number)),
+    ("exclusiveMaximum",      Draft::Four,   ValueForm::Number,           Some(JsonType::Number)),
+    ("multipleOf",            Draft::Four,   ValueForm::Divisor,          Some(JsonType::Number)),
+    ("minLength",             Draft::Four,   ValueForm::Count,            Some(JsonType::String)),
+    ("maxLength",             Draft::Four,   ValueForm::Count,            Some(JsonType::String)),
+    ("pattern",               Draft::Four,   ValueForm::Pattern,          Some(JsonType::String)),
+    ("items",                 Draft::Four,   ValueForm::Schema,           Some(JsonType::Array)),
+    ("prefixItems",           Draft::Modern, ValueForm::Schemas,          Some(JsonType::Array)),
+    ("additionalItems",       Draft::Four,   ValueForm::Schema,           Some(JsonType::Array)),
+    ("unevaluatedItems",      Draft::Modern, ValueForm::Schema,           Some(JsonType::Array)),
+    ("minItems",              Draft::Four,   ValueForm::Count,            Some(JsonType::Array)),
+    ("maxItems",              Draft::Four,   ValueForm::Count,            Some(JsonType::Array)),
+    ("uniqueItems",           Draft::Four,   ValueForm::Flag,             Some(JsonType::Array)),
+    ("contains",              Draft::Six,    ValueForm::Schema,           Some(JsonType::Array)),
+    ("minContains",           Draft::Modern, ValueForm::Count,            Some(JsonType::Array)),
+    ("maxContains",           Draft::Modern, ValueForm::Count,            Some(JsonType::Array)),
+    ("properties",            Draft::Four,   ValueForm::SchemasByName,    Some(JsonType::Object)),
+    ("patternProperties",     Draft::Four,   ValueForm::SchemasByPattern, Some(JsonType::Object)),
+    ("additionalProperties",  Draft::Four,   ValueForm::Schema,           Some(JsonType::Object)),
+    ("unevaluatedProperties", Draft::Modern, ValueForm::Schema,           Some(JsonType::Object)),
+    ("propertyNames",         Draft::Six,    ValueForm::Schema,           Some(JsonType::Object)),
+    ("required",              Draft::Four,   ValueForm::Names,            Some(JsonType::Object)),
+    ("minProperties",         Draft::Four,   ValueForm::Count,            Some(JsonType::Object)),
+    ("maxProperties",         Draft::Four,   ValueForm::Count,            Some(JsonType::Object)),
+    ("dependentRequired",     Draft::Modern, ValueForm::NamesByName,      Some(JsonType::Object)),
+    ("dependentSchemas",      Draft::Modern, ValueForm::SchemasByName,    Some(JsonType::Object)),
 ];
 
-impl Graph {
-    pub(super) fn new(document: &Json, references: &[Source<'_>]) -> Result<Graph, Invalid> {
+impl SchemaGraph {
+    pub(super) fn new(document: &Json, references: &[SchemaSource<'_>]) -> Result<SchemaGraph> {
         let mut parsed = Vec::new();
-        for Source { name, text } in references {
-            let named = |error| Invalid::new(format_args!("reference {name:?}: {error}"));
+        for SchemaSource { name, text } in references {
+            let named = |error| InvalidInput::new(format_args!("reference {name:?}: {error}"));
             parsed.push((*name, Json::parse(text).map_err(named)?));
         }
-        let mut reader = Reader {
-            resolver: Resolver::new(document, &parsed),
+        let mut reader = GraphBuilder {
+            resolver: RefResolver::new(document, &parsed),
             ids: HashMap::new(),
             locations: Vec::new(),
         };
@@ -160,18 +154,18 @@ impl Graph {
         while let Some(&at) = reader.locations.get(nodes.len()) {
             nodes.push(reader.node(at)?);
         }
-        Ok(Graph(nodes))
+        Ok(SchemaGraph(nodes))
     }
 
     pub(super) fn root(&self) -> Subschema<'_> {
         Subschema { graph: self, id: 0 }
     }
 
-    pub(super) fn nodes(&self) -> &[Node] {
+    pub(super) fn nodes(&self) -> &[SchemaNode] {
         &self.0
     }
 
-    /// In bytes.
+    /// Returns the graph's size in memory, in bytes.
     pub(super) fn memory(&self) -> usize {
         /// A B-tree of names has room for eleven, and `get_size` counts only those that it has.
         const TREE_SIZE: usize = 300;
@@ -190,11 +184,11 @@ impl Graph {
 }
 
 impl<'a> Subschema<'a> {
-    pub(super) fn at(self, id: Id) -> Subschema<'a> {
+    pub(super) fn at(self, id: NodeKey) -> Subschema<'a> {
         Subschema { id, ..self }
     }
 
-    pub(super) fn node(self) -> &'a Node {
+    pub(super) fn node(self) -> &'a SchemaNode {
         &self.graph.0[self.id]
     }
 
@@ -216,21 +210,21 @@ impl<'a> Subschema<'a> {
         }
     }
 
-    pub(super) fn list(self, keyword: &str) -> &'a [Id] {
+    pub(super) fn list(self, keyword: &str) -> &'a [NodeKey] {
         match self.operand(keyword) {
             Some(Operand::Schemas(ids)) => ids,
             _ => &[],
         }
     }
 
-    pub(super) fn map(self, keyword: &str) -> &'a BTreeMap<String, Id> {
+    pub(super) fn map(self, keyword: &str) -> &'a BTreeMap<String, NodeKey> {
         match self.operand(keyword) {
             Some(Operand::SchemasByName(ids)) => ids,
             _ => const { &BTreeMap::new() },
         }
     }
 
-    /// The names of `required`, or the values of `enum` or `const`.
+    /// Returns the names of `required`, or the values of `enum` or `const`.
     pub(super) fn set(self, keyword: &str) -> &'a BTreeSet<String> {
         match self.operand(keyword) {
             Some(Operand::Names(set) | Operand::Values(set)) => set,
@@ -240,14 +234,14 @@ impl<'a> Subschema<'a> {
 }
 
 impl Deref for Subschema<'_> {
-    type Target = Node;
+    type Target = SchemaNode;
 
-    fn deref(&self) -> &Node {
+    fn deref(&self) -> &SchemaNode {
         self.node()
     }
 }
 
-impl Node {
+impl SchemaNode {
     pub(super) fn get(&self, keyword: &str) -> Option<&Operand> {
         let found = self.keywords.iter().find(|(name, _)| *name == keyword);
         found.map(|(_, operand)| operand)
@@ -257,8 +251,8 @@ impl Node {
         self.keywords.is_empty() && self.literal != Some(false)
     }
 
-    /// The declared types. Without `type`, those that the keywords are about.
-    pub(super) fn types(&self) -> BTreeSet<Type> {
+    /// Returns the declared types, or without `type` the types that the keywords constrain.
+    pub(super) fn types(&self) -> BTreeSet<JsonType> {
         if let Some(Operand::Types(types)) = self.get("type") {
             return types.clone();
         }
@@ -266,7 +260,7 @@ impl Node {
         rows.filter_map(|(.., constrained)| constrained).collect()
     }
 
-    /// If a keyword has two spellings, such as `dependencies` and its successors, the last one holds.
+    /// Sets a keyword. If it has two spellings, such as `dependencies` and its successors, the last one holds.
     fn put(&mut self, keyword: &'static str, operand: Operand) {
         self.keywords.retain(|(name, _)| *name != keyword);
         self.keywords.push((keyword, operand));
@@ -274,59 +268,59 @@ impl Node {
 }
 
 impl Operand {
-    pub(super) fn edges(&self) -> Vec<Id> {
+    pub(super) fn edges(&self) -> Vec<NodeKey> {
         match self {
-            Operand::Reference(id) | Operand::Schema(id) => vec![*id],
-            Operand::Schemas(ids) => ids.clone(),
-            Operand::SchemasByName(ids) => ids.values().copied().collect(),
+            Self::Reference(id) | Self::Schema(id) => vec![*id],
+            Self::Schemas(ids) => ids.clone(),
+            Self::SchemasByName(ids) => ids.values().copied().collect(),
             _ => Vec::new(),
         }
     }
 }
 
-impl Type {
-    pub(super) const ALL: [Type; 7] = [
-        Type::Null,
-        Type::Boolean,
-        Type::Integer,
-        Type::Number,
-        Type::String,
-        Type::Array,
-        Type::Object,
+impl JsonType {
+    pub(super) const ALL: [Self; 7] = [
+        Self::Null,
+        Self::Boolean,
+        Self::Integer,
+        Self::Number,
+        Self::String,
+        Self::Array,
+        Self::Object,
     ];
 
     pub(super) fn name(self) -> &'static str {
         match self {
-            Type::Null => "null",
-            Type::Boolean => "boolean",
-            Type::Integer => "integer",
-            Type::Number => "number",
-            Type::String => "string",
-            Type::Array => "array",
-            Type::Object => "object",
+            Self::Null => "null",
+            Self::Boolean => "boolean",
+            Self::Integer => "integer",
+            Self::Number => "number",
+            Self::String => "string",
+            Self::Array => "array",
+            Self::Object => "object",
         }
     }
 
-    fn parse(name: &Json) -> Option<Type> {
+    fn parse(name: &Json) -> Option<Self> {
         let name = name.as_str()?;
-        Type::ALL.into_iter().find(|it| it.name() == name)
+        Self::ALL.into_iter().find(|it| it.name() == name)
     }
 }
 
-fn row(keyword: &str) -> Option<(&'static str, Draft, Syntax, Option<Type>)> {
+fn row(keyword: &str) -> Option<(&'static str, Draft, ValueForm, Option<JsonType>)> {
     KEYWORDS.iter().find(|row| row.0 == keyword).copied()
 }
 
-/// Numbers subschemas as it meets them, and reads each later, without recursion.
-struct Reader<'a> {
-    resolver: Resolver<'a>,
-    ids: HashMap<*const Json, Id>,
+/// The builder of a graph. It numbers subschemas as it meets them, and reads each later, without recursion.
+struct GraphBuilder<'a> {
+    resolver: RefResolver<'a>,
+    ids: HashMap<*const Json, NodeKey>,
     locations: Vec<Location<'a>>,
 }
 
-impl<'a> Reader<'a> {
-    fn node(&mut self, at: Location<'a>) -> Result<Node, Invalid> {
-        let mut node = Node {
+impl<'a> GraphBuilder<'a> {
+    fn node(&mut self, at: Location<'a>) -> Result<SchemaNode> {
+        let mut node = SchemaNode {
             literal: at.json.as_bool(),
             has_default: at.json.get("default").is_some(),
             is_connect_bytes: at.json.get("connect.type").and_then(Json::as_str) == Some("bytes"),
@@ -338,7 +332,7 @@ impl<'a> Reader<'a> {
         }
         let members = at.json.as_object().ok_or_else(|| {
             let json = at.json;
-            Invalid::new(format_args!("a schema is an object or a boolean, not {json}"))
+            InvalidInput::new(format_args!("a schema is an object or a boolean, not {json}"))
         })?;
         let draft = self.resolver.draft(at);
         let ignores_siblings = draft < Draft::Modern && at.json.get("$ref").is_some();
@@ -354,21 +348,21 @@ impl<'a> Reader<'a> {
     /// Translates a keyword of any draft. Unknown keywords are annotations.
     fn keyword(
         &mut self,
-        node: &mut Node,
+        node: &mut SchemaNode,
         at: Location<'a>,
         name: &str,
         value: &'a Json,
-    ) -> Result<(), Invalid> {
+    ) -> Result<()> {
         let draft = self.resolver.draft(at);
-        let invalid = || Invalid::new(format_args!("{name:?} cannot be {value}"));
+        let invalid = || InvalidInput::new(format_args!("{name:?} cannot be {value}"));
         let has_prefix = || draft == Draft::Modern && at.json.get("prefixItems").is_some();
         let (keyword, syntax, value) = match (name, value) {
             ("title" | "description", _) => return value.as_str().map(drop).ok_or_else(invalid),
             ("dependencies", _) => return self.dependencies(node, at, value).ok_or_else(invalid),
             // The modern drafts make `format` an annotation.
             ("format", _) if draft == Draft::Modern => return Ok(()),
-            ("items", Json::Array(_)) => ("prefixItems", Syntax::Schemas, value),
-            ("items", _) if has_prefix() => ("additionalItems", Syntax::Schema, value),
+            ("items", Json::Array(_)) => ("prefixItems", ValueForm::Schemas, value),
+            ("items", _) if has_prefix() => ("additionalItems", ValueForm::Schema, value),
             ("exclusiveMinimum" | "exclusiveMaximum", Json::Bool(on))
                 if matches!(draft, Draft::Four | Draft::Unnumbered) =>
             {
@@ -377,7 +371,7 @@ impl<'a> Reader<'a> {
                     _ => ("exclusiveMaximum", at.json.get("maximum")),
                 };
                 match bound {
-                    Some(bound) if *on => (keyword, Syntax::Number, bound),
+                    Some(bound) if *on => (keyword, ValueForm::Number, bound),
                     _ => return Ok(()),
                 }
             }
@@ -387,11 +381,11 @@ impl<'a> Reader<'a> {
             },
         };
         let operand = match (syntax, value) {
-            (Syntax::Reference, Json::String(reference)) => {
+            (ValueForm::Reference, Json::String(reference)) => {
                 let target = self.resolver.resolve(at, reference)?;
                 Operand::Reference(self.id(target))
             }
-            (Syntax::DynamicReference, Json::String(reference)) => {
+            (ValueForm::DynamicReference, Json::String(reference)) => {
                 let target = self.resolver.resolve_dynamic(at, reference)?;
                 Operand::Reference(self.id(target))
             }
@@ -401,46 +395,46 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn operand(&mut self, at: Location<'a>, syntax: Syntax, value: &'a Json) -> Option<Operand> {
+    fn operand(&mut self, at: Location<'a>, syntax: ValueForm, value: &'a Json) -> Option<Operand> {
         let scalar = |valid: bool| valid.then(|| Operand::Scalar(value.clone()));
         let printed = |value: &Json| value.sorted().to_string();
         let members = value.as_object().map(<[_]>::iter);
         match syntax {
-            Syntax::Count => scalar(value.as_f64().is_some_and(|n| 0. <= n && n.fract() == 0.)),
-            Syntax::Number => scalar(value.as_f64().is_some()),
-            Syntax::Divisor => scalar(0. < value.as_f64()?),
-            Syntax::Flag => scalar(value.as_bool().is_some()),
-            Syntax::Text => scalar(value.as_str().is_some()),
-            Syntax::Pattern => scalar(pattern::is_balanced(value.as_str()?)),
-            Syntax::Types => {
+            ValueForm::Count => scalar(value.as_f64().is_some_and(|n| 0. <= n && n.fract() == 0.)),
+            ValueForm::Number => scalar(value.as_f64().is_some()),
+            ValueForm::Divisor => scalar(0. < value.as_f64()?),
+            ValueForm::Flag => scalar(value.as_bool().is_some()),
+            ValueForm::Text => scalar(value.as_str().is_some()),
+            ValueForm::Pattern => scalar(pattern::is_balanced(value.as_str()?)),
+            ValueForm::Types => {
                 let names = value.as_array().unwrap_or(std::slice::from_ref(value));
-                let types: Option<_> = names.iter().map(Type::parse).collect();
+                let types: Option<_> = names.iter().map(JsonType::parse).collect();
                 types.filter(|_| !names.is_empty()).map(Operand::Types)
             }
-            Syntax::Names => names(value).map(Operand::Names),
-            Syntax::NamesByName => names_by_name(members?).map(Operand::NamesByName),
-            Syntax::Value => Some(Operand::Values([printed(value)].into())),
-            Syntax::Values => {
+            ValueForm::Names => names(value).map(Operand::Names),
+            ValueForm::NamesByName => names_by_name(members?).map(Operand::NamesByName),
+            ValueForm::Value => Some(Operand::Values([printed(value)].into())),
+            ValueForm::Values => {
                 Some(Operand::Values(value.as_array()?.iter().map(printed).collect()))
             }
-            Syntax::Reference | Syntax::DynamicReference => None,
-            Syntax::Schema => Some(Operand::Schema(self.child(at, value))),
-            Syntax::Schemas => {
+            ValueForm::Reference | ValueForm::DynamicReference => None,
+            ValueForm::Schema => Some(Operand::Schema(self.child(at, value))),
+            ValueForm::Schemas => {
                 // Equal entries share an id, so that the comparison can count them once.
                 let mut known = BTreeMap::new();
                 let id = |json| *known.entry(json).or_insert_with(|| self.child(at, json));
                 let ids = value.as_array()?.iter().map(id);
                 Some(Operand::Schemas(ids.collect()))
             }
-            Syntax::SchemasByName => Some(self.schemas_by_name(at, members?)),
-            Syntax::SchemasByPattern => {
+            ValueForm::SchemasByName => Some(self.schemas_by_name(at, members?)),
+            ValueForm::SchemasByPattern => {
                 let valid = members.clone()?.all(|(key, _)| pattern::is_balanced(key));
                 valid.then_some(self.schemas_by_name(at, members?))
             }
         }
     }
 
-    fn dependencies(&mut self, node: &mut Node, at: Location<'a>, value: &'a Json) -> Option<()> {
+    fn dependencies(&mut self, node: &mut SchemaNode, at: Location<'a>, value: &'a Json) -> Option<()> {
         let members = value.as_object()?.iter();
         let (lists, schemas): (Vec<_>, Vec<_>) = members.partition(|it| it.1.as_array().is_some());
         let required = Operand::NamesByName(names_by_name(lists.into_iter())?);
@@ -458,11 +452,11 @@ impl<'a> Reader<'a> {
         Operand::SchemasByName(ids.collect())
     }
 
-    fn child(&mut self, parent: Location<'a>, json: &'a Json) -> Id {
+    fn child(&mut self, parent: Location<'a>, json: &'a Json) -> NodeKey {
         self.id(self.resolver.child(parent, json))
     }
 
-    fn id(&mut self, at: Location<'a>) -> Id {
+    fn id(&mut self, at: Location<'a>) -> NodeKey {
         *self.ids.entry(at.json).or_insert_with(|| {
             self.locations.push(at);
             self.locations.len() - 1

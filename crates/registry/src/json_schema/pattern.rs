@@ -10,41 +10,41 @@ mod parser;
 
 use get_size2::GetSize;
 
-use self::{class::Class, compiler::Instruction};
-use super::steps::{Steps, StepsExhausted};
-use crate::source::Invalid;
+use self::{class::CharClass, compiler::Instruction};
+use super::steps::{Metered, Steps, StepsExhausted};
+use crate::source::{InvalidInput, Result};
 
 #[derive(Debug, GetSize)]
-pub(super) struct Pattern {
+pub(super) struct JavaPattern {
     program: Vec<Instruction>,
-    classes: Vec<Class>,
-    /// The positions that a match remembers: those of groups that are referred to, and of loops that may be empty.
+    classes: Vec<CharClass>,
+    /// The number of positions that a match remembers: those of groups that are referred to, and of loops that may be empty.
     slot_count: usize,
     has_backreferences: bool,
 }
 
 /// Why a pattern cannot be compiled.
 #[derive(Debug)]
-struct Refusal(&'static str);
+struct BadPattern(&'static str);
 
-impl Pattern {
-    /// Takes a step for each instruction and each range of characters, which bounds its memory too.
-    pub(super) fn compile(text: &str, steps: &mut Steps) -> Result<Pattern, Invalid> {
+impl JavaPattern {
+    /// Compiles a pattern. Each instruction and each range of characters costs a step, which bounds the memory too.
+    pub(super) fn compile(text: &str, steps: &mut Steps) -> Result<Self> {
         let compiled = parser::parse(text, steps).and_then(|it| compiler::compile(it, steps));
-        compiled.map_err(|Refusal(reason)| {
-            Invalid::new(format_args!("the pattern \"{text:.200}\" {reason}"))
+        compiled.map_err(|BadPattern(reason)| {
+            InvalidInput::new(format_args!("the pattern \"{text:.200}\" {reason}"))
         })
     }
 
     /// Whether the pattern matches anywhere in the text.
-    pub(super) fn is_match(&self, text: &str, steps: &mut Steps) -> Result<bool, StepsExhausted> {
+    pub(super) fn is_match(&self, text: &str, steps: &mut Steps) -> Metered<bool> {
         matcher::is_match(self, text, steps)
     }
 }
 
-impl From<StepsExhausted> for Refusal {
+impl From<StepsExhausted> for BadPattern {
     fn from(_: StepsExhausted) -> Self {
-        Refusal("is too large with its repeats, alone or together with the other patterns")
+        Self("is too large with its repeats, alone or together with the other patterns")
     }
 }
 

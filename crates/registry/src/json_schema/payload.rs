@@ -11,12 +11,10 @@ mod rules;
 
 use get_size2::GetSize;
 
-use self::{
-    evaluation::{Evaluation, Stop},
-    rules::Rules,
-};
-use super::{graph::Graph, steps::Steps};
-use crate::{json::tape::Tape, source::Invalid};
+use self::evaluation::{PayloadCheck, CheckError};
+use self::rules::CompiledRules;
+use super::{graph::SchemaGraph, steps::Steps};
+use crate::{json::tape::JsonTape, source::{InvalidInput, Result}};
 
 /// The most values and names in a payload. A payload of 4 MB cannot have more.
 const TOKENS_MAX: usize = 2_000_000;
@@ -28,47 +26,47 @@ const STEPS_PER_BYTE: usize = 200;
 const STEPS_PER_SUBSCHEMA: usize = 20;
 const STEPS_MAX: usize = 100_000_000;
 
-/// The same for a quick check. Most payloads take less than one step a byte.
+/// The budget of a quick check. Most payloads take less than one step a byte.
 const QUICK_STEPS_MIN: usize = 2000;
 const QUICK_STEPS_PER_BYTE: usize = 4;
 
 #[derive(Debug, GetSize)]
-pub(super) struct Validator {
-    rules: Rules,
+pub(super) struct PayloadValidator {
+    rules: CompiledRules,
     /// The most subschemas that apply to one value.
     fanout: usize,
 }
 
-impl Validator {
-    /// Fails for a schema that can check no payload.
-    pub(super) fn new(graph: &Graph) -> Result<Validator, Invalid> {
-        Ok(Validator { fanout: fanout::largest(graph)?, rules: Rules::compile(graph)? })
+impl PayloadValidator {
+    /// Compiles the graph. Fails for a schema that can check no payload.
+    pub(super) fn new(graph: &SchemaGraph) -> Result<Self> {
+        Ok(Self { fanout: fanout::largest(graph)?, rules: CompiledRules::compile(graph)? })
     }
 
-    pub(super) fn validate(&self, payload: &[u8]) -> Result<(), Invalid> {
+    pub(super) fn validate(&self, payload: &[u8]) -> Result<()> {
         let steps = STEPS_MIN + STEPS_PER_BYTE * payload.len() + STEPS_PER_SUBSCHEMA * self.fanout;
         let verdict = self.validate_within(steps.min(STEPS_MAX), payload);
-        verdict.unwrap_or_else(|| Err(Invalid::new(Stop::Exhausted)))
+        verdict.unwrap_or_else(|| Err(InvalidInput::new(CheckError::Exhausted)))
     }
 
-    /// `None` if the check takes much longer than parsing the payload.
-    pub(super) fn validate_quickly(&self, payload: &[u8]) -> Option<Result<(), Invalid>> {
+    /// Checks a payload, or returns `None` if that takes much longer than parsing it.
+    pub(super) fn validate_quickly(&self, payload: &[u8]) -> Option<Result<()>> {
         self.validate_within(QUICK_STEPS_MIN + QUICK_STEPS_PER_BYTE * payload.len(), payload)
     }
 
-    fn validate_within(&self, steps: usize, payload: &[u8]) -> Option<Result<(), Invalid>> {
+    fn validate_within(&self, steps: usize, payload: &[u8]) -> Option<Result<()>> {
         let tape = match parse(payload) {
             Ok(tape) => tape,
             Err(reason) => return Some(Err(reason)),
         };
-        match Evaluation::new(&self.rules, Steps(steps)).check(0, tape.root(), None) {
+        match PayloadCheck::new(&self.rules, Steps(steps)).check(0, tape.root(), None) {
             Ok(()) => Some(Ok(())),
-            Err(Stop::Exhausted) => None,
-            Err(stop) => Some(Err(Invalid::new(stop))),
+            Err(CheckError::Exhausted) => None,
+            Err(stop) => Some(Err(InvalidInput::new(stop))),
         }
     }
 }
 
-pub(super) fn parse(payload: &[u8]) -> Result<Tape<'_>, Invalid> {
-    Tape::parse(str::from_utf8(payload).map_err(Invalid::new)?, TOKENS_MAX)
+pub(super) fn parse(payload: &[u8]) -> Result<JsonTape<'_>> {
+    JsonTape::parse(str::from_utf8(payload).map_err(InvalidInput::new)?, TOKENS_MAX)
 }

@@ -1,19 +1,19 @@
-//! Finds the target of a `$ref` among the given documents.
+//! The resolution of a `$ref` to its target among the given documents.
 
 use std::{collections::HashMap, ptr};
 
 use fluent_uri::{Uri, UriRef};
 use percent_encoding::percent_decode_str;
 
-use crate::{json::Json, source::Invalid};
+use crate::{json::Json, source::{InvalidInput, Result}};
 
-/// In bytes. Each `$ref` and `$id` is joined to a base, so a long base would cost quadratic time.
+/// The most bytes of a URI. Each `$ref` and `$id` is joined to a base, so a long base would cost quadratic time.
 const URI_SIZE_MAX: usize = 2048;
 
 /// The base of a document without an `$id`.
 const DEFAULT_BASE: &str = "json-schema:///";
 
-/// Stands in for the meta-schemas, which Confluent's registry resolves without a reference.
+/// The stand-in for the meta-schemas, which Confluent's registry resolves without a reference.
 static ANY: Json = Json::Bool(true);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +35,7 @@ pub(super) struct Location<'a> {
 }
 
 /// A document, or a subschema with an `$id` of its own.
-struct Resource<'a> {
+struct SchemaResource<'a> {
     json: &'a Json,
     base: Option<Uri<String>>,
     draft: Draft,
@@ -43,33 +43,33 @@ struct Resource<'a> {
     document: usize,
 }
 
-pub(super) struct Resolver<'a> {
+pub(super) struct RefResolver<'a> {
     /// The first one is the schema's own document.
-    resources: Vec<Resource<'a>>,
+    resources: Vec<SchemaResource<'a>>,
     by_address: HashMap<*const Json, usize>,
     by_name: HashMap<&'a str, usize>,
     by_uri: HashMap<String, usize>,
     anchors: HashMap<(usize, &'a str), &'a Json>,
-    /// The objects that pointers went through, since `Json::get` is linear.
+    /// An index of the members of each object that a pointer went through, since `Json::get` is linear.
     members: HashMap<*const Json, HashMap<&'a str, &'a Json>>,
 }
 
 impl Draft {
-    fn of(schema: &Json) -> Option<Draft> {
+    fn of(schema: &Json) -> Option<Self> {
         match meta_schema_path(schema.get("$schema")?.as_str()?)? {
-            "draft-04/schema" => Some(Draft::Four),
-            "draft-06/schema" => Some(Draft::Six),
-            "draft-07/schema" => Some(Draft::Seven),
-            "schema" => Some(Draft::Unnumbered),
-            "draft/2019-09/schema" | "draft/2020-12/schema" => Some(Draft::Modern),
+            "draft-04/schema" => Some(Self::Four),
+            "draft-06/schema" => Some(Self::Six),
+            "draft-07/schema" => Some(Self::Seven),
+            "schema" => Some(Self::Unnumbered),
+            "draft/2019-09/schema" | "draft/2020-12/schema" => Some(Self::Modern),
             _ => None,
         }
     }
 }
 
-impl<'a> Resolver<'a> {
+impl<'a> RefResolver<'a> {
     pub(super) fn new(document: &'a Json, references: &'a [(&'a str, Json)]) -> Self {
-        let mut resolver = Resolver {
+        let mut resolver = RefResolver {
             resources: Vec::new(),
             by_address: HashMap::new(),
             by_name: HashMap::new(),
@@ -96,7 +96,7 @@ impl<'a> Resolver<'a> {
         self.resources[at.resource].draft
     }
 
-    /// The draft whose formats hold at a location. Confluent's serializer chooses its validator by the root, so a reference adds no
+    /// Returns the draft whose formats hold at a location. Confluent's serializer chooses its validator by the root, so a reference adds no
     /// format to those of the root's draft.
     pub(super) fn format_draft(&self, at: Location<'a>) -> Draft {
         match [self.draft(self.root()), self.draft(at)] {
@@ -106,7 +106,7 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// The location of `json`, which lies within `parent`.
+    /// Returns the location of `json`, which lies within `parent`.
     pub(super) fn child(&self, parent: Location<'a>, json: &'a Json) -> Location<'a> {
         let own = self.by_address.get(&ptr::from_ref(json));
         let resource = own.copied().unwrap_or(parent.resource);
@@ -117,7 +117,7 @@ impl<'a> Resolver<'a> {
         &mut self,
         from: Location<'a>,
         reference: &str,
-    ) -> Result<Location<'a>, Invalid> {
+    ) -> Result<Location<'a>> {
         let (name, fragment) = reference.split_once('#').unwrap_or((reference, ""));
         let fragment = percent_decode_str(fragment).decode_utf8_lossy();
         let target = match self.resource(from.resource, name) {
@@ -128,7 +128,7 @@ impl<'a> Resolver<'a> {
             None => meta_schema_path(name).map(|_| self.child(from, &ANY)),
         };
         target.ok_or_else(|| {
-            Invalid::new(format_args!(
+            InvalidInput::new(format_args!(
                 "$ref {reference:?} leads neither into the schema nor into its references"
             ))
         })
@@ -140,7 +140,7 @@ impl<'a> Resolver<'a> {
         &mut self,
         from: Location<'a>,
         reference: &str,
-    ) -> Result<Location<'a>, Invalid> {
+    ) -> Result<Location<'a>> {
         let target = self.resolve(from, reference)?;
         let (_, name) = reference.split_once('#').unwrap_or_default();
         let outermost = self.fragment(0, name).unwrap_or(target);
@@ -171,7 +171,7 @@ impl<'a> Resolver<'a> {
     ) -> usize {
         let resource = self.resources.len();
         self.by_address.insert(json, resource);
-        self.resources.push(Resource { json, base: None, draft, document });
+        self.resources.push(SchemaResource { json, base: None, draft, document });
         self.set_base(resource, base);
         resource
     }
@@ -186,7 +186,7 @@ impl<'a> Resolver<'a> {
     /// Records the ids and anchors in a schema. Unknown keywords are searched too, because a
     /// pointer may lead into them.
     fn index(&mut self, json: &'a Json, mut resource: usize) {
-        let Resource { draft, document, .. } = self.resources[resource];
+        let SchemaResource { draft, document, .. } = self.resources[resource];
         let text = |keyword| json.get(keyword).and_then(Json::as_str);
         let id = text(if draft == Draft::Four { "id" } else { "$id" }).unwrap_or_default();
         let (name, anchor) = id.split_once('#').unwrap_or((id, ""));

@@ -1,9 +1,9 @@
 //! A sample value, with every property. It follows types, enums, formats and lower bounds. It can break other keywords, such as `pattern`.
 
-use super::graph::{Id, Subschema, Type};
-use crate::{json::Json, sample::Bounds};
+use super::graph::{NodeKey, Subschema, JsonType};
+use crate::{json::Json, sample::SampleBounds};
 
-/// The formats that an empty string does not have.
+/// A sample of each format that the empty string does not satisfy.
 const FORMATS: [(&str, &str); 11] = [
     ("date", "1970-01-01"),
     ("date-time", "1970-01-01T00:00:00Z"),
@@ -19,10 +19,10 @@ const FORMATS: [(&str, &str); 11] = [
 ];
 
 pub(super) fn of(root: Subschema<'_>) -> Option<Json> {
-    value(root, &mut Bounds::new())
+    value(root, &mut SampleBounds::new())
 }
 
-fn value(schema: Subschema<'_>, bounds: &mut Bounds<Id>) -> Option<Json> {
+fn value(schema: Subschema<'_>, bounds: &mut SampleBounds) -> Option<Json> {
     bounds.value(Some(schema.id), |bounds| {
         if let Some(text) = schema.set("const").first().or(schema.set("enum").first()) {
             return Json::parse(&bounds.text(text)?).ok();
@@ -46,8 +46,8 @@ fn value(schema: Subschema<'_>, bounds: &mut Bounds<Id>) -> Option<Json> {
     })
 }
 
-/// Null says least about a type, so it is the last choice.
-fn branch(schema: Subschema<'_>, ids: &[Id], bounds: &mut Bounds<Id>) -> Option<Json> {
+/// Returns a sample of one of the branches. Null says least about a type, so it is the last choice.
+fn branch(schema: Subschema<'_>, ids: &[NodeKey], bounds: &mut SampleBounds) -> Option<Json> {
     let mut null = None;
     for id in ids {
         match value(schema.at(*id), bounds) {
@@ -59,16 +59,16 @@ fn branch(schema: Subschema<'_>, ids: &[Id], bounds: &mut Bounds<Id>) -> Option<
     null
 }
 
-fn of_type(ty: Type, schema: Subschema<'_>, bounds: &mut Bounds<Id>) -> Option<Json> {
+fn of_type(ty: JsonType, schema: Subschema<'_>, bounds: &mut SampleBounds) -> Option<Json> {
     let count = |keyword| {
         let count = schema.scalar(keyword).and_then(Json::as_i64);
         count.and_then(|it| usize::try_from(it).ok()).unwrap_or(0)
     };
     Some(match ty {
-        Type::Null => Json::Null,
-        Type::Boolean => Json::Bool(false),
-        Type::Integer | Type::Number => Json::Number(bounds.text(&number(ty, schema).to_string())?),
-        Type::String => {
+        JsonType::Null => Json::Null,
+        JsonType::Boolean => Json::Bool(false),
+        JsonType::Integer | JsonType::Number => Json::Number(bounds.text(&number(ty, schema).to_string())?),
+        JsonType::String => {
             let format = schema.scalar("format").and_then(Json::as_str);
             bounds.spend(count("minLength"))?;
             Json::String(match FORMATS.iter().find(|it| Some(it.0) == format) {
@@ -76,13 +76,13 @@ fn of_type(ty: Type, schema: Subschema<'_>, bounds: &mut Bounds<Id>) -> Option<J
                 None => "a".repeat(count("minLength")),
             })
         }
-        Type::Array => {
+        JsonType::Array => {
             let prefix = schema.list("prefixItems").iter().map(|id| schema.at(*id));
             let rest = schema.child("items").into_iter().cycle();
             let items = prefix.chain(rest.take(count("minItems").max(1)));
             Json::Array(items.map_while(|it| value(it, bounds)).collect())
         }
-        Type::Object => {
+        JsonType::Object => {
             let mut members = Vec::new();
             for (name, id) in schema.map("properties") {
                 let name = bounds.text(name)?;
@@ -97,16 +97,16 @@ fn of_type(ty: Type, schema: Subschema<'_>, bounds: &mut Bounds<Id>) -> Option<J
     })
 }
 
-/// Zero, or else a number at the bound that excludes zero.
-fn number(ty: Type, schema: Subschema<'_>) -> f64 {
+/// Returns zero, or else a number at the bound that excludes zero.
+fn number(ty: JsonType, schema: Subschema<'_>) -> f64 {
     let bound = |keyword| schema.scalar(keyword)?.as_f64().filter(|it| it.is_finite());
     let least = bound("exclusiveMinimum").map(|it| it + 1.).or(bound("minimum"));
     let most = bound("exclusiveMaximum").map(|it| it - 1.).or(bound("maximum"));
     let number = least.unwrap_or(0.).max(0.).min(most.unwrap_or(f64::MAX));
-    if ty == Type::Integer { number.ceil() } else { number }
+    if ty == JsonType::Integer { number.ceil() } else { number }
 }
 
-/// The members of both objects, or else the first value that is not null.
+/// Returns the members of both objects, or else the first value that is not null.
 fn merged(first: Json, second: Json) -> Json {
     match (first, second) {
         (Json::Object(mut members), Json::Object(mut more)) => {

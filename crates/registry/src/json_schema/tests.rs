@@ -4,8 +4,8 @@ mod payloads;
 mod properties;
 mod verdicts;
 
-use super::{Policy, Schema};
-use crate::source::Source;
+use super::{CompatibilityPolicy, JsonSchema};
+use crate::source::SchemaSource;
 
 const MODERN: &str = "'$schema':'https://json-schema.org/draft/2020-12/schema'";
 const DRAFT_4: &str = "'$schema':'http://json-schema.org/draft-04/schema#'";
@@ -16,23 +16,23 @@ fn json(text: &str) -> String {
     text.replace('\'', "\"")
 }
 
-fn parse(text: &str, references: &[(&str, &str)]) -> Result<Schema, String> {
+fn parse(text: &str, references: &[(&str, &str)]) -> Result<JsonSchema, String> {
     let texts: Vec<_> = references.iter().map(|(_, text)| json(text)).collect();
     let sources = references.iter().zip(&texts);
-    let sources: Vec<_> = sources.map(|((name, _), text)| Source { name, text }).collect();
-    Schema::parse(&json(text), &sources).map_err(|error| error.to_string())
+    let sources: Vec<_> = sources.map(|((name, _), text)| SchemaSource { name, text }).collect();
+    JsonSchema::parse(&json(text), &sources).map_err(|error| error.to_string())
 }
 
-fn schema(text: &str) -> Schema {
+fn schema(text: &str) -> JsonSchema {
     parse(text, &[]).unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
-fn faults(writer: &Schema, reader: &Schema, policy: Policy) -> Vec<String> {
+fn faults(writer: &JsonSchema, reader: &JsonSchema, policy: CompatibilityPolicy) -> Vec<String> {
     let faults = reader.incompatibilities(writer, policy, &mut 2_000_000);
     faults.unwrap()
 }
 
-fn validate(schema: &Schema, payload: &str) -> Result<(), String> {
+fn validate(schema: &JsonSchema, payload: &str) -> Result<(), String> {
     let verdict = schema.validate(json(payload).as_bytes());
     verdict.map_err(|error| error.to_string())
 }

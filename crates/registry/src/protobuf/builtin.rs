@@ -7,12 +7,12 @@ use std::sync::{Arc, LazyLock};
 
 use prost_reflect::{DescriptorPool, FileDescriptor};
 
-use super::syntax::File;
-use super::types::Types;
+use super::syntax::ProtoFile;
+use super::types::TypeTree;
 use super::{descriptor, parse};
-use crate::source::Invalid;
+use crate::source::Result;
 
-/// The path without `.proto`, and the text after the package.
+/// The files of `google/type/`, each as its name without `.proto`, and its text after the package.
 const GOOGLE_TYPES: [(&str, &str); 17] = [
     ("calendar_period", "enum CalendarPeriod { CALENDAR_PERIOD_UNSPECIFIED = 0; DAY = 1; WEEK = 2; FORTNIGHT = 3; MONTH = 4; QUARTER = 5; HALF = 6; YEAR = 7; }"),
     ("color", "import 'google/protobuf/wrappers.proto';
@@ -53,7 +53,7 @@ const GOOGLE_TYPES: [(&str, &str); 17] = [
     ("timeofday", "message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }"),
 ];
 
-/// The path, and the text after the syntax.
+/// Confluent's files, each as its path, and its text after the syntax.
 const CONFLUENT: [(&str, &str); 4] = [
     (
         "confluent/meta.proto",
@@ -74,7 +74,7 @@ const CONFLUENT: [(&str, &str); 4] = [
         "confluent/type/variant.proto",
         "package confluent.type; message Variant { bytes metadata = 1; bytes value = 2; }",
     ),
-    // The path in the generated code of Confluent's clients for Python and Go.
+    // The generated code of Confluent's clients for Python and Go imports this path.
     ("confluent/types/decimal.proto", "import public 'confluent/type/decimal.proto';"),
 ];
 
@@ -108,11 +108,11 @@ const EDITIONS: &str = "
       EDITION_99998_TEST_ONLY = 99998; EDITION_99999_TEST_ONLY = 99999; EDITION_MAX = 0x7FFFFFFF;
     }";
 
-pub(super) fn file(path: &str) -> Option<Arc<File>> {
-    static FILES: LazyLock<HashMap<String, Arc<File>>> = LazyLock::new(|| {
+pub(super) fn file(path: &str) -> Option<Arc<ProtoFile>> {
+    static FILES: LazyLock<HashMap<String, Arc<ProtoFile>>> = LazyLock::new(|| {
         let pool = DescriptorPool::global();
         let of_library =
-            pool.files().map(|it| (it.name().to_owned(), compiled(&it, Some(&Types::default()))));
+            pool.files().map(|it| (it.name().to_owned(), compiled(&it, Some(&TypeTree::default()))));
         let google = GOOGLE_TYPES.map(|(name, text)| {
             (format!("google/type/{name}.proto"), format!("package google.type; {text}"))
         });
@@ -121,7 +121,7 @@ pub(super) fn file(path: &str) -> Option<Arc<File>> {
             .into_iter()
             .chain(confluent)
             .map(|(path, text)| (path, parse::file(&format!("syntax = 'proto3'; {text}"))));
-        // A test imports each of them.
+        // A file that does not parse would be dropped, so a test imports each of them.
         of_library
             .chain(written)
             .filter_map(|(path, file)| Some((path, Arc::new(file.ok()?))))
@@ -130,17 +130,17 @@ pub(super) fn file(path: &str) -> Option<Arc<File>> {
     FILES.get(path).cloned()
 }
 
-/// The types of `descriptor.proto`, which define the options that need no import.
-pub(super) fn standard_options() -> &'static Types {
-    static TYPES: LazyLock<Option<Types>> = LazyLock::new(|| {
+/// Returns the types of `descriptor.proto`, which define the options that need no import.
+pub(super) fn standard_options() -> &'static TypeTree {
+    static TYPES: LazyLock<Option<TypeTree>> = LazyLock::new(|| {
         let file = DescriptorPool::global().get_file_by_name(DESCRIPTOR)?;
-        Types::link(&[&compiled(&file, None).ok()?]).ok()
+        TypeTree::link(&[&compiled(&file, None).ok()?]).ok()
     });
     TYPES.as_ref().expect("prost-reflect has a valid descriptor.proto")
 }
 
-/// `types` is as for [`descriptor::decode`].
-fn compiled(original: &FileDescriptor, types: Option<&Types>) -> Result<File, Invalid> {
+/// Converts a file that is compiled into `prost-reflect`. `types` is as for [`descriptor::decode`].
+fn compiled(original: &FileDescriptor, types: Option<&TypeTree>) -> Result<ProtoFile> {
     let mut file = descriptor::decode(&original.encode_to_vec(), types)?;
     if original.name() == DESCRIPTOR {
         let newer = parse::file(EDITIONS)?.top;

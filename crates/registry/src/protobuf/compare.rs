@@ -5,22 +5,22 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fmt::Display;
 
-use super::Schema;
+use super::ProtobufSchema;
 use super::syntax::{Label, Scalar};
-use super::types::{Field, Id, Kind, Presence, Role, Scope, Types};
+use super::types::{LinkedField, ScopeId, FieldKind, Presence, ScopeRole, TypeScope, TypeTree};
 use super::wire::WireType;
-use crate::source::Invalid;
+use crate::source::{self, InvalidInput, Result};
 
 const MESSAGES_MAX: usize = 100;
 
 pub(super) fn schemas(
-    reader: &Schema,
-    writer: &Schema,
+    reader: &ProtobufSchema,
+    writer: &ProtobufSchema,
     steps: &mut u64,
-) -> Result<Vec<String>, Invalid> {
+) -> Result<Vec<String>> {
     let reader = &reader.types;
     let writer = &writer.types;
-    let mut comparison = Comparison {
+    let mut comparison = ProtoComparison {
         reader,
         writer,
         seen: HashSet::new(),
@@ -28,17 +28,17 @@ pub(super) fn schemas(
         found: Vec::new(),
     };
     if reader[reader.package()].name != writer[writer.package()].name {
-        comparison.report(Change::Package, "");
+        comparison.report(ProtoChange::Package, "");
     }
     for old in writer.own_messages() {
         spend(steps, 1 + writer[old].name.len() / 8)?;
         let name = writer.local_name(old);
         match reader
             .descend(reader.package(), name)
-            .filter(|&new| reader[new].role == Role::Message)
+            .filter(|&new| reader[new].role == ScopeRole::Message)
         {
             Some(new) => comparison.schedule(new, old),
-            None => comparison.report(Change::MessageRemoved, name.replace('.', "/")),
+            None => comparison.report(ProtoChange::MessageRemoved, name.replace('.', "/")),
         }
     }
     while let Some((new, old)) = comparison.pending.pop_front() {
@@ -52,23 +52,22 @@ pub(super) fn schemas(
     Ok(comparison.found)
 }
 
-fn spend(steps: &mut u64, count: usize) -> Result<(), Invalid> {
-    let left = steps.checked_sub(count as u64);
-    *steps = left.unwrap_or(0);
-    left.map(drop).ok_or_else(|| Invalid::new("the schemas are too complex to compare"))
+fn spend(steps: &mut u64, count: usize) -> Result<()> {
+    source::spend(steps, count)
+        .ok_or_else(|| InvalidInput::new("the schemas are too complex to compare"))
 }
 
-/// "New" is the reader's side, "old" the writer's.
-struct Comparison<'a> {
-    reader: &'a Types,
-    writer: &'a Types,
-    seen: HashSet<(Id, Id)>,
-    pending: VecDeque<(Id, Id)>,
+/// The state of a comparison. In its code, "new" is the reader's side, and "old" the writer's.
+struct ProtoComparison<'a> {
+    reader: &'a TypeTree,
+    writer: &'a TypeTree,
+    seen: HashSet<(ScopeId, ScopeId)>,
+    pending: VecDeque<(ScopeId, ScopeId)>,
     found: Vec<String>,
 }
 
 #[derive(Clone, Copy)]
-enum Change {
+enum ProtoChange {
     Package,
     MessageRemoved,
     Kind,
@@ -82,61 +81,61 @@ enum Change {
     MovedToExistingOneof,
 }
 
-impl Comparison<'_> {
-    fn schedule(&mut self, new: Id, old: Id) {
+impl ProtoComparison<'_> {
+    fn schedule(&mut self, new: ScopeId, old: ScopeId) {
         if self.seen.insert((new, old)) {
             self.pending.push_back((new, old));
         }
     }
 
-    fn fields(&mut self, new: &Scope, old: &Scope, path: &str) {
-        let is_required = |it: &Field| matches!(it.presence, Presence::Required(_));
+    fn fields(&mut self, new: &TypeScope, old: &TypeScope, path: &str) {
+        let is_required = |it: &LinkedField| matches!(it.presence, Presence::Required(_));
         for field in members(old) {
             let change = match member(new, field.number) {
                 Some(read) => self.field(read, field),
-                None => is_required(field).then_some(Change::RequiredRemoved),
+                None => is_required(field).then_some(ProtoChange::RequiredRemoved),
             };
             if let Some(change) = change {
                 self.report(change, format_args!("{path}/{}", field.number));
             }
         }
         for field in members(new).filter(|it| is_required(it) && member(old, it.number).is_none()) {
-            self.report(Change::RequiredAdded, format_args!("{path}/{}", field.number));
+            self.report(ProtoChange::RequiredAdded, format_args!("{path}/{}", field.number));
         }
     }
 
-    fn field(&mut self, new: &Field, old: &Field) -> Option<Change> {
+    fn field(&mut self, new: &LinkedField, old: &LinkedField) -> Option<ProtoChange> {
         match (class(new.kind), class(old.kind)) {
-            (Kind::Scalar(read), Kind::Scalar(written)) if read != written => {
-                Some(Change::ScalarKind)
+            (FieldKind::Scalar(read), FieldKind::Scalar(written)) if read != written => {
+                Some(ProtoChange::ScalarKind)
             }
-            (Kind::Scalar(_), Kind::Scalar(_)) => {
+            (FieldKind::Scalar(_), FieldKind::Scalar(_)) => {
                 // Confluent compares labels only if both fields have one, so it lets `int32` become `repeated int32`.
                 let differ = label(new).zip(label(old)).is_some_and(|(a, b)| a != b);
-                (differ && WireType::of(new.kind).is_number()).then_some(Change::NumericLabel)
+                (differ && WireType::of(new.kind).is_number()).then_some(ProtoChange::NumericLabel)
             }
-            (Kind::Message(read), Kind::Message(written))
-            | (Kind::Group(read), Kind::Group(written)) => {
+            (FieldKind::Message(read), FieldKind::Message(written))
+            | (FieldKind::Group(read), FieldKind::Group(written)) => {
                 let new = &self.reader[read];
                 let old = &self.writer[written];
                 if new.role != old.role {
-                    return Some(Change::Kind);
+                    return Some(ProtoChange::Kind);
                 }
                 // An entry message is named after its field, which may be renamed.
-                if new.role != Role::MapEntry
+                if new.role != ScopeRole::MapEntry
                     && self.reader.local_name(read) != self.writer.local_name(written)
                 {
-                    return Some(Change::NamedType);
+                    return Some(ProtoChange::NamedType);
                 }
                 self.schedule(read, written);
                 None
             }
-            _ => Some(Change::Kind),
+            _ => Some(ProtoChange::Kind),
         }
     }
 
-    /// A reader keeps only one field of a oneof, so it must not join fields that a writer could set together.
-    fn oneofs(&mut self, new: &Scope, old: &Scope, path: &str) {
+    /// Compares the oneofs. A reader keeps only one field of each, so it must not join fields that a writer could set together.
+    fn oneofs(&mut self, new: &TypeScope, old: &TypeScope, path: &str) {
         // For each oneof of the reader: how many of its fields the writer has outside of oneofs, and inside.
         let mut origins = vec![(0, 0); new.oneofs.len()];
         for field in members(new) {
@@ -149,9 +148,9 @@ impl Comparison<'_> {
         }
         for (name, origin) in new.oneofs.iter().zip(origins) {
             match origin {
-                (2.., _) => self.report(Change::SeveralMovedToOneof, format_args!("{path}/{name}")),
+                (2.., _) => self.report(ProtoChange::SeveralMovedToOneof, format_args!("{path}/{name}")),
                 (1, 1..) => {
-                    self.report(Change::MovedToExistingOneof, format_args!("{path}/{name}"))
+                    self.report(ProtoChange::MovedToExistingOneof, format_args!("{path}/{name}"))
                 }
                 _ => {}
             }
@@ -163,60 +162,60 @@ impl Comparison<'_> {
                 && member(new, field.number).is_none_or(|it| it.presence != Presence::Oneof(kept))
             {
                 self.report(
-                    Change::OneofFieldRemoved,
+                    ProtoChange::OneofFieldRemoved,
                     format_args!("{path}/{}/{}", old.oneofs[index], field.number),
                 );
             }
         }
     }
 
-    fn report(&mut self, change: Change, path: impl Display) {
+    fn report(&mut self, change: ProtoChange, path: impl Display) {
         let (code, subject, predicate) = match change {
-            Change::Package => (
+            ProtoChange::Package => (
                 "PACKAGE_CHANGED",
                 "The package",
                 "differs between the reader's schema and the writer's",
             ),
-            Change::MessageRemoved => {
+            ProtoChange::MessageRemoved => {
                 ("MESSAGE_REMOVED", "The message", "is missing in the reader's schema")
             }
-            Change::Kind => (
+            ProtoChange::Kind => (
                 "FIELD_KIND_CHANGED",
                 "The field",
                 "has another kind of type in the reader's schema",
             ),
-            Change::ScalarKind => (
+            ProtoChange::ScalarKind => (
                 "FIELD_SCALAR_KIND_CHANGED",
                 "The field",
                 "has a scalar type of another encoding in the reader's schema",
             ),
-            Change::NamedType => (
+            ProtoChange::NamedType => (
                 "FIELD_NAMED_TYPE_CHANGED",
                 "The field",
                 "has another message type in the reader's schema",
             ),
-            Change::NumericLabel => (
+            ProtoChange::NumericLabel => (
                 "FIELD_NUMERIC_LABEL_CHANGED",
                 "The numeric field",
                 "is repeated in only one of the schemas",
             ),
-            Change::RequiredAdded => {
+            ProtoChange::RequiredAdded => {
                 ("REQUIRED_FIELD_ADDED", "The required field", "is missing in the writer's schema")
             }
-            Change::RequiredRemoved => (
+            ProtoChange::RequiredRemoved => (
                 "REQUIRED_FIELD_REMOVED",
                 "The required field",
                 "is missing in the reader's schema",
             ),
-            Change::OneofFieldRemoved => {
+            ProtoChange::OneofFieldRemoved => {
                 ("ONEOF_FIELD_REMOVED", "The field", "is missing in the reader's oneof")
             }
-            Change::SeveralMovedToOneof => (
+            ProtoChange::SeveralMovedToOneof => (
                 "MULTIPLE_FIELDS_MOVED_TO_ONEOF",
                 "The oneof",
                 "joins several fields that the writer's schema has outside of it",
             ),
-            Change::MovedToExistingOneof => (
+            ProtoChange::MovedToExistingOneof => (
                 "FIELD_MOVED_TO_EXISTING_ONEOF",
                 "The oneof",
                 "gains a field that the writer's schema has outside of it",
@@ -230,17 +229,17 @@ impl Comparison<'_> {
     }
 }
 
-/// The fields that the comparison sees: no extensions, and one field for each number.
-fn members(message: &Scope) -> impl Iterator<Item = &Field> {
+/// Returns the fields that the comparison sees: no extensions, and one field for each number.
+fn members(message: &TypeScope) -> impl Iterator<Item = &LinkedField> {
     let firsts = message.fields.chunk_by(|a, b| a.number == b.number).map(|same| &same[0]);
     firsts.filter(|it| !it.is_extension)
 }
 
-fn member(message: &Scope, number: i32) -> Option<&Field> {
+fn member(message: &TypeScope, number: i32) -> Option<&LinkedField> {
     message.field(number).filter(|it| !it.is_extension)
 }
 
-fn label(field: &Field) -> Option<Label> {
+fn label(field: &LinkedField) -> Option<Label> {
     match field.presence {
         Presence::Implicit | Presence::Oneof(_) => None,
         Presence::Optional => Some(Label::Optional),
@@ -249,17 +248,17 @@ fn label(field: &Field) -> Option<Label> {
     }
 }
 
-/// One type stands for all that read each other's values.
-fn class(kind: Kind) -> Kind {
-    Kind::Scalar(match kind {
-        Kind::Enum(_)
-        | Kind::Scalar(Scalar::Int64 | Scalar::Uint32 | Scalar::Uint64 | Scalar::Bool) => {
+/// Returns the type that stands for all types that can read the values of `kind`.
+fn class(kind: FieldKind) -> FieldKind {
+    FieldKind::Scalar(match kind {
+        FieldKind::Enum(_)
+        | FieldKind::Scalar(Scalar::Int64 | Scalar::Uint32 | Scalar::Uint64 | Scalar::Bool) => {
             Scalar::Int32
         }
-        Kind::Scalar(Scalar::Sint64) => Scalar::Sint32,
-        Kind::Scalar(Scalar::Sfixed32) => Scalar::Fixed32,
-        Kind::Scalar(Scalar::Sfixed64) => Scalar::Fixed64,
-        Kind::Scalar(Scalar::Bytes) => Scalar::String,
+        FieldKind::Scalar(Scalar::Sint64) => Scalar::Sint32,
+        FieldKind::Scalar(Scalar::Sfixed32) => Scalar::Fixed32,
+        FieldKind::Scalar(Scalar::Sfixed64) => Scalar::Fixed64,
+        FieldKind::Scalar(Scalar::Bytes) => Scalar::String,
         _ => return kind,
     })
 }

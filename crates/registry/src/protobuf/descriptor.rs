@@ -64,7 +64,7 @@ struct MessageProto {
     visibility: i32,
 }
 
-/// `end` belongs to the range in an enum, but not in a message.
+/// A range of numbers. `end` belongs to it in an enum, but not in a message.
 #[derive(prost::Message)]
 struct RangeProto {
     #[prost(int32, optional, tag = "1")]

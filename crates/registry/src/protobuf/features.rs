@@ -1,10 +1,10 @@
 //! The features of Protobuf's editions that decide which payloads are valid. In proto2 and proto3 the syntax decides them.
 
-use super::syntax::{File, Key, Label, Setting, Syntax, Value};
+use super::syntax::{ProtoFile, OptionKey, Label, OptionDecl, ProtoSyntax, OptionValue};
 
 /// The features that hold for a declaration: its own, or else those of the declarations around it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Features {
+pub(super) struct FeatureSet {
     /// The label that a field without one has. `None` is implicit presence.
     pub label: Option<Label>,
     /// Whether a message is encoded as a group.
@@ -14,9 +14,9 @@ pub(super) struct Features {
     is_edition: bool,
 }
 
-impl Features {
-    pub(super) fn of(file: &File) -> Self {
-        let is_edition = Syntax::edition(file.syntax).is_some();
+impl FeatureSet {
+    pub(super) fn of(file: &ProtoFile) -> Self {
+        let is_edition = ProtoSyntax::edition(file.syntax).is_some();
         let defaults = Self {
             label: is_edition.then_some(Label::Optional),
             is_delimited: false,
@@ -26,14 +26,14 @@ impl Features {
         defaults.with(&file.top.options)
     }
 
-    /// The features of a declaration within this one.
-    pub(super) fn with(mut self, options: &[Setting]) -> Self {
-        let is_features = |key: &Key| matches!(key, Key::Field(name) if name == "features");
+    /// Returns the features of a declaration within this one, which has these options.
+    pub(super) fn with(mut self, options: &[OptionDecl]) -> Self {
+        let is_features = |key: &OptionKey| matches!(key, OptionKey::Field(name) if name == "features");
         for option in options {
             match (&option.path[..], &option.value) {
                 _ if !self.is_edition || !is_features(&option.path[0]) => {}
                 ([_, key], value) => self.set(key, value),
-                ([_], Value::Message(entries)) => {
+                ([_], OptionValue::Message(entries)) => {
                     entries.iter().for_each(|it| self.set(&it.0, &it.1))
                 }
                 _ => {}
@@ -42,8 +42,8 @@ impl Features {
         self
     }
 
-    fn set(&mut self, key: &Key, value: &Value) {
-        let (Key::Field(name), Value::Word(word)) = (key, value) else {
+    fn set(&mut self, key: &OptionKey, value: &OptionValue) {
+        let (OptionKey::Field(name), OptionValue::Word(word)) = (key, value) else {
             return;
         };
         match (name.as_str(), word.as_str()) {

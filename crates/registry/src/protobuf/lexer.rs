@@ -3,23 +3,23 @@
 use std::fmt::Display;
 
 use super::syntax::{NAME_SIZE_MAX, integer, is_identifier};
-use crate::source::Invalid;
+use crate::source::{InvalidInput, Result};
 
 /// A position in the text, always at the start of a token or at the end.
 #[derive(Clone, Copy)]
-pub(super) struct Lexer<'a> {
+pub(super) struct ProtoLexer<'a> {
     text: &'a str,
     rest: &'a str,
 }
 
-impl<'a> Lexer<'a> {
+impl<'a> ProtoLexer<'a> {
     pub(super) fn new(text: &'a str) -> Self {
         let mut lexer = Self { text, rest: text.trim_start_matches('\u{feff}') };
         lexer.advance(0);
         lexer
     }
 
-    /// The next run of letters, digits and underscores, or else the next character. Empty at the end.
+    /// Returns the next run of letters, digits and underscores, or else the next character. It is empty at the end.
     pub(super) fn peek(&self) -> &'a str {
         let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
         match self.rest.bytes().take_while(is_word).count() {
@@ -28,7 +28,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// The token after the next.
+    /// Returns the token after the next one.
     pub(super) fn peek_second(mut self) -> &'a str {
         self.advance(self.peek().len());
         self.peek()
@@ -42,11 +42,11 @@ impl<'a> Lexer<'a> {
         is_next
     }
 
-    pub(super) fn expect(&mut self, token: &str) -> Result<(), Invalid> {
+    pub(super) fn expect(&mut self, token: &str) -> Result<()> {
         if self.accept(token) { Ok(()) } else { Err(self.expected(format_args!("'{token}'"))) }
     }
 
-    pub(super) fn identifier(&mut self) -> Result<String, Invalid> {
+    pub(super) fn identifier(&mut self) -> Result<String> {
         let word = self.peek();
         if !is_identifier(word) {
             return Err(self.expected("a name"));
@@ -55,8 +55,8 @@ impl<'a> Lexer<'a> {
         self.bounded(word.to_owned())
     }
 
-    /// Identifiers joined by dots, perhaps after a dot.
-    pub(super) fn name(&mut self) -> Result<String, Invalid> {
+    /// Reads identifiers that are joined by dots, perhaps after a leading dot.
+    pub(super) fn name(&mut self) -> Result<String> {
         let root = if self.accept(".") { "." } else { "" };
         let mut name = self.identifier()?;
         while self.accept(".") {
@@ -66,14 +66,14 @@ impl<'a> Lexer<'a> {
         Ok(root.to_owned() + &self.bounded(name)?)
     }
 
-    pub(super) fn integer(&mut self) -> Result<i32, Invalid> {
+    pub(super) fn integer(&mut self) -> Result<i32> {
         let start = *self;
         let number = self.word().ok().and_then(|word| i32::try_from(integer(&word)?).ok());
         number.ok_or_else(|| start.expected("a 32-bit integer"))
     }
 
-    /// A number or an identifier, with its minus sign.
-    pub(super) fn word(&mut self) -> Result<String, Invalid> {
+    /// Reads a number or an identifier, with its minus sign.
+    pub(super) fn word(&mut self) -> Result<String> {
         let sign = if self.accept("-") { "-" } else { "" };
         if is_identifier(self.peek()) {
             return Ok(sign.to_owned() + &self.identifier()?);
@@ -98,8 +98,8 @@ impl<'a> Lexer<'a> {
         self.rest.starts_with(['"', '\''])
     }
 
-    /// Adjacent literals are one.
-    pub(super) fn bytes(&mut self) -> Result<Vec<u8>, Invalid> {
+    /// Reads a string literal. Adjacent literals are joined.
+    pub(super) fn bytes(&mut self) -> Result<Vec<u8>> {
         if !self.is_at_string() {
             return Err(self.expected("a string"));
         }
@@ -113,25 +113,25 @@ impl<'a> Lexer<'a> {
         Ok(value)
     }
 
-    pub(super) fn string(&mut self) -> Result<String, Invalid> {
+    pub(super) fn string(&mut self) -> Result<String> {
         String::from_utf8(self.bytes()?).map_err(|_| self.error("the string is not UTF-8"))
     }
 
-    pub(super) fn expected(&self, what: impl Display) -> Invalid {
+    pub(super) fn expected(&self, what: impl Display) -> InvalidInput {
         match self.peek() {
             "" => self.error(format_args!("expected {what}, but the text ends")),
             found => self.error(format_args!("expected {what}, but found '{found}'")),
         }
     }
 
-    pub(super) fn error(&self, reason: impl Display) -> Invalid {
+    pub(super) fn error(&self, reason: impl Display) -> InvalidInput {
         let before = &self.text[..self.text.len() - self.rest.len()];
         let line = 1 + before.matches('\n').count();
         let column = 1 + before.chars().rev().take_while(|it| *it != '\n').count();
-        Invalid::new(format_args!("line {line}, column {column}: {reason}"))
+        InvalidInput::new(format_args!("line {line}, column {column}: {reason}"))
     }
 
-    fn bounded(&self, name: String) -> Result<String, Invalid> {
+    fn bounded(&self, name: String) -> Result<String> {
         if NAME_SIZE_MAX < name.len() {
             return Err(self.error(format_args!("a name is longer than {NAME_SIZE_MAX} bytes")));
         }

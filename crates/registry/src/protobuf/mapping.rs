@@ -9,19 +9,17 @@ use prost_reflect::{
 };
 
 use super::descriptor;
-use super::syntax::File;
-use super::types::Types;
+use super::syntax::ProtoFile;
+use super::types::TypeTree;
 use super::validate::{DEPTH_MAX, TOO_DEEP};
-use crate::{
-    json::output::{Style, Text},
-    source::Invalid,
-};
+use crate::json::output::{JsonStyle, BoundedText};
+use crate::source::{InvalidInput, Result};
 
-/// Default values are left out of a payload whose messages declare more fields in all. An empty message takes two bytes.
+/// Default values are left out if a payload's messages declare more fields than this in all. An empty message takes two bytes.
 const DECLARED_MAX: usize = 100_000;
 
-pub(super) fn pool(files: &[Arc<File>], types: &Types) -> Result<DescriptorPool, Invalid> {
-    // A `FileDescriptorSet`, whose field 1 has the files.
+pub(super) fn pool(files: &[Arc<ProtoFile>], types: &TypeTree) -> Result<DescriptorPool> {
+    // This encodes a `FileDescriptorSet`, whose field 1 has the files.
     let mut set = Vec::new();
     for (index, file) in files.iter().enumerate() {
         // The library wants each used file imported and each import present. Indexes as paths cannot collide.
@@ -34,37 +32,37 @@ pub(super) fn pool(files: &[Arc<File>], types: &Types) -> Result<DescriptorPool,
         prost::encoding::message::encode(1, &file, &mut set);
     }
     DescriptorPool::decode(&set[..])
-        .map_err(|error| Invalid::new(format_args!("the schema has no JSON mapping: {error}")))
+        .map_err(|error| InvalidInput::new(format_args!("the schema has no JSON mapping: {error}")))
 }
 
 pub(super) fn to_json(
     descriptor: MessageDescriptor,
     payload: &[u8],
-    style: Style,
-) -> Result<String, Invalid> {
-    let message = DynamicMessage::decode(descriptor, payload).map_err(Invalid::new)?;
-    let has_defaults = declared_fields(&message, 1)? <= DECLARED_MAX && style == Style::Readable;
-    let mut text = Text::of(payload);
+    style: JsonStyle,
+) -> Result<String> {
+    let message = DynamicMessage::decode(descriptor, payload).map_err(InvalidInput::new)?;
+    let has_defaults = declared_fields(&message, 1)? <= DECLARED_MAX && style == JsonStyle::Readable;
+    let mut text = BoundedText::of(payload);
     let options = SerializeOptions::new().skip_default_fields(!has_defaults);
     let written =
         message.serialize_with_options(&mut serde_json::Serializer::new(&mut text), &options);
-    written.map_err(Invalid::new)?;
+    written.map_err(InvalidInput::new)?;
     text.finish()
 }
 
-pub(super) fn from_json(descriptor: MessageDescriptor, json: &str) -> Result<Vec<u8>, Invalid> {
+pub(super) fn from_json(descriptor: MessageDescriptor, json: &str) -> Result<Vec<u8>> {
     // `serde_json` bounds the nesting.
     let mut input = serde_json::Deserializer::from_str(json);
-    let message = DynamicMessage::deserialize(descriptor, &mut input).map_err(Invalid::new)?;
-    input.end().map_err(Invalid::new)?;
+    let message = DynamicMessage::deserialize(descriptor, &mut input).map_err(InvalidInput::new)?;
+    input.end().map_err(InvalidInput::new)?;
     Ok(message.encode_to_vec())
 }
 
 /// Counts the fields that the message and those in it declare. Fails if they nest too deeply: the library unpacks each `Any` with a fresh
 /// limit, so a chain of them would overflow the stack.
-fn declared_fields(message: &DynamicMessage, depth: usize) -> Result<usize, Invalid> {
+fn declared_fields(message: &DynamicMessage, depth: usize) -> Result<usize> {
     if DEPTH_MAX < depth {
-        return Err(Invalid::new(TOO_DEEP));
+        return Err(InvalidInput::new(TOO_DEEP));
     }
     if let Some(packed) = unpack(message)? {
         return declared_fields(&packed, depth + 1);
@@ -75,7 +73,7 @@ fn declared_fields(message: &DynamicMessage, depth: usize) -> Result<usize, Inva
     Ok(within? + message.descriptor().fields().len())
 }
 
-fn declared_within(value: &Value, depth: usize) -> Result<usize, Invalid> {
+fn declared_within(value: &Value, depth: usize) -> Result<usize> {
     match value {
         Value::Message(message) => declared_fields(message, depth + 1),
         Value::List(values) => values.iter().map(|it| declared_within(it, depth)).sum(),
@@ -84,17 +82,17 @@ fn declared_within(value: &Value, depth: usize) -> Result<usize, Invalid> {
     }
 }
 
-/// The content of an `Any`. None for another message.
-fn unpack(message: &DynamicMessage) -> Result<Option<DynamicMessage>, Invalid> {
+/// Returns the content of an `Any`, or `None` for another message.
+fn unpack(message: &DynamicMessage) -> Result<Option<DynamicMessage>> {
     let descriptor = message.descriptor();
     if descriptor.full_name() != "google.protobuf.Any" {
         return Ok(None);
     }
-    let any: prost_types::Any = message.transcode_to().map_err(Invalid::new)?;
+    let any: prost_types::Any = message.transcode_to().map_err(InvalidInput::new)?;
     let name = any.type_url.rsplit('/').next().unwrap_or_default();
     let content = descriptor.parent_pool().get_message_by_name(name);
     let content = content.ok_or_else(|| {
-        Invalid::new(format_args!("an Any holds '{name}', which the schema lacks"))
+        InvalidInput::new(format_args!("an Any holds '{name}', which the schema lacks"))
     })?;
-    DynamicMessage::decode(content, Bytes::from(any.value)).map(Some).map_err(Invalid::new)
+    DynamicMessage::decode(content, Bytes::from(any.value)).map(Some).map_err(InvalidInput::new)
 }

@@ -4,13 +4,13 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use super::builtin;
-use super::syntax::{Key, NAME_SIZE_MAX, NESTING_MAX, Scalar, Setting, Value, integer};
-use super::types::{Field, Id, Kind, Presence, Role, Types};
+use super::syntax::{OptionKey, NAME_SIZE_MAX, NESTING_MAX, Scalar, OptionDecl, OptionValue, integer};
+use super::types::{LinkedField, ScopeId, FieldKind, Presence, ScopeRole, TypeTree};
 use super::wire::{self, Datum, Malformed, WireType};
 
-/// The declaration that has the options.
+/// The kind of declaration that has the options.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Target {
+pub(super) enum OptionTarget {
     File,
     Message,
     Field,
@@ -21,6 +21,7 @@ pub(super) enum Target {
     Method,
 }
 
+/// Why an option cannot be encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Misfit {
     /// No import defines the option, or a field in its value.
@@ -28,18 +29,21 @@ pub(super) enum Misfit {
     WrongType,
 }
 
+type Encoded<T = Vec<u8>> = Result<T, Misfit>;
+type Decoded<T> = Result<T, Malformed>;
+
 /// The field `uninterpreted_option`, which only a compiler sets.
 const UNINTERPRETED: i32 = 999;
-/// How many bytes of names one encoded byte may become. A packed value takes one byte, and its text repeats up to two names.
+/// The most bytes of names that one encoded byte may become. A packed value takes one byte, and its text repeats up to two names.
 const EXPANSION_MAX: usize = 32;
 
-impl Target {
+impl OptionTarget {
     fn message_name(self) -> String {
         format!("google.protobuf.{self:?}Options")
     }
 
     /// Whether a standard option may have extensions from `types`, as `features.(pb.java)` is one.
-    fn is_extensible(self, types: &Types, option: &str) -> bool {
+    fn is_extensible(self, types: &TypeTree, option: &str) -> bool {
         let message = || types.by_full_name(&self.message_name());
         option == "features" && message().is_some_and(|it| types[it].field_named(option).is_some())
     }
@@ -47,15 +51,15 @@ impl Target {
 
 /// Returns the message, and the options that are not in it: unknown ones, and those with a value of the wrong type.
 pub(super) fn encode(
-    types: &Types,
-    scope: Id,
-    target: Target,
-    options: &[Setting],
-) -> (Vec<u8>, Vec<Setting>) {
+    types: &TypeTree,
+    scope: ScopeId,
+    target: OptionTarget,
+    options: &[OptionDecl],
+) -> (Vec<u8>, Vec<OptionDecl>) {
     let mut bytes = Vec::new();
     let mut others = Vec::new();
     for option in options {
-        match Encoder::option(types, scope, target, option) {
+        match OptionEncoder::option(types, scope, target, option) {
             Ok(field) => bytes.extend(field),
             Err(_) => others.push(option.clone()),
         }
@@ -63,68 +67,68 @@ pub(super) fn encode(
     (bytes, others)
 }
 
-/// Why an option is not in the message, if it is not.
-pub(super) fn misfit(types: &Types, scope: Id, target: Target, option: &Setting) -> Option<Misfit> {
-    Encoder::option(types, scope, target, option).err()
+/// Returns why an option cannot be encoded, or `None` if it can.
+pub(super) fn misfit(types: &TypeTree, scope: ScopeId, target: OptionTarget, option: &OptionDecl) -> Option<Misfit> {
+    OptionEncoder::option(types, scope, target, option).err()
 }
 
-/// Each value has one spelling, whichever way it was encoded. Extensions that `types` lacks are skipped.
+/// Decodes options, with one spelling for each value, however it was encoded. Extensions that `types` lacks are skipped.
 pub(super) fn decode(
-    types: &Types,
-    target: Target,
+    types: &TypeTree,
+    target: OptionTarget,
     bytes: &[u8],
-) -> Result<Vec<Setting>, Malformed> {
+) -> Decoded<Vec<OptionDecl>> {
     let mut options = Vec::new();
     if bytes.is_empty() {
         return Ok(options);
     }
     let budget = Cell::new(EXPANSION_MAX * bytes.len() + 2 * NAME_SIZE_MAX);
-    let is_custom = |field: &Field| field.is_extension || target.is_extensible(types, &field.name);
+    let is_custom = |field: &LinkedField| field.is_extension || target.is_extensible(types, &field.name);
     for (types, are_custom) in [(builtin::standard_options(), false), (types, true)] {
         let Some(message) = types.by_full_name(&target.message_name()) else {
             continue;
         };
-        let decoder = Decoder { types, budget: &budget };
+        let decoder = OptionDecoder { types, budget: &budget };
         let is_wanted =
-            |field: &Field| is_custom(field) == are_custom && field.number != UNINTERPRETED;
+            |field: &LinkedField| is_custom(field) == are_custom && field.number != UNINTERPRETED;
         for (key, values) in decoder.entries(message, bytes, 0, &is_wanted)? {
             options
-                .extend(values.into_iter().map(|value| Setting { path: vec![key.clone()], value }));
+                .extend(values.into_iter().map(|value| OptionDecl { path: vec![key.clone()], value }));
         }
     }
     Ok(options)
 }
 
-/// The one spelling of a number of this type: `16` for `0x10`, `1` for `1.0`.
+/// Returns the canonical spelling of a number of this type: `16` for `0x10`, `1` for `1.0`.
 pub(super) fn respelled(scalar: Scalar, word: &str) -> Option<String> {
     Some(word_of(scalar, bits_of(scalar, word)?))
 }
 
-struct Encoder<'a> {
-    types: &'a Types,
-    /// Where the names of extensions are resolved.
-    scope: Id,
+struct OptionEncoder<'a> {
+    types: &'a TypeTree,
+    /// The scope in which the names of extensions are resolved.
+    scope: ScopeId,
 }
 
-impl Encoder<'_> {
+impl OptionEncoder<'_> {
     fn option(
-        types: &Types,
-        scope: Id,
-        target: Target,
-        option: &Setting,
-    ) -> Result<Vec<u8>, Misfit> {
+        types: &TypeTree,
+        scope: ScopeId,
+        target: OptionTarget,
+        option: &OptionDecl,
+    ) -> Encoded {
         let encoder = match option.path.first() {
-            Some(Key::Extension(_)) => Encoder { types, scope },
-            Some(Key::Field(name)) if target.is_extensible(types, name) => Encoder { types, scope },
-            _ => Encoder { types: builtin::standard_options(), scope: 0 },
+            Some(OptionKey::Extension(_)) => OptionEncoder { types, scope },
+            Some(OptionKey::Field(name)) if target.is_extensible(types, name) => OptionEncoder { types, scope },
+            _ => OptionEncoder { types: builtin::standard_options(), scope: 0 },
         };
         let message = encoder.types.by_full_name(&target.message_name());
         encoder.path(message.ok_or(Misfit::Unknown)?, &option.path, &option.value)
     }
 
-    fn path(&self, message: Id, path: &[Key], value: &Value) -> Result<Vec<u8>, Misfit> {
+    fn path(&self, message: ScopeId, path: &[OptionKey], value: &OptionValue) -> Encoded {
         let (key, inner) = path.split_first().ok_or(Misfit::Unknown)?;
-        if let Key::Extension(url) = key
+        if let OptionKey::Extension(url) = key
             && let Some((_, name)) = url.split_once('/')
             && inner.is_empty()
         {
@@ -134,11 +138,11 @@ impl Encoder<'_> {
         let field = self.field(message, key).ok_or(Misfit::Unknown)?;
         let mut out = Vec::new();
         match (inner, value, field.kind) {
-            ([], Value::List(values), _) if field.presence == Presence::Repeated => {
+            ([], OptionValue::List(values), _) if field.presence == Presence::Repeated => {
                 values.iter().try_for_each(|value| self.value(&mut out, field, value))?;
             }
             ([], ..) => self.value(&mut out, field, value)?,
-            (_, _, Kind::Message(id) | Kind::Group(id)) => {
+            (_, _, FieldKind::Message(id) | FieldKind::Group(id)) => {
                 write(&mut out, field, 0, &self.path(id, inner, value)?)
             }
             _ => return Err(Misfit::WrongType),
@@ -146,8 +150,8 @@ impl Encoder<'_> {
         Ok(out)
     }
 
-    /// The fields of an `Any` that is spelled `[url] { .. }`.
-    fn any(&self, any: Id, url: &str, content: Id, value: &Value) -> Result<Vec<u8>, Misfit> {
+    /// Encodes the fields of an `Any` that is spelled `[url] { .. }`.
+    fn any(&self, any: ScopeId, url: &str, content: ScopeId, value: &OptionValue) -> Encoded {
         let field = |name| self.types[any].field_named(name).ok_or(Misfit::WrongType);
         let mut out = Vec::new();
         write(&mut out, field("type_url")?, 0, url.as_bytes());
@@ -155,8 +159,8 @@ impl Encoder<'_> {
         Ok(out)
     }
 
-    fn message(&self, id: Id, value: &Value) -> Result<Vec<u8>, Misfit> {
-        let Value::Message(entries) = value else {
+    fn message(&self, id: ScopeId, value: &OptionValue) -> Encoded {
+        let OptionValue::Message(entries) = value else {
             return Err(Misfit::WrongType);
         };
         let fields =
@@ -164,40 +168,40 @@ impl Encoder<'_> {
         Ok(fields.collect::<Result<Vec<_>, _>>()?.concat())
     }
 
-    fn field(&self, message: Id, key: &Key) -> Option<&Field> {
+    fn field(&self, message: ScopeId, key: &OptionKey) -> Option<&LinkedField> {
         match key {
-            Key::Field(name) => {
+            OptionKey::Field(name) => {
                 let scope = &self.types[message];
                 // The text format calls a group by the name of its type.
                 let group = || {
                     scope
                         .field_named(&name.to_ascii_lowercase())
-                        .filter(|it| matches!(it.kind, Kind::Group(_)))
+                        .filter(|it| matches!(it.kind, FieldKind::Group(_)))
                 };
                 scope
                     .field_named(name)
                     .or_else(group)
                     .filter(|it| !it.is_extension && name != "uninterpreted_option")
             }
-            Key::Extension(name) => {
+            OptionKey::Extension(name) => {
                 let (extended, field) = self.types.resolve_extension(self.scope, name)?;
                 (*extended == message).then_some(field)
             }
         }
     }
 
-    fn value(&self, out: &mut Vec<u8>, field: &Field, value: &Value) -> Result<(), Misfit> {
+    fn value(&self, out: &mut Vec<u8>, field: &LinkedField, value: &OptionValue) -> Encoded<()> {
         match (field.kind, value) {
-            (Kind::Scalar(Scalar::String | Scalar::Bytes), Value::Text(bytes)) => {
+            (FieldKind::Scalar(Scalar::String | Scalar::Bytes), OptionValue::Text(bytes)) => {
                 write(out, field, 0, bytes)
             }
-            (Kind::Scalar(scalar), Value::Word(word)) => write(
+            (FieldKind::Scalar(scalar), OptionValue::Word(word)) => write(
                 out,
                 field,
                 bits_of(scalar, word).ok_or_else(|| misfit_of(scalar, word))?,
                 &[],
             ),
-            (Kind::Enum(id), Value::Word(word)) => {
+            (FieldKind::Enum(id), OptionValue::Word(word)) => {
                 let constant =
                     self.types[id].field_named(word).map(|it| i64::from(it.number).cast_unsigned());
                 write(
@@ -207,7 +211,7 @@ impl Encoder<'_> {
                     &[],
                 );
             }
-            (Kind::Message(id) | Kind::Group(id), _) => {
+            (FieldKind::Message(id) | FieldKind::Group(id), _) => {
                 write(out, field, 0, &self.message(id, value)?)
             }
             _ => return Err(Misfit::WrongType),
@@ -216,7 +220,7 @@ impl Encoder<'_> {
     }
 }
 
-/// Some spellings that have no number here are still right: those of the text format, and Java's of a large unsigned number.
+/// Classifies a word that has no number here. Spellings of the text format, and Java's of large unsigned numbers, are still right.
 fn misfit_of(scalar: Scalar, word: &str) -> Misfit {
     let is_right = match scalar {
         Scalar::Bool => ["t", "True", "1", "f", "False", "0"].contains(&word),
@@ -233,29 +237,29 @@ pub(super) fn is_value(scalar: Scalar, word: &str) -> bool {
     bits_of(scalar, word).is_some() || misfit_of(scalar, word) == Misfit::Unknown
 }
 
-fn write(out: &mut Vec<u8>, field: &Field, bits: u64, bytes: &[u8]) {
+fn write(out: &mut Vec<u8>, field: &LinkedField, bits: u64, bytes: &[u8]) {
     wire::write(out, field.number, Datum { wire_type: WireType::of(field.kind), bits, bytes });
 }
 
-struct Decoder<'a> {
-    types: &'a Types,
-    /// In bytes of names.
+struct OptionDecoder<'a> {
+    types: &'a TypeTree,
+    /// The bytes of names that may still be produced.
     budget: &'a Cell<usize>,
 }
 
-impl Decoder<'_> {
-    /// The fields of a message that occur, by number.
+impl OptionDecoder<'_> {
+    /// Returns the fields that occur in an encoded message, ordered by number.
     fn entries(
         &self,
-        message: Id,
+        message: ScopeId,
         mut input: &[u8],
         depth: usize,
-        is_wanted: &dyn Fn(&Field) -> bool,
-    ) -> Result<Vec<(Key, Vec<Value>)>, Malformed> {
+        is_wanted: &dyn Fn(&LinkedField) -> bool,
+    ) -> Decoded<Vec<(OptionKey, Vec<OptionValue>)>> {
         if NESTING_MAX < depth {
             return Err("an option is nested too deep");
         }
-        let mut found: BTreeMap<i32, (&Field, Vec<Datum<'_>>)> = BTreeMap::new();
+        let mut found: BTreeMap<i32, (&LinkedField, Vec<Datum<'_>>)> = BTreeMap::new();
         while !input.is_empty() {
             let (number, mut datum) = wire::field(&mut input)?;
             let Some(field) = self.types[message].field(number).filter(|it| is_wanted(it)) else {
@@ -273,7 +277,7 @@ impl Decoder<'_> {
         }
         let mut entries = Vec::new();
         for (field, data) in found.into_values() {
-            let key = if field.is_extension { Key::Extension } else { Key::Field };
+            let key = if field.is_extension { OptionKey::Extension } else { OptionKey::Field };
             let values = self.values(field, &data, depth)?;
             entries.push((key(field.name.clone()), values));
         }
@@ -282,10 +286,10 @@ impl Decoder<'_> {
 
     fn values(
         &self,
-        field: &Field,
+        field: &LinkedField,
         data: &[Datum<'_>],
         depth: usize,
-    ) -> Result<Vec<Value>, Malformed> {
+    ) -> Decoded<Vec<OptionValue>> {
         let value = |datum: &Datum<'_>| self.value(field, datum, depth);
         let Some(last) = data.last() else {
             return Ok(Vec::new());
@@ -293,13 +297,13 @@ impl Decoder<'_> {
         Ok(match (field.presence, field.kind) {
             (Presence::Repeated, kind) => {
                 let mut values = data.iter().map(value).collect::<Result<Vec<_>, _>>()?;
-                if kind.id().is_some_and(|id| self.types[id].role == Role::MapEntry) {
+                if kind.id().is_some_and(|id| self.types[id].role == ScopeRole::MapEntry) {
                     values.sort();
                 }
                 values
             }
             // The parts of a message are merged: `(a).b = 1` and `(a).c = 2` are two parts.
-            (_, Kind::Message(_) | Kind::Group(_)) => {
+            (_, FieldKind::Message(_) | FieldKind::Group(_)) => {
                 let parts: Vec<_> = data.iter().map(|it| it.bytes).collect();
                 vec![value(&Datum { bytes: &parts.concat(), ..*last })?]
             }
@@ -308,37 +312,37 @@ impl Decoder<'_> {
         })
     }
 
-    fn value(&self, field: &Field, datum: &Datum<'_>, depth: usize) -> Result<Value, Malformed> {
+    fn value(&self, field: &LinkedField, datum: &Datum<'_>, depth: usize) -> Decoded<OptionValue> {
         self.spend(&field.name)?;
         Ok(match field.kind {
-            Kind::Scalar(Scalar::String | Scalar::Bytes) => Value::Text(datum.bytes.to_vec()),
-            Kind::Scalar(scalar) => Value::Word(word_of(scalar, datum.bits)),
-            Kind::Enum(id) => match self.types[id].field(low(datum.bits).cast_signed()) {
+            FieldKind::Scalar(Scalar::String | Scalar::Bytes) => OptionValue::Text(datum.bytes.to_vec()),
+            FieldKind::Scalar(scalar) => OptionValue::Word(word_of(scalar, datum.bits)),
+            FieldKind::Enum(id) => match self.types[id].field(low(datum.bits).cast_signed()) {
                 Some(constant) => {
                     self.spend(&constant.name)?;
-                    Value::Word(constant.name.clone())
+                    OptionValue::Word(constant.name.clone())
                 }
-                None => Value::Word(word_of(Scalar::Int32, datum.bits)),
+                None => OptionValue::Word(word_of(Scalar::Int32, datum.bits)),
             },
-            Kind::Message(id) | Kind::Group(id) => {
-                let entry = |(key, mut values): (Key, Vec<Value>)| match values.len() {
+            FieldKind::Message(id) | FieldKind::Group(id) => {
+                let entry = |(key, mut values): (OptionKey, Vec<OptionValue>)| match values.len() {
                     0 | 1 => Some((key, values.pop()?)),
-                    _ => Some((key, Value::List(values))),
+                    _ => Some((key, OptionValue::List(values))),
                 };
                 let entries = self.entries(id, datum.bytes, depth + 1, &|_| true)?;
-                Value::Message(entries.into_iter().filter_map(entry).collect())
+                OptionValue::Message(entries.into_iter().filter_map(entry).collect())
             }
         })
     }
 
-    fn spend(&self, name: &str) -> Result<(), Malformed> {
+    fn spend(&self, name: &str) -> Decoded<()> {
         let left = self.budget.get().checked_sub(name.len());
         self.budget.set(left.ok_or("an option is too large as text")?);
         Ok(())
     }
 }
 
-/// The number on the wire. None if `word` is no value of this type.
+/// Returns a value's number on the wire, or `None` if `word` is no value of this type.
 fn bits_of(scalar: Scalar, word: &str) -> Option<u64> {
     // The text format allows `1.5f`.
     let float = if word.ends_with("inf") { word } else { word.trim_end_matches(['f', 'F']) };

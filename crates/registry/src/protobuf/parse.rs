@@ -1,48 +1,48 @@
 //! The grammar of proto2, proto3 and the editions, by recursive descent. `depth` counts the messages around a position.
 
-use super::lexer::Lexer;
+use super::lexer::ProtoLexer;
 use super::syntax::{
-    Argument, Block, Constant, Enum, FIELD_NUMBER_MAX, Field, File, ImportKind, Key, Label,
-    Message, Method, NESTING_MAX, Reservation, Service, Setting, Syntax, Type, Value, Visibility,
+    RpcArgument, FieldBlock, EnumConstant, EnumDecl, FIELD_NUMBER_MAX, FieldDecl, ProtoFile, ImportKind, OptionKey, Label,
+    MessageDecl, MethodDecl, NESTING_MAX, Reservation, ServiceDecl, OptionDecl, ProtoSyntax, FieldType, OptionValue, Visibility,
     is_identifier,
 };
-use crate::source::Invalid;
+use crate::source::Result;
 
-pub(super) fn file(text: &str) -> Result<File, Invalid> {
-    Parser { tokens: Lexer::new(text), syntax: None }.file()
+pub(super) fn file(text: &str) -> Result<ProtoFile> {
+    ProtoParser { tokens: ProtoLexer::new(text), syntax: None }.file()
 }
 
-struct Parser<'a> {
-    tokens: Lexer<'a>,
-    syntax: Option<Syntax>,
+struct ProtoParser<'a> {
+    tokens: ProtoLexer<'a>,
+    syntax: Option<ProtoSyntax>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Place {
+enum FieldPlace {
     Message,
     Oneof,
     Extend,
 }
 
-impl Parser<'_> {
-    fn file(mut self) -> Result<File, Invalid> {
+impl ProtoParser<'_> {
+    fn file(mut self) -> Result<ProtoFile> {
         if self.tokens.accept("syntax") {
             self.tokens.expect("=")?;
             self.syntax = Some(match &*self.tokens.string()? {
-                "proto2" => Syntax::Proto2,
-                "proto3" => Syntax::Proto3,
+                "proto2" => ProtoSyntax::Proto2,
+                "proto3" => ProtoSyntax::Proto3,
                 other => return Err(self.tokens.error(format_args!("unknown syntax '{other}'"))),
             });
             self.tokens.expect(";")?;
         } else if self.tokens.accept("edition") {
             self.tokens.expect("=")?;
             let name = self.tokens.string()?;
-            let known = Syntax::EDITIONS.into_iter().find(|it| it.1 == name);
+            let known = ProtoSyntax::EDITIONS.into_iter().find(|it| it.1 == name);
             let unknown = || self.tokens.error(format_args!("unknown edition '{name}'"));
             self.syntax = Some(known.ok_or_else(unknown)?.0);
             self.tokens.expect(";")?;
         }
-        let mut file = File { syntax: self.syntax, ..File::default() };
+        let mut file = ProtoFile { syntax: self.syntax, ..ProtoFile::default() };
         while !self.tokens.peek().is_empty() {
             if file.package.is_empty() && self.tokens.accept("package") {
                 if self.tokens.peek() == "." {
@@ -61,10 +61,10 @@ impl Parser<'_> {
         Ok(file)
     }
 
-    fn import(&mut self) -> Result<(ImportKind, String), Invalid> {
+    fn import(&mut self) -> Result<(ImportKind, String)> {
         let kinds = [("public", ImportKind::Public), ("weak", ImportKind::Weak)];
         let kind = match self.syntax {
-            Some(Syntax::Edition2024) if self.tokens.accept("option") => ImportKind::Option,
+            Some(ProtoSyntax::Edition2024) if self.tokens.accept("option") => ImportKind::Option,
             _ => self.one_of(kinds).unwrap_or(ImportKind::Plain),
         };
         let path = self.tokens.string()?;
@@ -73,8 +73,8 @@ impl Parser<'_> {
     }
 
     /// Reads a statement that both a file and a message can have, if one is next.
-    fn declaration(&mut self, parent: &mut Message, depth: usize) -> Result<bool, Invalid> {
-        let has_visibility = self.syntax == Some(Syntax::Edition2024)
+    fn declaration(&mut self, parent: &mut MessageDecl, depth: usize) -> Result<bool> {
+        let has_visibility = self.syntax == Some(ProtoSyntax::Edition2024)
             && matches!(self.tokens.peek_second(), "message" | "enum");
         let keywords = [("local", Visibility::Local), ("export", Visibility::Export)];
         let visibility = has_visibility.then(|| self.one_of(keywords)).flatten();
@@ -82,21 +82,21 @@ impl Parser<'_> {
             parent.options.push(self.option_statement()?);
         } else if self.tokens.accept("message") {
             let name = self.tokens.identifier()?;
-            parent.messages.push(Message { visibility, ..self.message(name, depth + 1)? });
+            parent.messages.push(MessageDecl { visibility, ..self.message(name, depth + 1)? });
         } else if self.tokens.accept("enum") {
-            parent.enums.push(Enum { visibility, ..self.enumeration()? });
+            parent.enums.push(EnumDecl { visibility, ..self.enumeration()? });
         } else if self.tokens.accept("extend") {
             let name = self.tokens.name()?;
-            parent.extends.push(self.block(name, Place::Extend, depth)?);
+            parent.extends.push(self.block(name, FieldPlace::Extend, depth)?);
         } else {
             return Ok(false);
         }
         Ok(true)
     }
 
-    fn message(&mut self, name: String, depth: usize) -> Result<Message, Invalid> {
+    fn message(&mut self, name: String, depth: usize) -> Result<MessageDecl> {
         self.check_depth(depth)?;
-        let mut message = Message { name, ..Message::default() };
+        let mut message = MessageDecl { name, ..MessageDecl::default() };
         self.tokens.expect("{")?;
         while self.has_statement() {
             if self.tokens.accept("reserved") {
@@ -107,19 +107,19 @@ impl Parser<'_> {
                 self.option_list()?;
             } else if self.tokens.accept("oneof") {
                 let name = self.tokens.identifier()?;
-                message.oneofs.push(self.block(name, Place::Oneof, depth)?);
+                message.oneofs.push(self.block(name, FieldPlace::Oneof, depth)?);
             } else if !self.declaration(&mut message, depth)? {
-                message.fields.push(self.field(Place::Message, depth)?);
+                message.fields.push(self.field(FieldPlace::Message, depth)?);
             }
         }
         Ok(message)
     }
 
-    fn block(&mut self, name: String, place: Place, depth: usize) -> Result<Block, Invalid> {
-        let mut block = Block { name, ..Block::default() };
+    fn block(&mut self, name: String, place: FieldPlace, depth: usize) -> Result<FieldBlock> {
+        let mut block = FieldBlock { name, ..FieldBlock::default() };
         self.tokens.expect("{")?;
         while self.has_statement() {
-            if place == Place::Oneof && self.tokens.accept("option") {
+            if place == FieldPlace::Oneof && self.tokens.accept("option") {
                 block.options.push(self.option_statement()?);
             } else {
                 block.fields.push(self.field(place, depth)?);
@@ -128,27 +128,27 @@ impl Parser<'_> {
         Ok(block)
     }
 
-    fn field(&mut self, place: Place, depth: usize) -> Result<Field, Invalid> {
+    fn field(&mut self, place: FieldPlace, depth: usize) -> Result<FieldDecl> {
         let label = self.one_of([
             ("optional", Label::Optional),
             ("required", Label::Required),
             ("repeated", Label::Repeated),
         ]);
         let is_map = self.tokens.peek() == "map" && self.tokens.peek_second() == "<";
-        let is_proto3 = self.syntax == Some(Syntax::Proto3);
+        let is_proto3 = self.syntax == Some(ProtoSyntax::Proto3);
         let is_proto2 = !is_proto3 && !self.is_edition();
         let refusal = match label {
-            _ if is_map && place != Place::Message => {
+            _ if is_map && place != FieldPlace::Message => {
                 Some("a map cannot be in a oneof or be an extension")
             }
-            Some(_) if is_map || place == Place::Oneof => {
+            Some(_) if is_map || place == FieldPlace::Oneof => {
                 Some("a map or a field of a oneof takes no label")
             }
             Some(Label::Required) if is_proto3 => Some("proto3 has no required fields"),
             Some(Label::Optional | Label::Required) if self.is_edition() => {
                 Some("an edition has features.field_presence in place of this label")
             }
-            None if is_proto2 && !is_map && place != Place::Oneof => {
+            None if is_proto2 && !is_map && place != FieldPlace::Oneof => {
                 Some("expected 'optional', 'required' or 'repeated' in proto2")
             }
             _ => None,
@@ -162,7 +162,7 @@ impl Parser<'_> {
         } else if is_proto2 && self.tokens.accept("group") {
             None
         } else {
-            Some(Type::Named(self.tokens.name()?))
+            Some(FieldType::Named(self.tokens.name()?))
         };
         let name = self.tokens.identifier()?;
         self.tokens.expect("=")?;
@@ -178,7 +178,7 @@ impl Parser<'_> {
                 let options = self.bracketed_options()?;
                 (
                     name.to_ascii_lowercase(),
-                    Type::Group(Box::new(self.message(name, depth + 1)?)),
+                    FieldType::Group(Box::new(self.message(name, depth + 1)?)),
                     options,
                 )
             }
@@ -189,20 +189,20 @@ impl Parser<'_> {
             }
         };
         options.sort_by_key(|it| (it.is("json_name"), it.is("default")));
-        Ok(Field { label, ty, name, number, options })
+        Ok(FieldDecl { label, ty, name, number, options })
     }
 
-    fn map(&mut self) -> Result<Type, Invalid> {
+    fn map(&mut self) -> Result<FieldType> {
         self.tokens.expect("map")?;
         self.tokens.expect("<")?;
         let key = self.tokens.name()?;
         self.tokens.expect(",")?;
         let value = self.tokens.name()?;
         self.tokens.expect(">")?;
-        Ok(Type::Map(key, value))
+        Ok(FieldType::Map(key, value))
     }
 
-    fn reserved(&mut self, max: i32) -> Result<Vec<Reservation>, Invalid> {
+    fn reserved(&mut self, max: i32) -> Result<Vec<Reservation>> {
         let item = |it: &mut Self| {
             if it.is_edition() && is_identifier(it.tokens.peek()) {
                 it.tokens.identifier().map(Reservation::Name)
@@ -217,7 +217,7 @@ impl Parser<'_> {
         Ok(items)
     }
 
-    fn range(&mut self, max: i32) -> Result<Reservation, Invalid> {
+    fn range(&mut self, max: i32) -> Result<Reservation> {
         let first = self.tokens.integer()?;
         let last = if !self.tokens.accept("to") {
             first
@@ -229,8 +229,8 @@ impl Parser<'_> {
         Ok(Reservation::Range(first, last))
     }
 
-    fn enumeration(&mut self) -> Result<Enum, Invalid> {
-        let mut result = Enum { name: self.tokens.identifier()?, ..Enum::default() };
+    fn enumeration(&mut self) -> Result<EnumDecl> {
+        let mut result = EnumDecl { name: self.tokens.identifier()?, ..EnumDecl::default() };
         self.tokens.expect("{")?;
         while self.has_statement() {
             let is_constant = self.tokens.peek_second() == "=";
@@ -241,7 +241,7 @@ impl Parser<'_> {
             } else {
                 let name = self.tokens.identifier()?;
                 self.tokens.expect("=")?;
-                result.constants.push(Constant {
+                result.constants.push(EnumConstant {
                     name,
                     number: self.tokens.integer()?,
                     options: self.option_list()?,
@@ -251,8 +251,8 @@ impl Parser<'_> {
         Ok(result)
     }
 
-    fn service(&mut self) -> Result<Service, Invalid> {
-        let mut service = Service { name: self.tokens.identifier()?, ..Service::default() };
+    fn service(&mut self) -> Result<ServiceDecl> {
+        let mut service = ServiceDecl { name: self.tokens.identifier()?, ..ServiceDecl::default() };
         self.tokens.expect("{")?;
         while self.has_statement() {
             if self.tokens.accept("option") {
@@ -264,7 +264,7 @@ impl Parser<'_> {
         Ok(service)
     }
 
-    fn method(&mut self) -> Result<Method, Invalid> {
+    fn method(&mut self) -> Result<MethodDecl> {
         self.tokens.expect("rpc")?;
         let name = self.tokens.identifier()?;
         let request = self.argument()?;
@@ -278,47 +278,47 @@ impl Parser<'_> {
                 options.push(self.option_statement()?);
             }
         }
-        Ok(Method { name, request, response, options })
+        Ok(MethodDecl { name, request, response, options })
     }
 
-    fn argument(&mut self) -> Result<Argument, Invalid> {
+    fn argument(&mut self) -> Result<RpcArgument> {
         self.tokens.expect("(")?;
         let argument =
-            Argument { is_stream: self.tokens.accept("stream"), message: self.tokens.name()? };
+            RpcArgument { is_stream: self.tokens.accept("stream"), message: self.tokens.name()? };
         self.tokens.expect(")")?;
         Ok(argument)
     }
 
-    fn option_statement(&mut self) -> Result<Setting, Invalid> {
+    fn option_statement(&mut self) -> Result<OptionDecl> {
         let option = self.option()?;
         self.tokens.expect(";")?;
         Ok(option)
     }
 
-    /// The end of a statement: perhaps options in brackets, then the semicolon.
-    fn option_list(&mut self) -> Result<Vec<Setting>, Invalid> {
+    /// Reads the end of a statement: perhaps options in brackets, then the semicolon.
+    fn option_list(&mut self) -> Result<Vec<OptionDecl>> {
         let options = self.bracketed_options()?;
         self.tokens.expect(";")?;
         Ok(options)
     }
 
-    fn bracketed_options(&mut self) -> Result<Vec<Setting>, Invalid> {
+    fn bracketed_options(&mut self) -> Result<Vec<OptionDecl>> {
         if self.tokens.accept("[") { self.list(Self::option) } else { Ok(Vec::new()) }
     }
 
-    fn option(&mut self) -> Result<Setting, Invalid> {
+    fn option(&mut self) -> Result<OptionDecl> {
         let mut path = vec![self.key("(", ")")?];
         while self.tokens.accept(".") {
             self.check_depth(path.len())?;
             path.push(self.key("(", ")")?);
         }
         self.tokens.expect("=")?;
-        Ok(Setting { value: self.value(path.len() - 1)?, path })
+        Ok(OptionDecl { value: self.value(path.len() - 1)?, path })
     }
 
-    fn key(&mut self, open: &str, close: &str) -> Result<Key, Invalid> {
+    fn key(&mut self, open: &str, close: &str) -> Result<OptionKey> {
         if !self.tokens.accept(open) {
-            return self.tokens.identifier().map(Key::Field);
+            return self.tokens.identifier().map(OptionKey::Field);
         }
         let mut name = self.tokens.name()?;
         // The text format spells an `Any` as `[host/full.Name]`.
@@ -326,23 +326,23 @@ impl Parser<'_> {
             name = format!("{name}/{}", self.tokens.name()?);
         }
         self.tokens.expect(close)?;
-        Ok(Key::Extension(name))
+        Ok(OptionKey::Extension(name))
     }
 
-    fn value(&mut self, depth: usize) -> Result<Value, Invalid> {
+    fn value(&mut self, depth: usize) -> Result<OptionValue> {
         if self.tokens.accept("[") {
-            self.list(|it| it.element(depth)).map(Value::List)
+            self.list(|it| it.element(depth)).map(OptionValue::List)
         } else {
             self.element(depth)
         }
     }
 
-    fn element(&mut self, depth: usize) -> Result<Value, Invalid> {
+    fn element(&mut self, depth: usize) -> Result<OptionValue> {
         if self.tokens.is_at_string() {
-            return self.tokens.bytes().map(Value::Text);
+            return self.tokens.bytes().map(OptionValue::Text);
         }
         let Some(close) = self.one_of([("{", "}"), ("<", ">")]) else {
-            return self.tokens.word().map(Value::Word);
+            return self.tokens.word().map(OptionValue::Word);
         };
         self.check_depth(depth + 1)?;
         let mut entries = Vec::new();
@@ -352,14 +352,14 @@ impl Parser<'_> {
             entries.push((key, self.value(depth + 1)?));
             self.one_of([(",", ()), (";", ())]);
         }
-        Ok(Value::Message(entries))
+        Ok(OptionValue::Message(entries))
     }
 
-    /// The items after a `[`, and the `]`.
+    /// Reads the items after a `[`, and the `]`.
     fn list<T>(
         &mut self,
-        item: impl Fn(&mut Self) -> Result<T, Invalid>,
-    ) -> Result<Vec<T>, Invalid> {
+        item: impl Fn(&mut Self) -> Result<T>,
+    ) -> Result<Vec<T>> {
         let mut items = Vec::new();
         while !self.tokens.accept("]") {
             items.push(item(self)?);
@@ -372,8 +372,8 @@ impl Parser<'_> {
 
     fn separated<T>(
         &mut self,
-        item: impl Fn(&mut Self) -> Result<T, Invalid>,
-    ) -> Result<Vec<T>, Invalid> {
+        item: impl Fn(&mut Self) -> Result<T>,
+    ) -> Result<Vec<T>> {
         let mut items = vec![item(self)?];
         while self.tokens.accept(",") {
             items.push(item(self)?);
@@ -385,17 +385,17 @@ impl Parser<'_> {
         choices.into_iter().find(|(token, _)| self.tokens.accept(token)).map(|(_, choice)| choice)
     }
 
-    /// Skips empty statements, and the `}` if no statement is left.
+    /// Whether another statement follows. It skips empty ones, and the `}` if none is left.
     fn has_statement(&mut self) -> bool {
         while self.tokens.accept(";") {}
         !self.tokens.accept("}")
     }
 
     fn is_edition(&self) -> bool {
-        Syntax::edition(self.syntax).is_some()
+        ProtoSyntax::edition(self.syntax).is_some()
     }
 
-    fn check_depth(&self, depth: usize) -> Result<(), Invalid> {
+    fn check_depth(&self, depth: usize) -> Result<()> {
         if NESTING_MAX < depth {
             return Err(self.tokens.error(format_args!("nested deeper than {NESTING_MAX} levels")));
         }

@@ -3,12 +3,12 @@
 //! A schema's GUID is a hash of this text: a change of one space gives the same schema another GUID.
 
 use super::syntax::{
-    Argument, Block, Enum, FIELD_NUMBER_MAX, Field, File, ImportKind, Key, Label, Message, Method,
-    Reservation, Service, Setting, Syntax, Type, Value, Visibility, is_identifier,
+    RpcArgument, FieldBlock, EnumDecl, FIELD_NUMBER_MAX, FieldDecl, ProtoFile, ImportKind, OptionKey, Label, MessageDecl, MethodDecl,
+    Reservation, ServiceDecl, OptionDecl, ProtoSyntax, FieldType, OptionValue, Visibility, is_identifier,
 };
 
-pub(super) fn file(file: &File) -> String {
-    let mut printer = Printer::default();
+pub(super) fn file(file: &ProtoFile) -> String {
+    let mut printer = ProtoPrinter::default();
     printer.file(file);
     printer.text
 }
@@ -34,19 +34,19 @@ pub(super) fn escaped(bytes: &[u8]) -> String {
 }
 
 #[derive(Default)]
-struct Printer {
+struct ProtoPrinter {
     text: String,
     depth: usize,
     is_edition: bool,
 }
 
-impl Printer {
-    fn file(&mut self, file: &File) {
-        let edition = Syntax::edition(file.syntax);
+impl ProtoPrinter {
+    fn file(&mut self, file: &ProtoFile) {
+        let edition = ProtoSyntax::edition(file.syntax);
         self.is_edition = edition.is_some();
         match (edition, file.syntax) {
             (Some((name, _)), _) => self.put(&["edition = \"", name, "\";\n"]),
-            (_, Some(Syntax::Proto3)) => self.put(&["syntax = \"proto3\";\n"]),
+            (_, Some(ProtoSyntax::Proto3)) => self.put(&["syntax = \"proto3\";\n"]),
             (_, Some(_)) => self.put(&["syntax = \"proto2\";\n"]),
             (_, None) => {}
         }
@@ -70,7 +70,7 @@ impl Printer {
         self.section(&file.services, Self::service);
     }
 
-    fn types(&mut self, parent: &Message) {
+    fn types(&mut self, parent: &MessageDecl) {
         if !parent.messages.is_empty() || !parent.enums.is_empty() {
             self.put(&["\n"]);
         }
@@ -81,7 +81,7 @@ impl Printer {
         parent.enums.iter().for_each(|it| self.enumeration(it));
     }
 
-    fn body(&mut self, message: &Message) {
+    fn body(&mut self, message: &MessageDecl) {
         self.braces(|it| {
             it.section(&message.reserved, |it, items| {
                 it.ranges("reserved ", items, FIELD_NUMBER_MAX)
@@ -98,7 +98,7 @@ impl Printer {
         });
     }
 
-    fn block(&mut self, keyword: &str, block: &Block) {
+    fn block(&mut self, keyword: &str, block: &FieldBlock) {
         self.put(&[keyword, &block.name]);
         self.braces(|it| {
             it.section(&block.options, Self::option_statement);
@@ -107,7 +107,7 @@ impl Printer {
         });
     }
 
-    fn field(&mut self, field: &Field) {
+    fn field(&mut self, field: &FieldDecl) {
         let label = match field.label {
             Some(Label::Optional) => "optional ",
             Some(Label::Required) => "required ",
@@ -115,18 +115,18 @@ impl Printer {
             None => "",
         };
         match &field.ty {
-            Type::Named(name) => self.put(&[label, name, " ", &field.name]),
-            Type::Map(key, value) => self.put(&["map<", key, ", ", value, "> ", &field.name]),
-            Type::Group(body) => self.put(&[label, "group ", &body.name]),
+            FieldType::Named(name) => self.put(&[label, name, " ", &field.name]),
+            FieldType::Map(key, value) => self.put(&["map<", key, ", ", value, "> ", &field.name]),
+            FieldType::Group(body) => self.put(&[label, "group ", &body.name]),
         }
         self.number(field.number, &field.options);
         match &field.ty {
-            Type::Group(body) => self.body(body),
+            FieldType::Group(body) => self.body(body),
             _ => self.put(&[";\n"]),
         }
     }
 
-    fn number(&mut self, number: i32, options: &[Setting]) {
+    fn number(&mut self, number: i32, options: &[OptionDecl]) {
         self.put(&[" = ", &number.to_string()]);
         match options {
             [] => {}
@@ -150,7 +150,7 @@ impl Printer {
         self.put(&[keyword, &items.iter().map(item).collect::<Vec<_>>().join(", "), ";\n"]);
     }
 
-    fn enumeration(&mut self, item: &Enum) {
+    fn enumeration(&mut self, item: &EnumDecl) {
         self.put(&[keyword(item.visibility), "enum ", &item.name]);
         self.braces(|it| {
             if !(item.reserved.is_empty() && item.options.is_empty() && item.constants.is_empty()) {
@@ -166,7 +166,7 @@ impl Printer {
         });
     }
 
-    fn service(&mut self, service: &Service) {
+    fn service(&mut self, service: &ServiceDecl) {
         self.put(&["service ", &service.name]);
         self.braces(|it| {
             it.section(&service.options, Self::option_statement);
@@ -174,8 +174,8 @@ impl Printer {
         });
     }
 
-    fn method(&mut self, method: &Method) {
-        let argument = |it: &Argument| {
+    fn method(&mut self, method: &MethodDecl) {
+        let argument = |it: &RpcArgument| {
             format!("({}{})", if it.is_stream { "stream " } else { "" }, it.message)
         };
         self.put(&[
@@ -192,42 +192,42 @@ impl Printer {
         self.put(&[";\n"]);
     }
 
-    fn option_statement(&mut self, option: &Setting) {
+    fn option_statement(&mut self, option: &OptionDecl) {
         self.put(&["option "]);
         self.option(option);
         self.put(&[";\n"]);
     }
 
-    fn option(&mut self, option: &Setting) {
+    fn option(&mut self, option: &OptionDecl) {
         for (index, key) in option.path.iter().enumerate() {
             let dot = if index == 0 { "" } else { "." };
             match key {
-                Key::Field(name) => self.put(&[dot, name]),
-                Key::Extension(name) => self.put(&[dot, "(", name, ")"]),
+                OptionKey::Field(name) => self.put(&[dot, name]),
+                OptionKey::Extension(name) => self.put(&[dot, "(", name, ")"]),
             }
         }
         self.put(&[" = "]);
         self.value(&option.value);
     }
 
-    fn value(&mut self, value: &Value) {
+    fn value(&mut self, value: &OptionValue) {
         match value {
-            Value::Word(word) => self.put(&[word]),
-            Value::Text(bytes) => self.put(&["\"", &escaped(bytes), "\""]),
-            Value::List(values) => self.lines("[\n", values, Self::value, "]"),
-            Value::Message(entries) => self.lines("{\n", entries, Self::entry, "}"),
+            OptionValue::Word(word) => self.put(&[word]),
+            OptionValue::Text(bytes) => self.put(&["\"", &escaped(bytes), "\""]),
+            OptionValue::List(values) => self.lines("[\n", values, Self::value, "]"),
+            OptionValue::Message(entries) => self.lines("{\n", entries, Self::entry, "}"),
         }
     }
 
-    fn entry(&mut self, (key, value): &(Key, Value)) {
+    fn entry(&mut self, (key, value): &(OptionKey, OptionValue)) {
         match key {
-            Key::Field(name) => self.put(&[name, ": "]),
-            Key::Extension(name) => self.put(&["[", name, "]: "]),
+            OptionKey::Field(name) => self.put(&[name, ": "]),
+            OptionKey::Extension(name) => self.put(&["[", name, "]: "]),
         }
         self.value(value);
     }
 
-    /// One item a line, with commas between them.
+    /// Prints one item on each line, with commas between them.
     fn lines<T>(&mut self, open: &str, items: &[T], print: fn(&mut Self, &T), close: &str) {
         let all = |it: &mut Self| {
             for (count, item) in (1..).zip(items) {
@@ -238,7 +238,7 @@ impl Printer {
         self.indented(open, all, close);
     }
 
-    /// A line break goes before the items, if there are any. It ends the line of a `{`, or else makes an empty line.
+    /// Prints the items after a line break, if there are any. The break ends the line of a `{`, or else makes an empty line.
     fn section<T>(&mut self, items: impl IntoIterator<Item = T>, print: impl Fn(&mut Self, T)) {
         for (index, item) in items.into_iter().enumerate() {
             if index == 0 {
@@ -270,8 +270,8 @@ impl Printer {
     }
 }
 
-fn is_group(field: &Field) -> bool {
-    matches!(field.ty, Type::Group(_))
+fn is_group(field: &FieldDecl) -> bool {
+    matches!(field.ty, FieldType::Group(_))
 }
 
 fn keyword(visibility: Option<Visibility>) -> &'static str {

@@ -5,58 +5,58 @@
 use std::collections::HashSet;
 use std::fmt::Display;
 
-use super::features::Features;
-use super::options::{self, Misfit, Target};
-use super::syntax::{Enum, Field, File, Key, Message, Reservation, Scalar, Setting, Value};
-use super::types::{Id, Kind, Types};
+use super::features::FeatureSet;
+use super::options::{self, Misfit, OptionTarget};
+use super::syntax::{EnumDecl, FieldDecl, ProtoFile, OptionKey, MessageDecl, Reservation, Scalar, OptionDecl, OptionValue};
+use super::types::{ScopeId, FieldKind, TypeTree};
 use super::wire::WireType;
-use crate::source::Invalid;
+use crate::source::{InvalidInput, Result};
 
 /// The field numbers that Protobuf keeps for itself.
 const INTERNAL_NUMBERS: std::ops::Range<i32> = 19_000..20_000;
 
-/// `file` is the first of those in `types`.
-pub(super) fn check(file: &File, types: &Types) -> Result<(), Invalid> {
-    let scope = Checker {
+/// Checks `file`, which must be the first of those in `types`.
+pub(super) fn check(file: &ProtoFile, types: &TypeTree) -> Result<()> {
+    let scope = ScopeChecker {
         types,
         id: types.package(),
         is_proto3: file.is_proto3(),
-        features: Features::of(file),
+        features: FeatureSet::of(file),
     };
-    scope.options(Target::File, &file.top.options)?;
+    scope.options(OptionTarget::File, &file.top.options)?;
     scope.declarations(&file.top, file.services.iter().map(|it| &*it.name))?;
     for service in &file.services {
         scope.unique(service.methods.iter().map(|it| &*it.name))?;
-        scope.options(Target::Service, &service.options)?;
+        scope.options(OptionTarget::Service, &service.options)?;
         let mut methods = service.methods.iter();
-        methods.try_for_each(|it| scope.options(Target::Method, &it.options))?;
+        methods.try_for_each(|it| scope.options(OptionTarget::Method, &it.options))?;
     }
     Ok(())
 }
 
-/// Checks the declarations of the scope `id`.
+/// The checker of the declarations in the scope `id`.
 #[derive(Clone, Copy)]
-struct Checker<'a> {
-    types: &'a Types,
-    id: Id,
+struct ScopeChecker<'a> {
+    types: &'a TypeTree,
+    id: ScopeId,
     is_proto3: bool,
-    features: Features,
+    features: FeatureSet,
 }
 
 /// Numbers and names that no field or constant may have.
-struct Exclusions<'a> {
-    /// Sorted. They do not overlap.
+struct ReservedSet<'a> {
+    /// The ranges are sorted, and do not overlap.
     ranges: Vec<(i32, i32)>,
     names: HashSet<&'a str>,
 }
 
-impl Checker<'_> {
-    /// `others` are the further names of the scope. An enum's constants belong to the scope around the enum, as in C++.
+impl ScopeChecker<'_> {
+    /// Checks a scope, whose further names are `others`. An enum's constants belong to the scope around the enum, as in C++.
     fn declarations<'n>(
         self,
-        parent: &'n Message,
+        parent: &'n MessageDecl,
         others: impl Iterator<Item = &'n str>,
-    ) -> Result<(), Invalid> {
+    ) -> Result<()> {
         let nested = Vec::from_iter(parent.nested());
         let extensions = parent.extends.iter().flat_map(|it| &it.fields);
         let constants = parent.enums.iter().flat_map(|it| &it.constants);
@@ -81,11 +81,11 @@ impl Checker<'_> {
         })
     }
 
-    fn message(self, message: &Message) -> Result<(), Invalid> {
+    fn message(self, message: &MessageDecl) -> Result<()> {
         if self.is_proto3 && !message.extensions.is_empty() {
             return self.refuse("has a range of extensions, which proto3 lacks");
         }
-        self.options(Target::Message, &message.options)?;
+        self.options(OptionTarget::Message, &message.options)?;
         let excluded = self.excluded(message.reserved.iter().chain(&message.extensions))?;
         let mut numbers = HashSet::new();
         for (field, _) in message.members() {
@@ -99,13 +99,13 @@ impl Checker<'_> {
             if oneof.fields.is_empty() {
                 return self.refuse(format_args!("has no field in the oneof '{}'", oneof.name));
             }
-            self.options(Target::Oneof, &oneof.options)?;
+            self.options(OptionTarget::Oneof, &oneof.options)?;
         }
         let fields = message.members().map(|(field, _)| &*field.name);
         self.declarations(message, fields.chain(message.oneofs.iter().map(|it| &*it.name)))
     }
 
-    fn extension(self, extended: Id, field: &Field) -> Result<(), Invalid> {
+    fn extension(self, extended: ScopeId, field: &FieldDecl) -> Result<()> {
         let scope = &self.types[extended];
         let name = &field.name;
         let number = field.number;
@@ -120,7 +120,7 @@ impl Checker<'_> {
         self.field(field)
     }
 
-    fn field(self, field: &Field) -> Result<(), Invalid> {
+    fn field(self, field: &FieldDecl) -> Result<()> {
         let name = &field.name;
         let kind = self.types.kind_of(self.id, field)?;
         if INTERNAL_NUMBERS.contains(&field.number) {
@@ -133,8 +133,8 @@ impl Checker<'_> {
                 value if option.is("default") => {
                     (has_default && self.is_of(kind, value), "default")
                 }
-                value if option.is("json_name") => (matches!(value, Value::Text(_)), "json_name"),
-                Value::Word(word) if option.is("packed") => {
+                value if option.is("json_name") => (matches!(value, OptionValue::Text(_)), "json_name"),
+                OptionValue::Word(word) if option.is("packed") => {
                     (is_packable || word != "true", "packed")
                 }
                 _ => continue,
@@ -145,24 +145,24 @@ impl Checker<'_> {
                 ));
             }
         }
-        self.options(Target::Field, &field.options)
+        self.options(OptionTarget::Field, &field.options)
     }
 
-    fn is_of(self, kind: Kind, value: &Value) -> bool {
+    fn is_of(self, kind: FieldKind, value: &OptionValue) -> bool {
         match (kind, value) {
-            (Kind::Scalar(Scalar::String | Scalar::Bytes), Value::Text(_)) => true,
+            (FieldKind::Scalar(Scalar::String | Scalar::Bytes), OptionValue::Text(_)) => true,
             // Confluent's printer leaves out the quotes around a default of bytes.
-            (Kind::Scalar(Scalar::Bytes), Value::Word(_)) => true,
-            (Kind::Scalar(scalar), Value::Word(word)) => options::is_value(scalar, word),
-            (Kind::Enum(id), Value::Word(word)) => self.types[id].field_named(word).is_some(),
+            (FieldKind::Scalar(Scalar::Bytes), OptionValue::Word(_)) => true,
+            (FieldKind::Scalar(scalar), OptionValue::Word(word)) => options::is_value(scalar, word),
+            (FieldKind::Enum(id), OptionValue::Word(word)) => self.types[id].field_named(word).is_some(),
             _ => false,
         }
     }
 
-    fn enumeration(self, item: &Enum) -> Result<(), Invalid> {
+    fn enumeration(self, item: &EnumDecl) -> Result<()> {
         let inside = Self { id: self.types.child(self.id, &item.name), ..self };
-        self.options(Target::Enum, &item.options)?;
-        let is_true = |it: &Setting| matches!(&it.value, Value::Word(word) if word == "true");
+        self.options(OptionTarget::Enum, &item.options)?;
+        let is_true = |it: &OptionDecl| matches!(&it.value, OptionValue::Word(word) if word == "true");
         let has_aliases = item.options.iter().any(|it| it.is("allow_alias") && is_true(it));
         let excluded = inside.excluded(item.reserved.iter())?;
         let mut numbers = HashSet::new();
@@ -173,7 +173,7 @@ impl Checker<'_> {
                     .refuse(format_args!("has the number {number} twice, without allow_alias"));
             }
             inside.exclude(&excluded, &constant.name, constant.number)?;
-            self.options(Target::EnumValue, &constant.options)?;
+            self.options(OptionTarget::EnumValue, &constant.options)?;
         }
         // protoc wants the zero first, but normalized text has negative numbers before it.
         match self.features.with(&item.options).is_closed {
@@ -183,10 +183,10 @@ impl Checker<'_> {
         }
     }
 
-    fn options(self, target: Target, options: &[Setting]) -> Result<(), Invalid> {
+    fn options(self, target: OptionTarget, options: &[OptionDecl]) -> Result<()> {
         let mut seen = HashSet::new();
         for option in options {
-            let (Key::Field(name) | Key::Extension(name)) = &option.path[0];
+            let (OptionKey::Field(name) | OptionKey::Extension(name)) = &option.path[0];
             if options::misfit(self.types, self.id, target, option) == Some(Misfit::WrongType) {
                 return self
                     .refuse(format_args!("gives the option {name} a value of the wrong type"));
@@ -203,7 +203,7 @@ impl Checker<'_> {
     fn excluded<'n>(
         self,
         statements: impl Iterator<Item = &'n Vec<Reservation>>,
-    ) -> Result<Exclusions<'n>, Invalid> {
+    ) -> Result<ReservedSet<'n>> {
         let mut ranges = Vec::new();
         let mut names = HashSet::new();
         for item in statements.flatten() {
@@ -219,11 +219,11 @@ impl Checker<'_> {
         ranges.sort_unstable();
         match ranges.windows(2).find(|pair| pair[1].0 <= pair[0].1) {
             Some(pair) => self.refuse(format_args!("has ranges that overlap at {}", pair[1].0)),
-            None => Ok(Exclusions { ranges, names }),
+            None => Ok(ReservedSet { ranges, names }),
         }
     }
 
-    fn exclude(self, excluded: &Exclusions<'_>, name: &str, number: i32) -> Result<(), Invalid> {
+    fn exclude(self, excluded: &ReservedSet<'_>, name: &str, number: i32) -> Result<()> {
         let ranges = &excluded.ranges;
         let range = ranges.get(ranges.partition_point(|it| it.1 < number));
         if excluded.names.contains(name) || range.is_some_and(|it| it.0 <= number) {
@@ -233,7 +233,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    fn unique<'n>(self, mut names: impl Iterator<Item = &'n str>) -> Result<(), Invalid> {
+    fn unique<'n>(self, mut names: impl Iterator<Item = &'n str>) -> Result<()> {
         let mut seen = HashSet::new();
         match names.find(|name| !seen.insert(*name)) {
             Some(name) => self.refuse(format_args!("declares '{name}' twice")),
@@ -241,11 +241,11 @@ impl Checker<'_> {
         }
     }
 
-    fn refuse<T>(self, fault: impl Display) -> Result<T, Invalid> {
+    fn refuse<T>(self, fault: impl Display) -> Result<T> {
         Err(if self.id == self.types.package() {
-            Invalid::new(format_args!("the file {fault}"))
+            InvalidInput::new(format_args!("the file {fault}"))
         } else {
-            Invalid::new(format_args!("'{}' {fault}", self.types[self.id].name))
+            InvalidInput::new(format_args!("'{}' {fault}", self.types[self.id].name))
         })
     }
 }

@@ -4,15 +4,15 @@ use std::collections::HashSet;
 
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
 
-use crate::sample::Bounds;
+use crate::sample::SampleBounds;
 
 pub(super) fn of(descriptor: &MessageDescriptor) -> Option<DynamicMessage> {
-    message(descriptor, &mut Bounds::new())
+    message(descriptor, &mut SampleBounds::new())
 }
 
 fn message(
     descriptor: &MessageDescriptor,
-    bounds: &mut Bounds<MessageDescriptor>,
+    bounds: &mut SampleBounds<MessageDescriptor>,
 ) -> Option<DynamicMessage> {
     // An empty `Any` has no JSON.
     if descriptor.full_name() == "google.protobuf.Any" {
@@ -34,7 +34,7 @@ fn message(
     })
 }
 
-fn value(field: &FieldDescriptor, bounds: &mut Bounds<MessageDescriptor>) -> Option<Value> {
+fn value(field: &FieldDescriptor, bounds: &mut SampleBounds<MessageDescriptor>) -> Option<Value> {
     let single = match field.kind() {
         _ if field.is_map() => return None,
         Kind::Message(descriptor) => Value::Message(message(&descriptor, bounds)?),

@@ -7,7 +7,7 @@ pub(super) use prost_types::field_descriptor_proto::{Label, Type as Scalar};
 
 /// How deep messages nest in a file, and how deep the value of an option nests. Every recursion over the tree relies on it.
 pub(super) const NESTING_MAX: usize = 32;
-/// In bytes, of a name with its package. Normalized text repeats it for each field of that type.
+/// The most bytes of a name with its package. Normalized text repeats it for each field of that type.
 pub(super) const NAME_SIZE_MAX: usize = 512;
 pub(super) const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
 
@@ -30,18 +30,18 @@ const SCALARS: [(&str, Scalar); 15] = [
 ];
 
 #[derive(Debug, Clone, Default, GetSize)]
-pub(super) struct File {
-    pub syntax: Option<Syntax>,
-    /// Empty if the file has none.
+pub(super) struct ProtoFile {
+    pub syntax: Option<ProtoSyntax>,
+    /// The package, which is empty if the file has none.
     pub package: String,
     pub imports: Vec<(ImportKind, String)>,
     /// The file's options, messages, enums and `extend` blocks. It has no name and no fields.
-    pub top: Message,
-    pub services: Vec<Service>,
+    pub top: MessageDecl,
+    pub services: Vec<ServiceDecl>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, GetSize)]
-pub(super) enum Syntax {
+pub(super) enum ProtoSyntax {
     Proto2,
     Proto3,
     Edition2023,
@@ -65,158 +65,158 @@ pub(super) enum Visibility {
 }
 
 #[derive(Debug, Clone, Default, GetSize)]
-pub(super) struct Message {
+pub(super) struct MessageDecl {
     pub(crate) visibility: Option<Visibility>,
     pub name: String,
-    /// One list a statement, here and in `extensions`.
+    /// There is one list for each statement, here and in `extensions`.
     pub reserved: Vec<Vec<Reservation>>,
-    pub options: Vec<Setting>,
-    pub fields: Vec<Field>,
-    pub(crate) oneofs: Vec<Block>,
+    pub options: Vec<OptionDecl>,
+    pub fields: Vec<FieldDecl>,
+    pub(crate) oneofs: Vec<FieldBlock>,
     pub extensions: Vec<Vec<Reservation>>,
-    pub(crate) extends: Vec<Block>,
-    pub messages: Vec<Message>,
-    pub(crate) enums: Vec<Enum>,
+    pub(crate) extends: Vec<FieldBlock>,
+    pub messages: Vec<MessageDecl>,
+    pub(crate) enums: Vec<EnumDecl>,
 }
 
 /// A `oneof`, or an `extend` of the message `name`.
 #[derive(Debug, Clone, Default, GetSize)]
-pub(super) struct Block {
+pub(super) struct FieldBlock {
     pub name: String,
-    pub options: Vec<Setting>,
-    pub fields: Vec<Field>,
+    pub options: Vec<OptionDecl>,
+    pub fields: Vec<FieldDecl>,
 }
 
 #[derive(Debug, Clone, GetSize)]
-pub(super) struct Field {
+pub(super) struct FieldDecl {
     #[get_size(ignore)]
     pub label: Option<Label>,
-    pub ty: Type,
+    pub ty: FieldType,
     pub name: String,
     pub number: i32,
-    /// With `default` and `json_name`, which only look like options.
-    pub options: Vec<Setting>,
+    /// The options, including `default` and `json_name`, which only look like options.
+    pub options: Vec<OptionDecl>,
 }
 
 #[derive(Debug, Clone, GetSize)]
-pub(super) enum Type {
+pub(super) enum FieldType {
     /// A scalar, a message or an enum.
     Named(String),
     Map(String, String),
-    Group(Box<Message>),
+    Group(Box<MessageDecl>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, GetSize)]
 pub(super) enum Reservation {
-    /// Both ends belong to it.
+    /// A range that includes both ends.
     Range(i32, i32),
     Name(String),
 }
 
 #[derive(Debug, Clone, Default, GetSize)]
-pub(super) struct Enum {
+pub(super) struct EnumDecl {
     pub(crate) visibility: Option<Visibility>,
     pub name: String,
     pub reserved: Vec<Vec<Reservation>>,
-    pub options: Vec<Setting>,
-    pub(crate) constants: Vec<Constant>,
+    pub options: Vec<OptionDecl>,
+    pub(crate) constants: Vec<EnumConstant>,
 }
 
 #[derive(Debug, Clone, GetSize)]
-pub(super) struct Constant {
+pub(super) struct EnumConstant {
     pub name: String,
     pub number: i32,
-    pub options: Vec<Setting>,
+    pub options: Vec<OptionDecl>,
 }
 
 #[derive(Debug, Clone, Default, GetSize)]
-pub(super) struct Service {
+pub(super) struct ServiceDecl {
     pub name: String,
-    pub options: Vec<Setting>,
-    pub(crate) methods: Vec<Method>,
+    pub options: Vec<OptionDecl>,
+    pub(crate) methods: Vec<MethodDecl>,
 }
 
 #[derive(Debug, Clone, GetSize)]
-pub(super) struct Method {
+pub(super) struct MethodDecl {
     pub name: String,
-    pub request: Argument,
-    pub response: Argument,
-    pub options: Vec<Setting>,
+    pub request: RpcArgument,
+    pub response: RpcArgument,
+    pub options: Vec<OptionDecl>,
 }
 
 #[derive(Debug, Clone, GetSize)]
-pub(super) struct Argument {
+pub(super) struct RpcArgument {
     pub(crate) is_stream: bool,
     pub message: String,
 }
 
 /// An option with its value.
 #[derive(Debug, Clone, GetSize)]
-pub(super) struct Setting {
-    /// `(a.b).c` has two keys. Never empty.
-    pub path: Vec<Key>,
-    pub value: Value,
+pub(super) struct OptionDecl {
+    /// The option's name, in which `(a.b).c` has two keys. It is never empty.
+    pub path: Vec<OptionKey>,
+    pub value: OptionValue,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, GetSize)]
-pub(super) enum Key {
+pub(super) enum OptionKey {
     Field(String),
     Extension(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, GetSize)]
-pub(super) enum Value {
+pub(super) enum OptionValue {
     /// A number, a bool or an enum constant, as written.
     Word(String),
     Text(Vec<u8>),
-    Message(Vec<(Key, Value)>),
-    /// No element is a list.
-    List(Vec<Value>),
+    Message(Vec<(OptionKey, OptionValue)>),
+    /// A list, none of whose elements is a list.
+    List(Vec<OptionValue>),
 }
 
-impl File {
+impl ProtoFile {
     pub(super) fn is_proto3(&self) -> bool {
-        self.syntax == Some(Syntax::Proto3)
+        self.syntax == Some(ProtoSyntax::Proto3)
     }
 }
 
-impl Syntax {
+impl ProtoSyntax {
     /// Each edition with its name, and its number in a descriptor.
     pub(super) const EDITIONS: [(Self, &str, i32); 2] =
         [(Self::Edition2023, "2023", 1000), (Self::Edition2024, "2024", 1001)];
 
-    /// The name and the number. `None` for proto2 and proto3.
+    /// Returns an edition's name and number, or `None` for proto2 and proto3.
     pub(super) fn edition(syntax: Option<Self>) -> Option<(&'static str, i32)> {
         let row = Self::EDITIONS.into_iter().find(|it| Some(it.0) == syntax);
         row.map(|(_, name, number)| (name, number))
     }
 }
 
-impl Message {
-    /// The fields, each with the index of its oneof.
-    pub(super) fn members(&self) -> impl Iterator<Item = (&Field, Option<usize>)> {
+impl MessageDecl {
+    /// Returns all fields, each with the index of its oneof.
+    pub(super) fn members(&self) -> impl Iterator<Item = (&FieldDecl, Option<usize>)> {
         let oneofs = self.oneofs.iter().enumerate();
         let choices =
             oneofs.flat_map(|(index, it)| it.fields.iter().map(move |field| (field, Some(index))));
         self.fields.iter().map(|field| (field, None)).chain(choices)
     }
 
-    /// The nested messages in the order of message indexes: the declared ones, then those that maps and groups imply.
+    /// Returns the nested messages in the order of message indexes: the declared ones, then those that maps and groups imply.
     pub(super) fn nested(&self) -> impl Iterator<Item = Cow<'_, Self>> {
         let extensions = self.extends.iter().flat_map(|it| &it.fields);
         let fields = self.members().map(|(field, _)| field).chain(extensions);
-        self.messages.iter().map(Cow::Borrowed).chain(fields.filter_map(Field::implied))
+        self.messages.iter().map(Cow::Borrowed).chain(fields.filter_map(FieldDecl::implied))
     }
 
-    /// The types of key and value, if this is the entry message of a map.
+    /// Returns the types of key and value, if this is the entry message of a map.
     pub(super) fn as_map_entry(&self) -> Option<(&str, &str)> {
         let [key, value] = &self.fields[..] else {
             return None;
         };
-        let (Type::Named(key_type), Type::Named(value_type)) = (&key.ty, &value.ty) else {
+        let (FieldType::Named(key_type), FieldType::Named(value_type)) = (&key.ty, &value.ty) else {
             return None;
         };
-        let is_plain = |it: &Field| matches!(it.label, None | Some(Label::Optional));
+        let is_plain = |it: &FieldDecl| matches!(it.label, None | Some(Label::Optional));
         let is_entry = self.claims_map_entry()
             && (key.number, value.number) == (1, 2)
             && (is_plain(key) && is_plain(value) && self.oneofs.is_empty())
@@ -226,61 +226,61 @@ impl Message {
     }
 
     pub(super) fn claims_map_entry(&self) -> bool {
-        let is_false = |it: &Setting| matches!(&it.value, Value::Word(word) if word == "false");
+        let is_false = |it: &OptionDecl| matches!(&it.value, OptionValue::Word(word) if word == "false");
         self.options.iter().any(|it| it.is("map_entry") && !is_false(it))
     }
 }
 
-impl Field {
+impl FieldDecl {
     pub(super) fn type_name(&self) -> Cow<'_, str> {
         match &self.ty {
-            Type::Named(name) => name.into(),
-            Type::Map(..) => self.entry_name().into(),
-            Type::Group(body) => (&body.name).into(),
+            FieldType::Named(name) => name.into(),
+            FieldType::Map(..) => self.entry_name().into(),
+            FieldType::Group(body) => (&body.name).into(),
         }
     }
 
-    /// The name that protoc gives to the entry message, if this field is a map.
+    /// Returns the name that protoc gives to the entry message of a map with this field's name.
     pub(super) fn entry_name(&self) -> String {
         camel_case(&format!("_{}_entry", self.name))
     }
 
     pub(super) fn is_repeated(&self) -> bool {
-        self.label == Some(Label::Repeated) || matches!(self.ty, Type::Map(..))
+        self.label == Some(Label::Repeated) || matches!(self.ty, FieldType::Map(..))
     }
 
-    pub(super) fn option(&self, name: &str) -> Option<&Value> {
+    pub(super) fn option(&self, name: &str) -> Option<&OptionValue> {
         self.options.iter().find(|it| it.is(name)).map(|it| &it.value)
     }
 
-    fn implied(&self) -> Option<Cow<'_, Message>> {
+    fn implied(&self) -> Option<Cow<'_, MessageDecl>> {
         let part = |name: &str, number, ty: &String| Self {
             label: None,
-            ty: Type::Named(ty.clone()),
+            ty: FieldType::Named(ty.clone()),
             name: name.to_owned(),
             number,
             options: Vec::new(),
         };
         match &self.ty {
-            Type::Named(_) => None,
-            Type::Group(body) => Some(Cow::Borrowed(body)),
-            Type::Map(key, value) => Some(Cow::Owned(Message {
+            FieldType::Named(_) => None,
+            FieldType::Group(body) => Some(Cow::Borrowed(body)),
+            FieldType::Map(key, value) => Some(Cow::Owned(MessageDecl {
                 name: self.entry_name(),
-                options: vec![Setting::new("map_entry", Value::Word("true".to_owned()))],
+                options: vec![OptionDecl::new("map_entry", OptionValue::Word("true".to_owned()))],
                 fields: vec![part("key", 1, key), part("value", 2, value)],
-                ..Message::default()
+                ..MessageDecl::default()
             })),
         }
     }
 }
 
-impl Setting {
-    pub(super) fn new(name: &str, value: Value) -> Self {
-        Self { path: vec![Key::Field(name.to_owned())], value }
+impl OptionDecl {
+    pub(super) fn new(name: &str, value: OptionValue) -> Self {
+        Self { path: vec![OptionKey::Field(name.to_owned())], value }
     }
 
     pub(super) fn is(&self, name: &str) -> bool {
-        matches!(&self.path[..], [Key::Field(own)] if own == name)
+        matches!(&self.path[..], [OptionKey::Field(own)] if own == name)
     }
 }
 
@@ -292,7 +292,7 @@ pub(super) fn scalar_name(scalar: Scalar) -> Option<&'static str> {
     SCALARS.iter().find(|it| it.1 == scalar).map(|it| it.0)
 }
 
-/// A field's default name in JSON.
+/// Returns a field's default name in JSON.
 pub(super) fn camel_case(name: &str) -> String {
     let mut words = name.split('_');
     let mut result = words.next().unwrap_or_default().to_owned();

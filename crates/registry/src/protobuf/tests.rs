@@ -11,31 +11,31 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
-use super::Schema;
-use crate::source::Source;
+use super::ProtobufSchema;
+use crate::source::SchemaSource;
 
-fn schema(text: &str) -> Schema {
-    Schema::parse(text, &[]).unwrap_or_else(|reason| panic!("{reason}\n{text}"))
+fn schema(text: &str) -> ProtobufSchema {
+    ProtobufSchema::parse(text, &[]).unwrap_or_else(|reason| panic!("{reason}\n{text}"))
 }
 
-fn proto3(text: &str) -> Schema {
+fn proto3(text: &str) -> ProtobufSchema {
     schema(&format!("syntax = 'proto3'; {text}"))
 }
 
 fn refusal(text: &str) -> String {
-    Schema::parse(text, &[]).map(drop).expect_err(text).to_string()
+    ProtobufSchema::parse(text, &[]).map(drop).expect_err(text).to_string()
 }
 
-fn serialized(schema: &Schema) -> String {
+fn serialized(schema: &ProtobufSchema) -> String {
     schema.formatted("serialized").unwrap().unwrap()
 }
 
-fn reads(reader: &Schema, writer: &Schema) -> bool {
+fn reads(reader: &ProtobufSchema, writer: &ProtobufSchema) -> bool {
     reader.incompatibilities(writer, &mut 2_000_000).unwrap().is_empty()
 }
 
 /// The descriptor in base64, as Python sends it.
-fn compiled(text: &str, references: &[Source<'_>]) -> String {
+fn compiled(text: &str, references: &[SchemaSource<'_>]) -> String {
     struct Texts(Vec<(String, String)>);
     impl FileResolver for Texts {
         fn open_file(&self, name: &str) -> Result<File, protox::Error> {
@@ -45,7 +45,7 @@ fn compiled(text: &str, references: &[Source<'_>]) -> String {
             }
         }
     }
-    let own = Source { name: "own.proto", text };
+    let own = SchemaSource { name: "own.proto", text };
     let texts = references.iter().chain([&own]).map(|it| (it.name.to_owned(), it.text.to_owned()));
     let mut compiler = protox::Compiler::with_file_resolver(Texts(texts.collect()));
     compiler.open_file(own.name).unwrap_or_else(|error| panic!("{error}\n{text}"));

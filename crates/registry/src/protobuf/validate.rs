@@ -6,39 +6,39 @@
 use std::collections::BTreeSet;
 
 use super::syntax::Scalar;
-use super::types::{Field, Id, Kind, Presence, Scope, Types};
+use super::types::{LinkedField, ScopeId, FieldKind, Presence, TypeScope, TypeTree};
 use super::wire::{self, Datum, Malformed, WireType};
-use crate::source::Invalid;
+use crate::source::{InvalidInput, Result};
 
-/// How many messages may lie inside each other. Protobuf's own parsers stop at 100 levels too.
+/// The deepest nesting of messages. Protobuf's own parsers stop at 100 levels too.
 pub(super) const DEPTH_MAX: usize = 100;
 pub(super) const TOO_DEEP: Malformed = "messages are nested deeper than 100 levels";
 
-/// Allocates only to refuse, or for a message with more than 128 required fields.
-pub(super) fn payload(types: &Types, id: Id, payload: &[u8]) -> Result<(), Invalid> {
-    message(types, &types[id], payload, 1).map_err(|Fault { reason, mut path }| {
+/// Checks a payload. It allocates only to refuse, or for a message with more than 128 required fields.
+pub(super) fn payload(types: &TypeTree, id: ScopeId, payload: &[u8]) -> Result<()> {
+    message(types, &types[id], payload, 1).map_err(|FieldFault { reason, mut path }| {
         path.push(&types[id].name);
         path.reverse();
-        Invalid::new(format_args!("{reason}, at {}", path.join(".")))
+        InvalidInput::new(format_args!("{reason}, at {}", path.join(".")))
     })
 }
 
-struct Fault<'a> {
+struct FieldFault<'a> {
     reason: Malformed,
-    /// Field names, the innermost first.
+    /// The names of the fields that lead to the fault, the innermost first.
     path: Vec<&'a str>,
 }
 
 fn message<'a>(
-    types: &'a Types,
-    scope: &'a Scope,
+    types: &'a TypeTree,
+    scope: &'a TypeScope,
     mut input: &[u8],
     depth: usize,
-) -> Result<(), Fault<'a>> {
+) -> Result<(), FieldFault<'a>> {
     if DEPTH_MAX < depth {
         return Err(TOO_DEEP.into());
     }
-    let mut present = Ranks::default();
+    let mut present = RankSet::default();
     while !input.is_empty() {
         let (number, datum) = wire::field(&mut input)?;
         let Some(field) = scope.field(number) else {
@@ -57,24 +57,24 @@ fn message<'a>(
         return Ok(());
     }
     let is_missing =
-        |it: &&Field| matches!(it.presence, Presence::Required(rank) if !present.contains(rank));
+        |it: &&LinkedField| matches!(it.presence, Presence::Required(rank) if !present.contains(rank));
     let missing = scope.fields.iter().find(is_missing);
-    missing.map_or(Ok(()), |field| Err(Fault::from("a required field is missing").within(field)))
+    missing.map_or(Ok(()), |field| Err(FieldFault::from("a required field is missing").within(field)))
 }
 
 fn value<'a>(
-    types: &'a Types,
-    field: &Field,
+    types: &'a TypeTree,
+    field: &LinkedField,
     datum: Datum<'_>,
     depth: usize,
-) -> Result<(), Fault<'a>> {
+) -> Result<(), FieldFault<'a>> {
     let expected = WireType::of(field.kind);
     if datum.wire_type == expected {
         return match field.kind {
-            Kind::Message(id) | Kind::Group(id) => {
+            FieldKind::Message(id) | FieldKind::Group(id) => {
                 message(types, &types[id], datum.bytes, depth + 1)
             }
-            Kind::Scalar(Scalar::String) if str::from_utf8(datum.bytes).is_err() => {
+            FieldKind::Scalar(Scalar::String) if str::from_utf8(datum.bytes).is_err() => {
                 Err("a string is not UTF-8".into())
             }
             _ => Ok(()),
@@ -93,14 +93,14 @@ fn value<'a>(
     Ok(())
 }
 
-impl<'a> Fault<'a> {
-    fn within(mut self, field: &'a Field) -> Self {
+impl<'a> FieldFault<'a> {
+    fn within(mut self, field: &'a LinkedField) -> Self {
         self.path.push(&field.name);
         self
     }
 }
 
-impl From<Malformed> for Fault<'_> {
+impl From<Malformed> for FieldFault<'_> {
     fn from(reason: Malformed) -> Self {
         Self { reason, path: Vec::new() }
     }
@@ -108,12 +108,12 @@ impl From<Malformed> for Fault<'_> {
 
 /// A set of the ranks of required fields.
 #[derive(Default)]
-struct Ranks {
+struct RankSet {
     low: u128,
     high: BTreeSet<usize>,
 }
 
-impl Ranks {
+impl RankSet {
     fn insert(&mut self, rank: usize) {
         if rank < 128 {
             self.low |= 1 << rank;

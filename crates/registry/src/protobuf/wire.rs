@@ -1,7 +1,7 @@
 //! Protobuf's binary encoding, one field at a time. Reading neither allocates nor recurses.
 
 use super::syntax::{FIELD_NUMBER_MAX, Scalar};
-use super::types::Kind;
+use super::types::FieldKind;
 
 /// Why bytes are not Protobuf.
 pub type Malformed = &'static str;
@@ -28,13 +28,13 @@ pub struct Datum<'a> {
 }
 
 impl WireType {
-    pub(super) fn of(kind: Kind) -> Self {
+    pub(super) fn of(kind: FieldKind) -> Self {
         match kind {
-            Kind::Scalar(Scalar::Double | Scalar::Fixed64 | Scalar::Sfixed64) => Self::Fixed64,
-            Kind::Scalar(Scalar::Float | Scalar::Fixed32 | Scalar::Sfixed32) => Self::Fixed32,
-            Kind::Scalar(Scalar::String | Scalar::Bytes) | Kind::Message(_) => Self::Delimited,
-            Kind::Scalar(_) | Kind::Enum(_) => Self::Varint,
-            Kind::Group(_) => Self::Group,
+            FieldKind::Scalar(Scalar::Double | Scalar::Fixed64 | Scalar::Sfixed64) => Self::Fixed64,
+            FieldKind::Scalar(Scalar::Float | Scalar::Fixed32 | Scalar::Sfixed32) => Self::Fixed32,
+            FieldKind::Scalar(Scalar::String | Scalar::Bytes) | FieldKind::Message(_) => Self::Delimited,
+            FieldKind::Scalar(_) | FieldKind::Enum(_) => Self::Varint,
+            FieldKind::Group(_) => Self::Group,
         }
     }
 
@@ -69,7 +69,7 @@ pub fn field<'a>(input: &mut &'a [u8]) -> Result<(i32, Datum<'a>), Malformed> {
     Ok((number, datum))
 }
 
-/// Takes a value without a tag. Of a group it takes nothing.
+/// Takes a value without a tag from `input`. For a group it takes nothing.
 #[inline(always)]
 pub(super) fn value<'a>(input: &mut &'a [u8], wire_type: WireType) -> Result<Datum<'a>, Malformed> {
     let (bits, bytes) = match wire_type {

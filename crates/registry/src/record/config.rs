@@ -2,28 +2,28 @@
 
 use std::{fmt, str::FromStr};
 
-use super::{fields::Fields, metadata::Metadata, rules::RuleSet};
-use crate::source::Invalid;
+use super::{fields::JsonFields, metadata::SchemaMetadata, rules::RuleSet};
+use crate::source::{InvalidInput, Result};
 
-/// A field that is `None` is inherited from the next wider scope.
+/// The config of a subject or a context. A field that is `None` is inherited from the next wider scope.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Config {
+pub(crate) struct SubjectConfig {
     /// The subject that this one stands for. It is never inherited.
     pub(crate) alias: Option<String>,
     pub(crate) normalize: Option<bool>,
     pub(crate) validate_fields: Option<bool>,
     pub(crate) validate_new_schemas: Option<bool>,
-    pub(crate) level: Option<Level>,
-    pub(crate) policy: Option<Policy>,
-    /// A property of the metadata. Only versions that agree in it are compared.
+    pub(crate) level: Option<CompatibilityLevel>,
+    pub(crate) policy: Option<ConfiguredPolicy>,
+    /// The name of a property of the metadata. Only versions that agree in its value are compared.
     pub(crate) group: Option<String>,
-    pub(crate) default_metadata: Option<Metadata>,
-    pub(crate) override_metadata: Option<Metadata>,
+    pub(crate) default_metadata: Option<SchemaMetadata>,
+    pub(crate) override_metadata: Option<SchemaMetadata>,
     pub(crate) default_rules: Option<RuleSet>,
     pub(crate) override_rules: Option<RuleSet>,
 }
 
-/// An enum that is written in capitals, and read in any letter case.
+/// Defines an enum that is written in capitals, and read in any letter case.
 macro_rules! named {
     ($(#[$doc:meta])* $visibility:vis enum $type:ident { $($variant:ident = $name:literal,)* }) => {
         $(#[$doc])*
@@ -41,12 +41,12 @@ macro_rules! named {
         }
 
         impl FromStr for $type {
-            type Err = Invalid;
+            type Err = InvalidInput;
 
-            fn from_str(name: &str) -> Result<Self, Invalid> {
+            fn from_str(name: &str) -> Result<Self> {
                 match name.to_ascii_uppercase().as_str() {
                     $($name => Ok(Self::$variant),)*
-                    _ => Err(Invalid::new(format_args!("{name:?} is not one of {}", [$($name),*].join(", ")))),
+                    _ => Err(InvalidInput::new(format_args!("{name:?} is not one of {}", [$($name),*].join(", ")))),
                 }
             }
         }
@@ -56,7 +56,7 @@ macro_rules! named {
 named! {
     /// A compatibility level. Backward: the new schema reads old data. Forward: the old schema reads new data. Full: both.
     /// A transitive level compares with all live versions, the others with the latest.
-    pub enum Level {
+    pub enum CompatibilityLevel {
         None = "NONE",
         Backward = "BACKWARD",
         BackwardTransitive = "BACKWARD_TRANSITIVE",
@@ -69,15 +69,15 @@ named! {
 
 named! {
     /// How JSON Schemas are compared.
-    pub(crate) enum Policy {
+    pub(crate) enum ConfiguredPolicy {
         Strict = "STRICT",
         Lenient = "LENIENT",
     }
 }
 
 named! {
-    /// `READONLY_OVERRIDE` of a context also holds for subjects that have a mode of their own.
-    pub(crate) enum Mode {
+    /// The mode of a subject or a context. `READONLY_OVERRIDE` of a context also holds for subjects with a mode of their own.
+    pub(crate) enum SubjectMode {
         ReadWrite = "READWRITE",
         ReadOnly = "READONLY",
         ReadOnlyOverride = "READONLY_OVERRIDE",
@@ -85,15 +85,15 @@ named! {
     }
 }
 
-impl Config {
+impl SubjectConfig {
     /// The name of the level in records and in the responses to GET and DELETE. PUT calls it `compatibility`.
     pub(crate) const LEVEL: &str = "compatibilityLevel";
 
-    /// Takes the known fields.
-    pub(crate) fn take(fields: &mut Fields) -> Result<Self, Invalid> {
+    /// Removes the known fields from `fields`, and returns them as a config.
+    pub(crate) fn take(fields: &mut JsonFields) -> Result<Self> {
         let level = fields.string(Self::LEVEL)?;
         let policy = fields.string("compatibilityPolicy")?;
-        let mut metadata = |name| fields.take(name).map(Metadata::parse).transpose();
+        let mut metadata = |name| fields.take(name).map(SchemaMetadata::parse).transpose();
         let default_metadata = metadata("defaultMetadata")?;
         let override_metadata = metadata("overrideMetadata")?;
         let mut rules = |name| fields.take(name).map(RuleSet::parse).transpose();
@@ -114,9 +114,9 @@ impl Config {
         })
     }
 
-    /// `level` is the name of the level's field.
-    pub(crate) fn fields(&self, level: &str) -> Fields {
-        Fields::default()
+    /// Returns the config as JSON fields. `level` is the name of the level's field.
+    pub(crate) fn fields(&self, level: &str) -> JsonFields {
+        JsonFields::default()
             .with("alias", &self.alias)
             .with("normalize", self.normalize)
             .with("validateFields", self.validate_fields)
@@ -130,7 +130,7 @@ impl Config {
             .with("overrideRuleSet", &self.override_rules)
     }
 
-    /// If not, a new schema need only be one that an older registry would have taken.
+    /// Whether new schemas get the strict checks. If not, one need only be valid for an older registry.
     pub(crate) fn validates_new_schemas(&self) -> bool {
         self.validate_new_schemas != Some(false)
     }
@@ -141,7 +141,7 @@ impl Config {
         has_metadata || self.default_rules.is_some() || self.override_rules.is_some()
     }
 
-    /// Fills the fields that are not set.
+    /// Fills the fields that are not set from `other`.
     pub(crate) fn or(self, other: &Self) -> Self {
         fn or<T: Clone>(own: Option<T>, other: &Option<T>) -> Option<T> {
             own.or_else(|| other.clone())

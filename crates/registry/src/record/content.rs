@@ -4,51 +4,51 @@ use md5::{Digest, Md5};
 use uuid::Uuid;
 
 use super::{
-    fields::{Fields, ToJson},
-    metadata::Metadata,
+    fields::{JsonFields, ToJson},
+    metadata::SchemaMetadata,
     rules::RuleSet,
 };
-use crate::{json::Json, schema::Format, source::Invalid};
+use crate::{json::Json, schema::SchemaType, source::Result};
 
-/// Two schemas with equal contents are one, and share an id in all subjects of a context.
+/// A schema's text with all that accompanies it. Equal contents are one schema, and share an id in all subjects of a context.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Content {
-    pub(crate) format: Format,
+pub(crate) struct SchemaContent {
+    pub(crate) format: SchemaType,
     pub(crate) text: String,
-    pub(crate) references: Vec<Reference>,
-    pub(crate) metadata: Option<Box<Metadata>>,
+    pub(crate) references: Vec<SchemaReference>,
+    pub(crate) metadata: Option<Box<SchemaMetadata>>,
     pub(crate) rules: Option<Box<RuleSet>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Reference {
+pub(crate) struct SchemaReference {
     pub(crate) name: String,
     /// The subject, as the client wrote it. Without a context, it is in the context of the schema that refers to it.
     pub(crate) subject: String,
     pub(crate) version: i32,
 }
 
-impl Content {
+impl SchemaContent {
     /// Takes the fields that accompany the text in a record or a request.
-    pub(crate) fn take(mut text: String, fields: &mut Fields) -> Result<Self, Invalid> {
+    pub(crate) fn take(mut text: String, fields: &mut JsonFields) -> Result<Self> {
         text.shrink_to_fit();
         let format = fields.string("schemaType")?.filter(|it| !it.is_empty());
         let references = fields.array("references")?.into_iter();
-        let metadata = fields.take("metadata").map(Metadata::parse);
+        let metadata = fields.take("metadata").map(SchemaMetadata::parse);
         let rules = fields.take("ruleSet").map(RuleSet::parse);
         Ok(Self {
-            format: format.map_or(Ok(Format::Avro), |name| name.parse())?,
+            format: format.map_or(Ok(SchemaType::Avro), |name| name.parse())?,
             text,
-            references: references.map(Reference::parse).collect::<Result<_, _>>()?,
+            references: references.map(SchemaReference::parse).collect::<Result<_, _>>()?,
             metadata: metadata.transpose()?.map(Box::new),
             rules: rules.transpose()?.map(Box::new),
         })
     }
 
-    pub(crate) fn fields(&self) -> Fields {
-        Fields::default()
+    pub(crate) fn fields(&self) -> JsonFields {
+        JsonFields::default()
             .with("schemaType", self.format.to_string())
-            .with_any("references", &self.references)
+            .with_non_empty("references", &self.references)
             .with("metadata", &self.metadata)
             .with("ruleSet", &self.rules)
             .with("schema", &self.text)
@@ -79,20 +79,20 @@ impl Content {
     }
 }
 
-impl Reference {
-    fn parse(json: Json) -> Result<Self, Invalid> {
-        let mut fields = Fields::of(json)?;
+impl SchemaReference {
+    fn parse(json: Json) -> Result<Self> {
+        let mut fields = JsonFields::of(json)?;
         Ok(Self {
-            name: fields.required("name", Fields::string)?,
-            subject: fields.required("subject", Fields::string)?,
-            version: fields.required("version", Fields::integer)?,
+            name: fields.required("name", JsonFields::string)?,
+            subject: fields.required("subject", JsonFields::string)?,
+            version: fields.required("version", JsonFields::integer)?,
         })
     }
 }
 
-impl ToJson for Reference {
+impl ToJson for SchemaReference {
     fn to_json(&self) -> Json {
-        let fields = Fields::default().with("name", &self.name);
+        let fields = JsonFields::default().with("name", &self.name);
         let fields = fields.with("subject", &self.subject);
         fields.with("version", self.version).into()
     }

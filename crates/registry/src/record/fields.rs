@@ -4,38 +4,38 @@
 
 use std::str::FromStr;
 
-use crate::{json::Json, source::Invalid};
+use crate::{json::Json, source::{InvalidInput, Result}};
 
 /// The most JSON values and names in a request's body, and in a record that a request makes. A thousand references have 7,000.
 const VALUES_MAX: usize = 20_000;
 
-/// A reader takes the fields that it knows, so the unknown ones remain.
+/// The fields of a JSON object. A reader removes those that it knows, so the unknown ones remain.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Fields(Vec<(String, Json)>);
+pub(crate) struct JsonFields(Vec<(String, Json)>);
 
 /// Fields that stay in memory only to be written back. They are kept as text, which is far smaller than a tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Opaque(Box<str>);
+pub(crate) struct OpaqueFields(Box<str>);
 
 pub(crate) trait ToJson {
     fn to_json(&self) -> Json;
 }
 
-impl Fields {
-    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, Invalid> {
-        Self::of(Json::parse(str::from_utf8(bytes).map_err(Invalid::new)?)?)
+impl JsonFields {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self> {
+        Self::of(Json::parse(str::from_utf8(bytes).map_err(InvalidInput::new)?)?)
     }
 
     /// Parses bytes that a client has chosen, within bounds.
-    pub(crate) fn parse_bounded(bytes: &[u8]) -> Result<Self, Invalid> {
-        let text = str::from_utf8(bytes).map_err(Invalid::new)?;
+    pub(crate) fn parse_bounded(bytes: &[u8]) -> Result<Self> {
+        let text = str::from_utf8(bytes).map_err(InvalidInput::new)?;
         Self::of(Json::parse_at_most(text, VALUES_MAX)?)
     }
 
-    pub(crate) fn of(json: Json) -> Result<Self, Invalid> {
+    pub(crate) fn of(json: Json) -> Result<Self> {
         match json {
             Json::Object(fields) => Ok(Self(fields)),
-            _ => Err(Invalid::new("expected a JSON object")),
+            _ => Err(InvalidInput::new("expected a JSON object")),
         }
     }
 
@@ -48,7 +48,7 @@ impl Fields {
         Some(value).filter(|value| **value != Json::Null)
     }
 
-    /// The names of the fields that are null.
+    /// Returns the names of the fields that are null.
     pub(crate) fn nulls(&self) -> impl Iterator<Item = &str> {
         let nulls = self.0.iter().filter(|(_, value)| *value == Json::Null);
         nulls.map(|(name, _)| name.as_str())
@@ -59,25 +59,25 @@ impl Fields {
         Some(self.0.remove(at).1).filter(|value| *value != Json::Null)
     }
 
-    pub(crate) fn string(&mut self, name: &str) -> Result<Option<String>, Invalid> {
+    pub(crate) fn string(&mut self, name: &str) -> Result<Option<String>> {
         self.take(name).map(|it| string(name, it)).transpose()
     }
 
-    pub(crate) fn integer<T: FromStr>(&mut self, name: &str) -> Result<Option<T>, Invalid> {
+    pub(crate) fn integer<T: FromStr>(&mut self, name: &str) -> Result<Option<T>> {
         self.scalar(name, "an integer in range")
     }
 
-    pub(crate) fn boolean(&mut self, name: &str) -> Result<Option<bool>, Invalid> {
+    pub(crate) fn boolean(&mut self, name: &str) -> Result<Option<bool>> {
         self.scalar(name, "true or false")
     }
 
-    /// Empty if the field is absent.
-    pub(crate) fn array(&mut self, name: &str) -> Result<Vec<Json>, Invalid> {
+    /// Takes an array, which is empty if the field is absent.
+    pub(crate) fn array(&mut self, name: &str) -> Result<Vec<Json>> {
         self.take(name).map_or(Ok(Vec::new()), |it| array(name, it))
     }
 
-    /// Empty if the field is absent.
-    pub(crate) fn object(&mut self, name: &str) -> Result<Vec<(String, Json)>, Invalid> {
+    /// Takes an object's members, of which there are none if the field is absent.
+    pub(crate) fn object(&mut self, name: &str) -> Result<Vec<(String, Json)>> {
         match self.take(name) {
             None => Ok(Vec::new()),
             Some(Json::Object(fields)) => Ok(fields),
@@ -88,12 +88,12 @@ impl Fields {
     pub(crate) fn required<T>(
         &mut self,
         name: &str,
-        read: fn(&mut Self, &str) -> Result<Option<T>, Invalid>,
-    ) -> Result<T, Invalid> {
-        read(self, name)?.ok_or_else(|| Invalid::new(format_args!("{name:?} is missing")))
+        read: fn(&mut Self, &str) -> Result<Option<T>>,
+    ) -> Result<T> {
+        read(self, name)?.ok_or_else(|| InvalidInput::new(format_args!("{name:?} is missing")))
     }
 
-    /// Replaces or appends a field, also with a null.
+    /// Replaces or appends a field, even if the value is null.
     pub(crate) fn set(&mut self, name: &str, value: Json) {
         match self.0.iter_mut().find(|(key, _)| key == name) {
             Some((_, old)) => *old = value,
@@ -111,7 +111,7 @@ impl Fields {
     }
 
     /// Works like [`Self::with`], but also leaves out an empty array or object.
-    pub(crate) fn with_any(self, name: &str, value: impl ToJson) -> Self {
+    pub(crate) fn with_non_empty(self, name: &str, value: impl ToJson) -> Self {
         match value.to_json() {
             Json::Array(items) if items.is_empty() => self,
             Json::Object(fields) if fields.is_empty() => self,
@@ -119,33 +119,33 @@ impl Fields {
         }
     }
 
-    /// Appends fields with other names.
+    /// Appends fields, whose names must differ from the present ones.
     pub(crate) fn and(mut self, more: Self) -> Self {
         self.0.extend(more.0);
         self
     }
 
-    fn scalar<T: FromStr>(&mut self, name: &str, kind: &str) -> Result<Option<T>, Invalid> {
+    fn scalar<T: FromStr>(&mut self, name: &str, kind: &str) -> Result<Option<T>> {
         let value = self.string(name).map_err(|_| mistyped(name, kind))?;
         let value = value.map(|text| text.parse().map_err(|_| mistyped(name, kind)));
         value.transpose()
     }
 }
 
-impl Opaque {
-    /// `None` if there are no fields.
-    pub(crate) fn of(fields: Fields) -> Option<Self> {
+impl OpaqueFields {
+    /// Returns `None` if there are no fields.
+    pub(crate) fn of(fields: JsonFields) -> Option<Self> {
         (!fields.is_empty()).then(|| Self(Json::from(fields).to_string().into()))
     }
 
-    pub(crate) fn fields(opaque: Option<&Self>) -> Fields {
-        let fields = opaque.and_then(|it| Fields::parse(it.0.as_bytes()).ok());
+    pub(crate) fn fields(opaque: Option<&Self>) -> JsonFields {
+        let fields = opaque.and_then(|it| JsonFields::parse(it.0.as_bytes()).ok());
         fields.unwrap_or_default()
     }
 }
 
-/// `name` is for the error.
-pub(crate) fn string(name: &str, value: Json) -> Result<String, Invalid> {
+/// Converts a scalar to a string. An error names the field `name`.
+pub(crate) fn string(name: &str, value: Json) -> Result<String> {
     match value {
         Json::String(text) | Json::Number(text) => Ok(text),
         Json::Bool(value) => Ok(value.to_string()),
@@ -153,20 +153,20 @@ pub(crate) fn string(name: &str, value: Json) -> Result<String, Invalid> {
     }
 }
 
-/// `name` is for the error.
-pub(crate) fn array(name: &str, value: Json) -> Result<Vec<Json>, Invalid> {
+/// Returns the items of an array. An error names the field `name`.
+pub(crate) fn array(name: &str, value: Json) -> Result<Vec<Json>> {
     match value {
         Json::Array(items) => Ok(items),
         _ => Err(mistyped(name, "an array")),
     }
 }
 
-fn mistyped(name: &str, kind: &str) -> Invalid {
-    Invalid::new(format_args!("{name:?} must be {kind}"))
+fn mistyped(name: &str, kind: &str) -> InvalidInput {
+    InvalidInput::new(format_args!("{name:?} must be {kind}"))
 }
 
-impl From<Fields> for Json {
-    fn from(fields: Fields) -> Self {
+impl From<JsonFields> for Json {
+    fn from(fields: JsonFields) -> Self {
         Self::Object(fields.0)
     }
 }
@@ -184,7 +184,7 @@ macro_rules! to_json {
 
 to_json! {
     Json: it => it.clone(),
-    Fields: it => it.clone().into(),
+    JsonFields: it => it.clone().into(),
     bool: it => Json::Bool(*it),
     i32: it => Json::Number(it.to_string()),
     i64: it => Json::Number(it.to_string()),

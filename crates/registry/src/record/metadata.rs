@@ -4,24 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use md5::{Digest, Md5};
 
-use super::fields::{self, Fields, ToJson};
-use crate::{json::Json, source::Invalid};
+use super::fields::{self, JsonFields, ToJson};
+use crate::{json::Json, source::Result};
 
 /// The property that holds the number of the version. It makes every version a schema of its own.
 pub(crate) const VERSION: &str = "confluent:version";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Metadata {
-    /// By the path of a field.
+pub(crate) struct SchemaMetadata {
+    /// The tags of each field, by the field's path.
     tags: BTreeMap<String, BTreeSet<String>>,
     pub(crate) properties: BTreeMap<String, String>,
-    /// Names of properties.
+    /// The names of the properties that are sensitive.
     sensitive: BTreeSet<String>,
 }
 
-impl Metadata {
-    pub(crate) fn parse(json: Json) -> Result<Self, Invalid> {
-        let mut fields = Fields::of(json)?;
+impl SchemaMetadata {
+    pub(crate) fn parse(json: Json) -> Result<Self> {
+        let mut fields = JsonFields::of(json)?;
         let mut metadata = Self::default();
         for (path, tags) in fields.object("tags")? {
             let tags = names("tags", fields::array(&path, tags)?)?;
@@ -36,7 +36,7 @@ impl Metadata {
         Ok(metadata)
     }
 
-    /// If both have a path or a property, `over` wins.
+    /// Merges two layers of metadata. If both have a path or a property, `over` wins.
     pub(crate) fn merge(mut self, over: Self) -> Self {
         self.tags.extend(over.tags);
         self.properties.extend(over.properties);
@@ -65,17 +65,17 @@ impl Metadata {
     }
 }
 
-pub(super) fn names(field: &str, items: Vec<Json>) -> Result<BTreeSet<String>, Invalid> {
+pub(super) fn names(field: &str, items: Vec<Json>) -> Result<BTreeSet<String>> {
     let items = items.into_iter();
     items.map(|item| fields::string(field, item)).collect()
 }
 
-impl ToJson for Metadata {
+impl ToJson for SchemaMetadata {
     fn to_json(&self) -> Json {
-        Fields::default()
-            .with_any("tags", &self.tags)
-            .with_any("properties", &self.properties)
-            .with_any("sensitive", &self.sensitive)
+        JsonFields::default()
+            .with_non_empty("tags", &self.tags)
+            .with_non_empty("properties", &self.properties)
+            .with_non_empty("sensitive", &self.sensitive)
             .into()
     }
 }

@@ -7,20 +7,20 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use md5::{Digest, Md5};
 
 use super::{
-    fields::{self, Fields, Opaque, ToJson},
+    fields::{self, JsonFields, OpaqueFields, ToJson},
     metadata::names,
 };
-use crate::{json::Json, source::Invalid};
+use crate::{json::Json, source::{InvalidInput, Result}};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RuleSet {
-    /// In the order of [`PHASES`].
-    phases: [Vec<Rule>; 3],
-    unknown: Option<Opaque>,
+    /// The rules of each phase, in the order of [`PHASES`].
+    phases: [Vec<SchemaRule>; 3],
+    unknown: Option<OpaqueFields>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Rule {
+struct SchemaRule {
     name: String,
     doc: Option<String>,
     kind: Option<String>,
@@ -32,7 +32,7 @@ struct Rule {
     on_success: Option<String>,
     on_failure: Option<String>,
     is_disabled: bool,
-    unknown: Option<Opaque>,
+    unknown: Option<OpaqueFields>,
 }
 
 /// Each list of rules, with the modes that its rules may have.
@@ -45,18 +45,18 @@ const PHASES: [(&str, [&str; 3]); 3] = [
 const KINDS: [&str; 2] = ["TRANSFORM", "CONDITION"];
 
 impl RuleSet {
-    pub(crate) fn parse(json: Json) -> Result<Self, Invalid> {
-        let mut fields = Fields::of(json)?;
-        let mut phases = <[Vec<Rule>; 3]>::default();
+    pub(crate) fn parse(json: Json) -> Result<Self> {
+        let mut fields = JsonFields::of(json)?;
+        let mut phases = <[Vec<SchemaRule>; 3]>::default();
         for (rules, (phase, _)) in phases.iter_mut().zip(PHASES) {
             let items = fields.array(phase)?.into_iter();
-            *rules = items.map(Rule::parse).collect::<Result<_, _>>()?;
+            *rules = items.map(SchemaRule::parse).collect::<Result<_, _>>()?;
         }
-        Ok(Self { phases, unknown: Opaque::of(fields) })
+        Ok(Self { phases, unknown: OpaqueFields::of(fields) })
     }
 
     /// Refuses rules that Java clients and Confluent's registry could not read back.
-    pub(crate) fn validate(&self) -> Result<(), Invalid> {
+    pub(crate) fn validate(&self) -> Result<()> {
         for (rules, (phase, modes)) in self.phases.iter().zip(PHASES) {
             let mut seen = HashSet::new();
             for rule in rules {
@@ -70,7 +70,7 @@ impl RuleSet {
                     continue;
                 };
                 let name = &rule.name;
-                return Err(Invalid::new(format_args!("{name:?} in {phase} {fault}")));
+                return Err(InvalidInput::new(format_args!("{name:?} in {phase} {fault}")));
             }
         }
         Ok(())
@@ -82,7 +82,7 @@ impl RuleSet {
         rules.any(|rule| rule.executor.as_deref() == Some(name))
     }
 
-    /// The rules of `over` come last, and replace those with their names.
+    /// Merges two rule sets. The rules of `over` come last, and replace those with their names.
     pub(crate) fn merge(self, mut over: Self) -> Self {
         for (mut rules, later) in self.phases.into_iter().zip(&mut over.phases) {
             let replaced: HashSet<_> = later.iter().map(|rule| &rule.name).collect();
@@ -109,53 +109,53 @@ impl RuleSet {
     }
 }
 
-impl Rule {
-    fn parse(json: Json) -> Result<Self, Invalid> {
-        let mut fields = Fields::of(json)?;
+impl SchemaRule {
+    fn parse(json: Json) -> Result<Self> {
+        let mut fields = JsonFields::of(json)?;
         let params = fields.object("params")?.into_iter();
         let params = params.map(|(name, value)| Ok((name, fields::string("params", value)?)));
         Ok(Self {
-            name: fields.required("name", Fields::string)?,
+            name: fields.required("name", JsonFields::string)?,
             doc: fields.string("doc")?,
             kind: fields.string("kind")?,
             mode: fields.string("mode")?,
             executor: fields.string("type")?,
             tags: names("tags", fields.array("tags")?)?,
-            params: params.collect::<Result<_, Invalid>>()?,
+            params: params.collect::<Result<_>>()?,
             expr: fields.string("expr")?,
             on_success: fields.string("onSuccess")?,
             on_failure: fields.string("onFailure")?,
             is_disabled: fields.boolean("disabled")?.unwrap_or(false),
-            unknown: Opaque::of(fields),
+            unknown: OpaqueFields::of(fields),
         })
     }
 }
 
 impl ToJson for RuleSet {
     fn to_json(&self) -> Json {
-        let mut fields = Fields::default();
+        let mut fields = JsonFields::default();
         for (rules, (phase, _)) in self.phases.iter().zip(PHASES) {
-            fields = fields.with_any(phase, rules);
+            fields = fields.with_non_empty(phase, rules);
         }
-        fields.and(Opaque::fields(self.unknown.as_ref())).into()
+        fields.and(OpaqueFields::fields(self.unknown.as_ref())).into()
     }
 }
 
-impl ToJson for Rule {
+impl ToJson for SchemaRule {
     fn to_json(&self) -> Json {
-        Fields::default()
+        JsonFields::default()
             .with("name", &self.name)
             .with("doc", &self.doc)
             .with("kind", &self.kind)
             .with("mode", &self.mode)
             .with("type", &self.executor)
-            .with_any("tags", &self.tags)
-            .with_any("params", &self.params)
+            .with_non_empty("tags", &self.tags)
+            .with_non_empty("params", &self.params)
             .with("expr", &self.expr)
             .with("onSuccess", &self.on_success)
             .with("onFailure", &self.on_failure)
             .with("disabled", self.is_disabled)
-            .and(Opaque::fields(self.unknown.as_ref()))
+            .and(OpaqueFields::fields(self.unknown.as_ref()))
             .into()
     }
 }

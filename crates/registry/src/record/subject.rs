@@ -15,7 +15,7 @@ pub(crate) fn canonical(subject: &str) -> &str {
     subject.trim_start_matches(":.:")
 }
 
-/// The context and the rest.
+/// Splits a subject into the prefix of its context and the rest.
 pub(crate) fn split(subject: &str) -> (&str, &str) {
     let end = subject.strip_prefix(":.").and_then(|rest| rest.find(':'));
     subject.split_at(end.map_or(0, |end| end + ":.:".len()))
@@ -37,13 +37,13 @@ pub(crate) fn qualify<'a>(context: &str, subject: &'a str) -> Cow<'a, str> {
     format!("{context}{subject}").into()
 }
 
-/// `:.ctx:` for `.ctx` or `ctx`.
+/// Returns a context's prefix: `:.ctx:` for `.ctx` or `ctx`.
 pub(crate) fn context_named(name: &str) -> String {
     let name = name.trim_matches(':');
     canonical(&format!(":.{}:", name.trim_prefix('.'))).to_owned()
 }
 
-/// `.ctx` for `:.ctx:`, and `.` for the default context.
+/// Returns a context's name: `.ctx` for `:.ctx:`, and `.` for the default context.
 pub(crate) fn context_name(context: &str) -> &str {
     match context {
         DEFAULT_CONTEXT => ".",

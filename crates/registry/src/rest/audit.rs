@@ -5,13 +5,13 @@
 use std::fmt;
 
 use super::{
-    Authorizer, Call, Level, Operation, Resource, Server, compatibility::STEPS_MAX, query::Query,
-    route::Body,
+    RestAuthorizer, RestCall, CompatibilityLevel, RestOperation, RestResource, ServerInfo, compatibility::STEPS_MAX, query::RestQuery,
+    route::SchemaBody,
 };
 use crate::{
-    json_schema::Policy,
-    schema::Schema,
-    state::{State, Version},
+    json_schema::CompatibilityPolicy,
+    schema::ParsedSchema,
+    state::{RegistryState, SubjectVersion},
 };
 
 /// The property by which Confluent marks metadata whose sensitive values it has encrypted.
@@ -19,7 +19,7 @@ const ENCRYPTED: &str = "__enc__";
 
 /// A version that would not work as it does now. `{}` prints it as a sentence.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Finding {
+pub struct AuditFinding {
     subject: String,
     version: i32,
     id: i32,
@@ -29,20 +29,20 @@ pub struct Finding {
 
 struct AllowAll;
 
-/// The findings of all versions, by subject and version. A soft-deleted version only has to read and check records.
-pub fn findings(state: &State) -> Vec<Finding> {
-    let server = Server {
+/// Returns the findings of all versions, by subject and version. A soft-deleted version only has to read and check records.
+pub fn findings(state: &RegistryState) -> Vec<AuditFinding> {
+    let server = ServerInfo {
         cluster_id: String::new(),
         version: String::new(),
         commit_id: String::new(),
-        compatibility: Level::Backward,
+        compatibility: CompatibilityLevel::Backward,
         records_size_max: 0,
     };
-    let call = Call { state, server: &server, authorizer: &AllowAll, query: &Query::default() };
+    let call = RestCall { state, server: &server, authorizer: &AllowAll, query: &RestQuery::default() };
     let mut findings = Vec::new();
     for (name, subject) in state.subjects() {
         for version in subject.versions() {
-            findings.extend(call.faults(name, version).into_iter().map(|fault| Finding {
+            findings.extend(call.faults(name, version).into_iter().map(|fault| AuditFinding {
                 subject: name.to_owned(),
                 version: version.number,
                 id: version.schema.id.number,
@@ -54,9 +54,9 @@ pub fn findings(state: &State) -> Vec<Finding> {
     findings
 }
 
-impl Call<'_> {
-    /// Each completes a sentence about the version.
-    fn faults(&self, name: &str, version: &Version) -> Vec<String> {
+impl RestCall<'_> {
+    /// Returns the version's faults, each of which completes a sentence about it.
+    fn faults(&self, name: &str, version: &SubjectVersion) -> Vec<String> {
         let stored = &version.schema;
         let mut faults = Vec::new();
         if stored.content.property(ENCRYPTED).is_some() {
@@ -83,8 +83,8 @@ impl Call<'_> {
         faults
     }
 
-    fn is_found(&self, name: &str, version: &Version) -> Result<(), String> {
-        let body = Body { content: version.schema.content.clone(), id: None, version: None };
+    fn is_found(&self, name: &str, version: &SubjectVersion) -> Result<(), String> {
+        let body = SchemaBody { content: version.schema.content.clone(), id: None, version: None };
         let proposal = self.proposal(name, &body);
         match proposal.and_then(|it| it.look_up(|it| it.number == version.number)) {
             Ok(found) => found.map(drop).ok_or_else(|| "a look-up of its text misses it".into()),
@@ -92,8 +92,8 @@ impl Call<'_> {
         }
     }
 
-    /// A next version is compared with this one, and keeps most of the latest one's text.
-    fn evolves(&self, name: &str, version: &Version, schema: &Schema) -> Result<(), String> {
+    /// Checks that a next version is possible. It would be compared with this one, and keep most of the latest one's text.
+    fn evolves(&self, name: &str, version: &SubjectVersion, schema: &ParsedSchema) -> Result<(), String> {
         let config = self.state.config(name);
         let is_latest = self.state.latest(name).is_some_and(|it| it.number == version.number);
         if is_latest && config.validates_new_schemas() {
@@ -103,10 +103,10 @@ impl Call<'_> {
                 format!("a next version must not repeat this, unless validateNewSchemas is false: {reason}")
             })?;
         }
-        if config.level == Some(Level::None) {
+        if config.level == Some(CompatibilityLevel::None) {
             return Ok(());
         }
-        match schema.incompatibilities(schema, Policy::Strict, &mut { STEPS_MAX }) {
+        match schema.incompatibilities(schema, CompatibilityPolicy::Strict, &mut { STEPS_MAX }) {
             Ok(messages) => messages
                 .first()
                 .map_or(Ok(()), |it| Err(format!("it is not compatible with itself: {it}"))),
@@ -115,8 +115,8 @@ impl Call<'_> {
     }
 }
 
-impl Authorizer for AllowAll {
-    fn allows(&self, _: Operation, _: Resource<'_>) -> bool {
+impl RestAuthorizer for AllowAll {
+    fn allows(&self, _: RestOperation, _: RestResource<'_>) -> bool {
         true
     }
 
@@ -125,7 +125,7 @@ impl Authorizer for AllowAll {
     }
 }
 
-impl fmt::Display for Finding {
+impl fmt::Display for AuditFinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let deleted = if self.is_deleted { ", soft-deleted" } else { "" };
         write!(

@@ -3,74 +3,74 @@
 //! A batch also writes what keeps the state the same after compaction: tombstones for records that only another record hides, and a
 //! record for each id that is retired.
 
-use super::{Call, Error, Reply, error::Code};
+use super::{RestCall, Error, RestReply, error::RestCode};
 use crate::{
     record::{
-        Item, Key, Record,
-        fields::{Fields, ToJson},
+        SubjectItem, RegistryKey, RegistryRecord,
+        fields::{JsonFields, ToJson},
         subject,
     },
-    state::{State, Subject, Version},
+    state::{RegistryState, Subject, SubjectVersion},
 };
 
 /// The most records of each kind that a batch adds to tidy up after other registries. The next batch goes on.
 const BACKLOG_MAX: usize = 200;
 
-/// Changes one subject.
-pub(super) struct Batch<'a> {
-    state: &'a State,
+/// The records that change one subject.
+pub(super) struct ChangeBatch<'a> {
+    state: &'a RegistryState,
     size_max: usize,
     subject: &'a str,
-    records: Vec<Record>,
+    records: Vec<RegistryRecord>,
 }
 
-impl<'a> Call<'a> {
-    pub(super) fn batch(&self, subject: &'a str) -> Batch<'a> {
-        let mut batch = Batch {
+impl<'a> RestCall<'a> {
+    pub(super) fn batch(&self, subject: &'a str) -> ChangeBatch<'a> {
+        let mut batch = ChangeBatch {
             state: self.state,
             size_max: self.server.records_size_max,
             subject,
             records: Vec::new(),
         };
-        batch.bury_leftovers(subject);
+        batch.tombstone_leftovers(subject);
         batch
     }
 }
 
-impl Batch<'_> {
-    pub(super) fn push(&mut self, record: Record) {
+impl ChangeBatch<'_> {
+    pub(super) fn push(&mut self, record: RegistryRecord) {
         self.records.push(record);
     }
 
     /// Pushes a value that is merged from several requests, which must not outgrow the limit of one.
-    pub(super) fn push_merged(&mut self, record: Record) -> Result<(), Error> {
+    pub(super) fn push_merged(&mut self, record: RegistryRecord) -> Result<(), Error> {
         let value = record.value.as_deref().unwrap_or_default();
         let too_large = |reason| {
-            Code::TooLarge.because(format_args!("The merged value is too large: {reason}"))
+            RestCode::TooLarge.because(format_args!("The merged value is too large: {reason}"))
         };
-        Fields::parse_bounded(value).map_err(too_large)?;
+        JsonFields::parse_bounded(value).map_err(too_large)?;
         self.push(record);
         Ok(())
     }
 
     /// Sets the config or the mode.
-    pub(super) fn set(&mut self, item: Item, value: Fields) -> Result<(), Error> {
+    pub(super) fn set(&mut self, item: SubjectItem, value: JsonFields) -> Result<(), Error> {
         let name = Some(self.subject).filter(|name| !name.is_empty());
-        let value = Fields::default().with("subject", name).and(value);
-        self.push_merged(Record::new(&Key::Item(self.subject.into(), item), &value))
+        let value = JsonFields::default().with("subject", name).and(value);
+        self.push_merged(RegistryRecord::new(&RegistryKey::Item(self.subject.into(), item), &value))
     }
 
     /// Writes a tombstone for every spelling of the keys of the items.
-    pub(super) fn remove(&mut self, is_removed: impl Fn(Item) -> bool) {
+    pub(super) fn remove(&mut self, is_removed: impl Fn(SubjectItem) -> bool) {
         let subject = self.state.subject(self.subject);
         for version in self.state.versions(self.subject) {
-            if is_removed(Item::Version(version.number)) {
-                self.bury_rivals(version);
+            if is_removed(SubjectItem::Version(version.number)) {
+                self.tombstone_rivals(version);
             }
         }
         let spellings = subject.into_iter().flat_map(Subject::spellings);
         let removed = spellings.filter(|(_, item)| is_removed(*item));
-        self.records.extend(removed.map(|(key, _)| Record::tombstone(key)));
+        self.records.extend(removed.map(|(key, _)| RegistryRecord::tombstone(key)));
     }
 
     /// Removes the mode of the batch's context, and those of the subjects in it.
@@ -78,39 +78,39 @@ impl Batch<'_> {
         let subjects = self.state.subjects();
         let within = subjects.filter(|(name, _)| subject::context(name) == self.subject);
         let spellings = within.flat_map(|(_, subject)| subject.spellings());
-        let modes = spellings.filter(|(_, item)| *item == Item::Mode);
-        self.records.extend(modes.map(|(key, _)| Record::tombstone(key)));
+        let modes = spellings.filter(|(_, item)| *item == SubjectItem::Mode);
+        self.records.extend(modes.map(|(key, _)| RegistryRecord::tombstone(key)));
     }
 
-    pub(super) fn soft_delete(&mut self, version: &Version) {
-        self.bury_rivals(version);
+    pub(super) fn soft_delete(&mut self, version: &SubjectVersion) {
+        self.tombstone_rivals(version);
         self.push(version.deleted().into_record(self.subject, version.number));
     }
 
-    pub(super) fn reply(mut self, body: impl ToJson) -> Result<Reply, Error> {
+    pub(super) fn reply(mut self, body: impl ToJson) -> Result<RestReply, Error> {
         self.record_retired_ids();
-        let size = self.records.iter().map(Record::size).sum::<usize>();
+        let size = self.records.iter().map(RegistryRecord::size).sum::<usize>();
         let size_max = self.size_max;
         if size_max < size {
-            return Err(Code::TooLarge.because(format_args!(
+            return Err(RestCode::TooLarge.because(format_args!(
                 "The change is too large: its records have {size} bytes, and the topic takes {size_max} at once"
             )));
         }
-        Ok(Reply { records: self.records, ..Reply::of(body) })
+        Ok(RestReply { records: self.records, ..RestReply::of(body) })
     }
 
-    /// A skipped record with the version's id would take the id over, once compaction has removed the version's first record.
-    fn bury_rivals(&mut self, version: &Version) {
+    /// Writes tombstones for skipped records with the version's id. One would take the id over once compaction has removed the first.
+    fn tombstone_rivals(&mut self, version: &SubjectVersion) {
         let state = self.state;
         let own = self.subject;
         for rival in state.rivals(&version.schema.id).filter(|it| *it != own) {
-            self.bury_leftovers(rival);
+            self.tombstone_leftovers(rival);
         }
     }
 
-    fn bury_leftovers(&mut self, name: &str) {
+    fn tombstone_leftovers(&mut self, name: &str) {
         let leftovers = self.state.subject(name).into_iter().flat_map(Subject::leftovers);
-        self.records.extend(leftovers.take(BACKLOG_MAX).map(Record::tombstone));
+        self.records.extend(leftovers.take(BACKLOG_MAX).map(RegistryRecord::tombstone));
     }
 
     fn record_retired_ids(&mut self) {
@@ -120,8 +120,8 @@ impl Batch<'_> {
         }
         let retired = after.unrecorded().take(self.records.len() + BACKLOG_MAX);
         self.records.extend(retired.map(|(id, guid)| {
-            let key = Key::Retired(id.context.to_string(), id.number);
-            Record::new(&key, &Fields::default().with("guid", guid))
+            let key = RegistryKey::Retired(id.context.to_string(), id.number);
+            RegistryRecord::new(&key, &JsonFields::default().with("guid", guid))
         }));
     }
 }

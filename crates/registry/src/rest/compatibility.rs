@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Call, Error, Level, Operation, Reply,
-    proposal::Proposal,
-    route::{Body, Selector},
+    RestCall, Error, CompatibilityLevel, RestOperation, RestReply,
+    proposal::ProposedSchema,
+    route::{SchemaBody, VersionSelector},
 };
 use crate::{
     json_schema,
-    record::{config::Policy, content::Content, fields::Fields},
-    state::Version,
+    record::{config::ConfiguredPolicy, content::SchemaContent, fields::JsonFields},
+    state::SubjectVersion,
 };
 
 /// The most steps for all comparisons of a request. A step takes about 100 ns.
@@ -19,47 +19,47 @@ pub(super) const STEPS_MAX: u64 = 2_000_000;
 /// The property with the names that no field may have, separated by commas. `validateFields` enforces it.
 const RESERVED: &str = "confluent:reserved";
 
-impl<'a> Call<'a> {
-    /// With a version, compares with that one alone. Without, decides as a registration would.
+impl<'a> RestCall<'a> {
+    /// Checks a schema's compatibility with one version, or without a selector as a registration would.
     pub(super) fn check(
         &self,
         name: &'a str,
-        selector: Option<Selector>,
-        body: &Body,
-    ) -> Result<Reply, Error> {
-        self.authorize(Operation::Describe, name)?;
+        selector: Option<VersionSelector>,
+        body: &SchemaBody,
+    ) -> Result<RestReply, Error> {
+        self.authorize(RestOperation::Describe, name)?;
         let only = match selector {
             None => None,
-            Some(Selector::Latest) => self.state.latest(name),
-            Some(Selector::Number(number)) => {
+            Some(VersionSelector::Latest) => self.state.latest(name),
+            Some(VersionSelector::Number(number)) => {
                 let version = self.state.version(name, number).filter(|it| !it.is_deleted);
                 Some(version.ok_or_else(|| Error::version_not_found(number))?)
             }
         };
         let mut proposal = self.proposal(name, body)?;
-        let messages = match proposal.settle(body)? {
+        let messages = match proposal.find_registered(body)? {
             Some(_) if selector.is_none() => Vec::new(),
             known => {
                 known.map_or_else(|| self.check_new(&proposal), |_| Ok(()))?;
                 self.incompatibilities(&proposal, only)?
             }
         };
-        let verdict = Fields::default().with("is_compatible", messages.is_empty());
-        Ok(Reply::of(verdict.with("messages", self.query.verbose.then_some(messages))))
+        let verdict = JsonFields::default().with("is_compatible", messages.is_empty());
+        Ok(RestReply::of(verdict.with("messages", self.query.verbose.then_some(messages))))
     }
 
-    /// The differences from the newest version that the proposal does not fit: empty if it fits all that its level requires.
+    /// Returns the differences from the newest version that the proposal does not fit, or none if it fits all that its level requires.
     pub(super) fn incompatibilities(
         &self,
-        proposal: &Proposal<'_>,
-        only: Option<&Version>,
+        proposal: &ProposedSchema<'_>,
+        only: Option<&SubjectVersion>,
     ) -> Result<Vec<String>, Error> {
         let config = &proposal.config;
         let new = proposal.schema()?;
         let level = config.level.unwrap_or(self.server.compatibility);
         let policy = match config.policy {
-            Some(Policy::Lenient) => json_schema::Policy::Lenient,
-            Some(Policy::Strict) | None => json_schema::Policy::Strict,
+            Some(ConfiguredPolicy::Lenient) => json_schema::CompatibilityPolicy::Lenient,
+            Some(ConfiguredPolicy::Strict) | None => json_schema::CompatibilityPolicy::Strict,
         };
         let validates_fields = config.validate_fields == Some(true);
         let mut messages = Vec::new();
@@ -97,17 +97,17 @@ impl<'a> Call<'a> {
         Ok(messages)
     }
 
-    /// The versions to compare with, the newest first.
+    /// Returns the versions to compare with, the newest first.
     fn predecessors<'b>(
         &'b self,
-        proposal: &Proposal<'_>,
-        level: Level,
-        only: Option<&'b Version>,
-    ) -> Vec<&'b Version> {
+        proposal: &ProposedSchema<'_>,
+        level: CompatibilityLevel,
+        only: Option<&'b SubjectVersion>,
+    ) -> Vec<&'b SubjectVersion> {
         let count = match level {
-            Level::None => 0,
-            Level::Backward | Level::Forward | Level::Full => 1,
-            Level::BackwardTransitive | Level::ForwardTransitive | Level::FullTransitive => {
+            CompatibilityLevel::None => 0,
+            CompatibilityLevel::Backward | CompatibilityLevel::Forward | CompatibilityLevel::Full => 1,
+            CompatibilityLevel::BackwardTransitive | CompatibilityLevel::ForwardTransitive | CompatibilityLevel::FullTransitive => {
                 usize::MAX
             }
         };
@@ -123,18 +123,18 @@ impl<'a> Call<'a> {
     }
 }
 
-fn is_backward(level: Level) -> bool {
-    !matches!(level, Level::None | Level::Forward | Level::ForwardTransitive)
+fn is_backward(level: CompatibilityLevel) -> bool {
+    !matches!(level, CompatibilityLevel::None | CompatibilityLevel::Forward | CompatibilityLevel::ForwardTransitive)
 }
 
-fn is_forward(level: Level) -> bool {
-    !matches!(level, Level::None | Level::Backward | Level::BackwardTransitive)
+fn is_forward(level: CompatibilityLevel) -> bool {
+    !matches!(level, CompatibilityLevel::None | CompatibilityLevel::Backward | CompatibilityLevel::BackwardTransitive)
 }
 
-/// A reserved name must stay reserved, and no field may have it.
+/// Returns the violations of `validateFields`: a reserved name must stay reserved, and no field may have it.
 fn reserved_field_faults(
-    proposal: &Proposal<'_>,
-    previous: Option<&Version>,
+    proposal: &ProposedSchema<'_>,
+    previous: Option<&SubjectVersion>,
 ) -> Result<Vec<String>, Error> {
     const MESSAGES_MAX: usize = 100;
     let own = reserved(&proposal.content);
@@ -150,7 +150,7 @@ fn reserved_field_faults(
     Ok(removed.chain(used).take(MESSAGES_MAX).collect())
 }
 
-fn reserved(content: &Content) -> BTreeSet<&str> {
+fn reserved(content: &SchemaContent) -> BTreeSet<&str> {
     let names = content.property(RESERVED).unwrap_or_default().split(',');
     names.map(str::trim).filter(|name| !name.is_empty()).collect()
 }

@@ -1,18 +1,18 @@
 //! Soft and hard deletes of subjects and versions, and the deletion of contexts (pure).
 
-use super::{Call, Error, Operation, Reply, error::Code, route::Selector};
+use super::{RestCall, Error, RestOperation, RestReply, error::RestCode, route::VersionSelector};
 use crate::{
     record::{
-        Item, Key, Record,
-        fields::{Fields, ToJson},
+        SubjectItem, RegistryKey, RegistryRecord,
+        fields::{JsonFields, ToJson},
         subject,
     },
-    state::Version,
+    state::SubjectVersion,
 };
 
-impl<'a> Call<'a> {
-    pub(super) fn delete_subject(&self, name: &'a str) -> Result<Reply, Error> {
-        self.authorize(Operation::Delete, name)?;
+impl<'a> RestCall<'a> {
+    pub(super) fn delete_subject(&self, name: &'a str) -> Result<RestReply, Error> {
+        self.authorize(RestOperation::Delete, name)?;
         self.check_writable(name)?;
         let Some(highest) = self.state.versions(name).next_back() else {
             return Err(Error::subject_not_found(name));
@@ -20,10 +20,10 @@ impl<'a> Call<'a> {
         match (self.query.permanent, self.state.latest(name)) {
             (false, None) => {
                 let message = format!("Subject '{name}' was soft deleted.");
-                return Err(Code::SubjectSoftDeleted.because(message));
+                return Err(RestCode::SubjectSoftDeleted.because(message));
             }
             (true, Some(_)) => {
-                return Err(Code::SubjectNotSoftDeleted.because(format_args!(
+                return Err(RestCode::SubjectNotSoftDeleted.because(format_args!(
                     "Subject '{name}' was not deleted first before being permanently deleted"
                 )));
             }
@@ -39,32 +39,32 @@ impl<'a> Call<'a> {
             batch.remove(|_| true);
         } else {
             // Compaction puts this record in the place of the subject's last one, so it must cover the versions of that one too.
-            let value = Fields::default().with("subject", name);
+            let value = JsonFields::default().with("subject", name);
             let value = value.with("version", highest.number);
-            batch.push(Record::new(&Key::DeleteSubject(name.into()), &value));
+            batch.push(RegistryRecord::new(&RegistryKey::DeleteSubject(name.into()), &value));
         }
         batch.reply(numbers)
     }
 
-    pub(super) fn delete_version(&self, name: &'a str, selector: Selector) -> Result<Reply, Error> {
-        self.authorize(Operation::Delete, name)?;
+    pub(super) fn delete_version(&self, name: &'a str, selector: VersionSelector) -> Result<RestReply, Error> {
+        self.authorize(RestOperation::Delete, name)?;
         self.check_writable(name)?;
         if self.state.versions(name).next().is_none() {
             return Err(Error::subject_not_found(name));
         }
         let version = match selector {
-            Selector::Latest => self.state.versions(name).rfind(|it| self.is_affected(it)),
-            Selector::Number(number) => self.state.version(name, number),
+            VersionSelector::Latest => self.state.versions(name).rfind(|it| self.is_affected(it)),
+            VersionSelector::Number(number) => self.state.version(name, number),
         };
         let version = version.ok_or_else(|| Error::version_not_found(selector))?;
         let number = version.number;
         match (self.query.permanent, version.is_deleted) {
             (false, true) => {
-                return Err(Code::VersionSoftDeleted
+                return Err(RestCode::VersionSoftDeleted
                     .because(format_args!("Subject '{name}' Version {number} was soft deleted.")));
             }
             (true, false) => {
-                return Err(Code::VersionNotSoftDeleted.because(format_args!(
+                return Err(RestCode::VersionNotSoftDeleted.because(format_args!(
                     "Subject '{name}' Version {number} was not deleted first before being permanently deleted"
                 )));
             }
@@ -74,32 +74,32 @@ impl<'a> Call<'a> {
         if self.query.permanent {
             // The config and the mode go with the last version.
             let is_last = self.state.versions(name).nth(1).is_none();
-            batch.remove(|item| is_last || item == Item::Version(number));
+            batch.remove(|item| is_last || item == SubjectItem::Version(number));
         } else {
             batch.soft_delete(version);
         }
         batch.reply(number)
     }
 
-    /// The context's config, its mode and the records of its ids stay, so that no id is used again.
-    pub(super) fn delete_context(&self, context: &'a str) -> Result<Reply, Error> {
-        self.authorize(Operation::AlterConfigs, context)?;
+    /// Deletes an empty context. Its config, its mode and the records of its ids stay, so that no id is used again.
+    pub(super) fn delete_context(&self, context: &'a str) -> Result<RestReply, Error> {
+        self.authorize(RestOperation::AlterConfigs, context)?;
         let mut subjects = self.state.subjects();
         if subjects.any(|(name, it)| it.has_versions() && subject::context(name) == context) {
             let name = subject::context_name(context);
-            return Err(Code::ContextNotEmpty
+            return Err(RestCode::ContextNotEmpty
                 .because(format_args!("The specified context '{name}' is not empty.")));
         }
-        let mut reply = Reply::text("");
+        let mut reply = RestReply::text("");
         if self.state.has_context_record(context) {
-            let key = Key::Context(context.into()).to_json().to_string();
-            reply.records.push(Record::tombstone(key.as_bytes()));
+            let key = RegistryKey::Context(context.into()).to_json().to_string();
+            reply.records.push(RegistryRecord::tombstone(key.as_bytes()));
         }
         Ok(reply)
     }
 
-    /// A hard delete also minds soft-deleted referrers. Their ids still decode records, and would change their meaning if the version's
-    /// number were used again.
+    /// Fails if a schema refers to the version. A hard delete counts soft-deleted ones too. Their ids still decode records, and would
+    /// change their meaning if the version's number were used again.
     fn check_unreferenced(
         &self,
         name: &str,
@@ -109,7 +109,7 @@ impl<'a> Call<'a> {
         let mut uses = self.state.referrers(name, number).flat_map(|id| self.state.uses(id));
         match uses.find(|(referrer, version)| stays(referrer) && self.is_affected(version)) {
             None => Ok(()),
-            Some((_, referrer)) => Err(Code::Referenced.because(format_args!(
+            Some((_, referrer)) => Err(RestCode::Referenced.because(format_args!(
                 "One or more references exist to the schema of subject '{name}', version {number}: one is from the {}schema with \
                  id {}",
                 if referrer.is_deleted { "soft-deleted " } else { "" },
@@ -118,8 +118,8 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// A soft delete concerns live versions, a hard delete all.
-    fn is_affected(&self, version: &Version) -> bool {
+    /// Whether the request concerns the version: a soft delete concerns live versions, and a hard delete all.
+    fn is_affected(&self, version: &SubjectVersion) -> bool {
         self.query.permanent || !version.is_deleted
     }
 }

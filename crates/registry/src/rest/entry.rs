@@ -1,16 +1,16 @@
 //! A version of a subject, as responses show it (pure).
 
-use super::{Call, Error};
+use super::{RestCall, Error};
 use crate::{
     json::Json,
-    record::{fields::Fields, subject},
-    schema::Schema,
-    state::{StoredSchema, Version},
+    record::{fields::JsonFields, subject},
+    schema::ParsedSchema,
+    state::{StoredSchema, SubjectVersion},
 };
 
-/// With the stored text.
-pub(super) fn entry(name: &str, version: &Version) -> Fields {
-    Fields::default()
+/// Returns a version's fields, with the stored text.
+pub(super) fn entry(name: &str, version: &SubjectVersion) -> JsonFields {
+    JsonFields::default()
         .with("subject", name)
         .with("version", version.number)
         .with("id", version.schema.id.number)
@@ -20,9 +20,9 @@ pub(super) fn entry(name: &str, version: &Version) -> Fields {
         .with("deleted", version.is_deleted)
 }
 
-impl Call<'_> {
-    /// With the text in the request's `format`, and the references in its `referenceFormat`.
-    pub(super) fn entry(&self, name: &str, version: &Version) -> Result<Fields, Error> {
+impl RestCall<'_> {
+    /// Returns a version's fields, with the text in the request's `format`, and the references in its `referenceFormat`.
+    pub(super) fn entry(&self, name: &str, version: &SubjectVersion) -> Result<JsonFields, Error> {
         let mut entry = entry(name, version);
         if self.is_formatted(&version.schema) {
             entry.set("schema", Json::String(self.text(&version.schema)?));
@@ -41,7 +41,7 @@ impl Call<'_> {
         Ok(entry)
     }
 
-    /// In the request's `format`. The stored text needs no parser, so it is served even if it does not parse.
+    /// Returns the text in the request's `format`. The stored text needs no parser, so it is served even if it does not parse.
     pub(super) fn text(&self, schema: &StoredSchema) -> Result<String, Error> {
         let mut text = None;
         if self.is_formatted(schema) {
@@ -51,7 +51,7 @@ impl Call<'_> {
         Ok(text.unwrap_or_else(|| schema.content.text.clone()))
     }
 
-    pub(super) fn formatted(&self, schema: &Schema) -> Result<Option<String>, Error> {
+    pub(super) fn formatted(&self, schema: &ParsedSchema) -> Result<Option<String>, Error> {
         schema.formatted(&self.query.format).map_err(Error::invalid_schema)
     }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 
 use super::media::MediaType;
-use crate::record::fields::{Fields, ToJson};
+use crate::record::fields::{JsonFields, ToJson};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message} (error {code})")]
@@ -19,7 +19,7 @@ pub struct Error {
 
 /// The codes that decisions give. Their first three digits are the HTTP status.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Code {
+pub(super) enum RestCode {
     BadRequest = 400,
     Forbidden = 40301,
     SubjectNotFound = 40401,
@@ -58,12 +58,12 @@ impl Error {
     pub(super) fn response_as(&self, media_type: MediaType) -> Response<Bytes> {
         let status = if self.code < 1000 { self.code } else { self.code / 100 };
         let status = u16::try_from(status).ok().and_then(|it| it.try_into().ok());
-        let body = Fields::default().with("error_code", i64::from(self.code));
+        let body = JsonFields::default().with("error_code", i64::from(self.code));
         let body = body.with("message", &self.message).to_json().to_string();
         media_type.response(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), body)
     }
 
-    /// Adds a sentence.
+    /// Appends a sentence to the message.
     pub(super) fn and(self, sentence: &str) -> Self {
         Self::new(self.code, format_args!("{}. {sentence}", self.message))
     }
@@ -72,7 +72,7 @@ impl Error {
         self.code / 100 == 404
     }
 
-    /// Returns the error for a parameter or a field that Confluent's registry knows.
+    /// Returns the error for a parameter or a field that Confluent's registry supports, and this one does not.
     pub(super) fn not_served(name: &str) -> Self {
         Self::bad_request(format_args!("this registry does not support {name}"))
     }
@@ -82,31 +82,31 @@ impl Error {
     }
 
     pub(super) fn subject_not_found(name: &str) -> Self {
-        Code::SubjectNotFound.because(format_args!("Subject '{name}' not found."))
+        RestCode::SubjectNotFound.because(format_args!("Subject '{name}' not found."))
     }
 
     pub(super) fn version_not_found(version: impl Display) -> Self {
-        Code::VersionNotFound.because(format_args!("Version {version} not found."))
+        RestCode::VersionNotFound.because(format_args!("Version {version} not found."))
     }
 
     pub(super) fn schema_not_found() -> Self {
-        Code::SchemaNotFound.because("Schema not found")
+        RestCode::SchemaNotFound.because("Schema not found")
     }
 
     pub(super) fn invalid_schema(reason: impl Display) -> Self {
-        Code::InvalidSchema.because(format_args!("Invalid schema: {reason}"))
+        RestCode::InvalidSchema.because(format_args!("Invalid schema: {reason}"))
     }
 
     pub(super) fn bad_request(reason: impl Display) -> Self {
-        Code::BadRequest.because(format_args!("Bad request: {reason}"))
+        RestCode::BadRequest.because(format_args!("Bad request: {reason}"))
     }
 
     pub(super) fn invalid_rules(reason: impl Display) -> Self {
-        Code::InvalidRuleSet.because(format_args!("Invalid rule set: {reason}"))
+        RestCode::InvalidRuleSet.because(format_args!("Invalid rule set: {reason}"))
     }
 }
 
-impl Code {
+impl RestCode {
     pub(super) fn because(self, message: impl Display) -> Error {
         Error::new(self as u32, message)
     }

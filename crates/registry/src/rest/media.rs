@@ -8,7 +8,7 @@ use http::{
 
 use super::Error;
 
-/// The preferred one first.
+/// The supported media types, the preferred one first.
 const TYPES: [&str; 3] = [
     "application/vnd.schemaregistry.v1+json",
     "application/vnd.schemaregistry+json",
@@ -20,7 +20,7 @@ const TYPES: [&str; 3] = [
 pub(super) struct MediaType(usize);
 
 impl MediaType {
-    /// The type that `Accept` rates highest. At equal quality a named type beats a wildcard.
+    /// Returns the type that `Accept` rates highest. At equal quality a named type beats a wildcard.
     pub(super) fn accepted(headers: &HeaderMap) -> Result<Self, Error> {
         let values = headers.get_all(ACCEPT).into_iter();
         let ranges = values.flat_map(|value| value.to_str().unwrap_or_default().split(','));
@@ -67,7 +67,7 @@ fn position(media_type: &str) -> Option<usize> {
     TYPES.iter().position(|it| it.eq_ignore_ascii_case(name))
 }
 
-/// Without parameters.
+/// Returns a media type without its parameters.
 fn essence(media_type: &str) -> &str {
     media_type.split(';').next().unwrap_or_default().trim()
 }

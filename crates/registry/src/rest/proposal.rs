@@ -8,57 +8,57 @@ use std::collections::HashSet;
 use md5::{Digest, Md5};
 
 use super::{
-    Call, Error, Operation,
-    error::Code,
-    route::{Body, Selector},
+    RestCall, Error, RestOperation,
+    error::RestCode,
+    route::{SchemaBody, VersionSelector},
 };
 use crate::{
     record::{
-        config::{Config, Mode},
-        content::{Content, Reference},
-        metadata::{self, Metadata},
+        config::{SubjectConfig, SubjectMode},
+        content::{SchemaContent, SchemaReference},
+        metadata::{self, SchemaMetadata},
         rules::RuleSet,
         subject,
     },
-    schema::{Format, Schema},
-    source::Invalid,
+    schema::{SchemaType, ParsedSchema},
+    source::InvalidInput,
     state::{
-        Digests, State, StoredSchema, Version,
-        references::{self, COUNT_MAX, Parser},
+        TextDigests, RegistryState, StoredSchema, SubjectVersion,
+        references::{self, COUNT_MAX, BoundedParser},
     },
 };
 
-pub(super) struct Proposal<'a> {
-    state: &'a State,
+pub(super) struct ProposedSchema<'a> {
+    state: &'a RegistryState,
     pub(super) subject: &'a str,
-    pub(super) config: Config,
-    /// With the text as it would be stored, or as it was sent if it does not parse.
-    pub(super) content: Content,
+    pub(super) config: SubjectConfig,
+    /// The content, with the text as it would be stored, or as it was sent if it does not parse.
+    pub(super) content: SchemaContent,
     /// A text that does not parse may still be one that another registry has stored.
-    schema: Result<Schema, Invalid>,
-    spelling: Spelling,
-    parser: Parser<'a>,
+    schema: Result<ParsedSchema, InvalidInput>,
+    spelling: TextForm,
+    parser: BoundedParser<'a>,
 }
 
 /// The form in which two texts are compared.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Spelling {
+enum TextForm {
     Printed,
     /// The client has requested normalization. Java's serializer then counts its indexes in the normalized file.
     Normalized,
-    /// Normalized, although the client counts its indexes in the file that it sent.
+    /// The texts are compared normalized, although the client counts its indexes in the file that it sent.
     Equivalent,
 }
 
-impl<'a> Call<'a> {
-    /// A body without a text stands for the latest schema, with other metadata or rules.
-    pub(super) fn proposal(&self, subject: &'a str, body: &Body) -> Result<Proposal<'a>, Error> {
+impl<'a> RestCall<'a> {
+    /// Builds the proposal from a body. One without a text stands for the latest schema, with other metadata or rules.
+    pub(super) fn proposal(&self, subject: &'a str, body: &SchemaBody) -> Result<ProposedSchema<'a>, Error> {
         let mut content = body.content.clone();
         if content.text.trim().is_empty() {
             let is_update = content.metadata.is_some() || content.rules.is_some();
             let latest = self.state.latest(subject).filter(|_| is_update);
             let latest = latest.ok_or_else(|| Error::invalid_schema("Empty schema"))?;
-            content = Content {
+            content = SchemaContent {
                 metadata: content.metadata,
                 rules: content.rules,
                 ..latest.schema.content.clone()
@@ -68,25 +68,25 @@ impl<'a> Call<'a> {
         let count = content.references.len();
         references::at_most(COUNT_MAX, count, "references").map_err(Error::invalid_schema)?;
         for reference in &mut content.references {
-            self.pin(context, reference)?;
+            self.pin_reference(context, reference)?;
         }
         let config = self.state.config(subject);
         let spelling = if self.query.normalize || config.normalize == Some(true) {
-            Spelling::Normalized
+            TextForm::Normalized
         } else {
-            Spelling::Printed
+            TextForm::Printed
         };
         // An import keeps the references that the id's GUID is made of.
-        if spelling == Spelling::Normalized && self.state.mode(subject) != Mode::Import {
+        if spelling == TextForm::Normalized && self.state.mode(subject) != SubjectMode::Import {
             content.references = sorted(&content.references);
         }
-        // It may be a stored schema, which an older registry has accepted.
+        // The lenient parser is used, because this may be a stored schema that an older registry has accepted.
         let closure = self.state.closure(context, &content);
         let schema = closure.and_then(|it| it.parse_stored());
         if let Ok(schema) = &schema {
             content.text = spelling.of(schema);
         }
-        Ok(Proposal {
+        Ok(ProposedSchema {
             state: self.state,
             subject,
             config,
@@ -98,37 +98,37 @@ impl<'a> Call<'a> {
     }
 
     /// Authorizes a reference, which would otherwise let any writer read any schema, and replaces version -1 by the latest number.
-    fn pin(&self, context: &str, reference: &mut Reference) -> Result<(), Error> {
+    fn pin_reference(&self, context: &str, reference: &mut SchemaReference) -> Result<(), Error> {
         let name = subject::qualify(context, &reference.subject);
         if reference.version != -1 {
             return self.authorize_version(&name, reference.version);
         }
-        self.authorize(Operation::Describe, &name)?;
+        self.authorize(RestOperation::Describe, &name)?;
         reference.version = self.state.latest(&name).map_or(-1, |it| it.number);
         Ok(())
     }
 }
 
-impl<'a> Proposal<'a> {
-    pub(super) fn schema(&self) -> Result<&Schema, Error> {
+impl<'a> ProposedSchema<'a> {
+    pub(super) fn schema(&self) -> Result<&ParsedSchema, Error> {
         self.schema.as_ref().map_err(Error::invalid_schema)
     }
 
-    /// The live version that a registration returns instead of adding one. Adds the metadata and rules that a new version gets.
-    pub(super) fn settle(&mut self, body: &Body) -> Result<Option<&'a Version>, Error> {
+    /// Returns the live version that makes the registration needless, if any. Adds the metadata and rules that a new version gets.
+    pub(super) fn find_registered(&mut self, body: &SchemaBody) -> Result<Option<&'a SubjectVersion>, Error> {
         let latest = self.state.latest(self.subject);
-        let is_wanted = |version: &Version| {
+        let is_wanted = |version: &SubjectVersion| {
             let number = match body.version {
                 None => version.number,
-                Some(Selector::Number(number)) => number,
-                Some(Selector::Latest) => latest.map_or(0, |it| it.number),
+                Some(VersionSelector::Number(number)) => number,
+                Some(VersionSelector::Latest) => latest.map_or(0, |it| it.number),
             };
             !version.is_deleted
                 && version.number == number
                 && body.id.is_none_or(|id| id == version.schema.id.number)
         };
         // An import keeps a schema as it is.
-        if self.state.mode(self.subject) == Mode::Import {
+        if self.state.mode(self.subject) == SubjectMode::Import {
             return self.find(is_wanted);
         }
         if !self.config.adds_to_schemas()
@@ -138,8 +138,8 @@ impl<'a> Proposal<'a> {
         }
         let named = self.content.property(metadata::VERSION).map(str::to_owned);
         let is_named =
-            |version: &Version| named.as_ref().is_none_or(|it| *it == version.number.to_string());
-        let is_numbered = self.inherit(latest) || matches!(body.version, Some(Selector::Latest));
+            |version: &SubjectVersion| named.as_ref().is_none_or(|it| *it == version.number.to_string());
+        let is_numbered = self.inherit(latest) || matches!(body.version, Some(VersionSelector::Latest));
         let version = self.find(|it| is_wanted(it) && is_named(it))?;
         if is_numbered && version.is_none() {
             let number = self.next_version()?.to_string();
@@ -149,31 +149,31 @@ impl<'a> Proposal<'a> {
         Ok(version)
     }
 
-    /// One more than the highest version, deleted or not.
+    /// Returns one more than the highest version, deleted or not.
     pub(super) fn next_version(&self) -> Result<i32, Error> {
         let highest = self.state.versions(self.subject).next_back();
         let next = highest.map_or(0, |it| it.number).checked_add(1);
         next.ok_or_else(|| {
-            Code::NotPermitted.because("The subject has used up its version numbers")
+            RestCode::NotPermitted.because("The subject has used up its version numbers")
         })
     }
 
-    /// The newest of the wanted versions that is this schema.
+    /// Returns the newest of the wanted versions that is this schema, if any.
     pub(super) fn find(
         &self,
-        is_wanted: impl Fn(&Version) -> bool,
-    ) -> Result<Option<&'a Version>, Error> {
+        is_wanted: impl Fn(&SubjectVersion) -> bool,
+    ) -> Result<Option<&'a SubjectVersion>, Error> {
         self.find_as(self.spelling, is_wanted)
     }
 
     /// Works like [`Self::find`], but also in other spellings, because generated code spells a Protobuf file differently from its source.
     pub(super) fn look_up(
         &self,
-        is_wanted: impl Fn(&Version) -> bool,
-    ) -> Result<Option<&'a Version>, Error> {
+        is_wanted: impl Fn(&SubjectVersion) -> bool,
+    ) -> Result<Option<&'a SubjectVersion>, Error> {
         match self.find(&is_wanted)? {
-            None if self.spelling == Spelling::Printed => {
-                self.find_as(Spelling::Equivalent, is_wanted)
+            None if self.spelling == TextForm::Printed => {
+                self.find_as(TextForm::Equivalent, is_wanted)
             }
             found => Ok(found),
         }
@@ -181,20 +181,20 @@ impl<'a> Proposal<'a> {
 
     fn find_as(
         &self,
-        spelling: Spelling,
-        is_wanted: impl Fn(&Version) -> bool,
-    ) -> Result<Option<&'a Version>, Error> {
+        spelling: TextForm,
+        is_wanted: impl Fn(&SubjectVersion) -> bool,
+    ) -> Result<Option<&'a SubjectVersion>, Error> {
         let own = &self.content;
         let versions = self.state.versions(self.subject).rev();
-        let versions = versions.filter(|it| is_wanted(it) && self.agrees_beside_text(it));
+        let versions = versions.filter(|it| is_wanted(it) && self.has_same_attributes(it));
         let versions: Vec<_> = versions.collect();
         let is_equal =
-            |other: &Content| other.references == own.references && other.text == own.text;
+            |other: &SchemaContent| other.references == own.references && other.text == own.text;
         if let Some(version) = versions.iter().find(|it| is_equal(&it.schema.content)) {
             return Ok(Some(version));
         }
         let schema = self.schema()?;
-        let layout = (spelling == Spelling::Equivalent).then(|| digest(&schema.layout()));
+        let layout = (spelling == TextForm::Equivalent).then(|| digest(&schema.layout()));
         let digest = if spelling == self.spelling {
             digest(&own.text)
         } else {
@@ -204,15 +204,15 @@ impl<'a> Proposal<'a> {
         for version in versions {
             let other = &version.schema.content.references;
             let is_alike = *other == own.references
-                || spelling != Spelling::Printed && sorted(other) == references;
-            let may_be_inlined = own.format == Format::Avro && own.references.is_empty();
+                || spelling != TextForm::Printed && sorted(other) == references;
+            let may_be_inlined = own.format == SchemaType::Avro && own.references.is_empty();
             if (is_alike || may_be_inlined)
                 && let Some(digests) = self.digests(&version.schema)?
             {
                 let other = match spelling {
                     _ if !is_alike => digests.resolved,
-                    Spelling::Printed => Some(digests.printed),
-                    Spelling::Normalized | Spelling::Equivalent => Some(digests.normalized),
+                    TextForm::Printed => Some(digests.printed),
+                    TextForm::Normalized | TextForm::Equivalent => Some(digests.normalized),
                 };
                 if other == Some(digest) && layout.is_none_or(|it| it == digests.layout) {
                     return Ok(Some(version));
@@ -224,7 +224,7 @@ impl<'a> Proposal<'a> {
 
     /// Merges the config's defaults, the own or else the latest version's metadata and rules, and the config's overrides. Returns
     /// whether the result had the number of a version, which is removed.
-    fn inherit(&mut self, latest: Option<&Version>) -> bool {
+    fn inherit(&mut self, latest: Option<&SubjectVersion>) -> bool {
         fn merge<T: Clone>(layers: [Option<&T>; 3], merge: fn(T, T) -> T) -> Option<Box<T>> {
             layers.into_iter().flatten().cloned().reduce(merge).map(Box::new)
         }
@@ -235,7 +235,7 @@ impl<'a> Proposal<'a> {
         let specific = own.metadata.as_deref().or(inherited);
         let layers =
             [config.default_metadata.as_ref(), specific, config.override_metadata.as_ref()];
-        own.metadata = merge(layers, Metadata::merge);
+        own.metadata = merge(layers, SchemaMetadata::merge);
         let inherited = latest.and_then(|it| it.rules.as_deref());
         let specific = own.rules.as_deref().or(inherited);
         let layers = [config.default_rules.as_ref(), specific, config.override_rules.as_ref()];
@@ -244,11 +244,11 @@ impl<'a> Proposal<'a> {
         properties.is_some_and(|it| it.remove(metadata::VERSION).is_some())
     }
 
-    /// A client does not know the number that the registry put into the metadata, or names a version that has none there.
-    fn agrees_beside_text(&self, version: &Version) -> bool {
+    /// Whether the version has the same type, rules and metadata. Only one side need have the version's number in its metadata.
+    fn has_same_attributes(&self, version: &SubjectVersion) -> bool {
         let own = &self.content;
         let other = &version.schema.content;
-        let none = Metadata::default();
+        let none = SchemaMetadata::default();
         let [mine, theirs] = [own, other].map(|it| it.metadata.as_deref().unwrap_or(&none));
         let is_named =
             || own.property(metadata::VERSION).is_some_and(|it| it.parse() == Ok(version.number));
@@ -258,17 +258,17 @@ impl<'a> Proposal<'a> {
                 || is_named() && theirs.is_unversioned(mine))
     }
 
-    /// `None` if the stored text does not parse.
-    fn digests<'b>(&self, stored: &'b StoredSchema) -> Result<Option<&'b Digests>, Error> {
+    /// Returns the digests of a stored schema, or `None` if its text does not parse.
+    fn digests<'b>(&self, stored: &'b StoredSchema) -> Result<Option<&'b TextDigests>, Error> {
         if let Some(digests) = stored.digests.get() {
             return Ok(digests.as_deref());
         }
         // Clients retry this code, and the digests so far are kept.
-        let busy = || Code::Timeout.because("The versions of the subject are still being indexed");
+        let busy = || RestCode::Timeout.because("The versions of the subject are still being indexed");
         let digests = self.parser.parse(stored).ok_or_else(busy)?.ok().map(|schema| {
             let has_references = !stored.content.references.is_empty();
             let resolved = has_references.then(|| schema.formatted("resolved").ok()?);
-            Box::new(Digests {
+            Box::new(TextDigests {
                 printed: digest(&schema.print()),
                 normalized: digest(&schema.normalized()),
                 layout: digest(&schema.layout()),
@@ -279,8 +279,8 @@ impl<'a> Proposal<'a> {
     }
 }
 
-impl Spelling {
-    fn of(self, schema: &Schema) -> String {
+impl TextForm {
+    fn of(self, schema: &ParsedSchema) -> String {
         match self {
             Self::Printed => schema.print(),
             Self::Normalized | Self::Equivalent => schema.normalized(),
@@ -289,7 +289,7 @@ impl Spelling {
 }
 
 /// Sorts references as Confluent normalizes them: by subject and version, in Java's order of strings, and each once.
-fn sorted(references: &[Reference]) -> Vec<Reference> {
+fn sorted(references: &[SchemaReference]) -> Vec<SchemaReference> {
     let mut seen = HashSet::new();
     let mut sorted = Vec::from_iter(references.iter().filter(|it| seen.insert(*it)).cloned());
     sorted.sort_by_cached_key(|it| (Vec::from_iter(it.subject.encode_utf16()), it.version));

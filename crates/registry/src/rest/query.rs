@@ -1,23 +1,23 @@
 //! The parameters of a request (pure). Those that Confluent's registry does not know either are ignored.
 
 use super::Error;
-use crate::{record::subject, state::Version};
+use crate::{record::subject, state::SubjectVersion};
 
-/// The prefix of subjects in any context.
+/// The prefix that matches subjects in any context.
 const ANY_CONTEXT: &str = ":*:";
 
 #[derive(Debug, Default)]
-pub(super) struct Query {
-    /// That of a path under `/contexts/`.
+pub(super) struct RestQuery {
+    /// The context that a path under `/contexts/` names.
     context: Option<String>,
-    /// With its context.
+    /// The parameter `subject`, with its context.
     pub(super) subject: String,
     subject_prefix: Option<String>,
     /// The name of a parameter that selects by associations. Serializers send one when they look those up.
     pub(super) association_filter: Option<String>,
     pub(super) context_prefix: String,
     pub(super) format: String,
-    /// Empty if it is no filter.
+    /// The parameter `ruleType`, which filters nothing if it is empty.
     pub(super) rule_type: String,
     /// The values of `key` and `value`, paired in their order.
     pub(super) properties: Vec<(String, String)>,
@@ -39,7 +39,7 @@ pub(super) struct Query {
     pub(super) verbose: bool,
 }
 
-impl Query {
+impl RestQuery {
     pub(super) fn parse(text: &str, context: Option<String>) -> Result<Self, Error> {
         let mut query = Self { context, ..Self::default() };
         let mut keys = Vec::new();
@@ -97,11 +97,11 @@ impl Query {
         name.into()
     }
 
-    /// The test of `subjectPrefix`. If neither that nor the path names a context, `default` holds.
-    pub(super) fn prefix(&self, default: Contexts) -> impl Fn(&str) -> bool + use<> {
+    /// Returns the filter for `subjectPrefix`. If neither that nor the path names a context, `default` holds.
+    pub(super) fn prefix(&self, default: ContextScope) -> impl Fn(&str) -> bool + use<> {
         let prefix = match (&self.subject_prefix, &self.context, default) {
             (Some(prefix), ..) => prefix,
-            (None, None, Contexts::All) => ANY_CONTEXT,
+            (None, None, ContextScope::All) => ANY_CONTEXT,
             (None, ..) => "",
         };
         let (is_anywhere, prefix) = match prefix.strip_prefix(ANY_CONTEXT) {
@@ -116,7 +116,7 @@ impl Query {
     }
 
     /// Whether `deleted` lets the request see a version.
-    pub(super) fn sees(&self, version: &Version) -> bool {
+    pub(super) fn sees(&self, version: &SubjectVersion) -> bool {
         self.deleted || !version.is_deleted
     }
 
@@ -126,7 +126,7 @@ impl Query {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Contexts {
+pub(super) enum ContextScope {
     Default,
     All,
 }

@@ -1,59 +1,59 @@
 //! Registering a schema under a subject, and looking one up (pure).
 
 use super::{
-    Call, Error, Operation, Reply,
-    error::Code,
-    proposal::Proposal,
-    route::{Body, Selector},
+    RestCall, Error, RestOperation, RestReply,
+    error::RestCode,
+    proposal::ProposedSchema,
+    route::{SchemaBody, VersionSelector},
     settings::{check_name, invalid_subject, wrong_mode},
 };
 use crate::{
     json::Json,
     record::{
-        self, Item, Key, Record, SchemaValue, config::Mode, content::Content, fields::Fields,
+        self, SubjectItem, RegistryKey, RegistryRecord, SchemaValue, config::SubjectMode, content::SchemaContent, fields::JsonFields,
         subject,
     },
-    state::{Version, references},
+    state::{SubjectVersion, references},
     validation::subjects,
 };
 
 /// The highest id that an import may bring. New ids are above all earlier ones, so a higher one could use up its context's ids.
 const IMPORTED_ID_MAX: i32 = i32::MAX - (1 << 24);
 
-impl<'a> Call<'a> {
-    pub(super) fn look_up(&self, name: &str, body: &Body) -> Result<Reply, Error> {
-        self.authorize(Operation::Describe, name)?;
+impl<'a> RestCall<'a> {
+    pub(super) fn look_up(&self, name: &str, body: &SchemaBody) -> Result<RestReply, Error> {
+        self.authorize(RestOperation::Describe, name)?;
         let entry = self.in_any_context(name, |name| {
             self.subject(name)?;
             let version = self.proposal(name, body)?.look_up(|it| self.query.sees(it))?;
             self.entry(name, version.ok_or_else(Error::schema_not_found)?)
         });
-        entry.map(Reply::of)
+        entry.map(RestReply::of)
     }
 
-    pub(super) fn register(&self, name: &'a str, body: &Body) -> Result<Reply, Error> {
+    pub(super) fn register(&self, name: &'a str, body: &SchemaBody) -> Result<RestReply, Error> {
         if subject::is_context(name) {
             return Err(invalid_subject(name));
         }
         // Under a contract, a producer's registration only finds the version.
         let is_contract = self.is_contract(name);
-        let operation = if is_contract { Operation::Describe } else { Operation::Write };
+        let operation = if is_contract { RestOperation::Describe } else { RestOperation::Write };
         self.authorize(operation, name)?;
         let mut proposal = self.proposal(name, body)?;
-        if let Some(version) = proposal.settle(body)? {
+        if let Some(version) = proposal.find_registered(body)? {
             let mut entry = self.entry(name, version)?;
             entry.take("subject");
-            return Ok(Reply::of(entry));
+            return Ok(RestReply::of(entry));
         }
         if is_contract {
-            self.authorize(Operation::AlterConfigs, name).map_err(|denied| {
+            self.authorize(RestOperation::AlterConfigs, name).map_err(|denied| {
                 denied.and("A new version needs it, because the topic's schema is a contract")
             })?;
         }
         self.check_new(&proposal)?;
         check_name(name)?;
         self.check_writable(name)?;
-        let (number, value) = match (self.state.mode(name) == Mode::Import, body.id) {
+        let (number, value) = match (self.state.mode(name) == SubjectMode::Import, body.id) {
             (false, None) => self.admit(&proposal, body)?,
             (true, Some(id)) => self.import(&proposal, body, id)?,
             (false, Some(_)) => return Err(wrong_mode(name, "not in import")),
@@ -62,12 +62,12 @@ impl<'a> Call<'a> {
         self.add_version(&proposal, number, value)
     }
 
-    /// The checks that a stored schema need not pass.
-    pub(super) fn check_new(&self, proposal: &Proposal<'_>) -> Result<(), Error> {
+    /// Applies the checks that a new schema must pass, and a stored one need not.
+    pub(super) fn check_new(&self, proposal: &ProposedSchema<'_>) -> Result<(), Error> {
         let name = proposal.subject;
         let schema = proposal.schema()?;
         // An import brings what another registry has accepted.
-        if self.state.mode(name) != Mode::Import && proposal.config.validates_new_schemas() {
+        if self.state.mode(name) != SubjectMode::Import && proposal.config.validates_new_schemas() {
             let closure = self.state.closure(subject::context(name), &proposal.content);
             closure.and_then(|it| it.parse()).map_err(Error::invalid_schema)?;
         }
@@ -81,13 +81,13 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The number and the value of a new version. A schema that the context has, even soft-deleted, keeps its id.
-    fn admit(&self, proposal: &Proposal<'_>, body: &Body) -> Result<(i32, SchemaValue), Error> {
+    /// Returns the number and the value of a new version. A schema that the context has, even soft-deleted, keeps its id.
+    fn admit(&self, proposal: &ProposedSchema<'_>, body: &SchemaBody) -> Result<(i32, SchemaValue), Error> {
         let name = proposal.subject;
         let content = &proposal.content;
         let context = subject::context(name);
         let number = proposal.next_version()?;
-        if matches!(body.version, Some(Selector::Number(wanted)) if wanted != number) {
+        if matches!(body.version, Some(VersionSelector::Number(wanted)) if wanted != number) {
             return Err(Error::invalid_schema(format_args!(
                 "Version is not one more than previous version: the next is {number}"
             )));
@@ -104,7 +104,7 @@ impl<'a> Call<'a> {
         }
         let messages = self.incompatibilities(proposal, None)?;
         if !messages.is_empty() {
-            return Err(Code::Incompatible.because(format_args!(
+            return Err(RestCode::Incompatible.because(format_args!(
                 "Schema being registered is incompatible with an earlier schema for subject \"{name}\", details: [{}]",
                 messages.join(", ")
             )));
@@ -117,33 +117,33 @@ impl<'a> Call<'a> {
             return Ok((number, known.value()));
         }
         let id = self.state.highest_id(context).checked_add(1);
-        let id = id.ok_or_else(|| Code::NotPermitted.because("The context has used up its ids"))?;
+        let id = id.ok_or_else(|| RestCode::NotPermitted.because("The context has used up its ids"))?;
         Ok((number, SchemaValue::new(id, content.clone())))
     }
 
     /// Works like [`Self::admit`], with the client's id and version, and without a check of compatibility.
     fn import(
         &self,
-        proposal: &Proposal<'_>,
-        body: &Body,
+        proposal: &ProposedSchema<'_>,
+        body: &SchemaBody,
         id: i32,
     ) -> Result<(i32, SchemaValue), Error> {
         let name = proposal.subject;
         let context = subject::context(proposal.subject);
         if IMPORTED_ID_MAX.max(self.state.highest_id(context)) < id {
-            return Err(Code::NotPermitted
+            return Err(RestCode::NotPermitted
                 .because(format_args!("An imported id must be at most {IMPORTED_ID_MAX}")));
         }
         // All later ids of the context are above this one. That is for an administrator to decide, and not for the owner of one subject.
-        if self.state.highest_id(context) < id - 1 && self.state.mode(context) != Mode::Import {
-            self.authorize(Operation::AlterConfigs, context).map_err(|denied| {
+        if self.state.highest_id(context) < id - 1 && self.state.mode(context) != SubjectMode::Import {
+            self.authorize(RestOperation::AlterConfigs, context).map_err(|denied| {
                 denied.and(
                     "An import that skips ids needs it, unless the whole context is in import mode",
                 )
             })?;
         }
         // The other registry's printer may differ from ours, so the text also counts as it was sent.
-        let sent = Content { text: body.content.text.clone(), ..proposal.content.clone() };
+        let sent = SchemaContent { text: body.content.text.clone(), ..proposal.content.clone() };
         let mut spellings = [&proposal.content, &sent].into_iter();
         let value = match (self.state.schema(context, id), self.state.retired(context, id)) {
             (Some(known), _) => spellings.any(|it| *it == known.content).then(|| known.value()),
@@ -152,35 +152,35 @@ impl<'a> Call<'a> {
                 .map(|content| SchemaValue::new(id, content.clone())),
         };
         let value = value.ok_or_else(|| {
-            Code::NotPermitted.because(format_args!(
+            RestCode::NotPermitted.because(format_args!(
                 "Overwrite new schema with id {id} is not permitted: the id stands for another schema in this context, or did so \
                  before a hard delete"
             ))
         })?;
         let number = match body.version {
-            Some(Selector::Number(number)) => number,
-            Some(Selector::Latest) | None => proposal.next_version()?,
+            Some(VersionSelector::Number(number)) => number,
+            Some(VersionSelector::Latest) | None => proposal.next_version()?,
         };
         if let Some(old) = self.state.version(name, number)
             && old.schema.id.number != id
             && (!old.is_deleted || self.is_referenced(name, old))
         {
-            return Err(Code::NotPermitted
+            return Err(RestCode::NotPermitted
                 .because(format_args!("Version {number} of subject '{name}' is another schema")));
         }
         Ok((number, value))
     }
 
-    /// The new version replaces the soft-deleted ones that have its id or its number.
+    /// Adds a version, which replaces the soft-deleted ones that have its id or its number.
     fn add_version(
         &self,
-        proposal: &Proposal<'a>,
+        proposal: &ProposedSchema<'a>,
         number: i32,
         value: SchemaValue,
-    ) -> Result<Reply, Error> {
+    ) -> Result<RestReply, Error> {
         let name = proposal.subject;
         let context = subject::context(proposal.subject);
-        let mut entry = Fields::default()
+        let mut entry = JsonFields::default()
             .with("id", value.id)
             .with("version", number)
             .with("guid", value.guid)
@@ -190,8 +190,8 @@ impl<'a> Call<'a> {
         }
         let mut batch = self.batch(name);
         if !context.is_empty() && !self.state.has_context_record(context) {
-            let key = Key::Context(context.into());
-            batch.push(Record::new(&key, &record::context_fields(context)));
+            let key = RegistryKey::Context(context.into());
+            batch.push(RegistryRecord::new(&key, &record::context_fields(context)));
         }
         let id = value.id;
         let replaced = self.state.versions(name).filter(|it| {
@@ -200,9 +200,9 @@ impl<'a> Call<'a> {
                 && it.number != number
                 && !self.is_referenced(name, it)
         });
-        let replaced: Vec<_> = replaced.map(|it| Item::Version(it.number)).collect();
+        let replaced: Vec<_> = replaced.map(|it| SubjectItem::Version(it.number)).collect();
         if self.state.version(name, number).is_some() {
-            batch.remove(|item| item == Item::Version(number));
+            batch.remove(|item| item == SubjectItem::Version(number));
         }
         // The new record precedes these tombstones, so that the id is never without a version.
         batch.push_merged(value.into_record(name, number))?;
@@ -212,7 +212,7 @@ impl<'a> Call<'a> {
         batch.reply(entry)
     }
 
-    fn is_referenced(&self, name: &str, version: &Version) -> bool {
+    fn is_referenced(&self, name: &str, version: &SubjectVersion) -> bool {
         self.state.referrers(name, version.number).next().is_some()
     }
 }

@@ -7,21 +7,21 @@ use http::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
 use uuid::Uuid;
 
-use super::{Error, Level, error::Code, media, query::Query};
+use super::{Error, CompatibilityLevel, error::RestCode, media, query::RestQuery};
 use crate::{
     json::Json,
     record::{
-        config::{Config, Mode},
-        content::Content,
-        fields::Fields,
+        config::{SubjectConfig, SubjectMode},
+        content::SchemaContent,
+        fields::JsonFields,
         rules::RuleSet,
         subject,
     },
 };
 
-/// Subjects have their context.
+/// A request's route with its body. Its subjects are qualified with their context.
 #[derive(Debug)]
-pub(super) enum Route {
+pub(super) enum RestRoute {
     Constant(&'static str),
     ClusterId,
     ServerVersion,
@@ -29,25 +29,25 @@ pub(super) enum Route {
     DeleteContext(String),
     Subjects,
     Schemas,
-    Schema(SchemaKey, View),
+    Schema(SchemaKey, SchemaView),
     Subject(String, SubjectRoute),
     /// The config of a subject or a context.
-    Config(String, Action<Box<ConfigChange>>),
-    Mode(String, Action<Mode>),
+    Config(String, SettingAction<Box<ConfigChange>>),
+    Mode(String, SettingAction<SubjectMode>),
 }
 
 #[derive(Debug)]
 pub(super) enum SubjectRoute {
     Versions,
-    Version(Selector),
-    Text(Selector),
-    ReferencedBy(Selector),
+    Version(VersionSelector),
+    Text(VersionSelector),
+    ReferencedBy(VersionSelector),
     WithMetadata,
-    LookUp(Body),
-    Register(Body),
-    Check(Option<Selector>, Body),
+    LookUp(SchemaBody),
+    Register(SchemaBody),
+    Check(Option<VersionSelector>, SchemaBody),
     Delete,
-    DeleteVersion(Selector),
+    DeleteVersion(VersionSelector),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -58,7 +58,7 @@ pub(super) enum SchemaKey {
 
 /// The part of a schema that is requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum View {
+pub(super) enum SchemaView {
     Entry,
     Text,
     Subjects,
@@ -68,13 +68,13 @@ pub(super) enum View {
 
 /// The version in a path.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Selector {
+pub(super) enum VersionSelector {
     Latest,
     Number(i32),
 }
 
 #[derive(Debug)]
-pub(super) enum Action<T> {
+pub(super) enum SettingAction<T> {
     Get,
     Put(T),
     Delete,
@@ -83,23 +83,23 @@ pub(super) enum Action<T> {
 /// The body of a PUT to a config.
 #[derive(Debug)]
 pub(super) struct ConfigChange {
-    pub(super) set: Config,
+    pub(super) set: SubjectConfig,
     /// The fields that are null, which removes them.
     pub(super) removed: Vec<String>,
 }
 
 /// The body of a registration, a lookup or a compatibility check.
 #[derive(Debug)]
-pub(super) struct Body {
-    /// Its text is empty if the body has none.
-    pub(super) content: Content,
-    /// 0 or more.
+pub(super) struct SchemaBody {
+    /// The schema, whose text is empty if the body has none.
+    pub(super) content: SchemaContent,
+    /// The id to import the schema with. It is never negative.
     pub(super) id: Option<i32>,
-    /// `Latest` is -1, which stands for the next version.
-    pub(super) version: Option<Selector>,
+    /// The requested version. `Latest` is -1, which here stands for the next version.
+    pub(super) version: Option<VersionSelector>,
 }
 
-pub(super) fn parse(request: &http::Request<Bytes>) -> Result<(Route, Query), Error> {
+pub(super) fn parse(request: &http::Request<Bytes>) -> Result<(RestRoute, RestQuery), Error> {
     let path = request.uri().path().trim_matches('/');
     let segments = path.split('/').map(|it| percent_decode_str(it).decode_utf8());
     let segments: Vec<Cow<'_, str>> =
@@ -111,14 +111,14 @@ pub(super) fn parse(request: &http::Request<Bytes>) -> Result<(Route, Query), Er
         }
         path => (None, path),
     };
-    let query = Query::parse(request.uri().query().unwrap_or_default(), context)?;
+    let query = RestQuery::parse(request.uri().query().unwrap_or_default(), context)?;
     let method = match request.method() {
         &Method::HEAD => "GET",
         method => method.as_str(),
     };
     let body = || {
         media::check_content_type(request.headers())?;
-        Fields::parse_bounded(request.body()).map_err(Error::bad_request)
+        JsonFields::parse_bounded(request.body()).map_err(Error::bad_request)
     };
     Ok((route(method, path, &query, body)?, query))
 }
@@ -126,86 +126,86 @@ pub(super) fn parse(request: &http::Request<Bytes>) -> Result<(Route, Query), Er
 fn route(
     method: &str,
     path: &[&str],
-    query: &Query,
-    body: impl Fn() -> Result<Fields, Error>,
-) -> Result<Route, Error> {
+    query: &RestQuery,
+    body: impl Fn() -> Result<JsonFields, Error>,
+) -> Result<RestRoute, Error> {
     let scope = || query.qualify(path.get(1).unwrap_or(&""));
     let read_only = match path {
         ["subjects", name, rest @ ..] => {
             let route = subject_route(method, rest, body)?;
-            return Ok(Route::Subject(query.qualify(name), route));
+            return Ok(RestRoute::Subject(query.qualify(name), route));
         }
         ["compatibility", "subjects", name, "versions", version @ ..] if version.len() < 2 => {
             if method != "POST" {
                 return Err(wrong_method());
             }
-            let version = version.first().map(|it| Selector::parse(it)).transpose()?;
-            let route = SubjectRoute::Check(version, Body::parse(body()?)?);
-            return Ok(Route::Subject(query.qualify(name), route));
+            let version = version.first().map(|it| VersionSelector::parse(it)).transpose()?;
+            let route = SubjectRoute::Check(version, SchemaBody::parse(body()?)?);
+            return Ok(RestRoute::Subject(query.qualify(name), route));
         }
         ["config"] | ["config", _] => {
-            return Ok(Route::Config(scope(), action(method, || config(body()?))?));
+            return Ok(RestRoute::Config(scope(), action(method, || config(body()?))?));
         }
         ["mode"] | ["mode", _] => {
-            return Ok(Route::Mode(scope(), action(method, || mode(body()?))?));
+            return Ok(RestRoute::Mode(scope(), action(method, || mode(body()?))?));
         }
         ["contexts", name] if method == "DELETE" => {
-            return Ok(Route::DeleteContext(subject::context_named(name)));
+            return Ok(RestRoute::DeleteContext(subject::context_named(name)));
         }
-        [""] if method == "POST" => return Ok(Route::Constant("{}")),
-        [""] => Route::Constant("{}"),
-        ["schemas", "types"] => Route::Constant(r#"["JSON","PROTOBUF","AVRO"]"#),
+        [""] if method == "POST" => return Ok(RestRoute::Constant("{}")),
+        [""] => RestRoute::Constant("{}"),
+        ["schemas", "types"] => RestRoute::Constant(r#"["JSON","PROTOBUF","AVRO"]"#),
         // Serializers request this first, and stop at any response but an empty list or 404.
-        ["associations", "resources", _, _] => Route::Constant("[]"),
-        ["v1", "metadata", "id"] => Route::ClusterId,
-        ["v1", "metadata", "version"] => Route::ServerVersion,
-        ["contexts"] => Route::Contexts,
-        ["subjects"] => Route::Subjects,
+        ["associations", "resources", _, _] => RestRoute::Constant("[]"),
+        ["v1", "metadata", "id"] => RestRoute::ClusterId,
+        ["v1", "metadata", "version"] => RestRoute::ServerVersion,
+        ["contexts"] => RestRoute::Contexts,
+        ["subjects"] => RestRoute::Subjects,
         ["schemas"] => match &query.association_filter {
             Some(name) => return Err(Error::not_served(name)),
-            None => Route::Schemas,
+            None => RestRoute::Schemas,
         },
         ["schemas", "ids", id, view @ ..] => {
             let view = match view {
-                [] => View::Entry,
-                ["schema"] => View::Text,
-                ["subjects"] => View::Subjects,
-                ["versions"] => View::Versions,
+                [] => SchemaView::Entry,
+                ["schema"] => SchemaView::Text,
+                ["subjects"] => SchemaView::Subjects,
+                ["versions"] => SchemaView::Versions,
                 _ => return Err(no_route()),
             };
-            Route::Schema(SchemaKey::Id(id.parse().map_err(|_| no_route())?), view)
+            RestRoute::Schema(SchemaKey::Id(id.parse().map_err(|_| no_route())?), view)
         }
         ["schemas", "guids", guid, view @ ..] => {
             let view = match view {
-                [] => View::Entry,
-                ["ids"] => View::Ids,
+                [] => SchemaView::Entry,
+                ["ids"] => SchemaView::Ids,
                 _ => return Err(no_route()),
             };
             let guid = guid.parse().map_err(|_| Error::schema_not_found())?;
-            Route::Schema(SchemaKey::Guid(guid), view)
+            RestRoute::Schema(SchemaKey::Guid(guid), view)
         }
         _ => return Err(no_route()),
     };
     (method == "GET").then_some(read_only).ok_or_else(wrong_method)
 }
 
-/// `path` is the part after the subject.
+/// Parses a route under `/subjects/`. `path` is the part after the subject.
 fn subject_route(
     method: &str,
     path: &[&str],
-    body: impl Fn() -> Result<Fields, Error>,
+    body: impl Fn() -> Result<JsonFields, Error>,
 ) -> Result<SubjectRoute, Error> {
     Ok(match (method, path) {
-        ("POST", []) => SubjectRoute::LookUp(Body::parse(body()?)?),
+        ("POST", []) => SubjectRoute::LookUp(SchemaBody::parse(body()?)?),
         ("DELETE", []) => SubjectRoute::Delete,
         ("GET", ["metadata"]) => SubjectRoute::WithMetadata,
         ("GET", ["versions"]) => SubjectRoute::Versions,
-        ("POST", ["versions"]) => SubjectRoute::Register(Body::parse(body()?)?),
-        ("GET", ["versions", it]) => SubjectRoute::Version(Selector::parse(it)?),
-        ("DELETE", ["versions", it]) => SubjectRoute::DeleteVersion(Selector::parse(it)?),
-        ("GET", ["versions", it, "schema"]) => SubjectRoute::Text(Selector::parse(it)?),
+        ("POST", ["versions"]) => SubjectRoute::Register(SchemaBody::parse(body()?)?),
+        ("GET", ["versions", it]) => SubjectRoute::Version(VersionSelector::parse(it)?),
+        ("DELETE", ["versions", it]) => SubjectRoute::DeleteVersion(VersionSelector::parse(it)?),
+        ("GET", ["versions", it, "schema"]) => SubjectRoute::Text(VersionSelector::parse(it)?),
         ("GET", ["versions", it, "referencedby"]) => {
-            SubjectRoute::ReferencedBy(Selector::parse(it)?)
+            SubjectRoute::ReferencedBy(VersionSelector::parse(it)?)
         }
         (
             _,
@@ -220,34 +220,34 @@ fn subject_route(
     })
 }
 
-fn action<T>(method: &str, value: impl Fn() -> Result<T, Error>) -> Result<Action<T>, Error> {
+fn action<T>(method: &str, value: impl Fn() -> Result<T, Error>) -> Result<SettingAction<T>, Error> {
     match method {
-        "GET" => Ok(Action::Get),
-        "PUT" => value().map(Action::Put),
-        "DELETE" => Ok(Action::Delete),
+        "GET" => Ok(SettingAction::Get),
+        "PUT" => value().map(SettingAction::Put),
+        "DELETE" => Ok(SettingAction::Delete),
         _ => Err(wrong_method()),
     }
 }
 
-fn config(mut fields: Fields) -> Result<Box<ConfigChange>, Error> {
+fn config(mut fields: JsonFields) -> Result<Box<ConfigChange>, Error> {
     refuse_unserved(&fields, &["aliasForDeks", "validateRules"])?;
-    let removed = fields.nulls().filter(|name| *name != Config::LEVEL);
+    let removed = fields.nulls().filter(|name| *name != SubjectConfig::LEVEL);
     let removed = removed.map(str::to_owned).collect();
     let level = fields.string("compatibility").map_err(Error::bad_request)?;
-    let level = level.map(|name| name.parse::<Level>()).transpose().map_err(|reason| {
-        Code::InvalidLevel.because(format_args!("Invalid compatibility level: {reason}"))
+    let level = level.map(|name| name.parse::<CompatibilityLevel>()).transpose().map_err(|reason| {
+        RestCode::InvalidLevel.because(format_args!("Invalid compatibility level: {reason}"))
     })?;
     // As at Confluent, a PUT ignores the name that GET gives the level.
-    fields.set(Config::LEVEL, Json::Null);
-    let config = Config::take(&mut fields).map_err(Error::bad_request)?;
+    fields.set(SubjectConfig::LEVEL, Json::Null);
+    let config = SubjectConfig::take(&mut fields).map_err(Error::bad_request)?;
     let mut rules = config.default_rules.iter().chain(&config.override_rules);
     rules.try_for_each(RuleSet::validate).map_err(Error::invalid_rules)?;
-    let set = Config { level, ..config };
+    let set = SubjectConfig { level, ..config };
     Ok(Box::new(ConfigChange { set, removed }))
 }
 
 /// Refuses a request in which one of these fields has a value. Clients send the unused ones with empty values.
-fn refuse_unserved(fields: &Fields, names: &[&str]) -> Result<(), Error> {
+fn refuse_unserved(fields: &JsonFields, names: &[&str]) -> Result<(), Error> {
     let has_value = |name: &&&str| match fields.get(name) {
         None | Some(Json::Bool(false)) => false,
         Some(Json::String(text)) => !text.is_empty(),
@@ -257,9 +257,9 @@ fn refuse_unserved(fields: &Fields, names: &[&str]) -> Result<(), Error> {
     names.iter().find(has_value).map_or(Ok(()), |name| Err(Error::not_served(name)))
 }
 
-fn mode(mut fields: Fields) -> Result<Mode, Error> {
-    let mode = fields.required("mode", Fields::string).and_then(|name| name.parse());
-    mode.map_err(|reason| Code::InvalidMode.because(format_args!("Invalid mode: {reason}")))
+fn mode(mut fields: JsonFields) -> Result<SubjectMode, Error> {
+    let mode = fields.required("mode", JsonFields::string).and_then(|name| name.parse());
+    mode.map_err(|reason| RestCode::InvalidMode.because(format_args!("Invalid mode: {reason}")))
 }
 
 fn no_route() -> Error {
@@ -270,8 +270,8 @@ fn wrong_method() -> Error {
     Error::of_status(StatusCode::METHOD_NOT_ALLOWED)
 }
 
-impl Body {
-    fn parse(mut fields: Fields) -> Result<Self, Error> {
+impl SchemaBody {
+    fn parse(mut fields: JsonFields) -> Result<Self, Error> {
         refuse_unserved(
             &fields,
             &["schemaTagsToAdd", "schemaTagsToRemove", "propagateSchemaTags"],
@@ -279,7 +279,7 @@ impl Body {
         let text = fields.string("schema").map_err(Error::bad_request)?;
         let id: Option<i32> = fields.integer("id").map_err(Error::bad_request)?;
         let version = fields.string("version").map_err(Error::bad_request)?;
-        let content = Content::take(text.unwrap_or_default(), &mut fields);
+        let content = SchemaContent::take(text.unwrap_or_default(), &mut fields);
         let content = content.map_err(Error::invalid_schema)?;
         let rules = content.rules.as_deref();
         rules.map_or(Ok(()), RuleSet::validate).map_err(Error::invalid_rules)?;
@@ -288,18 +288,18 @@ impl Body {
         Ok(Self {
             content,
             id: id.filter(|id| 0 <= *id),
-            version: version.map(|it| Selector::parse(&it)).transpose()?,
+            version: version.map(|it| VersionSelector::parse(&it)).transpose()?,
         })
     }
 }
 
-impl Selector {
+impl VersionSelector {
     fn parse(text: &str) -> Result<Self, Error> {
         match text.parse() {
             Ok(number @ 1..) => Ok(Self::Number(number)),
             Ok(-1) => Ok(Self::Latest),
             _ if text.eq_ignore_ascii_case("latest") => Ok(Self::Latest),
-            _ => Err(Code::InvalidVersion.because(format_args!(
+            _ => Err(RestCode::InvalidVersion.because(format_args!(
                 "The specified version '{text:.100}' is not a valid version id. Allowed values are between [1, 2^31-1] and the \
                  string \"latest\""
             ))),
@@ -307,7 +307,7 @@ impl Selector {
     }
 }
 
-impl fmt::Display for Selector {
+impl fmt::Display for VersionSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Latest => f.write_str("latest"),

@@ -3,23 +3,23 @@
 use std::collections::HashMap;
 
 use super::{
-    Call, Error, Reply,
+    RestCall, Error, RestReply,
     entry::entry,
-    error::Code,
-    query::Contexts,
-    route::{Route, SchemaKey, View},
+    error::RestCode,
+    query::ContextScope,
+    route::{RestRoute, SchemaKey, SchemaView},
 };
 use crate::{
-    record::{fields::Fields, subject},
+    record::{fields::JsonFields, subject},
     state::StoredSchema,
 };
 
 /// The most entries of `/schemas`.
 const LIST_MAX: usize = 1000;
 
-impl<'a> Call<'a> {
-    pub(super) fn schemas(&self) -> Reply {
-        let has_prefix = self.query.prefix(Contexts::Default);
+impl<'a> RestCall<'a> {
+    pub(super) fn schemas(&self) -> RestReply {
+        let has_prefix = self.query.prefix(ContextScope::Default);
         let mut aliases: HashMap<&str, Vec<&str>> = HashMap::new();
         for (name, target) in self.state.aliases().take_while(|_| self.query.aliases) {
             if has_prefix(name) && self.shows(name) {
@@ -41,15 +41,15 @@ impl<'a> Call<'a> {
         });
         let page = self.query.page(versions).take(LIST_MAX);
         let entries = page.map(|(name, it)| entry(name, it).with("aliases", aliases.get(name)));
-        Reply::of(entries.collect::<Vec<_>>())
+        RestReply::of(entries.collect::<Vec<_>>())
     }
 
-    pub(super) fn schema(&self, key: SchemaKey, view: View) -> Result<Reply, Error> {
+    pub(super) fn schema(&self, key: SchemaKey, view: SchemaView) -> Result<RestReply, Error> {
         let ids = self.ids(key);
         if ids.is_empty() {
             return Err(match key {
                 SchemaKey::Id(id) => {
-                    Code::SchemaNotFound.because(format_args!("Schema {id} not found"))
+                    RestCode::SchemaNotFound.because(format_args!("Schema {id} not found"))
                 }
                 SchemaKey::Guid(_) => Error::schema_not_found(),
             });
@@ -59,45 +59,45 @@ impl<'a> Call<'a> {
         let uses = self.state.uses(&schema.id);
         let uses = uses.filter(|(name, version)| self.query.sees(version) && self.shows(name));
         Ok(match view {
-            View::Entry => {
+            SchemaView::Entry => {
                 let mut entry = self.entry(grant.subject, grant.version)?;
                 entry.take("id");
                 let highest = self.state.highest_id(&schema.id.context);
-                Reply::of(entry.with("maxId", self.query.fetch_max_id.then_some(highest)))
+                RestReply::of(entry.with("maxId", self.query.fetch_max_id.then_some(highest)))
             }
-            View::Text => Reply::text(self.text(schema)?),
-            View::Subjects => {
+            SchemaView::Text => RestReply::text(self.text(schema)?),
+            SchemaView::Subjects => {
                 let mut names: Vec<_> = uses.map(|(name, _)| name).collect();
                 names.dedup();
                 self.page(names.into_iter())
             }
-            View::Versions => self.page(uses.map(|(name, version)| {
-                let fields = Fields::default().with("subject", name);
+            SchemaView::Versions => self.page(uses.map(|(name, version)| {
+                let fields = JsonFields::default().with("subject", name);
                 fields.with("version", version.number)
             })),
-            View::Ids => {
+            SchemaView::Ids => {
                 let readable = ids.iter().filter(|it| self.grant(&[**it]).is_some());
                 self.page(readable.map(|it| {
                     let context = subject::context_name(&it.id.context);
-                    Fields::default().with("context", context).with("id", it.id.number)
+                    JsonFields::default().with("context", context).with("id", it.id.number)
                 }))
             }
         })
     }
 
     /// Whether the route requests a schema that the state has, and that the principal may read.
-    pub(super) fn is_known(&self, route: &Route) -> bool {
+    pub(super) fn is_known(&self, route: &RestRoute) -> bool {
         self.known_schema(route).is_some()
     }
 
     /// Whether the schema is known, needs no parser, and would be the same in a newer state.
-    pub(super) fn is_settled(&self, route: &Route) -> bool {
+    pub(super) fn is_final(&self, route: &RestRoute) -> bool {
         self.known_schema(route).is_some_and(|schema| {
             // A subject without a context may yet turn out to have the id in another context.
             let name = self.state.follow_alias(&self.query.subject);
             let is_certain = name.is_empty()
                 || !subject::context(name).is_empty()
-                || self.state.use_in(&schema.id, name).is_some();
+                || self.state.version_in(&schema.id, name).is_some();
             // The request's context may yet turn out to have the GUID, with references of its own.
             let is_own = self.is_in_context(schema) || schema.content.references.is_empty();
             is_certain && is_own && !self.is_formatted(schema)
@@ -108,14 +108,14 @@ impl<'a> Call<'a> {
         &*schema.id.context == subject::context(self.state.follow_alias(&self.query.subject))
     }
 
-    fn known_schema(&self, route: &Route) -> Option<&'a StoredSchema> {
-        let Route::Schema(key, View::Entry | View::Text) = route else {
+    fn known_schema(&self, route: &RestRoute) -> Option<&'a StoredSchema> {
+        let RestRoute::Schema(key, SchemaView::Entry | SchemaView::Text) = route else {
             return None;
         };
         Some(&self.grant(&self.ids(*key))?.version.schema)
     }
 
-    /// A GUID may have several ids, in one context or in several. Those of the request's context come first.
+    /// Returns the schemas that the key names. A GUID may have several ids, and those of the request's context come first.
     fn ids(&self, key: SchemaKey) -> Vec<&'a StoredSchema> {
         match key {
             SchemaKey::Id(id) => {

@@ -1,16 +1,16 @@
 //! The routes under `/config` and `/mode` (pure). A scope is a subject or a context.
 
 use super::{
-    Call, Error, Operation, Reply,
-    error::Code,
-    route::{Action, ConfigChange},
+    RestCall, Error, RestOperation, RestReply,
+    error::RestCode,
+    route::{SettingAction, ConfigChange},
 };
 use crate::{
     json::Json,
     record::{
-        Item,
-        config::{Config, Mode},
-        fields::Fields,
+        SubjectItem,
+        config::{SubjectConfig, SubjectMode},
+        fields::JsonFields,
         subject::{self, DEFAULT_CONTEXT, GLOBAL_CONTEXT},
     },
 };
@@ -18,99 +18,99 @@ use crate::{
 /// The maximum size of a subject's name with its context, in bytes.
 const NAME_SIZE_MAX: usize = 2048;
 
-impl<'a> Call<'a> {
+impl<'a> RestCall<'a> {
     pub(super) fn config(
         &self,
         scope: &'a str,
-        action: &Action<Box<ConfigChange>>,
-    ) -> Result<Reply, Error> {
+        action: &SettingAction<Box<ConfigChange>>,
+    ) -> Result<RestReply, Error> {
         self.authorize_setting(scope, action)?;
         let own = self.state.subject(scope).and_then(|it| it.config.as_deref());
         // Clients expect a level in every config.
-        let shown = |mut config: Config| {
+        let shown = |mut config: SubjectConfig| {
             let level = self.state.config(scope).level;
             config.level = level.or(Some(self.server.compatibility));
-            config.fields(Config::LEVEL)
+            config.fields(SubjectConfig::LEVEL)
         };
         match action {
-            Action::Get if self.inherits(scope) => Ok(Reply::of(shown(self.state.config(scope)))),
-            Action::Get => match own {
-                Some(own) => Ok(Reply::of(shown(own.known.clone()))),
-                None => Err(Code::NoConfig.because(format_args!(
+            SettingAction::Get if self.inherits(scope) => Ok(RestReply::of(shown(self.state.config(scope)))),
+            SettingAction::Get => match own {
+                Some(own) => Ok(RestReply::of(shown(own.known.clone()))),
+                None => Err(RestCode::NoConfig.because(format_args!(
                     "Subject '{scope}' does not have subject-level compatibility configured"
                 ))),
             },
-            Action::Put(change) => {
+            SettingAction::Put(change) => {
                 check_name(scope)?;
                 self.check_writable(scope)?;
                 let old = own.map(|it| (it.known.clone(), it.unknown.clone()));
                 let (known, unknown) = old.unwrap_or_default();
-                let merged = change.set.clone().or(&known).fields(Config::LEVEL);
+                let merged = change.set.clone().or(&known).fields(SubjectConfig::LEVEL);
                 let mut merged = merged.and(unknown);
                 let mut echo = change.set.fields("compatibility");
                 for name in &change.removed {
-                    merged.take(if name == "compatibility" { Config::LEVEL } else { name });
+                    merged.take(if name == "compatibility" { SubjectConfig::LEVEL } else { name });
                     echo.set(name, Json::Null);
                 }
                 let mut batch = self.batch(scope);
-                batch.set(Item::Config, merged)?;
+                batch.set(SubjectItem::Config, merged)?;
                 batch.reply(echo)
             }
-            Action::Delete => {
+            SettingAction::Delete => {
                 self.check_writable(scope)?;
                 let old = shown(own.map(|it| it.known.clone()).unwrap_or_default());
-                self.unset(scope, Item::Config, own.is_some(), old)
+                self.unset(scope, SubjectItem::Config, own.is_some(), old)
             }
         }
     }
 
-    pub(super) fn mode(&self, scope: &'a str, action: &Action<Mode>) -> Result<Reply, Error> {
+    pub(super) fn mode(&self, scope: &'a str, action: &SettingAction<SubjectMode>) -> Result<RestReply, Error> {
         self.authorize_setting(scope, action)?;
         let own = self.state.subject(scope).and_then(|it| it.mode);
-        let shown = |mode: Mode| Fields::default().with("mode", mode.to_string());
+        let shown = |mode: SubjectMode| JsonFields::default().with("mode", mode.to_string());
         match action {
-            Action::Get if self.inherits(scope) => Ok(Reply::of(shown(self.state.mode(scope)))),
-            Action::Get => own.map(shown).map(Reply::of).ok_or_else(|| {
-                Code::NoMode.because(format_args!(
+            SettingAction::Get if self.inherits(scope) => Ok(RestReply::of(shown(self.state.mode(scope)))),
+            SettingAction::Get => own.map(shown).map(RestReply::of).ok_or_else(|| {
+                RestCode::NoMode.because(format_args!(
                     "Subject '{scope}' does not have subject-level mode configured"
                 ))
             }),
-            Action::Put(mode) => {
+            SettingAction::Put(mode) => {
                 check_name(scope)?;
-                let starts_import = *mode == Mode::Import && self.state.mode(scope) != Mode::Import;
+                let starts_import = *mode == SubjectMode::Import && self.state.mode(scope) != SubjectMode::Import;
                 if starts_import && !self.query.force && self.has_live_versions(scope) {
                     return Err(
-                        Code::NotPermitted.because("Cannot import since found existing subjects")
+                        RestCode::NotPermitted.because("Cannot import since found existing subjects")
                     );
                 }
                 let mut batch = self.batch(scope);
-                batch.set(Item::Mode, shown(*mode))?;
+                batch.set(SubjectItem::Mode, shown(*mode))?;
                 batch.reply(shown(*mode))
             }
-            Action::Delete if self.query.recursive && subject::is_context(scope) => {
+            SettingAction::Delete if self.query.recursive && subject::is_context(scope) => {
                 let old = own.or((scope == DEFAULT_CONTEXT).then(|| self.state.mode(scope)));
                 let mut batch = self.batch(scope);
                 batch.remove_modes_within();
                 batch.reply(old.map(shown).unwrap_or_default())
             }
-            Action::Delete => {
+            SettingAction::Delete => {
                 let old = shown(own.unwrap_or(self.state.mode(scope)));
-                self.unset(scope, Item::Mode, own.is_some(), old)
+                self.unset(scope, SubjectItem::Mode, own.is_some(), old)
             }
         }
     }
 
     pub(super) fn check_writable(&self, scope: &str) -> Result<(), Error> {
         match self.state.mode(scope) {
-            Mode::ReadWrite | Mode::Import => Ok(()),
-            Mode::ReadOnly | Mode::ReadOnlyOverride => Err(wrong_mode(scope, "in read-only")),
+            SubjectMode::ReadWrite | SubjectMode::Import => Ok(()),
+            SubjectMode::ReadOnly | SubjectMode::ReadOnlyOverride => Err(wrong_mode(scope, "in read-only")),
         }
     }
 
-    fn authorize_setting<T>(&self, scope: &str, action: &Action<T>) -> Result<(), Error> {
+    fn authorize_setting<T>(&self, scope: &str, action: &SettingAction<T>) -> Result<(), Error> {
         match action {
-            Action::Get => self.authorize(Operation::Describe, scope),
-            Action::Put(_) | Action::Delete => self.authorize(Operation::AlterConfigs, scope),
+            SettingAction::Get => self.authorize(RestOperation::Describe, scope),
+            SettingAction::Put(_) | SettingAction::Delete => self.authorize(RestOperation::AlterConfigs, scope),
         }
     }
 
@@ -119,14 +119,14 @@ impl<'a> Call<'a> {
         self.query.default_to_global || scope == DEFAULT_CONTEXT
     }
 
-    fn unset(&self, scope: &'a str, item: Item, is_set: bool, old: Fields) -> Result<Reply, Error> {
+    fn unset(&self, scope: &'a str, item: SubjectItem, is_set: bool, old: JsonFields) -> Result<RestReply, Error> {
         match is_set {
             true => {
                 let mut batch = self.batch(scope);
                 batch.remove(|it| it == item);
                 batch.reply(old)
             }
-            false if scope == DEFAULT_CONTEXT => Ok(Reply::of(old)),
+            false if scope == DEFAULT_CONTEXT => Ok(RestReply::of(old)),
             false => Err(Error::subject_not_found(scope)),
         }
     }
@@ -153,12 +153,12 @@ pub(super) fn check_name(scope: &str) -> Result<(), Error> {
 }
 
 pub(super) fn invalid_subject(name: &str) -> Error {
-    Code::InvalidSubject.because(format_args!("The specified subject '{name:.200}' is not valid."))
+    RestCode::InvalidSubject.because(format_args!("The specified subject '{name:.200}' is not valid."))
 }
 
-/// `state` completes "Subject S is ... mode".
+/// Returns the error "Subject S is ... mode", which `state` completes.
 pub(super) fn wrong_mode(scope: &str, state: &str) -> Error {
-    Code::NotPermitted.because(if subject::is_context(scope) {
+    RestCode::NotPermitted.because(if subject::is_context(scope) {
         format!("Context {} is {state} mode", subject::context_name(scope))
     } else {
         format!("Subject {scope} is {state} mode")

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use super::{Call, Error, Operation, Reply, query::Contexts, route::Selector};
+use super::{RestCall, Error, RestOperation, RestReply, query::ContextScope, route::VersionSelector};
 use crate::{
     record::subject,
-    state::{Subject, Version},
+    state::{Subject, SubjectVersion},
 };
 
-/// A look-up parses its schema for each context that has the subject.
+/// The most other contexts that are searched, because a look-up parses its schema for each one that has the subject.
 const CONTEXTS_SEARCHED_MAX: usize = 100;
 
-impl<'a> Call<'a> {
-    /// A context is listed if the principal may describe its prefix or one of its subjects.
-    pub(super) fn contexts(&self) -> Reply {
+impl<'a> RestCall<'a> {
+    /// Lists each context whose prefix, or one of whose subjects, the principal may describe.
+    pub(super) fn contexts(&self) -> RestReply {
         let is_open = |context: &str| context.is_empty() || self.shows(context);
         let mut shown = BTreeSet::new();
         if !self.state.contexts().all(is_open) {
@@ -25,8 +25,8 @@ impl<'a> Call<'a> {
         self.page(names.into_iter().filter(|it| it.starts_with(&self.query.context_prefix)))
     }
 
-    pub(super) fn subjects(&self) -> Reply {
-        let has_prefix = self.query.prefix(Contexts::All);
+    pub(super) fn subjects(&self) -> RestReply {
+        let has_prefix = self.query.prefix(ContextScope::All);
         let is_listed = |subject: &Subject| match (self.query.deleted_only, self.query.deleted) {
             (true, _) => subject.has_versions() && !subject.is_live(),
             (false, true) => subject.has_versions(),
@@ -37,9 +37,9 @@ impl<'a> Call<'a> {
         self.page(names.filter(|name| has_prefix(name) && self.shows(name)))
     }
 
-    pub(super) fn versions(&self, name: &str) -> Result<Reply, Error> {
-        self.authorize(Operation::Describe, name)?;
-        let listed = |version: &Version| match version.is_deleted {
+    pub(super) fn versions(&self, name: &str) -> Result<RestReply, Error> {
+        self.authorize(RestOperation::Describe, name)?;
+        let listed = |version: &SubjectVersion| match version.is_deleted {
             true if self.query.deleted_as_negative => Some(-version.number),
             false if self.query.deleted_as_negative => Some(version.number),
             is_deleted if self.query.deleted_only => is_deleted.then_some(version.number),
@@ -48,19 +48,19 @@ impl<'a> Call<'a> {
         Ok(self.page(self.subject(name)?.versions().filter_map(listed)))
     }
 
-    pub(super) fn version(&self, name: &str, selector: Selector) -> Result<Reply, Error> {
+    pub(super) fn version(&self, name: &str, selector: VersionSelector) -> Result<RestReply, Error> {
         let entry =
             self.in_any_context(name, |name| self.entry(name, self.select(name, selector)?));
-        entry.map(Reply::of)
+        entry.map(RestReply::of)
     }
 
-    pub(super) fn version_text(&self, name: &str, selector: Selector) -> Result<Reply, Error> {
+    pub(super) fn version_text(&self, name: &str, selector: VersionSelector) -> Result<RestReply, Error> {
         let text =
             self.in_any_context(name, |name| self.text(&self.select(name, selector)?.schema));
-        text.map(Reply::text)
+        text.map(RestReply::text)
     }
 
-    pub(super) fn referenced_by(&self, name: &str, selector: Selector) -> Result<Reply, Error> {
+    pub(super) fn referenced_by(&self, name: &str, selector: VersionSelector) -> Result<RestReply, Error> {
         let referrers = self.state.referrers(name, self.select(name, selector)?.number);
         let referrers = referrers.filter(|id| {
             let mut uses = self.state.uses(id);
@@ -70,9 +70,9 @@ impl<'a> Call<'a> {
         Ok(self.page(ids.into_iter()))
     }
 
-    /// The newest version that has all the properties of the request.
-    pub(super) fn with_metadata(&self, name: &str) -> Result<Reply, Error> {
-        self.authorize(Operation::Describe, name)?;
+    /// Returns the newest version that has all the properties of the request.
+    pub(super) fn with_metadata(&self, name: &str) -> Result<RestReply, Error> {
+        self.authorize(RestOperation::Describe, name)?;
         let version = self.subject(name)?.versions().rfind(|version| {
             let content = &version.schema.content;
             let mut wanted = self.query.properties.iter();
@@ -80,10 +80,10 @@ impl<'a> Call<'a> {
                 && content.metadata.is_some()
                 && wanted.all(|(key, value)| content.property(key) == Some(value))
         });
-        self.entry(name, version.ok_or_else(Error::schema_not_found)?).map(Reply::of)
+        self.entry(name, version.ok_or_else(Error::schema_not_found)?).map(RestReply::of)
     }
 
-    /// The subject, if it has a version that the request sees.
+    /// Returns the subject, or an error unless it has a version that the request sees.
     pub(super) fn subject(&self, name: &str) -> Result<&'a Subject, Error> {
         let with_deleted =
             self.query.deleted || self.query.deleted_only || self.query.deleted_as_negative;
@@ -110,13 +110,13 @@ impl<'a> Call<'a> {
     }
 
     /// Authorizes reading the version, then finds it.
-    fn select(&self, name: &str, selector: Selector) -> Result<&'a Version, Error> {
+    fn select(&self, name: &str, selector: VersionSelector) -> Result<&'a SubjectVersion, Error> {
         let version = match selector {
-            Selector::Latest => {
-                self.authorize(Operation::Describe, name)?;
+            VersionSelector::Latest => {
+                self.authorize(RestOperation::Describe, name)?;
                 self.subject(name)?.versions().rfind(|it| self.query.sees(it))
             }
-            Selector::Number(number) => {
+            VersionSelector::Number(number) => {
                 self.authorize_version(name, number)?;
                 self.subject(name)?;
                 self.state.version(name, number).filter(|it| self.query.sees(it))

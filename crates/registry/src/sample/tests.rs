@@ -1,8 +1,8 @@
-use crate::schema::{Format, Schema};
+use crate::schema::{SchemaType, ParsedSchema};
 
 /// The texts have `'` for `"`. The sample must be valid.
-fn sample(format: Format, text: &str) -> Option<String> {
-    let schema = Schema::parse(format, &text.replace('\'', "\""), &[]).unwrap();
+fn sample(format: SchemaType, text: &str) -> Option<String> {
+    let schema = ParsedSchema::parse(format, &text.replace('\'', "\""), &[]).unwrap();
     let sample = schema.sample(&[0])?;
     let payload = schema.from_readable_json(&[0], &sample);
     assert!(payload.is_ok(), "{sample}: {payload:?}");
@@ -23,8 +23,8 @@ fn avro_has_its_defaults_its_logical_types_and_its_optional_values() {
         {'name':'next','type':['null','Order']}]}";
     let expected = "{'id':'00000000-0000-0000-0000-000000000000','sum':0.00,'day':'1970-01-01','count':1,'note':{'string':''},\
         'states':['NEW'],'codes':{'key':'00'},'parts':[],'next':null}";
-    assert_eq!(sample(Format::Avro, order).unwrap(), expected);
-    assert_eq!(sample(Format::Avro, "'bytes'").unwrap(), "''");
+    assert_eq!(sample(SchemaType::Avro, order).unwrap(), expected);
+    assert_eq!(sample(SchemaType::Avro, "'bytes'").unwrap(), "''");
 }
 
 #[test]
@@ -37,9 +37,9 @@ fn protobuf_has_its_messages_its_lists_and_one_field_of_a_oneof() {
         }";
     let expected =
         "{'id':'0','items':[{'count':0}],'card':'','at':'1970-01-01T00:00:00Z','tags':{}}";
-    assert_eq!(sample(Format::Protobuf, order).unwrap(), expected);
+    assert_eq!(sample(SchemaType::Protobuf, order).unwrap(), expected);
     let required = "syntax = 'proto2'; message M { required int32 n = 1; }";
-    assert_eq!(sample(Format::Protobuf, required).unwrap(), "{'n':0}");
+    assert_eq!(sample(SchemaType::Protobuf, required).unwrap(), "{'n':0}");
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn json_schema_has_its_enums_its_formats_and_its_bounds() {
         'state':{'enum':['NEW','PAID']}},
         'definitions':{'count':{'type':'integer','exclusiveMinimum':0}}}";
     let expected = "{'at':'1970-01-01T00:00:00Z','code':'aa','items':[1],'next':null,'share':0.5,'state':'NEW','z':false}";
-    assert_eq!(sample(Format::Json, order).unwrap(), expected);
+    assert_eq!(sample(SchemaType::Json, order).unwrap(), expected);
 }
 
 #[test]
@@ -65,11 +65,11 @@ fn a_value_that_is_endless_or_huge_has_no_sample() {
             format!("{{'type':'record','name':'R{}','fields':[{fields}]}}", level + 1)
         });
     for (format, text) in [
-        (Format::Avro, &*doubling),
-        (Format::Avro, "{'type':'record','name':'R','fields':[{'name':'r','type':'R'}]}"),
-        (Format::Avro, "{'type':'fixed','name':'F','size':2000000000}"),
-        (Format::Json, "{'minLength':2000000000}"),
-        (Format::Json, "{'properties':{'a':{'$ref':'#'}},'required':['a']}"),
+        (SchemaType::Avro, &*doubling),
+        (SchemaType::Avro, "{'type':'record','name':'R','fields':[{'name':'r','type':'R'}]}"),
+        (SchemaType::Avro, "{'type':'fixed','name':'F','size':2000000000}"),
+        (SchemaType::Json, "{'minLength':2000000000}"),
+        (SchemaType::Json, "{'properties':{'a':{'$ref':'#'}},'required':['a']}"),
     ] {
         assert_eq!(sample(format, text), None, "{text}");
     }

@@ -4,22 +4,22 @@ use std::borrow::Borrow;
 
 use immutable_chunkmap::map::Map as Tree;
 
-/// A clone takes constant time, a lookup or a change logarithmic time. A change copies up to `CHUNK` entries.
+/// A sorted map. A clone takes constant time, and a lookup or a change logarithmic time. A change copies up to `CHUNK` entries.
 ///
 /// It has no ranges, because the tree walks most of its nodes to find one. The state nests maps instead.
 #[derive(Clone)]
-pub(crate) enum Map<K: Ord + Clone, V: Clone, const CHUNK: usize = 8> {
+pub(crate) enum SharedMap<K: Ord + Clone, V: Clone, const CHUNK: usize = 8> {
     /// Most nested maps never have a second entry, and a tree would allocate a whole chunk for the first.
     Inline(Option<(K, V)>),
     Tree(Tree<K, V, CHUNK>),
 }
 
 /// A map with an entry for each subject or schema.
-pub(crate) type LargeMap<K, V> = Map<K, V, 64>;
+pub(crate) type LargeMap<K, V> = SharedMap<K, V, 64>;
 
-pub(crate) type Set<K> = Map<K, ()>;
+pub(crate) type SharedSet<K> = SharedMap<K, ()>;
 
-impl<K: Ord + Clone, V: Clone, const CHUNK: usize> Map<K, V, CHUNK> {
+impl<K: Ord + Clone, V: Clone, const CHUNK: usize> SharedMap<K, V, CHUNK> {
     pub(crate) fn is_empty(&self) -> bool {
         match self {
             Self::Inline(entry) => entry.is_none(),
@@ -126,13 +126,13 @@ impl Vacant for usize {
     }
 }
 
-impl<K: Ord + Clone, V: Clone, const CHUNK: usize> Vacant for Map<K, V, CHUNK> {
+impl<K: Ord + Clone, V: Clone, const CHUNK: usize> Vacant for SharedMap<K, V, CHUNK> {
     fn is_vacant(&self) -> bool {
         self.is_empty()
     }
 }
 
-impl<K: Ord + Clone, V: Clone, const CHUNK: usize> Default for Map<K, V, CHUNK> {
+impl<K: Ord + Clone, V: Clone, const CHUNK: usize> Default for SharedMap<K, V, CHUNK> {
     fn default() -> Self {
         Self::Inline(None)
     }

@@ -2,59 +2,59 @@
 
 use std::{cell::Cell, collections::HashMap};
 
-use super::{State, StoredSchema};
+use super::{RegistryState, StoredSchema};
 use crate::{
-    record::{content::Content, subject},
-    schema::Schema,
-    source::{Invalid, Source},
+    record::{content::SchemaContent, subject},
+    schema::ParsedSchema,
+    source::{InvalidInput, Result, SchemaSource},
 };
 
-/// References in a row.
+/// The longest chain of references.
 const CHAIN_MAX: usize = 100;
 
-/// References of one schema, and schemas in a closure.
+/// The most references of one schema, and the most schemas in a closure.
 pub(crate) const COUNT_MAX: usize = 1000;
 
-/// The texts of a closure together, in bytes.
+/// The most bytes of all texts of a closure.
 const SIZE_MAX: usize = 8 << 20;
 
-/// The closures that one [`Parser`] parses together, in bytes.
+/// The most bytes of all closures that one [`BoundedParser`] parses.
 const PARSED_SIZE_MAX: usize = 64 << 20;
 
 /// A schema with all that its parser needs.
-pub(crate) struct Closure<'a> {
-    content: &'a Content,
-    /// Each name once, after the schemas that it refers to.
-    sources: Vec<Source<'a>>,
+pub(crate) struct ReferenceClosure<'a> {
+    content: &'a SchemaContent,
+    /// The referenced schemas, each name once and after the schemas that it refers to.
+    sources: Vec<SchemaSource<'a>>,
 }
 
-/// Parses the versions of a subject for one request, without caching them.
-pub(crate) struct Parser<'a> {
-    state: &'a State,
+/// A parser of a subject's versions for one request, which caches nothing.
+pub(crate) struct BoundedParser<'a> {
+    state: &'a RegistryState,
     parsed_size: Cell<usize>,
 }
 
 /// A schema on the path of the depth-first walk.
-struct Step<'a> {
+struct WalkStep<'a> {
     name: &'a str,
     context: &'a str,
-    content: &'a Content,
+    content: &'a SchemaContent,
     visited_count: usize,
 }
 
-impl State {
-    pub(crate) fn parser(&self) -> Parser<'_> {
-        Parser { state: self, parsed_size: Cell::new(0) }
+impl RegistryState {
+    pub(crate) fn parser(&self) -> BoundedParser<'_> {
+        BoundedParser { state: self, parsed_size: Cell::new(0) }
     }
 
-    /// Soft-deleted versions count. Of two references with one name the first holds, as at Confluent.
+    /// Collects a schema's references, including soft-deleted ones. Of two with one name the first holds, as at Confluent.
     pub(crate) fn closure<'a>(
         &'a self,
         context: &'a str,
-        content: &'a Content,
-    ) -> Result<Closure<'a>, Invalid> {
-        let mut path = vec![Step::new("", context, content)];
-        // By name, the longest chain that starts there. It is 0 while the name is on the path, which ends a cycle.
+        content: &'a SchemaContent,
+    ) -> Result<ReferenceClosure<'a>> {
+        let mut path = vec![WalkStep::new("", context, content)];
+        // This has the longest chain that starts at each name. It is 0 while the name is on the path, which ends a cycle.
         let mut chains: HashMap<&str, usize> = HashMap::new();
         let mut sources = Vec::new();
         let mut size = 0;
@@ -68,7 +68,7 @@ impl State {
                     let name = step.name;
                     let text = &step.content.text;
                     chains.insert(name, chain + 1);
-                    sources.push(Source { name, text });
+                    sources.push(SchemaSource { name, text });
                 }
                 continue;
             };
@@ -85,54 +85,54 @@ impl State {
                 size += schema.content.text.len();
                 at_most(COUNT_MAX, chains.len(), "references")?;
                 at_most(SIZE_MAX, size, "bytes of referenced schemas")?;
-                path.push(Step::new(&reference.name, &schema.id.context, &schema.content));
+                path.push(WalkStep::new(&reference.name, &schema.id.context, &schema.content));
             }
         }
-        Ok(Closure { content, sources })
+        Ok(ReferenceClosure { content, sources })
     }
 }
 
-impl Closure<'_> {
-    /// The bytes that the parser reads.
+impl ReferenceClosure<'_> {
+    /// Returns the number of bytes that the parser reads.
     pub(crate) fn size(&self) -> usize {
         let sources = self.sources.iter().map(|it| it.text.len());
         self.content.text.len() + sources.sum::<usize>()
     }
 
-    pub(crate) fn parse(&self) -> Result<Schema, Invalid> {
-        Schema::parse(self.content.format, &self.content.text, &self.sources)
+    pub(crate) fn parse(&self) -> Result<ParsedSchema> {
+        ParsedSchema::parse(self.content.format, &self.content.text, &self.sources)
     }
 
-    pub(crate) fn parse_stored(&self) -> Result<Schema, Invalid> {
-        Schema::parse_stored(self.content.format, &self.content.text, &self.sources)
+    pub(crate) fn parse_stored(&self) -> Result<ParsedSchema> {
+        ParsedSchema::parse_stored(self.content.format, &self.content.text, &self.sources)
     }
 }
 
-impl Parser<'_> {
-    /// `None` once the parser has read its share of bytes.
-    pub(crate) fn parse(&self, stored: &StoredSchema) -> Option<Result<Schema, Invalid>> {
+impl BoundedParser<'_> {
+    /// Parses a stored schema, or returns `None` once the parser has read its share of bytes.
+    pub(crate) fn parse(&self, stored: &StoredSchema) -> Option<Result<ParsedSchema>> {
         let closure = self.state.closure(&stored.id.context, &stored.content);
-        let size = self.parsed_size.get() + closure.as_ref().map_or(0, Closure::size);
+        let size = self.parsed_size.get() + closure.as_ref().map_or(0, ReferenceClosure::size);
         self.parsed_size.set(size);
         (size <= PARSED_SIZE_MAX).then(|| closure?.parse_stored())
     }
 }
 
-impl<'a> Step<'a> {
-    fn new(name: &'a str, context: &'a str, content: &'a Content) -> Self {
+impl<'a> WalkStep<'a> {
+    fn new(name: &'a str, context: &'a str, content: &'a SchemaContent) -> Self {
         Self { name, context, content, visited_count: 0 }
     }
 }
 
-pub(crate) fn missing(subject: &str, version: i32) -> Invalid {
-    Invalid::new(format_args!(
+pub(crate) fn missing(subject: &str, version: i32) -> InvalidInput {
+    InvalidInput::new(format_args!(
         "No schema reference found for subject \"{subject}\" and version {version}"
     ))
 }
 
-pub(crate) fn at_most(limit: usize, count: usize, things: &str) -> Result<(), Invalid> {
+pub(crate) fn at_most(limit: usize, count: usize, things: &str) -> Result<()> {
     if limit < count {
-        return Err(Invalid::new(format_args!("the schema has more than {limit} {things}")));
+        return Err(InvalidInput::new(format_args!("the schema has more than {limit} {things}")));
     }
     Ok(())
 }

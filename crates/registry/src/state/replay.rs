@@ -8,33 +8,33 @@ use std::sync::{Arc, OnceLock};
 use uuid::Uuid;
 
 use super::{
-    Context, Id, Registration, ReplayOutcome, Spelling, State, StoredConfig, StoredSchema, Subject,
-    Version,
-    cache::Slot,
-    map::{Map, Vacant},
+    SchemaContext, ContextualId, RegisteredId, ReplayOutcome, KeySpelling, RegistryState, StoredConfig, StoredSchema, Subject,
+    SubjectVersion,
+    cache::ParsedSlot,
+    map::{SharedMap, Vacant},
 };
 use crate::{
     json::Json,
     record::{
-        Item, Key, SchemaValue,
-        config::{Config, Mode},
-        content::Content,
-        fields::Fields,
+        SubjectItem, RegistryKey, SchemaValue,
+        config::{SubjectConfig, SubjectMode},
+        content::SchemaContent,
+        fields::JsonFields,
         subject,
     },
-    source::Invalid,
+    source::{InvalidInput, Result},
 };
 
 /// The value of an item's record.
-enum Value {
-    Version(Version),
+enum ItemValue {
+    Version(SubjectVersion),
     /// A version that gives an id a second text. The first text holds.
-    Rival(Id),
+    Rival(ContextualId),
     Config(Arc<StoredConfig>),
-    Mode(Mode),
+    Mode(SubjectMode),
 }
 
-impl State {
+impl RegistryState {
     /// Applies the next record of the topic. `timestamp` is in milliseconds since the epoch. No schema is parsed.
     pub fn replay(
         &mut self,
@@ -45,7 +45,7 @@ impl State {
     ) -> ReplayOutcome {
         // Karapace writes a tombstone as an empty value.
         let value = value.filter(|value| !matches!(*value, b"" | b"null" | b"\"\""));
-        let key = key.ok_or_else(|| Invalid::new("the record has no key"));
+        let key = key.ok_or_else(|| InvalidInput::new("the record has no key"));
         match key.and_then(|key| self.apply(offset, timestamp, key, value)) {
             Ok(()) => ReplayOutcome::Applied,
             Err(reason) => ReplayOutcome::Skipped(reason),
@@ -58,106 +58,106 @@ impl State {
         timestamp: i64,
         spelling: &[u8],
         value: Option<&[u8]>,
-    ) -> Result<(), Invalid> {
-        let (key, seq) = Key::parse(spelling)?;
+    ) -> Result<()> {
+        let (key, seq) = RegistryKey::parse(spelling)?;
         let Some(value) = value else {
             self.apply_tombstone(key, spelling);
             return Ok(());
         };
-        let fields = Fields::parse(value);
-        if let (Key::Item(name, Item::Version(_)), Ok(fields)) = (&key, &fields) {
+        let fields = JsonFields::parse(value);
+        if let (RegistryKey::Item(name, SubjectItem::Version(_)), Ok(fields)) = (&key, &fields) {
             // Even a record that is skipped may have given its id to a client.
             let id = fields.get("id").and_then(Json::as_i64);
             let id = id.and_then(|id| id.try_into().ok()).unwrap_or(0);
             self.reserve(&subject::context(name).into(), id);
         }
         let fields = match seq.filter(|seq| *seq != offset) {
-            Some(seq) => Err(Invalid::new(format_args!(
+            Some(seq) => Err(InvalidInput::new(format_args!(
                 "the record is void, because its seq {seq} is not its offset: Redpanda wrote it and lost a race, or the topic was \
                  copied to other offsets"
             ))),
             None => fields,
         };
         match key {
-            Key::Item(name, item) => {
+            RegistryKey::Item(name, item) => {
                 let value = fields.and_then(|fields| self.read(&name, item, timestamp, fields));
                 return self.set(&name.into(), item, spelling, value);
             }
-            Key::DeleteSubject(name) => {
+            RegistryKey::DeleteSubject(name) => {
                 let highest = fields?.integer("version")?.filter(|it| 0 < *it);
                 self.soft_delete(&name.into(), highest.unwrap_or(i32::MAX));
             }
-            Key::ClearSubject(scope) => fields.map(|_| self.clear(&scope))?,
-            Key::Context(context) => {
+            RegistryKey::ClearSubject(scope) => fields.map(|_| self.clear(&scope))?,
+            RegistryKey::Context(context) => {
                 fields?;
                 self.contexts.update(&context.into(), |it| it.has_record = true);
             }
-            Key::Retired(context, number) => {
+            RegistryKey::Retired(context, number) => {
                 let context = context.into();
                 self.reserve(&context, number);
-                let guid = fields?.required("guid", Fields::string)?;
-                let guid = guid.parse().map_err(Invalid::new)?;
+                let guid = fields?.required("guid", JsonFields::string)?;
+                let guid = guid.parse().map_err(InvalidInput::new)?;
                 self.contexts.update(&context, |it| it.retired.insert(number, guid));
-                self.unrecorded.remove(&Id { context, number });
+                self.unrecorded.remove(&ContextualId { context, number });
             }
-            Key::Noop => {}
+            RegistryKey::Noop => {}
         }
         Ok(())
     }
 
-    fn apply_tombstone(&mut self, key: Key, spelling: &[u8]) {
+    fn apply_tombstone(&mut self, key: RegistryKey, spelling: &[u8]) {
         match key {
-            Key::Item(name, item) => {
+            RegistryKey::Item(name, item) => {
                 let name = name.into();
-                if let Item::Version(number) = item {
+                if let SubjectItem::Version(number) = item {
                     self.remove_version(&name, number);
                 }
                 self.update_subject(&name, |subject| {
                     subject.spellings.remove(&spelling.into());
-                    subject.config.take_if(|_| item == Item::Config);
-                    subject.mode.take_if(|_| item == Item::Mode);
+                    subject.config.take_if(|_| item == SubjectItem::Config);
+                    subject.mode.take_if(|_| item == SubjectItem::Mode);
                 });
             }
-            Key::Context(context) => {
+            RegistryKey::Context(context) => {
                 self.contexts.update(&context.into(), |it| it.has_record = false)
             }
-            Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::Retired(..) | Key::Noop => {}
+            RegistryKey::DeleteSubject(_) | RegistryKey::ClearSubject(_) | RegistryKey::Retired(..) | RegistryKey::Noop => {}
         }
     }
 
     fn read(
         &self,
         name: &str,
-        item: Item,
+        item: SubjectItem,
         timestamp: i64,
-        mut fields: Fields,
-    ) -> Result<Value, Invalid> {
+        mut fields: JsonFields,
+    ) -> Result<ItemValue> {
         Ok(match item {
-            Item::Version(number) => {
+            SubjectItem::Version(number) => {
                 self.read_version(name, number, timestamp, SchemaValue::parse(fields)?)
             }
-            Item::Config => Value::Config(StoredConfig::parse(name, fields)?.into()),
-            Item::Mode => Value::Mode(fields.required("mode", Fields::string)?.parse()?),
+            SubjectItem::Config => ItemValue::Config(StoredConfig::parse(name, fields)?.into()),
+            SubjectItem::Mode => ItemValue::Mode(fields.required("mode", JsonFields::string)?.parse()?),
         })
     }
 
-    fn read_version(&self, name: &str, number: i32, timestamp: i64, value: SchemaValue) -> Value {
-        let id = Id { context: subject::context(name).into(), number: value.id };
+    fn read_version(&self, name: &str, number: i32, timestamp: i64, value: SchemaValue) -> ItemValue {
+        let id = ContextualId { context: subject::context(name).into(), number: value.id };
         let is_other =
-            |(subject, version): (&str, &Version)| subject != name || version.number != number;
+            |(subject, version): (&str, &SubjectVersion)| subject != name || version.number != number;
         let schema = match self.schema(&id.context, id.number) {
             Some(first) if is_respelled(&first.content, &value.content) => first.clone(),
             // An id's only version may change its text, because compaction leaves only the new one.
-            Some(_) if self.uses(&id).any(is_other) => return Value::Rival(id),
+            Some(_) if self.uses(&id).any(is_other) => return ItemValue::Rival(id),
             _ => Arc::new(StoredSchema {
                 id,
                 guid: value.guid,
                 content: value.content,
                 digests: OnceLock::new(),
-                parsed: Slot::default(),
+                parsed: ParsedSlot::default(),
             }),
         };
-        Value::Version(Version {
+        ItemValue::Version(SubjectVersion {
             number,
             schema,
             is_deleted: value.is_deleted,
@@ -166,40 +166,40 @@ impl State {
         })
     }
 
-    /// The spelling is remembered also if the record is skipped. The subject is looked up once, because that is the costly step.
+    /// Sets an item, and notes its key's spelling even if the record is skipped. The subject is looked up once, as that is costly.
     fn set(
         &mut self,
         name: &Arc<str>,
-        item: Item,
+        item: SubjectItem,
         spelling: &[u8],
-        value: Result<Value, Invalid>,
-    ) -> Result<(), Invalid> {
+        value: Result<ItemValue>,
+    ) -> Result<()> {
         let is_void = value.is_err();
         let replaced = self.update_subject(name, |subject| {
-            subject.spellings.insert(spelling.into(), Spelling { item, is_void });
+            subject.spellings.insert(spelling.into(), KeySpelling { item, is_void });
             match &value {
-                Ok(Value::Version(version)) => return subject.insert(version.clone()),
-                Ok(Value::Config(config)) => subject.config = Some(config.clone()),
-                Ok(Value::Mode(mode)) => subject.mode = Some(*mode),
-                Ok(Value::Rival(_)) | Err(_) => {}
+                Ok(ItemValue::Version(version)) => return subject.insert(version.clone()),
+                Ok(ItemValue::Config(config)) => subject.config = Some(config.clone()),
+                Ok(ItemValue::Mode(mode)) => subject.mode = Some(*mode),
+                Ok(ItemValue::Rival(_)) | Err(_) => {}
             }
             None
         });
         match value? {
-            Value::Version(Version { number, schema, .. }) => {
+            ItemValue::Version(SubjectVersion { number, schema, .. }) => {
                 if let Some(old) = replaced.filter(|old| !Arc::ptr_eq(&old.schema, &schema)) {
                     self.unlink(&old.schema, name, number);
                 }
                 self.link(&schema, name, number);
             }
-            Value::Rival(Id { context, number }) => {
-                let add = |names: &mut Map<_, _>| names.insert(name.clone(), ());
+            ItemValue::Rival(ContextualId { context, number }) => {
+                let add = |names: &mut SharedMap<_, _>| names.insert(name.clone(), ());
                 self.contexts.update(&context, |it| it.rivals.update(&number, add));
-                return Err(Invalid::new(format_args!(
+                return Err(InvalidInput::new(format_args!(
                     "the id {number} already stands for another schema"
                 )));
             }
-            Value::Config(_) | Value::Mode(_) => {}
+            ItemValue::Config(_) | ItemValue::Mode(_) => {}
         }
         Ok(())
     }
@@ -215,7 +215,7 @@ impl State {
         let live: Vec<_> = live.cloned().collect();
         self.update_subject(name, |subject| {
             for version in live {
-                subject.insert(Version { is_deleted: true, ..version });
+                subject.insert(SubjectVersion { is_deleted: true, ..version });
             }
         });
     }
@@ -238,7 +238,7 @@ impl State {
     /// Adds a version to its id. The first version creates the id.
     fn link(&mut self, schema: &Arc<StoredSchema>, name: &Arc<str>, number: i32) {
         let id = &schema.id;
-        let add = |versions: &mut Map<_, Map<_, _>>| {
+        let add = |versions: &mut SharedMap<_, SharedMap<_, _>>| {
             versions.update(name, |it| it.insert(number, ()));
         };
         let is_new = self.contexts.update(&id.context, |context| {
@@ -248,9 +248,9 @@ impl State {
                 return false;
             }
             let schema = schema.clone();
-            let mut versions = Map::default();
+            let mut versions = SharedMap::default();
             add(&mut versions);
-            context.ids.insert(id.number, Registration { schema, versions });
+            context.ids.insert(id.number, RegisteredId { schema, versions });
             true
         });
         if is_new {
@@ -275,7 +275,7 @@ impl State {
         }
     }
 
-    fn retire(&mut self, id: &Id, guid: Uuid) {
+    fn retire(&mut self, id: &ContextualId, guid: Uuid) {
         let earlier = self.contexts.update(&id.context, |context| {
             context.ids.remove(&id.number);
             context.retired.insert(id.number, guid)
@@ -293,7 +293,7 @@ impl State {
     fn update_indexes(
         &mut self,
         schema: &StoredSchema,
-        change: impl Fn(&mut Map<Id, ()>) -> Option<()>,
+        change: impl Fn(&mut SharedMap<ContextualId, ()>) -> Option<()>,
     ) {
         self.guids.update(&schema.guid, &change);
         for reference in &schema.content.references {
@@ -302,7 +302,7 @@ impl State {
         }
     }
 
-    /// Keeps the counts right.
+    /// Changes a subject, and updates the counts.
     fn update_subject<T>(&mut self, name: &Arc<str>, change: impl FnOnce(&mut Subject) -> T) -> T {
         self.subjects.update(name, |subject| {
             let subject = Arc::make_mut(subject);
@@ -317,9 +317,9 @@ impl State {
 }
 
 impl StoredConfig {
-    fn parse(name: &str, mut fields: Fields) -> Result<Self, Invalid> {
+    fn parse(name: &str, mut fields: JsonFields) -> Result<Self> {
         fields.take("subject");
-        let known = Config::take(&mut fields)?;
+        let known = SubjectConfig::take(&mut fields)?;
         let alias = known.alias.as_deref();
         let alias = alias.filter(|it| !it.is_empty() && !subject::is_context(name));
         Ok(Self {
@@ -331,27 +331,27 @@ impl StoredConfig {
 }
 
 impl Subject {
-    /// Returns the version that had the number.
-    fn insert(&mut self, version: Version) -> Option<Version> {
+    /// Adds a version, and returns the one that had its number, if any.
+    fn insert(&mut self, version: SubjectVersion) -> Option<SubjectVersion> {
         self.live_count += usize::from(!version.is_deleted);
         self.guids.update(&version.schema.guid, |count| *count += 1);
         let old = self.versions.insert(version.number, version);
         old.inspect(|old| self.uncount(old))
     }
 
-    fn remove(&mut self, number: i32) -> Option<Version> {
+    fn remove(&mut self, number: i32) -> Option<SubjectVersion> {
         self.versions.remove(&number).inspect(|old| self.uncount(old))
     }
 
-    fn uncount(&mut self, version: &Version) {
+    fn uncount(&mut self, version: &SubjectVersion) {
         self.live_count -= usize::from(!version.is_deleted);
         self.guids.update(&version.schema.guid, |count| *count -= 1);
     }
 }
 
 /// Whether two records of one id have the same schema. Karapace sorts the keys of a JSON text when it writes the text again.
-fn is_respelled(first: &Content, second: &Content) -> bool {
-    let sorted = |content: &Content| Json::parse(&content.text).map(|json| json.sorted());
+fn is_respelled(first: &SchemaContent, second: &SchemaContent) -> bool {
+    let sorted = |content: &SchemaContent| Json::parse(&content.text).map(|json| json.sorted());
     first.format == second.format
         && (first.text == second.text || sorted(first).is_ok_and(|it| Ok(it) == sorted(second)))
 }
@@ -363,7 +363,7 @@ impl Vacant for Arc<Subject> {
     }
 }
 
-impl Vacant for Context {
+impl Vacant for SchemaContext {
     fn is_vacant(&self) -> bool {
         !self.has_record && self.highest_id == 0 && self.ids.is_empty() && self.retired.is_empty()
     }

@@ -5,14 +5,14 @@
 use protocol::schema_validation::{Strategy, Validation};
 
 use crate::{
-    framing::Part,
-    source::Invalid,
-    state::{State, references::Parser},
+    framing::RecordPart,
+    source::{InvalidInput, Result},
+    state::{RegistryState, references::BoundedParser},
 };
 
-/// Those of the topics whose subjects have a live version that can check no payload, each with the first such version. It may parse
+/// Returns those topics whose subjects have a live version that can check no payload, each with the first such version. It may parse
 /// schemas for seconds.
-pub fn uncheckable(state: &State, topics: Vec<(String, Validation)>) -> Vec<(String, Invalid)> {
+pub fn uncheckable(state: &RegistryState, topics: Vec<(String, Validation)>) -> Vec<(String, InvalidInput)> {
     let parser = state.parser();
     let fault = |(topic, validation): (String, _)| {
         let fault = check(state, &parser, &topic, validation).err();
@@ -22,11 +22,11 @@ pub fn uncheckable(state: &State, topics: Vec<(String, Validation)>) -> Vec<(Str
 }
 
 fn check(
-    state: &State,
-    parser: &Parser<'_>,
+    state: &RegistryState,
+    parser: &BoundedParser<'_>,
     topic: &str,
     validation: Validation,
-) -> Result<(), Invalid> {
+) -> Result<()> {
     let names = state.subjects().map(|(name, _)| name);
     for name in names.filter(|name| is_checked(name, topic, validation)) {
         let name = state.follow_alias(name);
@@ -36,7 +36,7 @@ fn check(
                 return Ok(());
             };
             parsed.and_then(|it| it.compile()).map_err(|reason| {
-                Invalid::new(format_args!(
+                InvalidInput::new(format_args!(
                     "version {} of the subject {name} can check no payload: {reason}",
                     version.number
                 ))
@@ -46,9 +46,9 @@ fn check(
     Ok(())
 }
 
-/// A topic that checks payloads by the subject, or by an alias of it. `validation_of` has the settings of a topic.
+/// Finds a topic that checks payloads by the subject, or by an alias of it. `validation_of` returns the settings of a topic.
 pub(crate) fn checking_topic<'a>(
-    state: &'a State,
+    state: &'a RegistryState,
     subject: &'a str,
     validation_of: impl Fn(&str) -> Validation,
 ) -> Option<&'a str> {
@@ -64,7 +64,7 @@ fn is_checked(subject: &str, topic: &str, validation: Validation) -> bool {
     let Some(rest) = subject.strip_prefix(topic).and_then(|it| it.strip_prefix('-')) else {
         return false;
     };
-    let parts = [(Part::Key, validation.key), (Part::Value, validation.value)];
+    let parts = [(RecordPart::Key, validation.key), (RecordPart::Value, validation.value)];
     parts.into_iter().any(|(part, check)| {
         match check.filter(|it| it.includes_payload).map(|it| it.strategy) {
             Some(Strategy::TopicName) => rest == part.to_string(),

@@ -27,8 +27,8 @@ const REGISTERED: [(&str, i32, &str, &str); 12] = [
     (":.staging:u-value", 7, "AVRO", r#""string""#),
 ];
 
-fn state() -> State {
-    let mut state = State::default();
+fn state() -> RegistryState {
+    let mut state = RegistryState::default();
     for (version, (subject, id, format, text)) in (1..).zip(REGISTERED) {
         let key = format!(
             r#"{{"keytype":"SCHEMA","subject":"{subject}","version":{version},"magic":1}}"#
@@ -49,7 +49,7 @@ fn framed(id: i32, indexes: &[u32], payload: &[u8]) -> Vec<u8> {
 
 /// Shows one record to the validator, and names its verdict.
 fn verdict(
-    validator: &mut Validator<'_>,
+    validator: &mut RecordValidator<'_>,
     key: Option<&[u8]>,
     value: Option<&[u8]>,
     headers: &[(&[u8], Option<&[u8]>)],
@@ -60,22 +60,22 @@ fn verdict(
     let record = records.views().next().unwrap().unwrap();
     match validator.check(&record) {
         Ok(()) => "passes",
-        Err(Fault::Invalid(..)) => "invalid",
-        Err(Fault::Unregistered(..)) => "unregistered",
-        Err(Fault::Costly) => "costly",
+        Err(RecordFault::Invalid(..)) => "invalid",
+        Err(RecordFault::Unregistered(..)) => "unregistered",
+        Err(RecordFault::Costly) => "costly",
     }
 }
 
-fn of_values(state: &State, check: Check, effort: Effort) -> Validator<'_> {
+fn of_values(state: &RegistryState, check: Check, effort: CheckEffort) -> RecordValidator<'_> {
     let validation = Validation { key: None, value: Some(check) };
-    Validator::new(state, "t", validation, effort)
+    RecordValidator::new(state, "t", validation, effort)
 }
 
 /// Checks every value after every other one, so that no verdict depends on what the validator remembers.
 #[track_caller]
 fn assert_verdicts(check: Check, cases: &[(Vec<u8>, &str)]) {
     let state = state();
-    let validator = &mut of_values(&state, check, Effort::Unlimited);
+    let validator = &mut of_values(&state, check, CheckEffort::Unlimited);
     for one in cases {
         for (value, expected) in cases.iter().flat_map(|other| [one, other]) {
             assert_eq!(verdict(validator, None, Some(value), &[]), *expected, "{value:?}");
@@ -101,8 +101,8 @@ fn an_id_must_be_registered_under_the_topics_subject() {
 
 #[test]
 fn another_context_counts_only_through_an_alias() {
-    let verdicts = |state: &State| {
-        let validator = &mut of_values(state, ID, Effort::Quick);
+    let verdicts = |state: &RegistryState| {
+        let validator = &mut of_values(state, ID, CheckEffort::Quick);
         [1, 4, 6, 7]
             .map(|id| verdict(validator, None, Some(&framed(id, &[], b"")), &[]) == "passes")
     };
@@ -160,14 +160,14 @@ fn a_payload_must_fit_its_schema() {
 fn keys_and_values_have_their_own_subjects_and_nulls_pass() {
     let state = state();
     let validation = Validation { key: Some(ID), value: Some(ID) };
-    let validator = &mut Validator::new(&state, "t", validation, Effort::Quick);
+    let validator = &mut RecordValidator::new(&state, "t", validation, CheckEffort::Quick);
     let key = framed(4, &[], b"");
     let value = framed(1, &[], b"");
     assert_eq!(verdict(validator, Some(&key), Some(&value), &[]), "passes");
     assert_eq!(verdict(validator, None, None, &[]), "passes");
     assert_eq!(verdict(validator, Some(&value), None, &[]), "unregistered");
     assert_eq!(verdict(validator, Some(&key), Some(b"plain"), &[]), "invalid");
-    let validator = &mut of_values(&state, ID, Effort::Quick);
+    let validator = &mut of_values(&state, ID, CheckEffort::Quick);
     assert_eq!(verdict(validator, Some(b"plain"), Some(&value), &[]), "passes");
 }
 
@@ -176,7 +176,7 @@ fn a_header_may_name_the_schema_by_its_guid() {
     use md5::{Digest, Md5};
 
     let state = state();
-    let validator = &mut of_values(&state, PAYLOAD, Effort::Unlimited);
+    let validator = &mut of_values(&state, PAYLOAD, CheckEffort::Unlimited);
     for (schema, payload, expected) in [
         (AVRO, &b"\x04ab"[..], "passes"),
         (AVRO, b"\x04a", "invalid"),
@@ -197,19 +197,19 @@ fn a_quick_check_parses_nothing_and_leaves_out_costly_and_large_payloads() {
     };
     let avro = framed(1, &[], b"\0");
     let json = framed(3, &[], br#"{"page":1}"#);
-    assert_eq!(check(Effort::Quick, &avro), "costly");
-    assert_eq!(check(Effort::Unlimited, &avro), "passes");
-    assert_eq!(check(Effort::Quick, &avro), "passes");
+    assert_eq!(check(CheckEffort::Quick, &avro), "costly");
+    assert_eq!(check(CheckEffort::Unlimited, &avro), "passes");
+    assert_eq!(check(CheckEffort::Quick, &avro), "passes");
 
-    assert_eq!(check(Effort::Unlimited, &json), "passes");
-    assert_eq!(check(Effort::Quick, &json), "passes");
+    assert_eq!(check(CheckEffort::Unlimited, &json), "passes");
+    assert_eq!(check(CheckEffort::Quick, &json), "passes");
     let many = format!(r#"{{"page":[{}1]}}"#, "1,".repeat(1000));
     let many = framed(3, &[], many.as_bytes());
-    assert_eq!(check(Effort::Quick, &many), "costly");
-    assert_eq!(check(Effort::Unlimited, &many), "invalid");
+    assert_eq!(check(CheckEffort::Quick, &many), "costly");
+    assert_eq!(check(CheckEffort::Unlimited, &many), "invalid");
 
     // An odd number is a negative length.
     let of_size = |size| framed(1, &[], &vec![1; size]);
-    assert_eq!(check(Effort::Quick, &of_size(QUICK_PAYLOAD_SIZE_MAX)), "invalid");
-    assert_eq!(check(Effort::Quick, &of_size(QUICK_PAYLOAD_SIZE_MAX + 1)), "costly");
+    assert_eq!(check(CheckEffort::Quick, &of_size(QUICK_PAYLOAD_SIZE_MAX)), "invalid");
+    assert_eq!(check(CheckEffort::Quick, &of_size(QUICK_PAYLOAD_SIZE_MAX + 1)), "costly");
 }

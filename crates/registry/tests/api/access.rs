@@ -3,20 +3,20 @@
 use crate::*;
 
 /// Exactly these permissions. None implies another.
-struct Holder(Vec<(Operation, Resource<'static>)>);
+struct Holder(Vec<(RestOperation, RestResource<'static>)>);
 
-impl Authorizer for Holder {
-    fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
+impl RestAuthorizer for Holder {
+    fn allows(&self, operation: RestOperation, resource: RestResource<'_>) -> bool {
         self.0.contains(&(operation, resource))
     }
 
     fn shows(&self, topic: &str) -> bool {
-        self.allows(Operation::Describe, Resource::Topic(topic))
+        self.allows(RestOperation::Describe, RestResource::Topic(topic))
     }
 }
 
 fn reader_of(topic: &'static str) -> Holder {
-    Holder(vec![(Operation::Describe, Resource::Topic(topic))])
+    Holder(vec![(RestOperation::Describe, RestResource::Topic(topic))])
 }
 
 /// `top-value` refers to `middle`, and that to `base`.
@@ -33,8 +33,8 @@ fn filled() -> Registry {
 
 #[test]
 fn each_route_needs_its_one_permission() {
-    use Operation::*;
-    let (topic, cluster) = (Resource::Topic("t"), Resource::Cluster);
+    use RestOperation::*;
+    let (topic, cluster) = (RestResource::Topic("t"), RestResource::Cluster);
     let registry = filled();
     for (line, needed) in [
         ("GET /schemas/ids/1", (Describe, topic)),
@@ -47,7 +47,7 @@ fn each_route_needs_its_one_permission() {
         ("GET /subjects/t-value/versions/1/schema", (Describe, topic)),
         ("GET /subjects/t-value/versions/1/referencedby", (Describe, topic)),
         ("GET /subjects/t-value/metadata", (Describe, topic)),
-        ("GET /subjects/:.c:t-value/versions", (Describe, Resource::Topic(":.c:t"))),
+        ("GET /subjects/:.c:t-value/versions", (Describe, RestResource::Topic(":.c:t"))),
         (r#"POST /subjects/t-value {"schema":"\"int\""}"#, (Describe, topic)),
         (
             r#"POST /compatibility/subjects/t-value/versions {"schema":"\"int\""}"#,
@@ -71,7 +71,7 @@ fn each_route_needs_its_one_permission() {
         (r#"PUT /mode {"mode":"READONLY"}"#, (AlterConfigs, cluster)),
     ] {
         for operation in [Describe, Write, Delete, AlterConfigs] {
-            for resource in [topic, Resource::Topic("other"), Resource::Topic(":.c:t"), cluster] {
+            for resource in [topic, RestResource::Topic("other"), RestResource::Topic(":.c:t"), cluster] {
                 let held = (operation, resource);
                 let expected =
                     if held == needed { registry.clone().call(line) } else { Err(40301) };
@@ -125,8 +125,8 @@ fn a_readable_schema_makes_its_references_readable() {
 #[test]
 fn neither_a_reference_nor_an_alias_opens_another_subject() {
     let mut registry = filled();
-    let operations = [Operation::Describe, Operation::Write, Operation::AlterConfigs];
-    let owner = Holder(operations.map(|it| (it, Resource::Topic("mine"))).into());
+    let operations = [RestOperation::Describe, RestOperation::Write, RestOperation::AlterConfigs];
+    let owner = Holder(operations.map(|it| (it, RestResource::Topic("mine"))).into());
     let line = format!("POST /subjects/mine/versions {}", referrer("R", "Base", "base"));
     assert_eq!(registry.call_as(&owner, &line), Err(40301));
     registry.call_as(&owner, r#"PUT /config/mine {"alias":"base"}"#).unwrap();
@@ -135,15 +135,15 @@ fn neither_a_reference_nor_an_alias_opens_another_subject() {
 
 #[test]
 fn an_old_state_does_not_refuse_an_id() {
-    let request = Request::parse(&request("GET /schemas/ids/1")).unwrap();
+    let request = RestRequest::parse(&request("GET /schemas/ids/1")).unwrap();
     assert!(request.known(&filled().state, &server(), &reader_of("other")).is_none());
 }
 
 #[test]
 fn the_owner_of_a_topic_cannot_move_the_ids_of_all_by_an_import() {
     let mut registry = filled();
-    let all = [Operation::Describe, Operation::Write, Operation::AlterConfigs];
-    let mut owner = Holder(all.map(|it| (it, Resource::Topic("own"))).into());
+    let all = [RestOperation::Describe, RestOperation::Write, RestOperation::AlterConfigs];
+    let mut owner = Holder(all.map(|it| (it, RestResource::Topic("own"))).into());
     let import = |id: i32| {
         let body = with(record(&format!("R{id}"), &[]), json!({"id": id}));
         format!("POST /subjects/own/versions {body}")
@@ -156,7 +156,7 @@ fn the_owner_of_a_topic_cannot_move_the_ids_of_all_by_an_import() {
     registry.ok(r#"PUT /mode?force=true {"mode":"IMPORT"}"#);
     assert!(registry.call_as(&owner, &import(1000)).is_ok());
     registry.ok("DELETE /mode");
-    owner.0.push((Operation::AlterConfigs, Resource::Cluster));
+    owner.0.push((RestOperation::AlterConfigs, RestResource::Cluster));
     assert!(registry.call_as(&owner, &import(2000)).is_ok());
 }
 

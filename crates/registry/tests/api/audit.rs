@@ -30,7 +30,7 @@ fn each_version_that_would_break_is_found_and_no_other() {
         let key = json!({"keytype": "SCHEMA", "subject": format!("s{id}"), "version": 1});
         let value = with(body, json!({"id": id}));
         let (key, value) = (key.to_string().into(), Some(value.to_string().into()));
-        registry.append(Record { key, value });
+        registry.append(RegistryRecord { key, value });
         expected.extend(
             (!finding.is_empty())
                 .then(|| format!("Version 1 of subject s{id} (id {id}) {finding}")),

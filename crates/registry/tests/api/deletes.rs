@@ -99,7 +99,7 @@ fn an_id_gets_no_second_meaning_after_a_hard_delete_and_compaction() {
         registry.ok(&format!("DELETE /subjects/{subject}?permanent=true"));
         // Confluent's registry writes this whenever it becomes the leader.
         let key = r#"{"keytype":"NOOP","magic":0}"#.into();
-        registry.append(Record { key, value: None });
+        registry.append(RegistryRecord { key, value: None });
         let mut registry = registry.compacted();
         assert_eq!(registry.clone().register(subject, &avro("\"long\"")), Ok((2, 1)));
         registry.ok(&format!(r#"PUT /mode/{subject} {{"mode":"IMPORT"}}"#));
@@ -114,7 +114,7 @@ fn a_snapshot_does_not_change() {
     let mut snapshot = registry.clone();
     registry.ok("DELETE /subjects/s");
     registry.ok("DELETE /subjects/s?permanent=true");
-    assert_eq!(registry.state.counts(), State::default().counts());
+    assert_eq!(registry.state.counts(), RegistryState::default().counts());
     snapshot.check("GET /subjects/s/versions => [1,2]");
 }
 

@@ -7,7 +7,7 @@ pub(crate) fn store(registry: &mut Registry, subject: &str, id: i32, body: Value
     let key =
         format!(r#"{{"keytype":"SCHEMA","subject":"{subject}","version":1,"magic":1}}"#).into();
     let value = Some(with(body, json!({"id": id})).to_string().into());
-    assert_eq!(registry.append(Record { key, value }), ReplayOutcome::Applied);
+    assert_eq!(registry.append(RegistryRecord { key, value }), ReplayOutcome::Applied);
 }
 
 /// Each line is a key, a space, and a value, `null` or `empty`. Also returns the offsets of the skipped records.
@@ -21,7 +21,7 @@ pub(crate) fn open(log: &str) -> (Registry, Vec<i64>) {
             value => Some(value.to_owned().into()),
         };
         let key = key.to_owned().into();
-        if registry.append(Record { key, value }) != ReplayOutcome::Applied {
+        if registry.append(RegistryRecord { key, value }) != ReplayOutcome::Applied {
             skipped.push(offset);
         }
     }

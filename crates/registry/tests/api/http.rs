@@ -8,8 +8,8 @@ use crate::*;
 fn negotiate(header: &'static str, value: &str) -> Result<String, u16> {
     let mut request = request("PUT /config {}");
     request.headers_mut().insert(header, value.parse().unwrap());
-    let request = Request::parse(&request).map_err(|error| error.response().status().as_u16())?;
-    let response = request.decide(&State::default(), &server(), &AllowAll).response;
+    let request = RestRequest::parse(&request).map_err(|error| error.response().status().as_u16())?;
+    let response = request.decide(&RegistryState::default(), &server(), &AllowAll).response;
     Ok(response.headers()["content-type"].to_str().unwrap().into())
 }
 
@@ -118,7 +118,7 @@ fn an_old_state_serves_only_what_cannot_change() {
         ("/schemas/ids/2", false, false),
         ("/subjects/s/versions/latest", false, false),
     ] {
-        let request = Request::parse(&request(&format!("GET {path}"))).unwrap();
+        let request = RestRequest::parse(&request(&format!("GET {path}"))).unwrap();
         let decided = request.decide(&registry.state, &server(), &AllowAll).response.into_body();
         let body = |response: Option<::http::Response<Bytes>>| response.map(|it| it.into_body());
         let known = body(request.known(&registry.state, &server(), &AllowAll));

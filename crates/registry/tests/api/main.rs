@@ -19,9 +19,9 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use registry::{
-    record::Record,
-    rest::{Authorizer, Level, Operation, Request, Resource, Server},
-    state::{ReplayOutcome, State},
+    record::RegistryRecord,
+    rest::{RestAuthorizer, CompatibilityLevel, RestOperation, RestRequest, RestResource, ServerInfo},
+    state::{ReplayOutcome, RegistryState},
 };
 use serde_json::{Value, json};
 
@@ -30,16 +30,16 @@ const TIMESTAMP: i64 = 1_700_000_000_000;
 /// A node and its topic.
 #[derive(Clone, Default)]
 struct Registry {
-    state: State,
+    state: RegistryState,
     /// With their offsets.
-    log: Vec<(i64, Record)>,
+    log: Vec<(i64, RegistryRecord)>,
     end_offset: i64,
 }
 
 struct AllowAll;
 
-impl Authorizer for AllowAll {
-    fn allows(&self, _: Operation, _: Resource<'_>) -> bool {
+impl RestAuthorizer for AllowAll {
+    fn allows(&self, _: RestOperation, _: RestResource<'_>) -> bool {
         true
     }
 
@@ -48,12 +48,12 @@ impl Authorizer for AllowAll {
     }
 }
 
-fn server() -> Server {
-    Server {
+fn server() -> ServerInfo {
+    ServerInfo {
         cluster_id: "the-cluster".into(),
         version: "1.2.3".into(),
         commit_id: "abc".into(),
-        compatibility: Level::Backward,
+        compatibility: CompatibilityLevel::Backward,
         records_size_max: 1 << 20,
     }
 }
@@ -94,8 +94,8 @@ fn referrer(name: &str, target: &str, subject: &str) -> Value {
 
 impl Registry {
     /// The body of the response. An error is its code, and a body that is no JSON a string.
-    fn call_as(&mut self, authorizer: &dyn Authorizer, line: &str) -> Result<Value, u64> {
-        let response = match Request::parse(&request(line)) {
+    fn call_as(&mut self, authorizer: &dyn RestAuthorizer, line: &str) -> Result<Value, u64> {
+        let response = match RestRequest::parse(&request(line)) {
             Err(error) => error.response(),
             Ok(request) => {
                 let decision = request.decide(&self.state, &server(), authorizer);
@@ -132,7 +132,7 @@ impl Registry {
     }
 
     fn message(&self, line: &str) -> String {
-        let response = match Request::parse(&request(line)) {
+        let response = match RestRequest::parse(&request(line)) {
             Ok(request) => request.decide(&self.state, &server(), &AllowAll).response,
             Err(error) => error.response(),
         };
@@ -163,7 +163,7 @@ impl Registry {
         }
     }
 
-    fn append(&mut self, record: Record) -> ReplayOutcome {
+    fn append(&mut self, record: RegistryRecord) -> ReplayOutcome {
         let (offset, value) = (self.end_offset, record.value.as_deref());
         let replayed = self.state.replay(offset, TIMESTAMP, Some(&record.key), value);
         self.log.push((offset, record));
@@ -176,7 +176,7 @@ impl Registry {
         let records = self.log.iter().filter(|(offset, _)| from <= *offset);
         let text = |bytes: &[u8]| str::from_utf8(bytes).unwrap().to_owned();
         let line =
-            |it: &Record| text(&it.key) + " " + &text(it.value.as_deref().unwrap_or(b"null"));
+            |it: &RegistryRecord| text(&it.key) + " " + &text(it.value.as_deref().unwrap_or(b"null"));
         records.map(|(_, record)| line(record)).collect()
     }
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use registry::schema::Schema;
+use registry::schema::ParsedSchema;
 
 use crate::*;
 
-fn registered(body: &Value) -> Arc<Schema> {
+fn registered(body: &Value) -> Arc<ParsedSchema> {
     let mut registry = Registry::default();
     registry.register("s", body).unwrap();
     let state = &registry.state;

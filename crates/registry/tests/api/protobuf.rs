@@ -1,6 +1,6 @@
 //! Which Protobuf files are admitted, and which are found.
 
-use registry::schema::{Format, Schema};
+use registry::schema::{SchemaType, ParsedSchema};
 
 use crate::*;
 
@@ -21,7 +21,7 @@ fn a_look_up_finds_no_file_whose_messages_have_other_indexes() {
     registry.register("s", &proto(&source)).unwrap();
     for (nested, expected) in [([created, entry], Ok((1, 1))), ([entry, created], Err(40403))] {
         let text = file(&format!("repeated TagsEntry tags = 1; {}", nested.concat()));
-        let schema = Schema::parse(Format::Protobuf, &text, &[]).unwrap();
+        let schema = ParsedSchema::parse(SchemaType::Protobuf, &text, &[]).unwrap();
         for generated in [text, schema.formatted("serialized").unwrap().unwrap()] {
             assert_eq!(registry.look_up("s", &proto(&generated)), expected);
         }

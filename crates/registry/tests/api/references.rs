@@ -113,7 +113,7 @@ fn one_request_parses_a_bounded_part_of_a_subject() {
         let key = json!({"keytype": "SCHEMA", "subject": "s", "version": version});
         let value = with(body.clone(), json!({"id": version + 1}));
         let (key, value) = (key.to_string().into(), Some(value.to_string().into()));
-        registry.append(Record { key, value });
+        registry.append(RegistryRecord { key, value });
     }
     assert_eq!(registry.look_up("s", &avro("\"long\"")), Err(50002));
     assert_eq!(registry.look_up("s", &avro("\"long\"")), Err(40403));

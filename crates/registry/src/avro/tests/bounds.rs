@@ -11,7 +11,7 @@ fn chain(count: usize, fields: &str) -> Vec<String> {
     std::iter::once(record("R0", "")).chain((1..=count).map(next)).collect()
 }
 
-fn linked(count: usize, fields: &str) -> Schema {
+fn linked(count: usize, fields: &str) -> AvroSchema {
     parse_all(&chain(count, fields)).unwrap()
 }
 
@@ -110,7 +110,7 @@ fn values_are_bounded_in_depth() {
     assert_refused(tree.validate(&payload(DEPTH_MAX / 2 + 1)), "values nest");
     assert_refused(schema(&field("'R'")).to_json(b""), "values nest");
 
-    let endless = Schema::parse_stored(&json(&field("['R'],'default':{}")), &[]).unwrap();
+    let endless = AvroSchema::parse_stored(&json(&field("['R'],'default':{}")), &[]).unwrap();
     assert_refused(endless.from_json("{}"), "values nest");
 }
 

@@ -166,7 +166,7 @@ fn join<T>(items: &[T], text: impl Fn(&T) -> String) -> String {
 }
 
 /// A schema, a value as JSON, and its payload.
-fn sample(place: u64, version: u64) -> (Schema, String, Vec<u8>) {
+fn sample(place: u64, version: u64) -> (AvroSchema, String, Vec<u8>) {
     let Sample { ty, value, .. } = Dice { place, version }.record(3);
     let schema = schema(&ty);
     let value = json(&value);
@@ -174,7 +174,7 @@ fn sample(place: u64, version: u64) -> (Schema, String, Vec<u8>) {
     (schema, value, payload)
 }
 
-fn theirs(schema: &Schema) -> apache_avro::Schema {
+fn theirs(schema: &AvroSchema) -> apache_avro::Schema {
     apache_avro::Schema::parse_str(&schema.print()).unwrap()
 }
 

@@ -127,7 +127,7 @@ fn only_a_stored_schema_may_have_a_wrong_name_or_default() {
         (field("'double','default':'one'"), "invalid default"),
     ] {
         assert_refused(parse_all(&[&text]), reason);
-        assert!(Schema::parse_stored(&json(&text), &[]).is_ok());
+        assert!(AvroSchema::parse_stored(&json(&text), &[]).is_ok());
         assert!(parse_all(&[text.as_str(), "'int'"]).is_ok(), "a reference is stored");
     }
     schema(&field("['null','int'],'default':1"));

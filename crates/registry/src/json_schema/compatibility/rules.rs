@@ -6,49 +6,43 @@
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
-use super::{
-    Cause, Comparison, Fault, PairId,
-    term::{Combinator, Shape, Term},
-};
-use crate::{
-    json::Json,
-    json_schema::{
-        Policy, decimal,
-        graph::{Operand, Subschema, Type},
-    },
-    source::Invalid,
-};
+use super::term::{Combinator, TermShape, Term};
+use super::{FaultCause, GraphComparison, PairFault, PairId};
+use crate::json::Json;
+use crate::json_schema::graph::{Operand, Subschema, JsonType};
+use crate::json_schema::{CompatibilityPolicy, decimal};
+use crate::source::Result;
 
-type CheckResult<T = ()> = Result<T, Invalid>;
+type CheckResult<T = ()> = Result<T>;
 
 /// The bytes of a name or a value that one step compares.
 const BYTES_PER_STEP: usize = 32;
 
-/// A keyword that bounds a number or a size, with Confluent's names for adding and tightening it.
+/// Each keyword that bounds a number or a size, with Confluent's names for adding and tightening it.
 #[rustfmt::skip]
-const BOUNDS: [(Type, &str, Side, &str, &str); 12] = [
-    (Type::Number, "minimum",          Side::Lower, "MINIMUM_ADDED",           "MINIMUM_INCREASED"),
-    (Type::Number, "maximum",          Side::Upper, "MAXIMUM_ADDED",           "MAXIMUM_DECREASED"),
-    (Type::Number, "exclusiveMinimum", Side::Lower, "EXCLUSIVE_MINIMUM_ADDED", "EXCLUSIVE_MINIMUM_INCREASED"),
-    (Type::Number, "exclusiveMaximum", Side::Upper, "EXCLUSIVE_MAXIMUM_ADDED", "EXCLUSIVE_MAXIMUM_DECREASED"),
-    (Type::String, "minLength",        Side::Lower, "MIN_LENGTH_ADDED",        "MIN_LENGTH_INCREASED"),
-    (Type::String, "maxLength",        Side::Upper, "MAX_LENGTH_ADDED",        "MAX_LENGTH_DECREASED"),
-    (Type::Array,  "minItems",         Side::Lower, "MIN_ITEMS_ADDED",         "MIN_ITEMS_INCREASED"),
-    (Type::Array,  "maxItems",         Side::Upper, "MAX_ITEMS_ADDED",         "MAX_ITEMS_DECREASED"),
-    (Type::Array,  "minContains",      Side::Lower, "MIN_CONTAINS_ADDED",      "MIN_CONTAINS_INCREASED"),
-    (Type::Array,  "maxContains",      Side::Upper, "MAX_CONTAINS_ADDED",      "MAX_CONTAINS_DECREASED"),
-    (Type::Object, "minProperties",    Side::Lower, "MIN_PROPERTIES_ADDED",    "MIN_PROPERTIES_INCREASED"),
-    (Type::Object, "maxProperties",    Side::Upper, "MAX_PROPERTIES_ADDED",    "MAX_PROPERTIES_DECREASED"),
+const BOUNDS: [(JsonType, &str, BoundSide, &str, &str); 12] = [
+    (JsonType::Number, "minimum",          BoundSide::Lower, "MINIMUM_ADDED",           "MINIMUM_INCREASED"),
+    (JsonType::Number, "maximum",          BoundSide::Upper, "MAXIMUM_ADDED",           "MAXIMUM_DECREASED"),
+    (JsonType::Number, "exclusiveMinimum", BoundSide::Lower, "EXCLUSIVE_MINIMUM_ADDED", "EXCLUSIVE_MINIMUM_INCREASED"),
+    (JsonType::Number, "exclusiveMaximum", BoundSide::Upper, "EXCLUSIVE_MAXIMUM_ADDED", "EXCLUSIVE_MAXIMUM_DECREASED"),
+    (JsonType::String, "minLength",        BoundSide::Lower, "MIN_LENGTH_ADDED",        "MIN_LENGTH_INCREASED"),
+    (JsonType::String, "maxLength",        BoundSide::Upper, "MAX_LENGTH_ADDED",        "MAX_LENGTH_DECREASED"),
+    (JsonType::Array,  "minItems",         BoundSide::Lower, "MIN_ITEMS_ADDED",         "MIN_ITEMS_INCREASED"),
+    (JsonType::Array,  "maxItems",         BoundSide::Upper, "MAX_ITEMS_ADDED",         "MAX_ITEMS_DECREASED"),
+    (JsonType::Array,  "minContains",      BoundSide::Lower, "MIN_CONTAINS_ADDED",      "MIN_CONTAINS_INCREASED"),
+    (JsonType::Array,  "maxContains",      BoundSide::Upper, "MAX_CONTAINS_ADDED",      "MAX_CONTAINS_DECREASED"),
+    (JsonType::Object, "minProperties",    BoundSide::Lower, "MIN_PROPERTIES_ADDED",    "MIN_PROPERTIES_INCREASED"),
+    (JsonType::Object, "maxProperties",    BoundSide::Upper, "MAX_PROPERTIES_ADDED",    "MAX_PROPERTIES_DECREASED"),
 ];
 
 /// The keywords for undeclared members, with Confluent's names for closing and narrowing them.
 /// Of a type's two keywords, the first that a schema has is its content model.
 #[rustfmt::skip]
-const RESTS: [(Type, &str, &str, &str); 4] = [
-    (Type::Array,  "additionalItems",       "ADDITIONAL_ITEMS_REMOVED",       "ADDITIONAL_ITEMS_NARROWED"),
-    (Type::Array,  "unevaluatedItems",      "UNEVALUATED_ITEMS_REMOVED",      "UNEVALUATED_ITEMS_NARROWED"),
-    (Type::Object, "additionalProperties",  "ADDITIONAL_PROPERTIES_REMOVED",  "ADDITIONAL_PROPERTIES_NARROWED"),
-    (Type::Object, "unevaluatedProperties", "UNEVALUATED_PROPERTIES_REMOVED", "UNEVALUATED_PROPERTIES_NARROWED"),
+const RESTS: [(JsonType, &str, &str, &str); 4] = [
+    (JsonType::Array,  "additionalItems",       "ADDITIONAL_ITEMS_REMOVED",       "ADDITIONAL_ITEMS_NARROWED"),
+    (JsonType::Array,  "unevaluatedItems",      "UNEVALUATED_ITEMS_REMOVED",      "UNEVALUATED_ITEMS_NARROWED"),
+    (JsonType::Object, "additionalProperties",  "ADDITIONAL_PROPERTIES_REMOVED",  "ADDITIONAL_PROPERTIES_NARROWED"),
+    (JsonType::Object, "unevaluatedProperties", "UNEVALUATED_PROPERTIES_REMOVED", "UNEVALUATED_PROPERTIES_NARROWED"),
 ];
 
 const ADDED: &str = "has a constraint that the writer's lacks";
@@ -59,35 +53,35 @@ const OPEN: &str = "has a property or item that the writer's open content model 
 const REQUIRED: &str = "requires a property that the writer's does not, and has no default";
 
 #[derive(Clone, Copy)]
-enum Side {
+enum BoundSide {
     Lower,
     Upper,
 }
 
 /// The content that an object or an array allows for a member that it does not declare.
 #[derive(Clone, Copy)]
-enum Content<'a> {
+enum ContentModel<'a> {
     Open,
     Closed,
     Partial(Subschema<'a>),
 }
 
-pub(super) struct Rules<'c, 'a> {
-    comparison: &'c mut Comparison<'a>,
+pub(super) struct PairRules<'c, 'a> {
+    comparison: &'c mut GraphComparison<'a>,
     pair: PairId,
     writer: Subschema<'a>,
     reader: Subschema<'a>,
-    faults: Vec<Fault>,
+    faults: Vec<PairFault>,
 }
 
-impl<'c, 'a> Rules<'c, 'a> {
+impl<'c, 'a> PairRules<'c, 'a> {
     pub(super) fn apply(
-        comparison: &'c mut Comparison<'a>,
+        comparison: &'c mut GraphComparison<'a>,
         pair: PairId,
-    ) -> CheckResult<Vec<Fault>> {
+    ) -> CheckResult<Vec<PairFault>> {
         let writer = comparison.pairs[pair].writer;
         let reader = comparison.pairs[pair].reader;
-        let mut rules = Rules {
+        let mut rules = PairRules {
             comparison,
             pair,
             writer: writer.schema,
@@ -101,29 +95,29 @@ impl<'c, 'a> Rules<'c, 'a> {
     fn terms(&mut self, writer: Term<'a>, reader: Term<'a>) -> CheckResult {
         self.comparison.spend(writer.width() + reader.width())?;
         let compatible = match (writer.shape(), reader.shape()) {
-            (Shape::Never, _) | (_, Shape::Any) => true,
-            (Shape::Reference(w), Shape::Reference(r)) => return self.nested(&[], w, r),
-            (Shape::Reference(w), _) => return self.nested(&[], w, reader),
-            (_, Shape::Reference(r)) => return self.nested(&[], writer, r),
-            (Shape::Combined(w, written), Shape::Combined(r, read)) => {
+            (TermShape::Never, _) | (_, TermShape::Any) => true,
+            (TermShape::Reference(w), TermShape::Reference(r)) => return self.nested(&[], w, r),
+            (TermShape::Reference(w), _) => return self.nested(&[], w, reader),
+            (_, TermShape::Reference(r)) => return self.nested(&[], writer, r),
+            (TermShape::Combined(w, written), TermShape::Combined(r, read)) => {
                 return self.combined((w, &written), (r, &read));
             }
-            (_, Shape::Combined(combinator, read)) => {
+            (_, TermShape::Combined(combinator, read)) => {
                 (combinator != Combinator::All || read.len() == 1)
                     && self.any_fits(read.iter().map(|branch| (writer, *branch)))?
             }
-            (Shape::Combined(combinator, written), _) => {
+            (TermShape::Combined(combinator, written), _) => {
                 (combinator == Combinator::All || written.len() == 1)
                     && self.any_fits(written.iter().map(|branch| (*branch, reader)))?
             }
-            (Shape::Type(Type::Number), Shape::Type(Type::Integer)) => {
+            (TermShape::Type(JsonType::Number), TermShape::Type(JsonType::Integer)) => {
                 return self.fault(&[], "TYPE_NARROWED", NARROWED);
             }
-            (Shape::Type(Type::Integer), Shape::Type(Type::Integer | Type::Number)) => {
-                return self.constraints(Type::Number);
+            (TermShape::Type(JsonType::Integer), TermShape::Type(JsonType::Integer | JsonType::Number)) => {
+                return self.constraints(JsonType::Number);
             }
-            (Shape::Type(w), Shape::Type(r)) if w == r => return self.constraints(r),
-            (Shape::Keyword(w), Shape::Keyword(r)) if w == r => return self.keyword(r),
+            (TermShape::Type(w), TermShape::Type(r)) if w == r => return self.constraints(r),
+            (TermShape::Keyword(w), TermShape::Keyword(r)) if w == r => return self.keyword(r),
             _ => false,
         };
         // Connect's converter has written decimals both as numbers and as strings.
@@ -214,7 +208,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         if let ("not", Some(w), Some(r)) =
             (keyword, self.writer.child("not"), self.reader.child("not"))
         {
-            // What the reader excludes, the writer must exclude too.
+            // The writer must exclude everything that the reader excludes.
             if !self.fits(r.into(), w.into())? {
                 self.fault(&["not"], "NOT_TYPE_EXTENDED", NARROWED)?;
             }
@@ -231,11 +225,11 @@ impl<'c, 'a> Rules<'c, 'a> {
         }
     }
 
-    fn constraints(&mut self, kind: Type) -> CheckResult {
+    fn constraints(&mut self, kind: JsonType) -> CheckResult {
         for (_, keyword, side, added, tightened) in BOUNDS.iter().filter(|row| row.0 == kind) {
             match (self.numbers(keyword)?, side) {
                 ((None, Some(_)), _) => self.fault(&[keyword], added, ADDED)?,
-                ((Some(low), Some(high)), Side::Lower) | ((Some(high), Some(low)), Side::Upper)
+                ((Some(low), Some(high)), BoundSide::Lower) | ((Some(high), Some(low)), BoundSide::Upper)
                     if low < high =>
                 {
                     self.fault(&[keyword], tightened, NARROWED)?;
@@ -245,19 +239,19 @@ impl<'c, 'a> Rules<'c, 'a> {
         }
         for (_, keyword, closed, narrowed) in RESTS.iter().filter(|row| row.0 == kind) {
             let [written, read] = [self.writer, self.reader].map(|it| it.child(keyword));
-            match (Content::of(written), Content::of(read)) {
-                (Content::Closed, _) | (_, Content::Open) => {}
-                (Content::Partial(w), Content::Partial(r)) => self.nested(&[keyword], w, r)?,
-                _ if kind == Type::Object && self.is_lenient() => {}
-                (_, Content::Closed) => self.fault(&[keyword], closed, NARROWED)?,
-                (Content::Open, _) => self.fault(&[keyword], narrowed, NARROWED)?,
+            match (ContentModel::of(written), ContentModel::of(read)) {
+                (ContentModel::Closed, _) | (_, ContentModel::Open) => {}
+                (ContentModel::Partial(w), ContentModel::Partial(r)) => self.nested(&[keyword], w, r)?,
+                _ if kind == JsonType::Object && self.is_lenient() => {}
+                (_, ContentModel::Closed) => self.fault(&[keyword], closed, NARROWED)?,
+                (ContentModel::Open, _) => self.fault(&[keyword], narrowed, NARROWED)?,
             }
         }
         match kind {
-            Type::Number => self.multiple_of(),
-            Type::String => self.pattern(),
-            Type::Array => self.items().and_then(|()| self.tuple()),
-            Type::Object => self.properties().and_then(|()| self.dependencies()),
+            JsonType::Number => self.multiple_of(),
+            JsonType::String => self.pattern(),
+            JsonType::Array => self.items().and_then(|()| self.tuple()),
+            JsonType::Object => self.properties().and_then(|()| self.dependencies()),
             _ => Ok(()),
         }
     }
@@ -303,16 +297,16 @@ impl<'c, 'a> Rules<'c, 'a> {
         for index in 0..length(writer).max(length(reader)) {
             self.comparison.spend(2)?;
             let item = |schema: Subschema<'a>| match schema.list("prefixItems").get(index) {
-                Some(id) => Content::Partial(schema.at(*id)),
-                None => Content::model(schema, Type::Array),
+                Some(id) => ContentModel::Partial(schema.at(*id)),
+                None => ContentModel::model(schema, JsonType::Array),
             };
             let path = ["items", &index.to_string()];
             match (item(writer), item(reader)) {
-                (Content::Partial(w), Content::Partial(r)) => self.nested(&path, w, r)?,
-                (Content::Partial(w), Content::Closed) if w.literal != Some(false) => {
+                (ContentModel::Partial(w), ContentModel::Partial(r)) => self.nested(&path, w, r)?,
+                (ContentModel::Partial(w), ContentModel::Closed) if w.literal != Some(false) => {
                     self.fault(&path, "ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL", CLOSED)?;
                 }
-                (Content::Open, Content::Partial(r)) if !r.allows_all() => {
+                (ContentModel::Open, ContentModel::Partial(r)) if !r.allows_all() => {
                     self.fault(&path, "ITEM_ADDED_TO_OPEN_CONTENT_MODEL", OPEN)?;
                 }
                 _ => {}
@@ -353,18 +347,18 @@ impl<'c, 'a> Rules<'c, 'a> {
         let path = ["properties", name];
         let required = self.reader.set("required").contains(name);
         let content = self.content(self.writer, name)?;
-        if let Content::Partial(written) = content {
+        if let ContentModel::Partial(written) = content {
             self.nested(&path, written, property)?;
         }
         let (kind, change) = match (content, required, property.has_default) {
-            (Content::Open, ..) if property.allows_all() => return Ok(()),
-            (Content::Open, true, false) => ("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", OPEN),
+            (ContentModel::Open, ..) if property.allows_all() => return Ok(()),
+            (ContentModel::Open, true, false) => ("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", OPEN),
             (_, true, false) => ("REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", REQUIRED),
             _ if self.is_lenient() => return Ok(()),
-            (Content::Open, true, true) => {
+            (ContentModel::Open, true, true) => {
                 ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL", OPEN)
             }
-            (Content::Open, false, _) => ("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", OPEN),
+            (ContentModel::Open, false, _) => ("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", OPEN),
             _ => return Ok(()),
         };
         self.fault(&path, kind, change)
@@ -373,24 +367,24 @@ impl<'c, 'a> Rules<'c, 'a> {
     fn removed_property(&mut self, name: &str, property: Subschema<'a>) -> CheckResult {
         let path = ["properties", name];
         match self.content(self.reader, name)? {
-            Content::Partial(read) => self.nested(&path, property, read),
-            Content::Closed if property.literal != Some(false) && !self.is_lenient() => {
+            ContentModel::Partial(read) => self.nested(&path, property, read),
+            ContentModel::Closed if property.literal != Some(false) && !self.is_lenient() => {
                 self.fault(&path, "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", CLOSED)
             }
             _ => Ok(()),
         }
     }
 
-    fn content(&mut self, object: Subschema<'a>, name: &str) -> CheckResult<Content<'a>> {
+    fn content(&mut self, object: Subschema<'a>, name: &str) -> CheckResult<ContentModel<'a>> {
         let patterns = object.map("patternProperties");
         for (pattern, id) in patterns {
             if self.comparison.matches(pattern, name)? {
-                return Ok(Content::Partial(object.at(*id)));
+                return Ok(ContentModel::Partial(object.at(*id)));
             }
         }
-        Ok(match Content::model(object, Type::Object) {
+        Ok(match ContentModel::model(object, JsonType::Object) {
             // Confluent's registry takes the patterns for a complete list of names.
-            Content::Open if !patterns.is_empty() => Content::Closed,
+            ContentModel::Open if !patterns.is_empty() => ContentModel::Closed,
             content => content,
         })
     }
@@ -445,11 +439,11 @@ impl<'c, 'a> Rules<'c, 'a> {
     fn is_subset(
         &mut self,
         part: &BTreeSet<String>,
-        whole: &BTreeSet<String>,
+        all: &BTreeSet<String>,
     ) -> CheckResult<bool> {
         for text in part {
             self.spend_on(text)?;
-            if !whole.contains(text) {
+            if !all.contains(text) {
                 return Ok(false);
             }
         }
@@ -476,18 +470,18 @@ impl<'c, 'a> Rules<'c, 'a> {
         if self.comparison.holds(pair, self.pair) {
             return Ok(());
         }
-        self.push(path, Cause::Nested(pair))
+        self.push(path, FaultCause::Nested(pair))
     }
 
     fn fault(&mut self, path: &[&str], kind: &'static str, change: &'static str) -> CheckResult {
-        self.push(path, Cause::Change(kind, change))
+        self.push(path, FaultCause::Change(kind, change))
     }
 
-    fn push(&mut self, segments: &[&str], cause: Cause) -> CheckResult {
+    fn push(&mut self, segments: &[&str], cause: FaultCause) -> CheckResult {
         let path: String = segments.iter().flat_map(|it| ["/", it]).collect();
         // A fault stays in memory, which the steps bound too.
         self.comparison.spend(4 + path.len() / 8)?;
-        self.faults.push(Fault { path, cause });
+        self.faults.push(PairFault { path, cause });
         Ok(())
     }
 
@@ -496,21 +490,21 @@ impl<'c, 'a> Rules<'c, 'a> {
     }
 
     fn is_lenient(&self) -> bool {
-        self.comparison.policy == Policy::Lenient
+        self.comparison.policy == CompatibilityPolicy::Lenient
     }
 }
 
-impl<'a> Content<'a> {
-    fn model(schema: Subschema<'a>, kind: Type) -> Self {
+impl<'a> ContentModel<'a> {
+    fn model(schema: Subschema<'a>, kind: JsonType) -> Self {
         let mut rests = RESTS.iter().filter(|row| row.0 == kind);
-        Content::of(rests.find_map(|row| schema.child(row.1)))
+        ContentModel::of(rests.find_map(|row| schema.child(row.1)))
     }
 
     fn of(rest: Option<Subschema<'a>>) -> Self {
-        rest.map_or(Content::Open, |rest| match rest.literal {
-            Some(true) => Content::Open,
-            Some(false) => Content::Closed,
-            None => Content::Partial(rest),
+        rest.map_or(ContentModel::Open, |rest| match rest.literal {
+            Some(true) => ContentModel::Open,
+            Some(false) => ContentModel::Closed,
+            None => ContentModel::Partial(rest),
         })
     }
 }

@@ -5,9 +5,9 @@ use regex_syntax::hir::{self, ClassUnicode, ClassUnicodeRange, HirKind};
 
 /// A set in the form that a match tests.
 #[derive(Debug, GetSize)]
-pub(super) struct Class {
+pub(super) struct CharClass {
     ascii: [u64; 2],
-    /// Sorted. Both ends belong to a range.
+    /// The ranges that reach beyond ASCII, sorted. Both ends belong to a range.
     others: Vec<(char, char)>,
 }
 
@@ -50,8 +50,8 @@ const PROPERTIES: [(&str, &str); 35] = [
     ("inhangulsyllables", r"[\uac00-\ud7af]"),
 ];
 
-impl Class {
-    pub(super) fn new(set: &ClassUnicode) -> Class {
+impl CharClass {
+    pub(super) fn new(set: &ClassUnicode) -> Self {
         let mut ascii = [0; 2];
         for range in set.iter() {
             for code in range.start() as usize..=(range.end() as usize).min(127) {
@@ -59,10 +59,10 @@ impl Class {
             }
         }
         let others = set.iter().filter(|range| !range.end().is_ascii());
-        Class { ascii, others: others.map(|it| (it.start(), it.end())).collect() }
+        Self { ascii, others: others.map(|it| (it.start(), it.end())).collect() }
     }
 
-    /// The position after the character at `at`, if that belongs to the class.
+    /// Returns the position after the character at `at`, or `None` unless that belongs to the class.
     #[inline(always)]
     pub(super) fn take(&self, text: &str, at: usize) -> Option<usize> {
         let byte = usize::from(*text.as_bytes().get(at)?);
@@ -75,14 +75,14 @@ impl Class {
     }
 }
 
-/// The characters between two code points. Surrogates are none, because no payload has them alone.
+/// Returns the characters between two code points, if any. Surrogates are left out, because no payload has them alone.
 pub(super) fn range(first: u32, last: u32) -> Option<ClassUnicodeRange> {
     let first = char::from_u32(first).unwrap_or('\u{e000}');
     let last = char::from_u32(last).unwrap_or('\u{d7ff}');
     (first <= last).then(|| ClassUnicodeRange::new(first, last))
 }
 
-/// The set of `\d`, `\s`, `\w`, `\h` or `\v`. The first three are ASCII unless `is_unicode`.
+/// Returns the set of `\d`, `\s`, `\w`, `\h` or `\v`. The first three are ASCII unless `is_unicode`.
 pub(super) fn of_letter(letter: char, is_unicode: bool) -> Option<ClassUnicode> {
     parse(match (letter, is_unicode) {
         ('d', true) => r"\d",
@@ -97,7 +97,7 @@ pub(super) fn of_letter(letter: char, is_unicode: bool) -> Option<ClassUnicode> 
     })
 }
 
-/// The set of `\p{name}`.
+/// Returns the set of `\p{name}`, or `None` for an unknown name.
 pub(super) fn of_property(name: &str) -> Option<ClassUnicode> {
     let plain = name.replace(['_', '-', ' '], "").to_ascii_lowercase();
     match PROPERTIES.iter().find(|it| it.0 == plain) {
@@ -118,7 +118,7 @@ pub(super) fn fold_ascii(set: &mut ClassUnicode) {
 fn parse(class: &str) -> Option<ClassUnicode> {
     match regex_syntax::parse(class).ok()?.into_kind() {
         HirKind::Class(hir::Class::Unicode(set)) => Some(set),
-        // A set of one character.
+        // `regex-syntax` turns a set of one character into a literal.
         HirKind::Literal(literal) => {
             let characters = str::from_utf8(&literal.0).ok()?.chars();
             let ranges = characters.map(|it| ClassUnicodeRange::new(it, it));

@@ -1,14 +1,12 @@
-//! From the tree of a pattern to a program for the matcher. Only the repeats of groups are written out.
+//! The compiler of a pattern's tree into a program for the matcher. Only the repeats of groups are unrolled.
 
 use get_size2::GetSize;
 
-use super::{
-    Pattern, Refusal,
-    parser::{Assertion, Enclosure, Node, ParsedPattern},
-};
-use crate::json_schema::steps::{Steps, StepsExhausted};
+use super::parser::{Assertion, Enclosure, RegexNode, ParsedPattern};
+use super::{JavaPattern, BadPattern};
+use crate::json_schema::steps::{Metered, Steps};
 
-/// An instruction goes on with the next one, unless it names another by its index.
+/// An instruction of the matcher. The next one follows it, unless it names another by its index.
 #[derive(Debug, Clone, Copy, GetSize)]
 pub(super) enum Instruction {
     /// Takes `min` characters of the class, then as many as possible up to `max`. `u32::MAX` is no limit.
@@ -23,17 +21,17 @@ pub(super) enum Instruction {
     Jump(usize),
     /// Puts the position into a slot.
     Save(usize),
-    /// Leaves a loop whose last round has taken nothing, which is so if the position is still that of the slot.
+    /// Leaves a loop whose last round has consumed nothing, that is, if the position still equals the slot's.
     ExitIfEmpty {
         slot: usize,
         exit: usize,
     },
-    /// The group's text lies between the positions of this slot and of the next.
+    /// Matches a group's text again, which lies between the positions of this slot and of the next.
     Backreference {
         slot: usize,
         ignores_case: bool,
     },
-    /// The program of the group follows, up to `next`. It takes at most `size_max` bytes.
+    /// Runs the group whose program follows, up to `next`. The group takes at most `size_max` bytes.
     Enclosed {
         enclosure: Enclosure,
         size_max: usize,
@@ -42,45 +40,45 @@ pub(super) enum Instruction {
     Match,
 }
 
-struct Compiler<'a> {
-    pattern: Pattern,
+struct PatternCompiler<'a> {
+    pattern: JavaPattern,
     steps: &'a mut Steps,
 }
 
-pub(super) fn compile(parsed: ParsedPattern, steps: &mut Steps) -> Result<Pattern, Refusal> {
+pub(super) fn compile(parsed: ParsedPattern, steps: &mut Steps) -> Result<JavaPattern, BadPattern> {
     // A pattern may refer to any of the first nine groups, also if it has fewer.
     let group_count = parsed.group_count.max(9);
-    let pattern = Pattern {
+    let pattern = JavaPattern {
         program: Vec::new(),
         classes: parsed.classes,
         slot_count: 2 * group_count * usize::from(parsed.has_backreferences),
         has_backreferences: parsed.has_backreferences,
     };
-    let mut compiler = Compiler { pattern, steps };
+    let mut compiler = PatternCompiler { pattern, steps };
     compiler.node(&parsed.root)?;
     compiler.push(Instruction::Match)?;
     compiler.pattern.program.shrink_to_fit();
     Ok(compiler.pattern)
 }
 
-impl Compiler<'_> {
-    fn node(&mut self, node: &Node) -> Result<(), StepsExhausted> {
+impl PatternCompiler<'_> {
+    fn node(&mut self, node: &RegexNode) -> Metered<()> {
         self.steps.spend(1)?;
         match node {
-            &Node::Class(class) => self.push(Instruction::Run { class, min: 1, max: 1 }),
-            Node::Assertion(assertion) => self.push(Instruction::Assert(*assertion)),
-            Node::Sequence(nodes) => nodes.iter().try_for_each(|it| self.node(it)),
-            Node::Alternatives(nodes) => self.alternatives(nodes),
-            Node::Capture(group, node) if self.pattern.has_backreferences => {
+            &RegexNode::Class(class) => self.push(Instruction::Run { class, min: 1, max: 1 }),
+            RegexNode::Assertion(assertion) => self.push(Instruction::Assert(*assertion)),
+            RegexNode::Sequence(nodes) => nodes.iter().try_for_each(|it| self.node(it)),
+            RegexNode::Alternatives(nodes) => self.alternatives(nodes),
+            RegexNode::Capture(group, node) if self.pattern.has_backreferences => {
                 self.push(Instruction::Save(2 * group))?;
                 self.node(node)?;
                 self.push(Instruction::Save(2 * group + 1))
             }
-            Node::Capture(_, node) => self.node(node),
-            &Node::Backreference { group, ignores_case } => {
+            RegexNode::Capture(_, node) => self.node(node),
+            &RegexNode::Backreference { group, ignores_case } => {
                 self.push(Instruction::Backreference { slot: 2 * group, ignores_case })
             }
-            &Node::Enclosed(enclosure, ref node) => {
+            &RegexNode::Enclosed(enclosure, ref node) => {
                 let start = self.reserve()?;
                 self.node(node)?;
                 self.push(Instruction::Match)?;
@@ -88,14 +86,14 @@ impl Compiler<'_> {
                     Instruction::Enclosed { enclosure, size_max: size_max(node), next: self.end() };
                 Ok(())
             }
-            &Node::Repeat { ref node, min, max, is_greedy } => match **node {
-                Node::Class(class) if is_greedy => self.push(Instruction::Run { class, min, max }),
+            &RegexNode::Repeat { ref node, min, max, is_greedy } => match **node {
+                RegexNode::Class(class) if is_greedy => self.push(Instruction::Run { class, min, max }),
                 _ => self.repeat(node, min, max, is_greedy),
             },
         }
     }
 
-    fn alternatives(&mut self, nodes: &[Node]) -> Result<(), StepsExhausted> {
+    fn alternatives(&mut self, nodes: &[RegexNode]) -> Metered<()> {
         let mut jumps = Vec::new();
         for (index, node) in nodes.iter().enumerate() {
             let split = (index + 1 < nodes.len()).then(|| self.reserve()).transpose()?;
@@ -113,11 +111,11 @@ impl Compiler<'_> {
 
     fn repeat(
         &mut self,
-        node: &Node,
+        node: &RegexNode,
         min: u32,
         max: u32,
         is_greedy: bool,
-    ) -> Result<(), StepsExhausted> {
+    ) -> Metered<()> {
         (0..min).try_for_each(|_| self.node(node))?;
         let mut splits = Vec::new();
         if max == u32::MAX {
@@ -139,8 +137,8 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// The body of a loop that begins at `start`.
-    fn rounds(&mut self, node: &Node, start: usize) -> Result<(), StepsExhausted> {
+    /// Emits the body of a loop that begins at `start`.
+    fn rounds(&mut self, node: &RegexNode, start: usize) -> Metered<()> {
         if may_be_empty(node) {
             let slot = self.pattern.slot_count;
             self.pattern.slot_count += 1;
@@ -155,12 +153,12 @@ impl Compiler<'_> {
     }
 
     /// Returns the index of an instruction that is filled in when its target is known.
-    fn reserve(&mut self) -> Result<usize, StepsExhausted> {
+    fn reserve(&mut self) -> Metered<usize> {
         self.push(Instruction::Match)?;
         Ok(self.end() - 1)
     }
 
-    fn push(&mut self, instruction: Instruction) -> Result<(), StepsExhausted> {
+    fn push(&mut self, instruction: Instruction) -> Metered<()> {
         self.pattern.program.push(instruction);
         self.steps.spend(1)
     }
@@ -170,26 +168,26 @@ impl Compiler<'_> {
     }
 }
 
-fn may_be_empty(node: &Node) -> bool {
+fn may_be_empty(node: &RegexNode) -> bool {
     match node {
-        Node::Class(_) => false,
-        Node::Sequence(nodes) => nodes.iter().all(may_be_empty),
-        Node::Alternatives(nodes) => nodes.iter().any(may_be_empty),
-        Node::Capture(_, node) | Node::Enclosed(Enclosure::Atomic, node) => may_be_empty(node),
-        Node::Repeat { node, min, .. } => *min == 0 || may_be_empty(node),
-        Node::Assertion(_) | Node::Backreference { .. } | Node::Enclosed(..) => true,
+        RegexNode::Class(_) => false,
+        RegexNode::Sequence(nodes) => nodes.iter().all(may_be_empty),
+        RegexNode::Alternatives(nodes) => nodes.iter().any(may_be_empty),
+        RegexNode::Capture(_, node) | RegexNode::Enclosed(Enclosure::Atomic, node) => may_be_empty(node),
+        RegexNode::Repeat { node, min, .. } => *min == 0 || may_be_empty(node),
+        RegexNode::Assertion(_) | RegexNode::Backreference { .. } | RegexNode::Enclosed(..) => true,
     }
 }
 
-/// The most bytes that a match of the node takes.
-fn size_max(node: &Node) -> usize {
+/// Returns the most bytes that a match of the node can take.
+fn size_max(node: &RegexNode) -> usize {
     match node {
-        Node::Class(_) => char::MAX.len_utf8(),
-        Node::Sequence(nodes) => nodes.iter().map(size_max).fold(0, usize::saturating_add),
-        Node::Alternatives(nodes) => nodes.iter().map(size_max).fold(0, usize::max),
-        Node::Capture(_, node) | Node::Enclosed(Enclosure::Atomic, node) => size_max(node),
-        Node::Repeat { node, max, .. } => size_max(node).saturating_mul(*max as usize),
-        Node::Backreference { .. } => usize::MAX,
-        Node::Assertion(_) | Node::Enclosed(..) => 0,
+        RegexNode::Class(_) => char::MAX.len_utf8(),
+        RegexNode::Sequence(nodes) => nodes.iter().map(size_max).fold(0, usize::saturating_add),
+        RegexNode::Alternatives(nodes) => nodes.iter().map(size_max).fold(0, usize::max),
+        RegexNode::Capture(_, node) | RegexNode::Enclosed(Enclosure::Atomic, node) => size_max(node),
+        RegexNode::Repeat { node, max, .. } => size_max(node).saturating_mul(*max as usize),
+        RegexNode::Backreference { .. } => usize::MAX,
+        RegexNode::Assertion(_) | RegexNode::Enclosed(..) => 0,
     }
 }

@@ -1,14 +1,12 @@
-//! Runs the program of a pattern. It backtracks, as Java's engine does, and pays for each instruction and each character.
+//! The matcher, which runs a pattern's program. It backtracks, as Java's engine does, and pays for each instruction and each character.
 //!
 //! Backtracking can take exponential time. A match that grows costly therefore begins to remember the choices that it has tried, and tries
 //! none twice. That makes it linear in the text, except within look-arounds and atomic groups, and with back-references.
 
-use super::{
-    Pattern,
-    compiler::Instruction,
-    parser::{Assertion, Enclosure},
-};
-use crate::json_schema::steps::{Steps, StepsExhausted};
+use super::compiler::Instruction;
+use super::parser::{Assertion, Enclosure};
+use super::JavaPattern;
+use crate::json_schema::steps::{Metered, Steps, StepsExhausted};
 
 pub(super) const LINE_BREAKS: [char; 5] = ['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'];
 
@@ -24,20 +22,20 @@ const STEPS_PER_BYTE: usize = 16;
 /// The content of a slot that nothing has been saved in.
 const UNSET: usize = usize::MAX;
 
-struct Matcher<'a> {
-    pattern: &'a Pattern,
+struct PatternMatcher<'a> {
+    pattern: &'a JavaPattern,
     text: &'a str,
     steps: &'a mut Steps,
-    stack: Vec<Frame>,
+    stack: Vec<BacktrackFrame>,
     slots: Vec<usize>,
-    /// The match is costly when fewer steps than these are left. 0 if it cannot remember its choices.
+    /// The match is costly once fewer steps than this are left. It is 0 if the match cannot remember its choices.
     costly_below: usize,
-    /// Empty until the match is costly.
+    /// A bit for each choice that was tried. It is empty until the match is costly.
     tried: Vec<u64>,
 }
 
-enum Frame {
-    /// Go on with an instruction at each position from `last` down to `first`.
+enum BacktrackFrame {
+    /// An open choice: the instruction `next`, at each position from `last` down to `first`.
     Retry {
         next: u32,
         first: usize,
@@ -51,7 +49,7 @@ enum Frame {
 
 /// Where a program must end.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Goal {
+enum MatchGoal {
     /// The whole pattern, anywhere. Only this goal remembers choices: a group that has succeeded may be needed again.
     Pattern,
     Group,
@@ -59,15 +57,15 @@ enum Goal {
 }
 
 pub(super) fn is_match(
-    pattern: &Pattern,
+    pattern: &JavaPattern,
     text: &str,
     steps: &mut Steps,
-) -> Result<bool, StepsExhausted> {
+) -> Metered<bool> {
     steps.spend(pattern.slot_count / 8 + text.len() / 16)?;
     let can_remember =
         !pattern.has_backreferences && pattern.program.len() * (text.len() + 1) <= TRIED_MAX;
     let cheap_steps = STEPS_PER_BYTE * text.len() + pattern.program.len();
-    let mut matcher = Matcher {
+    let mut matcher = PatternMatcher {
         pattern,
         text,
         costly_below: steps.0.saturating_sub(cheap_steps) * usize::from(can_remember),
@@ -79,21 +77,21 @@ pub(super) fn is_match(
     let is_anchored = matches!(pattern.program[0], Instruction::Assert(Assertion::Start));
     let last = if is_anchored { 0 } else { text.len() };
     for start in (0..=last).filter(|at| text.is_char_boundary(*at)) {
-        if matcher.run(0, start, Goal::Pattern)?.is_some() {
+        if matcher.run(0, start, MatchGoal::Pattern)?.is_some() {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-impl Matcher<'_> {
+impl PatternMatcher<'_> {
     /// Runs from the instruction `index` at the position `at`. Returns the position at the first success.
     fn run(
         &mut self,
         mut index: usize,
         mut at: usize,
-        goal: Goal,
-    ) -> Result<Option<usize>, StepsExhausted> {
+        goal: MatchGoal,
+    ) -> Metered<Option<usize>> {
         let base = self.stack.len();
         loop {
             self.steps.spend(1)?;
@@ -111,7 +109,7 @@ impl Matcher<'_> {
                 Instruction::Jump(target) => Some((target, at)),
                 Instruction::Save(slot) => {
                     let position = std::mem::replace(&mut self.slots[slot], at);
-                    self.push(Frame::Restore { slot, position })?;
+                    self.push(BacktrackFrame::Restore { slot, position })?;
                     Some((index + 1, at))
                 }
                 Instruction::ExitIfEmpty { slot, exit } if self.slots[slot] == at => {
@@ -126,7 +124,7 @@ impl Matcher<'_> {
                     let end = self.enclosed(index + 1, at, enclosure, size_max)?;
                     end.map(|end| (next, end))
                 }
-                Instruction::Match if matches!(goal, Goal::GroupEndingAt(end) if end != at) => None,
+                Instruction::Match if matches!(goal, MatchGoal::GroupEndingAt(end) if end != at) => None,
                 Instruction::Match => {
                     self.stack.truncate(base);
                     return Ok(Some(at));
@@ -139,15 +137,15 @@ impl Matcher<'_> {
         }
     }
 
-    /// The instruction and the position of the latest open choice above `base`.
+    /// Returns the instruction and the position of the latest open choice above `base`, if any.
     fn backtrack(&mut self, base: usize) -> Option<(usize, usize)> {
         while base < self.stack.len() {
             match self.stack.pop()? {
-                Frame::Restore { slot, position } => self.slots[slot] = position,
-                Frame::Retry { next, first, last } => {
+                BacktrackFrame::Restore { slot, position } => self.slots[slot] = position,
+                BacktrackFrame::Retry { next, first, last } => {
                     if first < last {
                         let last = self.before(last);
-                        self.stack.push(Frame::Retry { next, first, last });
+                        self.stack.push(BacktrackFrame::Retry { next, first, last });
                     }
                     return Some((next as usize, last));
                 }
@@ -164,8 +162,8 @@ impl Matcher<'_> {
         mut at: usize,
         class: usize,
         (min, max): (u32, u32),
-        goal: Goal,
-    ) -> Result<Option<usize>, StepsExhausted> {
+        goal: MatchGoal,
+    ) -> Metered<Option<usize>> {
         let class = &self.pattern.classes[class];
         for _ in 0..min {
             let Some(next) = class.take(self.text, at) else {
@@ -175,7 +173,7 @@ impl Matcher<'_> {
             at = next;
         }
         // Without a limit, the rest of a run depends on its position alone.
-        let goal = if max == u32::MAX { goal } else { Goal::Group };
+        let goal = if max == u32::MAX { goal } else { MatchGoal::Group };
         if !self.is_new(index, at, goal)? {
             return Ok(None);
         }
@@ -198,7 +196,7 @@ impl Matcher<'_> {
         slot: usize,
         ignores_case: bool,
         at: usize,
-    ) -> Result<Option<usize>, StepsExhausted> {
+    ) -> Metered<Option<usize>> {
         let Some(group) = self.text.get(self.slots[slot]..self.slots[slot + 1]) else {
             return Ok(None);
         };
@@ -208,22 +206,22 @@ impl Matcher<'_> {
         Ok(self.text.get(at..end).is_some_and(is_equal).then_some(end))
     }
 
-    /// The position after the group whose program begins at `index`.
+    /// Runs the group whose program begins at `index`. Returns the position after it, or `None` if it fails.
     fn enclosed(
         &mut self,
         index: usize,
         at: usize,
         enclosure: Enclosure,
         size_max: usize,
-    ) -> Result<Option<usize>, StepsExhausted> {
+    ) -> Metered<Option<usize>> {
         let (is_found, is_negated) = match enclosure {
-            Enclosure::Atomic => return self.run(index, at, Goal::Group),
+            Enclosure::Atomic => return self.run(index, at, MatchGoal::Group),
             Enclosure::Ahead { is_negated } => {
-                (self.run(index, at, Goal::Group)?.is_some(), is_negated)
+                (self.run(index, at, MatchGoal::Group)?.is_some(), is_negated)
             }
             Enclosure::Behind { is_negated } => {
                 let mut start = at;
-                while self.run(index, start, Goal::GroupEndingAt(at))?.is_none() {
+                while self.run(index, start, MatchGoal::GroupEndingAt(at))?.is_none() {
                     if start == 0 || size_max <= at - start {
                         return Ok(is_negated.then_some(at));
                     }
@@ -258,8 +256,8 @@ impl Matcher<'_> {
 
     /// Records a choice. Returns false if the match is known to have tried it before.
     #[inline(always)]
-    fn is_new(&mut self, index: usize, at: usize, goal: Goal) -> Result<bool, StepsExhausted> {
-        if self.costly_below <= self.steps.0 || goal != Goal::Pattern {
+    fn is_new(&mut self, index: usize, at: usize, goal: MatchGoal) -> Metered<bool> {
+        if self.costly_below <= self.steps.0 || goal != MatchGoal::Pattern {
             return Ok(true);
         }
         let position_count = self.text.len() + 1;
@@ -279,12 +277,12 @@ impl Matcher<'_> {
         index: usize,
         first: usize,
         last: usize,
-    ) -> Result<(), StepsExhausted> {
+    ) -> Metered<()> {
         let next = u32::try_from(index).map_err(|_| StepsExhausted)?;
-        self.push(Frame::Retry { next, first, last })
+        self.push(BacktrackFrame::Retry { next, first, last })
     }
 
-    fn push(&mut self, frame: Frame) -> Result<(), StepsExhausted> {
+    fn push(&mut self, frame: BacktrackFrame) -> Metered<()> {
         if self.stack.len() == FRAMES_MAX {
             return Err(StepsExhausted);
         }
@@ -292,7 +290,7 @@ impl Matcher<'_> {
         Ok(())
     }
 
-    /// The start of the character that ends at `at`.
+    /// Returns the start of the character that ends at `at`.
     #[inline(always)]
     fn before(&self, at: usize) -> usize {
         self.text.floor_char_boundary(at.saturating_sub(1))

@@ -1,48 +1,47 @@
 //! Java's syntax of regular expressions, by recursive descent.
 //!
-//! It also takes what only ECMA 262 has, where Java would refuse the pattern: `[^]`, `[[]`, `\u{1F600}`, `\0`, `[\b]` and a `{` that begins no repeat.
+//! It also takes what only ECMA 262 has, where Java would refuse the pattern: `[^]`, `[[]`, `\u{1F600}`, `\0`, `[\b]` and a `{` that begins
+//! no repeat.
 
 use std::collections::HashMap;
 
 use get_size2::GetSize;
 use regex_syntax::hir::ClassUnicode;
 
-use super::{
-    Refusal,
-    class::{self, Class},
-};
+use super::class::{self, CharClass};
+use super::BadPattern;
 use crate::json_schema::steps::Steps;
 
-/// Groups and classes within each other. The compiler and the matcher recurse over them.
+/// The deepest nesting of groups and classes. The compiler and the matcher recurse over them.
 const DEPTH_MAX: usize = 32;
 
 /// The steps that it takes to look up a named set.
 const LOOKUP_STEPS: usize = 8;
 
 pub(super) struct ParsedPattern {
-    pub(super) root: Node,
-    pub(super) classes: Vec<Class>,
+    pub(super) root: RegexNode,
+    pub(super) classes: Vec<CharClass>,
     pub(super) group_count: usize,
     pub(super) has_backreferences: bool,
 }
 
-pub(super) enum Node {
+pub(super) enum RegexNode {
     /// An index into [`ParsedPattern::classes`].
     Class(usize),
     Assertion(Assertion),
-    Sequence(Vec<Node>),
-    Alternatives(Vec<Node>),
-    /// Groups count from 0 here.
-    Capture(usize, Box<Node>),
+    Sequence(Vec<RegexNode>),
+    Alternatives(Vec<RegexNode>),
+    /// A capturing group, with its number counted from 0.
+    Capture(usize, Box<RegexNode>),
     Backreference {
         group: usize,
         ignores_case: bool,
     },
-    Enclosed(Enclosure, Box<Node>),
+    Enclosed(Enclosure, Box<RegexNode>),
     Repeat {
-        node: Box<Node>,
+        node: Box<RegexNode>,
         min: u32,
-        /// `u32::MAX` is no limit.
+        /// `u32::MAX` means no limit.
         max: u32,
         is_greedy: bool,
     },
@@ -52,7 +51,7 @@ pub(super) enum Node {
 pub(super) enum Assertion {
     Start,
     End,
-    /// Also before a line break that ends the text.
+    /// The end of the text, or the position before a line break that ends it.
     EndOfLastLine,
     StartOfLine,
     EndOfLine,
@@ -69,7 +68,7 @@ pub(super) enum Enclosure {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Flags {
+struct RegexFlags {
     ignores_case: bool,
     is_multiline: bool,
     dot_matches_all: bool,
@@ -88,35 +87,35 @@ enum Dialect {
 }
 
 /// The item that an escape or a member of a class stands for.
-enum Item {
-    /// It may be a surrogate.
+enum ClassItem {
+    /// A code point, which may be a surrogate.
     Code(u32),
     Set(ClassUnicode),
 }
 
-struct Parser<'a, 's> {
+struct PatternParser<'a, 's> {
     rest: &'a str,
     dialect: Dialect,
-    flags: Flags,
+    flags: RegexFlags,
     steps: &'s mut Steps,
-    classes: Vec<Class>,
+    classes: Vec<CharClass>,
     group_count: usize,
     group_names: HashMap<&'a str, usize>,
     has_backreferences: bool,
 }
 
-pub(super) fn parse(text: &str, steps: &mut Steps) -> Result<ParsedPattern, Refusal> {
+pub(super) fn parse(text: &str, steps: &mut Steps) -> Result<ParsedPattern, BadPattern> {
     steps.spend(text.len())?;
     let text = unquoted(text);
     let java = parse_as(Dialect::Java, &text, steps);
     java.or_else(|refusal| parse_as(Dialect::Ecma, &text, steps).or(Err(refusal)))
 }
 
-fn parse_as(dialect: Dialect, text: &str, steps: &mut Steps) -> Result<ParsedPattern, Refusal> {
-    let mut parser = Parser {
+fn parse_as(dialect: Dialect, text: &str, steps: &mut Steps) -> Result<ParsedPattern, BadPattern> {
+    let mut parser = PatternParser {
         rest: text,
         dialect,
-        flags: Flags::default(),
+        flags: RegexFlags::default(),
         steps,
         classes: Vec::new(),
         group_count: 0,
@@ -125,7 +124,7 @@ fn parse_as(dialect: Dialect, text: &str, steps: &mut Steps) -> Result<ParsedPat
     };
     let root = parser.alternatives(0)?;
     if !parser.rest.is_empty() {
-        return Err(Refusal("closes a group that is not open"));
+        return Err(BadPattern("closes a group that is not open"));
     }
     Ok(ParsedPattern {
         root,
@@ -153,8 +152,8 @@ fn unquoted(text: &str) -> String {
     unquoted
 }
 
-impl<'a> Parser<'a, '_> {
-    fn alternatives(&mut self, depth: usize) -> Result<Node, Refusal> {
+impl<'a> PatternParser<'a, '_> {
+    fn alternatives(&mut self, depth: usize) -> Result<RegexNode, BadPattern> {
         let mut alternatives = Vec::new();
         loop {
             let mut nodes = Vec::new();
@@ -162,29 +161,29 @@ impl<'a> Parser<'a, '_> {
                 let atom = self.atom(depth)?;
                 nodes.push(self.repeated(atom)?);
             }
-            alternatives.push(one_or(nodes, Node::Sequence));
+            alternatives.push(one_or(nodes, RegexNode::Sequence));
             if !self.take("|") {
-                return Ok(one_or(alternatives, Node::Alternatives));
+                return Ok(one_or(alternatives, RegexNode::Alternatives));
             }
         }
     }
 
-    fn atom(&mut self, depth: usize) -> Result<Node, Refusal> {
+    fn atom(&mut self, depth: usize) -> Result<RegexNode, BadPattern> {
         let flags = self.flags;
         let rest = self.rest;
         // Java repeats the empty text if bounds follow nothing, or another repeat.
         if self.bounds().is_some() {
             self.rest = rest;
-            return Ok(Node::Sequence(Vec::new()));
+            return Ok(RegexNode::Sequence(Vec::new()));
         }
         let set = match self.next()? {
             '(' => return self.group(deeper(depth)?),
             '\\' => return self.escape(),
-            '^' if flags.is_multiline => return Ok(Node::Assertion(Assertion::StartOfLine)),
-            '$' if flags.is_multiline => return Ok(Node::Assertion(Assertion::EndOfLine)),
-            '^' => return Ok(Node::Assertion(Assertion::Start)),
-            '$' => return Ok(Node::Assertion(Assertion::EndOfLastLine)),
-            '*' | '+' | '?' => return Err(Refusal("repeats nothing")),
+            '^' if flags.is_multiline => return Ok(RegexNode::Assertion(Assertion::StartOfLine)),
+            '$' if flags.is_multiline => return Ok(RegexNode::Assertion(Assertion::EndOfLine)),
+            '^' => return Ok(RegexNode::Assertion(Assertion::Start)),
+            '$' => return Ok(RegexNode::Assertion(Assertion::EndOfLastLine)),
+            '*' | '+' | '?' => return Err(BadPattern("repeats nothing")),
             '[' => self.class(deeper(depth)?)?,
             '.' => {
                 let breaks = super::matcher::LINE_BREAKS.iter().map(|it| u32::from(*it));
@@ -193,26 +192,26 @@ impl<'a> Parser<'a, '_> {
                 set.negate();
                 set
             }
-            literal => self.set_of(Item::Code(literal.into()))?,
+            literal => self.set_of(ClassItem::Code(literal.into()))?,
         };
         self.node_of(&set)
     }
 
-    fn repeated(&mut self, node: Node) -> Result<Node, Refusal> {
+    fn repeated(&mut self, node: RegexNode) -> Result<RegexNode, BadPattern> {
         let (min, max) = match self.peek() {
             _ if self.take("?") => (0, 1),
             _ if self.take("*") => (0, u32::MAX),
             _ if self.take("+") => (1, u32::MAX),
             _ => match self.bounds() {
-                Some((min, max)) if max < min => return Err(Refusal("has a reversed repeat")),
+                Some((min, max)) if max < min => return Err(BadPattern("has a reversed repeat")),
                 Some(bounds) => bounds,
                 None => return Ok(node),
             },
         };
         let is_greedy = !self.take("?");
-        let repeat = Node::Repeat { node: node.into(), min, max, is_greedy };
+        let repeat = RegexNode::Repeat { node: node.into(), min, max, is_greedy };
         Ok(if is_greedy && self.take("+") {
-            Node::Enclosed(Enclosure::Atomic, repeat.into())
+            RegexNode::Enclosed(Enclosure::Atomic, repeat.into())
         } else {
             repeat
         })
@@ -233,8 +232,8 @@ impl<'a> Parser<'a, '_> {
         Some((min, max))
     }
 
-    /// The rest of a group, after its `(`.
-    fn group(&mut self, depth: usize) -> Result<Node, Refusal> {
+    /// Parses the rest of a group, after its `(`.
+    fn group(&mut self, depth: usize) -> Result<RegexNode, BadPattern> {
         let enclosures = [
             ("?>", Enclosure::Atomic),
             ("?=", Enclosure::Ahead { is_negated: false }),
@@ -254,9 +253,9 @@ impl<'a> Parser<'a, '_> {
                 self.set_flags();
                 // The flags hold until the end of the group around them.
                 if self.take(")") {
-                    return Ok(Node::Sequence(Vec::new()));
+                    return Ok(RegexNode::Sequence(Vec::new()));
                 } else if !self.take(":") {
-                    return Err(Refusal("has an unknown flag or kind of group"));
+                    return Err(BadPattern("has an unknown flag or kind of group"));
                 }
             } else {
                 self.group_count += 1;
@@ -266,9 +265,9 @@ impl<'a> Parser<'a, '_> {
         let node = self.alternatives(depth)?;
         self.flags = outer_flags;
         match enclosure {
-            _ if !self.take(")") => Err(Refusal("does not close a group")),
-            Some((_, enclosure)) => Ok(Node::Enclosed(enclosure, node.into())),
-            None if captures => Ok(Node::Capture(number, node.into())),
+            _ if !self.take(")") => Err(BadPattern("does not close a group")),
+            Some((_, enclosure)) => Ok(RegexNode::Enclosed(enclosure, node.into())),
+            None if captures => Ok(RegexNode::Capture(number, node.into())),
             None => Ok(node),
         }
     }
@@ -292,8 +291,8 @@ impl<'a> Parser<'a, '_> {
         }
     }
 
-    /// The rest of an escape outside of a class, after its backslash.
-    fn escape(&mut self) -> Result<Node, Refusal> {
+    /// Parses the rest of an escape outside of a class, after its backslash.
+    fn escape(&mut self) -> Result<RegexNode, BadPattern> {
         let assertions = [
             ("A", Assertion::Start),
             ("G", Assertion::Start),
@@ -303,7 +302,7 @@ impl<'a> Parser<'a, '_> {
             ("B", Assertion::NoWordBoundary),
         ];
         if let Some((_, assertion)) = assertions.into_iter().find(|it| self.take(it.0)) {
-            return Ok(Node::Assertion(assertion));
+            return Ok(RegexNode::Assertion(assertion));
         }
         if self.take("R") {
             let rest = std::mem::replace(&mut self.rest, r"\r\n|\v");
@@ -314,7 +313,7 @@ impl<'a> Parser<'a, '_> {
         let group = if self.take("k<") {
             let name = self.until('>')?;
             let group = self.group_names.get(name).copied();
-            group.ok_or(Refusal("refers to an unknown group"))?
+            group.ok_or(BadPattern("refers to an unknown group"))?
         } else if self.rest.starts_with(|it| matches!(it, '1'..='9')) {
             // Further digits belong to the number only if there is such a group.
             let limit = u32::try_from(self.group_count).unwrap_or(u32::MAX).max(9);
@@ -325,11 +324,11 @@ impl<'a> Parser<'a, '_> {
             return self.node_of(&set);
         };
         self.has_backreferences = true;
-        Ok(Node::Backreference { group, ignores_case: self.flags.ignores_case })
+        Ok(RegexNode::Backreference { group, ignores_case: self.flags.ignores_case })
     }
 
-    /// The rest of an escape that a class can have too.
-    fn escaped_item(&mut self) -> Result<Item, Refusal> {
+    /// Parses the rest of an escape that may also occur in a class.
+    fn escaped_item(&mut self) -> Result<ClassItem, BadPattern> {
         let letter = self.next()?;
         let code = match letter {
             'a' => 0x07,
@@ -343,19 +342,19 @@ impl<'a> Parser<'a, '_> {
             '0' => self.digits(8, 3, 0o377).0,
             'x' => self.hexadecimal(2)?,
             'u' => self.utf16()?,
-            _ if letter.is_ascii_alphanumeric() => return self.named_set(letter).map(Item::Set),
+            _ if letter.is_ascii_alphanumeric() => return self.named_set(letter).map(ClassItem::Set),
             _ => letter.into(),
         };
-        Ok(Item::Code(code))
+        Ok(ClassItem::Code(code))
     }
 
-    fn named_set(&mut self, letter: char) -> Result<ClassUnicode, Refusal> {
+    fn named_set(&mut self, letter: char) -> Result<ClassUnicode, BadPattern> {
         let set = match letter.to_ascii_lowercase() {
             'p' if self.take("{") => class::of_property(self.until('}')?),
             'p' => class::of_property(&self.next()?.to_string()),
             lower => class::of_letter(lower, self.flags.has_unicode_classes),
         };
-        let mut set = set.ok_or(Refusal("has an unknown escape or property"))?;
+        let mut set = set.ok_or(BadPattern("has an unknown escape or property"))?;
         self.steps.spend(LOOKUP_STEPS + set.ranges().len())?;
         if letter.is_ascii_uppercase() {
             set.negate();
@@ -363,8 +362,8 @@ impl<'a> Parser<'a, '_> {
         Ok(set)
     }
 
-    /// The rest of a class, after its `[`.
-    fn class(&mut self, depth: usize) -> Result<ClassUnicode, Refusal> {
+    /// Parses the rest of a class, after its `[`.
+    fn class(&mut self, depth: usize) -> Result<ClassUnicode, BadPattern> {
         let is_negated = self.take("^");
         let is_java = self.dialect == Dialect::Java;
         let mut is_first = is_java;
@@ -397,18 +396,18 @@ impl<'a> Parser<'a, '_> {
         Ok(set)
     }
 
-    /// A character, a range or a named set. A `-` that cannot be part of a range is a character.
-    fn class_member(&mut self) -> Result<ClassUnicode, Refusal> {
+    /// Parses a character, a range or a named set. A `-` that cannot be part of a range is a character.
+    fn class_member(&mut self) -> Result<ClassUnicode, BadPattern> {
         let first = self.class_item()?;
         let is_range = self.rest.strip_prefix('-').is_some_and(|it| !it.starts_with([']', '[']));
-        let (&Item::Code(first), true) = (&first, is_range) else {
+        let (&ClassItem::Code(first), true) = (&first, is_range) else {
             return self.set_of(first);
         };
         self.take("-");
         match self.class_item()? {
-            Item::Code(last) if first <= last => self.between(first, last),
-            Item::Code(_) => Err(Refusal("has a reversed range")),
-            Item::Set(mut set) => {
+            ClassItem::Code(last) if first <= last => self.between(first, last),
+            ClassItem::Code(_) => Err(BadPattern("has a reversed range")),
+            ClassItem::Set(mut set) => {
                 for code in [first, '-'.into()] {
                     set.union(&self.between(code, code)?);
                 }
@@ -417,22 +416,22 @@ impl<'a> Parser<'a, '_> {
         }
     }
 
-    fn class_item(&mut self) -> Result<Item, Refusal> {
+    fn class_item(&mut self) -> Result<ClassItem, BadPattern> {
         match self.next()? {
             '\\' => self.escaped_item(),
-            literal => Ok(Item::Code(literal.into())),
+            literal => Ok(ClassItem::Code(literal.into())),
         }
     }
 
-    fn set_of(&mut self, item: Item) -> Result<ClassUnicode, Refusal> {
+    fn set_of(&mut self, item: ClassItem) -> Result<ClassUnicode, BadPattern> {
         match item {
-            Item::Code(code) => self.between(code, code),
-            Item::Set(set) => Ok(set),
+            ClassItem::Code(code) => self.between(code, code),
+            ClassItem::Set(set) => Ok(set),
         }
     }
 
-    /// With the other case of each letter, if the flags say so.
-    fn between(&mut self, first: u32, last: u32) -> Result<ClassUnicode, Refusal> {
+    /// Returns the set of a range of code points, with the other case of each letter if the flags say so.
+    fn between(&mut self, first: u32, last: u32) -> Result<ClassUnicode, BadPattern> {
         let mut set = ClassUnicode::new(class::range(first, last));
         if self.flags.ignores_case && self.flags.has_unicode_case {
             self.steps.spend((last - first) as usize / 16)?;
@@ -443,14 +442,14 @@ impl<'a> Parser<'a, '_> {
         Ok(set)
     }
 
-    fn node_of(&mut self, set: &ClassUnicode) -> Result<Node, Refusal> {
+    fn node_of(&mut self, set: &ClassUnicode) -> Result<RegexNode, BadPattern> {
         self.steps.spend(1 + set.ranges().len() / 4)?;
-        self.classes.push(Class::new(set));
-        Ok(Node::Class(self.classes.len() - 1))
+        self.classes.push(CharClass::new(set));
+        Ok(RegexNode::Class(self.classes.len() - 1))
     }
 
-    /// The digits of `\u`, and of a second `\u` if the two are a surrogate pair.
-    fn utf16(&mut self) -> Result<u32, Refusal> {
+    /// Parses the digits of `\u`, and of a second `\u` if the two are a surrogate pair.
+    fn utf16(&mut self) -> Result<u32, BadPattern> {
         let first = self.hexadecimal(4)?;
         let rest = self.rest;
         if (0xd800..0xdc00).contains(&first)
@@ -463,14 +462,14 @@ impl<'a> Parser<'a, '_> {
         Ok(first)
     }
 
-    /// A code point, as exactly `count` digits or as any number of them in braces.
-    fn hexadecimal(&mut self, count: usize) -> Result<u32, Refusal> {
+    /// Parses a code point, as exactly `count` digits or as any number of them in braces.
+    fn hexadecimal(&mut self, count: usize) -> Result<u32, BadPattern> {
         let has_braces = self.take("{");
         let count_max = if has_braces { usize::MAX } else { count };
         match self.digits(16, count_max, char::MAX.into()) {
             (code, 1..) if has_braces && self.take("}") => Ok(code),
             (code, taken) if !has_braces && taken == count => Ok(code),
-            _ => Err(Refusal("has an invalid hexadecimal escape")),
+            _ => Err(BadPattern("has an invalid hexadecimal escape")),
         }
     }
 
@@ -490,8 +489,8 @@ impl<'a> Parser<'a, '_> {
         (number, count)
     }
 
-    fn until(&mut self, end: char) -> Result<&'a str, Refusal> {
-        let (name, rest) = self.rest.split_once(end).ok_or(Refusal("ends in a name"))?;
+    fn until(&mut self, end: char) -> Result<&'a str, BadPattern> {
+        let (name, rest) = self.rest.split_once(end).ok_or(BadPattern("ends in a name"))?;
         self.rest = rest;
         Ok(name)
     }
@@ -508,11 +507,11 @@ impl<'a> Parser<'a, '_> {
         self.rest.chars().next()
     }
 
-    fn next(&mut self) -> Result<char, Refusal> {
+    fn next(&mut self) -> Result<char, BadPattern> {
         let mut characters = self.rest.chars();
         let next = characters.next();
         self.rest = characters.as_str();
-        next.ok_or(Refusal("ends in a class or an escape"))
+        next.ok_or(BadPattern("ends in a class or an escape"))
     }
 
     fn take(&mut self, token: &str) -> bool {
@@ -522,14 +521,14 @@ impl<'a> Parser<'a, '_> {
     }
 }
 
-fn deeper(depth: usize) -> Result<usize, Refusal> {
+fn deeper(depth: usize) -> Result<usize, BadPattern> {
     match depth {
-        DEPTH_MAX => Err(Refusal("nests deeper than 32 levels")),
+        DEPTH_MAX => Err(BadPattern("nests deeper than 32 levels")),
         _ => Ok(depth + 1),
     }
 }
 
-fn one_or(mut nodes: Vec<Node>, several: fn(Vec<Node>) -> Node) -> Node {
+fn one_or(mut nodes: Vec<RegexNode>, several: fn(Vec<RegexNode>) -> RegexNode) -> RegexNode {
     match nodes.len() {
         1 => nodes.remove(0),
         _ => several(nodes),

@@ -1,9 +1,9 @@
 use proptest::prelude::*;
 
-use super::{Pattern, Steps, StepsExhausted};
+use super::{JavaPattern, Steps, StepsExhausted};
 
-fn compile(pattern: &str) -> Result<Pattern, String> {
-    Pattern::compile(pattern, &mut Steps(500_000)).map_err(|reason| reason.to_string())
+fn compile(pattern: &str) -> Result<JavaPattern, String> {
+    JavaPattern::compile(pattern, &mut Steps(500_000)).map_err(|reason| reason.to_string())
 }
 
 fn is_match(pattern: &str, text: &str) -> Result<bool, StepsExhausted> {

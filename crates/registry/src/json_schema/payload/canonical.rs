@@ -4,16 +4,10 @@ use std::{borrow::Cow, cmp::Ordering, fmt};
 
 use get_size2::GetSize;
 
-use crate::{
-    json::{
-        Quoted,
-        tape::{Members, Value, View},
-    },
-    json_schema::{
-        decimal,
-        steps::{Steps, StepsExhausted},
-    },
-};
+use crate::json::tape::{TapeMembers, TapeValue, JsonView};
+use crate::json::Quoted;
+use crate::json_schema::steps::{Metered, Steps};
+use crate::json_schema::decimal;
 
 /// The steps that it takes to print or to sort one value.
 const VALUE_STEPS: usize = 16;
@@ -21,11 +15,11 @@ const VALUE_STEPS: usize = 16;
 /// Every integer below this is a double.
 const EXACT_MAX: f64 = (1_u64 << 53) as f64;
 
-/// `{}` prints equal numbers alike.
+/// A JSON number, for comparisons. `{}` prints equal numbers alike.
 #[derive(Debug, Clone, Copy, GetSize)]
-pub(super) enum Number {
+pub(super) enum JsonNumber {
     Integer(i128),
-    /// Finite, and either not whole or too large to be exact.
+    /// A finite number that is either not whole, or too large to be exact.
     Float(f64),
 }
 
@@ -33,82 +27,82 @@ pub(super) enum Number {
     clippy::cast_possible_truncation,
     reason = "only whole doubles within the range become integers"
 )]
-impl Number {
-    /// `text` is a JSON number. One with a fraction, an exponent or more than 38 digits is rounded to a double.
+impl JsonNumber {
+    /// Parses a JSON number. One with a fraction, an exponent or more than 38 digits is rounded to a double.
     #[inline(always)]
-    pub(super) fn parse(text: &str) -> Number {
+    pub(super) fn parse(text: &str) -> Self {
         if let Ok(integer) = text.parse() {
-            return Number::Integer(integer);
+            return Self::Integer(integer);
         }
         let float = text.parse::<f64>().unwrap_or_default();
         if float.fract() == 0. && float.abs() < EXACT_MAX {
-            Number::Integer(float as i128)
+            Self::Integer(float as i128)
         } else {
-            Number::Float(float.clamp(f64::MIN, f64::MAX))
+            Self::Float(float.clamp(f64::MIN, f64::MAX))
         }
     }
 
     pub(super) fn is_whole(self) -> bool {
         match self {
-            Number::Integer(_) => true,
-            Number::Float(float) => float.fract() == 0.,
+            Self::Integer(_) => true,
+            Self::Float(float) => float.fract() == 0.,
         }
     }
 
     #[inline(always)]
-    pub(super) fn compare(self, other: Number) -> Ordering {
-        if let (Number::Integer(own), Number::Integer(other)) = (self, other) {
+    pub(super) fn compare(self, other: Self) -> Ordering {
+        if let (Self::Integer(own), Self::Integer(other)) = (self, other) {
             return own.cmp(&other);
         }
         let whole = |number| match number {
-            Number::Integer(integer) => integer,
-            Number::Float(float) => float as i128,
+            Self::Integer(integer) => integer,
+            Self::Float(float) => float as i128,
         };
         // Rounding keeps the order, and numbers that round alike differ at most in their whole parts.
         let rounded = self.rounded().total_cmp(&other.rounded());
         rounded.then_with(|| whole(self).cmp(&whole(other)))
     }
 
-    /// `divisor` is positive.
-    pub(super) fn is_multiple_of(self, divisor: Number) -> bool {
+    /// `divisor` must be positive.
+    pub(super) fn is_multiple_of(self, divisor: Self) -> bool {
         match (self, divisor) {
-            (Number::Integer(0), _) => true,
-            (Number::Integer(own), Number::Integer(divisor)) => own.checked_rem(divisor) == Some(0),
+            (Self::Integer(0), _) => true,
+            (Self::Integer(own), Self::Integer(divisor)) => own.checked_rem(divisor) == Some(0),
             _ => decimal::divides(divisor.rounded(), self.rounded().abs()),
         }
     }
 
     fn rounded(self) -> f64 {
         match self {
-            Number::Integer(integer) => integer as f64,
-            Number::Float(float) => float,
+            Self::Integer(integer) => integer as f64,
+            Self::Float(float) => float,
         }
     }
 }
 
-impl fmt::Display for Number {
+impl fmt::Display for JsonNumber {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rounded = self.rounded();
-        let is_float = EXACT_MAX <= rounded.abs() && self.compare(Number::Float(rounded)).is_eq();
+        let is_float = EXACT_MAX <= rounded.abs() && self.compare(Self::Float(rounded)).is_eq();
         match self {
-            Number::Integer(integer) if !is_float => write!(f, "{integer}"),
+            Self::Integer(integer) if !is_float => write!(f, "{integer}"),
             _ => write!(f, "{rounded:?}"),
         }
     }
 }
 
-/// A text that equal values share, and no others.
-pub(super) fn text(value: Value<'_>, steps: &mut Steps) -> Result<String, StepsExhausted> {
+/// Returns a text that equal values share, and no others.
+pub(super) fn text(value: TapeValue<'_>, steps: &mut Steps) -> Metered<String> {
     let mut text = String::new();
     write(&mut text, value, steps)?;
     Ok(text)
 }
 
-/// Sorted by name. Of two members with one name the last holds, as in Jackson.
+/// Returns the members sorted by name. Of two members with one name the last holds, as in Jackson.
 pub(super) fn members<'a>(
-    members: Members<'a>,
+    members: TapeMembers<'a>,
     steps: &mut Steps,
-) -> Result<Vec<(Cow<'a, str>, Value<'a>)>, StepsExhausted> {
+) -> Metered<Vec<(Cow<'a, str>, TapeValue<'a>)>> {
     steps.spend(VALUE_STEPS * members.len())?;
     let paid = members.map(|member| steps.spend_on(&member.0).map(|()| member));
     let mut members = paid.collect::<Result<Vec<_>, _>>()?;
@@ -118,20 +112,20 @@ pub(super) fn members<'a>(
     Ok(members)
 }
 
-fn write(out: &mut String, value: Value<'_>, steps: &mut Steps) -> Result<(), StepsExhausted> {
+fn write(out: &mut String, value: TapeValue<'_>, steps: &mut Steps) -> Metered<()> {
     steps.spend(VALUE_STEPS)?;
     match value.view() {
-        View::Null | View::Bool(_) => *out += &value.to_string(),
-        View::Number(text) => {
+        JsonView::Null | JsonView::Bool(_) => *out += &value.to_string(),
+        JsonView::Number(text) => {
             steps.spend(text.len())?;
-            *out += &Number::parse(text).to_string();
+            *out += &JsonNumber::parse(text).to_string();
         }
-        View::String(text) => {
+        JsonView::String(text) => {
             let text = text.decoded();
             steps.spend(text.len() / 4)?;
             *out += &Quoted(&text).to_string();
         }
-        View::Array(items) => {
+        JsonView::Array(items) => {
             out.push('[');
             for (index, item) in items.enumerate() {
                 out.extend((index != 0).then_some(','));
@@ -139,7 +133,7 @@ fn write(out: &mut String, value: Value<'_>, steps: &mut Steps) -> Result<(), St
             }
             out.push(']');
         }
-        View::Object(all) => {
+        JsonView::Object(all) => {
             out.push('{');
             for (index, (_, member)) in members(all, steps)?.into_iter().enumerate() {
                 out.extend((index != 0).then_some(','));

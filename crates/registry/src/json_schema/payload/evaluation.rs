@@ -1,30 +1,20 @@
-//! Applies the rules of a schema to a payload.
+//! The application of a schema's rules to a payload.
 //!
-//! Of two members with one name the last holds, as in Jackson. Looking for such twins is costly, so every member is checked, and a fault
-//! is dropped if a later member has the same name.
+//! Of two members with one name the last holds, as in Jackson. Looking for such duplicates is costly, so every member is checked, and a
+//! fault is dropped if a later member has the same name.
 //!
 //! A string that passes a `format` here may fail it in Confluent's serializer: `1.2.3.4` is no `hostname` there. Such a pass is therefore
 //! never the reason for a refusal by `oneOf`, `not` or `if`.
 
-use std::{
-    fmt,
-    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
-};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::fmt;
 
-use super::{
-    canonical::{self, Number},
-    rules::{Properties, Rule, Rules, Table, Types, Values},
-};
-use crate::{
-    json::{
-        Quoted,
-        tape::{Items, Kind, Members, Value, View},
-    },
-    json_schema::{
-        graph::{Id, Type},
-        steps::{Steps, StepsExhausted},
-    },
-};
+use super::canonical::{self, JsonNumber};
+use super::rules::{PropertyRules, JsonRule, CompiledRules, NameTable, TypeSet, AllowedValues};
+use crate::json::tape::{TapeItems, JsonKind, TapeMembers, TapeValue, JsonView};
+use crate::json::Quoted;
+use crate::json_schema::graph::{NodeKey, JsonType};
+use crate::json_schema::steps::{Metered, Steps, StepsExhausted};
 
 /// The most subschemas that the check may be inside at once. In the dev profile they take about half of a thread's 2 MiB of stack.
 const DEPTH_MAX: usize = 500;
@@ -33,8 +23,8 @@ const DEPTH_MAX: usize = 500;
 const FORMAT_STEPS: usize = 32;
 const DIVISION_STEPS: usize = 64;
 
-pub(super) struct Evaluation<'a> {
-    rules: &'a Rules,
+pub(super) struct PayloadCheck<'a> {
+    rules: &'a CompiledRules,
     steps: Steps,
     depth: usize,
     /// How often a string has passed a `format`.
@@ -45,40 +35,40 @@ pub(super) struct Evaluation<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fit {
     No,
-    /// It fits, and has passed a `format` on the way.
+    /// The value fits, but has passed a `format` that Confluent's serializer may refuse.
     Probably,
     Yes,
 }
 
 /// Why a check has not passed. `{}` names the path but not the value, since the reason goes into logs.
-pub(super) enum Stop<'a> {
-    Mistyped(Value<'a>, Types),
-    Breaks(Value<'a>, &'a Rule),
+pub(super) enum CheckError<'a> {
+    Mistyped(TapeValue<'a>, TypeSet),
+    Breaks(TapeValue<'a>, &'a JsonRule),
     /// An object, and the name of a property that it needs.
-    Lacks(Value<'a>, &'a str),
+    Lacks(TapeValue<'a>, &'a str),
     Exhausted,
     TooDeep,
 }
 
 /// A set of indexes: the items or members of a value that a subschema has evaluated, or the ranks of required properties.
 #[derive(Default)]
-pub(super) struct Marks {
+pub(super) struct IndexSet {
     low: u64,
     high: Vec<u64>,
 }
 
-type Verdict<'a> = Result<(), Stop<'a>>;
+type Verdict<'a, T = ()> = Result<T, CheckError<'a>>;
 
-/// `None` if no `unevaluatedItems` or `unevaluatedProperties` needs the marks.
-type Evaluated<'m> = Option<&'m mut Marks>;
+/// The set that collects the evaluated indexes, or `None` if no `unevaluatedItems` or `unevaluatedProperties` needs them.
+type Marks<'m> = Option<&'m mut IndexSet>;
 
-impl<'a> Evaluation<'a> {
-    pub(super) fn new(rules: &'a Rules, steps: Steps) -> Self {
+impl<'a> PayloadCheck<'a> {
+    pub(super) fn new(rules: &'a CompiledRules, steps: Steps) -> Self {
         Self { rules, steps, depth: 0, format_passes: 0 }
     }
 
     #[inline(always)]
-    pub(super) fn check(&mut self, id: Id, value: Value<'a>, outer: Evaluated<'_>) -> Verdict<'a> {
+    pub(super) fn check(&mut self, id: NodeKey, value: TapeValue<'a>, outer: Marks<'_>) -> Verdict<'a> {
         let schema = &self.rules.subschemas[id];
         self.steps.spend(1 + schema.rules.len())?;
         if !schema.types.has(type_of(value)) {
@@ -87,27 +77,27 @@ impl<'a> Evaluation<'a> {
         if schema.rules.is_empty() { Ok(()) } else { self.apply_all(&schema.rules, value, outer) }
     }
 
-    /// `1.0` is an integer too.
-    fn check_whole(&mut self, types: Types, value: Value<'a>) -> Verdict<'a> {
+    /// Accepts a number like `1.0` as an integer, and fails for any other value.
+    fn check_whole(&mut self, types: TypeSet, value: TapeValue<'a>) -> Verdict<'a> {
         match value.view() {
-            View::Number(text) if types.has(Type::Integer) && self.number(text)?.is_whole() => {
+            JsonView::Number(text) if types.has(JsonType::Integer) && self.number(text)?.is_whole() => {
                 Ok(())
             }
-            _ => Err(Stop::Mistyped(value, types)),
+            _ => Err(CheckError::Mistyped(value, types)),
         }
     }
 
     fn apply_all(
         &mut self,
-        rules: &'a [Rule],
-        value: Value<'a>,
-        outer: Evaluated<'_>,
+        rules: &'a [JsonRule],
+        value: TapeValue<'a>,
+        outer: Marks<'_>,
     ) -> Verdict<'a> {
         if self.depth == DEPTH_MAX {
-            return Err(Stop::TooDeep);
+            return Err(CheckError::TooDeep);
         }
         self.depth += 1;
-        let verdict = if outer.is_some() || matches!(rules.last(), Some(Rule::Unevaluated(..))) {
+        let verdict = if outer.is_some() || matches!(rules.last(), Some(JsonRule::Unevaluated(..))) {
             self.apply_marking(rules, value, outer)
         } else {
             rules.iter().try_for_each(|rule| self.apply(rule, value, None))
@@ -116,14 +106,14 @@ impl<'a> Evaluation<'a> {
         verdict
     }
 
-    /// A subschema that fails has evaluated nothing.
+    /// Applies the rules, and adds the indexes that they have evaluated to `outer`. A subschema that fails adds none.
     fn apply_marking(
         &mut self,
-        rules: &'a [Rule],
-        value: Value<'a>,
-        outer: Evaluated<'_>,
+        rules: &'a [JsonRule],
+        value: TapeValue<'a>,
+        outer: Marks<'_>,
     ) -> Verdict<'a> {
-        let mut own = Marks::default();
+        let mut own = IndexSet::default();
         for rule in rules {
             self.apply(rule, value, Some(&mut own))?;
         }
@@ -134,88 +124,88 @@ impl<'a> Evaluation<'a> {
         Ok(())
     }
 
-    fn fit(&mut self, id: Id, value: Value<'a>, marks: Evaluated<'_>) -> Result<Fit, Stop<'a>> {
+    fn fit(&mut self, id: NodeKey, value: TapeValue<'a>, marks: Marks<'_>) -> Verdict<'a, Fit> {
         let format_passes = self.format_passes;
         match self.check(id, value, marks) {
             Ok(()) if self.format_passes == format_passes => Ok(Fit::Yes),
             Ok(()) => Ok(Fit::Probably),
-            Err(Stop::Mistyped(..) | Stop::Breaks(..) | Stop::Lacks(..)) => Ok(Fit::No),
+            Err(CheckError::Mistyped(..) | CheckError::Breaks(..) | CheckError::Lacks(..)) => Ok(Fit::No),
             Err(stop) => Err(stop),
         }
     }
 
-    /// The rules that have subschemas. They recurse, so they are apart from the others, which need a large stack frame.
-    fn apply(&mut self, rule: &'a Rule, value: Value<'a>, mut marks: Evaluated<'_>) -> Verdict<'a> {
+    /// Applies a rule. Those with subschemas recurse, so the others, which need a large stack frame, are in a function of their own.
+    fn apply(&mut self, rule: &'a JsonRule, value: TapeValue<'a>, mut marks: Marks<'_>) -> Verdict<'a> {
         let holds = match (rule, value.view()) {
-            (Rule::Properties(properties), View::Object(members)) => {
+            (JsonRule::Properties(properties), JsonView::Object(members)) => {
                 return self.properties(properties, value, members, marks);
             }
-            (Rule::Items { prefix, rest }, View::Array(items)) => {
+            (JsonRule::Items { prefix, rest }, JsonView::Array(items)) => {
                 return self.items(prefix, *rest, items, marks);
             }
-            (Rule::AllOf(ids), _) => {
+            (JsonRule::AllOf(ids), _) => {
                 let mut ids = ids.iter();
                 return ids.try_for_each(|id| self.check(*id, value, marks.as_deref_mut()));
             }
-            (Rule::Unevaluated(of, id), _) => {
+            (JsonRule::Unevaluated(of, id), _) => {
                 return marks.map_or(Ok(()), |marks| self.unevaluated(*of, *id, value, marks));
             }
-            (Rule::PropertyNames(id), View::Object(mut members)) => {
+            (JsonRule::PropertyNames(id), JsonView::Object(mut members)) => {
                 return members.try_for_each(|(name, member)| {
                     self.steps.spend_on(&name)?;
                     self.check(*id, member.name(), None)
                 });
             }
-            (Rule::DependentSchemas(ids), View::Object(members)) => {
+            (JsonRule::DependentSchemas(ids), JsonView::Object(members)) => {
                 return self.dependent_schemas(ids, value, members, marks);
             }
-            (Rule::If { condition, then, otherwise }, _) => {
+            (JsonRule::If { condition, then, otherwise }, _) => {
                 return self.conditional(*condition, *then, *otherwise, value, marks);
             }
-            (Rule::AnyOf(ids), _) => self.any_of(ids, value, marks),
-            (Rule::OneOf(ids), _) => self.one_of(ids, value, marks),
-            (Rule::Not(id), _) => self.fit(*id, value, None).map(|it| it != Fit::Yes),
-            (Rule::Contains { schema, min, max }, View::Array(items)) => {
+            (JsonRule::AnyOf(ids), _) => self.any_of(ids, value, marks),
+            (JsonRule::OneOf(ids), _) => self.one_of(ids, value, marks),
+            (JsonRule::Not(id), _) => self.fit(*id, value, None).map(|it| it != Fit::Yes),
+            (JsonRule::Contains { schema, min, max }, JsonView::Array(items)) => {
                 let count = self.count_items(*schema, items, marks);
                 count.map(|count| (*min..=*max).contains(&count))
             }
             (_, view) => self.holds(rule, value, view),
         };
-        if holds? { Ok(()) } else { Err(Stop::Breaks(value, rule)) }
+        if holds? { Ok(()) } else { Err(CheckError::Breaks(value, rule)) }
     }
 
-    /// A rule about another type of value holds.
+    /// Whether a rule without subschemas holds. A rule about another type of value always does.
     fn holds(
         &mut self,
-        rule: &'a Rule,
-        value: Value<'a>,
-        view: View<'a>,
-    ) -> Result<bool, Stop<'a>> {
+        rule: &'a JsonRule,
+        value: TapeValue<'a>,
+        view: JsonView<'a>,
+    ) -> Verdict<'a, bool> {
         Ok(match (rule, view) {
-            (Rule::Never, _) => false,
-            (Rule::Values(values), _) => self.is_one_of(values, value)?,
-            (Rule::Bound { limit, excluded, is_exclusive }, View::Number(text)) => {
+            (JsonRule::Never, _) => false,
+            (JsonRule::Values(values), _) => self.is_one_of(values, value)?,
+            (JsonRule::Bound { limit, excluded, is_exclusive }, JsonView::Number(text)) => {
                 let order = self.number(text)?.compare(**limit);
                 order != *excluded && !(*is_exclusive && order.is_eq())
             }
-            (Rule::MultipleOf(divisor), View::Number(text)) => {
+            (JsonRule::MultipleOf(divisor), JsonView::Number(text)) => {
                 self.steps.spend(DIVISION_STEPS)?;
                 self.number(text)?.is_multiple_of(**divisor)
             }
-            (Rule::MinCount(of, min), view) if *of == type_of(value) => *min <= self.count(view)?,
-            (Rule::MaxCount(of, max), view) if *of == type_of(value) => self.count(view)? <= *max,
-            (Rule::Format(format), View::String(text)) => {
+            (JsonRule::MinCount(of, min), view) if *of == type_of(value) => *min <= self.count(view)?,
+            (JsonRule::MaxCount(of, max), view) if *of == type_of(value) => self.count(view)? <= *max,
+            (JsonRule::Format(format), JsonView::String(text)) => {
                 let text = text.decoded();
                 self.steps.spend(FORMAT_STEPS + text.len())?;
                 let passes = format.allows(&text);
                 self.format_passes += usize::from(passes);
                 passes
             }
-            (Rule::Pattern(index), View::String(text)) => {
+            (JsonRule::Pattern(index), JsonView::String(text)) => {
                 self.rules.patterns[*index].is_match(&text.decoded(), &mut self.steps)?
             }
-            (Rule::UniqueItems, View::Array(items)) => self.are_unique(items)?,
-            (Rule::DependentRequired(lists), View::Object(members)) => {
+            (JsonRule::UniqueItems, JsonView::Array(items)) => self.are_unique(items)?,
+            (JsonRule::DependentRequired(lists), JsonView::Object(members)) => {
                 self.dependent_required(lists, value, members)?;
                 true
             }
@@ -226,12 +216,12 @@ impl<'a> Evaluation<'a> {
     #[inline(never)]
     fn properties(
         &mut self,
-        properties: &'a Properties,
-        object: Value<'a>,
-        mut members: Members<'a>,
-        mut marks: Evaluated<'_>,
+        properties: &'a PropertyRules,
+        object: TapeValue<'a>,
+        mut members: TapeMembers<'a>,
+        mut marks: Marks<'_>,
     ) -> Verdict<'a> {
-        let mut present = Marks::default();
+        let mut present = IndexSet::default();
         let mut index = 0;
         while let Some((name, value)) = members.next() {
             let name = &*name;
@@ -263,13 +253,13 @@ impl<'a> Evaluation<'a> {
         self.steps.spend(properties.named.0.len())?;
         let mut named = properties.named.0.iter();
         let missing = named.find(|it| it.1.rank.is_some_and(|rank| !present.contains(rank)));
-        missing.map_or(Ok(()), |it| Err(Stop::Lacks(object, &it.0)))
+        missing.map_or(Ok(()), |it| Err(CheckError::Lacks(object, &it.0)))
     }
 
     #[inline(always)]
-    fn member(&mut self, id: Id, name: &str, value: Value<'a>, later: &Members<'a>) -> Verdict<'a> {
+    fn member(&mut self, id: NodeKey, name: &str, value: TapeValue<'a>, later: &TapeMembers<'a>) -> Verdict<'a> {
         match self.check(id, value, None) {
-            Err(Stop::Mistyped(..) | Stop::Breaks(..) | Stop::Lacks(..))
+            Err(CheckError::Mistyped(..) | CheckError::Breaks(..) | CheckError::Lacks(..))
                 if self.has(*later, name)? =>
             {
                 Ok(())
@@ -280,10 +270,10 @@ impl<'a> Evaluation<'a> {
 
     fn items(
         &mut self,
-        prefix: &[Id],
-        rest: Option<Id>,
-        items: Items<'a>,
-        mut marks: Evaluated<'_>,
+        prefix: &[NodeKey],
+        rest: Option<NodeKey>,
+        items: TapeItems<'a>,
+        mut marks: Marks<'_>,
     ) -> Verdict<'a> {
         for (index, item) in items.enumerate() {
             let Some(id) = prefix.get(index).copied().or(rest) else {
@@ -299,13 +289,13 @@ impl<'a> Evaluation<'a> {
 
     fn unevaluated(
         &mut self,
-        of: Type,
-        id: Id,
-        value: Value<'a>,
-        marks: &mut Marks,
+        of: JsonType,
+        id: NodeKey,
+        value: TapeValue<'a>,
+        marks: &mut IndexSet,
     ) -> Verdict<'a> {
         match (of, value.view()) {
-            (Type::Array, View::Array(items)) => {
+            (JsonType::Array, JsonView::Array(items)) => {
                 self.steps.spend(items.len())?;
                 for (index, item) in items.enumerate() {
                     if marks.insert(index) {
@@ -313,7 +303,7 @@ impl<'a> Evaluation<'a> {
                     }
                 }
             }
-            (Type::Object, View::Object(mut members)) => {
+            (JsonType::Object, JsonView::Object(mut members)) => {
                 let mut index = 0;
                 while let Some((name, member)) = members.next() {
                     self.steps.spend_on(&name)?;
@@ -330,10 +320,10 @@ impl<'a> Evaluation<'a> {
 
     fn dependent_schemas(
         &mut self,
-        ids: &Table<Id>,
-        object: Value<'a>,
-        members: Members<'a>,
-        mut marks: Evaluated<'_>,
+        ids: &NameTable<NodeKey>,
+        object: TapeValue<'a>,
+        members: TapeMembers<'a>,
+        mut marks: Marks<'_>,
     ) -> Verdict<'a> {
         for (name, _) in members {
             self.steps.spend_on(&name)?;
@@ -346,15 +336,15 @@ impl<'a> Evaluation<'a> {
 
     fn dependent_required(
         &mut self,
-        lists: &'a Table<Vec<String>>,
-        object: Value<'a>,
-        members: Members<'a>,
+        lists: &'a NameTable<Vec<String>>,
+        object: TapeValue<'a>,
+        members: TapeMembers<'a>,
     ) -> Verdict<'a> {
         for (name, _) in members {
             self.steps.spend_on(&name)?;
             for needed in lists.get(&name).into_iter().flatten() {
                 if !self.has(members, needed)? {
-                    return Err(Stop::Lacks(object, needed));
+                    return Err(CheckError::Lacks(object, needed));
                 }
             }
         }
@@ -363,18 +353,18 @@ impl<'a> Evaluation<'a> {
 
     fn conditional(
         &mut self,
-        condition: Id,
-        then: Option<Id>,
-        otherwise: Option<Id>,
-        value: Value<'a>,
-        mut marks: Evaluated<'_>,
+        condition: NodeKey,
+        then: Option<NodeKey>,
+        otherwise: Option<NodeKey>,
+        value: TapeValue<'a>,
+        mut marks: Marks<'_>,
     ) -> Verdict<'a> {
         let fit = self.fit(condition, value, marks.as_deref_mut())?;
         let Some(branch) = (if fit == Fit::No { otherwise } else { then }) else {
             return Ok(());
         };
         match self.check(branch, value, marks.as_deref_mut()) {
-            Err(Stop::Mistyped(..) | Stop::Breaks(..) | Stop::Lacks(..))
+            Err(CheckError::Mistyped(..) | CheckError::Breaks(..) | CheckError::Lacks(..))
                 if fit == Fit::Probably =>
             {
                 otherwise.map_or(Ok(()), |id| self.check(id, value, marks))
@@ -385,10 +375,10 @@ impl<'a> Evaluation<'a> {
 
     fn any_of(
         &mut self,
-        ids: &[Id],
-        value: Value<'a>,
-        mut marks: Evaluated<'_>,
-    ) -> Result<bool, Stop<'a>> {
+        ids: &[NodeKey],
+        value: TapeValue<'a>,
+        mut marks: Marks<'_>,
+    ) -> Verdict<'a, bool> {
         let mut fits = false;
         for id in ids {
             fits |= self.fit(*id, value, marks.as_deref_mut())? != Fit::No;
@@ -401,10 +391,10 @@ impl<'a> Evaluation<'a> {
 
     fn one_of(
         &mut self,
-        ids: &[Id],
-        value: Value<'a>,
-        mut marks: Evaluated<'_>,
-    ) -> Result<bool, Stop<'a>> {
+        ids: &[NodeKey],
+        value: TapeValue<'a>,
+        mut marks: Marks<'_>,
+    ) -> Verdict<'a, bool> {
         let mut best = Fit::No;
         for id in ids {
             match self.fit(*id, value, marks.as_deref_mut())? {
@@ -415,13 +405,13 @@ impl<'a> Evaluation<'a> {
         Ok(best != Fit::No)
     }
 
-    /// The items that fit.
+    /// Counts the items that fit the subschema `id`.
     fn count_items(
         &mut self,
-        id: Id,
-        items: Items<'a>,
-        mut marks: Evaluated<'_>,
-    ) -> Result<usize, Stop<'a>> {
+        id: NodeKey,
+        items: TapeItems<'a>,
+        mut marks: Marks<'_>,
+    ) -> Verdict<'a, usize> {
         let mut count = 0;
         for (index, item) in items.enumerate() {
             if self.fit(id, item, None)? != Fit::No {
@@ -434,21 +424,21 @@ impl<'a> Evaluation<'a> {
         Ok(count)
     }
 
-    /// The characters, the items or the distinct members.
-    fn count(&mut self, view: View<'a>) -> Result<usize, StepsExhausted> {
+    /// Counts the characters, the items or the distinct members of a value.
+    fn count(&mut self, view: JsonView<'a>) -> Metered<usize> {
         Ok(match view {
-            View::String(text) => {
+            JsonView::String(text) => {
                 let text = text.decoded();
                 self.steps.spend_on(&text)?;
                 text.chars().count()
             }
-            View::Array(items) => items.len(),
-            View::Object(members) => canonical::members(members, &mut self.steps)?.len(),
-            View::Null | View::Bool(_) | View::Number(_) => 0,
+            JsonView::Array(items) => items.len(),
+            JsonView::Object(members) => canonical::members(members, &mut self.steps)?.len(),
+            JsonView::Null | JsonView::Bool(_) | JsonView::Number(_) => 0,
         })
     }
 
-    fn has(&mut self, members: Members<'a>, wanted: &str) -> Result<bool, StepsExhausted> {
+    fn has(&mut self, members: TapeMembers<'a>, wanted: &str) -> Metered<bool> {
         for (name, _) in members {
             self.steps.spend_on(&name)?;
             if name == wanted {
@@ -458,8 +448,8 @@ impl<'a> Evaluation<'a> {
         Ok(false)
     }
 
-    fn is_one_of(&mut self, values: &Values, value: Value<'a>) -> Result<bool, StepsExhausted> {
-        if let View::String(text) = value.view() {
+    fn is_one_of(&mut self, values: &AllowedValues, value: TapeValue<'a>) -> Metered<bool> {
+        if let JsonView::String(text) = value.view() {
             let text = text.decoded();
             self.steps.spend_on(&text)?;
             return Ok(values.strings.get(&text).is_some());
@@ -468,8 +458,8 @@ impl<'a> Evaluation<'a> {
         Ok(values.others.get(&text).is_some())
     }
 
-    /// It keeps a hash of each item, because their texts would take many times the payload's bytes.
-    fn are_unique(&mut self, items: Items<'a>) -> Result<bool, StepsExhausted> {
+    /// Whether all items differ. It keeps only a hash of each, because their texts would take many times the payload's bytes.
+    fn are_unique(&mut self, items: TapeItems<'a>) -> Metered<bool> {
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
         let mut text = |item| canonical::text(item, &mut self.steps);
         let hashed = items.map(|item| Ok((hasher.hash_one(text(item)?), item)));
@@ -486,26 +476,26 @@ impl<'a> Evaluation<'a> {
     }
 
     #[inline(always)]
-    fn number(&mut self, text: &str) -> Result<Number, StepsExhausted> {
+    fn number(&mut self, text: &str) -> Metered<JsonNumber> {
         self.steps.spend(text.len())?;
-        Ok(Number::parse(text))
+        Ok(JsonNumber::parse(text))
     }
 }
 
 #[inline(always)]
-fn type_of(value: Value<'_>) -> Type {
+fn type_of(value: TapeValue<'_>) -> JsonType {
     match value.kind() {
-        Kind::Null => Type::Null,
-        Kind::Bool => Type::Boolean,
-        Kind::Integer => Type::Integer,
-        Kind::Number => Type::Number,
-        Kind::String => Type::String,
-        Kind::Array => Type::Array,
-        Kind::Object => Type::Object,
+        JsonKind::Null => JsonType::Null,
+        JsonKind::Bool => JsonType::Boolean,
+        JsonKind::Integer => JsonType::Integer,
+        JsonKind::Number => JsonType::Number,
+        JsonKind::String => JsonType::String,
+        JsonKind::Array => JsonType::Array,
+        JsonKind::Object => JsonType::Object,
     }
 }
 
-impl Marks {
+impl IndexSet {
     /// Returns whether the index is new.
     #[inline(always)]
     fn insert(&mut self, index: usize) -> bool {
@@ -533,7 +523,7 @@ impl Marks {
         self.low.count_ones() as usize + high.sum::<usize>()
     }
 
-    fn extend(&mut self, other: &Marks) {
+    fn extend(&mut self, other: &Self) {
         self.low |= other.low;
         self.high.resize(self.high.len().max(other.high.len()), 0);
         for (own, other) in self.high.iter_mut().zip(&other.high) {
@@ -542,26 +532,26 @@ impl Marks {
     }
 }
 
-impl From<StepsExhausted> for Stop<'_> {
+impl From<StepsExhausted> for CheckError<'_> {
     fn from(_: StepsExhausted) -> Self {
-        Stop::Exhausted
+        CheckError::Exhausted
     }
 }
 
-impl fmt::Display for Stop<'_> {
+impl fmt::Display for CheckError<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Stop::Mistyped(value, types) => {
+            CheckError::Mistyped(value, types) => {
                 write!(f, "at #{:.500}: value is not of type {types}", value.pointer())
             }
-            Stop::Breaks(value, rule) => write!(f, "at #{:.500}: value {rule}", value.pointer()),
-            Stop::Lacks(object, name) => {
+            CheckError::Breaks(value, rule) => write!(f, "at #{:.500}: value {rule}", value.pointer()),
+            CheckError::Lacks(object, name) => {
                 let pointer = object.pointer();
                 let name = Quoted(name);
                 write!(f, "at #{pointer:.500}: {name} is a required property")
             }
-            Stop::Exhausted => f.write_str("checking the payload takes too many steps"),
-            Stop::TooDeep => write!(
+            CheckError::Exhausted => f.write_str("checking the payload takes too many steps"),
+            CheckError::TooDeep => write!(
                 f,
                 "the payload leads through more than {DEPTH_MAX} subschemas within each other"
             ),

@@ -1,43 +1,41 @@
 //! How far a schema spreads without moving on to a member of the value: through `$ref`, `allOf`
 //! and the like.
 
-use crate::{
-    json_schema::graph::{Graph, Id, Operand},
-    source::Invalid,
-};
+use crate::json_schema::graph::{SchemaGraph, NodeKey, Operand};
+use crate::source::{InvalidInput, Result};
 
 const DEPTH_MAX: usize = 100;
 const COUNT_MAX: usize = 20_000;
 
 #[derive(Debug, Clone, Copy)]
 struct Fanout {
-    /// The longest chain of subschemas that apply to one value. At least 1.
+    /// The length of the longest chain of subschemas that apply to one value, which is at least 1.
     depth: usize,
-    /// The subschemas that apply to one value, each counted as often as it is reached.
+    /// The number of subschemas that apply to one value, each counted as often as it is reached.
     count: usize,
 }
 
 impl Fanout {
-    const LEAF: Fanout = Fanout { depth: 1, count: 1 };
+    const LEAF: Self = Self { depth: 1, count: 1 };
 }
 
-/// The most subschemas that apply to one value. Fails if they are too many or their chain is too long, as that of a cycle is.
-pub(super) fn largest(graph: &Graph) -> Result<usize, Invalid> {
+/// Returns the most subschemas that apply to one value. Fails if they are too many, or their chain is too long or a cycle.
+pub(super) fn largest(graph: &SchemaGraph) -> Result<usize> {
     let mut known = vec![None; graph.nodes().len()];
     (0..known.len()).try_fold(1, |largest, id| {
         Ok(measure(graph, id, DEPTH_MAX, &mut known)?.count.max(largest))
     })
 }
 
-/// `room` is the length that the chain from `id` may have.
+/// Measures the subschema `id`. `room` is the length that the chain from it may have.
 fn measure(
-    graph: &Graph,
-    id: Id,
+    graph: &SchemaGraph,
+    id: NodeKey,
     room: usize,
     known: &mut [Option<Fanout>],
-) -> Result<Fanout, Invalid> {
+) -> Result<Fanout> {
     if room < known[id].unwrap_or(Fanout::LEAF).depth {
-        return Err(Invalid::new(format_args!(
+        return Err(InvalidInput::new(format_args!(
             "a cycle, or a chain of more than {DEPTH_MAX} subschemas, applies to one value"
         )));
     }
@@ -53,7 +51,7 @@ fn measure(
         fanout.count += next.count;
         if COUNT_MAX < fanout.count {
             let reason = format!("more than {COUNT_MAX} subschemas apply to one value");
-            return Err(Invalid::new(reason));
+            return Err(InvalidInput::new(reason));
         }
     }
     known[id] = Some(fanout);

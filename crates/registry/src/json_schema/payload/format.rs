@@ -34,7 +34,7 @@ const FORMATS: [(&str, Draft, Check); 12] = [
     ("uri-reference",         Draft::Six,   |text| URI_REFERENCE.is_match(text)),
 ];
 
-/// RFC 3339, section 5.6, with Java's signed years and its `24:00:00`.
+/// The syntax of RFC 3339, section 5.6, with Java's signed years and its `24:00:00`.
 const DATE_SYNTAX: &str = r"(\d{4}|[+-]\d{4,})-(0[1-9]|1[0-2])-(0[1-9]|[12]\d|3[01])";
 const TIME_SYNTAX: &str =
     r"(([01]\d|2[0-3]):[0-5]\d:([0-5]\d|60)|24:00:00)(\.\d+)?([Zz]|[+-][0-5]\d:[0-5]\d)";
@@ -51,21 +51,21 @@ static URI_REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
     whole(&format!("{part}(#{part})?"))
 });
 
-/// Words with dots between them. A word is in quotes, or has backslashes before its special characters.
+/// The part of an email address before its `@`: words with dots between them, each quoted or with its special characters escaped.
 static LOCAL_PART: LazyLock<Regex> = LazyLock::new(|| {
     let word = r#"(([^\x00-\x20\x7F()<>@,;:\\".\[\]]|\\.)+|"(\\"|[^"])*")"#;
     whole(&format!(r"{word}(\.{word})*"))
 });
 
 #[derive(Debug, Clone, Copy, GetSize)]
-pub(super) struct Format(usize);
+pub(super) struct StringFormat(usize);
 
-impl Format {
-    /// `None` for a name that is only an annotation in this draft.
-    pub(super) fn named(name: &str, draft: Draft) -> Option<Format> {
+impl StringFormat {
+    /// Returns `None` for a name that is only an annotation in this draft.
+    pub(super) fn named(name: &str, draft: Draft) -> Option<Self> {
         let row = FORMATS.iter().rposition(|it| it.0 == name && it.1 <= draft);
-        let format = Format(row.filter(|_| draft < Draft::Modern)?);
-        // Compiles the format's pattern. The first real check may run where there is no time for that.
+        let format = Self(row.filter(|_| draft < Draft::Modern)?);
+        // This call compiles the format's pattern, because the first real check may run where there is no time for that.
         format.allows("a@b");
         Some(format)
     }
@@ -95,8 +95,8 @@ fn is_email(text: &str) -> bool {
     })
 }
 
-/// RFC 1123, section 2.1, with or without the root's dot. A name beyond ASCII would need the tables of IDNA, so it only must not have
-/// the separators of a URL.
+/// Checks a name by RFC 1123, section 2.1, with or without the root's dot. A name beyond ASCII would need the tables of IDNA, so it only
+/// must not have the separators of a URL.
 fn is_hostname(text: &str) -> bool {
     if !text.is_ascii() {
         return !text.contains([' ', '/', ':', '@']);
@@ -118,7 +118,7 @@ fn is_ipv6(text: &str) -> bool {
     address.chars().all(is_inside) && (address.contains("::") || 6 <= address.matches(':').count())
 }
 
-/// RFC 6901.
+/// Whether the text is a JSON pointer (RFC 6901).
 fn is_pointer(text: &str) -> bool {
     let mut escapes = text.split('~').skip(1);
     text.is_empty() || text.starts_with('/') && escapes.all(|it| it.starts_with(['0', '1']))

@@ -1,6 +1,6 @@
 //! Each bound from both sides. Tests run on stacks of 2 MiB, as the broker's threads do.
 
-use super::{Policy, Schema, faults, parse, schema, validate};
+use super::{CompatibilityPolicy, JsonSchema, faults, parse, schema, validate};
 
 fn list(count: usize, entry: impl Fn(usize) -> String) -> String {
     (0..count).map(entry).collect::<Vec<_>>().join(",")
@@ -11,7 +11,7 @@ fn nested(depth: usize, open: &str, middle: &str, close: &str) -> String {
 }
 
 /// A `$ref` to `count` definitions, each `link` with the next one for `NEXT`, and then `last`.
-fn chain(count: usize, link: &str, last: &str) -> Schema {
+fn chain(count: usize, link: &str, last: &str) -> JsonSchema {
     let links = list(count, |index| {
         let next = format!("{{'$ref':'#/{}'}}", index + 1);
         format!("'{index}':{}", link.replace("NEXT", &next))
@@ -20,7 +20,7 @@ fn chain(count: usize, link: &str, last: &str) -> Schema {
 }
 
 #[track_caller]
-fn assert_refused(schema: &Schema, payload: &str, reason: &str) {
+fn assert_refused(schema: &JsonSchema, payload: &str, reason: &str) {
     let error = validate(schema, payload).unwrap_err();
     assert!(error.contains(reason), "{error}");
 }
@@ -30,7 +30,7 @@ fn the_deepest_schema_is_compared_and_compiled() {
     let with = |last| schema(&nested(99, "{'items':", last, "}"));
     let writer = with("{'type':'number'}");
     let reader = with("{'type':'integer'}");
-    assert_eq!(faults(&writer, &reader, Policy::Strict).len(), 1);
+    assert_eq!(faults(&writer, &reader, CompatibilityPolicy::Strict).len(), 1);
     assert_eq!(validate(&writer, &nested(99, "[", "0.5", "]")), Ok(()));
     assert_refused(&reader, &nested(99, "[", "0.5", "]"), "not of type");
     assert!(parse(&nested(100, "{'items':", "{}", "}"), &[]).is_err());
@@ -41,7 +41,7 @@ fn a_long_path_through_definitions_needs_no_stack() {
     let with = |last| chain(1500, "{'items':NEXT}", last);
     let writer = with("{'type':'null'}");
     let reader = with("{'type':'string'}");
-    let faults = faults(&writer, &reader, Policy::Strict);
+    let faults = faults(&writer, &reader, CompatibilityPolicy::Strict);
     assert!(faults.len() == 1 && faults[0].len() < 700, "{faults:?}");
     assert_eq!(validate(&reader, "[]"), Ok(()));
 }
@@ -55,7 +55,7 @@ fn a_comparison_ends_with_its_steps() {
     let ascending = constants(|i| i);
     let descending = constants(|i| 59 - i);
     let compare =
-        |writer, steps: &mut u64| ascending.incompatibilities(writer, Policy::Strict, steps);
+        |writer, steps: &mut u64| ascending.incompatibilities(writer, CompatibilityPolicy::Strict, steps);
     assert_eq!(compare(&ascending, &mut 1000), Ok(vec![]));
     let mut left = 100_000;
     assert_eq!(compare(&descending, &mut left), Ok(vec![]));
@@ -67,7 +67,7 @@ fn a_comparison_ends_with_its_steps() {
 fn there_are_at_most_100_messages() {
     let properties = list(101, |index| format!("'{index}':{{'type':'null'}}"));
     let reader = schema(&format!("{{'properties':{{{properties}}}}}"));
-    let faults = faults(&schema("{'type':'object'}"), &reader, Policy::Strict);
+    let faults = faults(&schema("{'type':'object'}"), &reader, CompatibilityPolicy::Strict);
     assert_eq!(faults.len(), 100);
 }
 
@@ -79,7 +79,7 @@ fn a_cycle_without_progress_is_compared_but_checks_no_payload() {
         "{'not':{'$ref':'#'}}",
         "{'items':{'dependencies':{'a':{'$ref':'#/items'}}}}",
     ] {
-        assert!(faults(&schema(text), &schema(text), Policy::Strict).is_empty());
+        assert!(faults(&schema(text), &schema(text), CompatibilityPolicy::Strict).is_empty());
         assert_refused(&schema(text), "null", "cannot check payloads: a cycle");
     }
 }
@@ -97,7 +97,7 @@ fn tripling_is_compared_in_linear_time_and_bounded_for_payloads() {
     let tripling = |count| chain(count, "{'allOf':[NEXT,NEXT,NEXT]}", "{'type':'null'}");
     assert_eq!(validate(&tripling(8), "null"), Ok(()));
     assert_refused(&tripling(9), "null", "more than 20000 subschemas");
-    let faults = tripling(100).incompatibilities(&tripling(100), Policy::Strict, &mut 10_000);
+    let faults = tripling(100).incompatibilities(&tripling(100), CompatibilityPolicy::Strict, &mut 10_000);
     assert_eq!(faults, Ok(vec![]));
 }
 

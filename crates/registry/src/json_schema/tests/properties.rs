@@ -9,7 +9,7 @@ use proptest::{
     test_runner::{Config, RngSeed, TestRunner},
 };
 
-use super::{Policy, faults, json, schema, validate};
+use super::{CompatibilityPolicy, faults, json, schema, validate};
 
 const PAYLOADS: &str = "null 0 1 2 3 1.5 '' 'a' 'ab' [] [null] [1] [1.5] ['a'] [1,1] [1,'a'] [[]] \
     [[1]] [{}] {} {'a':null} {'a':1} {'a':1.5} {'a':'ab'} {'b':2} {'b':'a'} {'c':1} {'c':'a'} \
@@ -96,7 +96,7 @@ fn printing_and_parsing_agree() {
         let normal = schema(&first.normalized());
         assert_eq!(second.print(), first.print());
         assert_eq!(normal.print(), first.normalized());
-        assert!(faults(&first, &normal, Policy::Strict).is_empty());
+        assert!(faults(&first, &normal, CompatibilityPolicy::Strict).is_empty());
         let minimum = first.document.get("minimum").unwrap();
         assert_eq!(minimum.as_f64(), number.parse().ok());
     });
@@ -128,7 +128,7 @@ fn a_compatible_reader_accepts_what_the_writer_accepts() {
         let schemas: Vec<_> = schemas.collect();
         for (old, writer, written) in &schemas {
             for (new, reader, read) in schemas.iter().filter(|it| it.0 != *old) {
-                if !written.is_empty() && faults(writer, reader, Policy::Strict).is_empty() {
+                if !written.is_empty() && faults(writer, reader, CompatibilityPolicy::Strict).is_empty() {
                     let lost = written.iter().find(|it| !read.contains(it));
                     assert_eq!(lost, None, "{old} to {new}");
                     witnessed.set(witnessed.get() + 1);

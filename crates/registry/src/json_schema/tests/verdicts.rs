@@ -1,6 +1,6 @@
 //! Confluent's verdicts. `B`: the new schema reads old data. `F`: the old schema reads new data.
 
-use super::{Policy, faults, parse, schema};
+use super::{CompatibilityPolicy, faults, parse, schema};
 
 #[rustfmt::skip]
 const STRICT: &[(&str, &str, &str)] = &[
@@ -115,7 +115,7 @@ const LENIENT: &[(&str, &str, &str)] = &[
 
 #[test]
 fn each_change_has_its_verdict() {
-    for (policy, cases) in [(Policy::Strict, STRICT), (Policy::Lenient, LENIENT)] {
+    for (policy, cases) in [(CompatibilityPolicy::Strict, STRICT), (CompatibilityPolicy::Lenient, LENIENT)] {
         for (expected, old_text, new_text) in cases {
             let old = schema(old_text);
             let new = schema(new_text);
@@ -137,7 +137,7 @@ fn a_branch_that_relied_on_a_failed_cycle_fails_too() {
     };
     let writer = with("{'allOf':[{'$ref':'#/a'}]}", "{'type':'null'}");
     let reader = with("{'anyOf':[{'$ref':'#/a'},{}]}", "{'type':'string'}");
-    let faults = faults(&writer, &reader, Policy::Strict);
+    let faults = faults(&writer, &reader, CompatibilityPolicy::Strict);
     assert!(faults[0].contains("'#/properties/q/items/properties/v'"), "{faults:?}");
 }
 
@@ -148,5 +148,5 @@ fn a_message_names_the_change_and_its_path_also_within_a_reference() {
     let reader = with("{'maxLength':1}");
     let message = "{errorType:\"MAX_LENGTH_DECREASED\", description:\"At path \
                    '#/properties/a/maxLength' the reader's schema allows less than the writer's\"}";
-    assert_eq!(faults(&writer, &reader, Policy::Strict), [message]);
+    assert_eq!(faults(&writer, &reader, CompatibilityPolicy::Strict), [message]);
 }

@@ -1,4 +1,4 @@
-//! From a descriptor to the syntax tree. Maps stay entry messages, as in Confluent's registry.
+//! The conversion of a descriptor to the syntax tree. Maps stay entry messages, as in Confluent's registry.
 
 use std::collections::{HashMap, HashSet};
 
@@ -7,45 +7,45 @@ use prost::Message as _;
 use super::{
     EnumProto, FieldProto, FileProto, MessageProto, MethodProto, RangeProto, ServiceProto,
 };
-use crate::protobuf::lexer::Lexer;
-use crate::protobuf::options::{self, Target};
+use crate::protobuf::lexer::ProtoLexer;
+use crate::protobuf::options::{self, OptionTarget};
 use crate::protobuf::syntax::{
-    Argument, Block, Constant, Enum, Field, File, ImportKind, Label, Message, Method, NESTING_MAX,
-    Reservation, Scalar, Service, Setting, Syntax, Type, Value, Visibility, camel_case,
+    RpcArgument, FieldBlock, EnumConstant, EnumDecl, FieldDecl, ProtoFile, ImportKind, Label, MessageDecl, MethodDecl, NESTING_MAX,
+    Reservation, Scalar, ServiceDecl, OptionDecl, ProtoSyntax, FieldType, OptionValue, Visibility, camel_case,
     is_identifier, scalar_name,
 };
-use crate::protobuf::types::Types;
-use crate::source::Invalid;
+use crate::protobuf::types::TypeTree;
+use crate::source::{InvalidInput, Result};
 
-/// `types` names the custom options. With None, no option is read at all.
-pub(in crate::protobuf) fn decode(bytes: &[u8], types: Option<&Types>) -> Result<File, Invalid> {
+/// Decodes a descriptor. `types` names the custom options. With `None`, no option is read at all.
+pub(in crate::protobuf) fn decode(bytes: &[u8], types: Option<&TypeTree>) -> Result<ProtoFile> {
     let file = FileProto::decode(bytes).map_err(|_| {
-        Invalid::new("the schema is neither .proto text nor a FileDescriptorProto in base64")
+        InvalidInput::new("the schema is neither .proto text nor a FileDescriptorProto in base64")
     })?;
     let syntax = match &*file.syntax {
         "" => None,
-        "proto2" => Some(Syntax::Proto2),
-        "proto3" => Some(Syntax::Proto3),
+        "proto2" => Some(ProtoSyntax::Proto2),
+        "proto3" => Some(ProtoSyntax::Proto3),
         "editions" => {
-            let known = Syntax::EDITIONS.into_iter().find(|it| it.2 == file.edition);
-            let unknown = || Invalid::new(format_args!("unknown edition {}", file.edition));
+            let known = ProtoSyntax::EDITIONS.into_iter().find(|it| it.2 == file.edition);
+            let unknown = || InvalidInput::new(format_args!("unknown edition {}", file.edition));
             Some(known.ok_or_else(unknown)?.0)
         }
-        other => return Err(Invalid::new(format_args!("unknown syntax '{other}'"))),
+        other => return Err(InvalidInput::new(format_args!("unknown syntax '{other}'"))),
     };
-    Decoder { types, syntax }.file(file)
+    DescriptorDecoder { types, syntax }.file(file)
 }
 
-struct Decoder<'a> {
-    types: Option<&'a Types>,
-    syntax: Option<Syntax>,
+struct DescriptorDecoder<'a> {
+    types: Option<&'a TypeTree>,
+    syntax: Option<ProtoSyntax>,
 }
 
 /// The messages that groups have as their bodies, by name.
-type Bodies = HashMap<String, Message>;
+type GroupBodies = HashMap<String, MessageDecl>;
 
-impl Decoder<'_> {
-    fn file(&self, file: FileProto) -> Result<File, Invalid> {
+impl DescriptorDecoder<'_> {
+    fn file(&self, file: FileProto) -> Result<ProtoFile> {
         let mut imports: Vec<_> =
             file.dependency.into_iter().map(|path| (ImportKind::Plain, path)).collect();
         for (kind, indexes) in
@@ -63,30 +63,30 @@ impl Decoder<'_> {
             extension: file.extension,
             ..MessageProto::default()
         };
-        Ok(File {
+        Ok(ProtoFile {
             syntax: self.syntax,
             package: if file.package.is_empty() { file.package } else { dotted(file.package)? },
             imports,
-            top: Message {
-                options: self.options(Target::File, &file.options)?,
+            top: MessageDecl {
+                options: self.options(OptionTarget::File, &file.options)?,
                 ..self.message(top, 0)?
             },
             services: all(file.service, |it| self.service(it))?,
         })
     }
 
-    fn message(&self, proto: MessageProto, depth: usize) -> Result<Message, Invalid> {
+    fn message(&self, proto: MessageProto, depth: usize) -> Result<MessageDecl> {
         if NESTING_MAX < depth {
-            return Err(Invalid::new(format_args!("nested deeper than {NESTING_MAX} levels")));
+            return Err(InvalidInput::new(format_args!("nested deeper than {NESTING_MAX} levels")));
         }
-        let mut message = Message {
+        let mut message = MessageDecl {
             name: if depth == 0 { proto.name } else { identifier(proto.name)? },
             visibility: visibility(proto.visibility),
             reserved: reserved(&proto.reserved_range, 1, proto.reserved_name),
-            options: self.options(Target::Message, &proto.options)?,
+            options: self.options(OptionTarget::Message, &proto.options)?,
             extensions: reserved(&proto.extension_range, 1, Vec::new()),
             enums: all(proto.enum_type, |it| self.enumeration(it))?,
-            ..Message::default()
+            ..MessageDecl::default()
         };
         let groups = proto
             .field
@@ -94,7 +94,7 @@ impl Decoder<'_> {
             .chain(&proto.extension)
             .filter(|it| it.r#type == Scalar::Group as i32);
         let groups: HashSet<_> = groups.map(|it| short(&it.type_name)).collect();
-        let mut bodies = Bodies::new();
+        let mut bodies = GroupBodies::new();
         for nested in proto.nested_type {
             let nested = self.message(nested, depth + 1)?;
             if groups.contains(&*nested.name) {
@@ -104,8 +104,8 @@ impl Decoder<'_> {
             }
         }
         for oneof in proto.oneof_decl {
-            let options = self.options(Target::Oneof, &oneof.options)?;
-            message.oneofs.push(Block {
+            let options = self.options(OptionTarget::Oneof, &oneof.options)?;
+            message.oneofs.push(FieldBlock {
                 name: identifier(oneof.name)?,
                 options,
                 fields: Vec::new(),
@@ -118,7 +118,7 @@ impl Decoder<'_> {
             match oneof {
                 Some(index) => at(&mut message.oneofs, index, "oneof")?
                     .fields
-                    .push(Field { label: None, ..field }),
+                    .push(FieldDecl { label: None, ..field }),
                 None => message.fields.push(field),
             }
         }
@@ -129,84 +129,84 @@ impl Decoder<'_> {
             match message.extends.last_mut().filter(|it| it.name == name) {
                 Some(block) => block.fields.push(field),
                 None => {
-                    message.extends.push(Block { name, options: Vec::new(), fields: vec![field] })
+                    message.extends.push(FieldBlock { name, options: Vec::new(), fields: vec![field] })
                 }
             }
         }
         Ok(message)
     }
 
-    fn field(&self, proto: FieldProto, bodies: &mut Bodies) -> Result<Field, Invalid> {
+    fn field(&self, proto: FieldProto, bodies: &mut GroupBodies) -> Result<FieldDecl> {
         let name = identifier(proto.name)?;
-        let is_implicit = self.syntax == Some(Syntax::Proto3) && !proto.proto3_optional
-            || Syntax::edition(self.syntax).is_some();
+        let is_implicit = self.syntax == Some(ProtoSyntax::Proto3) && !proto.proto3_optional
+            || ProtoSyntax::edition(self.syntax).is_some();
         let label = Some(Label::try_from(proto.label).unwrap_or(Label::Optional))
             .filter(|it| !(is_implicit && *it == Label::Optional));
         let scalar = Scalar::try_from(proto.r#type).ok();
         let ty = match scalar.and_then(scalar_name) {
-            Some(name) => Type::Named(name.to_owned()),
+            Some(name) => FieldType::Named(name.to_owned()),
             None if scalar == Some(Scalar::Group) => {
                 let body = bodies.remove(short(&proto.type_name));
-                Type::Group(Box::new(body.ok_or_else(|| {
-                    Invalid::new(format_args!("the group '{name}' has no message"))
+                FieldType::Group(Box::new(body.ok_or_else(|| {
+                    InvalidInput::new(format_args!("the group '{name}' has no message"))
                 })?))
             }
-            None => Type::Named(dotted(proto.type_name)?),
+            None => FieldType::Named(dotted(proto.type_name)?),
         };
-        let mut options = self.options(Target::Field, &proto.options)?;
+        let mut options = self.options(OptionTarget::Field, &proto.options)?;
         if let Some(default) = proto.default_value {
-            options.push(Setting::new("default", default_value(scalar, default)?));
+            options.push(OptionDecl::new("default", default_value(scalar, default)?));
         }
         // Some compilers write every field's JSON name.
         let json_name = proto.json_name.filter(|it| it != camel_case(&name).as_bytes());
-        options.extend(json_name.map(|it| Setting::new("json_name", Value::Text(it))));
-        Ok(Field { label, ty, name, number: proto.number, options })
+        options.extend(json_name.map(|it| OptionDecl::new("json_name", OptionValue::Text(it))));
+        Ok(FieldDecl { label, ty, name, number: proto.number, options })
     }
 
-    fn enumeration(&self, proto: EnumProto) -> Result<Enum, Invalid> {
-        Ok(Enum {
+    fn enumeration(&self, proto: EnumProto) -> Result<EnumDecl> {
+        Ok(EnumDecl {
             name: identifier(proto.name)?,
             visibility: visibility(proto.visibility),
             reserved: reserved(&proto.reserved_range, 0, proto.reserved_name),
-            options: self.options(Target::Enum, &proto.options)?,
+            options: self.options(OptionTarget::Enum, &proto.options)?,
             constants: all(proto.value, |it| {
-                Ok(Constant {
+                Ok(EnumConstant {
                     number: it.number(),
-                    options: self.options(Target::EnumValue, &it.options)?,
+                    options: self.options(OptionTarget::EnumValue, &it.options)?,
                     name: identifier(it.name)?,
                 })
             })?,
         })
     }
 
-    fn service(&self, proto: ServiceProto) -> Result<Service, Invalid> {
-        Ok(Service {
+    fn service(&self, proto: ServiceProto) -> Result<ServiceDecl> {
+        Ok(ServiceDecl {
             name: identifier(proto.name)?,
-            options: self.options(Target::Service, &proto.options)?,
+            options: self.options(OptionTarget::Service, &proto.options)?,
             methods: all(proto.method, |it| self.method(it))?,
         })
     }
 
-    fn method(&self, proto: MethodProto) -> Result<Method, Invalid> {
-        Ok(Method {
+    fn method(&self, proto: MethodProto) -> Result<MethodDecl> {
+        Ok(MethodDecl {
             name: identifier(proto.name)?,
-            request: Argument {
+            request: RpcArgument {
                 is_stream: proto.client_streaming,
                 message: dotted(proto.input_type)?,
             },
-            response: Argument {
+            response: RpcArgument {
                 is_stream: proto.server_streaming,
                 message: dotted(proto.output_type)?,
             },
-            options: self.options(Target::Method, &proto.options)?,
+            options: self.options(OptionTarget::Method, &proto.options)?,
         })
     }
 
-    fn options(&self, target: Target, bytes: &[u8]) -> Result<Vec<Setting>, Invalid> {
+    fn options(&self, target: OptionTarget, bytes: &[u8]) -> Result<Vec<OptionDecl>> {
         let options =
             self.types.map_or(Ok(Vec::new()), |types| options::decode(types, target, bytes));
         options.map_err(|reason| {
-            Invalid::new(format_args!("the descriptor has invalid options: {reason}"))
+            InvalidInput::new(format_args!("the descriptor has invalid options: {reason}"))
         })
     }
 }
@@ -216,13 +216,13 @@ fn visibility(number: i32) -> Option<Visibility> {
     all.into_iter().find(|it| *it as i32 == number)
 }
 
-fn default_value(scalar: Option<Scalar>, default: Vec<u8>) -> Result<Value, Invalid> {
+fn default_value(scalar: Option<Scalar>, default: Vec<u8>) -> Result<OptionValue> {
     let text = String::from_utf8_lossy(&default);
     match scalar {
-        Some(Scalar::String) => Ok(Value::Text(default)),
+        Some(Scalar::String) => Ok(OptionValue::Text(default)),
         // Only the default of bytes is escaped.
-        Some(Scalar::Bytes) => Lexer::new(&format!("\"{text}\"")).bytes().map(Value::Text),
-        _ => Lexer::new(&text).word().map(Value::Word),
+        Some(Scalar::Bytes) => ProtoLexer::new(&format!("\"{text}\"")).bytes().map(OptionValue::Text),
+        _ => ProtoLexer::new(&text).word().map(OptionValue::Word),
     }
 }
 
@@ -233,30 +233,30 @@ fn reserved(ranges: &[RangeProto], excess: i32, names: Vec<String>) -> Vec<Vec<R
     ranges.chain(names.into_iter().map(Reservation::Name)).map(|it| vec![it]).collect()
 }
 
-fn identifier(name: String) -> Result<String, Invalid> {
+fn identifier(name: String) -> Result<String> {
     if is_identifier(&name) { Ok(name) } else { Err(not_a_name(&name)) }
 }
 
-fn dotted(name: String) -> Result<String, Invalid> {
+fn dotted(name: String) -> Result<String> {
     let is_valid = name.trim_prefix('.').split('.').all(is_identifier);
     if is_valid { Ok(name) } else { Err(not_a_name(&name)) }
 }
 
-fn not_a_name(name: &str) -> Invalid {
-    Invalid::new(format_args!("the descriptor has the invalid name '{name}'"))
+fn not_a_name(name: &str) -> InvalidInput {
+    InvalidInput::new(format_args!("the descriptor has the invalid name '{name}'"))
 }
 
 fn short(name: &str) -> &str {
     name.rsplit_once('.').map_or(name, |(_, last)| last)
 }
 
-fn at<'a, T>(items: &'a mut [T], index: i32, noun: &str) -> Result<&'a mut T, Invalid> {
+fn at<'a, T>(items: &'a mut [T], index: i32, noun: &str) -> Result<&'a mut T> {
     let item = usize::try_from(index).ok().and_then(|index| items.get_mut(index));
     item.ok_or_else(|| {
-        Invalid::new(format_args!("the descriptor has no {noun} with the index {index}"))
+        InvalidInput::new(format_args!("the descriptor has no {noun} with the index {index}"))
     })
 }
 
-fn all<P, T>(protos: Vec<P>, decode: impl Fn(P) -> Result<T, Invalid>) -> Result<Vec<T>, Invalid> {
+fn all<P, T>(protos: Vec<P>, decode: impl Fn(P) -> Result<T>) -> Result<Vec<T>> {
     protos.into_iter().map(decode).collect()
 }

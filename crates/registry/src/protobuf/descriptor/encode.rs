@@ -1,4 +1,4 @@
-//! From the syntax tree to a descriptor.
+//! The conversion of the syntax tree to a descriptor.
 
 use std::collections::BTreeSet;
 
@@ -6,61 +6,61 @@ use super::{
     ConstantProto, EnumProto, FieldProto, FileProto, MessageProto, MethodProto, OneofProto,
     RangeProto, ServiceProto,
 };
-use crate::protobuf::features::Features;
-use crate::protobuf::options::{self, Target};
+use crate::protobuf::features::FeatureSet;
+use crate::protobuf::options::{self, OptionTarget};
 use crate::protobuf::print::escaped;
 use crate::protobuf::syntax::{
-    Enum, Field, File, ImportKind, Label, Message, Reservation, Scalar, Service, Setting, Syntax,
-    Value,
+    EnumDecl, FieldDecl, ProtoFile, ImportKind, Label, MessageDecl, Reservation, Scalar, ServiceDecl, OptionDecl, ProtoSyntax,
+    OptionValue,
 };
-use crate::protobuf::types::{Id, Kind, Presence, Types};
-use crate::source::Invalid;
+use crate::protobuf::types::{ScopeId, FieldKind, Presence, TypeTree};
+use crate::source::Result;
 
-/// `file` is one of those in `types`.
+/// Encodes `file`, which must be one of those in `types`.
 pub(in crate::protobuf) fn encode(
     path: &str,
-    file: &File,
-    types: &Types,
-) -> Result<FileProto, Invalid> {
-    Encoder::new(file, types).file(path, file)
+    file: &ProtoFile,
+    types: &TypeTree,
+) -> Result<FileProto> {
+    DescriptorEncoder::new(file, types).file(path, file)
 }
 
 /// Encodes for `prost-reflect`, which knows no editions: such a file becomes proto2 with the same encoding. Also returns the indexes of the
 /// files whose types it uses.
 pub(in crate::protobuf) fn encode_without_edition(
     path: &str,
-    file: &File,
-    types: &Types,
-) -> Result<(FileProto, BTreeSet<usize>), Invalid> {
-    let mut encoder = Encoder::new(file, types);
+    file: &ProtoFile,
+    types: &TypeTree,
+) -> Result<(FileProto, BTreeSet<usize>)> {
+    let mut encoder = DescriptorEncoder::new(file, types);
     encoder.applies_features = encoder.edition.take().is_some();
     Ok((encoder.file(path, file)?, encoder.used))
 }
 
-struct Encoder<'a> {
-    types: &'a Types,
+struct DescriptorEncoder<'a> {
+    types: &'a TypeTree,
     is_proto3: bool,
     edition: Option<i32>,
-    /// Those of the file.
-    features: Features,
+    /// The features of the file.
+    features: FeatureSet,
     /// Whether features become labels and groups.
     applies_features: bool,
     used: BTreeSet<usize>,
 }
 
-impl<'a> Encoder<'a> {
-    fn new(file: &File, types: &'a Types) -> Self {
+impl<'a> DescriptorEncoder<'a> {
+    fn new(file: &ProtoFile, types: &'a TypeTree) -> Self {
         Self {
             types,
             is_proto3: file.is_proto3(),
-            edition: Syntax::edition(file.syntax).map(|(_, number)| number),
-            features: Features::of(file),
+            edition: ProtoSyntax::edition(file.syntax).map(|(_, number)| number),
+            features: FeatureSet::of(file),
             applies_features: false,
             used: BTreeSet::new(),
         }
     }
 
-    fn file(&mut self, path: &str, file: &File) -> Result<FileProto, Invalid> {
+    fn file(&mut self, path: &str, file: &ProtoFile) -> Result<FileProto> {
         let package = self.types.by_full_name(&file.package).unwrap_or_default();
         let top = self.message(package, &file.top)?;
         let imports = file.imports.iter().cloned();
@@ -83,7 +83,7 @@ impl<'a> Encoder<'a> {
             enum_type: top.enum_type,
             service: services.collect::<Result<_, _>>()?,
             extension: top.extension,
-            options: self.options(package, Target::File, &file.top.options),
+            options: self.options(package, OptionTarget::File, &file.top.options),
             public_dependency: indexes(ImportKind::Public),
             weak_dependency: indexes(ImportKind::Weak),
             dependency: imports.into_iter().map(|(_, path)| path).collect(),
@@ -93,19 +93,19 @@ impl<'a> Encoder<'a> {
         })
     }
 
-    fn message(&mut self, id: Id, message: &Message) -> Result<MessageProto, Invalid> {
+    fn message(&mut self, id: ScopeId, message: &MessageDecl) -> Result<MessageProto> {
         let mut proto = MessageProto {
             name: message.name.clone(),
             enum_type: message.enums.iter().map(|it| self.enumeration(id, it)).collect(),
             extension_range: ranges(&message.extensions, 1),
-            options: self.options(id, Target::Message, &message.options),
+            options: self.options(id, OptionTarget::Message, &message.options),
             reserved_range: ranges(&message.reserved, 1),
             reserved_name: names(&message.reserved),
             visibility: message.visibility.map_or(0, |it| it as i32),
             ..MessageProto::default()
         };
         for oneof in &message.oneofs {
-            let options = self.options(id, Target::Oneof, &oneof.options);
+            let options = self.options(id, OptionTarget::Oneof, &oneof.options);
             proto.oneof_decl.push(OneofProto { name: oneof.name.clone(), options });
         }
         for (field, mut oneof) in message.members() {
@@ -134,7 +134,7 @@ impl<'a> Encoder<'a> {
         Ok(proto)
     }
 
-    fn field(&mut self, scope: Id, field: &Field) -> Result<FieldProto, Invalid> {
+    fn field(&mut self, scope: ScopeId, field: &FieldDecl) -> Result<FieldProto> {
         let applied = self.types.declared(scope, &field.name);
         let applied = applied.filter(|_| self.applies_features);
         let kind = match applied {
@@ -142,18 +142,18 @@ impl<'a> Encoder<'a> {
             None => self.types.kind_of(scope, field)?,
         };
         let ty = match kind {
-            Kind::Scalar(scalar) => scalar,
-            Kind::Enum(_) => Scalar::Enum,
-            Kind::Message(_) => Scalar::Message,
-            Kind::Group(_) => Scalar::Group,
+            FieldKind::Scalar(scalar) => scalar,
+            FieldKind::Enum(_) => Scalar::Enum,
+            FieldKind::Message(_) => Scalar::Message,
+            FieldKind::Group(_) => Scalar::Group,
         };
-        let text = |value: &Value, ty| match value {
-            Value::Text(bytes) if ty == Scalar::Bytes => Some(escaped(bytes).into_bytes()),
-            Value::Text(bytes) => Some(bytes.clone()),
-            Value::Word(word) => {
+        let text = |value: &OptionValue, ty| match value {
+            OptionValue::Text(bytes) if ty == Scalar::Bytes => Some(escaped(bytes).into_bytes()),
+            OptionValue::Text(bytes) => Some(bytes.clone()),
+            OptionValue::Word(word) => {
                 Some(options::respelled(ty, word).unwrap_or_else(|| word.clone()).into_bytes())
             }
-            Value::Message(_) | Value::List(_) => None,
+            OptionValue::Message(_) | OptionValue::List(_) => None,
         };
         let label = if field.is_repeated() {
             Label::Repeated
@@ -169,14 +169,14 @@ impl<'a> Encoder<'a> {
             r#type: ty.into(),
             type_name: kind.id().map(|id| self.type_name(id)).unwrap_or_default(),
             default_value: field.option("default").and_then(|it| text(it, ty)),
-            options: self.options(scope, Target::Field, &field.options),
+            options: self.options(scope, OptionTarget::Field, &field.options),
             json_name: field.option("json_name").and_then(|it| text(it, Scalar::String)),
             proto3_optional: self.is_proto3 && field.label == Some(Label::Optional),
             ..FieldProto::default()
         })
     }
 
-    fn enumeration(&self, scope: Id, item: &Enum) -> EnumProto {
+    fn enumeration(&self, scope: ScopeId, item: &EnumDecl) -> EnumProto {
         let mut constants: Vec<_> = item.constants.iter().collect();
         // Normalized text has negative constants first, but an open enum must begin with zero.
         let is_open = !self.features.with(&item.options).is_closed;
@@ -186,26 +186,26 @@ impl<'a> Encoder<'a> {
         let constants = constants.into_iter().map(|it| ConstantProto {
             name: it.name.clone(),
             number: Some(it.number),
-            options: self.options(scope, Target::EnumValue, &it.options),
+            options: self.options(scope, OptionTarget::EnumValue, &it.options),
         });
         EnumProto {
             name: item.name.clone(),
             value: constants.collect(),
-            options: self.options(scope, Target::Enum, &item.options),
+            options: self.options(scope, OptionTarget::Enum, &item.options),
             reserved_range: ranges(&item.reserved, 0),
             reserved_name: names(&item.reserved),
             visibility: item.visibility.map_or(0, |it| it as i32),
         }
     }
 
-    fn service(&mut self, scope: Id, service: &Service) -> Result<ServiceProto, Invalid> {
+    fn service(&mut self, scope: ScopeId, service: &ServiceDecl) -> Result<ServiceProto> {
         let mut methods = Vec::new();
         for method in &service.methods {
             methods.push(MethodProto {
                 name: method.name.clone(),
                 input_type: self.message_name(scope, &method.request.message)?,
                 output_type: self.message_name(scope, &method.response.message)?,
-                options: self.options(scope, Target::Method, &method.options),
+                options: self.options(scope, OptionTarget::Method, &method.options),
                 client_streaming: method.request.is_stream,
                 server_streaming: method.response.is_stream,
             });
@@ -213,19 +213,19 @@ impl<'a> Encoder<'a> {
         Ok(ServiceProto {
             name: service.name.clone(),
             method: methods,
-            options: self.options(scope, Target::Service, &service.options),
+            options: self.options(scope, OptionTarget::Service, &service.options),
         })
     }
 
-    fn options(&self, scope: Id, target: Target, options: &[Setting]) -> Vec<u8> {
+    fn options(&self, scope: ScopeId, target: OptionTarget, options: &[OptionDecl]) -> Vec<u8> {
         options::encode(self.types, scope, target, options).0
     }
 
-    fn message_name(&mut self, scope: Id, name: &str) -> Result<String, Invalid> {
+    fn message_name(&mut self, scope: ScopeId, name: &str) -> Result<String> {
         Ok(self.type_name(self.types.resolve_message(scope, name)?))
     }
 
-    fn type_name(&mut self, id: Id) -> String {
+    fn type_name(&mut self, id: ScopeId) -> String {
         self.used.insert(self.types[id].file);
         format!(".{}", self.types[id].name)
     }

@@ -3,7 +3,7 @@
 use super::*;
 
 /// `B`: the new schema reads old data. `F`: the old schema reads new data.
-fn verdict(old: &Schema, new: &Schema) -> String {
+fn verdict(old: &ProtobufSchema, new: &ProtobufSchema) -> String {
     [(reads(new, old), "B"), (reads(old, new), "F")]
         .iter()
         .filter(|it| it.0)
@@ -83,13 +83,13 @@ fn a_type_changes_only_within_its_class() {
 fn the_comparison_looks_inside_references() {
     let with = |inner: &str| {
         let references = [
-            Source { name: "b.proto", text: inner },
-            Source {
+            SchemaSource { name: "b.proto", text: inner },
+            SchemaSource {
                 name: "a.proto",
                 text: "import 'b.proto'; message A { optional B b = 1; optional A a = 2; }",
             },
         ];
-        Schema::parse("import 'a.proto'; message M { optional A a = 1; }", &references).unwrap()
+        ProtobufSchema::parse("import 'a.proto'; message M { optional A a = 1; }", &references).unwrap()
     };
     let old = with("message B { optional int32 x = 3; } message Unused {}");
     assert!(reads(&with("message B { optional int64 x = 3; }"), &old));

@@ -199,9 +199,9 @@ fn a_descriptor_is_stored_as_text_with_its_entry_messages() {
 fn custom_options_of_a_descriptor_get_their_names_from_references() {
     let text = "syntax = 'proto3'; package o; import 'google/protobuf/descriptor.proto';
         extend google.protobuf.FieldOptions { repeated int32 levels = 5000; }";
-    let references = [Source { name: "o.proto", text }];
+    let references = [SchemaSource { name: "o.proto", text }];
     let own = "syntax = 'proto3'; import 'o.proto'; message M { int32 a = 1 [(o.levels) = 1, (o.levels) = -2]; }";
-    let printed = Schema::parse(&compiled(own, &references), &references).unwrap().print();
+    let printed = ProtobufSchema::parse(&compiled(own, &references), &references).unwrap().print();
     assert!(printed.contains("[\n    (o.levels) = 1,\n    (o.levels) = -2\n  ]"), "{printed}");
 }
 

@@ -48,8 +48,8 @@ fn a_payload_is_refused_with_the_path_of_its_fault() {
 #[test]
 fn json_makes_the_round_trip() {
     let references = [
-        Source { name: "b.proto", text: "syntax = 'proto3'; message B { sint32 z = 1; }" },
-        Source { name: "a.proto", text: "import public 'b.proto'; import 'missing.proto';" },
+        SchemaSource { name: "b.proto", text: "syntax = 'proto3'; message B { sint32 z = 1; }" },
+        SchemaSource { name: "a.proto", text: "import public 'b.proto'; import 'missing.proto';" },
     ];
     let text = "syntax = 'proto3'; import 'a.proto';
         import 'google/protobuf/timestamp.proto'; import 'google/protobuf/any.proto'; import 'google/protobuf/struct.proto';
@@ -58,7 +58,7 @@ fn json_makes_the_round_trip() {
           google.protobuf.Timestamp t = 7; google.protobuf.Any any = 8; google.protobuf.Struct s = 9;
         }
         enum E { Z = 0; ONE = 1; }";
-    let parsed = Schema::parse(text, &references).unwrap();
+    let parsed = ProtobufSchema::parse(text, &references).unwrap();
     let json = concat!(
         r#"{"bigOne":"18446744073709551615","b":"/w==","e":"ONE","m":{"1":{"z":-1}},"f":[1.5,"NaN"],"O":0,"#,
         r#""t":"2020-01-02T03:04:05Z","any":{"@type":"type.googleapis.com/B","z":2},"s":{"k":[true,null]}}"#,

@@ -74,13 +74,13 @@ fn text(syntax: &str, fields: &Fields) -> String {
     )
 }
 
-const TAG: [Source<'_>; 1] = [Source {
+const TAG: [SchemaSource<'_>; 1] = [SchemaSource {
     name: "tag.proto",
     text: "import 'google/protobuf/descriptor.proto'; extend google.protobuf.FieldOptions { repeated string tag = 5000; }",
 }];
 
-fn parse(text: &str) -> Schema {
-    Schema::parse(text, &TAG).unwrap()
+fn parse(text: &str) -> ProtobufSchema {
+    ProtobufSchema::parse(text, &TAG).unwrap()
 }
 
 fn check<S: Strategy>(cases: u32, strategy: S, property: impl Fn(S::Value)) {
@@ -156,7 +156,7 @@ fn mutated_input_never_panics() {
         };
         let lossy = |text: &str| String::from_utf8_lossy(&mutated(text.as_bytes())).into_owned();
         for text in [lossy(identity::EVERYTHING), BASE64_STANDARD.encode(mutated(&descriptor))] {
-            let Ok(parsed) = Schema::parse(&text, &[]) else {
+            let Ok(parsed) = ProtobufSchema::parse(&text, &[]) else {
                 continue;
             };
             assert_eq!(schema(&parsed.print()).print(), parsed.print());
