@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     SaslAuthenticateResponse, SaslHandshakeRequest,
 };
 use realm::{jaas, within};
-use security::sasl::client::{SaslCredentials, Step};
+use security::sasl::client::{SaslCredentials, SaslClientStep};
 
 const SASL_AUTHENTICATION_FAILED: i16 = 58;
 
@@ -46,7 +46,7 @@ fn authenticate(client: &mut Client, message: Vec<u8>) -> SaslAuthenticateRespon
 /// Says everything that belongs to a login.
 fn log_in(login: &SaslCredentials, mut call: impl FnMut(Vec<u8>) -> Vec<u8>) {
     let mut step = Some(login.begin("localhost", 0).expect("a ticket"));
-    while let Some(Step { message, next }) = step {
+    while let Some(SaslClientStep { message, next }) = step {
         step = next.handle_response(&call(message)).expect("an answer that fits");
     }
 }
@@ -76,7 +76,7 @@ fn a_ticket_logs_its_owner_in_and_nobody_else() {
         let logins = "kafka_server_socketservermetrics_successful_authentication_total{listener=\"SASL\",mechanism=\"GSSAPI\"}";
         assert_eq!(broker.metric(logins), 2.0);
 
-        let Step { message: token, .. } = alice.begin("localhost", 0).expect("a ticket");
+        let SaslClientStep { message: token, .. } = alice.begin("localhost", 0).expect("a ticket");
         let mut cut = client(&broker, 1);
         let answer = authenticate(&mut cut, token[..token.len() / 2].to_vec());
         let told = "Authentication failed during authentication due to invalid credentials with SASL mechanism GSSAPI";

@@ -13,7 +13,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use security::acl::{Acl, Operation, Parts};
+use security::acl::{Acl, Operation, AclFields};
 
 use crate::broker::Broker;
 
@@ -35,7 +35,7 @@ async fn create(
     req: &CreateAclsRequest,
 ) -> Result<Vec<Result<(), Error>>, Error> {
     ctx.access.cluster(Operation::ALTER)?;
-    if !ctx.access.is_guarded() {
+    if !ctx.access.has_authorizer() {
         return Err(Error::NoAuthorizer);
     }
     let wanted = req.creations.iter().map(acl).collect();
@@ -44,7 +44,7 @@ async fn create(
 }
 
 fn acl(creation: &AclCreation) -> Acl {
-    Acl::new(&Parts {
+    Acl::new(&AclFields {
         resource_type: creation.resource_type,
         pattern_type: creation.resource_pattern_type,
         name: &creation.resource_name,

@@ -63,7 +63,7 @@ async fn create(
     req: CreateDelegationTokenRequest,
 ) -> Result<(DelegationTokenRecord, Vec<u8>), ErrorCode> {
     let tokens = tokens::settings(broker, ctx)?;
-    if *owner != ctx.principal && !ctx.access.may_of_user(Operation::CREATE_TOKENS, owner) {
+    if *owner != ctx.principal && !ctx.access.allows_on_user(Operation::CREATE_TOKENS, owner) {
         return Err(ErrorCode::DelegationTokenAuthorizationFailed);
     }
     let mut renewers = Vec::new();

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
     create_partitions_response::CreatePartitionsTopicResult,
 };
 use protocol::error::ErrorCode;
-use security::acl::{Operation, access::Forbidden};
+use security::acl::{Operation, access::NotAuthorized};
 
 use super::common::{merge::set_repeated_apart, mutations::MutationQuota};
 use crate::broker::Broker;
@@ -63,7 +63,7 @@ pub(crate) async fn handle(
             .collect(),
         Err(err) => once.into_iter().map(|topic| result(topic.name, Some(&err))).collect(),
     };
-    let err = Forbidden(ErrorCode::TopicAuthorizationFailed).into();
+    let err = NotAuthorized(ErrorCode::TopicAuthorizationFailed).into();
     let forbidden = forbidden.into_iter();
     results.extend(forbidden.map(|topic| result(topic.name, Some(&err))));
     let throttled = throttled.into_iter();

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
     delete_acls_request::DeleteAclsFilter,
     delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl},
 };
-use security::acl::{Acl, Operation, PatternType, Permission, ResourceType, filter::Filter};
+use security::acl::{Acl, Operation, PatternType, Permission, ResourceType, filter::AclFilter};
 
 use crate::broker::Broker;
 
@@ -39,16 +39,16 @@ async fn delete(
     req: &DeleteAclsRequest,
 ) -> Result<Vec<Vec<Arc<Acl>>>, Error> {
     ctx.access.cluster(Operation::ALTER)?;
-    if !ctx.access.is_guarded() {
+    if !ctx.access.has_authorizer() {
         return Err(Error::NoAuthorizer);
     }
     let filters = req.filters.iter().map(filter).collect();
     Ok(broker.controller()?.delete_acls(filters).await??)
 }
 
-fn filter(requested: &DeleteAclsFilter) -> Filter {
+fn filter(requested: &DeleteAclsFilter) -> AclFilter {
     let text = |text: Option<&str>| text.map(str::to_owned);
-    Filter {
+    AclFilter {
         resource_type: ResourceType(requested.resource_type_filter),
         pattern_type: PatternType(requested.pattern_type_filter),
         name: text(requested.resource_name_filter.as_deref()),

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
     DescribeAclsRequest, DescribeAclsResponse,
     describe_acls_response::{AclDescription, DescribeAclsResource},
 };
-use security::acl::{Acl, Operation, PatternType, Permission, ResourceType, filter::Filter};
+use security::acl::{Acl, Operation, PatternType, Permission, ResourceType, filter::AclFilter};
 
 use crate::broker::Broker;
 
@@ -20,14 +20,14 @@ pub(crate) fn handle(
 ) -> DescribeAclsResponse {
     let allowed = ctx.access.cluster(Operation::DESCRIBE).map_err(Error::from);
     let allowed = allowed
-        .and_then(|()| if ctx.access.is_guarded() { Ok(()) } else { Err(Error::NoAuthorizer) });
+        .and_then(|()| if ctx.access.has_authorizer() { Ok(()) } else { Err(Error::NoAuthorizer) });
     if let Err(err) = allowed {
         return DescribeAclsResponse::default()
             .with_error_code(err.code().code())
             .with_error_message(err.message_or_default().map(Into::into));
     }
     let text = |text: Option<&str>| text.map(str::to_owned);
-    let filter = Filter {
+    let filter = AclFilter {
         resource_type: ResourceType(req.resource_type_filter),
         pattern_type: PatternType(req.pattern_type_filter),
         name: text(req.resource_name_filter.as_deref()),
@@ -38,7 +38,7 @@ pub(crate) fn handle(
     };
     let image = broker.image();
     let mut resources: BTreeMap<_, Vec<&Arc<Acl>>> = BTreeMap::new();
-    for acl in image.acls.iter().filter(|acl| filter.finds(acl)) {
+    for acl in image.acls.iter().filter(|acl| filter.matches(acl)) {
         let resource = (acl.resource_type, acl.pattern_type, &acl.name);
         resources.entry(resource).or_default().push(acl);
     }

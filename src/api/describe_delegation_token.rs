@@ -53,7 +53,7 @@ fn is_seen(ctx: &Context, token: &DelegationTokenRecord) -> bool {
     is_of(token, ctx.principal.as_str())
         || ctx.access.sees_token(&token.token_id)
         || Principal::parse(&token.owner)
-            .is_some_and(|owner| ctx.access.may_of_user(Operation::DESCRIBE_TOKENS, &owner))
+            .is_some_and(|owner| ctx.access.allows_on_user(Operation::DESCRIBE_TOKENS, &owner))
 }
 
 fn row(

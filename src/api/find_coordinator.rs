@@ -19,7 +19,7 @@ use protocol::{
     error::{self, ErrorCode},
     topic_name,
 };
-use security::acl::{Operation, access::Forbidden};
+use security::acl::{Operation, access::NotAuthorized};
 
 use crate::broker::Broker;
 
@@ -107,7 +107,7 @@ fn find(broker: &Arc<Broker>, ctx: &Context, key_type: i8, key: StrBytes) -> Coo
     }
 }
 
-fn check(ctx: &Context, key_type: i8, key: &str) -> Result<(), Forbidden> {
+fn check(ctx: &Context, key_type: i8, key: &str) -> Result<(), NotAuthorized> {
     match key_type {
         GROUP => ctx.access.group(Operation::DESCRIBE, key),
         TRANSACTION => ctx.access.transactional_id(Operation::DESCRIBE, key),

@@ -20,12 +20,12 @@ use protocol::error::ErrorCode;
 use replication::partition::{
     AppendedBatch, Partition, group_commit::GroupCommit, marker::TxnMarker,
 };
-use security::acl::{Operation, access::Forbidden};
+use security::acl::{Operation, access::NotAuthorized};
 
 use super::common::merge::merged;
 use crate::broker::Broker;
 
-const CLUSTER: Forbidden = Forbidden(ErrorCode::ClusterAuthorizationFailed);
+const CLUSTER: NotAuthorized = NotAuthorized(ErrorCode::ClusterAuthorizationFailed);
 
 /// One topic of the request, from its append to its response.
 struct MarkerWrite {

@@ -10,9 +10,9 @@ use controller::decisions::tokens;
 use security::{
     principal::Principal,
     sasl::{
-        Mechanism,
+        SaslMechanism,
         client::SaslCredentials as OwnCredentials,
-        scram::{self, Credential},
+        scram::{self, ScramCredential},
     },
     token,
 };
@@ -51,7 +51,7 @@ impl Identity {
 /// The source of SCRAM accounts and delegation tokens.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Accounts<'a> {
-    Metadata(&'a ClusterImage, Option<&'a token::Key>),
+    Metadata(&'a ClusterImage, Option<&'a token::DelegationTokenKey>),
     /// The node has no metadata yet. Other controllers meanwhile authenticate with the account that this node uses itself.
     Own(Option<&'a OwnCredentials>),
 }
@@ -63,7 +63,7 @@ impl RequiredAccount {
 
     fn exists(&self, image: &ClusterImage, has_token: impl FnOnce(&str) -> bool) -> bool {
         match self {
-            Self::Scram(user) => scram::Hash::ALL.iter().any(|hash| {
+            Self::Scram(user) => scram::ScramHash::ALL.iter().any(|hash| {
                 image.credentials().contains_key(&(user.name().to_owned(), hash.code()))
             }),
             Self::TokenOwner(owner) => has_token(owner.as_str()),
@@ -73,15 +73,15 @@ impl RequiredAccount {
 
 impl<'a> Accounts<'a> {
     /// The account with which this node authenticates at a listener like `sasl`.
-    pub(crate) fn own(sasl: &'a Sasl, mechanism: Option<Mechanism>) -> Self {
+    pub(crate) fn own(sasl: &'a Sasl, mechanism: Option<SaslMechanism>) -> Self {
         Self::Own(mechanism.and_then(|it| sasl.mechanisms.get(&it)?.own.as_ref()))
     }
 
-    pub(crate) fn find(&self, hash: scram::Hash, user: &str) -> Option<Credential> {
+    pub(crate) fn find(&self, hash: scram::ScramHash, user: &str) -> Option<ScramCredential> {
         match self {
             Self::Metadata(image, _) => {
                 let record = image.credentials().get(&(user.to_owned(), hash.code()))?;
-                Some(Credential {
+                Some(ScramCredential {
                     salt: record.salt.to_vec(),
                     stored_key: record.stored_key.to_vec(),
                     server_key: record.server_key.to_vec(),
@@ -91,7 +91,7 @@ impl<'a> Accounts<'a> {
             Self::Own(Some(OwnCredentials::Scram { hash: own, user: known, password, .. }))
                 if (*own, known.as_str()) == (hash, user) =>
             {
-                Some(Credential::salted_by_name(hash, user, Some(password)))
+                Some(ScramCredential::salted_by_name(hash, user, Some(password)))
             }
             Self::Own(_) => None,
         }
@@ -100,16 +100,16 @@ impl<'a> Accounts<'a> {
     /// Returns the identity and the credential of a token that has not expired. Its password is derived, and need not be stored.
     pub(crate) fn token(
         &self,
-        hash: scram::Hash,
+        hash: scram::ScramHash,
         id: &str,
         now_ms: i64,
-    ) -> Option<(Identity, Credential)> {
+    ) -> Option<(Identity, ScramCredential)> {
         let (identity, key) = self.token_owner(id, now_ms)?;
         Some((identity, key.credential(hash, id)))
     }
 
     /// Returns the owner of a token that has not expired, and the key from which its password is derived.
-    pub(crate) fn token_owner(&self, id: &str, now_ms: i64) -> Option<(Identity, &token::Key)> {
+    pub(crate) fn token_owner(&self, id: &str, now_ms: i64) -> Option<(Identity, &token::DelegationTokenKey)> {
         let Self::Metadata(image, Some(key)) = self else {
             return None;
         };
@@ -127,9 +127,9 @@ impl<'a> Accounts<'a> {
 
     /// Returns a made-up credential for a user who does not exist. Its salt is the same on all brokers, and does not change with the
     /// accounts.
-    pub(crate) fn decoy(&self, hash: scram::Hash, user: &str) -> Credential {
+    pub(crate) fn decoy(&self, hash: scram::ScramHash, user: &str) -> ScramCredential {
         let Self::Metadata(image, _) = self else {
-            return Credential::salted_by_name(hash, user, None);
+            return ScramCredential::salted_by_name(hash, user, None);
         };
         // Many clusters have the id from an example. The id of a directory is random, and no client learns it before it has authenticated.
         let first_broker = image.brokers.values().next();
@@ -139,7 +139,7 @@ impl<'a> Accounts<'a> {
         let usual = accounts.find(|((_, code), _)| *code == hash.code());
         let iterations = usual.and_then(|(_, account)| u32::try_from(account.iterations).ok());
         let iterations = iterations.unwrap_or(*scram::ITERATIONS.start());
-        Credential::decoy(hash, user, secret.as_bytes(), iterations)
+        ScramCredential::decoy(hash, user, secret.as_bytes(), iterations)
     }
 }
 

@@ -6,14 +6,14 @@ use coordinator::group::request::TypedRequest;
 use host::request::{Context, Error};
 use protocol::error::ErrorCode;
 use replication::partition::Partition;
-use security::acl::{Operation, access::Forbidden};
+use security::acl::{Operation, access::NotAuthorized};
 use tracing::warn;
 
 use super::Broker;
 
 impl Broker {
     /// Authorizes a request of another node. A refusal is logged here with its remedy, because the other node can only retry.
-    pub(crate) fn admit_node(&self, ctx: &Context) -> Result<(), Forbidden> {
+    pub(crate) fn admit_node(&self, ctx: &Context) -> Result<(), NotAuthorized> {
         let allowed = ctx.access.cluster(Operation::CLUSTER_ACTION);
         if allowed.is_err() && self.should_log(ctx.peer, "no CLUSTER_ACTION") {
             let peer = ctx.peer;

@@ -37,7 +37,7 @@ use protocol::{
     request::{self, DecodedRequest, RequestBody, RequestHeader},
     response,
 };
-use security::sasl::Mechanism;
+use security::sasl::SaslMechanism;
 pub(super) use session::{AuthenticationStep, SaslSession};
 use tokio::io::AsyncReadExt;
 
@@ -70,7 +70,7 @@ pub(super) enum AuthenticationError {
     /// The client has violated the protocol or timed out.
     Protocol(String),
     /// The broker has refused the client. The mechanism is `None` if the client has not chosen one that the listener offers.
-    Refused(Option<Mechanism>, String),
+    Refused(Option<SaslMechanism>, String),
 }
 
 impl From<io::Error> for AuthenticationError {
@@ -292,14 +292,14 @@ fn handshake_response(code: Option<ErrorCode>, sasl: Option<&Sasl>) -> SaslHands
 }
 
 /// The result of a finished exchange: the user, or the mechanism and the reason for the refusal.
-type ExchangeResult = Result<AuthenticatedUser, (Mechanism, String)>;
+type ExchangeResult = Result<AuthenticatedUser, (SaslMechanism, String)>;
 
 /// Builds the SaslAuthenticate response, and also returns the result if the exchange has finished. On an error, the caller closes the
 /// connection without a response.
 fn authenticate_response(
     outcome: ExchangeOutcome,
     now_ms: i64,
-) -> Result<(SaslAuthenticateResponse, Option<ExchangeResult>), (Mechanism, String)> {
+) -> Result<(SaslAuthenticateResponse, Option<ExchangeResult>), (SaslMechanism, String)> {
     let response = SaslAuthenticateResponse::default();
     Ok(match outcome {
         ExchangeOutcome::Continue(message) => (response.with_auth_bytes(message.into()), None),

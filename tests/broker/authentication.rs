@@ -19,9 +19,9 @@ use kafka_protocol::messages::{
     metadata_request::MetadataRequestTopic,
 };
 use security::sasl::{
-    Mechanism, Secret,
-    client::{SaslCredentials, Step},
-    scram::Hash,
+    SaslMechanism, Secret,
+    client::{SaslCredentials, SaslClientStep},
+    scram::ScramHash,
 };
 
 use crate::common::{
@@ -82,7 +82,7 @@ fn log_in(client: &mut Client, login: &SaslCredentials) -> Result<(), (i16, Stri
     assert_eq!(chosen.error_code, 0, "{chosen:?}");
     let mut step = Some(begin(login));
     let mut count = 0;
-    while let Some(Step { message, next }) = step {
+    while let Some(SaslClientStep { message, next }) = step {
         count += 1;
         let answer = authenticate(client, message);
         if answer.error_code != 0 {
@@ -94,7 +94,7 @@ fn log_in(client: &mut Client, login: &SaslCredentials) -> Result<(), (i16, Stri
     Ok(())
 }
 
-fn begin(login: &SaslCredentials) -> Step {
+fn begin(login: &SaslCredentials) -> SaslClientStep {
     login.begin("localhost", now()).expect("a message")
 }
 
@@ -104,7 +104,7 @@ fn now() -> i64 {
 }
 
 fn login(mechanism: &str, user: &str, password: &str) -> SaslCredentials {
-    let mechanism = Mechanism::parse(mechanism).expect("a mechanism");
+    let mechanism = SaslMechanism::parse(mechanism).expect("a mechanism");
     SaslCredentials::new(mechanism, user, &Secret::new(password)).expect("one with passwords")
 }
 
@@ -113,7 +113,7 @@ fn is_served(client: &mut Client) {
     assert_eq!(metadata.brokers.len(), 1);
 }
 
-fn set_password(hash: Hash, user: &str, password: &str) -> ScramCredentialUpsertion {
+fn set_password(hash: ScramHash, user: &str, password: &str) -> ScramCredentialUpsertion {
     let salted = hash.salted_password(&Secret::new(password), b"salt", 4096);
     ScramCredentialUpsertion::default()
         .with_name(user.to_owned().into())
@@ -283,7 +283,7 @@ fn the_salt_of_an_unknown_user_depends_on_the_cluster_and_not_on_its_accounts() 
 }
 
 fn create_account(broker: &TestBroker, user: &str, password: &str) {
-    let account = vec![set_password(Hash::Sha256, user, password)];
+    let account = vec![set_password(ScramHash::Sha256, user, password)];
     let request = AlterUserScramCredentialsRequest::default().with_upsertions(account);
     assert_eq!(broker.client().call(0, &request).results[0].error_code, 0);
 }
@@ -323,8 +323,8 @@ fn scram_users_log_in_until_they_are_deleted_and_unknown_ones_are_not_told_from_
     let altered = admin.call(
         0,
         &AlterUserScramCredentialsRequest::default().with_upsertions(vec![
-            set_password(Hash::Sha256, "alice", "geheim"),
-            set_password(Hash::Sha512, "bob", "auch"),
+            set_password(ScramHash::Sha256, "alice", "geheim"),
+            set_password(ScramHash::Sha512, "bob", "auch"),
         ]),
     );
     assert!(altered.results.iter().all(|it| it.error_code == 0), "{altered:?}");
@@ -385,7 +385,7 @@ fn a_removed_account_loses_its_connections_and_tokens_and_a_changed_password_doe
         .with_max_lifetime_ms(-1);
     let token = alice.call(3, &wanted);
     let by_token = SaslCredentials::Scram {
-        hash: Hash::Sha256,
+        hash: ScramHash::Sha256,
         user: token.token_id.to_string(),
         password: Secret::new(security::token::to_text(&token.hmac)),
         by_token: true,
@@ -529,7 +529,7 @@ fn a_delegation_token_is_a_password_that_its_owner_can_end() {
         by_token: true,
     };
     let mut program = client(&broker);
-    log_in(&mut program, &by_token(Hash::Sha512)).expect("a login by token");
+    log_in(&mut program, &by_token(ScramHash::Sha512)).expect("a login by token");
     is_served(&mut program);
     // Else one token could make others for ever. Nobody who has not said who it is gets one either.
     let listed = DescribeDelegationTokenRequest::default().with_owners(None);
@@ -548,7 +548,7 @@ fn a_delegation_token_is_a_password_that_its_owner_can_end() {
         .with_expiry_time_period_ms(-1);
     assert_eq!(alice.call(2, &ended).error_code, 0);
     assert_eq!(alice.call(2, &ended).error_code, TOKEN_NOT_FOUND);
-    assert!(log_in(&mut client(&broker), &by_token(Hash::Sha256)).is_err());
+    assert!(log_in(&mut client(&broker), &by_token(ScramHash::Sha256)).is_err());
 }
 
 #[test]

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
     CreateDelegationTokenRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 use network::stream::Stream;
-use security::{sasl::oauthbearer::Message, tls};
+use security::{sasl::oauthbearer::BearerMessage, tls};
 use serde_json::{Value, json};
 use tokio::{io::AsyncReadExt, net::TcpListener};
 
@@ -78,7 +78,7 @@ struct Provider {
 }
 
 impl Provider {
-    fn start(answer: &[u8], tls: Option<tls::Server>) -> Self {
+    fn start(answer: &[u8], tls: Option<tls::TlsServer>) -> Self {
         Self::serve("/keys?a=b", answer, tls, |request| {
             assert!(request.starts_with("GET /keys?a=b HTTP/1.1\r\n"), "{request}");
             None
@@ -89,7 +89,7 @@ impl Provider {
     fn serve(
         path: &str,
         answer: &[u8],
-        tls: Option<tls::Server>,
+        tls: Option<tls::TlsServer>,
         special: impl Fn(&str) -> Option<Vec<u8>> + Send + 'static,
     ) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -180,7 +180,7 @@ fn log_in(broker: &TestBroker, token: &str) -> Result<String, String> {
     let chosen = SaslHandshakeRequest::default().with_mechanism("OAUTHBEARER".into());
     assert_eq!(client.call(1, &chosen).error_code, 0);
     let say = |bytes: Vec<u8>| SaslAuthenticateRequest::default().with_auth_bytes(bytes.into());
-    let answer = client.call(2, &say(Message::new(token).to_bytes()));
+    let answer = client.call(2, &say(BearerMessage::new(token).to_bytes()));
     assert_eq!(answer.error_code, 0, "{answer:?}");
     if !answer.auth_bytes.is_empty() {
         assert_eq!(&*answer.auth_bytes, INVALID.as_bytes());
@@ -354,10 +354,10 @@ fn keys_are_read_from_a_file_too() {
 fn an_encrypted_issuer_must_be_one_that_the_login_module_trusts() {
     let store =
         |name: &str| format!("{}/crates/security/tests/stores/{name}", env!("CARGO_MANIFEST_DIR"));
-    let settings = tls::Settings::read(|key| {
+    let settings = tls::TlsSettings::read(|key| {
         (key == "ssl.keystore.location").then(|| store("server-all.pem"))
     });
-    let server = settings.and_then(tls::Server::open).expect("stores");
+    let server = settings.and_then(tls::TlsServer::open).expect("stores");
     let signer = Signer::new("k1");
     let provider = Provider::start(&page(&signer.keys()), Some(server));
     for (truststore, is_trusted) in [("ca.pem", true), ("stranger.pem", false)] {

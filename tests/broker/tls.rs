@@ -16,7 +16,7 @@ use network::{
     stream::{ConnectionSecurity, Stream},
 };
 use security::{
-    sasl::{Mechanism, Secret, client::SaslCredentials},
+    sasl::{SaslMechanism, Secret, client::SaslCredentials},
     tls,
 };
 use tempfile::TempDir;
@@ -312,7 +312,7 @@ fn a_login_goes_through_an_encrypted_connection() {
     ]);
     let address = address(&broker, "SAFE").to_string();
     for (password, enters) in [("geheim", true), ("wrong", false)] {
-        let login = SaslCredentials::new(Mechanism::Plain, "alice", &Secret::new(password));
+        let login = SaslCredentials::new(SaslMechanism::Plain, "alice", &Secret::new(password));
         let security = ConnectionSecurity {
             credentials: login.map(Arc::new),
             tls: Some(Arc::new(client(&[]))),
@@ -415,12 +415,12 @@ fn connect(
 }
 
 /// One that trusts the stores' authority, unless the settings say otherwise.
-fn client(settings: &[(&str, String)]) -> tls::Client {
+fn client(settings: &[(&str, String)]) -> tls::TlsClient {
     let value = |key| match settings.iter().find(|(name, _)| *name == key) {
         Some((_, value)) => Some(value.clone()),
         None => (key == "ssl.truststore.location").then(|| store("ca.pem")),
     };
-    let client = tls::Settings::read(value).and_then(tls::Client::open);
+    let client = tls::TlsSettings::read(value).and_then(tls::TlsClient::open);
     client.expect("stores")
 }
 

@@ -1,11 +1,11 @@
 //! Conversions between ACLs and their metadata records.
 
 use protocol::records::metadata::AccessControlEntryRecord;
-use security::acl::{Acl, Parts};
+use security::acl::{Acl, AclFields};
 use uuid::Uuid;
 
 pub(crate) fn entry(record: &AccessControlEntryRecord) -> Acl {
-    Acl::new(&Parts {
+    Acl::new(&AclFields {
         resource_type: record.resource_type,
         pattern_type: record.pattern_type,
         name: &record.resource_name,

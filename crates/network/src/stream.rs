@@ -43,7 +43,7 @@ pub enum Stream {
 #[derive(Debug, Clone, Default)]
 pub struct ConnectionSecurity {
     /// `None` if connections are not encrypted.
-    pub tls: Option<Arc<tls::Client>>,
+    pub tls: Option<Arc<tls::TlsClient>>,
     /// `None` if connections do not authenticate by SASL.
     pub credentials: Option<Arc<SaslCredentials>>,
 }
@@ -138,7 +138,7 @@ impl Stream {
     }
 
     /// Does the server's side of a TLS handshake. It fails if the client does not finish within the time limit.
-    pub async fn accept(socket: TcpStream, tls: &tls::Server) -> Result<Self, ConnectError> {
+    pub async fn accept(socket: TcpStream, tls: &tls::TlsServer) -> Result<Self, ConnectError> {
         // The future is boxed because the state of a handshake is large, and is needed only at the start of a connection.
         Box::pin(accept::accept(socket, tls)).await
     }

@@ -41,10 +41,10 @@ use hyper::http;
 use network::task;
 use protocol::{api::ApiKey, error::ErrorCode, schema_validation::Validation};
 use registry::{
-    framing::Part,
-    rest::{self, Decision, Operation, Request, Resource, Server},
-    source::Invalid,
-    state::State,
+    framing::RecordPart,
+    rest::{self, RestDecision, RestOperation, RestRequest, RestResource, ServerInfo},
+    source::InvalidInput,
+    state::RegistryState,
     validation::subjects,
 };
 use security::{
@@ -95,7 +95,7 @@ pub struct SchemaRegistry {
 /// The state after a part of the committed log.
 #[derive(Clone, Default)]
 pub struct RegistrySnapshot {
-    state: State,
+    state: RegistryState,
     /// The id of the registry's topic, or nil while it does not exist.
     topic_id: Uuid,
     next_offset: i64,
@@ -105,7 +105,7 @@ pub struct RegistrySnapshot {
 pub struct RegistryCall {
     /// The original request, for forwarding to the leader.
     http: http::Request<Bytes>,
-    request: Request,
+    request: RestRequest,
     principal: Principal,
     host: IpAddr,
 }
@@ -172,7 +172,7 @@ impl SchemaRegistry {
 
     /// Returns the topics whose validation would use a schema that cannot check any payload, each with the reason. The registry never
     /// blocks a topic's creation: if it cannot be read the last known state decides, and if it is busy the result is empty.
-    pub async fn uncheckable(&self, topics: Vec<(String, Validation)>) -> Vec<(String, Invalid)> {
+    pub async fn uncheckable(&self, topics: Vec<(String, Validation)>) -> Vec<(String, InvalidInput)> {
         let snapshot = self.catch_up().await;
         let snapshot = snapshot.unwrap_or_else(|_| self.snapshot.load_full());
         let faults = blocking(&self.proposing, move || subjects::uncheckable(&snapshot, topics));
@@ -202,9 +202,9 @@ impl SchemaRegistry {
 }
 
 impl Deref for RegistrySnapshot {
-    type Target = State;
+    type Target = RegistryState;
 
-    fn deref(&self) -> &State {
+    fn deref(&self) -> &RegistryState {
         &self.state
     }
 }
@@ -216,10 +216,10 @@ impl RegistryCall {
         principal: Principal,
         host: IpAddr,
     ) -> Result<Self, rest::Error> {
-        Ok(Self { request: Request::parse(&http)?, http, principal, host })
+        Ok(Self { request: RestRequest::parse(&http)?, http, principal, host })
     }
 
-    pub fn subject(&self, state: &State) -> Option<String> {
+    pub fn subject(&self, state: &RegistryState) -> Option<String> {
         self.request.subject(state).map(str::to_owned)
     }
 
@@ -241,17 +241,17 @@ impl RegistryPermissions {
     }
 }
 
-impl rest::Authorizer for RegistryPermissions {
-    fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
+impl rest::RestAuthorizer for RegistryPermissions {
+    fn allows(&self, operation: RestOperation, resource: RestResource<'_>) -> bool {
         let operation = match operation {
-            Operation::Describe => acl::Operation::DESCRIBE,
-            Operation::Write => acl::Operation::WRITE,
-            Operation::Delete => acl::Operation::DELETE,
-            Operation::AlterConfigs => acl::Operation::ALTER_CONFIGS,
+            RestOperation::Describe => acl::Operation::DESCRIBE,
+            RestOperation::Write => acl::Operation::WRITE,
+            RestOperation::Delete => acl::Operation::DELETE,
+            RestOperation::AlterConfigs => acl::Operation::ALTER_CONFIGS,
         };
         match resource {
-            Resource::Topic(name) => self.access.topic(operation, name).is_ok(),
-            Resource::Cluster => self.access.cluster(operation).is_ok(),
+            RestResource::Topic(name) => self.access.topic(operation, name).is_ok(),
+            RestResource::Cluster => self.access.cluster(operation).is_ok(),
         }
     }
 
@@ -264,18 +264,18 @@ impl rest::Authorizer for RegistryPermissions {
         overrides.map_or_else(Validation::default, |it| self.config.schema_validation(it))
     }
 
-    fn is_contract(&self, topic: &str, part: Part) -> bool {
+    fn is_contract(&self, topic: &str, part: RecordPart) -> bool {
         is_contract(&self.config, &self.image, topic, part)
     }
 }
 
 /// Returns whether the schemas of the topic's keys or values are a contract.
-pub fn is_contract(config: &Config, image: &ClusterImage, topic: &str, part: Part) -> bool {
+pub fn is_contract(config: &Config, image: &ClusterImage, topic: &str, part: RecordPart) -> bool {
     image.config(ResourceKind::Topic, topic).is_some_and(|overrides| {
         let [key, value] = config.schema_contracts(overrides);
         match part {
-            Part::Key => key,
-            Part::Value => value,
+            RecordPart::Key => key,
+            RecordPart::Value => value,
         }
     })
 }
@@ -285,7 +285,7 @@ async fn decide(
     call: &Arc<RegistryCall>,
     snapshot: &Arc<RegistrySnapshot>,
     thread: &Arc<Semaphore>,
-) -> Result<Decision, rest::Error> {
+) -> Result<RestDecision, rest::Error> {
     let server = server(host);
     let permissions = call.permissions(host);
     let call = Arc::clone(call);
@@ -309,12 +309,12 @@ async fn blocking<T: Send + 'static>(
     done.await.map_err(failed)
 }
 
-fn server(host: &Host) -> Server {
+fn server(host: &Host) -> ServerInfo {
     let config = &host.fixed_config().registry;
     // Only the leader's limit counts, and it has a replica.
     let replica = host.partition(&config.topic, 0);
     let batch_size_max = replica.map_or(usize::MAX, |it| it.max_message_bytes());
-    Server {
+    ServerInfo {
         cluster_id: host.image().cluster_id.to_string(),
         version: Build::current().version.to_owned(),
         commit_id: Build::current().commit.to_owned(),

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use hyper::http;
 use registry::{
     framing::SchemaId,
-    rest::{Request, Server},
-    schema::Schema,
-    source::Invalid,
+    rest::{RestRequest, ServerInfo},
+    schema::ParsedSchema,
+    source::InvalidInput,
 };
 use security::acl::access::RequestAccess;
 
@@ -20,14 +20,14 @@ use super::{RegistryPermissions, SchemaRegistry, RegistrySnapshot, server};
 /// One user's view of the registry, as far as this broker has read it.
 pub struct ReadableSchemas {
     snapshot: Arc<RegistrySnapshot>,
-    server: Server,
+    server: ServerInfo,
     permissions: RegistryPermissions,
 }
 
 pub enum UnreadableSchema {
     Unknown,
     Forbidden,
-    Invalid(Invalid),
+    Invalid(InvalidInput),
 }
 
 impl ReadableSchemas {
@@ -41,7 +41,7 @@ impl ReadableSchemas {
 
     /// Returns the schema of a key or value whose `subject` belongs to a topic that the user may read. It blocks, because it may parse the
     /// schema.
-    pub fn schema(&self, subject: &str, id: SchemaId) -> Result<Arc<Schema>, UnreadableSchema> {
+    pub fn schema(&self, subject: &str, id: SchemaId) -> Result<Arc<ParsedSchema>, UnreadableSchema> {
         let (stored, route) = match id {
             SchemaId::Id(id) => (self.snapshot.by_id(id, subject), "ids"),
             SchemaId::Guid(guid) => (self.snapshot.by_guid(guid, subject), "guids"),
@@ -57,7 +57,7 @@ impl ReadableSchemas {
 
     fn is_served(&self, target: &str) -> bool {
         let request = http::Request::get(target).body(Bytes::new()).ok();
-        let request = request.and_then(|it| Request::parse(&it).ok());
+        let request = request.and_then(|it| RestRequest::parse(&it).ok());
         let response =
             request.and_then(|it| it.known_slowly(&self.snapshot, &self.server, &self.permissions));
         response.is_some_and(|it| it.status().is_success())

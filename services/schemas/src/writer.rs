@@ -12,7 +12,7 @@ use host::{
 use hyper::Method;
 use network::clock;
 use protocol::{batch::BatchBuilder, error::ErrorCode};
-use registry::rest::{self, Decision};
+use registry::rest::{self, RestDecision};
 use replication::partition::Partition;
 use storage::producers::AppendOrigin;
 use tokio::time::{timeout, timeout_at};
@@ -24,7 +24,7 @@ use super::{RegistryCall, NOT_PERMITTED, SchemaRegistry, Response, RegistrySnaps
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A decision, and the state that it rests on.
-type SnapshotDecision = (Arc<RegistrySnapshot>, Decision);
+type SnapshotDecision = (Arc<RegistrySnapshot>, RestDecision);
 
 /// The reason why an attempt to write has no response.
 pub(super) enum RegistryWriteError {

@@ -20,7 +20,7 @@ use host::{
     request::{Context, Error, Role},
 };
 use kafka_protocol::protocol::StrBytes;
-use security::acl::{Operation, access::Forbidden};
+use security::acl::{Operation, access::NotAuthorized};
 
 use super::payload_checks::NewPayloadChecks;
 use crate::broker::Broker;
@@ -122,7 +122,7 @@ pub(crate) fn allow(
     operation: Operation,
     kind: i8,
     name: &str,
-) -> Result<(), Forbidden> {
+) -> Result<(), NotAuthorized> {
     match kind {
         TOPIC => ctx.access.topic(operation, name),
         GROUP => ctx.access.group(operation, name),

@@ -9,7 +9,7 @@ use replication::{
 };
 use security::acl::{
     Operation,
-    access::{Access, Forbidden},
+    access::{RequestAccess, NotAuthorized},
 };
 
 use super::{read_replica, replica_id_and_epoch};
@@ -102,14 +102,14 @@ pub(super) enum ReadableTopics {
     /// The sender names a replica id, and lacks that permission.
     None,
     /// The sender is a client, whose ACLs decide for each topic.
-    ByAcls(Access),
+    ByAcls(RequestAccess),
 }
 
 impl ReadableTopics {
-    pub(super) fn check(&self, topic: &str) -> Result<(), Forbidden> {
+    pub(super) fn check(&self, topic: &str) -> Result<(), NotAuthorized> {
         match self {
             Self::All => Ok(()),
-            Self::None => Err(Forbidden(ErrorCode::TopicAuthorizationFailed)),
+            Self::None => Err(NotAuthorized(ErrorCode::TopicAuthorizationFailed)),
             Self::ByAcls(access) => access.topic(Operation::READ, topic),
         }
     }

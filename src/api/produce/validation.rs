@@ -19,7 +19,7 @@ use network::run_queue::yield_if_due;
 use protocol::{
     error::ErrorCode, memory, record::RecordView, schema_validation::Validation, validate::Inspect,
 };
-use registry::validation::{Effort, Fault, Validator};
+use registry::validation::{CheckEffort, RecordFault, RecordValidator};
 use replication::{
     admission::{self, AdmittedBatch, BatchRefusal, DecompressionBudget},
     partition::{Error as PartitionError, Partition},
@@ -66,19 +66,19 @@ pub(super) enum RegistryView {
 struct ValidationPass<'a> {
     broker: &'a Broker,
     registry_view: &'a mut RegistryView,
-    effort: Effort,
+    effort: CheckEffort,
     /// The deadline of schema validation. The first batch that needs it sets it, so a request without such a batch never reads the clock.
     deadline: Option<Instant>,
 }
 
 /// The results of checking the records of one batch.
 struct SchemaCheck<'a> {
-    validator: Validator<'a>,
+    validator: RecordValidator<'a>,
     deadline: Instant,
-    effort: Effort,
+    effort: CheckEffort,
     next_index: i32,
     /// The invalid records, each with its index in the batch.
-    faults: Vec<(i32, Fault)>,
+    faults: Vec<(i32, RecordFault)>,
     /// Some records were left unchecked for lack of time.
     is_incomplete: bool,
 }
@@ -86,7 +86,7 @@ struct SchemaCheck<'a> {
 impl ResolvedRequest {
     /// Validates the batches that are cheap enough for the connection's task. Returns whether all batches are done.
     pub(super) fn validate_quickly(&mut self, broker: &Broker) -> bool {
-        self.validate(broker, Effort::Quick, |_| true)
+        self.validate(broker, CheckEffort::Quick, |_| true)
     }
 
     /// Validates the batches that [`Self::validate_quickly`] has skipped.
@@ -114,7 +114,7 @@ impl ResolvedRequest {
                 let topic = &first_partition.name().topic;
                 let _permit = registry.validating.take(topic).await;
                 block_in_place(|| {
-                    self.validate(broker, Effort::Unlimited, |partition| {
+                    self.validate(broker, CheckEffort::Unlimited, |partition| {
                         partition.name().topic == *topic
                     })
                 });
@@ -122,7 +122,7 @@ impl ResolvedRequest {
                 // `acquire` fails only on a closed semaphore, and this one is never closed.
                 let _permit = DECOMPRESSION_PERMITS.acquire().await;
                 block_in_place(|| {
-                    self.validate(broker, Effort::Unlimited, |partition| !has_schemas(partition))
+                    self.validate(broker, CheckEffort::Unlimited, |partition| !has_schemas(partition))
                 });
             }
         }
@@ -140,7 +140,7 @@ impl ResolvedRequest {
     fn validate(
         &mut self,
         broker: &Broker,
-        effort: Effort,
+        effort: CheckEffort,
         should_validate: impl Fn(&Partition) -> bool,
     ) -> bool {
         let mut decompression_budget = DecompressionBudget::default();
@@ -168,14 +168,14 @@ impl ResolvedRequest {
             }
             let records = batch.records.clone();
             let rules = partition.rules();
-            if effort == Effort::Quick && rules.compression.is_some() {
+            if effort == CheckEffort::Quick && rules.compression.is_some() {
                 recompression_start.get_or_insert_with(Instant::now);
             }
             let admit = |inspect: Option<Inspect<'_>>| match effort {
-                Effort::Quick => {
+                CheckEffort::Quick => {
                     decompression_budget.admit_inspecting(records, &rules, self.now_ms, inspect)
                 }
-                Effort::Unlimited => {
+                CheckEffort::Unlimited => {
                     Some(admission::admit_inspecting(records, &rules, self.now_ms, inspect))
                 }
             };
@@ -202,13 +202,13 @@ impl ValidationPass<'_> {
         admit: impl FnOnce(Option<Inspect<'_>>) -> Option<Result<AdmittedBatch, BatchRefusal>>,
     ) -> Option<Result<AdmittedBatch, Error>> {
         let timeout = match self.effort {
-            Effort::Quick => QUICK_PASS_TIMEOUT,
-            Effort::Unlimited => BLOCKING_PASS_TIMEOUT,
+            CheckEffort::Quick => QUICK_PASS_TIMEOUT,
+            CheckEffort::Unlimited => BLOCKING_PASS_TIMEOUT,
         };
         let now = Instant::now();
         let deadline = *self.deadline.get_or_insert(now + timeout);
         if deadline < now {
-            return (self.effort == Effort::Unlimited).then_some(Err(Error::ValidationTimedOut));
+            return (self.effort == CheckEffort::Unlimited).then_some(Err(Error::ValidationTimedOut));
         }
         let local_state = self.broker.services.registry.state();
         let state = match &*self.registry_view {
@@ -220,7 +220,7 @@ impl ValidationPass<'_> {
         let is_contract =
             |part| is_contract(self.broker.fixed_config(), &self.broker.image(), topic, part);
         let mut schema_check = SchemaCheck {
-            validator: Validator::new(state, topic, validation, self.effort)
+            validator: RecordValidator::new(state, topic, validation, self.effort)
                 .with_contracts(is_contract),
             deadline,
             effort: self.effort,
@@ -234,7 +234,7 @@ impl ValidationPass<'_> {
         };
         let SchemaCheck { faults, is_incomplete, .. } = schema_check;
 
-        if faults.iter().any(|(_, fault)| matches!(fault, Fault::Unregistered(..))) {
+        if faults.iter().any(|(_, fault)| matches!(fault, RecordFault::Unregistered(..))) {
             match *self.registry_view {
                 RegistryView::CaughtUp(_) => (),
                 RegistryView::Unavailable(code) => {
@@ -246,7 +246,7 @@ impl ValidationPass<'_> {
                 }
             }
         }
-        if is_incomplete && self.effort == Effort::Quick {
+        if is_incomplete && self.effort == CheckEffort::Quick {
             None
         } else if !faults.is_empty() {
             Some(Err(Error::SchemaViolations(faults)))
@@ -266,14 +266,14 @@ impl SchemaCheck<'_> {
             return;
         }
         let reads_clock =
-            self.effort == Effort::Unlimited || self.next_index % RECORDS_PER_CLOCK_READ == 0;
+            self.effort == CheckEffort::Unlimited || self.next_index % RECORDS_PER_CLOCK_READ == 0;
         if reads_clock && self.deadline < Instant::now() {
             self.is_incomplete = true;
             return;
         }
         match self.validator.check(record) {
             Ok(()) => (),
-            Err(Fault::Costly) => self.is_incomplete = true,
+            Err(RecordFault::Costly) => self.is_incomplete = true,
             Err(fault) => self.faults.push((index, fault)),
         }
     }

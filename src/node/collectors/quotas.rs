@@ -1,7 +1,7 @@
 //! Clients that their quotas have throttled.
 
 use host::metrics::{Scrape, list};
-use security::quotas::key::Key;
+use security::quotas::key::QuotaKey;
 
 use crate::broker::Broker;
 
@@ -21,12 +21,12 @@ pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
 }
 
 /// Apache Kafka's label.
-fn resource(key: Key) -> &'static str {
+fn resource(key: QuotaKey) -> &'static str {
     match key {
-        Key::ProducerByteRate => "Produce",
-        Key::ConsumerByteRate => "Fetch",
-        Key::RequestPercentage => "Request",
-        Key::ControllerMutationRate => "ControllerMutation",
-        Key::ConnectionCreationRate => "Connection",
+        QuotaKey::ProducerByteRate => "Produce",
+        QuotaKey::ConsumerByteRate => "Fetch",
+        QuotaKey::RequestPercentage => "Request",
+        QuotaKey::ControllerMutationRate => "ControllerMutation",
+        QuotaKey::ConnectionCreationRate => "Connection",
     }
 }

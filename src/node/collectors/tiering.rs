@@ -8,7 +8,7 @@ use network::clock;
 use replication::partition::Partition;
 use tiering::{
     id_of,
-    stats::{AllCounts, Gauges},
+    stats::{AllCounts, TieringGauges},
 };
 
 use crate::broker::Broker;
@@ -18,7 +18,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, to: &mut Scrape<'_>) {
         return;
     };
     let remote = tiering.remote_storage();
-    let mut topics: BTreeMap<Arc<str>, Vec<Gauges>> = BTreeMap::new();
+    let mut topics: BTreeMap<Arc<str>, Vec<TieringGauges>> = BTreeMap::new();
     for partition in broker.partitions().all() {
         if partition.log().settings().tiering.is_some() {
             let gauges = remote.stats().gauges(id_of(&partition));
@@ -32,7 +32,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, to: &mut Scrape<'_>) {
     for (topic, partitions) in &topics {
         scrape_series(&[("topic", topic)], remote.stats().counts(topic), partitions, to);
     }
-    let all: Vec<Gauges> = topics.into_values().flatten().collect();
+    let all: Vec<TieringGauges> = topics.into_values().flatten().collect();
     scrape_series(&[], remote.stats().counts(""), &all, to);
     to.gauge(&list::REMOTE_READS, &[], tiering.running_reads() as f64);
     to.gauge(&list::REMOTE_UNOWNED_BYTES, &[], remote.unowned_bytes() as f64);
@@ -40,7 +40,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, to: &mut Scrape<'_>) {
 }
 
 /// A partition without a limit by size has 0.
-fn scrape_retention(partition: &Partition, gauges: &Gauges, to: &mut Scrape<'_>) {
+fn scrape_retention(partition: &Partition, gauges: &TieringGauges, to: &mut Scrape<'_>) {
     let name = partition.name();
     let log = partition.log();
     let index = name.index.to_string();
@@ -58,7 +58,7 @@ fn scrape_retention(partition: &Partition, gauges: &Gauges, to: &mut Scrape<'_>)
 fn scrape_series(
     labels: &[(&str, &str)],
     counts: AllCounts,
-    partitions: &[Gauges],
+    partitions: &[TieringGauges],
     to: &mut Scrape<'_>,
 ) {
     let [copy, fetch, delete, build_state] = counts;
@@ -76,7 +76,7 @@ fn scrape_series(
     ] {
         to.counter(metric, labels, count as f64);
     }
-    let sum = |of: fn(&Gauges) -> u64| partitions.iter().map(of).sum::<u64>() as f64;
+    let sum = |of: fn(&TieringGauges) -> u64| partitions.iter().map(of).sum::<u64>() as f64;
     let oldest = partitions.iter().filter_map(|it| it.waiting_since_ms).min();
     let age_ms = oldest.map_or(0, |since| clock::now().saturating_sub(since).max(0));
     for (metric, value) in [

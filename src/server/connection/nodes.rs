@@ -11,7 +11,7 @@ use protocol::{
     api::ApiKey,
     request::{DecodedRequest, RequestBody},
 };
-use security::acl::{Operation, access::Access};
+use security::acl::{Operation, access::RequestAccess};
 use socket2::SockRef;
 
 use super::{CloseReason, Connection};
@@ -49,7 +49,7 @@ impl Connection {
         let mut ctx = self.context(api_key, version, self.client_id.clone());
         ctx.node = self.claimed_node.filter(|_| ctx.access.has_cluster(Operation::CLUSTER_ACTION));
         if ctx.node.is_some() && APIS_USED_BY_NODES.contains(&api_key) {
-            ctx.access = Access::default();
+            ctx.access = RequestAccess::default();
         }
         let looks_like_node = ctx.node.is_some() || is_follower_fetch;
         let is_exempt = looks_like_node && self.has_node_principal == Some(true);

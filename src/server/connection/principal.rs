@@ -14,7 +14,7 @@ use protocol::api::ApiKey;
 use security::{
     acl::Operation,
     principal::Principal,
-    sasl::{client::SaslCredentials, oauthbearer::Message},
+    sasl::{client::SaslCredentials, oauthbearer::BearerMessage},
 };
 use tracing::warn;
 
@@ -93,7 +93,7 @@ async fn is_own_subject(broker: &Broker, issuer: &Issuer, principal: &Principal)
         };
         tokens.prepare().await;
         let now_ms = clock::now();
-        let message = tokens.message(now_ms).ok().and_then(|it| Message::parse(&it).ok());
+        let message = tokens.message(now_ms).ok().and_then(|it| BearerMessage::parse(&it).ok());
         let claims = message.and_then(|it| issuer.validate(&it.token, now_ms).ok());
         if claims.is_some_and(|it| it.user == principal.name()) {
             return true;

@@ -15,7 +15,7 @@ use protocol::{
 };
 use security::{
     acl::{Operation, PatternType, Permission, ResourceType},
-    sasl::{Secret, oauthbearer::unsecured_token, scram::Hash},
+    sasl::{Secret, oauthbearer::unsecured_token, scram::ScramHash},
     tls,
 };
 use tokio::io::AsyncReadExt;
@@ -141,12 +141,12 @@ fn a_certificate_names_its_client() {
     let registry = broker.registry();
     let request = registry.request("PUT", "/config", r#"{"compatibility":"NONE"}"#);
     for (keystore, status) in [(None, 403), (Some(keystore), 200)] {
-        let settings = tls::Settings::read(|key| match key {
+        let settings = tls::TlsSettings::read(|key| match key {
             "ssl.truststore.location" => Some(truststore.clone()),
             "ssl.keystore.location" => keystore.clone(),
             _ => None,
         });
-        let tls = settings.and_then(tls::Client::open).expect("stores");
+        let tls = settings.and_then(tls::TlsClient::open).expect("stores");
         let security =
             ConnectionSecurity { tls: Some(Arc::new(tls)), ..ConnectionSecurity::default() };
         let mut text = String::new();
@@ -162,10 +162,10 @@ fn a_certificate_names_its_client() {
 }
 
 pub(crate) fn set_password(client: &mut Client, user: &'static str, password: &str) {
-    let salted = Hash::Sha512.salted_password(&Secret::new(password), b"salt", 4096);
+    let salted = ScramHash::Sha512.salted_password(&Secret::new(password), b"salt", 4096);
     let account = ScramCredentialUpsertion::default()
         .with_name(user.into())
-        .with_mechanism(Hash::Sha512.code())
+        .with_mechanism(ScramHash::Sha512.code())
         .with_iterations(4096)
         .with_salt(b"salt".to_vec().into())
         .with_salted_password(salted.into());

@@ -184,15 +184,15 @@ fn nodes_with_a_wrong_secret_say_so_and_do_not_flood_the_issuer() {
 }
 
 /// TLS with a certificate that `ca.pem` has issued.
-fn certified() -> tls::Server {
-    let settings = tls::Settings::read(|key| {
+fn certified() -> tls::TlsServer {
+    let settings = tls::TlsSettings::read(|key| {
         (key == "ssl.keystore.location").then(|| store("server-all.pem"))
     });
-    settings.and_then(tls::Server::open).expect("stores")
+    settings.and_then(tls::TlsServer::open).expect("stores")
 }
 
 /// Where an issuer has its keys, and where it gives tokens for [`ACCOUNT`].
-fn issuer(life_seconds: u64, tls: Option<tls::Server>) -> (Provider, Provider) {
+fn issuer(life_seconds: u64, tls: Option<tls::TlsServer>) -> (Provider, Provider) {
     let signer = Signer::new("k1");
     let keys = Provider::of(&signer);
     let refusal = b"HTTP/1.1 401 Unauthorized\r\n\r\n{\"error\":\"invalid_client\",\"error_description\":\"falsch\"}";

@@ -8,7 +8,7 @@ use std::{
 
 use protocol::{batch::Batch, records::remote_log::RemoteLogRecord};
 use storage::properties::encode_uuid;
-use tiered::{metadata::TOPIC as METADATA_TOPIC, segment::State};
+use tiered::{metadata::TOPIC as METADATA_TOPIC, segment::SegmentState};
 
 use super::{
     cluster::{Cluster, WITNESS, files_under},
@@ -146,9 +146,9 @@ impl Cluster {
             }
         }
         segments.retain(|_, (segment, state)| {
-            segment.is_finished = *state == State::CopyFinished as i8;
-            segment.is_being_deleted = *state == State::DeleteStarted as i8;
-            *state != State::DeleteFinished as i8
+            segment.is_finished = *state == SegmentState::CopyFinished as i8;
+            segment.is_being_deleted = *state == SegmentState::DeleteStarted as i8;
+            *state != SegmentState::DeleteFinished as i8
         });
         let mut segments: Vec<_> = segments.into_values().map(|it| it.0).collect();
         segments.sort_by_key(|it| it.start_offset);

@@ -11,7 +11,7 @@ use kafka_protocol::{
     protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
 };
 use protocol::{codec, error::ErrorCode, frame::FrameBuffer};
-use security::sasl::client::{SaslCredentials, Step};
+use security::sasl::client::{SaslCredentials, SaslClientStep};
 use tokio::io::AsyncReadExt;
 
 use super::{ConnectError, Stream};
@@ -66,7 +66,7 @@ pub(super) async fn authenticate(
     let first_step = first_step.map_err(|err| failure(err.to_string()))?;
     let mut step = Some(first_step.map_err(|err| refused(err.to_string()))?);
     let mut lifetime_ms = 0;
-    while let Some(Step { message, next }) = step {
+    while let Some(SaslClientStep { message, next }) = step {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
         let response = connection.call(AUTHENTICATE_VERSION, &request).await?;
         if response.error_code != 0 {

@@ -6,8 +6,8 @@ use controller::decisions::scram::credential_record;
 use protocol::records::metadata::UserScramCredentialRecord;
 use security::{
     sasl::{
-        Mechanism, Secret,
-        scram::{Credential, ITERATIONS, new_salt},
+        SaslMechanism, Secret,
+        scram::{ScramCredential, ITERATIONS, new_salt},
     },
     token::from_text,
 };
@@ -18,7 +18,7 @@ pub(super) fn user(text: &str) -> Result<UserScramCredentialRecord, String> {
     let (mechanism, fields) = text
         .split_once('=')
         .ok_or("--add-scram needs the form SCRAM-SHA-256=[name=...,password=...]")?;
-    let Some(Mechanism::Scram(hash)) = Mechanism::parse(mechanism) else {
+    let Some(SaslMechanism::Scram(hash)) = SaslMechanism::parse(mechanism) else {
         return Err(format!("The add-scram mechanism {mechanism} is not supported."));
     };
     let fields = fields.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
@@ -54,10 +54,10 @@ pub(super) fn user(text: &str) -> Result<UserScramCredentialRecord, String> {
     };
     let credential = match (password, bytes("saltedpassword")?, bytes("salt")?) {
         (Some(password), None, salt) => {
-            Credential::new(hash, &Secret::new(password), salt.unwrap_or_else(new_salt), iterations)
+            ScramCredential::new(hash, &Secret::new(password), salt.unwrap_or_else(new_salt), iterations)
         }
         (None, Some(salted), Some(salt)) => {
-            Credential::of_salted_password(hash, &salted, salt, iterations)
+            ScramCredential::of_salted_password(hash, &salted, salt, iterations)
         }
         _ => {
             return Err(

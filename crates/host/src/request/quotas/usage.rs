@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use security::quotas::key::Key;
+use security::quotas::key::QuotaKey;
 
 use super::{QuotaClient, Quotas};
 
@@ -60,7 +60,7 @@ impl QuotaUsage {
 
     /// Charges a Produce to the client's quotas. Without a response (`acks=0`), its thread time is not charged, as in Apache Kafka.
     pub fn charge_produce(self: &Arc<Self>, has_response: bool) -> Throttling {
-        let key = Key::ProducerByteRate;
+        let key = QuotaKey::ProducerByteRate;
         let for_bytes = self.quotas.charge_bytes(key, &self.client, self.size);
         let for_time = if has_response { self.charge_time() } else { Duration::ZERO };
         self.throttling(for_bytes.max(for_time))
@@ -81,7 +81,7 @@ impl QuotaUsage {
     /// Charges a response of `size` bytes whose records the client gets even if it is throttled, such as that of a ShareFetch.
     pub fn charge_sent_records(self: &Arc<Self>, size: usize) -> Throttling {
         let for_time = self.charge_time();
-        let key = Key::ConsumerByteRate;
+        let key = QuotaKey::ConsumerByteRate;
         self.throttling(for_time.max(self.quotas.charge_bytes(key, &self.client, size)))
     }
 
