@@ -118,7 +118,7 @@ pub(crate) fn check_plan(input: Input<'_>, call: &Call, model: &Model<'_>) -> Re
     if sentences.is_empty() { Ok(()) } else { Err(sentences.join(" ")) }
 }
 
-/// Whether the broker was decommissioned to the end, and no partition has come back with a replica there.
+/// Whether the broker's decommission has finished, and no undeleted partition has brought back a replica on it.
 fn has_left(image: &ClusterImage, tasks: &Tasks, id: i32) -> bool {
     let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
     matches!(tasks.decommissions.get(&id), Some(Decommission::Done(_)))
@@ -126,7 +126,7 @@ fn has_left(image: &ClusterImage, tasks: &Tasks, id: i32) -> bool {
         && !partitions.any(|it| it.replicas.contains(&id))
 }
 
-/// Returns the topic's id.
+/// Checks that the topic can have this replication factor, and returns its id.
 fn check_factor(input: Input<'_>, name: &str, factor: usize) -> Result<uuid::Uuid, String> {
     let image = input.image;
     let topic = image.topic(name).ok_or_else(|| format!("Topic '{name}' does not exist."))?;
@@ -147,6 +147,7 @@ fn check_factor(input: Input<'_>, name: &str, factor: usize) -> Result<uuid::Uui
     Ok(topic.id)
 }
 
+/// Notes an obstacle for each partition that the decommission of broker `id` would leave in fewer racks.
 fn note_lost_racks(model: &Model<'_>, id: i32, obstacles: &mut Obstacles) {
     let racks = |ids: &[i32]| {
         let brokers = ids.iter().filter_map(|id| model.position_of(*id));

@@ -19,74 +19,75 @@ use crate::{
 /// The approximate number of partitions, of all sizes, that are tried for one pair of brokers.
 const SAMPLES: usize = 128;
 
-/// A source is given up for a rack after so many of its brokers have taken nothing.
+/// A source tries no further brokers of a rack after this many of them have taken nothing from it.
 const FAILURES_PER_RACK: u8 = 4;
 
-/// The scope that is evened out.
+/// The part of the load that is evened out.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// This kind of load, and those that rank below it.
+    /// This kind of load is evened out, and so are the kinds that rank below it.
     From(Kind),
-    /// Only the leaders of topics whose replication factor is changed. They would all stay on the old replicas.
+    /// Only the leaders of topics whose replication factor changes are evened out. They would otherwise all stay on the old replicas.
     NewReplicas,
 }
 
-/// The brokers that are evened out, and what is measured of them.
+/// The brokers among which the load is evened out, and the measures of that load.
 struct Field {
     members: Vec<usize>,
     scope: Scope,
-    /// A move for one of these may not harm those before it.
-    of_replicas: Vec<Measure>,
+    /// The measures that the move of a replica changes, by rank. A move for one of them must not harm an earlier one.
+    replica_measures: Vec<Measure>,
     leaders: Measure,
 }
 
 /// Plans one pass over all goals.
 pub(crate) fn plan(model: &mut Model<'_>, scope: Scope) {
-    let field = Field::of(model, scope);
+    let pool = Field::of(model, scope);
     if let Scope::From(first) = scope
         && first.role() == Role::Replica
     {
-        field.spread_topics(model, Role::Replica);
-        for measure in field.of_replicas.iter().filter(|it| first <= it.kind) {
-            field.level(model, measure, measure.gap_to_end());
+        pool.spread_topics(model, Role::Replica);
+        for measure in pool.replica_measures.iter().filter(|it| first <= it.kind) {
+            pool.level(model, measure, measure.gap_to_end());
         }
     }
-    field.spread_topics(model, Role::PreferredLeader);
-    field.level(model, &field.leaders, field.leaders.gap_to_end());
+    pool.spread_topics(model, Role::PreferredLeader);
+    pool.level(model, &pool.leaders, pool.leaders.gap_to_end());
 }
 
-/// The kinds of load in which two brokers differ by more than the tolerance, and for which a move would help however the sizes swing.
+/// Returns the kinds of load in which two brokers differ by more than the tolerance, and for which a move would help however the sizes
+/// swing.
 pub(crate) fn uneven(model: &Model<'_>) -> Vec<Kind> {
-    let mut field = Field::of(model, Scope::From(Kind::Bytes));
-    field.of_replicas[0].has_margin = true;
-    let measures = field.of_replicas.iter().chain([&field.leaders]);
-    measures.filter(|it| !field.trial(model, it).is_empty()).map(|it| it.kind).collect()
+    let mut pool = Field::of(model, Scope::From(Kind::Bytes));
+    pool.replica_measures[0].has_margin = true;
+    let measures = pool.replica_measures.iter().chain([&pool.leaders]);
+    measures.filter(|it| !pool.trial_moves(model, it).is_empty()).map(|it| it.kind).collect()
 }
 
 /// Whether a balancing would fill a broker that has at most half of its share of everything. No swing of the load explains that.
 pub(crate) fn has_broker_to_fill(model: &Model<'_>) -> bool {
-    let field = Field::of(model, Scope::From(Kind::Bytes));
-    let measures = || field.of_replicas.iter();
+    let pool = Field::of(model, Scope::From(Kind::Bytes));
+    let measures = || pool.replica_measures.iter();
     let is_nearly_empty = |broker: &&usize| measures().all(|it| it.is_far_below(model, **broker));
     let ids: Vec<i32> =
-        field.members.iter().filter(is_nearly_empty).map(|it| model.brokers[*it].id).collect();
+        pool.members.iter().filter(is_nearly_empty).map(|it| model.brokers[*it].id).collect();
     let fills = |planned: &Move| planned.added().is_some_and(|id| ids.contains(&id));
-    !ids.is_empty() && measures().any(|it| field.trial(model, it).iter().any(fills))
+    !ids.is_empty() && measures().any(|it| pool.trial_moves(model, it).iter().any(fills))
 }
 
-/// Why the planned moves leave two brokers with numbers of replicas beyond the tolerance, if they do.
+/// Explains why the planned moves leave the replica counts of two brokers beyond the tolerance. Returns `None` if they do not.
 pub(crate) fn why_counts_differ(model: &Model<'_>) -> Option<String> {
-    let field = Field::of(model, Scope::From(Kind::Bytes));
+    let pool = Field::of(model, Scope::From(Kind::Bytes));
     let count = |broker: &usize| model.brokers[*broker].load.replicas;
-    let from = field.members.iter().copied().max_by_key(count)?;
-    let to = field.members.iter().copied().min_by_key(count)?;
-    let counts = field.of_replicas.last()?;
-    if !field.exceeds(model, counts, counts.gap_to_begin()) {
+    let from = pool.members.iter().copied().max_by_key(count)?;
+    let to = pool.members.iter().copied().min_by_key(count)?;
+    let counts = pool.replica_measures.last()?;
+    if !pool.exceeds(model, counts, counts.gap_to_begin()) {
         return None;
     }
     let is_candidate = |at: &usize| {
         let replicas = &model.partitions[*at].replicas;
-        replicas.contains(&from) && !replicas.contains(&to) && field.may_move(model, *at)
+        replicas.contains(&from) && !replicas.contains(&to) && pool.may_move(model, *at)
     };
     let candidates = Vec::from_iter((0..model.partitions.len()).filter(is_candidate));
     let source = &model.brokers[from];
@@ -101,7 +102,7 @@ pub(crate) fn why_counts_differ(model: &Model<'_>) -> Option<String> {
             target.id,
             target_bytes(100, model.settings)
         )
-    } else if !candidates.iter().any(|at| field.allows(model, Role::Replica, *at, from, to)) {
+    } else if !candidates.iter().any(|at| pool.allows(model, Role::Replica, *at, from, to)) {
         "a move would leave a partition in fewer racks, or away from sordini.leader.racks"
             .to_owned()
     } else {
@@ -127,15 +128,15 @@ impl Field {
             Some(Kind::Replicas),
         ];
         Self {
-            of_replicas: kinds.into_iter().flatten().map(measure).collect(),
+            replica_measures: kinds.into_iter().flatten().map(measure).collect(),
             leaders: measure(Kind::Leaders),
             members,
             scope,
         }
     }
 
-    /// The moves that would bring two brokers within the tolerance of one measure. The model stays as it is.
-    fn trial(&self, model: &Model<'_>, measure: &Measure) -> Vec<Move> {
+    /// Returns the moves that would bring two brokers within the tolerance of one measure. The model stays as it is.
+    fn trial_moves(&self, model: &Model<'_>, measure: &Measure) -> Vec<Move> {
         let gap = measure.gap_to_begin();
         if !self.exceeds(model, measure, gap) {
             return Vec::new();
@@ -148,12 +149,12 @@ impl Field {
     /// Gives each broker the same number of each topic's replicas or leaders, give or take one.
     fn spread_topics(&self, model: &mut Model<'_>, role: Role) {
         let (reason, total) = match role {
-            Role::Replica => (Reason::Replicas, &self.of_replicas[0]),
+            Role::Replica => (Reason::Replicas, &self.replica_measures[0]),
             Role::PreferredLeader => (Reason::Leaders, &self.leaders),
         };
         // The count of replicas ranks below the spread, and that of leaders above it.
         let guards = match role {
-            Role::Replica => &self.of_replicas[..self.of_replicas.len() - 1],
+            Role::Replica => &self.replica_measures[..self.replica_measures.len() - 1],
             Role::PreferredLeader => std::slice::from_ref(&self.leaders),
         };
         for topic in 0..model.topics.len() {
@@ -164,7 +165,7 @@ impl Field {
             let sizes = model.partitions[partitions.clone()].iter().map(|it| it.peak_bytes);
             let average = sizes.sum::<u64>() / partitions.len() as u64;
             // Partitions of average size keep the bytes in step with the counts.
-            let mut held = MovablePartitions::new(partitions, |model, at| {
+            let mut movable = MovablePartitions::new(partitions, |model, at| {
                 model.partitions[at].peak_bytes.abs_diff(average)
             });
             let level = |model: &Model<'_>, broker| {
@@ -174,7 +175,7 @@ impl Field {
                 if role == Role::Replica && 0 < average && self.is_spared(model, topic, from) {
                     return None;
                 }
-                let candidates = held.on(self, model, role, from);
+                let candidates = movable.on(self, model, role, from);
                 let is_allowed = |at| {
                     self.allows(model, role, at, from, to)
                         && guards.iter().all(|it| it.tolerates(model, at, from, to))
@@ -186,10 +187,10 @@ impl Field {
         }
     }
 
-    /// Whether `broker` is below its share of the bytes, and another of its rack that holds the topic is above. What `broker` gave away
-    /// would be copied back to it from there.
+    /// Whether `broker` is below its share of the bytes, and another of its rack that holds the topic is above. A replica that `broker`
+    /// gave away would then be copied back to it from there.
     fn is_spared(&self, model: &Model<'_>, topic: usize, broker: usize) -> bool {
-        let bytes = &self.of_replicas[0];
+        let bytes = &self.replica_measures[0];
         bytes.excess(model, broker) < 0.0
             && self.members.iter().any(|&other| {
                 model.brokers[other].rack == model.brokers[broker].rack
@@ -203,17 +204,17 @@ impl Field {
         let kind = measure.kind;
         let role = measure.kind.role();
         let guards =
-            self.of_replicas.iter().take_while(|it| role == Role::Replica && it.kind != kind);
+            self.replica_measures.iter().take_while(|it| role == Role::Replica && it.kind != kind);
         let guards: Vec<&Measure> = guards.collect();
         let order = |model: &Model<'_>, at: usize| {
             (kind.weight(&model.partitions[at]), model.partitions[at].peak_bytes)
         };
-        // An even count is not worth the copy of a giant.
-        let counted_bytes_max = self.of_replicas[0].gap_to_begin();
-        let mut held = MovablePartitions::new(0..model.partitions.len(), order);
+        // An even replica count is not worth the copy of a very large partition.
+        let counted_bytes_max = self.replica_measures[0].gap_to_begin();
+        let mut movable = MovablePartitions::new(0..model.partitions.len(), order);
         let level = |model: &Model<'_>, broker| (measure.level(model, broker), 0.0);
         self.pair_off(model, gap, level, |model, from, to| {
-            let candidates = held.on(self, model, role, from);
+            let candidates = movable.on(self, model, role, from);
             let mut spreads_worse = None;
             let mut found = None;
             for place in measure.order_of_trial(model, candidates, from, to) {
@@ -244,23 +245,23 @@ impl Field {
         });
         if kind == Kind::Leaders {
             self.pair_off(model, gap, level, |model, from, to| {
-                self.lead_by_way_of_third(model, &mut held, from, to)
+                self.move_leader_via_third_broker(model, &mut movable, from, to)
             });
         }
     }
 
     /// Moves a leadership between two brokers that share no partition which `from` leads: a third takes one leadership from `from`, and
     /// gives another to `to`.
-    fn lead_by_way_of_third<K: Ord>(
+    fn move_leader_via_third_broker<K: Ord>(
         &self,
         model: &mut Model<'_>,
-        held: &mut MovablePartitions<K, impl Fn(&Model<'_>, usize) -> K>,
+        movable: &mut MovablePartitions<K, impl Fn(&Model<'_>, usize) -> K>,
         from: usize,
         to: usize,
     ) -> Option<()> {
         let role = Role::PreferredLeader;
         let mut find = |from, to| {
-            let candidates = held.on(self, model, role, from);
+            let candidates = movable.on(self, model, role, from);
             let is_allowed = |place: &usize| self.allows(model, role, candidates[*place], from, to);
             samples(candidates.len()).find(is_allowed)
         };
@@ -269,7 +270,7 @@ impl Field {
             Some([(from, third, find(from, third)?), (third, to, find(third, to)?)])
         })?;
         for (from, to, place) in steps {
-            let at = held.on(self, model, role, from).remove(place);
+            let at = movable.on(self, model, role, from).remove(place);
             shift(model, role, at, from, to, Reason::Leaders);
         }
         Some(())
@@ -294,7 +295,7 @@ impl Field {
         };
         let mut levels: Vec<((f64, f64), usize)> =
             self.members.iter().map(|it| (level(model, *it), *it)).collect();
-        // For each source, the targets that have taken nothing. `None` when no target is left.
+        // Each source maps to the targets that have taken nothing from it, or to `None` when no target is left.
         let mut failed: BTreeMap<usize, Option<Vec<usize>>> = BTreeMap::new();
         let mut failures = vec![0; model.brokers.len()];
         levels.sort_by(by_level);
@@ -361,11 +362,11 @@ impl Field {
     }
 }
 
-/// The partitions that each broker could give away, sorted by `order`. What a broker receives waits for the next pass.
+/// The partitions that each broker could give away, sorted by `order`. A partition that a broker receives is listed only in the next pass.
 struct MovablePartitions<K, F: Fn(&Model<'_>, usize) -> K> {
     partitions: std::ops::Range<usize>,
     order: F,
-    /// By broker, and whether that list is sorted yet. Empty until the first is needed.
+    /// Each broker's partitions, and whether they are sorted yet. The lists are built when the first one is needed.
     lists: Vec<(Vec<usize>, bool)>,
 }
 
@@ -377,14 +378,14 @@ impl<K: Ord, F: Fn(&Model<'_>, usize) -> K> MovablePartitions<K, F> {
 
     fn on(
         &mut self,
-        field: &Field,
+        pool: &Field,
         model: &Model<'_>,
         role: Role,
         broker: usize,
     ) -> &mut Vec<usize> {
         if self.lists.is_empty() {
             self.lists.resize(model.brokers.len(), Default::default());
-            for at in self.partitions.clone().filter(|at| field.may_move(model, *at)) {
+            for at in self.partitions.clone().filter(|at| pool.may_move(model, *at)) {
                 for holder in model.partitions[at].holders(role) {
                     self.lists[*holder].0.push(at);
                 }
@@ -405,7 +406,7 @@ fn shift(model: &mut Model<'_>, role: Role, at: usize, from: usize, to: usize, r
     }
 }
 
-/// The places in a list of this length that are tried: the first ones, and then ever fewer.
+/// Returns the indexes that are tried in a list of this length: all of the first [`SAMPLES`], and an evenly spaced choice of the rest.
 fn samples(len: usize) -> impl Iterator<Item = usize> {
     let dense = len.min(SAMPLES);
     (0..dense).chain((dense..len).step_by(len / SAMPLES + 1))

@@ -1,4 +1,4 @@
-//! The balancer: which replicas and leaders move between brokers (pure).
+//! The balancer, which decides which replicas and leaders move between brokers (pure).
 //!
 //! ```text
 //! image, loads, settings -> plan: all moves to the end -> schedule: those that start now -> the controller decides
@@ -9,7 +9,8 @@
 //!   topic leaves nothing behind.
 //! - A plan begins from the future: reassignments in progress count as done. A broker's load is the sum over the partitions that the image
 //!   gives it, so an old report cannot make the balancer repeat a move.
-//! - The mode `continuous` acts on what lasts: on each partition's peak size, and on differences that have stayed for a quarter of an hour.
+//! - The mode `continuous` acts only on lasting load: on each partition's peak size, and on differences that have stayed for a quarter of
+//!   an hour.
 //! - The goals have an order, and no move harms an earlier goal. Each move improves its own goal, so planning ends.
 //!
 //! | goal | runs | file |
@@ -38,7 +39,7 @@ mod state;
 
 pub use self::{
     checks::check_leader_racks,
-    moves::{Key, Move, Reason},
+    moves::{Move, Reason},
     schedule::Actions,
     settings::{LEADER_RACKS, Mode, Settings, TopicPattern},
     state::{Balancer, Input, Round},

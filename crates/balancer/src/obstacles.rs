@@ -1,12 +1,13 @@
-//! Why a goal is not reached, in sentences for the operator.
+//! The reasons why goals are not reached, in sentences for the operator.
 
 use std::{collections::BTreeMap, fmt};
 
 use crate::status::BrokerState;
 
-/// A sentence names so many partitions.
+/// The largest number of partitions that a sentence names.
 const NAMED_MAX: usize = 5;
 
+/// An aim of the balancer that an obstacle can block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Goal {
     Factor(usize),
@@ -21,6 +22,7 @@ pub(crate) enum Goal {
     Moves,
 }
 
+/// The reason why a goal is blocked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cause {
     TooFewBrokers,
@@ -38,6 +40,7 @@ pub(crate) enum Cause {
     NoProgress,
 }
 
+/// The blocked goals of a plan, with their causes and the partitions that are affected.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Obstacles(BTreeMap<(Goal, Cause), Partitions>);
 

@@ -9,24 +9,26 @@ use crate::{
     status::BrokerState,
 };
 
-/// A pass can make room for an earlier goal, so passes repeat until one plans nothing. That takes a few. This bounds what rounding could do.
+/// A pass can make room for an earlier goal, so passes repeat until one plans nothing. That takes a few. This limit only guards against an
+/// endless loop from rounding errors.
 const PASSES_MAX: usize = 100;
 
 /// Whether the load is evened out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Balancing {
     No,
-    /// Only if a broker is nearly empty, or if a difference beyond the tolerance has lasted.
+    /// The load is evened out only if a broker is nearly empty, or if a difference beyond the tolerance has lasted.
     IfDue,
-    /// This kind of load, and those that rank below it.
+    /// This kind of load is evened out, and so are the kinds that rank below it.
     From(Kind),
 }
 
+/// The findings of a plan about uneven load. Its moves are in the model.
 #[derive(Default)]
 pub(crate) struct Outcome {
     /// The first kind of load that is evened out, or will be when the brokers are back.
     pub(crate) balanced: Option<Kind>,
-    /// With [`Balancing::IfDue`]: the kinds that are uneven.
+    /// The kinds of load that are uneven. They are only determined for [`Balancing::IfDue`].
     pub(crate) uneven: Vec<Kind>,
 }
 
@@ -79,7 +81,7 @@ pub(crate) fn plan(
     outcome
 }
 
-/// The load is not evened out while a broker is away that will probably return, so a rolling restart moves nothing.
+/// Returns an obstacle if a broker is away that will probably return. No load is evened out then, so a rolling restart moves nothing.
 fn awaited_broker(model: &Model<'_>) -> Option<Cause> {
     let awaited = model.brokers.iter().find(|it| match it.state {
         BrokerState::Offline => !it.is_decommissioned && 0 < it.present.replicas,

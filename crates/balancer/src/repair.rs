@@ -10,7 +10,7 @@ use crate::{
     status::BrokerState,
 };
 
-/// Removes the surplus replicas of topics whose replication factor is lowered. All others must be in sync.
+/// Removes the surplus replicas of topics whose replication factor is lowered. The replicas that stay must be in sync.
 pub(crate) fn lower_factors(model: &mut Model<'_>) {
     for at in 0..model.partitions.len() {
         let Some(factor) =
@@ -41,6 +41,7 @@ pub(crate) fn lower_factors(model: &mut Model<'_>) {
     }
 }
 
+/// Adds the missing replicas of topics whose replication factor is raised.
 pub(crate) fn raise_factors(model: &mut Model<'_>) {
     let lacks = |model: &Model<'_>, at: usize| {
         model.topic_of(at).factor.filter(|it| model.partitions[at].replicas.len() < *it)
@@ -58,6 +59,7 @@ pub(crate) fn raise_factors(model: &mut Model<'_>) {
     }
 }
 
+/// Moves all replicas off the decommissioned brokers.
 pub(crate) fn empty_decommissioned(model: &mut Model<'_>) {
     for from in 0..model.brokers.len() {
         if !model.brokers[from].is_decommissioned {
@@ -80,7 +82,7 @@ pub(crate) fn empty_decommissioned(model: &mut Model<'_>) {
     }
 }
 
-/// A missing replica is worse than a shared rack, so any target will do.
+/// Replaces the replicas on dead brokers. A missing replica is worse than a shared rack, so any target will do.
 pub(crate) fn replace_dead(model: &mut Model<'_>) {
     let members = || model.brokers.iter().filter(|it| !it.is_down() || 0 < it.present.replicas);
     let are_too_many = members().count() < 3 * members().filter(|it| it.is_down()).count();
@@ -107,6 +109,7 @@ pub(crate) fn replace_dead(model: &mut Model<'_>) {
     }
 }
 
+/// Moves replicas that share a rack to racks with fewer replicas of their partition.
 pub(crate) fn spread_over_racks(model: &mut Model<'_>) {
     if let Some(id) = model.rackless_id {
         return model.obstacles.note(Goal::Racks, Cause::NoRack(id));
@@ -142,6 +145,7 @@ pub(crate) fn spread_over_racks(model: &mut Model<'_>) {
     }
 }
 
+/// Moves replicas off the brokers whose disks are above `sordini.balancer.disk.max.percent`.
 pub(crate) fn relieve_disks(model: &mut Model<'_>) {
     for from in 0..model.brokers.len() {
         let excess = |model: &Model<'_>| {
@@ -261,7 +265,8 @@ fn copy_to_leader_rack(model: &mut Model<'_>, at: usize) {
     model.block(Goal::LeaderRacks, cause, at);
 }
 
-/// A target in a rack with as few other replicas as any broker could offer. The move waits for such a broker, and takes no worse rack.
+/// Returns a target in a rack with as few other replicas as any broker could offer. The move waits for such a broker, and takes no worse
+/// rack.
 fn target_in_best_rack(model: &Model<'_>, at: usize, from: Option<usize>) -> Result<usize, Cause> {
     let replicas = &model.partitions[at].replicas;
     let possible = || {
@@ -303,7 +308,7 @@ fn best_target(
     })
 }
 
-/// Whether the balancer can start a move of the partition, now or after its own.
+/// Checks that the balancer can start a move of the partition, now or when its current move has ended.
 fn check_idle(model: &Model<'_>, at: usize) -> Result<(), Cause> {
     match &model.partitions[at] {
         partition if !partition.info.has_leader() => Err(Cause::NoLeader),
@@ -316,7 +321,7 @@ fn replicas_on(model: &Model<'_>, broker: usize) -> Vec<usize> {
     largest_first(model, |at| model.partitions[at].replicas.contains(&broker))
 }
 
-/// Large partitions are placed while there is most room.
+/// Returns the partitions that `is_meant` accepts, largest first, so that large ones are placed while there is most room.
 fn largest_first(model: &Model<'_>, is_meant: impl Fn(usize) -> bool) -> Vec<usize> {
     let mut meant: Vec<usize> = (0..model.partitions.len()).filter(|at| is_meant(*at)).collect();
     meant.sort_by_key(|at| Reverse(model.partitions[*at].size_bytes));

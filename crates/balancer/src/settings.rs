@@ -5,31 +5,31 @@ use std::fmt;
 use cluster::{ClusterImage, ResourceKind};
 use regex::{Regex, RegexBuilder};
 
-/// The key of a topic, and of the cluster's default.
+/// The config that names the racks in which leaders belong. A topic can override the cluster's default.
 pub const LEADER_RACKS: &str = "sordini.leader.racks";
 
 /// The work that the balancer does without an operator's request. A mode includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mode {
     Off,
-    /// Replaces dead brokers, repairs racks and relieves full disks.
+    /// The balancer replaces dead brokers, spreads replicas over racks and relieves full disks.
     Heal,
-    /// Also evens out the load.
+    /// The balancer also evens out the load.
     Continuous,
 }
 
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub mode: Mode,
-    /// How long a broker is fenced before its replicas are replaced. `None` is never.
+    /// The time for which a broker is fenced before its replicas are replaced, or `None` if they never are.
     pub broker_failure_ms: Option<i64>,
-    /// 1 to 100.
+    /// The share of a disk that may be used, from 1 to 100 percent.
     pub disk_max_percent: u64,
-    /// By how much two brokers may differ, in percent of the average. 1 to 100.
+    /// The difference between two brokers that is tolerated, from 1 to 100 percent of the average.
     pub tolerance_percent: u64,
-    /// How many copies a broker sends and receives at once. At least 1.
+    /// The number of copies that a broker sends and receives at once. It is at least 1.
     pub moves_per_broker: usize,
-    /// Bytes a second that a broker receives for moves, beyond what producers write to those partitions.
+    /// The bytes a second that a broker receives for moves, beyond what producers write to those partitions.
     pub throttled_rate: u64,
     pub exclude_topics: Vec<TopicPattern>,
     /// The leader racks of topics without their own, best first.
@@ -48,18 +48,18 @@ pub struct TopicPattern {
 }
 
 impl TopicPattern {
-    /// `None` if it is not a regular expression, or is far too large for the name of a topic.
+    /// Compiles a pattern. Returns `None` if it is not a regular expression, or is far too large for the name of a topic.
     pub fn new(pattern: &str) -> Option<Self> {
         const SIZE_MAX: usize = 1 << 20;
         let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(SIZE_MAX).build().ok();
-        // `a)|(b` would be valid in the group.
+        // The pattern must be valid alone, or `a)|(b` would escape from the anchors.
         compile(pattern)?;
         Some(Self { pattern: pattern.to_owned(), whole: compile(&format!("^(?:{pattern})$"))? })
     }
 }
 
 impl Settings {
-    /// The racks in which a topic's leaders belong, best first. Empty if any will do.
+    /// Returns the racks in which a topic's leaders belong, best first. The list is empty if any rack will do.
     pub(crate) fn leader_racks_of<'a>(
         &'a self,
         image: &'a ClusterImage,

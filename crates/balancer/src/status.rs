@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Move;
 
-/// Each call returns the [`Status`] after it.
+/// A client's call to the balancer. The response is the [`Status`] after the call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Call {
@@ -24,19 +24,20 @@ pub enum Call {
     Decommission { id: i32, ignores_racks: bool },
     /// The broker takes replicas again, and the moves off it are cancelled.
     Recommission { id: i32 },
-    /// Is refused as a whole if one of the topics cannot have the factor.
+    /// Changes the replication factor of topics. The whole call is refused if one of them cannot have the factor.
     SetFactor { topics: Vec<String>, factor: usize },
 }
 
+/// The balancer's report to a client: the brokers' load, the moves, and the obstacles.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
-    /// The keys with their values, the mode first.
+    /// The balancer's settings with their values, the mode first.
     pub settings: Vec<(String, String)>,
-    /// The load is being evened out, on request or in the mode `continuous`.
+    /// Whether the load is being evened out, on request or in the mode `continuous`.
     pub is_balancing: bool,
-    /// The topics that are being given this replication factor.
+    /// The topics whose replication factor is being changed, each with its new factor.
     pub factors: Vec<(String, usize)>,
-    /// Ascending by id. It includes unregistered brokers that still have replicas.
+    /// The brokers, in ascending order of their ids. Unregistered brokers are included while they have replicas.
     pub brokers: Vec<BrokerStatus>,
     /// The balancer's reassignments in progress. One whose partition has no leader is among the obstacles instead.
     pub moving: Vec<MoveProgress>,
@@ -55,20 +56,20 @@ pub struct BrokerStatus {
     pub rack: Option<String>,
     pub state: BrokerState,
     pub is_decommissioned: bool,
-    /// The size of its disks. 0 without a report.
+    /// The size of the broker's disks, or 0 if it has not reported.
     pub total_bytes: u64,
     /// The bytes that the broker's disks hold besides replicas.
     pub other_bytes: u64,
-    /// A replica that is being added counts at both ends.
+    /// The present load. A moving replica counts on both brokers.
     pub now: Load,
-    /// When all moves have ended.
+    /// The load when all moves have ended.
     pub after: Load,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum BrokerState {
-    /// Only such a broker gets replicas.
+    /// The broker runs and has reported its load. Only such a broker gets replicas.
     Active,
     /// All its log directories are cordoned.
     Cordoned,
@@ -88,7 +89,7 @@ pub struct Load {
     /// The partitions that the broker leads.
     pub leaders: u64,
     pub size_bytes: u64,
-    /// Bytes a second, averaged over five minutes.
+    /// The bytes that are written in a second, averaged over five minutes.
     pub write_rate: u64,
 }
 
@@ -96,19 +97,19 @@ pub struct Load {
 pub struct MoveProgress {
     #[serde(flatten)]
     pub started: Move,
-    /// By the target's last report.
+    /// The bytes that the target has copied, according to its last report.
     pub copied_bytes: u64,
 }
 
 impl Call {
-    /// Whether it needs ALTER on the cluster. The others need DESCRIBE.
+    /// Whether the call changes anything, and so needs ALTER on the cluster. The other calls need DESCRIBE.
     pub fn is_change(&self) -> bool {
         !matches!(self, Self::Describe | Self::Plan { .. })
     }
 }
 
 impl Status {
-    /// `sordini.balancer.mode`
+    /// Returns the value of `sordini.balancer.mode`.
     pub fn mode(&self) -> &str {
         self.settings.first().map_or("off", |(_, value)| value)
     }
@@ -117,21 +118,21 @@ impl Status {
         self.brokers.iter().find(|it| it.id == id)
     }
 
-    /// The moves in progress and the planned ones.
+    /// Returns the number of moves that are in progress or planned.
     pub fn remaining_count(&self) -> usize {
         self.moving.len() + self.planned_count
     }
 }
 
 impl BrokerStatus {
-    /// How full its disks are with this load, from 0 to 1 and beyond. `None` without a report.
+    /// Returns the share of the broker's disks that this load fills, which can exceed 1. Returns `None` if the broker has not reported.
     pub fn disk_share(&self, load: &Load) -> Option<f64> {
         let used = self.other_bytes.saturating_add(load.size_bytes);
         (0 < self.total_bytes).then(|| used as f64 / self.total_bytes as f64)
     }
 }
 
-/// An infinitive, without names that a client has chosen.
+/// Writes the call as an infinitive, such as "balance the cluster". It includes no name that a client has chosen.
 impl fmt::Display for Call {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -161,7 +162,7 @@ impl fmt::Display for BrokerState {
     }
 }
 
-/// `1.5 GiB`
+/// Formats a number of bytes for people, as in `1.5 GiB`.
 pub fn format_size(bytes: u64) -> String {
     let units = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     match bytes.checked_ilog(1024) {

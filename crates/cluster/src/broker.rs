@@ -10,10 +10,11 @@ use protocol::{
 };
 use uuid::Uuid;
 
+/// A broker as the metadata knows it: its last registration, with the changes since.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Broker {
     pub id: i32,
-    /// Offset of the record that registered this incarnation.
+    /// The offset of the record that registered this incarnation.
     pub epoch: i64,
     pub incarnation_id: Uuid,
     pub endpoints: Vec<Endpoint>,
@@ -28,6 +29,7 @@ pub struct Broker {
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
 }
 
+/// The address that a broker advertises for one of its listeners.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     pub name: String,
@@ -53,7 +55,7 @@ impl Broker {
         !self.fenced && !self.in_controlled_shutdown
     }
 
-    /// Directories that take no new partitions.
+    /// Returns the directories that take no new partitions.
     pub fn cordoned(&self) -> &[Uuid] {
         self.cordoned_log_dirs.as_deref().unwrap_or_default()
     }

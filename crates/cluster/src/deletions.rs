@@ -19,7 +19,7 @@ const MARKS: &str = "sordini:undeleted";
 const COMMIT: &str = "commit";
 const PARTIAL: &str = "partial";
 
-/// Beyond this many, an image forgets the deletions that are older than [`REMEMBERED_MS`].
+/// An image that remembers this many deletions forgets those that are older than [`REMEMBERED_MS`].
 const REMEMBERED_MIN: usize = 1000;
 const REMEMBERED_MS: i64 = 10 * 60 * 1000;
 
@@ -28,7 +28,7 @@ const REMEMBERED_MS: i64 = 10 * 60 * 1000;
 pub struct TopicRemoval {
     pub topic: Arc<Topic>,
     pub configs: Arc<Configs>,
-    /// The offset of the record. It tells two deletions of one topic id apart.
+    /// The offset of the deletion's record. It tells two deletions of one topic id apart.
     pub offset: i64,
     /// The time of the deletion by the controller's clock, in ms since the epoch.
     pub timestamp: i64,
@@ -37,9 +37,9 @@ pub struct TopicRemoval {
 /// The last undelete of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TopicUndelete {
-    /// The offset of the deletion that it has undone.
+    /// The offset of the deletion that was undone.
     pub offset: i64,
-    /// Partitions from this index on were added later.
+    /// The number of partitions that came back. Any further partitions were added later.
     pub partition_count: i32,
 }
 
@@ -51,6 +51,7 @@ pub struct EndedTransaction {
     pub is_committed: bool,
 }
 
+/// The deletions that an image remembers.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Removals {
     by_id: Map<Uuid, Arc<TopicRemoval>>,
@@ -59,12 +60,12 @@ pub(crate) struct Removals {
 }
 
 impl ClusterImage {
-    /// The deletion of a topic that does not exist, if this image remembers it.
+    /// Returns the last state of a deleted topic, or `None` if the topic exists or this image does not remember its deletion.
     pub fn removal(&self, topic_id: Uuid) -> Option<&Arc<TopicRemoval>> {
         self.removals.by_id.get(&topic_id)
     }
 
-    /// The names of the remembered deletions that are later than `timestamp`, in ms since the epoch.
+    /// Returns the names of the remembered topics that were deleted after `timestamp`, in ms since the epoch.
     pub fn names_deleted_after(&self, timestamp: i64) -> impl Iterator<Item = &str> {
         let removals = self.removals.by_id.values();
         removals.filter_map(move |it| (timestamp < it.timestamp).then_some(&*it.topic.name))
@@ -79,6 +80,7 @@ impl ClusterImage {
         changes.filter_map(|(_, _, removal)| removal)
     }
 
+    /// Returns the topic's last undelete, or `None` if it was never undeleted.
     pub fn undeleted(&self, topic_id: Uuid) -> Option<TopicUndelete> {
         let marks = self.config(ResourceKind::Topic, MARKS)?;
         let (offset, count) = marks.get(&topic_id.to_string())?.split_once(',')?;
@@ -109,7 +111,7 @@ impl ClusterImage {
             .map(move |(name, _)| mark(format!("{topic_id}:{name}"), None))
     }
 
-    /// The marks whose names begin with `prefix`, without it.
+    /// Returns the marks whose names begin with `prefix`, as the rest of the name and the value.
     fn marks(&self, prefix: String) -> impl Iterator<Item = (&str, &str)> {
         let marks = self.config(ResourceKind::Topic, MARKS).map(|it| it.range(prefix.clone()..));
         marks

@@ -4,7 +4,7 @@ use std::{borrow::Borrow, cmp::Ordering, collections::BTreeMap, fmt};
 
 use immutable_chunkmap::map::{self, NodeRef};
 
-/// Entries in a node of the tree. A change copies one node's entries, and the path to that node.
+/// The number of entries in a node of the tree. A change copies one node's entries, and the path to that node.
 const CHUNK: usize = 16;
 
 /// A persistent map. A clone takes constant time. A lookup, a change, and finding that change by comparing two copies take
@@ -40,7 +40,7 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         self.len() == 0
     }
 
-    /// In the order of the keys.
+    /// Returns the entries in the order of their keys.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         self.tree.into_iter()
     }
@@ -123,7 +123,7 @@ impl<'a, K: Ord + Clone, V: Clone> Cursor<'a, K, V> {
         Self(map.tree.root().map(Step::Subtree).into_iter().collect())
     }
 
-    /// The identity of the subtree on top, if a subtree is there.
+    /// Returns the identity of the subtree on top of the stack, or `None` if the top is not a subtree.
     fn subtree(&self) -> Option<usize> {
         match self.0.last()? {
             Step::Subtree(node) => Some(node.identity()),
@@ -131,7 +131,7 @@ impl<'a, K: Ord + Clone, V: Clone> Cursor<'a, K, V> {
         }
     }
 
-    /// The entry on top, if an entry is there.
+    /// Returns the entry on top of the stack, or `None` if the top is not an entry.
     fn entry(&self) -> Option<(&'a K, &'a V)> {
         match self.0.last()? {
             Step::Subtree(_) => None,

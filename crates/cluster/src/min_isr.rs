@@ -28,7 +28,7 @@ pub enum MinIsr {
 }
 
 impl MinIsr {
-    /// The value for a partition with `replica_count` replicas.
+    /// Returns the minimum for a partition with `replica_count` replicas.
     pub fn of_replicas(self, replica_count: usize) -> usize {
         match (self, replica_count) {
             (Self::Fixed(count), _) => count,
@@ -42,26 +42,26 @@ impl MinIsr {
         self.of_replicas(partition.replicas.len().saturating_sub(partition.adding_replicas.len()))
     }
 
-    /// The value that `configs` set, if any.
+    /// Returns the minimum that `configs` set, or `None` if they set none.
     pub fn set_in(configs: &Configs) -> Option<Self> {
         count_in(configs).map(Self::Fixed)
     }
 }
 
 impl ClusterImage {
-    /// The value of `topic` on `broker`, whose own file says `file`.
+    /// Returns the minimum that `broker` applies to `topic`. `file` is the value in that broker's configuration file.
     pub fn min_isr(&self, topic: &str, broker: i32, file: MinIsr) -> MinIsr {
         let own = self.config(ResourceKind::Topic, topic).and_then(|it| MinIsr::set_in(it));
         own.unwrap_or_else(|| self.default_min_isr(broker, file))
     }
 
-    /// The value of the topics without their own on `broker`, whose own file says `file`.
+    /// Returns the minimum that `broker` applies to topics without an override. `file` is the value in that broker's configuration file.
     pub fn default_min_isr(&self, broker: i32, file: MinIsr) -> MinIsr {
         let own = self.config(ResourceKind::Broker, &broker.to_string());
         own.and_then(|it| MinIsr::set_in(it)).unwrap_or_else(|| self.cluster_min_isr(file))
     }
 
-    /// The value for all brokers, as one whose own file says `file` applies it.
+    /// Returns the cluster-wide minimum, as a broker applies it whose configuration file has the value `file`.
     pub fn cluster_min_isr(&self, file: MinIsr) -> MinIsr {
         let Some(stored) = self.config(ResourceKind::Broker, "").and_then(|it| count_in(it)) else {
             return file;
@@ -75,8 +75,8 @@ impl ClusterImage {
         }
     }
 
-    /// The value that every leader among `replicas` applies at least, or `None` if that depends on the brokers' files. A reassignment adds
-    /// `adding_count` of the replicas.
+    /// Returns the lowest minimum that any leader among `replicas` applies, or `None` if that depends on the brokers' files. A reassignment
+    /// adds `adding_count` of the replicas.
     pub fn least_min_isr(
         &self,
         topic: &str,
@@ -87,7 +87,7 @@ impl ClusterImage {
             return Some(own);
         }
         let stored = count_in(self.config(ResourceKind::Broker, "")?)?;
-        // A broker that is not registered cannot lead before it is.
+        // Unregistered brokers are left out, because they cannot lead.
         let mut brokers = replicas.iter().filter_map(|id| self.brokers.get(id));
         Some(if brokers.all(|it| it.features.contains_key(FEATURE)) {
             let replica_count = replicas.len().saturating_sub(adding_count);

@@ -44,12 +44,13 @@ pub struct MirroredTopic {
     pub name: String,
     pub mirror: String,
     pub source_topic_id: Uuid,
-    /// When the mirror created the topic or took it over, in ms since the epoch.
+    /// The time at which the mirror created the topic or took it over, in ms since the epoch.
     pub started_at_ms: i64,
-    /// At the start, the topic needed no tombstone and no marker from before this time. After a failback it is that of the failover.
+    /// The time from before which the topic needed no tombstone and no marker when the mirror started it. After a failback it is the time
+    /// of the failover.
     pub complete_at_ms: i64,
     pub state: MirrorState,
-    /// By partition index.
+    /// The defects of the topic's partitions, by partition index.
     pub marks: BTreeMap<i32, Mark>,
 }
 
@@ -119,7 +120,8 @@ impl Mirror {
         matches!(self.rules.iter().rfind(|it| it.pattern().matches(topic)), Some(Rule::Start(_)))
     }
 
-    /// The copy needs no tombstone and no marker from before this time. A recovery point from before its start says nothing about it.
+    /// Returns the time from before which the copy needs no tombstone and no marker. A recovery point from before the copy's start says
+    /// nothing about it.
     pub fn complete_at_ms(&self, topic: &MirroredTopic) -> i64 {
         self.recovery_point_ms
             .filter(|it| topic.started_at_ms < *it)

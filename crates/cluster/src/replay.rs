@@ -1,4 +1,5 @@
-//! From records to an image and back. [`ClusterImage::replay`] must accept all records that [`ClusterImage::records`] returns.
+//! Replays records into an image, and turns an image back into records. [`ClusterImage::replay`] must accept all records that
+//! [`ClusterImage::records`] returns.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -324,7 +325,7 @@ impl ClusterImage {
         refused
     }
 
-    /// An empty name means every topic.
+    /// Clears the eligible leader replicas of the topic `name`, or of all topics if the name is empty.
     fn clear_eligible_leaders(&mut self, name: &str) -> Option<String> {
         let ids: Vec<Uuid> = if name.is_empty() {
             self.topics().map(|topic| topic.id).collect()

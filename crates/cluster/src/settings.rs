@@ -8,18 +8,18 @@ pub const MIN_REPLICATION_FACTOR: &str = "sordini.min.replication.factor";
 /// The settings of replica fetchers that can change while the broker runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// `num.replica.fetchers`
+    /// The number of fetchers for each leader (`num.replica.fetchers`).
     pub per_broker: usize,
-    /// `follower.replication.throttled.rate`, in bytes a second; `None` if there is no limit.
+    /// The limit in bytes a second (`follower.replication.throttled.rate`), or `None` if there is none.
     pub throttled_rate: Option<u64>,
 }
 
 /// The lifetimes of delegation tokens, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lifetimes {
-    /// `delegation.token.max.lifetime.ms`.
+    /// The longest life of a token, however often it is renewed (`delegation.token.max.lifetime.ms`).
     pub max: i64,
-    /// `delegation.token.expiry.time.ms`.
+    /// The time after which a token expires unless it is renewed (`delegation.token.expiry.time.ms`).
     pub until_renewed: i64,
 }
 
@@ -28,7 +28,8 @@ pub struct Lifetimes {
 pub struct TopicLimits {
     pub max_partitions: usize,
     pub min_replication_factor: usize,
-    /// These topics can always be created with up to that many partitions, which do not count.
+    /// The internal topics with their partition counts. They can always be created with up to that many, which do not count against the
+    /// limit.
     pub internal_topics: BTreeMap<String, usize>,
 }
 

@@ -18,11 +18,12 @@ use crate::{ClusterImage, Map, QuotaEntity};
 #[derive(Debug, Clone, Default)]
 pub struct PlainTables {
     pub client_quotas: Arc<BTreeMap<QuotaEntity, BTreeMap<String, f64>>>,
-    /// By user name and mechanism.
+    /// The SCRAM credentials, by user name and mechanism.
     pub scram_credentials: Arc<BTreeMap<(String, i8), UserScramCredentialRecord>>,
     pub delegation_tokens: Arc<BTreeMap<String, DelegationTokenRecord>>,
 }
 
+/// The tables as persistent maps, whose entries an image shares with its clones.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SharedTables {
     pub(crate) quotas: Map<QuotaEntity, BTreeMap<String, f64>>,
@@ -30,26 +31,26 @@ pub(crate) struct SharedTables {
     pub(crate) tokens: Map<String, DelegationTokenRecord>,
 }
 
-/// Empty if neither form is set.
+/// The tables in both forms. They are empty if neither form is set.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Tables {
     shared: OnceLock<SharedTables>,
-    /// Images with the same tables share one copy.
+    /// The plain form. Images with the same tables share one copy.
     plain: Arc<OnceLock<PlainTables>>,
 }
 
 impl ClusterImage {
-    /// The limits of each entity, by key.
+    /// Returns the client quotas of each entity, by the name of the quota.
     pub fn quotas(&self) -> &Map<QuotaEntity, BTreeMap<String, f64>> {
         &self.tables.shared().quotas
     }
 
-    /// SCRAM credentials, by user name and mechanism.
+    /// Returns the SCRAM credentials, by user name and mechanism.
     pub fn credentials(&self) -> &Map<(String, i8), UserScramCredentialRecord> {
         &self.tables.shared().credentials
     }
 
-    /// Delegation tokens, by id.
+    /// Returns the delegation tokens, by id.
     pub fn tokens(&self) -> &Map<String, DelegationTokenRecord> {
         &self.tables.shared().tokens
     }

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-/// The bytes that were fetched in the last spans.
+/// A meter of the bytes that were fetched for throttled partitions in the last few spans of time.
 #[derive(Debug)]
 pub struct Throttle {
     span_ms: i64,
@@ -16,7 +16,7 @@ pub struct Throttle {
 }
 
 impl Throttle {
-    /// Remembers `spans_max` spans of `span_ms` each.
+    /// Creates a throttle that remembers `spans_max` spans of `span_ms` each.
     pub fn new(span_ms: i64, spans_max: usize) -> Self {
         Self { span_ms, spans_max, spans: VecDeque::new() }
     }
@@ -32,7 +32,7 @@ impl Throttle {
         let sum: u64 = self.spans.iter().map(|(_, bytes)| bytes).sum();
         let needed_ms = u128::from(sum) * 1000 / u128::from(limit.max(1));
         let needed_ms = i64::try_from(needed_ms).unwrap_or(i64::MAX);
-        // By then the first span has been forgotten, and the rate is lower.
+        // The wait ends at the latest when the first span is forgotten, which lowers the rate.
         let until = first.saturating_add(needed_ms.min(self.remembered_ms()));
         (self.span_ms < needed_ms && now < until).then_some(until)
     }

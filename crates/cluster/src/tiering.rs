@@ -52,7 +52,7 @@ impl ClusterImage {
         Some(value.trim().eq_ignore_ascii_case("true"))
     }
 
-    /// The topic is undeleted, so its deletion no longer ends anything.
+    /// Forgets that a deletion has ended the topic's tiering, because the topic is undeleted.
     pub(crate) fn resume_tiering(&mut self, topic_id: Uuid) {
         Arc::make_mut(&mut self.tiering_ends).retain(|it| *it != (topic_id, TieringEnd::Deleted));
     }

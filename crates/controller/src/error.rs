@@ -38,14 +38,15 @@ pub enum Error {
     Io { op: &'static str, path: PathBuf, source: io::Error },
 }
 
-/// Why the controller rejects one part of a request.
+/// The controller's refusal of one part of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     pub reason: Reason,
-    /// The error message, in Apache Kafka's wording. `None` where Apache Kafka sends none either.
+    /// The error message, in Apache Kafka's wording. It is `None` where Apache Kafka sends none either.
     pub message: Option<String>,
 }
 
+/// The reason for a refusal. Each variant is named after the Kafka error code that it maps to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reason {
     BrokerIdNotRegistered,

@@ -1,12 +1,12 @@
 //! The time for which a node has waited for a response. Its own pauses do not count (pure).
 
-/// How often a waiting node polls its [`Wait`]. A witness repeats its report at the same interval.
+/// The interval at which a waiting node polls its [`Wait`]. A witness repeats its report at the same interval.
 pub const LOOK_INTERVAL_MS: u64 = 50;
 
 /// A longer gap between two polls means that the node was paused.
 const POLL_GAP_MAX_MS: i64 = 250;
 
-/// How long a node has waited for a response without being paused itself.
+/// A timer for a node's wait for a response, which restarts if the node itself is paused.
 #[derive(Debug, Clone, Copy)]
 pub struct Wait {
     since: i64,

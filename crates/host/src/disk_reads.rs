@@ -1,4 +1,4 @@
-//! The turns of clients at the disks.
+//! The limit on the clients' concurrent reads from each disk.
 //!
 //! A read that misses the page cache holds a blocking thread. Metadata, Raft, replication and scrapes need those threads too, so clients
 //! get only a part of them. Each log directory has its own turns, so that a slow disk holds up no reader of another.
@@ -13,7 +13,7 @@ use tokio::{sync::Semaphore, task::JoinError};
 /// The most reads of one directory at a time. That is enough to fill the queue of a fast disk.
 const READS_MAX: usize = 64;
 
-/// The same for all directories together. The runtime has 512 blocking threads.
+/// The most reads of all directories together. The runtime has 512 blocking threads.
 const ALL_READS_MAX: usize = 256;
 
 pub struct DiskReads(Vec<(Arc<Directory>, Arc<Semaphore>)>);
@@ -34,7 +34,7 @@ impl DiskReads {
     /// Runs `read` on a blocking thread, when it has its turn at `disk`. Without a disk it starts at once.
     ///
     /// # Errors
-    /// If `read` panics, or the runtime shuts down.
+    /// Fails if `read` panics, or the runtime shuts down.
     pub async fn run<T: Send + 'static>(
         &self,
         disk: Option<usize>,

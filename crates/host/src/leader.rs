@@ -36,16 +36,16 @@ use super::{
 };
 use crate::request::Error;
 
-/// How long a follower may take to name its epoch. One that stays silent soon leaves the ISR.
+/// The time that a follower may take to name its epoch. One that stays silent soon leaves the ISR.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How often a repair repeats a Fetch that the other broker's replication throttle holds back. Each waits for two seconds.
+/// The number of times that a repair repeats a Fetch that the other broker's replication throttle holds back. Each waits for two seconds.
 const THROTTLED_FETCHES_MAX: usize = 30;
 
 /// The replica id of a consumer.
 const CONSUMER: i32 = -1;
 
-/// Timestamps of ListOffsets.
+/// The special timestamps of ListOffsets.
 pub const LATEST: i64 = -1;
 pub const EARLIEST: i64 = -2;
 pub const EARLIEST_LOCAL: i64 = -4;
@@ -63,8 +63,10 @@ pub struct Leader<'a> {
 }
 
 impl Host {
+    /// Returns the partition's leader according to the newest image.
+    ///
     /// # Errors
-    /// UNKNOWN_TOPIC_OR_PARTITION or LEADER_NOT_AVAILABLE.
+    /// Fails with UNKNOWN_TOPIC_OR_PARTITION or LEADER_NOT_AVAILABLE.
     pub fn leader(&self, topic: &str, index: i32) -> Result<Leader<'_>, ErrorCode> {
         let image = self.image();
         let found = image.topic(topic).zip(image.partition(topic, index));
@@ -117,7 +119,8 @@ impl Leader<'_> {
         only(results, |it| it.error_code).map(drop)
     }
 
-    /// Committed batches from the one with `offset` on. The first may have more than `max_bytes`. Does not wait for new ones.
+    /// Reads committed batches, beginning with the one that has `offset`. The first may have more than `max_bytes`. Does not wait for new
+    /// ones.
     pub async fn fetch(&self, offset: i64, max_bytes: i32) -> Result<Vec<Batch>, ErrorCode> {
         if let Some(partition) = self.local()? {
             return read(&partition, offset, max_bytes, ReadSource::Leader).await;
@@ -128,7 +131,7 @@ impl Leader<'_> {
         batches(data.await?.records)
     }
 
-    /// Works like [`Self::fetch`], from another broker. REPLICA_NOT_AVAILABLE unless it is in the ISR.
+    /// Works like [`Self::fetch`], but reads from a follower. Fails with REPLICA_NOT_AVAILABLE unless that is in the ISR.
     pub async fn fetch_from(
         &self,
         follower: i32,
@@ -183,7 +186,7 @@ impl Leader<'_> {
         only(results, |it| it.error_code)
     }
 
-    /// The log start offset.
+    /// Returns the leader's log start offset.
     pub async fn start_offset(&self) -> Result<i64, ErrorCode> {
         match self.local()? {
             Some(partition) => Ok(partition.log().start_offset()),
@@ -191,7 +194,7 @@ impl Leader<'_> {
         }
     }
 
-    /// The high watermark. OFFSET_NOT_AVAILABLE while that of a new leader may be below an earlier one.
+    /// Returns the high watermark. Fails with OFFSET_NOT_AVAILABLE while that of a new leader may be below an earlier one.
     pub async fn end_offset(&self) -> Result<i64, ErrorCode> {
         let Some(partition) = self.local()? else {
             return self.list_offset(CONSUMER, LATEST).await;
@@ -204,7 +207,7 @@ impl Leader<'_> {
         }
     }
 
-    /// The log end offset. The records above the high watermark may be committed at any later time.
+    /// Returns the log end offset. The records above the high watermark may be committed at any later time.
     pub async fn log_end_offset(&self) -> Result<i64, ErrorCode> {
         match self.local()? {
             Some(partition) => Ok(partition.log().end_offset()),
@@ -245,19 +248,19 @@ impl Leader<'_> {
         Ok((found.leader_epoch == epoch).then_some(found.end_offset))
     }
 
-    /// The producer state of any other replica, if that sends it.
+    /// Requests the producer state of the replica on `broker`. Returns `None` if that broker does not send it.
     pub async fn producer_state(&self, broker: i32) -> Result<Option<ProducerTable>, ErrorCode> {
         let snapshot = self.request_field(broker, tag::PRODUCER_STATE).await?;
         Ok(snapshot.and_then(|it| ProducerTable::decode(&it).ok()))
     }
 
-    /// The purges of any other replica, if that tells them.
+    /// Requests the purges of the replica on `broker`. Returns `None` if that broker does not send them.
     pub async fn purges(&self, broker: i32) -> Result<Option<PurgeState>, ErrorCode> {
         let field = self.request_field(broker, tag::PURGES).await?;
         Ok(field.and_then(|it| Some(LeaderPurge::decode(&it)?.purges)))
     }
 
-    /// A tagged field of OffsetForLeaderEpoch. A follower sends it beside its NOT_LEADER_OR_FOLLOWER.
+    /// Requests a tagged field of OffsetForLeaderEpoch. A follower sends it beside its NOT_LEADER_OR_FOLLOWER.
     async fn request_field(&self, broker: i32, tag: i32) -> Result<Option<Bytes>, ErrorCode> {
         let request =
             self.epoch_request(self.leader_epoch).with_unknown_tagged_field(tag, Bytes::new());
@@ -297,7 +300,7 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// The replica here, if it is the leader.
+    /// Returns this broker's replica if it is the leader, and `None` otherwise.
     pub fn local(&self) -> Result<Option<Arc<Partition>>, ErrorCode> {
         if !self.is_local() {
             return Ok(None);
@@ -329,7 +332,7 @@ impl Leader<'_> {
     }
 }
 
-/// Committed batches of a local replica, as [`Leader::fetch`] returns them.
+/// Reads committed batches of a local replica, as [`Leader::fetch`] returns them.
 pub async fn read(
     partition: &Arc<Partition>,
     offset: i64,
@@ -346,7 +349,7 @@ pub async fn read(
     batches(records.map_err(code_of)?)
 }
 
-/// It waits a moment, because a follower learns the high watermark late.
+/// Returns a Fetch for a repair. It waits a moment, because a follower learns the high watermark late.
 fn repair_request(field: Bytes) -> FetchRequest {
     FetchRequest::default()
         .with_min_bytes(1)

@@ -12,7 +12,7 @@ use tracing::warn;
 use super::{BACKOFF, CONTROLLER_TIMEOUT, Host};
 use crate::request::Error;
 
-/// How long a producer waits for a block. It is well below the timeouts of clients' requests.
+/// The longest time that a producer waits for a block. It is well below the timeouts of clients' requests.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -21,12 +21,12 @@ pub(super) struct ProducerIds(watch::Sender<Block>);
 #[derive(Debug, Default)]
 struct Block {
     left: Range<i64>,
-    /// A producer has found no id left.
+    /// Whether a producer has found no id left.
     is_wanted: bool,
 }
 
 impl ProducerIds {
-    /// The next id. Waits for the next block if none is left.
+    /// Returns the next id, and waits for the next block if none is left.
     async fn take(&self) -> i64 {
         let mut blocks = self.0.subscribe();
         loop {
@@ -45,10 +45,11 @@ impl ProducerIds {
 }
 
 impl Host {
-    /// An id that no producer has had before.
+    /// Returns an id that no producer has had before.
     ///
     /// # Errors
-    /// [`Error::CoordinatorLoading`] if the controller gives no block in time. Apache Kafka responds so too, and every client retries.
+    /// Fails with [`Error::CoordinatorLoading`] if the controller gives no block in time. Apache Kafka responds so too, and every client
+    /// retries.
     pub async fn next_producer_id(&self) -> Result<i64, Error> {
         let id = tokio::time::timeout(WAIT_MAX, self.producer_ids.take()).await;
         id.map_err(|_| Error::CoordinatorLoading)
@@ -74,7 +75,7 @@ impl Host {
         }
     }
 
-    /// An image with all that the controllers had decided before this call; `None` without an active controller.
+    /// Returns an image with all that the controllers had decided before this call, or `None` if no controller is active.
     ///
     /// Only a write shows that a controller is still the active one. This one costs a block of producer ids.
     pub async fn current_image(&self) -> Option<Arc<ClusterImage>> {

@@ -5,13 +5,13 @@ use tokio::task::JoinHandle;
 
 use super::Host;
 
-/// Why a broker cannot go on.
+/// The reason why a broker cannot go on.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
     /// A directory has failed that the broker cannot run without. A restart needs it too.
     #[error("{0}")]
     Directory(String),
-    /// A restart may succeed.
+    /// The process has failed in a way that a restart may cure.
     #[error("{0}")]
     Process(String),
 }
@@ -54,7 +54,7 @@ impl Host {
         })
     }
 
-    /// The broker cannot go on.
+    /// Notes that the broker cannot go on. Only the first reason is kept.
     pub fn fail(&self, why: Failure) {
         self.failure.send_if_modified(|failed| {
             let first = failed.is_none();

@@ -15,27 +15,28 @@ const MIB: f64 = (1 << 20) as f64;
 /// difference between two brokers. So idle partitions do not make way for a hot one.
 const STEPS_MIN: f64 = 0.1;
 
-/// The most that a move shifts, as a part of that difference. A heavier one would mostly reverse it.
+/// The largest part of the difference between two brokers that one move shifts. A heavier move would mostly reverse the difference.
 const STEP_MAX: f64 = 0.75;
 
-/// In the order of their ranks.
+/// A kind of load. The variants are in the order of their ranks, the most important first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
-    /// Shares follow the sizes of the disks.
+    /// The size of a broker's replicas. Its fair share is in proportion to the size of its disks.
     Bytes,
     WriteRate,
     Replicas,
     Leaders,
 }
 
+/// The distribution of one kind of load over the brokers.
 pub(super) struct Measure {
     pub(super) kind: Kind,
-    /// By broker: the factor that turns its load into a level, at which all fair shares are equal.
+    /// The factor that turns each broker's load into its level. All brokers with their fair share have the same level.
     scales: Vec<f64>,
     average: f64,
-    /// `sordini.balancer.tolerance.percent` of the average.
+    /// The difference that is tolerated, which is `sordini.balancer.tolerance.percent` of the average.
     tolerance: f64,
-    /// A move is judged as if the swings of both brokers' sizes went against it.
+    /// Whether a move is judged as if the sizes on both brokers swung against it.
     pub(super) has_margin: bool,
 }
 
@@ -83,7 +84,7 @@ impl Measure {
         2.0 * self.level(model, broker) <= self.average
     }
 
-    /// How far a broker's level is above the corridor. It is negative below the corridor, and zero within.
+    /// Returns how far a broker's level is above the corridor. The result is negative below the corridor, and zero within.
     pub(super) fn excess(&self, model: &Model<'_>, broker: usize) -> f64 {
         self.beyond_corridor(self.level(model, broker))
     }
@@ -99,8 +100,8 @@ impl Measure {
             < self.cost(model, 0.0, from, to)
     }
 
-    /// The places in `candidates`, which are sorted by weight, in the order in which they are tried. The heaviest comes first that takes
-    /// neither broker beyond its share. Of equal weights the smallest comes first, because it copies least.
+    /// Returns indexes into `candidates`, which are sorted by weight, in the order in which they are tried. The first is the heaviest
+    /// partition that takes neither broker beyond its share. Among equal weights the smallest comes first, because it copies least.
     pub(super) fn order_of_trial(
         &self,
         model: &Model<'_>,

@@ -10,15 +10,15 @@ const COMPILED_SIZE_MAX: usize = 1 << 20;
 
 /// The topics whose whole name matches one regular expression, and does not match another. Names that begin with `__` never match.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(try_from = "Expressions", into = "Expressions")]
+#[serde(try_from = "PatternSource", into = "PatternSource")]
 pub struct Pattern {
-    expressions: Expressions,
+    expressions: PatternSource,
     included: Regex,
     excluded: Option<Regex>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Expressions {
+struct PatternSource {
     include: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     exclude: Option<String>,
@@ -33,10 +33,9 @@ pub enum Rule {
 }
 
 impl Pattern {
-    /// # Errors
-    /// A sentence that says which expression is invalid, and why.
+    /// Compiles a pattern. An error is a sentence that says which expression is invalid, and why.
     pub fn new(include: &str, exclude: Option<&str>) -> Result<Self, String> {
-        Expressions { include: include.to_owned(), exclude: exclude.map(str::to_owned) }.try_into()
+        PatternSource { include: include.to_owned(), exclude: exclude.map(str::to_owned) }.try_into()
     }
 
     pub fn include(&self) -> &str {
@@ -67,17 +66,17 @@ impl Rule {
     }
 }
 
-impl TryFrom<Expressions> for Pattern {
+impl TryFrom<PatternSource> for Pattern {
     type Error = String;
 
-    fn try_from(expressions: Expressions) -> Result<Self, String> {
+    fn try_from(expressions: PatternSource) -> Result<Self, String> {
         let included = compile(&expressions.include)?;
         let excluded = expressions.exclude.as_deref().map(compile).transpose()?;
         Ok(Self { expressions, included, excluded })
     }
 }
 
-impl From<Pattern> for Expressions {
+impl From<Pattern> for PatternSource {
     fn from(pattern: Pattern) -> Self {
         pattern.expressions
     }

@@ -21,6 +21,7 @@ use crate::{
     metadata::{batches::leader_change, snapshot::SnapshotFile},
 };
 
+/// Adds to `draft` the records that a new leader must commit before it is active.
 pub(super) fn decide(
     config: &ControllerConfig,
     disk: &dyn Disk,

@@ -10,7 +10,8 @@ use crate::{error::Error, metadata::snapshot::SnapshotId};
 /// The result of a broker's Fetch of the metadata log.
 #[derive(Debug)]
 pub enum MetadataFetchResult {
-    /// Batches with valid CRCs. Empty at the end of the log, and at a damaged part until a snapshot covers it.
+    /// The batches that were read, all with valid CRCs. There are none at the end of the log, or at a damaged part until a snapshot covers
+    /// it.
     Records(Bytes),
     /// The log cannot be read from this offset. The broker must load this snapshot, and fetch the records after it.
     Snapshot(SnapshotId),
@@ -22,7 +23,7 @@ impl Controller {
     ///
     /// # Errors
     ///
-    /// If `offset` is past the end of the log, or the disk fails.
+    /// Fails if `offset` is past the end of the log, or if the disk fails.
     pub fn fetch(
         &self,
         offset: i64,

@@ -27,11 +27,11 @@ pub(super) type Handovers = watch::Sender<Vec<Arc<Handover>>>;
 pub(super) struct Handover {
     leader: i32,
     partitions: PartitionIds,
-    /// Those of `partitions` that the leader has reported as drained.
+    /// The subset of `partitions` that the leader has reported as drained.
     drained: watch::Sender<PartitionIds>,
 }
 
-/// Keeps a handover in the list. The leader holds back its writes until this is dropped.
+/// A guard that keeps a handover in the list. The leader holds back its writes until the guard is dropped.
 struct HandoverGuard {
     handover: Arc<Handover>,
     list: Handovers,
@@ -88,8 +88,8 @@ impl Controller {
         }
     }
 
-    /// Takes a leader's report that it has drained these partitions. Returns the partitions that it must hold from now on, as soon as
-    /// they are other ones. An empty report has no effect, and does not wait.
+    /// Takes a leader's report that it has drained these partitions. Returns the partitions whose writes it must hold back, and waits until
+    /// those differ from the drained ones. An empty report has no effect, and does not wait.
     pub async fn exchange_handovers(
         &self,
         leader: i32,

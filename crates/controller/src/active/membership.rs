@@ -44,7 +44,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub struct NewVoter {
     pub id: i32,
     pub directory: Uuid,
-    /// One of them has the name of the active controller's first listener.
+    /// The node's endpoints. One must have the name of the active controller's first listener.
     pub endpoints: Vec<VoterEndpoint>,
     /// The lowest and the highest `kraft.version` that it supports.
     pub kraft_versions: (i16, i16),
@@ -56,17 +56,18 @@ pub struct VoterState {
     pub id: i32,
     /// The end offset of its metadata log, or -1 if unknown.
     pub end_offset: i64,
-    /// The time since its last response, and since it was last caught up. Both are zero for the leader.
+    /// The time since its last response. It is zero for the leader.
     pub since_response: Option<Duration>,
+    /// The time since it was last caught up. It is zero for the leader.
     pub caught_up: Option<Duration>,
-    /// Zero at `kraft.version` 0.
+    /// The id of its metadata directory, which is nil at `kraft.version` 0.
     pub directory: Uuid,
     pub endpoints: Vec<VoterEndpoint>,
 }
 
 impl Eq for VoterState {}
 
-/// Why a change is not made.
+/// The reason why a change of the voter set is not made.
 enum Failure {
     Refused(Refusal),
     Failed(Error),
@@ -141,7 +142,7 @@ impl Controller {
         };
         if id != self.shared.node_id {
             let progress = voters.peers.progress(id);
-            // In offsets of the metadata log.
+            // The lag is counted in offsets of the metadata log, and not in Raft entries.
             let lag = match voters.node.member().filter(|_| progress.matched.is_some()) {
                 Some(member) => member.log.span(progress.matched, member.last_applied())?,
                 None => None,
@@ -400,7 +401,7 @@ impl Controller {
         }
     }
 
-    /// The voters that take part in Raft now, with directory ids but no endpoints.
+    /// Returns the voters that take part in Raft now, with their directory ids but without endpoints.
     async fn responding_voters(&self) -> Vec<VoterNode> {
         let node = |voter_id, voter_directory_id| VoterNode {
             voter_id,

@@ -53,7 +53,8 @@ impl Controller {
         Controller::start_beside(config, &directories).await
     }
 
-    /// Like [`Self::start`], on a node with these log directories. Refuses to create a cluster while one of them has a partition's log.
+    /// Works like [`Self::start`], on a node with these log directories. Refuses to create a cluster while one of them has a partition's
+    /// log.
     pub async fn start_beside(
         config: ControllerConfig,
         directories: &[Arc<Directory>],
@@ -128,7 +129,7 @@ impl PendingController {
         Controller { shared }
     }
 
-    /// Runs the observer and the registration, from when the quorum has other nodes until this node stops.
+    /// Runs the observer and the registrar. They begin when the quorum has other nodes, and end when this node stops.
     fn background_work(&self, controller: &Controller) -> impl Future<Output = ()> + use<> {
         let voters = self.config.voters.clone();
         let images = self.images.clone();
@@ -170,7 +171,8 @@ impl PendingController {
         }
     }
 
-    /// An error means that the controller must stop. It holds the channel of the caller that waits for the stop, if any.
+    /// Joins Raft, and refuses proposals meanwhile. An error means that the controller must stop. It holds the channel of the caller that
+    /// waits for the stop, if there is one.
     async fn join_raft(
         &mut self,
         mode: StartMode,

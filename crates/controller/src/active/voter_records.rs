@@ -29,8 +29,8 @@ pub(crate) const SINCE: i16 = 21;
 pub(crate) const SUPPORTED: KRaftVersionFeature =
     KRaftVersionFeature { min_supported_version: 0, max_supported_version: 1 };
 
-/// The batch that brings the log up to date with the voter set and the `kraft.version` `level`, if one is needed. The entries in `updated`
-/// override those in `image`.
+/// Returns the batch that records the voter set and `level` as the `kraft.version`, or `None` if the log is up to date. The entries in
+/// `updated` override those in `image`.
 pub(crate) fn batch(
     config: &ControllerConfig,
     image: &ClusterImage,

@@ -34,7 +34,7 @@ pub struct SupportedFeature {
 pub struct Registration {
     pub broker_id: i32,
     pub cluster_id: String,
-    /// Generated at every start of the process.
+    /// The id that the broker generates at every start of its process.
     pub incarnation_id: Uuid,
     pub endpoints: Vec<Endpoint>,
     pub features: Vec<SupportedFeature>,
@@ -42,7 +42,7 @@ pub struct Registration {
     pub log_dirs: Vec<Uuid>,
     /// The broker epoch of the previous process if it shut down cleanly, or -1.
     pub previous_epoch: i64,
-    /// Unfences the broker as it registers. A broker whose controller runs in the same process has no metadata to catch up with.
+    /// Whether the broker is unfenced as it registers. A broker whose controller runs in the same process has no metadata to catch up with.
     pub ready: bool,
 }
 
@@ -207,7 +207,7 @@ fn replay(image: &mut ClusterImage, records: &[MetadataRecord]) {
     }
 }
 
-/// `ctx` with another image.
+/// Returns a context that differs from `ctx` only in its image.
 fn with_image<'a>(image: &'a ClusterImage, ctx: &'a mut Context<'_>) -> Context<'a> {
     Context { image, dice: &mut *ctx.dice, ..*ctx }
 }
@@ -238,8 +238,8 @@ pub(crate) fn fence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(
 
 /// Fences a broker that its [witnesses](super::witnesses) find silent, before its session expires. The broker may only be paused.
 ///
-/// Refused with [`Reason::EligibleLeadersNotAvailable`] if that would expose a partition to an unclean election. The broker then stays
-/// unfenced, so no later election skips it either, whichever controller is active.
+/// The request is refused with [`Reason::EligibleLeadersNotAvailable`] if that would expose a partition to an unclean election. The broker
+/// then stays unfenced, so no later election skips it either, whichever controller is active.
 pub(crate) fn fence_witnessed(
     ctx: &Context<'_>,
     id: i32,

@@ -22,7 +22,7 @@ use crate::error::{Reason, Refusal};
 /// The longest value that fits a record, in bytes.
 pub(super) const VALUE_MAX: usize = 32_767;
 
-/// The broker's knowledge of configs: names, types, ranges, defaults.
+/// The rules for configs, which the broker supplies: their names, types, ranges and defaults.
 pub trait ConfigRules: Send + Sync {
     /// Validates the `proposed` overrides of a resource, which would replace the `existing` ones.
     fn validate(
@@ -61,6 +61,7 @@ pub trait ConfigRules: Send + Sync {
     }
 }
 
+/// A change of one config in an IncrementalAlterConfigs request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operation {
     pub name: String,
@@ -115,14 +116,14 @@ pub(crate) fn replace(
         records.extend(dropped.map(|name| record(resource, name, None)));
         check(image, rules, resource, &records)?;
         check_exists(image, resource)?;
-        // This request must repeat each value that it keeps, so only another value is a choice.
+        // AlterConfigs must repeat each value that it keeps, so only a changed value counts as the operator's choice.
         let mark = min_isr_mark(resource, &records);
         records.extend(mark.filter(|it| it.value.as_ref() != current.get(MIN_INSYNC_REPLICAS)));
         Ok(records)
     })
 }
 
-/// The mark of an operator's choice, if `records` change the `min.insync.replicas` of all brokers.
+/// Returns the record that marks the `min.insync.replicas` of all brokers as the operator's choice, if `records` change that value.
 fn min_isr_mark(resource: &Resource, records: &[ConfigRecord]) -> Option<ConfigRecord> {
     let record = records.iter().rfind(|it| it.name == MIN_INSYNC_REPLICAS)?;
     (*resource == Resource::all_brokers()).then(|| min_isr::mark(record.value.clone()))
@@ -148,8 +149,8 @@ pub(crate) fn cluster_min_isr(image: &ClusterImage, rules: &dyn ConfigRules) -> 
     value.and_then(|it| it.trim().parse().ok()).unwrap_or(1)
 }
 
-/// The records that give all brokers the same `min.insync.replicas`: the cluster-wide value, or else the one in this node's config file.
-/// Empty if nothing needs to change.
+/// Returns the records that give all brokers the same `min.insync.replicas`: the cluster-wide value, or else the one in this node's config
+/// file. There are none if nothing needs to change.
 pub(crate) fn unify_min_isr(image: &ClusterImage, rules: &dyn ConfigRules) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     let cluster_wide = Resource::all_brokers();
@@ -232,8 +233,8 @@ pub(crate) fn is_elr_enabled(image: &ClusterImage) -> bool {
     0 < image.feature(ELIGIBLE_LEADER_REPLICAS)
 }
 
-/// The effective value of a topic config: the topic's override, else this node's, else the cluster's, else the static value.
-/// Only for configs whose broker config has the same name.
+/// The effective value of a topic config: the topic's override, else this node's, else the cluster's, else the static value. The broker
+/// config must have the same name as the topic config.
 pub(super) fn effective(
     image: &ClusterImage,
     rules: &dyn ConfigRules,
@@ -381,7 +382,8 @@ fn check_record(
     }
 }
 
-/// Checked last, as in Apache Kafka: an invalid value for an unknown topic is reported as an invalid value.
+/// Checks that the resource exists. This check comes last, as in Apache Kafka: an invalid value for an unknown topic is reported as an
+/// invalid value.
 fn check_exists(image: &ClusterImage, resource: &Resource) -> Result<(), Refusal> {
     match resource.kind {
         ResourceKind::Topic if image.topic(&resource.name).is_none() => Err(Refusal::new(

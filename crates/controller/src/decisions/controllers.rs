@@ -19,7 +19,7 @@ pub(crate) const REGISTRATION_SINCE: i16 = 15;
 /// The first metadata.version in which a registration can be removed, 4.4-IV2.
 const UNREGISTRATION_SINCE: i16 = 33;
 
-/// PLAINTEXT to SASL_SSL. An Apache Kafka node cannot replay a record with another one.
+/// The ids of the security protocols, from PLAINTEXT to SASL_SSL. An Apache Kafka node cannot replay a record with another id.
 const SECURITY_PROTOCOLS: RangeInclusive<i16> = 0..=3;
 
 pub(crate) fn register(

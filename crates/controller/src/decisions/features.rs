@@ -21,6 +21,7 @@ const METADATA_CHANGED: &[i16] = &[7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 pub(crate) const KRAFT_VERSION: &str = "kraft.version";
 const METADATA_VERSION_FOR_ELIGIBLE_LEADER_REPLICAS: i16 = 23;
 
+/// A request to set one feature to a level.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Update {
     pub feature: String,
@@ -55,7 +56,7 @@ pub(crate) fn finalize(
     decision
 }
 
-/// The part of [`finalize`] that checks and records the levels. It is not enough to enable or disable eligible leader replicas.
+/// Checks and records the levels. Unlike [`finalize`], it omits the records that enabling or disabling eligible leader replicas needs.
 pub(crate) fn update(
     image: &ClusterImage,
     supported: &Supported,

@@ -37,7 +37,7 @@ pub type PartitionIds = BTreeSet<(Uuid, i32)>;
 /// Partitions by the id of their leader.
 pub(crate) type ByLeader = BTreeMap<i32, PartitionIds>;
 
-/// The partitions that `records` give another leader, except those that are `drained`.
+/// Returns the partitions whose leaders `records` replace, except those that are `drained` already.
 pub(crate) fn needed_by(
     image: &ClusterImage,
     records: &[MetadataRecord],
@@ -54,7 +54,7 @@ pub(crate) fn needed_by(
     needed
 }
 
-/// Whether a decision that nothing forces may make this change. It must not replace a leader that has failed to drain the partition.
+/// Whether an optional decision may make this change. Such a decision must not replace a leader that has failed to drain the partition.
 pub(crate) fn allows(ctx: &Context<'_>, change: &PartitionChangeRecord) -> bool {
     ctx.drained.is_none_or(|drained| undrained_leader(ctx.image, change, drained).is_none())
 }

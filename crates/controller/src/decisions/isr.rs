@@ -23,10 +23,11 @@ pub struct IsrProposal {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
     pub isr: Vec<Member>,
-    /// The leader is still recovering from an unclean election.
+    /// Whether the leader is still recovering from an unclean election.
     pub recovering: bool,
 }
 
+/// A member of a proposed ISR.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Member {
     pub broker_id: i32,

@@ -10,9 +10,10 @@ use uuid::Uuid;
 use super::{Decision, brokers};
 use crate::error::{Reason, Refusal};
 
-/// Leaves room for the elections of a cluster's lifetime.
+/// The highest epoch that a request may name. It leaves room for the elections of a cluster's lifetime.
 const EPOCH_MAX: i32 = 1 << 30;
 
+/// A leader's request to raise the leader epoch of its partition.
 #[derive(Debug, Clone, Copy)]
 pub struct Raise {
     pub broker_id: i32,

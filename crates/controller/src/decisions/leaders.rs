@@ -23,7 +23,7 @@ use super::{
 };
 use crate::error::{Reason, Refusal};
 
-/// Which partitions to elect leaders for; `None` for all of them.
+/// The partitions to elect leaders for, by topic name. `None` stands for all partitions.
 pub type Targets = Option<Vec<(String, Vec<i32>)>>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -124,7 +124,7 @@ fn elect_one(
     })
 }
 
-/// The reason why an operator may not force an election of this partition of the topic `name`.
+/// Returns why an operator may not force an election of this partition of the topic `name`, or `None` if that is allowed.
 fn why_not_unclean(
     ctx: &Context<'_>,
     targets: &Targets,
@@ -193,20 +193,22 @@ pub(super) fn needed_by<'a>(ctx: &Context<'a>, broker: i32) -> Option<(&'a str, 
     })
 }
 
-/// A new process of a broker registers.
+/// The registration of a broker's new process, as far as it affects the broker's partitions.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Restart<'a> {
     pub(super) broker: i32,
-    /// The previous process did not shut down cleanly, so unflushed records may be lost.
+    /// Whether the previous process failed to shut down cleanly, so that unflushed records may be lost.
     pub(super) was_killed: bool,
-    /// The logs that the broker claims have lost nothing despite that.
+    /// The logs that have lost nothing in the unclean shutdown, according to the broker.
     pub(super) intact: Option<&'a Intact>,
-    /// The new process takes part in [unclean recovery](super::recovery).
+    /// Whether the new process takes part in [unclean recovery](super::recovery).
     pub(super) reports_logs: bool,
-    /// The registration does not unfence the broker. The broker may take long to open its logs, or never finish.
+    /// Whether the broker stays fenced after the registration. It may take long to open its logs, or never finish.
     pub(super) stays_fenced: bool,
 }
 
+/// Returns the partition changes for a broker that registers with a new process.
+///
 /// A replica that has lost nothing, or claims so, stays in the ISR or the ELR. Any other replica must catch up with those that stay. If
 /// none stays, unclean recovery compares the logs. Where it cannot, the last member stays in the ISR and leads in a new leader epoch, which
 /// lets consumers detect the truncation.
@@ -240,7 +242,7 @@ pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<Meta
             return stops_comparing.then(|| change.record())?;
         }
         if restart.stays_fenced {
-            // No unclean election if the replica has lost nothing: it will serve again shortly.
+            // A replica that has lost nothing causes no unclean election, because it will serve again shortly.
             return if has_lost {
                 change.unclean_if_configured().record()
             } else {

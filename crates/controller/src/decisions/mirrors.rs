@@ -4,7 +4,7 @@
 //!   were prepared in the old state.
 //! - A broker repeats a change whose response it has missed. A change that has been made therefore succeeds, and writes nothing. Only the
 //!   deletion of a mirror is refused the second time.
-//! - A round may be older than an operator's stop, so its changes are checked against the state of now.
+//! - A round may be older than an operator's stop, so its changes are checked against the current state.
 
 #[cfg(test)]
 mod tests;
@@ -29,12 +29,13 @@ use super::{
 };
 use crate::error::{Reason, Refusal};
 
-/// The partitions that one mirror may copy at a time, so that one batch can stop them all.
+/// The largest number of partitions that one mirror may copy at a time, so that one batch can stop them all.
 pub const PARTITIONS_MAX: usize = 20_000;
 
-/// The characters that are kept of the reason for a [`Mark::Failed`].
+/// The number of characters that are kept of the reason for a [`Mark::Failed`].
 const REASON_MAX: usize = 500;
 
+/// A request to the controller to change a mirror, or one of its topics.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MirrorChange {
@@ -97,7 +98,7 @@ pub struct Takeover {
     pub source_topic_id: Uuid,
     /// The leader epoch in which each partition was compared, by index.
     pub leader_epochs: Vec<i32>,
-    /// The logs have all that the source wrote before this time. It may lie in the future.
+    /// The time up to which the logs have all that the source has written. It may lie in the future.
     pub complete_at_ms: i64,
 }
 
@@ -142,7 +143,7 @@ pub fn check_not_selected(image: &ClusterImage, topic: &str) -> Result<(), Refus
     })
 }
 
-/// The name of a mirror that copies a topic now.
+/// Returns the name of any mirror that copies a topic now.
 pub(super) fn any_copying(image: &ClusterImage) -> Option<&str> {
     image.mirrors().map(|it| &*it.name).find(|name| copies(image, name).next().is_some())
 }
@@ -246,7 +247,7 @@ fn start(
     }
     check_size(image, &mirror.name, added)?;
     records.extend(add_rule(mirror, Rule::Start(pattern))?);
-    // The point of an earlier failover promises nothing about the new copies.
+    // The recovery point of an earlier failover promises nothing about the new copies.
     if mirror.recovery_point_ms.is_some() && copies(image, &mirror.name).next().is_none() {
         records.push(Entry::RecoveryPoint { mirror: &mirror.name, at_ms: None }.into());
     }
@@ -278,7 +279,7 @@ fn mark_removals(image: &ClusterImage, topic_id: Uuid) -> impl Iterator<Item = M
     indexes.map(move |&index| Entry::Mark { topic_id, index, mark: None }.into())
 }
 
-/// Needs neither the source nor any particular broker.
+/// Stops the copies that match `pattern`. This needs neither the source nor any particular broker.
 fn stop(image: &ClusterImage, mirror: &Mirror, pattern: Pattern, now: i64) -> Records {
     let mut records = Vec::new();
     for (_, topic) in copies(image, &mirror.name).filter(|(it, _)| pattern.matches(&it.name)) {

@@ -24,6 +24,7 @@ use super::{
     recovery::{Loss, compares_logs, last_synced_isr},
 };
 
+/// The kind of a leader election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Election {
     /// Elect the first replica, if it may lead.
@@ -47,17 +48,17 @@ pub(super) struct Change<'a> {
     pub(super) leaving: Option<i32>,
     /// A replica that may have lost records, and so is not eligible.
     pub(super) lost: Option<(i32, Loss)>,
-    /// With an empty ISR and ELR the partition waits for [unclean recovery](super::recovery), and not for its last known leader.
+    /// Whether a partition with an empty ISR and ELR waits for [unclean recovery](super::recovery), and not for its last known leader.
     pub(super) compares_logs: bool,
     /// The leader that unclean recovery or an operator has chosen.
     pub(super) chosen: Option<i32>,
-    /// Unclean recovery has chosen it.
+    /// Whether `chosen` comes from unclean recovery, which has found that it has the best log.
     pub(super) is_best: bool,
     /// The last known ELR to start from, without the leader.
     pub(super) last_known: Vec<i32>,
     /// The first candidate if the current leader cannot lead, ahead of the replica order.
     pub(super) successor: Option<i32>,
-    /// The leader has recovered from an unclean election.
+    /// Whether the leader has recovered from an unclean election.
     pub(super) recovered: bool,
     /// The target ISR.
     pub(super) isr: Vec<i32>,
@@ -120,6 +121,7 @@ impl<'a> Change<'a> {
             && self.isr.iter().filter(is_other).count() < self.min_isr()
     }
 
+    /// Elects the leader, and returns the record that leads to the target state. Returns `None` if nothing changes.
     pub(super) fn record(mut self) -> Option<PartitionChangeRecord> {
         self.maybe_complete_reassignment();
         let partition = self.partition;
@@ -278,7 +280,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// The new leader, and whether the election is unclean.
+    /// Returns the new leader, and whether its election is unclean.
     fn elected(&self, tracks_eligible: bool) -> (i32, bool) {
         let partition = self.partition;
         if let Some(chosen) = self.chosen {
@@ -347,7 +349,7 @@ impl<'a> Change<'a> {
         directory.is_none_or(|directory| may_be_online(directory, &broker.log_dirs))
     }
 
-    /// The directory of the broker's replica. `None` if none is recorded, or if the broker has no replica yet.
+    /// Returns the directory of the broker's replica, or `None` if none is recorded or the broker has no replica yet.
     fn directory_of(&self, id: i32) -> Option<Uuid> {
         let at = self.partition.replicas.iter().position(|known| *known == id)?;
         let directories = self.directories.as_ref();
@@ -400,7 +402,8 @@ impl<'a> Change<'a> {
         known
     }
 
-    /// Apache Kafka's last known ELR: the last leader, while the ISR is empty. `None` if it does not change.
+    /// Returns the last known ELR as Apache Kafka keeps it, which is the last leader while the ISR is empty. Returns `None` if it does not
+    /// change.
     fn last_known_leader(&self, record: &PartitionChangeRecord, leader: i32) -> Option<Vec<i32>> {
         let partition = self.partition;
         if leader != NO_LEADER {
@@ -416,6 +419,7 @@ impl<'a> Change<'a> {
             .then(|| Vec::from_iter(last.or(last_synced_isr(partition).first().copied())))
     }
 
+    /// Returns the lowest `min.insync.replicas` that the partition's leader applies, but at most the number of replicas.
     pub(super) fn min_isr(&self) -> usize {
         let of_own_file =
             || topic_config(self.ctx, self.topic, cluster::min_isr::KEY)?.trim().parse().ok();
@@ -444,7 +448,7 @@ pub(super) fn unchanged(topic_id: Uuid, partition_id: i32) -> PartitionChangeRec
     }
 }
 
-/// Those of `ids` that are not in `others`.
+/// Returns the `ids` that are not in `others`.
 fn difference(ids: &[i32], others: &[i32]) -> impl Iterator<Item = i32> {
     ids.iter().copied().filter(|id| !others.contains(id))
 }

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::{ClusterImage, QuotaEntity};
 use protocol::records::metadata::{ClientQuotaRecord, EntityData, MetadataRecord};
-use security::quotas::key::{CLIENT_ID, IP, Key, USER};
+use security::quotas::key::{CLIENT_ID, IP, QuotaKey, USER};
 
 use super::Decision;
 use crate::error::Refusal;
 
-/// How far the value of an integer quota may be from an integer.
+/// The largest distance between the value of an integer quota and an integer.
 const TOLERANCE: f64 = 1e-6;
 
 /// Values from this one up do not fit into an `i64`.
@@ -20,7 +20,7 @@ const LONG_MAX: f64 = 9_223_372_036_854_775_807.0;
 /// A change to an entity's quotas. `limits` has the new value of each key, or `None` to remove the key.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Alteration {
-    /// Entity types and names. `None` is the default entity of its type.
+    /// The entity's types with their names. `None` is the default entity of its type.
     pub entity: Vec<(String, Option<String>)>,
     pub limits: Vec<(String, Option<f64>)>,
 }
@@ -83,7 +83,7 @@ fn check(entity: &QuotaEntity, limits: &[(String, Option<f64>)]) -> Result<(), R
         }
         // Removing a quota is never an error, even if the key is unknown.
         let Some(limit) = limit else { continue };
-        let known = Key::parse(key).filter(|key| key.is_of_addresses() == is_address);
+        let known = QuotaKey::parse(key).filter(|key| key.applies_to_addresses() == is_address);
         let known = known.ok_or_else(|| invalid(format!("Invalid configuration key {key}")))?;
         check_limit(known, *limit)?;
     }
@@ -113,7 +113,7 @@ fn check_entity(entity: &QuotaEntity) -> Result<(), Refusal> {
     }
 }
 
-fn check_limit(key: Key, limit: f64) -> Result<(), Refusal> {
+fn check_limit(key: QuotaKey, limit: f64) -> Result<(), Refusal> {
     let name = key.name();
     let refuse = |why: String| Err(invalid(why));
     if !limit.is_finite() {
@@ -145,7 +145,7 @@ pub struct Filter {
     pub strict: bool,
 }
 
-/// How a filter matches one component of an entity.
+/// The way in which a filter matches one component of an entity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Match {
     Name(String),

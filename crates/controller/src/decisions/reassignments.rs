@@ -16,7 +16,7 @@ use crate::error::{Reason, Refusal};
 pub struct Reassignment {
     pub topic: String,
     pub index: i32,
-    /// The first is the preferred leader. `None` cancels the reassignment in progress.
+    /// The new replicas, with the preferred leader first. `None` cancels the reassignment in progress.
     pub replicas: Option<Vec<i32>>,
 }
 
@@ -115,7 +115,7 @@ fn cancel(change: Change<'_>) -> Result<Change<'_>, Refusal> {
     Ok(Change { isr, replicas, adding: Vec::new(), removing: Vec::new(), ..change })
 }
 
-/// Those of `ids` that are not in `others`.
+/// Returns the `ids` that are not in `others`.
 fn difference(ids: &[i32], others: &[i32]) -> Vec<i32> {
     let left = ids.iter().filter(|id| !others.contains(id));
     left.copied().collect()

@@ -29,7 +29,7 @@ use uuid::Uuid;
 
 pub use self::{
     log_end::LogEnd,
-    reports::{BrokerReport, Key, ReplicaLogReport, Reports},
+    reports::{BrokerReport, ReplicaLogReport, Reports},
 };
 use super::{
     Context, Decision,
@@ -44,7 +44,7 @@ pub const FEATURE: &str = "sordini.unclean.recovery";
 pub struct Intact {
     /// The registration that the claim is about. If the broker has had a later one, its disk is an old copy.
     pub broker_epoch: i64,
-    /// A later registration by one of these processes does not count: it has run on these disks.
+    /// The processes that have run on these disks. A later registration by one of them does not make the disks an old copy.
     pub incarnation_ids: BTreeSet<Uuid>,
     /// The topic ids of the intact logs. `None` means all logs: only the process was killed, and the page cache has survived.
     pub topics: Option<BTreeSet<Uuid>>,
@@ -54,13 +54,13 @@ pub struct Intact {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Loss {
     None,
-    /// Nothing after a power cut, but the newest records if the disk is a snapshot.
+    /// The replica has lost nothing if this was a power cut, but it has lost the newest records if its disk is a snapshot.
     Unverified,
-    /// The records that were not fsynced, or all records. What remains is a prefix of the earlier log.
+    /// The replica may have lost the records that were not fsynced, or all records. The rest is a prefix of the earlier log.
     Tail,
-    /// Also records that were fsynced, because the disk may be an old copy.
+    /// The replica may have lost even fsynced records, because its disk may be an old copy.
     Disk,
-    /// An empty log has replaced it.
+    /// An empty log has replaced the replica's log.
     Log,
 }
 
@@ -69,7 +69,7 @@ pub(super) enum Loss {
 pub struct ElectedLeader {
     pub partition: String,
     pub leader: i32,
-    /// The leader has every record of a member of the ISR or the ELR.
+    /// Whether the leader has every record of a member of the ISR or the ELR.
     pub(crate) is_clean: bool,
 }
 
@@ -102,8 +102,8 @@ pub fn decide(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<ElectedLeade
     Decision::new(records, response)
 }
 
-/// The replicas that may have the only durable copy of a committed record. The later one has left the ISR, the earlier it comes. Empty if
-/// they are unknown: after a recovery of the metadata, or below `metadata.version` 4.0.
+/// Returns the replicas that may have the only durable copy of a committed record. The later a replica has left the ISR, the earlier it
+/// comes. The list is empty if they are unknown: after a recovery of the metadata, or below `metadata.version` 4.0.
 pub(crate) fn last_synced_isr(partition: &PartitionInfo) -> Vec<i32> {
     let eligible = partition.eligible_leader_replicas.iter().rev();
     let former = partition.last_known_eligible_leader_replicas.iter();
@@ -122,7 +122,7 @@ pub fn wants_reports(partition: &PartitionInfo) -> bool {
     1 < partition.replicas.len() && (!partition.has_leader() || awaits_sync(partition))
 }
 
-/// The replica that never replaces its lost log by an empty one. A partition that has lost all logs thus waits for the operator.
+/// Returns the replica that never replaces its lost log by an empty one. A partition that has lost all logs thus waits for the operator.
 pub fn last_resort(partition: &PartitionInfo) -> Option<i32> {
     let first = partition.last_known_eligible_leader_replicas.first();
     let id = first.or(partition.eligible_leader_replicas.last());
@@ -177,7 +177,7 @@ impl Intact {
             (one, other) => one.or(other),
         };
         Intact {
-            // If they differ, one directory is an old copy, and its epoch is the lower one.
+            // If the epochs differ, the directory with the lower one is an old copy.
             broker_epoch: self.broker_epoch.min(other.broker_epoch),
             incarnation_ids: &self.incarnation_ids & &other.incarnation_ids,
             topics,
@@ -196,8 +196,8 @@ impl Intact {
         }
     }
 
-    /// The value of `tag::LOG_REPORTS` in a registration: the broker epoch, a byte that is 1 for all logs, the topics' ids, the nil id,
-    /// and the incarnation ids.
+    /// Encodes the value of `tag::LOG_REPORTS` in a registration: the broker epoch, a byte that is 1 for all logs, the topics' ids, the nil
+    /// id, and the incarnation ids.
     pub fn encode(&self) -> Bytes {
         let mut field = Vec::new();
         field.put_i64(self.broker_epoch);
@@ -208,7 +208,7 @@ impl Intact {
         field.into()
     }
 
-    /// `None` if the field is too short.
+    /// Decodes the field, or returns `None` if it is too short.
     pub fn decode(mut field: &[u8]) -> Option<Intact> {
         let broker_epoch = field.try_get_i64().ok()?;
         let are_all = field.try_get_u8().ok()? == 1;

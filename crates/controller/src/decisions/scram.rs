@@ -14,7 +14,7 @@ use protocol::records::metadata::{
 };
 use security::{
     principal::Principal,
-    sasl::scram::{Credential, Hash, ITERATIONS},
+    sasl::scram::{ScramCredential, ScramHash, ITERATIONS},
 };
 
 use super::{Decision, tokens};
@@ -23,12 +23,13 @@ use crate::error::{Reason, Refusal};
 /// The first metadata version with SCRAM records.
 const METADATA_VERSION_FOR_SCRAM: i16 = 11;
 
+/// A request to set or delete one credential of a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
     pub user: String,
     /// Kafka's code for the mechanism. A client may send an unknown one.
     pub mechanism: i8,
-    /// `None` deletes the credential.
+    /// The new credential, or `None` to delete the existing one.
     pub new: Option<NewCredential>,
 }
 
@@ -92,11 +93,11 @@ fn token_removals(image: &ClusterImage, records: &[MetadataRecord]) -> Vec<Metad
             return None;
         };
         // A request changes at most one credential of a user.
-        let is_kept = |hash: &Hash| {
+        let is_kept = |hash: &ScramHash| {
             hash.code() != removed.mechanism
                 && image.credentials().contains_key(&(removed.name.clone(), hash.code()))
         };
-        (!Hash::ALL.iter().any(is_kept)).then(|| Principal::user(&removed.name).to_string())
+        (!ScramHash::ALL.iter().any(is_kept)).then(|| Principal::user(&removed.name).to_string())
     });
     let owners: BTreeSet<String> = owners.collect();
     let owned = image.tokens().values().filter(|token| owners.contains(&token.owner));
@@ -112,7 +113,7 @@ fn record(image: &ClusterImage, change: &Change) -> Result<MetadataRecord, Refus
     if change.user.is_empty() {
         return unacceptable("Username must not be empty");
     }
-    let hash = Hash::from_code(change.mechanism);
+    let hash = ScramHash::from_code(change.mechanism);
     let unknown = || Refusal::new(Reason::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
     let hash = hash.ok_or_else(unknown)?;
     let Some(new) = &change.new else {
@@ -134,15 +135,15 @@ fn record(image: &ClusterImage, change: &Change) -> Result<MetadataRecord, Refus
         return unacceptable("Too many iterations");
     }
     let salt = new.salt.to_vec();
-    let credential = Credential::of_salted_password(hash, &new.salted_password, salt, iterations);
+    let credential = ScramCredential::of_salted_password(hash, &new.salted_password, salt, iterations);
     Ok(MetadataRecord::UserScramCredential(credential_record(&change.user, hash, credential)))
 }
 
 /// The metadata record that stores a credential.
 pub fn credential_record(
     user: &str,
-    hash: Hash,
-    credential: Credential,
+    hash: ScramHash,
+    credential: ScramCredential,
 ) -> UserScramCredentialRecord {
     UserScramCredentialRecord {
         name: user.to_owned(),
@@ -171,7 +172,7 @@ mod tests {
     }
 
     fn set(user: &str, mechanism: i8, iterations: i32) -> Change {
-        let salted = Hash::Sha256.salted_password(&Secret::new("geheim"), b"salt", 4096);
+        let salted = ScramHash::Sha256.salted_password(&Secret::new("geheim"), b"salt", 4096);
         Change {
             user: user.to_owned(),
             mechanism,
@@ -250,7 +251,7 @@ mod tests {
         let MetadataRecord::UserScramCredential(record) = &records[1] else {
             panic!("{records:?}");
         };
-        let want = Credential::new(Hash::Sha256, &Secret::new("geheim"), b"salt".to_vec(), 4096);
-        assert_eq!(*record, credential_record("a", Hash::Sha256, want));
+        let want = ScramCredential::new(ScramHash::Sha256, &Secret::new("geheim"), b"salt".to_vec(), 4096);
+        assert_eq!(*record, credential_record("a", ScramHash::Sha256, want));
     }
 }

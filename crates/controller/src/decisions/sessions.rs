@@ -16,9 +16,10 @@ use cluster::{Broker, ClusterImage, PartitionInfo};
 
 use super::brokers::Registration;
 
+/// The sessions of the registered brokers at the active controller.
 #[derive(Debug)]
 pub struct Sessions {
-    /// `broker.session.timeout.ms`
+    /// The time after which a session without a heartbeat expires (`broker.session.timeout.ms`).
     timeout_ms: i64,
     /// The leader epoch in which this controller is active.
     epoch: i32,
@@ -30,11 +31,11 @@ struct Session {
     epoch: i64,
     last_contact_at: i64,
     process: Process,
-    /// The broker has requested a shutdown. A delayed earlier heartbeat does not reset this.
+    /// Whether the broker has requested a shutdown. A delayed earlier heartbeat does not reset this.
     wants_shutdown: bool,
     /// The highest metadata offset that the broker has applied.
     offset: i64,
-    /// The broker has caught up once it has applied this offset, which covers its own registration.
+    /// The offset that covers the broker's own registration. The broker has caught up once it has applied it.
     registration_offset: i64,
     /// In a controlled shutdown, the offset at which the broker's leaderships have moved. It may stop once the others have applied it.
     shutdown_offset: Option<i64>,
@@ -56,9 +57,9 @@ enum Process {
 pub enum Succession {
     Allowed,
     Refused,
-    /// Allowed if an address that the registered process has accepted connections on refuses them now.
+    /// The process may register if an address that the registered process has accepted connections on refuses them now.
     IfEnded,
-    /// The new process has a log directory of the registered one, which held a lock on it. Allowed unless the registered process
+    /// The new process has a log directory of the registered one, which held a lock on it. It may register unless the registered process
     /// responds: the directory may be a copy.
     UnlessResponding,
 }
@@ -161,7 +162,7 @@ impl Sessions {
         }
     }
 
-    /// A process whose session has expired counts as ended.
+    /// Returns the state of the broker's process, or `None` if it has no session. A process whose session has expired counts as ended.
     fn process(&self, id: i32, epoch: i64, now: i64) -> Option<Process> {
         let session = self.session(id, epoch)?;
         let has_expired = self.timeout_ms <= now - session.last_contact_at;

@@ -12,7 +12,7 @@ use crate::error::{Reason, Refusal};
 /// The first metadata version with delegation token records.
 const METADATA_VERSION_FOR_TOKENS: i16 = 14;
 
-/// How many expired tokens one decision removes.
+/// The largest number of expired tokens that one decision removes.
 const REMOVED_MAX: usize = 1000;
 
 /// A request for a token. Principals have the form `User:name`.
@@ -22,7 +22,7 @@ pub struct NewToken {
     pub owner: String,
     pub requester: String,
     pub renewers: Vec<String>,
-    /// 0 or less selects the configured maximum.
+    /// The requested lifetime. A value of 0 or less selects the configured maximum.
     pub max_lifetime_ms: i64,
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn create(
     Decision::accepted(records, record)
 }
 
-/// The response is the token's new expiry time.
+/// Renews a token. The response is its new expiry time.
 pub(crate) fn renew(
     image: &ClusterImage,
     id: &str,
@@ -69,7 +69,7 @@ pub(crate) fn renew(
     )
 }
 
-/// A negative period removes the token at once.
+/// Makes a token expire after `period_ms`. A negative period removes the token at once.
 pub(crate) fn expire(
     image: &ClusterImage,
     id: &str,

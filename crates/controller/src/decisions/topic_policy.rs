@@ -26,7 +26,8 @@ impl TopicPolicy {
         Self::new(ctx.image, ctx.rules.static_topic_limits())
     }
 
-    /// A dynamic value overrides the node's `file`. It is read from the image, which is newer than the node's configuration.
+    /// Determines the limits. `file` has those of the node's config file. A dynamic value overrides them, and is read from the image, which
+    /// is newer than the node's configuration.
     pub(super) fn new(image: &ClusterImage, file: TopicLimits) -> Self {
         let dynamic = |name| parse(image.configs_of(&Resource::all_brokers())?.get(name)?);
         let exempt =

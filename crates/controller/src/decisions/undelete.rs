@@ -15,7 +15,7 @@ use self::plan::{Deletion, Holder, LastState, Plan};
 use super::{Decision, directories, topic_policy::TopicPolicy, topics};
 use crate::error::{Reason, Refusal};
 
-/// Idempotent: repeating a plan that was already applied succeeds, and writes nothing.
+/// Creates the deleted topic again. A plan that was already applied succeeds again, and writes nothing.
 pub fn decide(
     image: &ClusterImage,
     static_limits: TopicLimits,
@@ -131,7 +131,7 @@ fn records(image: &ClusterImage, plan: &Plan, now: i64) -> Result<Vec<MetadataRe
     Ok(records)
 }
 
-/// The restored partition. If `isr` is empty, the first replica on an active broker leads, with an empty log.
+/// Returns the record of a restored partition. If `isr` is empty, the first replica on an active broker leads, with an empty log.
 fn partition(
     image: &ClusterImage,
     index: i32,
@@ -172,7 +172,8 @@ fn partition(
     })
 }
 
-/// A broker for one more replica: active if possible, then in another rack if possible. The partition index breaks ties round-robin.
+/// Chooses a broker for one more replica. It prefers an active broker, and then one in another rack. The partition index breaks ties
+/// round-robin.
 fn replacement(image: &ClusterImage, index: i32, replicas: &[i32]) -> Option<i32> {
     let is_usable = |it: &&Broker| {
         !it.is_cordoned() && !is_decommissioned(image, it.id) && !replicas.contains(&it.id)

@@ -39,11 +39,11 @@ const REPORT_GAP_MAX_MS: i64 = 400;
 /// Reports about a broker are ignored for this long after a sign of life from it.
 const IGNORE_REPORTS_MS: i64 = 500;
 
-/// How long reports must be repeated before the controller fences. It waits for a sign of life meanwhile.
+/// The time for which reports must be repeated before the controller fences. It waits for a sign of life meanwhile.
 const CONFIRM_MS: i64 = 400;
 
-/// Replaces [`CONFIRM_MS`] if both witnesses report a broker that has never contacted this controller. That is usually the node of the
-/// previous controller, and the election has already used most of the failover time.
+/// This time replaces [`CONFIRM_MS`] if both witnesses report a broker that has never contacted this controller. That is usually the node
+/// of the previous controller, and the election has already used most of the failover time.
 const CONFIRM_AFTER_FAILOVER_MS: i64 = 40;
 
 /// A witness's claim that a broker does not respond.
@@ -51,7 +51,7 @@ const CONFIRM_AFTER_FAILOVER_MS: i64 = 40;
 pub struct WitnessReport {
     pub broker_id: i32,
     pub broker_epoch: i64,
-    /// How long the witness has waited.
+    /// The time for which the witness has waited for a response.
     pub silent_ms: i64,
 }
 
@@ -59,7 +59,7 @@ pub struct WitnessReport {
 #[derive(Debug, Default)]
 pub struct Evidence {
     last_contact_at: BTreeMap<i32, i64>,
-    /// Keyed by the ids of the suspect and of the witness. A witness has at most two entries.
+    /// The reports, by the ids of the suspect and of the witness. A witness has at most two entries.
     by_pair: BTreeMap<(i32, i32), RepeatedReport>,
 }
 
@@ -108,7 +108,7 @@ pub fn neighbours(image: &ClusterImage, id: i32) -> Vec<&Broker> {
 }
 
 impl WitnessReport {
-    /// The value of `tag::WITNESS_REPORTS` in a request: for each report its fields in their order, big-endian.
+    /// Encodes the value of `tag::WITNESS_REPORTS` in a request, which has the fields of each report in their order, big-endian.
     pub fn encode(reports: impl IntoIterator<Item = WitnessReport>) -> Bytes {
         let mut field = Vec::new();
         for report in reports {

@@ -4,13 +4,13 @@ use tokio::sync::watch;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Location {
-    /// In this process.
+    /// The active controller runs in this process.
     Here,
-    /// At `host:port`.
+    /// The active controller listens at this `host:port`.
     To(String),
 }
 
-/// Tracks the location of the active controller. Clones share it.
+/// A handle that tracks the location of the active controller. Clones share the tracking.
 #[derive(Clone)]
 pub struct ActiveController(watch::Receiver<Option<Location>>);
 

@@ -85,7 +85,7 @@ pub(crate) fn control_batch(record: &ControlRecord, now: i64) -> BatchBuilder {
     batch
 }
 
-/// Encodes records as one batch, in the record versions of `metadata_version`. `None` if the batch would be empty.
+/// Encodes records as one batch, in the record versions of `metadata_version`. Returns `None` if the batch would be empty.
 pub(crate) fn record_batch(
     records: &[MetadataRecord],
     metadata_version: i16,

@@ -7,11 +7,12 @@ use cluster::ClusterImage;
 use kafka_protocol::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
 use protocol::address::host_and_port;
 
+/// The known addresses of controllers, and the state of the search for the active one.
 pub(super) struct Controllers {
     configured: Vec<Address>,
     /// The listener by which brokers reach controllers.
     listener: Option<String>,
-    /// `host:port` of the active controller, according to the last response.
+    /// The `host:port` of the active controller, according to the last response.
     leader: Option<String>,
     /// The address that was tried last.
     last: Option<String>,
@@ -24,9 +25,9 @@ pub(super) struct Controllers {
 /// The address of a controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
-    /// Unknown for `controller.quorum.bootstrap.servers`.
+    /// The controller's node id. `controller.quorum.bootstrap.servers` does not give it.
     pub id: Option<i32>,
-    /// `host:port`
+    /// The address as `host:port`.
     pub address: String,
 }
 
@@ -109,7 +110,7 @@ impl Controllers {
     }
 }
 
-/// The reverse of [`host_and_port`].
+/// Splits an address into its host and its port. This is the reverse of [`host_and_port`].
 pub(crate) fn split_address(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     Some((host.trim_matches(['[', ']']), port.parse().ok()?))

@@ -13,6 +13,7 @@ use uuid::Uuid;
 use super::{batches::replay, images::gone_backwards, snapshot::SnapshotId};
 use crate::error::Error;
 
+/// The image that a follower has built, and the fetched batches that wait for their commit.
 pub(super) struct LogCopy {
     image: Arc<ClusterImage>,
     /// Batches that are fetched, but not yet known to be committed.
@@ -26,11 +27,12 @@ pub(super) struct LogCopy {
 /// The active controller, as far as this node knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Leader {
-    /// -1 until a response names it.
+    /// The leader's id, or -1 until a response names it.
     pub(super) id: i32,
     pub(super) epoch: i32,
 }
 
+/// The follower's next step after a Fetch response.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
     /// Fetch from the same controller again.

@@ -15,13 +15,13 @@ use tokio::sync::Notify;
 
 use crate::error::Error;
 
-/// How much of the log is read at a time.
+/// The number of bytes of the log that are read at a time.
 pub(crate) const READ_SIZE: usize = 4 << 20;
 
-/// Requests a new snapshot when a file that brokers need is damaged.
+/// A signal that requests a new snapshot when a file that brokers need is damaged.
 #[derive(Default)]
 pub(crate) struct Damage {
-    /// Brokers retry until the snapshot exists. Only the first attempt is logged.
+    /// Whether the damage has been logged. Brokers retry until the snapshot exists, and only their first attempt is logged.
     is_logged: AtomicBool,
     reported: Notify,
 }

@@ -41,10 +41,11 @@ use super::{
 };
 use crate::error::Error;
 
-/// How long a controller may delay a Fetch response while it has no new records.
+/// The time for which a controller may delay a Fetch response while it has no new records.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// `controller.quorum.request.timeout.ms`. A Fetch gets [`WAIT_MAX`] on top. After a timeout, another controller is tried.
+/// The timeout of a request (`controller.quorum.request.timeout.ms`). A Fetch gets [`WAIT_MAX`] on top. After a timeout, another controller
+/// is tried.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// When a Fetch has had no response for this long, the other controllers are polled for a new leader.
@@ -67,6 +68,7 @@ const FETCH_NEWEST: i16 = 18;
 
 const SIZE_MAX: i32 = 1 << 20;
 
+/// The settings of a node that follows the metadata log.
 pub struct Setup {
     pub node_id: i32,
     pub cluster_id: String,
@@ -76,7 +78,7 @@ pub struct Setup {
     pub controllers: Vec<Address>,
     /// The name of the controllers' listener. If `None`, each controller's first listener is used.
     pub listener: Option<String>,
-    /// How connections to controllers are secured.
+    /// The TLS and SASL settings for connections to controllers.
     pub security: ConnectionSecurity,
 }
 
@@ -94,7 +96,7 @@ impl Setup {
     }
 }
 
-/// The cluster id, from the first controller that responds. Fails if a controller has this node's `node.id`.
+/// Returns the cluster id, from the first controller that responds. Fails if a controller has this node's `node.id`.
 pub async fn cluster_id(setup: &Setup, timeout: Duration) -> Result<String, Error> {
     let mut refusals = BTreeMap::new();
     let mut search = LeaderSearch::default();
@@ -137,7 +139,7 @@ pub async fn cluster_id(setup: &Setup, timeout: Duration) -> Result<String, Erro
     })
 }
 
-/// The cluster id of the controller at `address` (`host:port`). `None` if no controller responds there within a few seconds.
+/// Returns the cluster id of the controller at `address` (`host:port`), or `None` if no controller responds there within a few seconds.
 pub async fn cluster_at(address: &str, setup: &Setup) -> Option<String> {
     let described = describe(address, &setup.caller()).await.ok()?;
     (described.error_code == 0).then(|| described.cluster_id.to_string())
@@ -230,7 +232,7 @@ pub struct FollowedMetadata {
 pub struct Task(JoinHandle<Option<Error>>, Monitor);
 
 impl Task {
-    /// Reports this node's offsets, and the leader that it follows.
+    /// Returns the monitor that has this node's offsets, and the leader that it follows.
     pub fn monitor(&self) -> Monitor {
         self.1.clone()
     }
@@ -250,13 +252,15 @@ impl Task {
 pub(crate) struct ObservedLeader {
     pub(crate) id: i32,
     pub(crate) epoch: i32,
-    /// `host:port`
+    /// The address as `host:port`.
     pub(crate) address: String,
     pub(crate) is_kafka: bool,
 }
 
+/// The fetcher that follows the metadata log, and publishes the images that result from it.
 pub(crate) struct MetadataFetcher {
-    /// Set on a controller. Apache Kafka takes a Fetch with a voter's id as an acknowledgment that the records are on that voter's disk.
+    /// Whether fetches from Apache Kafka omit this node's id, as those of a controller must. Apache Kafka takes a Fetch with a voter's id
+    /// as an acknowledgment that the records are on that voter's disk.
     hides_id_from_kafka: bool,
     setup: Setup,
     controllers: Controllers,
@@ -269,7 +273,7 @@ pub(crate) struct MetadataFetcher {
     search: LeaderSearch,
 }
 
-/// How long no active controller has been found. The warning is delayed, because an election takes a moment.
+/// The time for which no active controller has been found. The warning is delayed, because an election takes a moment.
 struct LeaderSearch {
     began: Instant,
     next_warning: Duration,
@@ -308,7 +312,7 @@ impl MetadataFetcher {
         }
     }
 
-    /// Like `new`, for a node that is a controller itself.
+    /// Works like [`Self::new`], for a node that is a controller itself.
     pub(crate) fn of_controller(
         setup: Setup,
         images: Arc<Images>,
@@ -539,7 +543,7 @@ async fn call<R: Request>(
     Ok(response)
 }
 
-/// Why a controller has sent no metadata.
+/// Describes why a controller has sent no metadata.
 fn refusal(address: &str, response: &FetchResponse) -> String {
     let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
     let code = partitions.next().map_or(response.error_code, |it| it.error_code);
@@ -549,7 +553,7 @@ fn refusal(address: &str, response: &FetchResponse) -> String {
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 enum FetchError {
-    /// Another controller may respond.
+    /// The request has failed, but another controller may respond.
     Network(#[from] peer::Error),
     Metadata(#[from] Error),
 }

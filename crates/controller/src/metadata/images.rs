@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use crate::error::Error;
 
+/// The channel in which a node publishes its cluster images.
 #[derive(Debug)]
 pub struct Images {
     current: ArcSwap<ClusterImage>,
@@ -22,7 +23,7 @@ impl Images {
         Images { current: ArcSwap::new(image.clone()), changes: watch::Sender::new(image) }
     }
 
-    /// The newest image. It is immutable: call again for a newer one.
+    /// Returns the newest image. An image never changes, so call again for a newer one.
     pub fn current(&self) -> Arc<ClusterImage> {
         self.current.load_full()
     }
@@ -35,7 +36,7 @@ impl Images {
     ///
     /// # Errors
     ///
-    /// If `image` and the newest image cannot come from the same log. Nothing is published, and the node must stop.
+    /// Fails if `image` and the newest image cannot come from the same log. Nothing is published, and the node must stop.
     pub(crate) fn publish(&self, image: Arc<ClusterImage>) -> Result<(), Error> {
         let mut result = Ok(());
         self.changes.send_if_modified(|newest| {

@@ -26,7 +26,7 @@ use crate::error::Error;
 
 pub const TOPIC: &str = "__cluster_metadata";
 
-/// The name of its folder in a log directory.
+/// The name of the metadata log's folder in a log directory.
 pub const LOG_NAME: &str = "__cluster_metadata-0";
 
 /// The topic id of the metadata log, which is the same in every cluster.
@@ -35,12 +35,13 @@ pub const TOPIC_ID: uuid::Uuid = uuid::Uuid::from_u128(1);
 /// The retention of the metadata log. The newest snapshot and the log after it are always kept.
 #[derive(Debug, Clone, Copy)]
 pub struct History {
-    /// `metadata.max.retention.bytes`, for the log and its snapshots together.
+    /// The largest size of the log and its snapshots together (`metadata.max.retention.bytes`).
     pub bytes: u64,
-    /// `metadata.max.retention.ms`, for a snapshot. A negative value means no limit.
+    /// The greatest age of a snapshot (`metadata.max.retention.ms`). A negative value means no limit.
     pub ms: i64,
 }
 
+/// A controller's metadata log, with the snapshots in its folder.
 pub(crate) struct MetadataLog {
     log: Arc<Log>,
     disk: Arc<dyn Disk>,
@@ -131,7 +132,7 @@ impl MetadataLog {
         Ok(first.map(|it| it.epoch.min(first_in_log)))
     }
 
-    /// A chunk of a snapshot, and its total size. The file is checked before the first chunk: a damaged one counts as missing.
+    /// Returns a chunk of a snapshot, and its total size. The file is checked before the first chunk: a damaged one counts as missing.
     pub(crate) fn read_snapshot(
         &self,
         id: SnapshotId,
@@ -186,8 +187,8 @@ impl MetadataLog {
         tail::remove(self.disk(), &self.dir)
     }
 
-    /// If a snapshot is newer than the log, it replaces the log and all other snapshots, as in Apache Kafka. The discarded records may
-    /// never have been committed.
+    /// Replaces the log and all other snapshots with a snapshot that is newer than the log, if there is one, as in Apache Kafka. The
+    /// discarded records may never have been committed.
     pub(crate) fn reset_to_newer_snapshot(&self) -> Result<(), Error> {
         let snapshots = SnapshotFile::list(self.disk(), &self.dir)?;
         let position = |it: &&SnapshotFile| (it.epoch, it.end_offset);
@@ -323,7 +324,7 @@ impl MetadataLog {
             && (0 < oldest || is_large)
         {
             self.log.delete_records(snapshot.end_offset)?;
-            // Deletes the segments before the new start offset. See `log_settings`.
+            // This deletes only the segments before the new start offset, because `log_settings` turns all other retention off.
             self.log.retain(self.end_offset(), now)?;
         }
         Ok(())

@@ -44,7 +44,7 @@ const UNFINISHED: &str = ".checkpoint.tmp";
 /// The approximate size of a batch in the file.
 const BATCH_SIZE: usize = 1 << 20;
 
-/// A snapshot covers all records before `end_offset`. `epoch` is the epoch of the last of them.
+/// The id of a snapshot that covers all records before `end_offset`. `epoch` is the epoch of the last of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotId {
     pub end_offset: i64,
@@ -183,7 +183,7 @@ impl SnapshotFile {
         Ok(self.read(disk, "")?.is_some())
     }
 
-    /// Checks that a broker can load this file. Cheaper than [`SnapshotFile::is_intact`], because no metadata record is decoded.
+    /// Checks that a broker can load this file. This is cheaper than [`SnapshotFile::is_intact`], because no metadata record is decoded.
     pub(crate) fn check(&self, disk: &dyn Disk) -> Result<(), Error> {
         match snapshot_damage(&self.bytes(disk)?) {
             None => Ok(()),
@@ -231,7 +231,7 @@ impl SnapshotFile {
         Ok(())
     }
 
-    /// In bytes.
+    /// Returns the file's size in bytes.
     pub(crate) fn size(&self, disk: &dyn Disk) -> Result<u64, Error> {
         disk.size(&self.path).map_err(|source| self.failed("stat", source))
     }
@@ -257,7 +257,7 @@ impl SnapshotFile {
         Ok(self.part(disk, 0, usize::MAX)?.0)
     }
 
-    /// At most `size_max` bytes from `position` on, and the size of the whole file.
+    /// Returns at most `size_max` bytes from `position` on, and the size of the whole file.
     pub(crate) fn part(
         &self,
         disk: &dyn Disk,
@@ -300,7 +300,7 @@ fn file_name(end_offset: i64, epoch: i32) -> String {
 }
 
 pub(crate) fn encode(image: &ClusterImage) -> Result<Bytes, Error> {
-    // No clock: two controllers at the same offset write the same file.
+    // The time comes from the image and not from a clock, so two controllers at the same offset write the same file.
     let now = image.timestamp;
     let mut out = BytesMut::new();
     let mut next_offset = 0;
@@ -350,7 +350,7 @@ pub(crate) fn encode(image: &ClusterImage) -> Result<Bytes, Error> {
     Ok(out.freeze())
 }
 
-/// Decodes the image in a snapshot. `None` if the bytes are damaged or incomplete.
+/// Decodes the image in a snapshot. Returns `None` if the bytes are damaged or incomplete.
 pub(crate) fn snapshot_image(
     bytes: &Bytes,
     id: SnapshotId,
@@ -363,7 +363,7 @@ pub(crate) fn snapshot_image(
     Some(image)
 }
 
-/// Describes the damage in a snapshot. `None` if it is intact.
+/// Describes the damage in a snapshot. Returns `None` if it is intact.
 pub(crate) fn snapshot_damage(bytes: &Bytes) -> Option<String> {
     let batches = match Batch::split(bytes.clone()) {
         Ok(batches) => batches,

@@ -36,8 +36,8 @@ pub(crate) fn read(log: &Log, end_offset: i64) -> Bytes {
     parts.concat().into()
 }
 
-/// One or more batches that end at `end`, and their base offset. A log is read only forward, so this tries ever later offsets until one
-/// read gets as far as `end`.
+/// Returns one or more batches that end at `end`, and their base offset. A log is read only forward, so this tries ever later offsets until
+/// one read gets as far as `end`.
 fn read_before(log: &Log, end: i64) -> Option<(i64, Bytes)> {
     [1000, 100, 10, 1].into_iter().find_map(|count| {
         let from = (end - count).max(log.start_offset());
@@ -54,7 +54,8 @@ pub(super) fn save(disk: &dyn Disk, dir: &Path, tail: &[u8]) -> Result<(), Error
     checkpoint::replace(disk, &path, tail).map_err(|err| Error::io("write", &path, err))
 }
 
-/// The saved batches, or none unless they lead up to the snapshot `id` without a gap. A crash may have left those of another snapshot.
+/// Returns the saved batches, or none unless they lead up to the snapshot `id` without a gap. A crash may have left those of another
+/// snapshot.
 pub(super) fn load(disk: &dyn Disk, dir: &Path, id: SnapshotId) -> Result<Vec<Batch>, Error> {
     let path = dir.join(NAME);
     let bytes = checkpoint::read(disk, &path).map_err(|err| Error::io("read", &path, err))?;

@@ -30,15 +30,16 @@ use crate::error::Error;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a voter is waited for before the first log line, and the time between such lines.
+/// The wait for a voter before the first log line, and the time between such lines.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long a voter may respond without sending a request of its own, before a warning.
+/// A warning is logged if a voter responds for this long without sending a request of its own.
 const ONE_SIDED_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the voters get to open their metadata, before an error says that none of them has any.
+/// The time that the voters get to open their metadata, before an error says that none of them has any.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The component that polls the other voters before this node has a Raft log or a cluster id.
 #[derive(Clone)]
 pub(super) struct Bootstrap {
     pub(super) node: Arc<LocalNode>,
@@ -105,14 +106,14 @@ impl Bootstrap {
         }
     }
 
-    /// Returns the vote and the start of this voter's first Raft log. `None` if the voters are not the configured ones any more.
+    /// Returns the vote and the start of this voter's first Raft log. Returns `None` if the voters are no longer the configured ones.
     pub(super) async fn join(&self) -> Result<Option<(Option<Vote>, Start)>, Error> {
         self.node.set_state(NodeState::Bootstrapping);
         let Some(reports) = self.register_identity().await? else {
             return Ok(None);
         };
         let InitialState { term, lost_end } = initial_state(reports.iter().map(|it| &it.status));
-        // A vote for itself keeps it from voting for another node in that term.
+        // A vote for itself keeps this node from voting for another one in that term.
         let vote = (0 < term).then(|| Vote::new(term, self.node.id));
         let membership = membership_of(self.membership.voter_set().ids());
         let Some(lost_end) = lost_end else {
@@ -159,7 +160,7 @@ impl Bootstrap {
         }
     }
 
-    /// The voters that have had a Raft log and have none now, including this one, if they are a majority.
+    /// Returns the voters that have lost their Raft logs, including this one, if they are a majority.
     fn lost_majority(&self, reports: &[VoterReport]) -> Option<Vec<NodeId>> {
         initial_state(reports.iter().map(|it| &it.status)).lost_end?;
         let had_log = |id: &NodeId| {
@@ -174,7 +175,7 @@ impl Bootstrap {
         is_majority.then(|| Vec::from_iter(lost))
     }
 
-    /// This node was the only voter, and `controller.quorum.voters` now names more. Waits until all of them run. Fails if one has
+    /// Waits until all new voters run, after `controller.quorum.voters` has added them to a quorum of one. Fails if one of them has
     /// metadata that it would lose.
     pub(super) async fn expand(&self, log: &RaftLog) -> Result<(), Error> {
         let own = VoterStatus {
@@ -289,7 +290,7 @@ impl Bootstrap {
         }
     }
 
-    /// The responses of the configured voters prove nothing if other nodes vote by now.
+    /// Fails if voter `id` reports other voters than the configured ones. The responses of the configured voters then prove nothing.
     async fn check_voters_unchanged(
         &self,
         id: NodeId,

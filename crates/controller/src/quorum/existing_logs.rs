@@ -9,7 +9,7 @@ use storage::directory::{Directory, FolderState};
 
 use crate::{error::Error, metadata::log::TOPIC};
 
-/// At least one log.
+/// The partition logs on a node's disks, each with its directory and its name. There is at least one.
 pub(crate) struct ExistingLogs(Vec<(Arc<Directory>, String)>);
 
 impl ExistingLogs {
@@ -24,7 +24,8 @@ impl ExistingLogs {
         Ok((!logs.is_empty()).then_some(Self(logs)))
     }
 
-    /// The error message: why no new cluster starts, and what the operator can do. `missing` says where the metadata was expected.
+    /// Returns the error message that says why no new cluster starts, and what the operator can do. `missing` says where the metadata was
+    /// expected.
     pub(crate) fn refusal(&self, missing: &str) -> String {
         format!(
             "this node has {self}, but {missing}: no new cluster begins over them, because it would not know their topics. Mount \

@@ -48,7 +48,8 @@ pub fn format_initial_controllers(
     SnapshotFile::write(disk, &dir, &image).map(drop)
 }
 
-/// The ids of the voters that `log_dir` of node `node_id` was formatted for. Empty if formatting named none, or has not happened.
+/// Returns the ids of the voters that `log_dir` of node `node_id` was formatted for. There are none if it is not formatted, or if the
+/// formatting named none.
 pub fn formatted_voters(disk: &dyn Disk, log_dir: &Path, node_id: i32) -> Result<Vec<i32>, Error> {
     let initial = initial_controllers(disk, log_dir)?;
     if initial.is_empty() && exists(disk, &log_dir.join(STANDALONE))? {
@@ -57,7 +58,7 @@ pub fn formatted_voters(disk: &dyn Disk, log_dir: &Path, node_id: i32) -> Result
     Ok(initial.iter().map(|voter| voter.voter_id).collect())
 }
 
-/// The voters in the snapshot at offset 0. Empty if there is none. Apache Kafka's `--standalone` writes a single voter there.
+/// Returns the voters in the snapshot at offset 0, if there is one. Apache Kafka's `--standalone` writes a single voter there.
 pub fn initial_controllers(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<VoterNode>, Error> {
     let dir = log_dir.join(LOG_NAME);
     if exists(disk, &dir)?

@@ -1,4 +1,4 @@
-//! Which disk, or more exactly which Raft log, votes for a node id.
+//! The identities that say which disk, or more exactly which Raft log, votes for a node id.
 //!
 //! Raft relies on a voter to remember its votes and entries. A disk that was replaced lacks those of its successor, so it must never vote
 //! again. Each Raft log therefore has an [`Identity`], and each node keeps a [`Table`] with the newest identity of every node id.
@@ -22,13 +22,13 @@ use crate::error::Error;
 
 const FILE: &str = "raft.identities";
 
-/// The most node ids in a table. Former voters are evicted to make room for current ones.
+/// The largest number of node ids in a table. Former voters are evicted to make room for current ones.
 pub(crate) const TABLE_MAX: usize = 256;
 
 /// The identity of a Raft log. It never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
-    /// Higher than that of every earlier Raft log of the node id. A new log can have the directory id of an earlier one.
+    /// The generation is higher than that of every earlier Raft log of the node id. A new log can have the directory id of an earlier one.
     pub(crate) generation: u64,
     pub(crate) directory: Uuid,
 }
@@ -38,7 +38,7 @@ pub(crate) type Table = BTreeMap<NodeId, Identity>;
 /// The identities that a node knows. This is the content of the file, and a part of every message.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Identities {
-    /// `None` while the node has no Raft log.
+    /// The identity of the node's own Raft log, or `None` while it has none.
     pub(crate) own: Option<Identity>,
     pub(crate) table: Table,
 }

@@ -45,7 +45,7 @@ impl Observer {
     pub(crate) async fn run(&self, images: &Arc<Images>) -> Error {
         let mut is_enabled = self.is_enabled.subscribe();
         loop {
-            // The sender is in `self`.
+            // The wait cannot fail, because `self` owns the sender.
             let _ = is_enabled.wait_for(|it| *it).await;
             let mut fetcher = MetadataFetcher::of_controller(
                 self.setup(images),
@@ -72,7 +72,7 @@ impl Observer {
         self.is_enabled.send_if_modified(|known| replace(known, is_enabled) != is_enabled);
     }
 
-    /// The active controller, while this observer has all that it has committed.
+    /// Returns the active controller, or `None` unless this observer has all that it has committed.
     pub(crate) fn leader(&self) -> Option<ObservedLeader> {
         self.leader.borrow().clone()
     }
@@ -88,7 +88,7 @@ impl Observer {
     /// Waits until a leader adds this node. Returns the leader's term and a committed entry, which may be of an earlier term.
     pub(super) async fn added_as_learner(&self) -> (u64, LogId) {
         let mut added = self.added_as_learner.subscribe();
-        // The sender is in `self`.
+        // The wait cannot fail, because `self` owns the sender.
         let added = added.wait_for(Option::is_some).await.ok();
         added.and_then(|it| *it).expect("the wait ends with a value")
     }

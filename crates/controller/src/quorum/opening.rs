@@ -57,13 +57,13 @@ pub(super) const RECOVERING: &str = ".sordini_recovering";
 /// The state that a controller finds in its directory at startup. `Display` gives the log message for the operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Opening {
-    /// No metadata: a new cluster starts.
+    /// The directory has no metadata, so a new cluster starts.
     New,
     /// `kafka-storage format` has prepared the directory: the cluster starts as formatted.
     Formatted,
-    /// Metadata that sordini wrote: the node resumes.
+    /// The directory has metadata that sordini wrote, so the node resumes.
     Ours,
-    /// Metadata that Apache Kafka wrote: sordini takes it over.
+    /// The directory has metadata that Apache Kafka wrote, so sordini takes it over.
     Kafkas,
 }
 
@@ -134,7 +134,7 @@ pub(crate) struct Setup {
     pub(crate) metadata_versions: Option<(i16, i16)>,
 }
 
-/// How a node enters the quorum.
+/// The way in which a node enters the quorum.
 pub(crate) enum StartMode {
     /// It has a Raft log, so Raft can start at once.
     Journal(OpenedLog),
@@ -287,7 +287,8 @@ async fn check_empty_start(setup: &Setup, directories: &[Arc<Directory>]) -> Res
     Ok(())
 }
 
-/// Creates the Raft log of a node without metadata, for a new cluster or from the other voters' status. `None` if the node is no voter.
+/// Creates the Raft log of a node without metadata, for a new cluster or from the other voters' status. Returns `None` if the node is not a
+/// voter.
 async fn create_raft_log(setup: &Setup, log: &MetadataLog) -> Result<Option<OpenedLog>, Error> {
     let voters = &setup.voters;
     let node_id = setup.node_id;
@@ -410,7 +411,7 @@ pub(super) fn check_owner(journal: &RaftLog, log: &MetadataLog, owner: &str) -> 
     )))
 }
 
-/// Where the last records of the metadata log come from.
+/// The origin of the last records in the metadata log.
 enum Writer {
     Journal,
     /// The Raft log has been replaced by an earlier copy of itself.
@@ -427,8 +428,9 @@ pub(super) fn is_foreign(log: &MetadataLog, journal: &RaftLog) -> Result<bool, E
     }
 }
 
-/// sordini persists a vote before any record of its term, and an entry before its records, so its metadata log is never ahead of the Raft
-/// log. A shorter metadata log proves nothing: its tail is not synced, and a power failure can lose it.
+/// Finds out where the last records of the metadata log come from. sordini persists a vote before any record of its term, and an entry
+/// before its records, so its metadata log is never ahead of the Raft log. A shorter metadata log proves nothing: its tail is not synced,
+/// and a power failure can lose it.
 fn compare(log: &MetadataLog, journal: &RaftLog) -> Result<Writer, Error> {
     let term = journal.vote().map_or(0, |vote| vote.leader_id.term);
     if let Ok(epoch) = u64::try_from(log.latest_epoch())
@@ -549,7 +551,7 @@ fn inherited_membership(
     if configured.is_empty() {
         let knows_no_voters = recorded.is_empty() && state.is_some_and(|it| it.voters.is_empty());
         if knows_no_voters && !settings.bootstrap_servers.is_empty() {
-            // An observer of a static quorum.
+            // This node was an observer of a static quorum.
             return Ok(Membership::default());
         }
         configured.push(setup.node_id);

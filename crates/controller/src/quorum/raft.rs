@@ -21,7 +21,7 @@ use crate::error::Error;
 /// A timeout of a year, in milliseconds, stands for one that never expires.
 const NEVER_MS: u64 = 365 * 24 * 3600 * 1000;
 
-/// Why the controller can no longer commit anything.
+/// The reason why the controller can no longer commit anything.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum QuorumFailure {
     /// The Raft log cannot be written or read, or a snapshot cannot be written.

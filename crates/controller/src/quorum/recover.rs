@@ -49,9 +49,10 @@ use crate::{
     },
 };
 
-/// More elections than the lost quorum can have held since the source. Voters refuse epochs that are 2^20 ahead.
+/// The jump of the epoch, which is more elections than the lost quorum can have held since the source. Voters refuse epochs that are 2^20
+/// ahead.
 const EPOCH_JUMP: i32 = 100_000;
-/// More records than the lost quorum can have written. A broker's epoch is an offset.
+/// The jump of the offset, which is more records than the lost quorum can have written. A broker's epoch is an offset.
 const OFFSET_JUMP: i64 = 1 << 30;
 /// The amount by which the leader epoch and the partition epoch of each partition are raised.
 const PARTITION_JUMP: i32 = 1_000_000;
@@ -78,12 +79,12 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// A static quorum finds its `voters` by the configuration, and a dynamic one at their first endpoints.
+    /// Plans a recovery from `source`. A static quorum finds its `voters` by the configuration, and a dynamic one at their first endpoints.
     /// `round` counts the recoveries from this source, from 1: each must jump further than the one before.
     ///
     /// # Errors
     ///
-    /// An epoch or an offset of the source is too high to jump ahead.
+    /// Fails if an epoch or an offset of the source is too high to jump ahead.
     pub fn new(
         source: &Source,
         voters: &[VoterNode],
@@ -109,7 +110,7 @@ impl Plan {
         } else {
             dynamic_membership(addresses)
         };
-        // FNV-1a. It reveals an operator's mistake, such as a different backup or different voters on one node.
+        // The checksum is FNV-1a. It reveals an operator's mistake, such as a different backup or different voters on one node.
         let ids = membership.voter_ids().flat_map(i32::to_be_bytes);
         let bytes = encode(&image)?.into_iter().chain(ids).chain([u8::from(is_static)]);
         let hash = bytes
@@ -134,7 +135,7 @@ impl Plan {
         source.image.epoch < self.image.epoch && source.image.offset < self.image.offset
     }
 
-    /// `EPOCH-END_OFFSET-CHECKSUM`: the source's position, and a checksum of the result. Equal tokens mean equal plans.
+    /// Returns `EPOCH-END_OFFSET-CHECKSUM`, which has the source's position, and a checksum of the result. Equal tokens mean equal plans.
     pub fn token(&self) -> &str {
         &self.token
     }
@@ -200,7 +201,7 @@ impl Plan {
         log.continue_after(snapshot.id())?;
         log.flush()?;
         let term = u64::from(self.image.epoch.unsigned_abs());
-        // Above every index of an earlier Raft log, as in a takeover.
+        // This index is above every index of an earlier Raft log, as in a takeover.
         let applied = Some(log_id(term, (term << 32) + self.image.offset.unsigned_abs()));
         let base = Base {
             applied,
@@ -230,7 +231,7 @@ impl Plan {
 ///
 /// # Errors
 ///
-/// `log_dir` cannot be read.
+/// Fails if `log_dir` cannot be read.
 pub fn own_folder(disk: &dyn Disk, log_dir: &Path) -> Result<PathBuf, Error> {
     Ok(kept_folder(disk, log_dir)?.unwrap_or_else(|| log_dir.join(LOG_NAME)))
 }
@@ -254,7 +255,7 @@ fn kept_folder(disk: &dyn Disk, log_dir: &Path) -> Result<Option<PathBuf>, Error
     Ok(kept.filter(|it| disk.list(it).is_ok()))
 }
 
-/// An image that is safe to continue from, however stale `source` is. An open metadata transaction is left out.
+/// Returns an image that is safe to continue from, however stale `source` is. An open metadata transaction is left out.
 fn jump_ahead(source: &ClusterImage, round: u8) -> Result<ClusterImage, Error> {
     let too_high = || {
         Error::Setup("an epoch or an offset of this source is too high for a recovery".to_owned())

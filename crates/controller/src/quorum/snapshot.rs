@@ -26,13 +26,13 @@ use crate::{
     },
 };
 
-/// In bytes.
+/// The size of a chunk, in bytes.
 const CHUNK_SIZE: usize = 1 << 20;
 
 pub(super) struct SnapshotTransfer {
     metadata: Arc<MetadataLog>,
     incoming: Mutex<Option<IncomingSnapshot>>,
-    /// A restarted transfer must not replace the file while Raft installs it.
+    /// The permit that keeps a restarted transfer from replacing the file while Raft installs it.
     installing: Semaphore,
 }
 

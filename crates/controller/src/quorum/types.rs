@@ -71,7 +71,7 @@ impl Batches {
     }
 }
 
-/// openraft can log entries, and their records hold passwords.
+/// Writes only the size, because openraft can log entries, and their records hold passwords.
 impl fmt::Debug for Batches {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Batches({} bytes)", self.0.len())

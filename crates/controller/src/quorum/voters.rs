@@ -42,7 +42,8 @@ pub struct Voters {
 }
 
 impl Voters {
-    /// A static quorum. `addresses` has `host:port` of all voters, including this node. `security` is for the connections to them.
+    /// Creates a static quorum. `addresses` has the `host:port` of all voters, including this node. `security` is for the connections to
+    /// them.
     pub fn new(
         node_id: i32,
         cluster_id: Option<String>,
@@ -55,7 +56,7 @@ impl Voters {
         Self::with(settings, security)
     }
 
-    /// A static or dynamic quorum. Fails if the settings name voters without this node, or more than 99.
+    /// Creates a static or a dynamic quorum. Fails if the settings name voters without this node, or more than 99.
     pub fn with(settings: Settings, security: &ConnectionSecurity) -> Result<Self, Error> {
         let node = Arc::new(LocalNode::new(settings, security.clone()));
         let peers = Arc::new(Peers::new(&node));
@@ -158,7 +159,7 @@ impl Voters {
         self.node.stopped().await;
     }
 
-    /// While the metadata directory hangs, this voter does not lead, and refuses the requests of the others.
+    /// Notes whether the metadata directory hangs. While it does, this voter does not lead, and refuses the requests of the others.
     pub fn set_disk_hung(&self, is_hung: bool) {
         self.node.set_disk_hung(is_hung);
     }
@@ -173,7 +174,7 @@ impl Voters {
         member.is_some_and(|it| it.elected() == Some(own) || it.log.last() <= it.last_applied())
     }
 
-    /// This node has Apache Kafka's log and no Raft log. It follows the leader by Fetch until the takeover.
+    /// Makes this node follow the leader by Fetch until the takeover. It has Apache Kafka's log, and no Raft log.
     pub(super) fn become_waiting(
         &self,
         inherited: Arc<InheritedQuorum>,
@@ -184,14 +185,14 @@ impl Voters {
         self.observer.set_enabled(true);
     }
 
-    /// This node has no vote. It follows the leader by Fetch.
+    /// Makes this node an observer, which has no vote and follows the leader by Fetch.
     pub(super) fn become_observer(&self) {
         self.membership.init(&Membership::default());
         self.node.set_state(NodeState::Observer);
         self.observer.set_enabled(true);
     }
 
-    /// Raft has started.
+    /// Notes that Raft has started, and starts the tasks of a quorum of several voters.
     pub(super) fn become_member(
         &self,
         raft: Raft,
@@ -210,7 +211,7 @@ impl Voters {
         }
     }
 
-    /// A quorum of one is about to get another node, or this node is being added to a quorum.
+    /// Notes that a quorum of one is about to get another node, or that this node is being added to a quorum.
     pub(crate) fn become_several(&self) {
         if !self.membership.note_peers()
             && let Some(member) = self.node.member()

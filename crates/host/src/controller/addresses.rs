@@ -8,7 +8,7 @@ use super::ActiveController;
 pub(super) struct Addresses {
     /// The first of `controller.listener.names`.
     listener: Option<String>,
-    /// `controller.quorum.voters`, whose addresses are those of `listener`.
+    /// The voters of `controller.quorum.voters`, whose addresses are those of `listener`.
     static_voters: Vec<Voter>,
 }
 
@@ -22,12 +22,13 @@ impl Addresses {
 }
 
 impl ActiveController {
-    /// The name of the listener by which voters reach each other. `None` on a single node that has no controller listener.
+    /// The name of the listener by which voters reach each other. It is `None` on a single node that has no controller listener.
     pub fn quorum_listener(&self) -> Option<&str> {
         self.addresses.listener.as_deref()
     }
 
-    /// Node id, host and port on `listener`: first of the voters, then of the registered controllers. An id can be in both.
+    /// Returns the node id, the host and the port on `listener` of each voter, and then of each registered controller. An id can occur
+    /// twice.
     pub fn controller_addresses(&self, listener: &str) -> Vec<(i32, String, u16)> {
         let image = self.image();
         // The configuration of a dynamic quorum may still list voters that have left.

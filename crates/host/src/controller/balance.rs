@@ -11,11 +11,12 @@ use tracing::warn;
 
 use super::ActiveController;
 
-/// Between looks for partitions without a leader whose topic allows one that lacks records
-/// (`unclean.leader.election.interval.ms` of Apache Kafka).
+/// The interval between two searches for leaderless partitions whose topic allows an unclean election (Apache Kafka's
+/// `unclean.leader.election.interval.ms`).
 const UNCLEAN_INTERVAL: Duration = Duration::from_secs(300);
 
-/// A partition is warned of when two checks in a row find it without a leader, and then at every twelfth.
+/// The interval between two checks for leaderless partitions. A warning is logged when two checks in a row find any, and then at every
+/// twelfth.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const CHECKS_PER_WARNING: u64 = 12;
 
@@ -42,7 +43,7 @@ impl ActiveController {
         );
     }
 
-    /// Says again and again which partitions no election can help.
+    /// Warns at intervals of the partitions that no election can help.
     async fn warn_of_offline(&self) {
         let mut count = 0;
         let mut checked_offset = -1;

@@ -11,16 +11,16 @@ use controller::{
 };
 
 pub struct ConfigValidator {
-    /// In force now: some limits are the broker's own keys.
+    /// The configuration in force. Some limits on configs are themselves configs of the broker.
     config: Arc<ArcSwap<Config>>,
-    /// The topic configs by the node's file.
+    /// The topic configs according to the node's config file.
     static_values: BTreeMap<String, String>,
-    /// The limits on topics by the node's file.
+    /// The limits on topics according to the node's config file.
     static_topic_limits: TopicLimits,
 }
 
 impl ConfigValidator {
-    /// `config` has no dynamic overrides yet.
+    /// Creates the validator. `config` must have no dynamic overrides yet.
     pub fn new(config: Arc<ArcSwap<Config>>) -> Self {
         let entries = config.load().describe_topic(&BTreeMap::new()).into_iter();
         let static_values = entries.filter_map(|it| Some((it.name, it.value?))).collect();

@@ -8,20 +8,20 @@ use cluster::ClusterImage;
 pub enum Cause {
     ProcessEnded,
     SessionExpired,
-    /// The ids of the witnesses.
+    /// The witnesses with these ids have found the broker silent.
     Witnessed(Vec<i32>),
 }
 
 #[derive(Debug, Clone, Default)]
 pub struct Fencings {
-    /// By [`Cause::label`].
+    /// The number of fencings for each [`Cause::label`].
     pub counts: BTreeMap<&'static str, u64>,
     /// The last fencing of each broker, with its time in milliseconds since the epoch.
     pub last: BTreeMap<i32, (Cause, i64)>,
 }
 
 impl Cause {
-    /// One of each variant.
+    /// An example of each variant.
     pub const ALL: [Cause; 3] =
         [Cause::ProcessEnded, Cause::SessionExpired, Cause::Witnessed(Vec::new())];
 
@@ -42,7 +42,7 @@ impl Cause {
 }
 
 impl Fencings {
-    /// Also forgets the brokers that `image` has no longer.
+    /// Notes a fencing, and forgets the brokers that `image` no longer has.
     pub(super) fn note(&mut self, image: &ClusterImage, id: i32, cause: Cause, now: i64) {
         *self.counts.entry(cause.label()).or_default() += 1;
         self.last.insert(id, (cause, now));

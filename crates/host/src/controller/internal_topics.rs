@@ -17,7 +17,7 @@ pub(crate) const SHARE_STATE_REPLICATION_FACTOR: &str =
     "share.coordinator.state.topic.replication.factor";
 const SHARE_STATE_MIN_ISR: &str = "share.coordinator.state.topic.min.isr";
 
-/// How many replicas the topics get, and how many of them must be in sync.
+/// The replication factors of the internal topics, and their `min.insync.replicas`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Replicas {
     pub offsets: i16,
@@ -64,15 +64,15 @@ impl Replicas {
     }
 }
 
-/// A client may need a topic before the other brokers have registered. They are expected if the quorum has other voters, or if the
-/// operator has set a replication factor that one broker cannot meet.
+/// Whether this node is the whole cluster, and expects no other broker. A client may need a topic before the other brokers have registered.
+/// They are expected if the quorum has other voters, or if the operator has set a replication factor that one broker cannot meet.
 fn is_whole_cluster(config: &Config, image: &ClusterImage) -> bool {
     let expects_others = 1 < image.voter_nodes().len() && config.zookeeper().is_some();
     let mut brokers = image.brokers.keys();
     config.may_be_whole_cluster() && !expects_others && brokers.all(|id| *id == config.node_id)
 }
 
-/// The unset key, if its default gives `topic` fewer replicas than Kafka's default would.
+/// Returns the key of the topic's replication factor, if leaving it unset has given `topic` fewer replicas than Kafka's default would.
 pub(crate) fn key_left_out(config: &Config, topic: &NewTopic) -> Option<&'static str> {
     let (key, factor) = match &*topic.name {
         topic_name::OFFSETS => {
@@ -101,7 +101,8 @@ pub(crate) fn unreplicated(config: &Config, image: &ClusterImage) -> Option<Stri
     (1 < image.brokers.len() && !names.is_empty()).then(|| names.join(", "))
 }
 
-/// The `min.insync.replicas` with which an internal topic would be created now, if it has 1, and would still survive the loss of a broker.
+/// Returns the `min.insync.replicas` to which an internal topic should be raised from 1. That is the value with which it would be created
+/// now, provided that it then still survives the loss of a broker.
 pub(super) fn higher_min_isr(
     config: &Config,
     image: &ClusterImage,
@@ -117,7 +118,8 @@ pub(super) fn higher_min_isr(
     (current == "1" && 1 < new && has_spare).then_some(new)
 }
 
-/// How the internal topic `name` is created. `None` for an ordinary topic, and for that of tiered storage while it is off.
+/// Returns the settings with which the internal topic `name` is created. Returns `None` for an ordinary topic, and for the topic of tiered
+/// storage while that is off.
 pub fn new_topic(config: &Config, image: &ClusterImage, name: &str) -> Option<NewTopic> {
     let groups = &config.groups;
     let transactions = &config.transactions;

@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-/// How long a silent observer is still shown, as in Apache Kafka.
+/// The time for which a silent observer is still shown, as in Apache Kafka.
 const SHOWN_MS: i64 = 5 * 60_000;
 
-/// A node names its id itself. Observers beyond this number are served, and not shown.
+/// The largest number of observers that are shown, because each node chooses its own id. Further ones are still served.
 const COUNT_MAX: usize = 10_000;
 
 #[derive(Debug, Default)]
 pub struct Observers(BTreeMap<i32, Observer>);
 
-/// Times are in milliseconds since the epoch.
+/// The progress of one observer. Its times are in milliseconds since the epoch.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Observer {
-    /// The id of its metadata directory; zero if its Fetch has none.
+    /// The id of its metadata directory, which is nil if its Fetch has none.
     pub directory: Uuid,
     pub end_offset: i64,
     pub fetched_at: i64,
@@ -48,7 +48,7 @@ impl Observers {
         }
     }
 
-    /// By node id.
+    /// Returns the observers that have fetched lately, by node id.
     pub fn shown(&mut self, now: i64) -> BTreeMap<i32, Observer> {
         self.forget_silent(now);
         self.0.clone()

@@ -7,12 +7,12 @@ use network::{
     stream::{Caller, ConnectError, ConnectionSecurity, Stream},
 };
 
-/// How long a probe may take.
+/// The timeout of a probe.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Connection {
-    /// At this address. A name may have others, and may move to another host.
+    /// The connection was accepted at this address. A name may have other addresses, and may move to another host.
     Accepted(SocketAddr),
     Refused,
     /// The host is unknown, unreachable or silent.
@@ -34,7 +34,7 @@ pub(super) async fn connect(address: &str) -> Connection {
     }
 }
 
-/// Does a server send anything, even a rejection? An accepted connection is not enough: a proxy accepts without its backend.
+/// Whether a server sends anything, even a rejection. An accepted connection is not enough, because a proxy accepts without its backend.
 pub(super) async fn responds(address: String, caller: Caller) -> bool {
     matches!(
         Peer::connect(&address, &caller, TIMEOUT).await,

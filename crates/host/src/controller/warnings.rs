@@ -11,14 +11,14 @@ use super::internal_topics::{
     STATE_LOG_REPLICATION_FACTOR,
 };
 
-/// How many topics a warning names.
+/// The largest number of topics that a warning names.
 const NAMES_MAX: usize = 10;
 
-/// Topics that cannot be created as the configuration says, or that have fewer replicas than it requires.
+/// Returns warnings about topics that cannot be created as the configuration says, or that have fewer replicas than it requires.
 pub fn of_replication(config: &Config, image: &ClusterImage) -> Vec<String> {
     // Remote brokers may still be starting. A topic that cannot be created then is logged when a client requests it.
     let is_alone = config.is_broker && config.is_whole_quorum() && image.voter_nodes().len() < 2;
-    // The last stands for any topic that a client may name.
+    // The empty name stands for any topic that a client may name.
     let topics = [topic_name::OFFSETS, topic_name::TRANSACTIONS, ""].into_iter();
     let missing = topics.filter(|name| is_alone && image.topic(name).is_none());
     missing
@@ -29,7 +29,7 @@ pub fn of_replication(config: &Config, image: &ClusterImage) -> Vec<String> {
         .collect()
 }
 
-/// A topic, to be created, that shall have more replicas than there are brokers.
+/// Returns a warning if `topic` is to be created with more replicas than there are active brokers.
 pub(crate) fn of_factor(config: &Config, image: &ClusterImage, topic: &str) -> Option<String> {
     let replicas = Replicas::of(config, image);
     let (key, factor, consequence) = match topic {
@@ -66,7 +66,7 @@ pub(crate) fn of_factor(config: &Config, image: &ClusterImage, topic: &str) -> O
     ))
 }
 
-/// More replicas in sync than `__transaction_state` will have.
+/// Returns a warning if `__transaction_state` is to be created with fewer replicas than its `min.insync.replicas`.
 fn of_state_log_min_isr(config: &Config, image: &ClusterImage) -> Option<String> {
     let replicas = Replicas::of(config, image);
     let factor = i32::from(replicas.state_log);
@@ -81,7 +81,7 @@ fn of_state_log_min_isr(config: &Config, image: &ClusterImage) -> Option<String>
     })
 }
 
-/// Topics that have fewer replicas than their `min.insync.replicas`. A partition requires no more replicas than it has.
+/// Returns a warning if topics have fewer replicas than their `min.insync.replicas`. A partition requires no more replicas than it has.
 fn of_min_isr(config: &Config, image: &ClusterImage) -> Option<String> {
     const KEY: &str = "min.insync.replicas";
     let inherited = config.topic_settings(&BTreeMap::new()).min_insync_replicas;
@@ -105,7 +105,8 @@ fn of_min_isr(config: &Config, image: &ClusterImage) -> Option<String> {
     })
 }
 
-/// The settings of a replicated `__remote_log_metadata`. A single replica is synced before it is read, and has no elections.
+/// Returns warnings about unsafe settings of a replicated `__remote_log_metadata`. A single replica is synced before it is read, and has no
+/// elections.
 fn of_remote_metadata(config: &Config, image: &ClusterImage) -> Vec<String> {
     const TOPIC: &str = tiered::metadata::TOPIC;
     let topic = image.topic(TOPIC);
@@ -129,7 +130,7 @@ fn of_remote_metadata(config: &Config, image: &ClusterImage) -> Vec<String> {
     unsynced.into_iter().chain(unclean).collect()
 }
 
-/// A node was started with a higher `min.insync.replicas` than the one that an operator has set for all brokers.
+/// Returns a warning if the node was started with a higher `min.insync.replicas` than the one that an operator has set for all brokers.
 pub fn of_overridden_min_isr(fixed: &Config, current: &Config) -> Option<String> {
     let [wanted, holds] =
         [fixed, current].map(|it| it.topic_settings(&BTreeMap::new()).min_insync_replicas);
@@ -157,7 +158,7 @@ fn listed(names: &[&str]) -> String {
     text
 }
 
-/// Rules of the cluster that other brokers enforce and this one does not.
+/// Returns a warning if the cluster has ACLs, and this broker enforces none.
 pub fn of_rules(config: &Config, image: &ClusterImage) -> Option<String> {
     let acls = match config.authorizer {
         Some(_) => 0,

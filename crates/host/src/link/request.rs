@@ -31,14 +31,15 @@ pub trait HandOver: ControllerRequest {
 }
 
 impl ControllerRequest for CreateTopicsRequest {
-    /// The response has a code for each topic alone.
+    /// Returns the first topic's code, because the response has none as a whole.
     fn error_code(response: &Self::Response) -> i16 {
         response.topics.first().map_or(0, |topic| topic.error_code)
     }
 }
 
 impl ControllerRequest for AlterPartitionRequest {
-    /// A controller that knows less of one partition than its leader is not the active one any more.
+    /// Returns NOT_CONTROLLER if any partition has that code. A controller that knows less of a partition than its leader is no longer
+    /// active.
     fn error_code(response: &Self::Response) -> i16 {
         let not_controller = ErrorCode::NotController.code();
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);

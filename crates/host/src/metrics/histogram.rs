@@ -9,7 +9,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-/// Up to 2^40: twelve days in microseconds, a terabyte in bytes. What is larger counts as that.
+/// The largest value is about 2^40, which is twelve days in microseconds or a terabyte in bytes. Larger values fall into the last bucket.
 const EXPONENT_MAX: u32 = 40;
 const BUCKET_COUNT: usize = 8 + (EXPONENT_MAX as usize - 2) * 4;
 
@@ -75,13 +75,13 @@ impl Default for Window {
 
 /// The values that a scrape shows of a histogram.
 pub(super) struct HistogramSummary<const N: usize> {
-    /// `None` when nothing was recorded lately.
+    /// The quantiles, or `None` if nothing was recorded lately.
     pub(super) quantiles: Option<[u64; N]>,
     pub(super) count: u64,
 }
 
 impl Window {
-    /// The quantiles of what was recorded in this and the last turn. With `turn`, a new turn begins afterwards.
+    /// Returns the quantiles of the values from this interval and the last one. With `turn`, a new interval begins afterwards.
     pub(super) fn look<const N: usize>(
         &mut self,
         histogram: &Snapshot,
@@ -124,7 +124,7 @@ fn bucket(value: u64) -> usize {
             if exponent > EXPONENT_MAX {
                 return BUCKET_COUNT - 1;
             }
-            // The two bits below the highest.
+            // The two bits below the highest one select the quarter.
             let quarter = (value >> (exponent - 2)) & 3;
             8 + (exponent as usize - 3) * 4 + usize::try_from(quarter).unwrap_or(0)
         }

@@ -54,7 +54,7 @@ pub enum Unit {
     Seconds,
     Milliseconds,
     Percent,
-    /// From 0 to 1.
+    /// A share from 0 to 1.
     Ratio,
     PerSecond,
 }
@@ -78,7 +78,7 @@ macro_rules! metrics {
         /// Every metric, each followed by its aliases.
         pub static ALL: &[&Metric] = &[$(&$id, $(&$alias,)*)*];
 
-        /// Only for numbering the rows.
+        /// An enum whose only purpose is to number the rows.
         #[allow(non_camel_case_types, clippy::upper_case_acronyms)]
         enum Index { $($id, $($alias,)*)* }
 

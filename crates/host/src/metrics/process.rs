@@ -10,7 +10,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Usage {
-    /// Since the start of the process.
+    /// The CPU time since the start of the process.
     pub cpu_seconds: f64,
     pub resident_bytes: f64,
 }
@@ -61,7 +61,7 @@ fn scrape_stat(to: &mut Scrape<'_>, stat: &Stat) {
 }
 
 impl Usage {
-    /// `None` without `/proc`.
+    /// Returns the usage of this process, or `None` on a system without `/proc`.
     pub fn of_process() -> Option<Self> {
         Stat::read()?.usage()
     }
@@ -75,7 +75,7 @@ impl Stat {
         Some(Self(fields.map(|field| field.parse().ok()).collect()))
     }
 
-    /// Counted as in proc(5), where the state, the first after the name, is field 3.
+    /// Returns a field by its number in proc(5). The state, which is the first field after the name, has the number 3.
     fn field(&self, number: usize) -> Option<f64> {
         *self.0.get(number - 3)?
     }

@@ -34,13 +34,13 @@ const QUANTILES: [(f64, &str); 6] = [
     (0.999, "0.999"),
 ];
 
-/// Begins the name of each metric that clients push, and no other.
+/// The prefix of each metric that clients push, and of no other.
 pub(super) const CLIENT_PREFIX: &str = "kafka_client_";
 
 /// Smaller parts of the text are joined, because each part can cost a system call.
 const PART_SIZE_MIN: usize = 64 << 10;
 
-/// By metric and labels. Only APIs have histograms, so their number is bounded.
+/// The windows of the histograms, by metric and labels. Only APIs have histograms, so their number is bounded.
 pub(super) type Windows = BTreeMap<(usize, String), Window>;
 
 /// One scrape as it is being written.
@@ -52,7 +52,7 @@ pub struct Scrape<'a> {
     pending: Vec<Series>,
     /// The metrics that clients have pushed, by the name after [`CLIENT_PREFIX`], with their headings.
     pushed: BTreeMap<String, String>,
-    /// By subject.
+    /// The size of the text so far, and the series that were left out, for each subject.
     usage: [Usage; Subject::ALL.len()],
     windows: &'a mut Windows,
     turn: bool,
@@ -95,7 +95,7 @@ impl Subject {
         Self::Node,
     ];
 
-    /// The first label whose value a client chooses decides.
+    /// Returns the subject of a series. The first label whose value a client chooses decides.
     fn of(labels: &[(&str, &str)]) -> Subject {
         let chosen = labels.iter().find_map(|(name, _)| match *name {
             "consumergroup" => Some(Self::Groups),
@@ -130,7 +130,7 @@ impl Subject {
 }
 
 impl<'a> Scrape<'a> {
-    /// With `turn`, the windows of quantiles move on afterwards.
+    /// Begins a scrape. With `turn`, the windows of quantiles move on afterwards.
     pub(super) fn new(now: Instant, windows: &'a mut Windows, turn: bool) -> Self {
         Scrape {
             now,
@@ -143,12 +143,12 @@ impl<'a> Scrape<'a> {
         }
     }
 
-    /// When the scrape began.
+    /// Returns the time at which the scrape began.
     pub fn now(&self) -> Instant {
         self.now
     }
 
-    /// How many series have not fitted so far.
+    /// Returns how many series have not fitted so far.
     pub fn series_left_out(&self) -> usize {
         self.usage.iter().map(|it| it.series_left_out).sum()
     }
@@ -193,7 +193,7 @@ impl<'a> Scrape<'a> {
         }
     }
 
-    /// A histogram of microseconds, shown in milliseconds.
+    /// Adds a histogram of microseconds, which is shown in milliseconds.
     pub(super) fn times(
         &mut self,
         metric: &'static Metric,
@@ -254,7 +254,7 @@ impl<'a> Scrape<'a> {
     /// Returns the text in parts. Joining them would double the memory of a large scrape.
     pub(super) fn finish(mut self) -> Vec<String> {
         for (subject, usage) in Subject::ALL.into_iter().zip(self.usage) {
-            // Outside of the limits: these series matter most when a limit is reached.
+            // These series are exempt from the limits, because they matter most when a limit is reached.
             self.usage = Default::default();
             let labels = [("subject", subject.name())];
             self.gauge(&list::SERIES_LEFT_OUT, &labels, usage.series_left_out as f64);
@@ -308,7 +308,7 @@ impl Series {
     }
 }
 
-/// The recorder writes metrics and series in the order of its hash tables, with an empty line after each metric.
+/// Sorts the recorder's text. The recorder writes metrics and series in the order of its hash tables, with an empty line after each metric.
 fn sorted(rendered: &str) -> String {
     let metrics = rendered.split("\n\n").map(|metric| {
         let mut lines: Vec<&str> = metric.split_terminator('\n').collect();
@@ -352,7 +352,7 @@ fn client_heading(name: &str) -> String {
     heading(&name, "A metric that clients push.", kind)
 }
 
-/// The exporter's `write_metric_line` copies each label several times, which makes a large scrape five times as slow.
+/// Writes one series. The exporter's `write_metric_line` copies each label several times, which makes a large scrape five times as slow.
 ///
 /// `first_labels` are as [`push_labels`] has written them.
 fn push_line<'l>(

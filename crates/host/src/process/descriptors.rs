@@ -28,7 +28,7 @@ const FEW: usize = 4096;
 /// The number of descriptors for which the kernel's table is sized at startup. The table takes 8 bytes for each.
 const TABLE_SIZE: RawFd = 16 << 10;
 
-/// How many descriptors logs and connections may use.
+/// The numbers of descriptors that logs and connections may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DescriptorBudget {
     /// The most files that a log directory keeps open.
@@ -72,7 +72,7 @@ impl DescriptorBudget {
 /// Raises the soft limit of open files as far as the process is allowed to.
 ///
 /// # Errors
-/// If the system refuses, which it has no reason to.
+/// Fails if the system refuses, which it has no reason to do.
 pub fn raise_limit() -> io::Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     #[allow(clippy::unnecessary_min_or_max, reason = "only Linux has no maximum")]
@@ -88,7 +88,7 @@ pub fn raise_limit() -> io::Result<()> {
 /// The table doubles whenever it is full. With threads, that holds up every `open` and `accept` for some ten milliseconds.
 ///
 /// # Errors
-/// If the system has no memory for it.
+/// Fails if the system has no memory for the table.
 pub fn enlarge_table() -> io::Result<()> {
     let (limit, _) = getrlimit(Resource::RLIMIT_NOFILE)?;
     let size = RawFd::try_from(limit).map_or(TABLE_SIZE, |limit| limit.min(TABLE_SIZE));

@@ -1,4 +1,4 @@
-//! Why this process cannot use a path, or would lose its data there, in words for the operator.
+//! Explanations for the operator of why this process cannot use a path, or would lose its data there.
 //!
 //! "Permission denied" may come from an owner, from a directory above, or from systemd's sandbox. The sandbox is read from the mounts,
 //! so the advice holds for any unit and its drop-ins.
@@ -16,7 +16,7 @@ use nix::{
     unistd::{AccessFlags, access},
 };
 
-/// Linux follows no more symbolic links in one path.
+/// The largest number of symbolic links that Linux follows in one path.
 const LINKS_MAX: usize = 40;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -37,7 +37,8 @@ struct Mount<'a> {
 }
 
 impl Mount<'_> {
-    /// Would a new container find its files? The volumes that an engine makes for the image's `VOLUME` have names of 64 hex digits.
+    /// Whether a new container would find the mount's files. The volumes that an engine makes for the image's `VOLUME` have names of 64 hex
+    /// digits.
     fn outlives_container(&self) -> bool {
         let mut names = self.source.split("/volumes/").skip(1);
         let is_discarded = names.any(|name| {
@@ -48,7 +49,7 @@ impl Mount<'_> {
         self.point.parent().is_some() && !self.is_in_memory && !is_discarded
     }
 
-    /// May the user have meant it for data? In doubt yes: a needless warning costs less than the records.
+    /// Whether the user may have meant the mount for data. A doubtful one counts, because a needless warning costs less than the records.
     fn may_be_for_data(&self) -> bool {
         const SYSTEM: [&str; 4] = ["/dev", "/proc", "/run", "/sys"];
         const SETTINGS: [&str; 6] =
@@ -61,12 +62,12 @@ impl Mount<'_> {
     }
 }
 
-/// The Dockerfile sets this variable.
+/// Whether the process runs in sordini's container image, whose Dockerfile sets this variable.
 pub fn is_in_image() -> bool {
     std::env::var_os("SORDINI_IMAGE").is_some()
 }
 
-/// A warning if the user has given the container volumes, and `dir` is in none of them.
+/// Returns a warning if the user has given the container volumes, and `dir` is in none of them.
 pub fn warning_of_volumes(dir: &Path) -> Option<String> {
     is_in_image().then_some(())?;
     let mountinfo = platform::process::kernel_file("/proc/self/mountinfo")?;
@@ -78,18 +79,18 @@ pub fn warning_of_volumes(dir: &Path) -> Option<String> {
     ))
 }
 
-/// Does systemd delete the path when the service stops?
+/// Whether systemd deletes the path when the service stops.
 pub fn is_in_private_tmp(path: &Path) -> bool {
     sandbox(&nearest(path)) == Some(Sandbox::PrivateTmp)
 }
 
-/// May the system delete the path, at a boot or by age?
+/// Whether the system may delete the path, at a boot or by age.
 pub fn is_temporary(path: &Path) -> bool {
     let path = nearest(path);
     path.starts_with("/tmp") || path.starts_with("/var/tmp")
 }
 
-/// `None` unless systemd hides the path.
+/// Explains how systemd hides the path, or returns `None` if it does not.
 pub fn why_hidden(path: &Path) -> Option<String> {
     let shown = path.display();
     Some(match sandbox(&nearest(path))? {
@@ -103,7 +104,7 @@ pub fn why_hidden(path: &Path) -> Option<String> {
     })
 }
 
-/// Why the data directory `dir` cannot be made or written. `failed` is the path of an error, which may be a file in it.
+/// Explains why the data directory `dir` cannot be made or written. `failed` is the path of an error, which may be a file in it.
 pub fn why_unusable(dir: &Path, failed: Option<&Path>) -> Option<String> {
     let found = nearest(failed.filter(|it| it.starts_with(dir)).unwrap_or(dir));
     let metadata = found.metadata().ok()?;
@@ -127,7 +128,8 @@ pub fn why_unusable(dir: &Path, failed: Option<&Path>) -> Option<String> {
     (refusal == Errno::EACCES).then(|| why_denied(dir, &found, metadata.uid()))
 }
 
-/// The permissions of `found` are in the way. Only a directory that holds nothing but the node's files may be given to its user.
+/// Explains that the permissions of `found` are in the way, and suggests a remedy. Only a directory that holds nothing but the node's files
+/// may be given to its user.
 fn why_denied(dir: &Path, found: &Path, owner: u32) -> String {
     // SAFETY: the call has no arguments, and cannot fail.
     let user = unsafe { libc::geteuid() };
@@ -155,7 +157,7 @@ fn why_denied(dir: &Path, found: &Path, owner: u32) -> String {
     }
 }
 
-/// `log.dirs=/var/lib` is not.
+/// Whether the directory holds nothing but a node's data, unlike `/var/lib` for example.
 fn is_only_for_data(dir: &Path) -> bool {
     let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
     dir.join("meta.properties").exists() || entries.all(|it| it.file_name() == "lost+found")
@@ -182,7 +184,7 @@ fn nearest(path: &Path) -> PathBuf {
     }
 }
 
-/// A system without this file has no systemd either.
+/// Returns the part of systemd's sandbox that covers the path. A system without `/proc/self/mountinfo` has no systemd either.
 fn sandbox(path: &Path) -> Option<Sandbox> {
     let mounts = platform::process::kernel_file("/proc/self/mountinfo")?;
     sandbox_in(&mounts, path)
@@ -223,7 +225,8 @@ fn mounts(mountinfo: &str) -> Vec<Mount<'_>> {
         .collect()
 }
 
-/// A mount covers its parent, and also the parent's other mounts below it, which stay in the list. So this descends as the kernel does.
+/// Returns the mount in which `path` lies. A mount covers its parent, and also the parent's other mounts below it, which stay in the list.
+/// So this descends as the kernel does.
 fn visible<'a>(mounts: &'a [Mount<'a>], path: &Path) -> Option<&'a Mount<'a>> {
     let mut above = Vec::from_iter(mounts.iter().filter(|it| path.starts_with(&it.point)));
     above.sort_by_key(|it| it.point.as_os_str().len());

@@ -16,7 +16,7 @@ impl Peak {
         Self { turned_at: now, longest: [Duration::ZERO; 2] }
     }
 
-    /// Old times expire only by this call, so the caller records zero if nothing has happened.
+    /// Records a duration. Old ones expire only by this call, so the caller records zero if nothing has happened.
     pub fn record(&mut self, time: Duration, now: Instant) {
         if WINDOW <= now - self.turned_at {
             self.turned_at = now;

@@ -9,7 +9,8 @@ use sd_notify::NotifyState;
 use tokio::{sync::watch, time::timeout};
 use tracing::warn;
 
-/// Longer than an election, and than the session of a crashed broker, so that a restart in a healthy cluster returns when the node serves.
+/// The wait after which the service counts as ready. It is longer than an election and than the session of a crashed broker, so that a
+/// restart in a healthy cluster returns when the node serves.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 
 static STEP: LazyLock<watch::Sender<Step>> =
@@ -24,7 +25,7 @@ pub enum Step {
     Waiting(&'static str),
 }
 
-/// Does this process run under the package's unit, or has systemd 248 or newer started it directly? systemd's other variables prove
+/// Whether this process runs under the package's unit, or systemd 248 or newer has started it directly. systemd's other variables prove
 /// nothing: the children of any service inherit them, such as the jobs of a CI runner.
 pub fn is_service() -> bool {
     env::var_os("SORDINI_SERVICE").is_some()
@@ -53,13 +54,13 @@ pub fn report_stopping() {
     notify(&[NotifyState::Stopping, NotifyState::Status("the node is stopping")]);
 }
 
-/// `systemctl status` keeps the text after the process has exited.
+/// Reports why the node has failed. `systemctl status` keeps the text after the process has exited.
 pub fn report_failure(why: &str) {
     // A line break would begin another assignment.
     notify(&[NotifyState::Status(&why.replace(char::is_control, " "))]);
 }
 
-/// Sends nothing by itself, so an embedded node does not speak for its host program.
+/// Notes the current step of the start. It sends nothing by itself, so an embedded node does not speak for its host program.
 pub fn enter(step: Step) {
     STEP.send_replace(step);
 }

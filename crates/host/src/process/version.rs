@@ -1,4 +1,4 @@
-//! Which build this is. Only the program knows its commit, so that a commit makes no other crate compile again.
+//! The version and the commit of this build. Only the program knows its commit, so that a commit makes no other crate compile again.
 
 use std::{fmt, sync::OnceLock};
 
@@ -6,7 +6,7 @@ static BUILD: OnceLock<Build> = OnceLock::new();
 
 #[derive(Debug, Clone, Copy)]
 pub struct Build {
-    /// Such as `0.5.0`, or `0.5.0+dev` for a build that comes after that release.
+    /// The version, such as `0.5.0`, or `0.5.0+dev` for a build that comes after that release.
     pub version: &'static str,
     /// The abbreviated hash, with `-dirty` if the checkout had changes, or `unknown`.
     pub commit: &'static str,
@@ -27,7 +27,7 @@ impl Build {
     }
 }
 
-/// Such as `0.5.0 (commit 1a2b3c4d5e)`.
+/// Writes a text such as `0.5.0 (commit 1a2b3c4d5e)`.
 impl fmt::Display for Build {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (commit {})", self.version, self.commit)

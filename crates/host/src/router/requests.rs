@@ -15,7 +15,7 @@ use super::Route;
 pub trait Outbound: Message {
     /// The newest version that this broker sends.
     const NEWEST: i16;
-    /// How long a node that keeps its route may take to accept a connection, and then to respond.
+    /// The time that a node which keeps its route may take to accept a connection, and then to respond.
     const TIMEOUT: Duration;
 
     /// Returns a refusal in place of the response, if the request is or holds an own call that is missing from the node's ApiVersions.

@@ -22,6 +22,7 @@ use crate::{
     },
 };
 
+/// One step in a change of the voter set.
 pub(crate) enum Change {
     /// The node receives the Raft log, but has no vote yet.
     AddLearner(VoterNode),
@@ -32,7 +33,7 @@ pub(crate) enum Change {
     Remove(NodeId),
     /// The voter has another directory or other endpoints.
     Update(VoterNode),
-    /// Upgrades to `kraft.version` 1. The nodes carry the voters' directory ids.
+    /// The cluster upgrades to `kraft.version` 1. The nodes carry the voters' directory ids.
     Upgrade(Vec<VoterNode>),
 }
 
@@ -54,7 +55,7 @@ impl Proposer {
                 return self.set_address(Some(&node)).await;
             }
             Change::Promote(node) => {
-                // Leadership was lost and regained meanwhile.
+                // The learner is gone if this node has lost and regained the leadership meanwhile.
                 if !voters.membership.voter_set().addresses.contains_key(&node.voter_id) {
                     return Err(self.not_controller());
                 }
@@ -115,8 +116,9 @@ impl Proposer {
         self.change_membership(ChangeMembers::SetNodes(nodes_at(addresses))).await
     }
 
-    /// openraft would skip the joint configuration when one voter is added or removed. One of two voters could then remove the other
-    /// without its knowledge, against [`Voters::knows_all_decisions`](crate::quorum::voters::Voters::knows_all_decisions).
+    /// Replaces the voters, always by way of a joint configuration. openraft would skip the joint configuration when one voter is added or
+    /// removed. One of two voters could then remove the other without its knowledge, against
+    /// [`Voters::knows_all_decisions`](crate::quorum::voters::Voters::knows_all_decisions).
     async fn set_voters(&self, ids: BTreeSet<NodeId>) -> Result<(), Error> {
         let member = self.config.voters.node.member().ok_or(Error::Stopped)?;
         let membership = member.log.membership();

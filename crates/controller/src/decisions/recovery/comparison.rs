@@ -6,12 +6,13 @@ use cluster::{ClusterImage, PartitionInfo, Topic, may_be_online};
 
 use super::{LogEnd, compares_logs, is_in_isr_or_elr, last_synced_isr};
 
+/// The reports of all replicas of one partition without a leader.
 #[derive(Debug)]
 pub(crate) struct Comparison<'a> {
     pub(super) image: &'a ClusterImage,
     pub(super) topic: &'a Topic,
     pub(super) partition: &'a PartitionInfo,
-    /// In the order of the replicas.
+    /// The reported logs with their broker ids, in the order of the replicas.
     pub(super) logs: Vec<(i32, &'a LogEnd)>,
     /// The replicas that have reported that they have no log.
     pub(super) lost: Vec<i32>,
@@ -19,7 +20,7 @@ pub(crate) struct Comparison<'a> {
     pub(super) missing: Vec<i32>,
 }
 
-/// Displays as the object of "waits for".
+/// The event that a partition without a leader waits for. It is displayed as the object of "waits for".
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Wait {
     AnyOf(Vec<i32>),
@@ -35,6 +36,7 @@ pub(super) enum Wait {
 }
 
 impl<'a> Comparison<'a> {
+    /// Returns the broker that may lead now, or else what the partition waits for.
     pub(super) fn leader(&self) -> Result<i32, Wait> {
         let members = last_synced_isr(self.partition);
         self.check_reports(&members)?;
@@ -90,7 +92,7 @@ impl<'a> Comparison<'a> {
         self.logs.iter().find(|(it, _)| *it == id).map(|(_, log)| *log)
     }
 
-    /// Whether a replica has reported that has every committed record, unless its disk is a snapshot.
+    /// Whether a member of the ISR or the ELR has reported its log. That log has every committed record, unless its disk is a snapshot.
     pub(super) fn has_complete_log(&self) -> bool {
         self.logs.iter().any(|(id, _)| is_in_isr_or_elr(self.partition, *id))
     }
@@ -126,14 +128,15 @@ impl<'a> Comparison<'a> {
         if intact.iter().any(|id| self.missing.contains(id)) {
             return Err(self.wait_for_any(intact));
         }
-        // The syncs of a lost log count no more.
+        // If the first member has lost its log, its syncs no longer vouch for the other replicas, so all of them are awaited.
         let awaits_all = members.first().is_none_or(|id| self.lost.contains(id));
         let awaited =
             self.replicas(|id| self.missing.contains(&id) && (awaits_all || members.contains(&id)));
         if !awaited.is_empty() {
             return Err(Wait::AllOf(awaited));
         }
-        // These may have acknowledged records without the other members, and a missing log may be on a disk that is merely unmounted.
+        // These members may have acknowledged records without the other members, and a missing log may be on a disk that is merely
+        // unmounted.
         let last = &members[..self.min_isr().min(members.len())];
         if last.is_empty() || last.iter().any(has_log) || self.has_complete_log() {
             Ok(())
@@ -149,7 +152,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// With eligible leader replicas the default is in the metadata. Without them, 1 is the safe guess.
+    /// Returns the partition's `min.insync.replicas`. With eligible leader replicas its default is in the metadata. Without them, 1 is the
+    /// safe guess.
     fn min_isr(&self) -> usize {
         let PartitionInfo { replicas, adding_replicas, .. } = self.partition;
         self.image.least_min_isr(&self.topic.name, replicas, adding_replicas.len()).unwrap_or(1)

@@ -16,6 +16,7 @@ pub const DRY_RUN: i8 = 100;
 /// The election type for an unclean election of one replica. The request's `tag::UNCLEAN_ELECTION` holds its broker id, big-endian.
 pub const NAMED_REPLICA: i8 = 101;
 
+/// The state of a partition without a leader, as an operator sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
     /// The thing that the partition waits for, and why: the object of "waits for".
@@ -26,9 +27,9 @@ pub struct Description {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replica {
     pub broker_id: i32,
-    /// A few words, such as `in the ISR, away`.
+    /// The replica's state in a few words, such as `in the ISR, away`.
     pub state: String,
-    /// `None` if the replica has reported no log.
+    /// The replica's log, or `None` if it has reported none.
     pub log: Option<Log>,
 }
 
@@ -37,12 +38,12 @@ pub struct Log {
     pub end_offset: i64,
     /// The leader epoch of its last record, or -1.
     pub last_epoch: i32,
-    /// How many offsets of the other reported logs are lost if this replica is elected.
+    /// The number of offsets in the other reported logs that are lost if this replica is elected.
     pub given_up: i64,
 }
 
 impl Description {
-    /// `None` if the partition does not exist, or does not wait.
+    /// Describes a partition, or returns `None` if it does not exist or has a leader.
     pub fn of(image: &ClusterImage, reports: &Reports, topic: &Topic, index: i32) -> Option<Self> {
         let partition = topic.partitions.get(&index).filter(|it| !it.has_leader())?;
         let logs = reports.compare(image, topic, index, partition);
@@ -54,8 +55,8 @@ impl Description {
         Some(Self { waits_for, replicas: replicas.collect() })
     }
 
-    /// The value of `tag::UNCLEAN_ELECTION` in a response: `waits_for`, then for each replica its id, state, end offset (-1 without a log),
-    /// last epoch and `given_up`. Numbers are big-endian, and strings end with a zero byte.
+    /// Encodes the value of `tag::UNCLEAN_ELECTION` in a response: `waits_for`, then for each replica its id, state, end offset (-1 without
+    /// a log), last epoch and `given_up`. Numbers are big-endian, and strings end with a zero byte.
     pub fn encode(&self) -> Bytes {
         let mut field = [self.waits_for.as_bytes(), &[0]].concat();
         for replica in &self.replicas {
@@ -123,7 +124,7 @@ impl Replica {
     }
 }
 
-/// A log message that counts the leaderless partitions, and says what the first few wait for. `None` if there are none.
+/// Returns a log message that counts the leaderless partitions, and says what the first few wait for. Returns `None` if there are none.
 pub fn summary(image: &ClusterImage, reports: &Reports) -> Option<String> {
     const NAMED_MAX: usize = 5;
     let partitions =

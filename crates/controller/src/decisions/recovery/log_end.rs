@@ -7,10 +7,11 @@ use bytes::{Buf, BufMut};
 /// A report holds at most this many leader epochs. Logs that diverge further back are compared by their last epochs alone.
 const EPOCHS_MAX: usize = 32;
 
+/// The summary of a log by which it is compared with those of the other replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogEnd {
     pub(super) offset: i64,
-    /// This and the high watermark are `None` if the reported value is not between 0 and the end offset.
+    /// The log start offset. Like the high watermark, it is `None` if the reported value is not between 0 and the end offset.
     pub start_offset: Option<i64>,
     pub high_watermark: Option<i64>,
     /// The last leader epochs that have records, with their first offsets.
@@ -18,7 +19,7 @@ pub struct LogEnd {
 }
 
 impl LogEnd {
-    /// `epochs` are the log's leader epochs with their start offsets, in ascending order.
+    /// Describes a log that ends at `offset`. `epochs` are the log's leader epochs with their start offsets, in ascending order.
     pub fn new(offset: i64, mut epochs: Vec<(i32, i64)>) -> LogEnd {
         epochs.retain(|(_, first)| *first < offset);
         epochs.drain(..epochs.len().saturating_sub(EPOCHS_MAX));
@@ -31,7 +32,7 @@ impl LogEnd {
         entry.map(|(epoch, _)| *epoch)
     }
 
-    /// Two logs with the same epoch at an offset are equal up to there.
+    /// Whether `other` begins with all records of this log. Two logs with the same epoch at an offset are equal up to there.
     pub(super) fn is_prefix_of(&self, other: &LogEnd) -> bool {
         let epochs = [self, other].map(|log| log.epoch_before(self.offset));
         self.offset <= other.offset && (epochs[0] == epochs[1] || epochs.contains(&None))
@@ -49,7 +50,7 @@ impl LogEnd {
         self.epoch_before(self.offset)
     }
 
-    /// How many offsets are in one of the `others`, and not in this log.
+    /// Returns how many offsets are in one of the `others`, and not in this log.
     pub(super) fn lacks<'a>(&self, others: impl Iterator<Item = &'a LogEnd>) -> i64 {
         let mut all: BTreeMap<i32, Range<i64>> = BTreeMap::new();
         for (epoch, range) in others.flat_map(LogEnd::ranges) {
@@ -71,8 +72,8 @@ impl LogEnd {
         self.epochs.iter().zip(ends).map(|((epoch, first), end)| (*epoch, *first..end))
     }
 
-    /// `field` gets the end offset, a byte with the number of epochs, and each epoch with its first offset. `offsets` gets the start offset
-    /// and the high watermark. Without a log, all offsets are -1.
+    /// Encodes a log. `field` gets the end offset, a byte with the number of epochs, and each epoch with its first offset. `offsets` gets
+    /// the start offset and the high watermark. Without a log, all offsets are -1.
     pub(super) fn encode(log: Option<&LogEnd>, field: &mut Vec<u8>, offsets: &mut Vec<u8>) {
         offsets.put_i64(log.and_then(|it| it.start_offset).unwrap_or(-1));
         offsets.put_i64(log.and_then(|it| it.high_watermark).unwrap_or(-1));
@@ -85,7 +86,7 @@ impl LogEnd {
         }
     }
 
-    /// `None` if the field is too short.
+    /// Decodes a log. Returns `None` if the field is too short, and `Some(None)` if the replica has no log.
     pub(super) fn decode(field: &mut &[u8], offsets: &mut &[u8]) -> Option<Option<LogEnd>> {
         let offset = field.try_get_i64().ok()?;
         let count = field.try_get_u8().ok()?;

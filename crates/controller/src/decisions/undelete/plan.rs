@@ -21,7 +21,7 @@ use cluster::{Configs, NO_LEADER, TopicRemoval};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// How long a broker holds its copies for an undelete, regardless of their retention and of free disk space.
+/// The time for which a broker holds its copies for an undelete, regardless of their retention and of free disk space.
 pub const HOLD_MS: i64 = 10 * 60 * 1000;
 
 /// The metadata that a deletion has removed.
@@ -51,9 +51,9 @@ pub struct LastState {
 /// The log of a deleted replica.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct LogCopy {
-    /// `None` once its files are gone.
+    /// The folder of the copy, or `None` once its files are gone.
     pub folder: Option<String>,
-    /// Why the copy cannot be used. The text continues "the copy on broker 1".
+    /// The reason why the copy cannot be used. The text continues "the copy on broker 1".
     pub flaw: Option<String>,
     pub start_offset: i64,
     pub local_start_offset: i64,
@@ -63,10 +63,11 @@ pub struct LogCopy {
     /// The leader epoch of its last record.
     pub last_epoch: Option<i32>,
     pub size_bytes: u64,
-    /// Known once the copy is held. A copy is stored in the note of its deletion, and the notes of format version 4 lack this field.
+    /// The transactions that are open in the copy, which are known once it is held. A copy is stored in the note of its deletion, and the
+    /// notes of format version 4 lack this field.
     #[serde(default)]
     pub open_transactions: Vec<OpenTransaction>,
-    /// The part of a flawed copy that is still readable. Known once the copy is held.
+    /// The part of a flawed copy that is still readable, which is known once the copy is held.
     pub remains: Option<Box<LogCopy>>,
 }
 
@@ -108,7 +109,8 @@ pub struct Holder {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Choice {
     pub index: i32,
-    /// The new ISR, with the leader first. These copies have the same records. Empty if the partition is restored without records.
+    /// The new ISR, with the leader first. These copies have the same records. The ISR is empty if the partition is restored without
+    /// records.
     pub isr: Vec<Holder>,
     /// The leader's copy.
     pub copy: LogCopy,
@@ -126,9 +128,9 @@ pub struct Choice {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Plan {
     pub deletion: Deletion,
-    /// [`Choice::isr`] of each partition.
+    /// The [`Choice::isr`] of each partition.
     pub isrs: BTreeMap<i32, Vec<Holder>>,
-    /// The copies may be gone after this time.
+    /// The time after which the copies may be gone.
     pub deadline: i64,
     pub endings: Vec<TransactionEnding>,
     /// The partitions with a [`Choice::loss`].
@@ -136,7 +138,7 @@ pub struct Plan {
 }
 
 impl LogCopy {
-    /// The copy itself, or its remains if it has a flaw. `None` if nothing can be read.
+    /// Returns the copy itself, or its remains if it has a flaw. Returns `None` if nothing can be read.
     pub fn readable(&self) -> Option<&LogCopy> {
         match (&self.flaw, &self.folder) {
             (None, _) => Some(self),
@@ -239,7 +241,7 @@ fn choose_complete(
         let own = reports.iter().filter(move |it| it.holder.broker_id == id);
         own.filter_map(move |it| Some((*it, it.copies.get(&index)?)))
     };
-    // In the order of the replicas, so that the preferred leader wins a tie.
+    // The copies stay in the order of the replicas, so that the preferred leader wins a tie.
     let complete = state.replicas.iter().filter(|id| state.complete.contains(id));
     let copies: Vec<_> = complete.clone().flat_map(|id| of_broker(*id)).collect();
     let committed = copies.iter().map(|(_, copy)| copy.high_watermark).max();

@@ -28,7 +28,7 @@ pub(crate) const RECOVERY_ADVICE: &str = "If the metadata of a majority is lost 
 pub(crate) struct InitialState {
     /// The highest term in which this node may have voted.
     pub(crate) term: u64,
-    /// Where an earlier log of this node may have ended. `None` if the cluster is new.
+    /// The last entry that an earlier log of this node may have had, or `None` if the cluster is new.
     pub(crate) lost_end: Option<LogId>,
 }
 
@@ -43,7 +43,8 @@ pub(crate) fn initial_state<'a>(others: impl IntoIterator<Item = &'a VoterStatus
     InitialState { term, lost_end: end.filter(|last| 0 < last.index) }
 }
 
-/// Whether a voter can join one that has been `alone`. It must have no metadata, and wait for no more than that one has.
+/// Whether the voter `other` can join the voter that has been `alone`. It must have no metadata, and must not wait for more than that voter
+/// has.
 pub(super) fn can_join(other: &VoterStatus, alone: &VoterStatus) -> bool {
     other.last_log_id.is_none_or(|last| last.index == 0) && other.lost_end <= alone.last_log_id
 }

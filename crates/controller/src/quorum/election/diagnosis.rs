@@ -14,10 +14,10 @@ use crate::quorum::{
     types::NodeId,
 };
 
-/// How long there may be no leader before the first warning, and the time between warnings.
+/// The time without a leader before the first warning, and the time between warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Runs for as long as Raft does.
+/// Warns at intervals while there is no leader. Runs for as long as Raft does.
 pub(crate) async fn run(election: &Election, observer: &Observer, member: &Member) {
     let mut leaders = election.node.watch_leader();
     let mut wait_until = async |has_leader: bool| {
@@ -40,7 +40,7 @@ pub(crate) async fn run(election: &Election, observer: &Observer, member: &Membe
     }
 }
 
-/// The status of each other voter. `None` if it does not respond.
+/// Returns the status of each other voter, which is `None` if it does not respond.
 async fn statuses(election: &Election) -> BTreeMap<NodeId, Option<VoterStatus>> {
     let ids = election.membership.voter_set().ids().into_iter();
     let request = |id| {
@@ -51,7 +51,7 @@ async fn statuses(election: &Election) -> BTreeMap<NodeId, Option<VoterStatus>> 
     responses.join_all().await.into_iter().collect()
 }
 
-/// Why no voter can be elected. `None` if one can.
+/// Returns why no voter can be elected, or `None` if one can.
 pub(crate) fn obstacle(
     id: NodeId,
     own: VoterStatus,

@@ -23,7 +23,7 @@ use crate::quorum::{
     types::{NodeId, Vote},
 };
 
-/// How often a voter that runs Apache Kafka is told who leads.
+/// The interval at which a voter that runs Apache Kafka is told who leads.
 const KAFKA_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
@@ -46,7 +46,7 @@ impl Heartbeats {
         }
     }
 
-    /// Raft's own heartbeats carry the commit index, and find out what a follower has lost.
+    /// Triggers Raft's own heartbeats. They carry the commit index, and find out what a follower has lost.
     async fn trigger_raft(&self) {
         let mut was_stalled = false;
         while self.elected().await.is_some() {
@@ -79,7 +79,7 @@ impl Heartbeats {
     async fn send_to(self, id: NodeId) {
         let mut connection = None;
         while let Some(vote) = self.elected().await {
-            // Halfway between Raft's own heartbeats, so that a follower can tell sooner that one is overdue.
+            // These heartbeats go halfway between Raft's own heartbeats, so that a follower can tell sooner that one is overdue.
             let acknowledged_at = self.election.peers.progress(id).acknowledged_at;
             let due = acknowledged_at.map(|at| at + self.interval / 2);
             if let Some(due) = due.filter(|due| Instant::now() < *due) {
@@ -89,13 +89,13 @@ impl Heartbeats {
             if self.election.may_send_as_leader(&self.member, id) {
                 connection = self.send(connection.take(), id, vote).await.ok();
             }
-            // Before the pause, because the broker of an Apache Kafka node waits for a leader.
+            // This comes before the pause, because the broker of an Apache Kafka node waits for a leader.
             self.lead_kafka(id, vote.leader_id.term).await;
             sleep(self.interval).await;
         }
     }
 
-    /// Returns the connection for the next heartbeat.
+    /// Sends one heartbeat, and returns the connection for the next one.
     async fn send(
         &self,
         connection: Option<PeerConnection>,
@@ -128,7 +128,7 @@ impl Heartbeats {
         timeout(fetch_timeout, exchange).await?
     }
 
-    /// Runs for as long as this node leads in `term`, and node `id` runs Apache Kafka.
+    /// Announces this leader to node `id`, for as long as this node leads in `term` and that one runs Apache Kafka.
     async fn lead_kafka(&self, id: NodeId, term: u64) {
         let election = &*self.election;
         let member = &self.member;
@@ -144,7 +144,7 @@ impl Heartbeats {
         }
     }
 
-    /// Waits until this node is elected, and returns its vote. `None` if Raft has stopped.
+    /// Waits until this node is elected, and returns its vote. Returns `None` if Raft has stopped.
     async fn elected(&self) -> Option<Vote> {
         let own = self.election.node.id;
         self.member.wait_for_vote(|vote| vote.committed && vote.leader_id.voted_for == own).await

@@ -92,7 +92,7 @@ pub(super) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// The sorted file names of a folder. Empty if it does not exist.
+/// Returns the sorted file names of a folder, or none if it does not exist.
 fn names(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, Error> {
     let entries = match disk.list(dir) {
         Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

@@ -101,7 +101,7 @@ fn parse(mut bytes: &[u8]) -> Option<Record> {
     Some(record)
 }
 
-/// How many offsets an entry takes in the metadata log.
+/// Returns how many offsets an entry takes in the metadata log.
 pub(super) fn span(entry: &Entry) -> Result<i64, Error> {
     let EntryPayload::Normal(batches) = &entry.payload else {
         return Ok(0);

@@ -18,7 +18,7 @@ use crate::quorum::{
 pub(crate) struct VoterSet {
     /// The voters: two sets while they change, and none on a new observer. A joint majority is a majority of each set.
     pub(crate) sets: Vec<BTreeSet<NodeId>>,
-    /// `host:port` of the voters and of the learners. An unknown address is empty.
+    /// The `host:port` of each voter and learner. An unknown address is empty.
     pub(crate) addresses: BTreeMap<NodeId, String>,
     /// Whether the voters may differ from the configured ones.
     pub(crate) is_dynamic: bool,
@@ -36,7 +36,7 @@ impl VoterSet {
         VoterSet::new(settings, &membership.unwrap_or_default(), &[])
     }
 
-    /// `recorded` are the voters in the metadata.
+    /// Builds the voter set of Raft's `membership`. `recorded` are the voters in the metadata.
     pub(crate) fn new(
         settings: &Settings,
         membership: &Membership,
@@ -75,7 +75,7 @@ impl VoterSet {
     }
 }
 
-/// `host:port` of the listener by which this node reaches a voter.
+/// Returns the `host:port` of the listener by which this node reaches a voter.
 pub(crate) fn address_of(voter: &VoterNode, settings: &Settings) -> Option<String> {
     let mut endpoints = voter.endpoints.iter();
     let endpoint =

@@ -24,7 +24,8 @@ use crate::{
     },
 };
 
-/// A candidate of Apache Kafka 3.9 goes on raising its epoch while the next leader is elected here.
+/// The number of epochs by which the next leader stays ahead. A candidate of Apache Kafka 3.9 goes on raising its epoch while that leader
+/// is elected.
 const EPOCH_MARGIN: u64 = 10;
 
 pub(crate) struct KafkaVoter<'a> {
@@ -62,7 +63,7 @@ impl<'a> KafkaVoter<'a> {
         None
     }
 
-    /// Returns the voter's epoch.
+    /// Sends BeginQuorumEpoch, and returns the voter's epoch.
     async fn begin_quorum_epoch(&mut self, term: u64) -> io::Result<u64> {
         let node = self.node;
         let remote = self.peers.get(self.id)?;

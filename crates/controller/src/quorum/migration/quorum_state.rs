@@ -15,21 +15,21 @@ use crate::{error::Error, quorum::types::NodeId};
 const NAME: &str = "quorum-state";
 
 const VERSION: &str = "data_version";
-/// No release of Apache Kafka reads it.
+/// The version of a sealed file. No release of Apache Kafka reads it.
 const SEALED_VERSION: i64 = -1;
-/// In a sealed file: its real version, or null if there was no file.
+/// The key under which a sealed file has its real version, or null if there was no file.
 const REAL_VERSION: &str = "sordini_data_version";
 const NOTICE: &str = "sordini_notice";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct QuorumState {
     pub(crate) epoch: u64,
-    /// The voters of a static quorum. Empty at `kraft.version` 1.
+    /// The voters of a static quorum. The list is empty at `kraft.version` 1.
     pub(crate) voters: Vec<NodeId>,
 }
 
 impl QuorumState {
-    /// `None` if `dir` has no such file.
+    /// Reads the file, or returns `None` if `dir` has none.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<QuorumState>, Error> {
         let state = read(disk, dir)?.filter(|it| it.get(REAL_VERSION) != Some(&Value::Null));
         let Some(state) = state.map(Value::Object) else {
@@ -122,7 +122,7 @@ fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Map<String, Value>>, Error
     read_file(disk, &path)?.map(parse).transpose()
 }
 
-/// Reads a whole small file. `None` if it does not exist.
+/// Reads a whole small file, or returns `None` if it does not exist.
 pub(crate) fn read_file(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, Error> {
     let read = || -> io::Result<Vec<u8>> {
         let file = disk.open_to_read(path)?;

@@ -40,11 +40,11 @@ use crate::{
     },
 };
 
-/// How far sordini's first epoch is above Apache Kafka's. An isolated voter of Apache Kafka may raise its epoch every second, and ignores
-/// leaders of lower epochs.
+/// The distance between Apache Kafka's last epoch and sordini's first. An isolated voter of Apache Kafka may raise its epoch every second,
+/// and ignores leaders of lower epochs.
 const EPOCH_GAP: u64 = 1000;
 
-/// Between two requests to another voter.
+/// The pause between two requests to another voter.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The wait after a takeover attempt without a majority, and after another candidate has made progress.
@@ -53,6 +53,7 @@ const BACKOFF: Duration = Duration::from_millis(500);
 /// The delay before the first warning that there is no active controller, and between warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The next step of a node that waits for the takeover.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     Wait,
@@ -75,7 +76,7 @@ pub(crate) async fn run(
     let _polls: JoinSet<()> = voters.membership.others().into_iter().map(poll).collect();
     let mut gap = EPOCH_GAP;
     let mut next_warning = Instant::now() + WARNING_INTERVAL;
-    // This node's own vote state, and when another candidate has last changed it.
+    // These track this node's own vote state, and the time at which another candidate last changed it.
     let mut known = None;
     let mut followed_at = None::<Instant>;
     loop {
@@ -196,7 +197,7 @@ fn next_step(
     if is_newest && voter_set.is_majority(waits) { Step::Campaign(highest) } else { Step::Wait }
 }
 
-/// Steps 1 to 3. `None` if a majority has not taken part to the end.
+/// Runs steps 1 to 3 of the takeover, and returns the new Raft log. Returns `None` if no majority has taken part to the end.
 async fn campaign(
     voters: &Voters,
     inherited: &Arc<InheritedQuorum>,

@@ -19,6 +19,7 @@ use crate::quorum::{
     types::{NodeId, Position, Snapshot, Vote},
 };
 
+/// The sender of this node's requests to other controllers.
 pub(crate) struct Client {
     pub(crate) node: Arc<LocalNode>,
     pub(crate) peers: Arc<Peers>,
@@ -27,7 +28,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// `None` if the node does not respond within the election timeout, or refuses.
+    /// Returns the status of node `id`, or `None` if it refuses or does not respond within the election timeout.
     pub(crate) async fn status(&self, id: NodeId) -> Option<VoterStatus> {
         let response = self.send(id, RequestBody::Status, self.node.timeouts().election);
         response.await.ok()?.body.into_status()
@@ -195,7 +196,7 @@ impl Client {
         }
     }
 
-    /// A replaced Raft log sends nothing, because it must neither vote nor lead.
+    /// Fails if this node's Raft log has been replaced. Such a node sends nothing, because it must neither vote nor lead.
     fn check_not_replaced(&self) -> io::Result<()> {
         if self.identities.is_replaced() && self.node.member().is_some() {
             Err(io::Error::new(io::ErrorKind::NotConnected, "this node has no vote"))

@@ -58,11 +58,11 @@ pub(super) struct RequestHeader {
     pub(super) sender: NodeId,
     /// The node that the sender expects at this address. Any other node refuses the request, so a stale DNS entry cannot cast a vote.
     pub(super) recipient: NodeId,
-    /// Empty if the sender does not know it yet.
+    /// The sender's cluster id, which is empty if it does not know that yet.
     pub(super) cluster_id: String,
     /// The sender's voter set, ascending.
     pub(super) voters: Vec<NodeId>,
-    /// The voter set can change, so it may differ from the recipient's.
+    /// Whether the voter set can change, and so may differ from the recipient's.
     pub(super) is_dynamic: bool,
     pub(super) identities: Arc<Identities>,
 }
@@ -70,9 +70,9 @@ pub(super) struct RequestHeader {
 #[derive(Debug, Clone)]
 pub(crate) enum RequestBody {
     Status,
-    /// Its response is a status too.
+    /// A pre-vote, whose response is a status too.
     PreVote(PreVoteRequest),
-    /// The end of a member's log is costly to find, so it is optional.
+    /// A request for the node's directory and state. The end of a member's log is costly to find, so it is optional.
     Describe {
         with_log: bool,
     },
@@ -129,7 +129,7 @@ pub(crate) struct Response {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ResponseHeader {
     pub(crate) sender: NodeId,
-    /// Empty if the sender does not know it yet.
+    /// The sender's cluster id, which is empty if it does not know that yet.
     pub(crate) cluster_id: String,
     pub(crate) identities: Arc<Identities>,
 }
@@ -159,18 +159,19 @@ pub(crate) enum AppendOutcome {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct VoterStatus {
-    /// The voter has looked for its log. Until then the other fields mean nothing.
+    /// Whether the voter has looked for its log. Until then the other fields mean nothing.
     pub(crate) has_opened_log: bool,
-    /// Its term. With a granted pre-vote, it is the last term in which the voter cannot vote for the candidate.
+    /// The voter's term. With a granted pre-vote, it is the last term in which the voter cannot vote for the candidate.
     pub(crate) term: u64,
     pub(crate) last_log_id: Option<LogId>,
-    /// Its log is new or was lost, and it votes only for a candidate whose log reaches this entry.
+    /// The entry that a candidate's log must reach to get this voter's vote. It is set while the voter's own log is new or was lost.
     pub(crate) lost_end: Option<LogId>,
     /// The leader, if the voter is in contact with it or is the leader.
     pub(crate) leader: Option<NodeId>,
     pub(crate) is_pre_vote_granted: bool,
 }
 
+/// A node's response to [`RequestBody::Describe`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Description {
     /// The id of the node's metadata directory.
@@ -188,9 +189,9 @@ pub(crate) enum ReportedState {
     Waiting { term: u64, position: Position },
     /// It has a Raft log.
     Member {
-        /// `None` in a static quorum.
+        /// The voters that the node knows, or `None` in a static quorum.
         voters: Option<Vec<NodeId>>,
-        /// `None` unless it was requested, and the log has all that a lost one had.
+        /// The end of its log. It is `None` unless it was requested, and the log has all that a lost one had.
         log: Option<Box<MemberLog>>,
     },
 }
@@ -199,7 +200,7 @@ pub(crate) enum ReportedState {
 pub(crate) struct MemberLog {
     pub(crate) last: LogId,
     pub(crate) position: Position,
-    /// Everything before it is committed.
+    /// The log's base. All entries up to it are committed.
     pub(crate) base: Base,
 }
 
@@ -220,7 +221,7 @@ impl From<TryGetError> for Malformed {
     }
 }
 
-/// The sender of a frame that has arrived in part, if it is a request that only a leader sends.
+/// Returns the sender of a frame that has arrived in part, if it is a request that only a leader sends.
 pub(super) fn sending_leader(mut part: &[u8]) -> Option<NodeId> {
     let _size = part.try_get_i32().ok()?;
     let key = part.try_get_i16().ok()?;
@@ -233,7 +234,7 @@ pub(super) fn sending_leader(mut part: &[u8]) -> Option<NodeId> {
 }
 
 impl RequestBody {
-    /// Whether it has an effect, so that both sides must know that they are in the same cluster.
+    /// Whether the request has an effect, so that both sides must know that they are in the same cluster.
     pub(super) fn needs_cluster_id(&self) -> bool {
         !matches!(self, RequestBody::Status | RequestBody::Describe { .. })
     }
@@ -469,7 +470,7 @@ impl DecodedResponse {
 }
 
 impl VoterStatus {
-    /// The voter has found no log, and has not begun one yet.
+    /// Whether the voter has found no log, and has not begun one yet.
     pub(crate) fn has_no_log(&self) -> bool {
         self.has_opened_log && self.last_log_id.is_none() && self.lost_end.is_none()
     }

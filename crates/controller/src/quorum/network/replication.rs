@@ -28,7 +28,7 @@ use crate::{
     },
 };
 
-/// Between Raft's attempts to reach a node that is down.
+/// The pause between Raft's attempts to reach a node that is down.
 const BACKOFF: Duration = Duration::from_millis(100);
 
 /// The timeout of an append allows for a link or a disk that is this slow.
@@ -42,7 +42,7 @@ pub(crate) struct Network {
     pub(crate) election: Arc<Election>,
 }
 
-/// The RPCs to one node.
+/// The sender of Raft's RPCs to one node.
 pub(crate) struct Target {
     network: Network,
     id: NodeId,
@@ -166,8 +166,9 @@ impl RaftNetworkV2<TypeConfig> for Target {
 }
 
 impl Target {
-    /// A learner gets only committed entries. While the voters change, a candidate can need the vote of a node that takes itself for a
-    /// learner. With the longest log, that node would neither vote nor campaign, and no leader would be elected.
+    /// Waits until `last` is committed if the node is a learner, which gets only committed entries. While the voters change, a candidate
+    /// can need the vote of a node that takes itself for a learner. With the longest log, that node would neither vote nor campaign, and no
+    /// leader would be elected.
     async fn wait_until_sendable(&self, member: &Member, last: Option<LogId>) -> io::Result<()> {
         // The voter set follows the Raft log a moment later.
         if member.log.membership().voter_ids().any(|id| id == self.id) {
@@ -207,7 +208,7 @@ impl Target {
     }
 }
 
-/// openraft retries after [`BACKOFF`].
+/// Converts an error into one that openraft retries after [`BACKOFF`].
 fn unreachable(err: io::Error) -> RpcError {
     Unreachable::new(&err).into()
 }

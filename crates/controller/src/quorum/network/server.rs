@@ -36,7 +36,7 @@ pub(crate) struct Server {
     pub(crate) observer: Arc<Observer>,
 }
 
-/// An error is the reason for a refusal. Its subject "it" is this node, because the sender logs it.
+/// The response to a request, or the reason for its refusal. The subject "it" of that reason is this node, because the sender logs it.
 type HandlerResult = Result<ResponseBody, String>;
 
 impl Server {
@@ -57,7 +57,7 @@ impl Server {
                 validation::check_request(&request)?;
                 self.respond(request).await.encode()
             }
-            // The sender repeats the request in one of these.
+            // The sender repeats the request in one of these versions.
             false => message::supported_versions().freeze(),
         };
         self.node.monitor.served(request_size, body.len());
@@ -68,7 +68,8 @@ impl Server {
         Ok(frame.freeze())
     }
 
-    /// A large append can fill a slow link for longer than the fetch timeout, so its first bytes count as a heartbeat.
+    /// Handles the beginning of a frame. A large append can fill a slow link for longer than the fetch timeout, so its first bytes count as
+    /// a heartbeat.
     pub(crate) fn handle_partial_frame(&self, part: &[u8]) {
         if let Some(member) = self.node.member().filter(|_| !self.node.is_disk_hung())
             && let Some(sender) = message::sending_leader(part)
@@ -149,7 +150,7 @@ impl Server {
         })
     }
 
-    /// The sender logs the refusal too. The operator may look at either node.
+    /// Logs a refusal. The sender logs it too, because the operator may look at either node.
     fn log_refusal(&self, request: &Request, why: &str) {
         let header = &request.header;
         let is_logged = match &request.body {
@@ -347,7 +348,7 @@ impl Server {
     }
 }
 
-/// Raft's requests are refused until this node has a Raft log.
+/// Handles a request while this node waits for the takeover. Raft's requests are refused until it has a Raft log.
 async fn dispatch_to_takeover(
     waiting: Waiting,
     sender: NodeId,

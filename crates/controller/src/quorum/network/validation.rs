@@ -1,4 +1,4 @@
-//! The checks of messages that openraft leaves to its caller. It would panic, or the metadata log could not go on (pure).
+//! The checks of messages that openraft leaves to its caller (pure). Without them it would panic, or the metadata log could not go on.
 
 use openraft::{EntryPayload, raft::AppendEntriesRequest};
 use protocol::batch::Batch;
@@ -6,8 +6,8 @@ use protocol::batch::Batch;
 use super::message::{Malformed, Request, RequestBody};
 use crate::quorum::types::{Entry, LogId, NodeId, TypeConfig, Vote, is_dynamic};
 
-/// How many terms a voter can have missed: more than there are seconds in a week. Terms are leader epochs, so a jump to the highest one
-/// would end all elections.
+/// The largest number of terms that a voter can have missed, which is more than there are seconds in a week. Terms are leader epochs, so a
+/// jump to the highest one would end all elections.
 const TERMS_MISSED_MAX: u64 = 1 << 20;
 
 /// Whether the other nodes can have reached `term` since this node was in its `own`.
@@ -22,7 +22,7 @@ pub(super) fn is_possible_vote(vote: &Vote, is_voter: impl Fn(NodeId) -> bool, o
     is_initial || is_plausible_term(own, term) && is_voter(vote.leader_id.voted_for)
 }
 
-/// The leader's commit index, but at most the request's last entry. Later entries in this node's log may not be the leader's.
+/// Returns the leader's commit index, but at most the request's last entry. Later entries in this node's log may not be the leader's.
 pub(super) fn commit_within(request: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
     let last = request.last_log_id()?;
     let commit = request.leader_commit?;
@@ -71,7 +71,7 @@ pub(super) fn check_request(request: &Request) -> Result<(), Malformed> {
     if is_valid { Ok(()) } else { Err(Malformed::new("it contradicts itself")) }
 }
 
-/// The first entry is a membership. Any later membership has the addresses of its nodes.
+/// Whether an entry is well formed. The first entry must be a membership, and any later membership must have the addresses of its nodes.
 fn is_valid_entry(entry: &Entry) -> bool {
     match &entry.payload {
         EntryPayload::Membership(membership) => {

@@ -40,11 +40,11 @@ pub struct Source {
 }
 
 impl Source {
-    /// Reads a metadata folder, a log directory that has one, or a snapshot file. Blocks. `None` if it holds no metadata.
+    /// Reads a metadata folder, a log directory that has one, or a snapshot file. Blocks. Returns `None` if it holds no metadata.
     ///
     /// # Errors
     ///
-    /// It cannot be read, belongs to another cluster, or was written by a newer release.
+    /// Fails if the source cannot be read, belongs to another cluster, or was written by a newer release.
     pub fn read(path: &Path, cluster_id: &str) -> Result<Option<Source>, Error> {
         let inner = path.join(LOG_NAME);
         let path = if inner.is_dir() { &inner } else { path };
@@ -91,7 +91,7 @@ impl Source {
         Ok((!is_empty).then_some(source))
     }
 
-    /// The epoch of the last record, and the end offset. The greater one is the newer source.
+    /// Returns the epoch of the last record, and the end offset. Of two sources, the one with the greater position is newer.
     pub fn position(&self) -> (i32, i64) {
         (self.image.epoch, self.image.offset + 1)
     }

@@ -31,7 +31,7 @@ impl LoggedObstacles {
     }
 }
 
-/// `image` is from before the actions.
+/// Logs the actions that were carried out. `image` is from before them.
 pub(super) fn actions(image: &ClusterImage, done: &Actions) {
     let name = |id| image.topic_by_id(id).map(|it| &*it.name);
     for started in &done.start {

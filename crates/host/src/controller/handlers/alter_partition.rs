@@ -3,8 +3,8 @@
 //! With a tagged field of sordini's own, the leader of one partition wants a later [leader epoch](leader_epochs) instead. With another,
 //! a leader requests its [handovers](controller::decisions::handovers).
 //!
-//! Versions: v3 the broker epoch with which each member fetches, so that a broker that has restarted since is not taken for its earlier
-//! self (KIP-903).
+//! Version 3 adds the broker epoch with which each member fetches, so that a restarted broker is not taken for its earlier process
+//! (KIP-903).
 
 use controller::decisions::{
     handovers::PartitionIds,

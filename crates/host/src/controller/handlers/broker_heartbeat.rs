@@ -1,6 +1,6 @@
 //! BrokerHeartbeat (key 63), v0-v2: a broker is alive, and wants to serve, to be fenced or to stop.
 //!
-//! Versions: v1 directories that have failed (KIP-858), v2 directories that take no new partitions (KIP-1066).
+//! Version 1 adds the directories that have failed (KIP-858), and version 2 those that take no new partitions (KIP-1066).
 //!
 //! In every version tagged fields of sordini's own carry the reports of a witness, the ends of logs without a leader, the states of
 //! directories, the lease, the request for a report of the load, and the request of a broker that stops to stay listed.

@@ -1,6 +1,7 @@
 //! BrokerRegistration (key 62), v0-v4: a starting broker registers with the active controller.
 //!
-//! Versions: v2 log directories (KIP-858), v3 how it stopped before (KIP-966), v4 features that may be at level 0.
+//! Version 2 adds the log directories (KIP-858), version 3 the broker's previous epoch (KIP-966), and version 4 features that may be at
+//! level 0.
 //!
 //! A tagged field of sordini's own names the logs that an unclean stop has left intact.
 

@@ -28,7 +28,7 @@ pub enum Level {
 }
 
 impl Level {
-    /// The level of this name, of those that a client may set.
+    /// Returns the level with this name, or `None` if a client may set no such level.
     pub fn parse(name: &str) -> Option<Level> {
         let settable =
             [Level::Fatal, Level::Error, Level::Warn, Level::Info, Level::Debug, Level::Trace];
@@ -75,7 +75,7 @@ impl From<LevelFilter> for Level {
 #[derive(Debug, Clone)]
 pub struct Levels {
     root: Level,
-    /// Levels of their own, by logger.
+    /// The levels that are set explicitly, by logger.
     own: BTreeMap<String, Level>,
 }
 
@@ -96,7 +96,7 @@ impl Levels {
         levels
     }
 
-    /// Every logger with the level that holds for it, `root` included, by name.
+    /// Returns the effective level of every logger by its name, including `root`.
     pub fn all(&self) -> BTreeMap<String, Level> {
         let mut all: BTreeMap<String, Level> = loggers()
             .into_iter()

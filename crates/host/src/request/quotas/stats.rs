@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use security::quotas::key::Key;
+use security::quotas::key::QuotaKey;
 
 /// The most clients that have statistics of their own. Further clients share one entry.
 const NAMES_MAX: usize = 200;
@@ -19,10 +19,10 @@ const OTHERS: &str = "(others)";
 /// The statistics of one client that has been throttled.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ThrottledClient {
-    pub key: Key,
-    /// Empty if the limit is not for users.
+    pub key: QuotaKey,
+    /// The user, which is empty if the limit is not for users.
     pub user: String,
-    /// Empty if the limit is not for client ids.
+    /// The client id, which is empty if the limit is not for client ids.
     pub client_id: String,
     /// The number of times that the client was throttled.
     pub times: u64,
@@ -32,19 +32,19 @@ pub struct ThrottledClient {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct ThrottleStats(HashMap<(Key, String, String), ThrottledClient>);
+pub(super) struct ThrottleStats(HashMap<(QuotaKey, String, String), ThrottledClient>);
 
 impl ThrottleStats {
     pub(super) fn add(
         &mut self,
-        key: Key,
+        key: QuotaKey,
         user: Option<&str>,
         client_id: Option<&str>,
         time: Duration,
         now: i64,
     ) {
         let shown = |name: Option<&str>| name.unwrap_or("").chars().take(NAME_MAX).collect();
-        let mut names: (Key, String, String) = (key, shown(user), shown(client_id));
+        let mut names: (QuotaKey, String, String) = (key, shown(user), shown(client_id));
         if NAMES_MAX <= self.0.len() && !self.0.contains_key(&names) {
             self.forget(now);
             if NAMES_MAX <= self.0.len() {
@@ -90,7 +90,7 @@ mod tests {
         let second = Duration::from_secs(1);
         let mut wait = |user: usize, now| {
             let user = format!("{user}");
-            stats.add(Key::ProducerByteRate, Some(&user), None, second, now);
+            stats.add(QuotaKey::ProducerByteRate, Some(&user), None, second, now);
             stats.all(now)
         };
         for user in 0..NAMES_MAX + 5 {

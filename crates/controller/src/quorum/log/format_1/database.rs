@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// Kinds of changes, as RocksDB numbers them (`ValueType`).
+/// The kinds of changes, as RocksDB numbers them (`ValueType`).
 const DELETION: u8 = 0x0;
 const VALUE: u8 = 0x1;
 const SINGLE_DELETION: u8 = 0x7;
@@ -22,7 +22,7 @@ struct DeletedRange {
 }
 
 impl Database {
-    /// Adds a change. Changes may come in any order. `None` if format version 1 did not write this kind.
+    /// Adds a change. Changes may come in any order. Returns `None` if format version 1 did not write this kind.
     pub(super) fn change(
         &mut self,
         sequence: u64,
@@ -50,7 +50,7 @@ impl Database {
         Some(())
     }
 
-    /// Keys with their values, in the order of keys.
+    /// Returns the keys with their values, in the order of the keys.
     pub(super) fn pairs(&self) -> Vec<(&[u8], &[u8])> {
         let is_deleted = |key: &[u8], sequence| {
             self.deleted.iter().any(|range| {
@@ -65,7 +65,7 @@ impl Database {
     }
 }
 
-/// A number in LEB128, as RocksDB writes sizes.
+/// Reads a number in LEB128, as RocksDB writes sizes.
 pub(super) fn varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {

@@ -15,11 +15,11 @@ use super::database::{Database, slice, take, varint};
 
 const MAGIC: u64 = 0x88e2_41b7_85f4_cff7;
 const FOOTER: usize = 53;
-/// After each block: how it is compressed, and a checksum.
+/// The size of the trailer after each block, which has the block's compression and a checksum.
 const TRAILER: usize = 5;
 const XXH3: u8 = 4;
 
-/// `None` if the file is damaged, or has another format.
+/// Adds the changes in a table to `database`. Returns `None` if the file is damaged, or has another format.
 pub(super) fn read(bytes: &[u8], database: &mut Database) -> Option<()> {
     let table = Table::open(bytes)?;
     let metaindex = pairs(table.block(table.metaindex)?)?;
@@ -40,13 +40,13 @@ pub(super) fn read(bytes: &[u8], database: &mut Database) -> Option<()> {
     Some(())
 }
 
-/// Position and size of a block.
+/// The position and the size of a block.
 type Handle = (usize, usize);
 
 struct Table<'a> {
     bytes: &'a [u8],
     metaindex: Handle,
-    /// Mixed into each checksum, so that a block of another file fails the check.
+    /// A number that is mixed into each checksum, so that a block of another file fails the check.
     context: u32,
 }
 
@@ -129,7 +129,7 @@ fn handle(bytes: &mut &[u8]) -> Option<Handle> {
     Some((position, usize::try_from(varint(bytes)?).ok()?))
 }
 
-/// A key of a table ends with the kind of its change and the sequence number.
+/// Adds one pair to `database`. A key of a table ends with the kind of its change and the sequence number.
 fn change(key: &[u8], value: &[u8], database: &mut Database) -> Option<()> {
     let (key, tail) = key.split_last_chunk()?;
     let tail = u64::from_le_bytes(*tail);

@@ -16,8 +16,8 @@ const FIRST: u8 = 2;
 const MIDDLE: u8 = 3;
 const LAST: u8 = 4;
 
-/// Reads up to the first fragment with a bad checksum, as RocksDB does: a write that a crash has torn was never acknowledged. `None` if a
-/// batch has a kind of change that format version 1 did not write.
+/// Reads up to the first fragment with a bad checksum, as RocksDB does: a write that a crash has torn was never acknowledged. Returns
+/// `None` if a batch has a kind of change that format version 1 did not write.
 pub(super) fn read(bytes: &[u8], database: &mut Database) -> Option<()> {
     let mut batch = Vec::new();
     for block in bytes.chunks(BLOCK) {
@@ -45,7 +45,7 @@ pub(super) fn read(bytes: &[u8], database: &mut Database) -> Option<()> {
     Some(())
 }
 
-/// RocksDB masks stored checksums, because the CRC of data that embeds its own CRC is degenerate.
+/// Masks a checksum as RocksDB stores it, because the CRC of data that embeds its own CRC is degenerate.
 fn mask(crc: u32) -> u32 {
     crc.rotate_right(15).wrapping_add(0xa282_ead8)
 }
@@ -57,7 +57,7 @@ fn changes(mut batch: &[u8], database: &mut Database) -> Option<()> {
     for sequence in (first..).take(usize::try_from(count).ok()?) {
         let kind = batch.try_get_u8().ok()?;
         let key = slice(&mut batch)?;
-        // A value, or the end of a range.
+        // A put is followed by its value, and a range deletion by the end of its range.
         let value = match kind {
             0x1 | RANGE_DELETION => slice(&mut batch)?,
             _ => &[],

@@ -181,7 +181,7 @@ pub(super) fn optional_log_id(body: &mut Bytes) -> Result<Option<LogId>, Malform
     Ok(Some(log_id(term, index)))
 }
 
-/// -1 stands for `None`: node ids are never negative.
+/// Writes -1 for `None`, because node ids are never negative.
 pub(super) fn put_node(out: &mut BytesMut, id: Option<NodeId>) {
     out.put_i32(id.unwrap_or(-1));
 }
