@@ -10,18 +10,18 @@ mod plan;
 use std::path::PathBuf;
 
 use clap::Args;
-use security::sasl::{client::SaslCredentials, scram::Hash};
+use security::sasl::{client::SaslCredentials, scram::ScramHash};
 use serde_json::{Value, json};
 
-use self::plan::{Plan, Policy, Step};
+use self::plan::{AccountsPlan, OwnershipPolicy, AccountsStep};
 use crate::{
-    Connection, Failure, acls::Binding, console::Console, json_flag::JsonFlag, refuse, required,
+    ConnectionOptions, ToolError, acls::AclBinding, console::ToolConsole, json_flag::JsonFlag, refuse, required,
 };
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct AccountsOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// Has a subdirectory for each account, with the files username, password and optionally acls
     #[arg(long, value_name = "directory")]
     directory: Option<PathBuf>,
@@ -41,7 +41,7 @@ pub struct Options {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: AccountsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     options.json.apply_to("--dry-run", options.dry_run, console)?;
     let wanted = match files::read(required(options.directory.as_deref(), "directory")?) {
         Ok(wanted) => wanted,
@@ -64,13 +64,13 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             "--prune could remove the owner of this delegation token. Authenticate with a password.",
         );
     }
-    let policy = Policy {
+    let policy = OwnershipPolicy {
         prunes: options.prune,
         adopts: options.adopt,
         caller: client.sasl_credentials().map(|credentials| credentials.user().to_owned()),
     };
     let found = cluster::read(&mut client, &wanted).await?;
-    let Plan { steps, warnings } = plan::make(&wanted, &found, &policy);
+    let AccountsPlan { steps, warnings } = plan::make(&wanted, &found, &policy);
     for warning in warnings {
         console.error(&format!("warning: {warning}"));
     }
@@ -82,7 +82,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         for (line, change) in changes(&step) {
             count += 1;
             console.item(change);
-            // A closed pipe ends a tool with success, so it must not end this one half way.
+            // A closed pipe would end the tool with exit code 0 and half of the steps undone, so the error is ignored.
             let _ = console.line(&line).and_then(|()| console.flush());
         }
     }
@@ -93,27 +93,27 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     })
 }
 
-/// The changes of a step, as text and as JSON. A marker counts only where it is the whole change.
-fn changes(step: &Step<'_>) -> Vec<(String, Value)> {
-    let account = |verb: &str, user: &str, hash: Option<Hash>| {
-        let mechanism = hash.map(Hash::mechanism);
+/// Returns the changes of a step, as text and as JSON. Writing a marker counts as a change only if it adopts an account or an ACL.
+fn changes(step: &AccountsStep<'_>) -> Vec<(String, Value)> {
+    let account = |verb: &str, user: &str, hash: Option<ScramHash>| {
+        let mechanism = hash.map(ScramHash::mechanism);
         let subject = mechanism.map_or("account".to_owned(), |it| format!("{it} password"));
         let change = json!({"action": verb, "user": user, "mechanism": mechanism, "acl": null});
         vec![(format!("{verb} {subject}: {user}"), change)]
     };
-    let each = |verb: &str, acls: &[&Binding]| {
-        let change = |acl: &Binding| json!({"action": verb, "user": null, "mechanism": null, "acl": acl.json()});
+    let each = |verb: &str, acls: &[&AclBinding]| {
+        let change = |acl: &AclBinding| json!({"action": verb, "user": null, "mechanism": null, "acl": acl.json()});
         acls.iter().map(|acl| (format!("{verb} ACL: {acl}"), change(acl))).collect()
     };
     match step {
-        Step::AdoptUser(user) => account("adopt", user, None),
-        Step::AddPassword(user, hash, _) => account("add", user, Some(*hash)),
-        Step::SetPassword(user, hash, _) => account("set", user, Some(*hash)),
-        Step::RemovePassword(user, hash) => account("remove", user, Some(*hash)),
-        Step::AdoptAcls(acls) => each("adopt", acls),
-        Step::AddAcls(acls) => each("add", acls),
-        Step::RemoveAcls(acls) => each("remove", acls),
-        Step::MarkUser(_) | Step::UnmarkUser(_) | Step::MarkAcls(_) | Step::UnmarkAcls(_) => {
+        AccountsStep::AdoptUser(user) => account("adopt", user, None),
+        AccountsStep::AddPassword(user, hash, _) => account("add", user, Some(*hash)),
+        AccountsStep::SetPassword(user, hash, _) => account("set", user, Some(*hash)),
+        AccountsStep::RemovePassword(user, hash) => account("remove", user, Some(*hash)),
+        AccountsStep::AdoptAcls(acls) => each("adopt", acls),
+        AccountsStep::AddAcls(acls) => each("add", acls),
+        AccountsStep::RemoveAcls(acls) => each("remove", acls),
+        AccountsStep::MarkUser(_) | AccountsStep::UnmarkUser(_) | AccountsStep::MarkAcls(_) | AccountsStep::UnmarkAcls(_) => {
             Vec::new()
         }
     }

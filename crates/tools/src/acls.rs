@@ -18,13 +18,13 @@ use security::{
 use serde_json::{Value, json};
 
 use crate::{
-    EitherConnection, Failure, console::Console, json_flag::JsonFlag, one_action, refuse, usage,
+    BrokerOrControllerOptions, ToolError, console::ToolConsole, json_flag::JsonFlag, one_action, refuse, usage,
 };
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct AclsOptions {
     #[command(flatten)]
-    connection: EitherConnection,
+    connection: BrokerOrControllerOptions,
 
     /// List the entries of the named resources, or all
     #[arg(long)]
@@ -94,36 +94,36 @@ pub struct Options {
     json: JsonFlag,
 }
 
-/// A resource as entries name it, in the order of lists. `None` stands for every name.
+/// The resources to which an ACL applies. The derived order is that of `--list`. A name of `None` matches every name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Resource {
+pub(crate) struct ResourcePattern {
     pub(crate) kind: ResourceType,
     pub(crate) name: Option<String>,
     pub(crate) pattern_type: PatternType,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Entry {
+pub(crate) struct AccessControlEntry {
     pub(crate) principal: String,
     pub(crate) host: String,
     pub(crate) operation: Operation,
     pub(crate) permission: Permission,
 }
 
-/// One ACL.
+/// One ACL: an entry, and the resources to which it applies.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Binding {
-    pub(crate) resource: Resource,
-    pub(crate) entry: Entry,
+pub(crate) struct AclBinding {
+    pub(crate) resource: ResourcePattern,
+    pub(crate) entry: AccessControlEntry,
 }
 
-impl Resource {
+impl ResourcePattern {
     /// The filter that matches every resource.
     pub(crate) const ANY: Self =
         Self { kind: ResourceType::ANY, name: None, pattern_type: PatternType::ANY };
 }
 
-impl Binding {
+impl AclBinding {
     pub(crate) fn json(&self) -> Value {
         let Self { resource, entry } = self;
         json!({
@@ -138,9 +138,9 @@ impl Binding {
     }
 }
 
-impl fmt::Display for Binding {
+impl fmt::Display for AclBinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Entry { principal, host, operation, permission } = &self.entry;
+        let AccessControlEntry { principal, host, operation, permission } = &self.entry;
         let kind = self.resource.kind.word();
         let pattern_type = self.resource.pattern_type;
         let name = self.resource.name.as_deref().unwrap_or_default();
@@ -151,27 +151,27 @@ impl fmt::Display for Binding {
     }
 }
 
-type Lists = BTreeMap<Resource, BTreeSet<Entry>>;
+type AclsByResource = BTreeMap<ResourcePattern, BTreeSet<AccessControlEntry>>;
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: AclsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let actions = [options.list, options.add, options.remove];
     one_action(&actions, "--list, --add, --remove. ")?;
     options.json.apply_to("--list", options.list, console)?;
     options.check()?;
-    let lists = options.lists()?;
+    let by_resource = options.acls_by_resource()?;
     let mut client =
         options.connection.guessing_if(options.list).open("sordini-acls", console).await?;
     if options.add {
-        add(&mut client, &lists, console).await
+        add(&mut client, &by_resource, console).await
     } else if options.remove {
-        remove(&mut client, &lists, options.force, console).await
+        remove(&mut client, &by_resource, options.force, console).await
     } else {
-        list(&mut client, &lists, &options.principal, console).await
+        list(&mut client, &by_resource, &options.principal, console).await
     }
 }
 
-impl Options {
-    fn check(&self) -> Result<(), Failure> {
+impl AclsOptions {
+    fn check(&self) -> Result<(), ToolError> {
         let has_principal = !self.allow_principal.is_empty() || !self.deny_principal.is_empty();
         if self.add && !has_principal {
             return usage(
@@ -200,7 +200,7 @@ impl Options {
         Ok(())
     }
 
-    fn pattern_type(&self) -> Result<PatternType, Failure> {
+    fn pattern_type(&self) -> Result<PatternType, ToolError> {
         let text = &self.resource_pattern_type;
         let Some(pattern_type) = PatternType::parse(text) else {
             return usage(format!(
@@ -217,18 +217,18 @@ impl Options {
         }
     }
 
-    /// The resources that are named, each with the entries that are meant.
-    fn lists(&self) -> Result<Lists, Failure> {
+    /// Returns the resources that the options name, each with the entries that the options describe.
+    fn acls_by_resource(&self) -> Result<AclsByResource, ToolError> {
         let pattern_type = self.pattern_type()?;
         let of = |kind, names: &[String]| {
-            let resources = names.iter().map(|name| Resource {
+            let resources = names.iter().map(|name| ResourcePattern {
                 kind,
                 name: Some(name.trim().to_owned()),
                 pattern_type,
             });
             resources.collect::<Vec<_>>()
         };
-        let cluster = Resource {
+        let cluster = ResourcePattern {
             kind: ResourceType::CLUSTER,
             name: Some(CLUSTER_NAME.to_owned()),
             pattern_type: PatternType::LITERAL,
@@ -236,15 +236,15 @@ impl Options {
         let topics = of(ResourceType::TOPIC, &self.topic);
         let groups = of(ResourceType::GROUP, &self.group);
         let transactional_ids = of(ResourceType::TRANSACTIONAL_ID, &self.transactional_id);
-        let mut lists = Lists::new();
+        let mut by_resource = AclsByResource::new();
         if self.producer || self.consumer {
             use Operation as O;
-            let mut extend = |resources: &[Resource], operations: &[Operation]| {
+            let mut extend = |resources: &[ResourcePattern], operations: &[Operation]| {
                 for resource in resources {
-                    let entries = lists.entry(resource.clone()).or_default();
+                    let entries = by_resource.entry(resource.clone()).or_default();
                     entries.extend(self.entries(operations)?);
                 }
-                Ok::<(), Failure>(())
+                Ok::<(), ToolError>(())
             };
             if self.producer {
                 extend(&topics, &[O::WRITE, O::DESCRIBE, O::CREATE])?;
@@ -257,7 +257,7 @@ impl Options {
                 extend(&topics, &[O::READ, O::DESCRIBE])?;
                 extend(&groups, &[O::READ])?;
             }
-            return Ok(lists);
+            return Ok(by_resource);
         }
         let mut resources = [topics, groups, transactional_ids].concat();
         resources.extend(self.cluster.then_some(cluster));
@@ -280,12 +280,12 @@ impl Options {
                     possible.join(", ")
                 ));
             }
-            lists.insert(resource, self.entries(&operations)?);
+            by_resource.insert(resource, self.entries(&operations)?);
         }
-        Ok(lists)
+        Ok(by_resource)
     }
 
-    fn operations(&self) -> Result<Vec<Operation>, Failure> {
+    fn operations(&self) -> Result<Vec<Operation>, ToolError> {
         if self.operation.is_empty() {
             return Ok(vec![Operation::ALL]);
         }
@@ -296,8 +296,8 @@ impl Options {
         self.operation.iter().map(parse).collect()
     }
 
-    /// The same operations for every principal and host that is named.
-    fn entries(&self, operations: &[Operation]) -> Result<BTreeSet<Entry>, Failure> {
+    /// Returns an entry for each combination of `operations` with the principals and hosts of the options.
+    fn entries(&self, operations: &[Operation]) -> Result<BTreeSet<AccessControlEntry>, ToolError> {
         let everywhere = [WILDCARD.to_owned()];
         let mut entries = BTreeSet::new();
         for (principals, hosts, permission) in [
@@ -314,7 +314,7 @@ impl Options {
                 for (host, operation) in
                     hosts.iter().flat_map(|host| operations.iter().map(move |it| (host, *it)))
                 {
-                    entries.insert(Entry {
+                    entries.insert(AccessControlEntry {
                         principal: principal.to_string(),
                         host: host.trim().to_owned(),
                         operation,
@@ -327,7 +327,7 @@ impl Options {
     }
 }
 
-/// The operations that are valid on a resource of this type.
+/// Returns the operations that are valid on a resource of this type.
 fn possible(kind: ResourceType) -> Vec<Operation> {
     use Operation as O;
     let configs = [O::DESCRIBE_CONFIGS, O::ALTER_CONFIGS];
@@ -347,23 +347,23 @@ fn possible(kind: ResourceType) -> Vec<Operation> {
     all.copied().collect()
 }
 
-async fn add(client: &mut Client, lists: &Lists, console: &mut Console) -> Result<(), Failure> {
-    for (resource, entries) in lists {
-        console.line(&format!("Adding ACLs for resource `{}`: ", shown(resource)))?;
+async fn add(client: &mut Client, by_resource: &AclsByResource, console: &mut ToolConsole) -> Result<(), ToolError> {
+    for (resource, entries) in by_resource {
+        console.line(&format!("Adding ACLs for resource `{}`: ", resource_text(resource)))?;
         print_entries(" ", entries, console)?;
         console.line("")?;
     }
-    let acls: Vec<_> = lists.iter().flat_map(bindings).collect();
+    let acls: Vec<_> = by_resource.iter().flat_map(bindings).collect();
     Ok(requests::create(client, &acls).await?)
 }
 
 async fn remove(
     client: &mut Client,
-    lists: &Lists,
+    by_resource: &AclsByResource,
     is_forced: bool,
-    console: &mut Console,
-) -> Result<(), Failure> {
-    for (resource, entries) in lists {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
+    for (resource, entries) in by_resource {
         if !is_forced && !is_confirmed(resource, entries, console)? {
             continue;
         }
@@ -376,17 +376,17 @@ async fn remove(
     Ok(())
 }
 
-fn bindings((resource, entries): (&Resource, &BTreeSet<Entry>)) -> Vec<Binding> {
-    let bind = |entry: &Entry| Binding { resource: resource.clone(), entry: entry.clone() };
+fn bindings((resource, entries): (&ResourcePattern, &BTreeSet<AccessControlEntry>)) -> Vec<AclBinding> {
+    let bind = |entry: &AccessControlEntry| AclBinding { resource: resource.clone(), entry: entry.clone() };
     entries.iter().map(bind).collect()
 }
 
 fn is_confirmed(
-    resource: &Resource,
-    entries: &BTreeSet<Entry>,
-    console: &mut Console,
-) -> Result<bool, Failure> {
-    let filter = shown(resource);
+    resource: &ResourcePattern,
+    entries: &BTreeSet<AccessControlEntry>,
+    console: &mut ToolConsole,
+) -> Result<bool, ToolError> {
+    let filter = resource_text(resource);
     if entries.is_empty() {
         console.line(&format!(
             "Are you sure you want to delete all ACLs for resource filter `{filter}`? (y/n)"
@@ -401,16 +401,16 @@ fn is_confirmed(
 
 async fn list(
     client: &mut Client,
-    requested: &Lists,
+    requested: &AclsByResource,
     principals: &[String],
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let resources = if requested.is_empty() {
-        vec![Resource::ANY]
+        vec![ResourcePattern::ANY]
     } else {
         requested.keys().cloned().collect()
     };
-    let mut found = Lists::new();
+    let mut found = AclsByResource::new();
     for resource in resources {
         for acl in requests::describe(client, &resource).await? {
             found.entry(acl.resource).or_default().insert(acl.entry);
@@ -431,17 +431,17 @@ async fn list(
     Ok(())
 }
 
-fn print(lists: &Lists, console: &mut Console) -> Result<(), Failure> {
-    for (resource, entries) in lists {
+fn print(by_resource: &AclsByResource, console: &mut ToolConsole) -> Result<(), ToolError> {
+    for (resource, entries) in by_resource {
         bindings((resource, entries)).iter().for_each(|acl| console.item(acl.json()));
-        console.line(&format!("Current ACLs for resource `{}`:", shown(resource)))?;
+        console.line(&format!("Current ACLs for resource `{}`:", resource_text(resource)))?;
         print_entries("", entries, console)?;
         console.line("")?;
     }
     Ok(())
 }
 
-fn shown(resource: &Resource) -> String {
+fn resource_text(resource: &ResourcePattern) -> String {
     format!(
         "ResourcePattern(resourceType={}, name={}, patternType={})",
         resource.kind,
@@ -450,12 +450,12 @@ fn shown(resource: &Resource) -> String {
     )
 }
 
-/// A line for each entry. Kafka's tool puts `indent` before the first one only.
+/// Prints a line for each entry. Kafka's tool puts `indent` before the first one only.
 fn print_entries(
     mut indent: &str,
-    entries: &BTreeSet<Entry>,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    entries: &BTreeSet<AccessControlEntry>,
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     for entry in entries {
         console.tabbed(&format!(
             "{}\t(principal={}, host={}, operation={}, permissionType={})",

@@ -5,17 +5,17 @@ use kafka_protocol::messages::{ApiVersionsResponse, api_versions_response::ApiVe
 use protocol::api::ApiKey;
 use serde_json::{Value, json};
 
-use crate::{Connection, Failure, console::Console, json_flag::JsonFlag};
+use crate::{ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag};
 
 #[derive(Debug, Args)]
 pub struct ApiVersionsOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     #[command(flatten)]
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: ApiVersionsOptions, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ApiVersionsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     options.json.apply(console);
     let mut client = options.connection.guessing().open("sordini-api-versions", console).await?;
     let metadata = client.metadata(Some(&[])).await?;

@@ -6,22 +6,22 @@ pub(super) mod report;
 
 use std::collections::BTreeMap;
 
-use balancer::status::{Call, Status};
+use balancer::status::{BalancerCall, BalancerStatus};
 use clap::Args;
 use client::{Client, Error};
 use protocol::error::ErrorCode;
 
 use crate::{
-    Connection, Failure, console::Console, json_flag::JsonFlag, one_action,
+    ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag, one_action,
     reassign_partitions::plan::to_json,
 };
 
 #[derive(Debug, Args)]
 #[command(mut_arg("wait", |it| it.help("With --execute: show the progress until the balancing has ended")))]
 #[command(mut_arg("json", |it| it.help("With --describe: print JSON. With --plan: print only a file for `reassign-partitions --execute`")))]
-pub struct Options {
+pub struct BalanceOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// Show the settings, each broker's load, the moves in progress, and what blocks them
     #[arg(long)]
     describe: bool,
@@ -38,7 +38,7 @@ pub struct Options {
     cancel: bool,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: BalanceOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let actions = [options.describe, options.plan, options.execute, options.cancel];
     options.json.apply_to("--describe or --plan", options.describe || options.plan, console)?;
     one_action(&actions, "--describe, --plan, --execute or --cancel")?;
@@ -48,7 +48,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         .open("sordini-balance", console)
         .await?;
     if options.describe {
-        report::describe(&client.call_balancer(&Call::Describe).await?, console)
+        report::describe(&client.call_balancer(&BalancerCall::Describe).await?, console)
     } else if options.plan {
         let status = plan(&mut client, console).await?;
         console.document(&reassignment(&status));
@@ -60,8 +60,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
 }
 
-async fn plan(client: &mut Client, console: &mut Console) -> Result<Status, Failure> {
-    let call = Call::Plan { moves_max: usize::MAX };
+async fn plan(client: &mut Client, console: &mut ToolConsole) -> Result<BalancerStatus, ToolError> {
+    let call = BalancerCall::Plan { moves_max: usize::MAX };
     match client.call_balancer(&call).await {
         Err(Error::Refused(refusal)) if refusal.code == ErrorCode::UnsupportedVersion => {
             console.error(&format!(
@@ -73,27 +73,27 @@ async fn plan(client: &mut Client, console: &mut Console) -> Result<Status, Fail
     }
 }
 
-/// Each partition with the replicas after its last move.
-fn reassignment(status: &Status) -> String {
+/// Returns a reassignment file that has each moved partition with its replicas after its last move.
+fn reassignment(status: &BalancerStatus) -> String {
     let moves = status.planned.iter().filter(|it| it.before != it.after);
     let assignment = moves.map(|it| ((it.topic.clone(), it.index), it.after.clone()));
     to_json(&assignment.collect(), &BTreeMap::new())
 }
 
-async fn execute(client: &mut Client, waits: bool, console: &mut Console) -> Result<(), Failure> {
-    let status = client.call_balancer(&Call::Execute).await?;
+async fn execute(client: &mut Client, waits: bool, console: &mut ToolConsole) -> Result<(), ToolError> {
+    let status = client.call_balancer(&BalancerCall::Execute).await?;
     console.line(&format!("The balancing has started: {}.", report::remaining(&status)))?;
     if !waits {
         return progress::advise(&status, console);
     }
-    let status = progress::until(client, status, console, |it| !it.is_balancing).await?;
+    let status = progress::follow_until(client, status, console, |it| !it.is_balancing).await?;
     console.paragraph("The balancing has ended.")?;
     report::brokers(&status, console)?;
     report::obstacles(&status, console)
 }
 
-async fn cancel(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
-    let status = client.call_balancer(&Call::Cancel).await?;
+async fn cancel(client: &mut Client, console: &mut ToolConsole) -> Result<(), ToolError> {
+    let status = client.call_balancer(&BalancerCall::Cancel).await?;
     console.line("The moves in progress are cancelled. Those that have ended stay.")?;
     if status.brokers.iter().any(|it| it.is_decommissioned && 0 < it.now.replicas) {
         console.line(

@@ -65,31 +65,31 @@ hold a password";
     args_conflicts_with_subcommands = true,
     infer_long_args = true
 )]
-struct Arguments {
+struct CommandLine {
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<ProgramCommand>,
     #[command(flatten)]
-    node: Node,
+    node: NodeOptions,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum ProgramCommand {
     /// Show the configuration of a node, and where each value comes from
-    Config(Node),
+    Config(NodeOptions),
     /// Print the script that completes this program's commands in a shell
     Completions { shell: Shell },
     #[command(flatten)]
-    Tool(Box<crate::Command>),
+    Tool(Box<crate::ToolCommand>),
 }
 
-/// Which node: what its configuration is read from.
+/// The options that say where a node's configuration comes from.
 #[derive(Debug, Args)]
-struct Node {
+struct NodeOptions {
     /// The node's configuration, a file of key=value lines
     #[arg(value_name = "server.properties")]
     file: Option<PathBuf>,
     /// Set a key; this wins over the file and the environment; may be repeated
-    #[arg(long = "override", value_name = "key=value", value_parser = pair)]
+    #[arg(long = "override", value_name = "key=value", value_parser = parse_override)]
     overrides: Vec<(String, String)>,
 }
 
@@ -101,13 +101,13 @@ pub fn run(version: &'static str, start: impl FnOnce(Config) -> Exit) -> ExitCod
     };
     let (node, is_start) = match arguments.command {
         None => (arguments.node, true),
-        Some(Command::Config(node)) => (node, false),
-        Some(Command::Completions { shell }) => return completions(shell, version),
-        Some(Command::Tool(tool)) => return tool.run(&first_word()),
+        Some(ProgramCommand::Config(node)) => (node, false),
+        Some(ProgramCommand::Completions { shell }) => return completions(shell, version),
+        Some(ProgramCommand::Tool(tool)) => return tool.run(&first_word()),
     };
     if node.has_override_for_file() {
         return print_clap_error(
-            &Arguments::command().error(ErrorKind::InvalidValue, MALFORMED_OVERRIDE),
+            &CommandLine::command().error(ErrorKind::InvalidValue, MALFORMED_OVERRIDE),
         );
     }
     let exit = match node.load() {
@@ -121,17 +121,17 @@ pub fn run(version: &'static str, start: impl FnOnce(Config) -> Exit) -> ExitCod
     ExitCode::from(exit as u8)
 }
 
-fn parse(version: &'static str) -> Result<Arguments, clap::Error> {
+fn parse(version: &'static str) -> Result<CommandLine, clap::Error> {
     let words: Vec<OsString> = std::env::args_os().collect();
     match parse_start(&words) {
-        Some(node) => Ok(Arguments { command: None, node }),
+        Some(node) => Ok(CommandLine { command: None, node }),
         None => parse_any(words, version),
     }
 }
 
 /// Parses any command line. `words` begins with the program's name.
-fn parse_any(words: Vec<OsString>, version: &'static str) -> Result<Arguments, clap::Error> {
-    let mut program = Arguments::command().version(version);
+fn parse_any(words: Vec<OsString>, version: &'static str) -> Result<CommandLine, clap::Error> {
+    let mut program = CommandLine::command().version(version);
     let words = placement::place_options(&program, words);
     let line = spelling::respell(&program, words);
     let first = line.words.get(1).and_then(|it| it.to_str());
@@ -144,23 +144,23 @@ fn parse_any(words: Vec<OsString>, version: &'static str) -> Result<Arguments, c
         let text = format!("argument {position} is ignored, because it belongs to no option");
         let _ = io::stderr().write_all(prefixed("warning", &text).as_bytes());
     }
-    Arguments::from_arg_matches(&program.try_get_matches_from(line.words)?)
+    CommandLine::from_arg_matches(&program.try_get_matches_from(line.words)?)
 }
 
-/// A fast path for a valid command line that starts a node. Building the options of all tools would take a tenth of that start.
+/// Parses a valid command line that starts a node. This is a fast path: building the options of all tools would take a tenth of that start.
 ///
-/// Returns `None` for any other command line, and otherwise the same node as [`parse_any`].
-fn parse_start(words: &[OsString]) -> Option<Node> {
+/// Returns `None` for any other command line, and otherwise the same options as [`parse_any`].
+fn parse_start(words: &[OsString]) -> Option<NodeOptions> {
     let first = words.get(1).map(|word| word.to_string_lossy()).unwrap_or_default();
-    if first == "help" || Command::has_subcommand(&first) {
+    if first == "help" || ProgramCommand::has_subcommand(&first) {
         return None;
     }
-    let matches = Node::augment_args(clap::Command::new("sordini")).try_get_matches_from(words);
-    let node = Node::from_arg_matches(&matches.ok()?).ok()?;
+    let matches = NodeOptions::augment_args(clap::Command::new("sordini")).try_get_matches_from(words);
+    let node = NodeOptions::from_arg_matches(&matches.ok()?).ok()?;
     node.file.as_deref().is_none_or(Path::is_file).then_some(node)
 }
 
-/// The subcommand that a first word resembles, if the word is neither a subcommand nor a file.
+/// Returns the subcommand that a first word resembles, if the word is neither a subcommand nor a file.
 fn suggestion(program: &clap::Command, word: &str) -> Option<String> {
     const SIMILARITY_MIN: f64 = 0.85;
     let name = word.trim_start_matches("kafka-").trim_end_matches(".sh");
@@ -177,7 +177,7 @@ fn suggestion(program: &clap::Command, word: &str) -> Option<String> {
     (SIMILARITY_MIN <= similarity).then(|| best.to_owned())
 }
 
-/// The name of Apache Kafka's script for a tool, without `kafka-` and `.sh`. The tool's help has it.
+/// Returns the name of Apache Kafka's script for a tool, without `kafka-` and `.sh`. The tool's help has it.
 fn kafka_name(tool: &clap::Command) -> Option<String> {
     let about = tool.get_about()?.to_string();
     Some(about.split_once("(kafka-")?.1.strip_suffix(".sh)")?.to_owned())
@@ -186,10 +186,10 @@ fn kafka_name(tool: &clap::Command) -> Option<String> {
 /// Prints a usage error, the help or the version, and returns the exit code. Kafka's tools exit with 1 where others exit with 2.
 fn print_clap_error(err: &clap::Error) -> ExitCode {
     let first = first_word();
-    let is_tool = crate::Command::has_subcommand(&first);
+    let is_tool = crate::ToolCommand::has_subcommand(&first);
     // A failure to print cannot be reported.
     let _ = if !is_tool && may_quote_override(err) {
-        Arguments::command().error(err.kind(), MALFORMED_OVERRIDE).print()
+        CommandLine::command().error(err.kind(), MALFORMED_OVERRIDE).print()
     } else {
         err.print()
     };
@@ -215,15 +215,16 @@ fn print_clap_error(err: &clap::Error) -> ExitCode {
     ExitCode::from(code)
 }
 
-/// The subcommand, if there is one.
+/// Returns the first argument, which is the subcommand if there is one.
 fn first_word() -> String {
     let word = std::env::args_os().nth(1).unwrap_or_default();
     word.to_string_lossy().into_owned()
 }
 
-/// clap quotes the word that it refuses. That may be an override, or the part of one that follows a blank.
+/// Whether clap's message may reveal an override. clap quotes the word that it refuses, which may be an override or the part of one after a
+/// blank.
 fn may_quote_override(err: &clap::Error) -> bool {
-    // Options may be shortened.
+    // Options may be shortened, so `--o` can stand for `--override`.
     let has_override = std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--o"));
     let word = err.get(ContextKind::InvalidArg).map(ToString::to_string);
     let word = word.unwrap_or_default();
@@ -232,9 +233,9 @@ fn may_quote_override(err: &clap::Error) -> bool {
     (has_override || word.contains('=')) && err.use_stderr() && !is_mistyped_option
 }
 
-impl Node {
-    /// A word that lacks its `--override`, or the value after `key=` and a blank, is taken for the file. The error about a missing
-    /// file would quote it.
+impl NodeOptions {
+    /// Whether the word that clap took for the file is probably an override: one without `--override`, or the value after `key=` and a
+    /// blank. The error about a missing file would quote it.
     fn has_override_for_file(&self) -> bool {
         let is_missing = |file: &&PathBuf| matches!(file.try_exists(), Ok(false));
         let Some(file) = self.file.as_ref().filter(is_missing) else {
@@ -250,7 +251,7 @@ impl Node {
     }
 }
 
-fn pair(text: &str) -> Result<(String, String), &'static str> {
+fn parse_override(text: &str) -> Result<(String, String), &'static str> {
     match text.split_once('=') {
         // In `key:value==` the key would hold the value, and unknown keys are logged.
         Some((key, value)) if !key.trim().is_empty() && !key.trim().contains([':', ' ']) => {
@@ -266,7 +267,7 @@ fn report(err: &Error) {
 }
 
 fn completions(shell: Shell, version: &'static str) -> ExitCode {
-    let mut command = Arguments::command().version(version);
+    let mut command = CommandLine::command().version(version);
     let is_zsh = shell == Shell::Zsh;
     if is_zsh {
         // The script for zsh would expect each command behind the node's file, and so complete nothing after it.
@@ -280,7 +281,7 @@ fn completions(shell: Shell, version: &'static str) -> ExitCode {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, "sordini", &mut script);
     if is_zsh {
-        // The file may stand where a command may.
+        // The first word may be the node's file, so the script completes files there too.
         let script = String::from_utf8_lossy(&script).replacen(
             "\":: :_sordini_commands\"",
             "\":: :{_sordini_commands; _files}\"",
@@ -368,7 +369,7 @@ mod tests {
         ] {
             assert!(parse_start(&words(line)).is_none(), "{line}");
         }
-        for command in Arguments::command().get_subcommands() {
+        for command in CommandLine::command().get_subcommands() {
             for name in command.get_all_aliases().chain([command.get_name()]) {
                 assert!(parse_start(&words(name)).is_none(), "{name}");
             }

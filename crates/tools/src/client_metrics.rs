@@ -7,9 +7,9 @@ use storage::properties::encode_uuid;
 use uuid::Uuid;
 
 use crate::{
-    Connection, Failure,
-    configs::{self, Kind},
-    console::Console,
+    ConnectionOptions, ToolError,
+    configs::{self, ConfigResourceType},
+    console::ToolConsole,
     json_flag::JsonFlag,
     not_together, one_action,
 };
@@ -18,9 +18,9 @@ use crate::{
 const KEYS: [&str; 3] = ["interval.ms", "match", "metrics"];
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct ClientMetricsOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// Create or change a subscription
     #[arg(long)]
     alter: bool,
@@ -52,7 +52,7 @@ pub struct Options {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ClientMetricsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     options.json.apply_to("--list or --describe", options.list || options.describe, console)?;
     options.check()?;
     let client = &mut options
@@ -61,7 +61,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         .open("sordini-client-metrics", console)
         .await?;
     if options.list {
-        let names = configs::known(Kind::ClientMetrics, client).await?;
+        let names = configs::resource_names(ConfigResourceType::ClientMetrics, client).await?;
         if names.is_empty() {
             return console.line("");
         }
@@ -79,12 +79,12 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         Some(configs::change(key, Some(value?).filter(|it| !it.is_empty())))
     });
     let name = options.name.unwrap_or_else(generated_name);
-    configs::send_changes(Kind::ClientMetrics, &name, changes.collect(), client).await?;
+    configs::send_changes(ConfigResourceType::ClientMetrics, &name, changes.collect(), client).await?;
     console.line(&format!("{verb} client metrics config for {name}."))
 }
 
-impl Options {
-    fn check(&self) -> Result<(), Failure> {
+impl ClientMetricsOptions {
+    fn check(&self) -> Result<(), ToolError> {
         let delete = ("delete", self.delete);
         let describe = ("describe", self.describe);
         let list = ("list", self.list);
@@ -113,7 +113,7 @@ impl Options {
         } else {
             return Ok(());
         };
-        Err(Failure::Usage(mistake.to_owned()))
+        Err(ToolError::Usage(mistake.to_owned()))
     }
 
     /// Returns the value for each of [`KEYS`]. `None` leaves the key as it is, and an empty value deletes it.
@@ -126,9 +126,9 @@ impl Options {
 async fn describe(
     name: Option<String>,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
-    let mut names = configs::known(Kind::ClientMetrics, client).await?;
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
+    let mut names = configs::resource_names(ConfigResourceType::ClientMetrics, client).await?;
     if let Some(name) = name {
         if !names.contains(&name) {
             return console.notice(&format!(
@@ -139,7 +139,7 @@ async fn describe(
     }
     for name in names {
         console.line(&format!("Client metrics configs for {name} are:"))?;
-        let configs = configs::configs(Kind::ClientMetrics, &name, client).await?;
+        let configs = configs::configs(ConfigResourceType::ClientMetrics, &name, client).await?;
         let values = configs.iter().map(|it| (it.name.as_str(), it.value.as_deref()));
         console.item(json!({"name": name, "configs": Value::from_iter(values)}));
         for config in configs {
@@ -150,7 +150,7 @@ async fn describe(
     Ok(())
 }
 
-/// A name that begins with a dash could not be given to `--name`.
+/// Returns a random name. It does not begin with a dash, because such a name could not be given to `--name`.
 fn generated_name() -> String {
     loop {
         let name = encode_uuid(Uuid::new_v4());

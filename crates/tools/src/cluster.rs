@@ -14,32 +14,32 @@ use kafka_protocol::messages::{
 use serde_json::json;
 
 use crate::{
-    EitherConnection, Failure, api_versions,
-    console::Console,
+    BrokerOrControllerOptions, ToolError, api_versions,
+    console::ToolConsole,
     json_flag::JsonFlag,
     not_together, refuse,
-    table::{Cell, cells, fixed, growing},
+    table::{TableCell, cells, fixed, growing},
 };
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct ClusterOptions {
     #[command(subcommand)]
-    action: Action,
+    action: ClusterSubcommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum ClusterSubcommand {
     /// Print the cluster's id
     ClusterId {
         #[command(flatten)]
-        connection: EitherConnection,
+        connection: BrokerOrControllerOptions,
         #[command(flatten)]
         json: JsonFlag,
     },
     /// List the brokers, or the controllers, and where they listen
     ListEndpoints {
         #[command(flatten)]
-        connection: EitherConnection,
+        connection: BrokerOrControllerOptions,
         /// Also list brokers that are registered but not alive
         #[arg(long)]
         include_fenced_brokers: bool,
@@ -47,13 +47,13 @@ enum Action {
         json: JsonFlag,
     },
     /// Print the findings of the console's overview. Exits with 0 only if the cluster is healthy
-    Health(health::Options),
+    Health(health::HealthOptions),
     /// Move all replicas off a broker, living or dead, so that it can be removed
-    Decommission(decommission::Options),
+    Decommission(decommission::DecommissionOptions),
     /// Forget a broker that will not come back
     Unregister {
         #[command(flatten)]
-        connection: EitherConnection,
+        connection: BrokerOrControllerOptions,
         /// The broker's id
         #[arg(short, long, value_name = "broker")]
         id: i32,
@@ -64,18 +64,18 @@ enum Action {
     /// Forget a controller that will not come back
     UnregisterController {
         #[command(flatten)]
-        connection: EitherConnection,
+        connection: BrokerOrControllerOptions,
         /// The controller's id
         #[arg(short, long, value_name = "controller")]
         id: i32,
     },
     /// Print which requests each broker serves
-    ApiVersions(api_versions::Options),
+    ApiVersions(api_versions::ApiVersionsOptions),
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ClusterOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     match options.action {
-        Action::ClusterId { connection, json } => {
+        ClusterSubcommand::ClusterId { connection, json } => {
             json.apply(console);
             let mut client = connection.guessing().open("sordini-cluster", console).await?;
             let id = client.cluster_id().await?;
@@ -85,13 +85,13 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
                 None => console.line("No cluster ID found. The Kafka version is probably too old."),
             }
         }
-        Action::ListEndpoints { connection, include_fenced_brokers, json } => {
+        ClusterSubcommand::ListEndpoints { connection, include_fenced_brokers, json } => {
             json.apply(console);
             list_endpoints(&connection, include_fenced_brokers, console).await
         }
-        Action::Health(options) => health::run(options, console).await,
-        Action::Decommission(options) => decommission::run(options, console).await,
-        Action::Unregister { connection, id, force } => {
+        ClusterSubcommand::Health(options) => health::run(options, console).await,
+        ClusterSubcommand::Decommission(options) => decommission::run(options, console).await,
+        ClusterSubcommand::Unregister { connection, id, force } => {
             let mut client = connection.open("sordini-cluster", console).await?;
             if !force {
                 confirm_unregister(&mut client, id, console).await?;
@@ -100,17 +100,17 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             let response = client.any(0, &request).await?;
             match refused(response.error_code, response.error_message.as_ref()) {
                 Ok(()) => console.line(&format!("Broker {id} is no longer registered.")),
-                Err(refusal) => Err(Failure::Refused(refusal.with_exception())),
+                Err(refusal) => Err(ToolError::Refused(refusal.with_exception())),
             }
         }
-        Action::UnregisterController { connection, id } => {
+        ClusterSubcommand::UnregisterController { connection, id } => {
             let mut client = connection.open("sordini-cluster", console).await?;
             match client.unregister_controller(id).await {
                 Ok(()) => console.line(&format!("Controller {id} is no longer registered.")),
-                Err(err) => Err(Failure::Refused(err.with_exception())),
+                Err(err) => Err(ToolError::Refused(err.with_exception())),
             }
         }
-        Action::ApiVersions(options) => api_versions::run(options, console).await,
+        ClusterSubcommand::ApiVersions(options) => api_versions::run(options, console).await,
     }
 }
 
@@ -118,8 +118,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 async fn confirm_unregister(
     client: &mut Client,
     id: i32,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let is_person = io::stdin().is_terminal() && io::stderr().is_terminal();
     // A controller's listener does not list brokers.
     let unfenced = if client.uses_controllers() { None } else { brokers(false, client).await.ok() };
@@ -142,10 +142,10 @@ async fn confirm_unregister(
 }
 
 async fn list_endpoints(
-    connection: &EitherConnection,
+    connection: &BrokerOrControllerOptions,
     fenced: bool,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     not_together(
         ("bootstrap-controller", connection.bootstrap_controller.is_some()),
         ("include-fenced-brokers", fenced),
@@ -158,7 +158,7 @@ async fn list_endpoints(
         (client.describe_controllers().await?.brokers, "controller")
     };
     nodes.sort_by_key(|node| node.broker_id.0);
-    // The host's column has a width of its own only by its longest host.
+    // Only the host's column grows to fit its longest cell.
     let columns = [
         fixed("ID", 10),
         growing("HOST", 4),
@@ -173,7 +173,7 @@ async fn list_endpoints(
             node.broker_id.0,
             node.host.as_str(),
             node.port,
-            Cell::or(node.rack.as_deref(), "null"),
+            TableCell::or(node.rack.as_deref(), "null"),
             lists_brokers.then_some(state),
             endpoint_type,
         ])
@@ -181,12 +181,12 @@ async fn list_endpoints(
     console.table(&columns, &rows.collect::<Vec<_>>())
 }
 
-async fn brokers(fenced: bool, client: &mut Client) -> Result<Vec<DescribeClusterBroker>, Failure> {
+async fn brokers(fenced: bool, client: &mut Client) -> Result<Vec<DescribeClusterBroker>, ToolError> {
     if fenced && client.version::<DescribeClusterRequest>(2).await? < 2 {
         return refuse("The broker is too old to list brokers that are fenced");
     }
     let request = DescribeClusterRequest::default()
-        // The listeners of brokers; 2 would be those of controllers.
+        // Endpoint type 1 selects the listeners of brokers, and 2 those of controllers.
         .with_endpoint_type(1)
         .with_include_fenced_brokers(fenced);
     Ok(client.describe_cluster(&request).await?.brokers)

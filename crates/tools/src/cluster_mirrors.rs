@@ -17,13 +17,13 @@ use client::{
 };
 
 use crate::{
-    Connection, Failure, console::Console, json_flag::JsonFlag, one_action, refuse, required, usage,
+    ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag, one_action, refuse, required, usage,
 };
 
 #[derive(Debug, Args)]
 pub struct ClusterMirrorsOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// The name of the mirror
     #[arg(long, value_name = "name")]
     mirror: Option<String>,
@@ -61,7 +61,7 @@ pub struct ClusterMirrorsOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: ClusterMirrorsOptions, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ClusterMirrorsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     options.check()?;
     let only_reads = options.describe || options.list;
     options.json.apply_to("--describe, --list or --stop", only_reads || options.stop, console)?;
@@ -85,7 +85,7 @@ pub(super) async fn run(options: ClusterMirrorsOptions, console: &mut Console) -
 }
 
 impl ClusterMirrorsOptions {
-    fn check(&self) -> Result<(), Failure> {
+    fn check(&self) -> Result<(), ToolError> {
         one_action(
             &[self.create, self.start, self.stop, self.describe, self.list, self.delete],
             "--create, --start, --stop, --describe, --list or --delete",
@@ -108,11 +108,11 @@ impl ClusterMirrorsOptions {
         Ok(())
     }
 
-    fn mirror(&self) -> Result<String, Failure> {
+    fn mirror(&self) -> Result<String, ToolError> {
         required(self.mirror.as_ref(), "mirror").cloned()
     }
 
-    fn topics(&self) -> Result<String, Failure> {
+    fn topics(&self) -> Result<String, ToolError> {
         required(self.topics.as_deref(), "topics").map(alternatives)
     }
 }
@@ -120,8 +120,8 @@ impl ClusterMirrorsOptions {
 async fn create(
     options: &ClusterMirrorsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let mirror = options.mirror()?;
     let connection = config_file::read(required(options.mirror_config.as_ref(), "mirror-config")?)?;
     let call = CreateMirror { mirror: mirror.clone(), connection };
@@ -134,8 +134,8 @@ async fn create(
 async fn start(
     options: &ClusterMirrorsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let mirror = options.mirror()?;
     let exclude = options.exclude.as_deref().map(alternatives);
     let call = StartMirror { mirror: mirror.clone(), topics: options.topics()?, exclude };
@@ -154,8 +154,8 @@ async fn start(
 async fn stop(
     options: &ClusterMirrorsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let (mirror, topics) = (options.mirror()?, options.topics()?);
     if options.drain {
         console.notice("Waiting until the source is idle and everything is copied.")?;
@@ -177,8 +177,8 @@ async fn stop(
 async fn describe(
     options: &ClusterMirrorsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let names = match &options.mirror {
         Some(name) => vec![name.clone()],
         None => {
@@ -197,7 +197,7 @@ async fn describe(
     Ok(())
 }
 
-fn warn(warnings: &[String], console: &mut Console) -> Result<(), Failure> {
+fn warn(warnings: &[String], console: &mut ToolConsole) -> Result<(), ToolError> {
     warnings.iter().try_for_each(|it| console.line(&format!("WARNING: {it}")))
 }
 

@@ -1,6 +1,6 @@
 //! `sordini configs`: the equivalent of `kafka-configs.sh`.
 //!
-//! Users, clients and addresses have quotas, which are other requests: see [`quotas`].
+//! Users, clients and addresses have quotas, which need other requests: see [`quotas`].
 
 mod names;
 mod quotas;
@@ -22,17 +22,17 @@ use serde_json::{Value, json};
 
 use self::names::EntityNames;
 use crate::{
-    EitherConnection, Failure, console::Console, joined, json_flag::JsonFlag, one_action, refuse,
+    BrokerOrControllerOptions, ToolError, console::ToolConsole, joined, json_flag::JsonFlag, one_action, refuse,
     words,
 };
 
-/// Where a value of a broker comes from that was set for all brokers.
+/// The source of a broker's value that was set for all brokers.
 const DYNAMIC_DEFAULT_BROKER: i8 = 3;
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct ConfigsOptions {
     #[command(flatten)]
-    connection: EitherConnection,
+    connection: BrokerOrControllerOptions,
     /// Show configurations
     #[arg(long)]
     describe: bool,
@@ -100,9 +100,9 @@ pub struct Options {
     json: JsonFlag,
 }
 
-impl Options {
-    /// How many things are named that are neither users nor clients nor addresses.
-    fn others_named(&self) -> usize {
+impl ConfigsOptions {
+    /// Counts the named entities that are neither users nor clients nor addresses.
+    fn count_without_quotas(&self) -> usize {
         let short =
             [&self.topic, &self.broker, &self.broker_logger, &self.group, &self.client_metrics];
         let types = self.entity_type.iter();
@@ -114,7 +114,7 @@ impl Options {
 
 /// The types of resources that have configurations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ConfigResourceType {
     Topic,
     Broker,
     Logger,
@@ -122,8 +122,8 @@ pub(super) enum Kind {
     ClientMetrics,
 }
 
-impl Kind {
-    fn parse(plural: &str) -> Result<Kind, Failure> {
+impl ConfigResourceType {
+    fn parse(plural: &str) -> Result<ConfigResourceType, ToolError> {
         Ok(match plural {
             "topics" => Self::Topic,
             "brokers" => Self::Broker,
@@ -139,7 +139,7 @@ impl Kind {
         })
     }
 
-    /// The resource's number in the protocol.
+    /// Returns the resource type's number in the protocol.
     pub(super) fn resource(self) -> i8 {
         match self {
             Self::Topic => 2,
@@ -170,7 +170,7 @@ impl Kind {
         }
     }
 
-    /// The value's origin that means: set for this very resource.
+    /// Returns the source that DescribeConfigs reports for a value that is set on the resource itself.
     fn own_source(self) -> i8 {
         match self {
             Self::Topic => 1,
@@ -183,28 +183,28 @@ impl Kind {
 }
 
 /// The subject of `--describe` or `--alter`.
-enum Target {
-    Configs(Entity),
-    Quotas(quotas::Subject),
+enum ConfigsTarget {
+    Configs(ConfigEntity),
+    Quotas(quotas::QuotaTarget),
 }
 
 /// A resource with configurations. The empty name of a broker stands for the defaults of all brokers.
-struct Entity {
-    kind: Kind,
+struct ConfigEntity {
+    kind: ConfigResourceType,
     name: Option<String>,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ConfigsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     one_action(&[options.describe, options.alter], "--describe, --alter")?;
     options.json.apply_to("--describe", options.describe, console)?;
     let target = match quotas::subject(&options)? {
-        Some(subject) => Target::Quotas(subject),
-        None => Target::Configs(entity(&options)?),
+        Some(subject) => ConfigsTarget::Quotas(subject),
+        None => ConfigsTarget::Configs(entity(&options)?),
     };
     let connection = options.connection.guessing_if(options.describe);
     let connect = connection.open("sordini-configs", console);
     match target {
-        Target::Quotas(subject) if options.alter => {
+        ConfigsTarget::Quotas(subject) if options.alter => {
             let user = subject.user().flatten().unwrap_or_default();
             if subject.user().is_some()
                 && let Some(changes) = scram::changes(user, &options)?
@@ -214,46 +214,46 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             let changes = quotas::changes(&subject, &options)?;
             quotas::alter(&subject, changes, &mut connect.await?, console).await
         }
-        Target::Quotas(subject) => {
+        ConfigsTarget::Quotas(subject) => {
             let mut client = connect.await?;
             quotas::show(&subject, &mut client, console).await?;
             match subject.user() {
-                // The default has a quota, and no password.
+                // The default user can have a quota, but no password.
                 None | Some(Some("")) => Ok(()),
                 Some(user) => scram::show(user, &mut client, console).await,
             }
         }
-        Target::Configs(entity) if options.alter => {
+        ConfigsTarget::Configs(entity) if options.alter => {
             let changes = changes(&options, &entity)?;
             alter(&entity, changes, &mut connect.await?, console).await
         }
-        Target::Configs(entity) => {
+        ConfigsTarget::Configs(entity) => {
             describe(&entity, options.all, &mut connect.await?, console).await
         }
     }
 }
 
-fn entity(options: &Options) -> Result<Entity, Failure> {
+fn entity(options: &ConfigsOptions) -> Result<ConfigEntity, ToolError> {
     let short = [
-        (Kind::Topic, &options.topic),
-        (Kind::Broker, &options.broker),
-        (Kind::Logger, &options.broker_logger),
-        (Kind::Group, &options.group),
-        (Kind::ClientMetrics, &options.client_metrics),
+        (ConfigResourceType::Topic, &options.topic),
+        (ConfigResourceType::Broker, &options.broker),
+        (ConfigResourceType::Logger, &options.broker_logger),
+        (ConfigResourceType::Group, &options.group),
+        (ConfigResourceType::ClientMetrics, &options.client_metrics),
     ];
-    let mut entities: Vec<Entity> = short
+    let mut entities: Vec<ConfigEntity> = short
         .into_iter()
         .filter_map(|(kind, name)| {
             let name = Some(name.clone()?);
-            Some(Entity { kind, name })
+            Some(ConfigEntity { kind, name })
         })
         .collect();
     if options.broker_defaults {
-        entities.push(Entity { kind: Kind::Broker, name: Some(String::new()) });
+        entities.push(ConfigEntity { kind: ConfigResourceType::Broker, name: Some(String::new()) });
     }
     for (at, plural) in options.entity_type.iter().enumerate() {
-        entities.push(Entity {
-            kind: Kind::parse(plural)?,
+        entities.push(ConfigEntity {
+            kind: ConfigResourceType::parse(plural)?,
             name: options.names.get(at).map(str::to_owned),
         });
     }
@@ -262,14 +262,14 @@ fn entity(options: &Options) -> Result<Entity, Failure> {
     }
     let entity = entities
         .pop()
-        .ok_or_else(|| Failure::Refused("At least one entity type must be specified".to_owned()))?;
+        .ok_or_else(|| ToolError::Refused("At least one entity type must be specified".to_owned()))?;
     check(&entity, options)?;
     Ok(entity)
 }
 
-fn check(entity: &Entity, options: &Options) -> Result<(), Failure> {
+fn check(entity: &ConfigEntity, options: &ConfigsOptions) -> Result<(), ToolError> {
     let plural = entity.kind.plural();
-    if options.names.has_default && entity.kind != Kind::Broker {
+    if options.names.has_default && entity.kind != ConfigResourceType::Broker {
         let action = if options.alter { "--alter" } else { "--describe" };
         return refuse(format!("--entity-default must not be specified with {action} of {plural}"));
     }
@@ -277,15 +277,15 @@ fn check(entity: &Entity, options: &Options) -> Result<(), Failure> {
         None if options.alter => {
             refuse(format!("An entity name must be specified with --alter of {plural}"))
         }
-        None if entity.kind == Kind::Logger => {
+        None if entity.kind == ConfigResourceType::Logger => {
             refuse(format!("An entity name must be specified with --describe of {plural}"))
         }
-        Some(name) if entity.kind == Kind::Topic => match topic_name::check(name) {
+        Some(name) if entity.kind == ConfigResourceType::Topic => match topic_name::check(name) {
             Ok(()) => Ok(()),
             Err(why) => refuse(format!("Topic name is invalid: {why}")),
         },
         Some(name)
-            if matches!(entity.kind, Kind::Broker | Kind::Logger)
+            if matches!(entity.kind, ConfigResourceType::Broker | ConfigResourceType::Logger)
                 && !name.is_empty()
                 && name.parse::<i32>().is_err() =>
         {
@@ -297,8 +297,8 @@ fn check(entity: &Entity, options: &Options) -> Result<(), Failure> {
     }
 }
 
-/// The keys and values that `--alter` is to set.
-fn added(options: &Options) -> Result<Vec<(String, String)>, Failure> {
+/// Returns the keys and values that `--alter` is to set.
+fn added(options: &ConfigsOptions) -> Result<Vec<(String, String)>, ToolError> {
     match (&options.add_config, &options.add_config_file) {
         (None, None) if options.delete_config.is_none() => refuse(
             "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter",
@@ -307,7 +307,7 @@ fn added(options: &Options) -> Result<Vec<(String, String)>, Failure> {
             refuse("Only one of --add-config or --add-config-file must be specified")
         }
         (None, None) => Ok(Vec::new()),
-        (Some(text), None) => values::parse(text).map_err(Failure::Refused),
+        (Some(text), None) => values::parse(text).map_err(ToolError::Refused),
         (None, Some(file)) => Ok(literal_properties(file)?
             .into_iter()
             .map(|(key, value)| (key, value.trim().to_owned()))
@@ -315,13 +315,13 @@ fn added(options: &Options) -> Result<Vec<(String, String)>, Failure> {
     }
 }
 
-/// The keys that `--alter` is to set back.
-fn deleted(options: &Options) -> Vec<&str> {
+/// Returns the keys that `--alter` resets to their defaults.
+fn deleted(options: &ConfigsOptions) -> Vec<&str> {
     words(options.delete_config.as_deref().unwrap_or_default()).collect()
 }
 
-/// The keys that `--alter` sets or resets.
-fn changes(options: &Options, entity: &Entity) -> Result<Vec<AlterableConfig>, Failure> {
+/// Returns the keys that `--alter` sets or resets.
+fn changes(options: &ConfigsOptions, entity: &ConfigEntity) -> Result<Vec<AlterableConfig>, ToolError> {
     let added = added(options)?.into_iter();
     let mut changes: Vec<_> = added.map(|(key, value)| change(&key, Some(value))).collect();
     for key in deleted(options) {
@@ -336,7 +336,7 @@ fn changes(options: &Options, entity: &Entity) -> Result<Vec<AlterableConfig>, F
     Ok(changes)
 }
 
-/// Sets a key, or deletes it if there is no value.
+/// Returns the operation that sets a key, or that deletes it if there is no value.
 pub(super) fn change(key: &str, value: Option<String>) -> AlterableConfig {
     const SET: i8 = 0;
     const DELETE: i8 = 1;
@@ -347,13 +347,13 @@ pub(super) fn change(key: &str, value: Option<String>) -> AlterableConfig {
 }
 
 async fn alter(
-    entity: &Entity,
+    entity: &ConfigEntity,
     mut changes: Vec<AlterableConfig>,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let name = entity.name.clone().unwrap_or_default();
-    if entity.kind == Kind::Logger {
+    if entity.kind == ConfigResourceType::Logger {
         check_loggers(&name, &mut changes, client).await?;
     }
     send_changes(entity.kind, &name, changes, client).await?;
@@ -364,15 +364,15 @@ async fn alter(
 }
 
 pub(super) async fn send_changes(
-    kind: Kind,
+    kind: ConfigResourceType,
     name: &str,
     changes: Vec<AlterableConfig>,
     client: &mut Client,
-) -> Result<(), Failure> {
+) -> Result<(), ToolError> {
     let request = alter_request(kind, name, changes);
     let response = match broker_of(kind, name) {
         // Only the active controller stores a change. Levels of loggers are not stored.
-        Some(_) if client.uses_controllers() && kind == Kind::Broker => {
+        Some(_) if client.uses_controllers() && kind == ConfigResourceType::Broker => {
             client.any(1, &request).await?
         }
         Some(broker) => client.at(broker, 1, &request).await?,
@@ -385,7 +385,7 @@ pub(super) async fn send_changes(
 }
 
 pub(super) fn alter_request(
-    kind: Kind,
+    kind: ConfigResourceType,
     name: &str,
     changes: Vec<AlterableConfig>,
 ) -> IncrementalAlterConfigsRequest {
@@ -396,14 +396,14 @@ pub(super) fn alter_request(
     IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
 }
 
-/// Refuses loggers that the broker does not have, as Kafka's tool does, and finds those that are named as the lines of the
-/// log name them: `sordini::server`.
+/// Refuses loggers that the broker does not have, as Kafka's tool does. It also converts a name in the spelling of the log's lines, such as
+/// `sordini::server`, to the broker's spelling with dots.
 async fn check_loggers(
     broker: &str,
     changes: &mut [AlterableConfig],
     client: &mut Client,
-) -> Result<(), Failure> {
-    let known = configs(Kind::Logger, broker, client).await?;
+) -> Result<(), ToolError> {
+    let known = configs(ConfigResourceType::Logger, broker, client).await?;
     let mut unknown = Vec::new();
     for change in changes {
         change.name = change.name.replace("::", ".").into();
@@ -418,24 +418,24 @@ async fn check_loggers(
     }
 }
 
-/// A broker's own configuration is the broker's to tell and to change.
-fn broker_of(kind: Kind, name: &str) -> Option<i32> {
+/// Returns the broker that must get the requests for this resource, or `None` if any broker can serve them.
+fn broker_of(kind: ConfigResourceType, name: &str) -> Option<i32> {
     match kind {
-        Kind::Broker | Kind::Logger => name.parse().ok(),
+        ConfigResourceType::Broker | ConfigResourceType::Logger => name.parse().ok(),
         _ => None,
     }
 }
 
 async fn describe(
-    entity: &Entity,
+    entity: &ConfigEntity,
     all: bool,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let known = match &entity.name {
         // A controller lists neither topics nor groups, but describes one that is named.
         Some(name) if client.uses_controllers() => vec![name.clone()],
-        _ => known(entity.kind, client).await?,
+        _ => resource_names(entity.kind, client).await?,
     };
     let names = match &entity.name {
         Some(name) if name.is_empty() || known.contains(name) => vec![name.clone()],
@@ -471,20 +471,20 @@ async fn describe(
     Ok(())
 }
 
-/// The names of all resources of a kind, sorted. For brokers this includes the empty name, for the cluster-wide defaults.
-pub(super) async fn known(kind: Kind, client: &mut Client) -> Result<Vec<String>, Failure> {
+/// Returns the names of all resources of a kind, sorted. For brokers this includes the empty name, for the cluster-wide defaults.
+pub(super) async fn resource_names(kind: ConfigResourceType, client: &mut Client) -> Result<Vec<String>, ToolError> {
     let mut names: Vec<String> = match kind {
-        Kind::Topic => {
+        ConfigResourceType::Topic => {
             let topics = client.metadata(None).await?.topics;
             topics.into_iter().filter_map(|topic| topic.name).map(|name| name.to_string()).collect()
         }
-        Kind::Broker | Kind::Logger => {
+        ConfigResourceType::Broker | ConfigResourceType::Logger => {
             let brokers = client.brokers().await?;
             let mut names: Vec<String> = brokers.keys().map(i32::to_string).collect();
             names.push(String::new());
             return Ok(names);
         }
-        Kind::Group | Kind::ClientMetrics => {
+        ConfigResourceType::Group | ConfigResourceType::ClientMetrics => {
             let request =
                 ListConfigResourcesRequest::default().with_resource_types(vec![kind.resource()]);
             let response = client.any(1, &request).await?;
@@ -498,10 +498,10 @@ pub(super) async fn known(kind: Kind, client: &mut Client) -> Result<Vec<String>
 }
 
 pub(super) async fn configs(
-    kind: Kind,
+    kind: ConfigResourceType,
     name: &str,
     client: &mut Client,
-) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
+) -> Result<Vec<DescribeConfigsResourceResult>, ToolError> {
     let request = describe_request(kind, &[name.to_owned()]).with_include_synonyms(true);
     let response = match broker_of(kind, name) {
         Some(broker) => client.at(broker, 4, &request).await?,
@@ -516,8 +516,8 @@ pub(super) async fn configs(
     Ok(configs)
 }
 
-/// The request for all keys of these resources.
-pub(super) fn describe_request(kind: Kind, names: &[String]) -> DescribeConfigsRequest {
+/// Returns the request for all keys of these resources.
+pub(super) fn describe_request(kind: ConfigResourceType, names: &[String]) -> DescribeConfigsRequest {
     let resource = |name: &String| {
         DescribeConfigsResource::default()
             .with_resource_type(kind.resource())
@@ -547,14 +547,14 @@ fn line(config: &DescribeConfigsResourceResult) -> String {
     format!(
         "  {}={} sensitive={} synonyms={{{}}}",
         &*config.name,
-        shown(config.value.as_deref()),
+        or_null(config.value.as_deref()),
         config.is_sensitive,
         joined(synonyms, ", ")
     )
 }
 
 fn synonym_text(synonym: &DescribeConfigsSynonym, is_sensitive: bool) -> String {
-    let value = if is_sensitive { "null" } else { shown(synonym.value.as_deref()) };
+    let value = if is_sensitive { "null" } else { or_null(synonym.value.as_deref()) };
     format!("{}:{}={value}", source_name(synonym.source), &*synonym.name)
 }
 
@@ -572,6 +572,6 @@ fn source_name(source: i8) -> &'static str {
     }
 }
 
-fn shown(value: Option<&str>) -> &str {
+fn or_null(value: Option<&str>) -> &str {
     value.unwrap_or("null")
 }

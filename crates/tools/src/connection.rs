@@ -1,6 +1,6 @@
 //! The options that say where a tool's cluster is, and how to authenticate to it.
 //!
-//! A tool never guesses its cluster, unless it calls [`Connection::guessing`]. [`target`] has the rules of the choice.
+//! A tool never guesses its cluster, unless it calls [`ConnectionOptions::guessing`]. [`target`] has the rules of the choice.
 
 pub(crate) mod target;
 
@@ -14,7 +14,7 @@ use clap::Args;
 use client::{Client, ClientSettings, registry::RegistryClient};
 
 use self::target::{CONFIG_VARIABLE, ClusterVariables, TargetOrigin, SERVERS_VARIABLE, TargetCluster};
-use crate::{Failure, console::Console, not_together, usage};
+use crate::{ToolError, console::ToolConsole, not_together, usage};
 
 type Properties = Vec<(String, String)>;
 
@@ -23,7 +23,7 @@ const REGISTRY_VARIABLE: &str = "SCHEMA_REGISTRY_URL";
 
 /// The options that say where the cluster is, and how to connect to it.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct Connection {
+pub(crate) struct ConnectionOptions {
     /// The brokers to connect to first; by default those in KAFKA_BOOTSTRAP_SERVERS
     #[arg(short, long, value_name = "host:port,...")]
     bootstrap_server: Option<String>,
@@ -41,15 +41,15 @@ pub(crate) struct Connection {
 
 /// The connection options of a tool that can call controllers in place of brokers.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct EitherConnection {
+pub(crate) struct BrokerOrControllerOptions {
     #[command(flatten)]
-    pub(crate) common: Connection,
+    pub(crate) common: ConnectionOptions,
     /// The controllers to connect to first, in place of brokers
     #[arg(short = 'C', long, value_name = "host:port,...")]
     pub(crate) bootstrap_controller: Option<String>,
 }
 
-impl Connection {
+impl ConnectionOptions {
     pub(crate) fn new(servers: Option<String>, config: Option<PathBuf>, wait: bool) -> Self {
         Self { bootstrap_server: servers, command_config: config, wait, only_reads: false }
     }
@@ -73,8 +73,8 @@ impl Connection {
     pub(crate) async fn open(
         &self,
         client_id: &str,
-        console: &mut Console,
-    ) -> Result<Client, Failure> {
+        console: &mut ToolConsole,
+    ) -> Result<Client, ToolError> {
         self.open_within(None, client_id, console).await
     }
 
@@ -83,8 +83,8 @@ impl Connection {
         &self,
         timeout_ms: Option<u64>,
         client_id: &str,
-        console: &mut Console,
-    ) -> Result<Client, Failure> {
+        console: &mut ToolConsole,
+    ) -> Result<Client, ToolError> {
         let mut settings = self.settings(client_id)?;
         if let Some(ms) = timeout_ms {
             settings.api_timeout = Duration::from_millis(ms);
@@ -96,8 +96,8 @@ impl Connection {
     pub(crate) async fn connect(
         &self,
         settings: ClientSettings,
-        console: &mut Console,
-    ) -> Result<Client, Failure> {
+        console: &mut ToolConsole,
+    ) -> Result<Client, ToolError> {
         let servers = self.announce_servers(console)?;
         let timeout = settings.api_timeout.as_millis();
         let waiting = |err: &client::Error| {
@@ -107,7 +107,7 @@ impl Connection {
     }
 
     /// Returns the bootstrap servers. Prints a notice if they are a guess, or if the file of [`CONFIG_VARIABLE`] is not used for them.
-    pub(crate) fn announce_servers(&self, console: &mut Console) -> Result<String, Failure> {
+    pub(crate) fn announce_servers(&self, console: &mut ToolConsole) -> Result<String, ToolError> {
         let target = self.target()?;
         target.notice.iter().for_each(|notice| console.error(notice));
         let redirect = target::redirect_key(&target.servers);
@@ -116,7 +116,7 @@ impl Connection {
     }
 
     /// Fails if no cluster is named. A tool calls this before slow work or other checks.
-    pub(crate) fn require_servers(&self) -> Result<(), Failure> {
+    pub(crate) fn require_servers(&self) -> Result<(), ToolError> {
         self.target().map(drop)
     }
 
@@ -124,7 +124,7 @@ impl Connection {
         self.target().is_ok_and(|it| it.origin == TargetOrigin::Guess)
     }
 
-    pub(crate) fn settings(&self, client_id: &str) -> Result<ClientSettings, Failure> {
+    pub(crate) fn settings(&self, client_id: &str) -> Result<ClientSettings, ToolError> {
         let mut settings = ClientSettings::new(client_id);
         for (key, value) in self.properties(None, &[])? {
             settings.set(&key, &value)?;
@@ -139,12 +139,12 @@ impl Connection {
         &self,
         file: Option<&PathBuf>,
         pairs: &[String],
-    ) -> Result<Properties, Failure> {
+    ) -> Result<Properties, ToolError> {
         self.after_defaults(self.given_properties(file, pairs)?)
     }
 
     /// Puts the properties of the file of [`CONFIG_VARIABLE`] before `given`, if that file applies.
-    pub(crate) fn after_defaults(&self, given: Properties) -> Result<Properties, Failure> {
+    pub(crate) fn after_defaults(&self, given: Properties) -> Result<Properties, ToolError> {
         let defaults = default_properties(&self.target()?)?.into_iter();
         let defaults = defaults.filter(|(key, _)| !key.starts_with(target::REDIRECT_PREFIX));
         Ok(defaults.chain(given).collect())
@@ -155,7 +155,7 @@ impl Connection {
         &self,
         file: Option<&PathBuf>,
         pairs: &[String],
-    ) -> Result<Properties, Failure> {
+    ) -> Result<Properties, ToolError> {
         let mut properties = Vec::new();
         for file in file.into_iter().chain(&self.command_config) {
             properties.extend(client::resolved_properties(file)?);
@@ -172,7 +172,7 @@ impl Connection {
         &self,
         urls: Option<&str>,
         properties: &[(String, String)],
-    ) -> Result<Option<RegistryClient>, Failure> {
+    ) -> Result<Option<RegistryClient>, ToolError> {
         let urls = urls.map(|urls| registry_urls(Some(urls), properties, false)).transpose()?;
         let urls = urls.as_deref();
         // The registry's default address is a guess, which must not get the credentials in the file of `CONFIG_VARIABLE`.
@@ -185,13 +185,13 @@ impl Connection {
         Ok(registry.transpose()?)
     }
 
-    fn target(&self) -> Result<TargetCluster, Failure> {
-        TargetCluster::choose(self, &environment()).map_err(Failure::Usage)
+    fn target(&self) -> Result<TargetCluster, ToolError> {
+        TargetCluster::choose(self, &environment()).map_err(ToolError::Usage)
     }
 }
 
-impl EitherConnection {
-    /// See [`Connection::guessing`].
+impl BrokerOrControllerOptions {
+    /// See [`ConnectionOptions::guessing`].
     pub(crate) fn guessing(&self) -> Self {
         self.guessing_if(true)
     }
@@ -203,8 +203,8 @@ impl EitherConnection {
     pub(crate) async fn open(
         &self,
         client_id: &str,
-        console: &mut Console,
-    ) -> Result<Client, Failure> {
+        console: &mut ToolConsole,
+    ) -> Result<Client, ToolError> {
         not_together(
             ("bootstrap-server", self.common.bootstrap_server.is_some()),
             ("bootstrap-controller", self.bootstrap_controller.is_some()),
@@ -225,13 +225,14 @@ impl EitherConnection {
 
 /// Returns the properties of the file of [`CONFIG_VARIABLE`], for a tool that calls only a schema registry. They are empty unless the file
 /// names the registry.
-pub(crate) fn registry_properties() -> Result<Properties, Failure> {
-    let file = environment().config_file().map_err(Failure::Usage)?;
+pub(crate) fn registry_properties() -> Result<Properties, ToolError> {
+    let file = environment().config_file().map_err(ToolError::Usage)?;
     let properties = file.as_ref().map(read_variables_file).transpose()?;
     Ok(properties.filter(|it| names_registry(it)).unwrap_or_default())
 }
 
-/// Returns the URLs for [`RegistryClient::new`]. They are empty if the properties name the registry, or if the default address is to be tried.
+/// Returns the URLs for [`RegistryClient::new`]. They are empty if the properties name the registry, or if the default address is to be
+/// tried.
 ///
 /// A change fails if [`SERVERS_VARIABLE`] names a cluster and nothing names its registry. The default address may belong to another
 /// cluster.
@@ -239,7 +240,7 @@ pub(crate) fn registry_urls(
     option: Option<&str>,
     properties: &[(String, String)],
     is_change: bool,
-) -> Result<String, Failure> {
+) -> Result<String, ToolError> {
     let option = option.unwrap_or_default();
     if !option.is_empty() || names_registry(properties) {
         return Ok(option.to_owned());
@@ -261,11 +262,11 @@ fn environment() -> ClusterVariables {
     ClusterVariables { servers: env::var_os(SERVERS_VARIABLE), config: env::var_os(CONFIG_VARIABLE) }
 }
 
-fn default_properties(target: &TargetCluster) -> Result<Properties, Failure> {
+fn default_properties(target: &TargetCluster) -> Result<Properties, ToolError> {
     target.config.as_ref().map_or(Ok(Vec::new()), read_variables_file)
 }
 
-fn read_variables_file(file: impl AsRef<Path>) -> Result<Properties, Failure> {
+fn read_variables_file(file: impl AsRef<Path>) -> Result<Properties, ToolError> {
     client::resolved_properties(file.as_ref())
         .or_else(|err| usage(format!("{CONFIG_VARIABLE} names a file that cannot be used: {err}")))
 }

@@ -1,7 +1,7 @@
 //! A tool's output: results on standard output, errors and warnings on standard error.
 //!
 //! Names of groups, principals and the like are chosen by clients, so control characters in every line are escaped here. A line feed in a
-//! text therefore never ends a line. Only [`Console::bytes`] prints data as it is.
+//! text therefore never ends a line. Only [`ToolConsole::bytes`] prints data as it is.
 //!
 //! With `--json`, standard output gets one JSON document at the end, and lines of text are dropped. A command therefore states both
 //! forms of its result, and needs no branch. A table has both already.
@@ -14,18 +14,18 @@ use security::escape::Escaped;
 use serde_json::Value;
 
 use crate::{
-    Failure, refuse,
-    table::{self, Cell, Column},
+    ToolError, refuse,
+    table::{self, TableCell, TableColumn},
 };
 
 /// Standard output behind a buffer, and standard error.
 ///
 /// Results are flushed before an error is written, so that the two stay in order when they go to one terminal.
 #[derive(Debug)]
-pub(super) struct Console {
+pub(super) struct ToolConsole {
     out: BufWriter<Stdout>,
     err: Stderr,
-    /// `None` without `--json`.
+    /// The pending JSON, or `None` without `--json`.
     json: Option<JsonOutput>,
 }
 
@@ -33,13 +33,13 @@ pub(super) struct Console {
 #[derive(Debug, Default)]
 struct JsonOutput {
     items: Vec<Value>,
-    /// It takes the place of the array of `items`.
+    /// A whole result, which is printed in place of the array of `items`.
     document: Option<String>,
 }
 
-impl Console {
-    pub(super) fn new() -> Console {
-        Console { out: BufWriter::new(io::stdout()), err: io::stderr(), json: None }
+impl ToolConsole {
+    pub(super) fn new() -> ToolConsole {
+        ToolConsole { out: BufWriter::new(io::stdout()), err: io::stderr(), json: None }
     }
 
     pub(super) fn use_json(&mut self) {
@@ -67,35 +67,35 @@ impl Console {
     }
 
     /// Ends the output. A command that has failed prints no array, which a script would take for a complete one.
-    pub(super) fn finish(&mut self, has_succeeded: bool) -> Result<(), Failure> {
+    pub(super) fn finish(&mut self, has_succeeded: bool) -> Result<(), ToolError> {
         if let Some(JsonOutput { items, document }) = self.json.as_mut().map(std::mem::take) {
             let array = || has_succeeded.then(|| Value::from(items).to_string());
             if let Some(document) = document.or_else(array) {
-                // JSON allows some characters that control a terminal. Their escapes are JSON's too.
-                writeln!(self.out, "{}", Escaped(document)).map_err(|err| failed(&err))?;
+                // JSON allows some characters that control a terminal. They are escaped here, in a form that is valid JSON too.
+                writeln!(self.out, "{}", Escaped(document)).map_err(|err| write_error(&err))?;
             }
         }
         self.flush()
     }
 
     /// Prints a line of the result.
-    pub(super) fn line(&mut self, text: &str) -> Result<(), Failure> {
+    pub(super) fn line(&mut self, text: &str) -> Result<(), ToolError> {
         self.bytes(format!("{}\n", Escaped(text)).as_bytes())
     }
 
     /// Prints a line for each name or number. In JSON they are the elements of the array.
     pub(super) fn list(
         &mut self,
-        items: impl IntoIterator<Item: Into<Cell>>,
-    ) -> Result<(), Failure> {
-        items.into_iter().map(Into::into).try_for_each(|Cell { text, value }| {
+        items: impl IntoIterator<Item: Into<TableCell>>,
+    ) -> Result<(), ToolError> {
+        items.into_iter().map(Into::into).try_for_each(|TableCell { text, value }| {
             self.item(value);
             self.line(&text)
         })
     }
 
     /// Prints a warning or an error that the text form has on standard output. With `--json` it goes to standard error.
-    pub(super) fn notice(&mut self, text: &str) -> Result<(), Failure> {
+    pub(super) fn notice(&mut self, text: &str) -> Result<(), ToolError> {
         if self.is_json() {
             self.error(text);
         }
@@ -103,13 +103,13 @@ impl Console {
     }
 
     /// Prints a blank line, and then a notice.
-    pub(super) fn notice_paragraph(&mut self, text: &str) -> Result<(), Failure> {
+    pub(super) fn notice_paragraph(&mut self, text: &str) -> Result<(), ToolError> {
         self.line("")?;
         self.notice(text)
     }
 
     /// Prints a blank line, and then a line.
-    pub(super) fn paragraph(&mut self, text: &str) -> Result<(), Failure> {
+    pub(super) fn paragraph(&mut self, text: &str) -> Result<(), ToolError> {
         self.line("")?;
         self.line(text)
     }
@@ -117,11 +117,11 @@ impl Console {
     /// Prints rows under their headings, as [`table::lines`] lays them out. In JSON each row is an element of the array.
     pub(super) fn table(
         &mut self,
-        columns: &[Column],
-        rows: &[Vec<impl Clone + Into<Cell>>],
-    ) -> Result<(), Failure> {
+        columns: &[TableColumn],
+        rows: &[Vec<impl Clone + Into<TableCell>>],
+    ) -> Result<(), ToolError> {
         let cells = rows.iter().map(|row| row.iter().cloned().map(Into::into).collect());
-        let rows: Vec<Vec<Cell>> = cells.collect();
+        let rows: Vec<Vec<TableCell>> = cells.collect();
         if let Some(json) = &mut self.json {
             json.items.extend(table::objects(columns, &rows));
             return Ok(());
@@ -133,10 +133,10 @@ impl Console {
     pub(super) fn tabbed_table<const N: usize>(
         &mut self,
         headings: [&'static str; N],
-        rows: impl IntoIterator<Item = [Cell; N]>,
-    ) -> Result<(), Failure> {
+        rows: impl IntoIterator<Item = [TableCell; N]>,
+    ) -> Result<(), ToolError> {
         if self.is_json() {
-            let rows: Vec<Vec<Cell>> = rows.into_iter().map(Vec::from).collect();
+            let rows: Vec<Vec<TableCell>> = rows.into_iter().map(Vec::from).collect();
             return self.table(&headings.map(|it| table::fixed(it, 0)), &rows);
         }
         let rows = rows.into_iter().map(|row| row.map(|cell| cell.text));
@@ -146,34 +146,34 @@ impl Console {
     /// Prints a blank line, and then a table.
     pub(super) fn table_paragraph(
         &mut self,
-        columns: &[Column],
-        rows: &[Vec<impl Clone + Into<Cell>>],
-    ) -> Result<(), Failure> {
+        columns: &[TableColumn],
+        rows: &[Vec<impl Clone + Into<TableCell>>],
+    ) -> Result<(), ToolError> {
         self.line("")?;
         self.table(columns, rows)
     }
 
     /// Prints a line that is laid out with tabs.
-    pub(super) fn tabbed(&mut self, text: &str) -> Result<(), Failure> {
+    pub(super) fn tabbed(&mut self, text: &str) -> Result<(), ToolError> {
         let cells = text.split('\t').map(|cell| Escaped(cell).to_string());
         self.bytes((cells.collect::<Vec<_>>().join("\t") + "\n").as_bytes())
     }
 
     /// Prints the content of records as it is.
-    pub(super) fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+    pub(super) fn bytes(&mut self, bytes: &[u8]) -> Result<(), ToolError> {
         if self.is_json() {
             return Ok(());
         }
-        self.out.write_all(bytes).map_err(|err| failed(&err))
+        self.out.write_all(bytes).map_err(|err| write_error(&err))
     }
 
-    pub(super) fn flush(&mut self) -> Result<(), Failure> {
-        self.out.flush().map_err(|err| failed(&err))
+    pub(super) fn flush(&mut self) -> Result<(), ToolError> {
+        self.out.flush().map_err(|err| write_error(&err))
     }
 
     /// Reads the reply to a question that was just printed, and returns whether it is `y`.
-    pub(super) fn read_yes(&mut self) -> Result<bool, Failure> {
-        /// Bytes of the reply that are kept.
+    pub(super) fn read_yes(&mut self) -> Result<bool, ToolError> {
+        /// The largest number of bytes that are read of the reply.
         const REPLY_MAX: u64 = 1024;
         self.flush()?;
         let (mut stdin, mut reply) = (io::stdin().lock(), Vec::new());
@@ -199,9 +199,9 @@ impl Console {
     }
 }
 
-fn failed(err: &io::Error) -> Failure {
+fn write_error(err: &io::Error) -> ToolError {
     match err.kind() {
-        io::ErrorKind::BrokenPipe => Failure::Closed,
-        _ => Failure::Refused(format!("cannot write to standard output: {err}")),
+        io::ErrorKind::BrokenPipe => ToolError::OutputClosed,
+        _ => ToolError::Refused(format!("cannot write to standard output: {err}")),
     }
 }

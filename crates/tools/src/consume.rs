@@ -20,8 +20,8 @@ pub(super) use printer::RecordPrinter;
 use protocol::{batch::TimestampType, record::Headers};
 
 use crate::{
-    Connection, Failure,
-    console::Console,
+    ConnectionOptions, ToolError,
+    console::ToolConsole,
     refuse,
     signals::stop_on_signal,
     topic_filter::TopicFilter,
@@ -47,7 +47,7 @@ const GROUP_TIMES: [&str; 3] =
 #[derive(Debug, Args)]
 pub struct ConsumeOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// The topic to read
     #[arg(long, value_name = "topic")]
     topic: Option<String>,
@@ -129,7 +129,7 @@ pub(super) struct FetchedRecord {
     pub(super) headers: Headers,
 }
 
-pub(super) async fn run(options: ConsumeOptions, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ConsumeOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let connection = options.connection.guessing_if(may_guess(&options));
     connection.require_servers()?;
     check(&options)?;
@@ -155,7 +155,7 @@ pub(super) async fn run(options: ConsumeOptions, console: &mut Console) -> Resul
     };
     let outcome = session.run(console).await;
     // Even after an error, commit the printed records and leave, so that the group need not wait for this member.
-    let closed = session.consumer.close().await.map_err(Failure::from);
+    let closed = session.consumer.close().await.map_err(ToolError::from);
     let count = session.printed;
     let told = console.flush();
     console.error(&format!("Processed a total of {count} messages"));
@@ -174,14 +174,14 @@ fn may_guess(options: &ConsumeOptions) -> bool {
 }
 
 /// Returns the subscription to the topics that `--include` names. Internal topics are never among them.
-pub(super) fn matching(pattern: &str) -> Result<Subscription, Failure> {
+pub(super) fn matching(pattern: &str) -> Result<Subscription, ToolError> {
     let filter = TopicFilter::new(pattern, true)?;
     let matches = move |topic: &str, is_internal| filter.matches(topic, is_internal);
     Ok(Subscription::Matching(Box::new(matches)))
 }
 
 /// Returns the records of a chunk, without those before its start offset.
-pub(super) fn records_of(chunk: &RecordChunk) -> Result<Vec<FetchedRecord>, Failure> {
+pub(super) fn records_of(chunk: &RecordChunk) -> Result<Vec<FetchedRecord>, ToolError> {
     let mut fetched = Vec::new();
     for batch in chunk.batches() {
         let (header, records) = batch?;
@@ -202,7 +202,7 @@ pub(super) fn records_of(chunk: &RecordChunk) -> Result<Vec<FetchedRecord>, Fail
     Ok(fetched)
 }
 
-fn check(options: &ConsumeOptions) -> Result<(), Failure> {
+fn check(options: &ConsumeOptions) -> Result<(), ToolError> {
     if options.topic.is_some() == options.include.is_some() {
         return usage(
             "Exactly one of the following arguments is required: [topic], [include]".to_owned(),
@@ -224,7 +224,7 @@ fn check(options: &ConsumeOptions) -> Result<(), Failure> {
 }
 
 /// Parses `--offset` into an offset, [`EARLIEST`] or [`LATEST`].
-fn start_offset(options: &ConsumeOptions) -> Result<Option<i64>, Failure> {
+fn start_offset(options: &ConsumeOptions) -> Result<Option<i64>, ToolError> {
     let Some(text) = &options.offset else {
         return Ok(None);
     };
@@ -263,8 +263,8 @@ fn config(
     options: &ConsumeOptions,
     mut properties: Properties,
     settings: &mut ClientSettings,
-    console: &mut Console,
-) -> Result<ConsumerConfig, Failure> {
+    console: &mut ToolConsole,
+) -> Result<ConsumerConfig, ToolError> {
     if let Some(level) = &options.isolation_level {
         properties.push(("isolation.level".to_owned(), level.clone()));
     }
@@ -309,7 +309,7 @@ struct ConsumeSession<'a> {
 }
 
 impl ConsumeSession<'_> {
-    async fn run(&mut self, console: &mut Console) -> Result<(), Failure> {
+    async fn run(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
         let stopping = stop_on_signal();
         self.consumer.subscribe().await?;
         while !self.is_done() && !stopping.load(Ordering::Relaxed) {
@@ -330,17 +330,17 @@ impl ConsumeSession<'_> {
         limit.is_some_and(|limit| (0..=self.printed).contains(&limit))
     }
 
-    async fn print(&mut self, chunk: &RecordChunk, console: &mut Console) -> Result<(), Failure> {
+    async fn print(&mut self, chunk: &RecordChunk, console: &mut ToolConsole) -> Result<(), ToolError> {
         for record in records_of(chunk)? {
             if self.is_done() {
                 return Ok(());
             }
             match self.printer.print(&record, console).await {
-                Err(Failure::Refused(why)) if self.options.skip_message_on_error => {
+                Err(ToolError::Refused(why)) if self.options.skip_message_on_error => {
                     console
                         .error(&format!("Error processing message, skipping this message: {why}"));
                 }
-                Err(Failure::Refused(why)) if self.options.formatting.registry.is_some() => {
+                Err(ToolError::Refused(why)) if self.options.formatting.registry.is_some() => {
                     let hint = "--skip-message-on-error continues after such a record.";
                     let why = why.trim_end_matches('.');
                     return refuse(format!("{why}. {hint}"));

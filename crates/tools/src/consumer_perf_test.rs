@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
-    Connection, Failure, console::Console, consume::matching, not_together, perf_test,
+    ConnectionOptions, ToolError, console::ToolConsole, consume::matching, not_together, perf_test,
     signals::stop_on_signal,
 };
 
@@ -27,7 +27,7 @@ use crate::{
 #[command(allow_negative_numbers = true)]
 pub struct ConsumerPerfTestOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// The topic to read
     #[arg(long, value_name = "topic")]
     topic: Option<String>,
@@ -91,11 +91,11 @@ struct ConsumerPerfTest<'a> {
     reported: ConsumedTotals,
 }
 
-pub(super) async fn run(options: ConsumerPerfTestOptions, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ConsumerPerfTestOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     options.connection.require_servers()?;
     let (subscription, wanted) = check(&options, console)?;
     let date_format = DateFormat::new(&options.date_format)
-        .map_err(|why| Failure::Usage(format!("--date-format is invalid: {why}.")))?;
+        .map_err(|why| ToolError::Usage(format!("--date-format is invalid: {why}.")))?;
     let (settings, config) = configure(&options, console)?;
     let client_id = settings.client_id.clone();
     let client = options.connection.connect(settings, console).await?;
@@ -129,7 +129,7 @@ pub(super) async fn run(options: ConsumerPerfTestOptions, console: &mut Console)
 }
 
 impl ConsumerPerfTest<'_> {
-    async fn run(&mut self, console: &mut Console) -> Result<(), Failure> {
+    async fn run(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
         let stopping = stop_on_signal();
         let start = self.time();
         let timeout = Duration::from_millis(self.options.timeout);
@@ -164,7 +164,7 @@ impl ConsumerPerfTest<'_> {
     }
 
     /// Reads the records of a chunk, up to the wanted number.
-    fn count(&mut self, chunk: &RecordChunk) -> Result<(), Failure> {
+    fn count(&mut self, chunk: &RecordChunk) -> Result<(), ToolError> {
         for batch in chunk.batches() {
             let (header, records) = batch?;
             for record in records.views() {
@@ -196,7 +196,7 @@ impl ConsumerPerfTest<'_> {
 
     /// Reports the last interval. Without detailed rows the progress goes to standard error, so that standard output is that of Kafka's
     /// tool.
-    fn report(&mut self, console: &mut Console) -> Result<(), Failure> {
+    fn report(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
         let before = std::mem::replace(&mut self.reported, self.totals);
         if !self.options.show_detailed_stats {
             console.error(&self.totals.progress_since(&before, self.wanted));
@@ -213,9 +213,9 @@ impl ConsumerPerfTest<'_> {
 }
 
 /// Refuses what Kafka's tool refuses. Returns the topics and the number of records to read.
-fn check(options: &ConsumerPerfTestOptions, console: &mut Console) -> Result<(Subscription, u64), Failure> {
+fn check(options: &ConsumerPerfTestOptions, console: &mut ToolConsole) -> Result<(Subscription, u64), ToolError> {
     let one_of = |names: &str| {
-        Failure::Usage(format!("Exactly one of the following arguments is required: {names}"))
+        ToolError::Usage(format!("Exactly one of the following arguments is required: {names}"))
     };
     let subscription = match (&options.topic, &options.include) {
         (Some(topic), None) => Subscription::Topic(topic.clone()),
@@ -230,7 +230,7 @@ fn check(options: &ConsumerPerfTestOptions, console: &mut Console) -> Result<(Su
     )?;
     if options.reporting_interval == 0 {
         let text = "Reporting interval must be greater than 0.";
-        return Err(Failure::Usage(text.to_owned()));
+        return Err(ToolError::Usage(text.to_owned()));
     }
     if options.messages.is_some() {
         console.line("Warning: --messages is deprecated. Use --num-records instead.")?;
@@ -241,7 +241,7 @@ fn check(options: &ConsumerPerfTestOptions, console: &mut Console) -> Result<(Su
     Ok((subscription, wanted))
 }
 
-fn configure(options: &ConsumerPerfTestOptions, console: &mut Console) -> Result<(ClientSettings, ConsumerConfig), Failure> {
+fn configure(options: &ConsumerPerfTestOptions, console: &mut ToolConsole) -> Result<(ClientSettings, ConsumerConfig), ToolError> {
     let connection = &options.connection;
     let file = options.consumer_config.as_ref();
     let given = perf_test::properties(connection, file, &options.command_property)?;

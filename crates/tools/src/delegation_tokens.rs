@@ -16,14 +16,14 @@ use security::token::{from_text, to_text};
 use serde_json::json;
 
 use crate::{
-    Connection, Failure, console::Console, joined, json_flag::JsonFlag, one_action, refuse,
+    ConnectionOptions, ToolError, console::ToolConsole, joined, json_flag::JsonFlag, one_action, refuse,
     required,
 };
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct DelegationTokensOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// Create a token
     #[arg(long)]
     create: bool,
@@ -58,7 +58,7 @@ pub struct Options {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: DelegationTokensOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let actions = [options.create, options.renew, options.expire, options.describe];
     one_action(&actions, "--create, --renew, --expire or --describe")?;
     options.json.apply_to("--describe", options.describe, console)?;
@@ -75,10 +75,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 
 const NAME: &str = "sordini-delegation-tokens";
 
-async fn create(options: &Options, console: &mut Console) -> Result<(), Failure> {
+async fn create(options: &DelegationTokensOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let max = *required(options.max_life_time_period.as_ref(), "max-life-time-period")?;
-    let renewers = principals(&options.renewer_principal)?;
-    let owner = principals(&options.owner_principal)?.into_iter().next();
+    let renewers = parse_principals(&options.renewer_principal)?;
+    let owner = parse_principals(&options.owner_principal)?.into_iter().next();
     let shown = options.renewer_principal.join(", ");
     console.line(&format!(
         "Calling create token operation with renewers :[{shown}] , max-life-time-period :{max}"
@@ -106,14 +106,14 @@ async fn create(options: &Options, console: &mut Console) -> Result<(), Failure>
         principal(&made.principal_type, &made.principal_name),
         principal(&made.token_requester_principal_type, &made.token_requester_principal_name),
         format!("[{shown}]"),
-        date(made.issue_timestamp_ms),
-        date(made.expiry_timestamp_ms),
-        date(made.max_timestamp_ms),
+        format_date(made.issue_timestamp_ms),
+        format_date(made.expiry_timestamp_ms),
+        format_date(made.max_timestamp_ms),
     ];
     table(&[row], console)
 }
 
-async fn renew(options: &Options, console: &mut Console) -> Result<(), Failure> {
+async fn renew(options: &DelegationTokensOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let period = *required(options.renew_time_period.as_ref(), "renew-time-period")?;
     let (text, hmac) = hmac(options)?;
     console.line(&format!(
@@ -124,11 +124,11 @@ async fn renew(options: &Options, console: &mut Console) -> Result<(), Failure> 
     let mut client = options.connection.open(NAME, console).await?;
     let renewed = client.any(2, &request).await?;
     check(renewed.error_code)?;
-    let at = date(renewed.expiry_timestamp_ms);
+    let at = format_date(renewed.expiry_timestamp_ms);
     console.line(&format!("Completed renew operation. New expiry date : {at}"))
 }
 
-async fn expire(options: &Options, console: &mut Console) -> Result<(), Failure> {
+async fn expire(options: &DelegationTokensOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let period = *required(options.expiry_time_period.as_ref(), "expiry-time-period")?;
     let (text, hmac) = hmac(options)?;
     console.line(&format!(
@@ -140,12 +140,12 @@ async fn expire(options: &Options, console: &mut Console) -> Result<(), Failure>
     let mut client = options.connection.open(NAME, console).await?;
     let expired = client.any(2, &request).await?;
     check(expired.error_code)?;
-    let at = date(expired.expiry_timestamp_ms);
+    let at = format_date(expired.expiry_timestamp_ms);
     console.line(&format!("Completed expire operation. New expiry date : {at}"))
 }
 
-async fn describe(options: &Options, console: &mut Console) -> Result<(), Failure> {
-    let owners = principals(&options.owner_principal)?;
+async fn describe(options: &DelegationTokensOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+    let owners = parse_principals(&options.owner_principal)?;
     console.line(&if owners.is_empty() {
         "Calling describe token operation for current user.".to_owned()
     } else {
@@ -193,24 +193,24 @@ async fn describe(options: &Options, console: &mut Console) -> Result<(), Failur
             owner,
             requester,
             format!("[{}]", joined(renewers, ", ")),
-            date(token.issue_timestamp),
-            date(token.expiry_timestamp),
-            date(token.max_timestamp),
+            format_date(token.issue_timestamp),
+            format_date(token.expiry_timestamp),
+            format_date(token.max_timestamp),
         ]);
     }
     table(&rows, console)
 }
 
-/// Kafka's tool names the exception, too.
-fn check(code: i16) -> Result<(), Failure> {
-    refused(code, None).map_err(|refusal| Failure::Refused(refusal.with_exception()))
+/// Fails for an error code, with the name of the Java exception as Kafka's tool prints it.
+fn check(code: i16) -> Result<(), ToolError> {
+    refused(code, None).map_err(|refusal| ToolError::Refused(refusal.with_exception()))
 }
 
 fn principal(kind: &str, name: &str) -> String {
     format!("{kind}:{name}")
 }
 
-fn principals(texts: &[String]) -> Result<Vec<(StrBytes, StrBytes)>, Failure> {
+fn parse_principals(texts: &[String]) -> Result<Vec<(StrBytes, StrBytes)>, ToolError> {
     let part = |text: &str| StrBytes::from(text.to_owned());
     let parse = |text: &String| match text.trim().split_once(':') {
         Some((kind, name)) if !kind.is_empty() && !name.is_empty() => Ok((part(kind), part(name))),
@@ -221,7 +221,7 @@ fn principals(texts: &[String]) -> Result<Vec<(StrBytes, StrBytes)>, Failure> {
     texts.iter().map(parse).collect()
 }
 
-fn hmac(options: &Options) -> Result<(&str, Vec<u8>), Failure> {
+fn hmac(options: &DelegationTokensOptions) -> Result<(&str, Vec<u8>), ToolError> {
     let text = required(options.hmac.as_deref(), "hmac")?;
     match from_text(text) {
         Some(hmac) => Ok((text, hmac)),
@@ -229,7 +229,7 @@ fn hmac(options: &Options) -> Result<(&str, Vec<u8>), Failure> {
     }
 }
 
-fn table(rows: &[[String; 8]], console: &mut Console) -> Result<(), Failure> {
+fn table(rows: &[[String; 8]], console: &mut ToolConsole) -> Result<(), ToolError> {
     let head =
         ["TOKENID", "HMAC", "OWNER", "REQUESTER", "RENEWERS", "ISSUEDATE", "EXPIRYDATE", "MAXDATE"];
     let head = head.map(str::to_owned);
@@ -245,8 +245,8 @@ fn table(rows: &[[String; 8]], console: &mut Console) -> Result<(), Failure> {
     Ok(())
 }
 
-/// `2026-11-21T14:30`, in UTC.
-fn date(ms: i64) -> String {
+/// Formats a time in UTC, as in `2026-11-21T14:30`.
+fn format_date(ms: i64) -> String {
     // A token may last until `i64::MAX`, far beyond chrono's range. The calendar repeats every 400 years.
     const CYCLE_MS: i64 = 146_097 * 86_400_000;
     let date = DateTime::from_timestamp_millis(ms.rem_euclid(CYCLE_MS)).unwrap_or_default();
@@ -269,7 +269,7 @@ mod tests {
             (i64::MAX, "292278994-08-17T07:12"),
             (i64::MIN, "-292275055-05-16T16:47"),
         ] {
-            assert_eq!(date(ms), want);
+            assert_eq!(format_date(ms), want);
         }
     }
 }

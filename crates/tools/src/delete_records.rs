@@ -10,21 +10,21 @@ use kafka_protocol::messages::{
 };
 use serde_json::Value;
 
-use crate::{Connection, Failure, console::Console, json_file, required};
+use crate::{ConnectionOptions, ToolError, console::ToolConsole, json_file, required};
 
 #[derive(Debug, Args)]
 pub struct DeleteRecordsOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// {"partitions": [{"topic": "t", "partition": 0, "offset": 5}], "version": 1}
     #[arg(long, value_name = "file")]
     offset_json_file: Option<PathBuf>,
 }
 
-pub(super) async fn run(options: DeleteRecordsOptions, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: DeleteRecordsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     options.connection.require_servers()?;
     let file = required(options.offset_json_file.as_ref(), "offset-json-file")?;
-    let wanted = parse(&json_file::read(file)?).map_err(Failure::Refused)?;
+    let wanted = parse(&json_file::read(file)?).map_err(ToolError::Refused)?;
     let mut client = options.connection.open("sordini-delete-records", console).await?;
     console.line("Executing records delete operation")?;
     let outcomes = delete(&wanted, &mut client).await?;
@@ -39,7 +39,7 @@ pub(super) async fn run(options: DeleteRecordsOptions, console: &mut Console) ->
 async fn delete(
     wanted: &BTreeMap<TopicPartition, i64>,
     client: &mut Client,
-) -> Result<BTreeMap<TopicPartition, String>, Failure> {
+) -> Result<BTreeMap<TopicPartition, String>, ToolError> {
     let leaders = client.leaders_of(wanted.keys()).await?;
     let mut outcomes = BTreeMap::new();
     for (partition, offset) in wanted {

@@ -20,11 +20,11 @@ use std::{
 use clap::Args;
 use storage::{aborted, directory, disk, producers};
 
-use self::decoder::Decoder;
-use crate::{Failure, console::Console, required};
+use self::decoder::RecordDecoder;
+use crate::{ToolError, console::ToolConsole, required};
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct DumpLogOptions {
     /// The files: .log, .index, .timeindex, .snapshot, .txnindex, .checkpoint
     #[arg(long, value_name = "file,...", value_delimiter = ',')]
     files: Option<Vec<PathBuf>>,
@@ -63,23 +63,23 @@ pub struct Options {
     max_message_size: i32,
 }
 
-impl Options {
-    fn decoder(&self) -> Decoder {
+impl DumpLogOptions {
+    fn decoder(&self) -> RecordDecoder {
         if self.offsets_decoder {
-            Decoder::Offsets
+            RecordDecoder::Offsets
         } else if self.transaction_log_decoder {
-            Decoder::Transactions
+            RecordDecoder::Transactions
         } else if self.cluster_metadata_decoder {
-            Decoder::Metadata
+            RecordDecoder::Metadata
         } else if self.remote_log_metadata_decoder {
-            Decoder::RemoteLog
+            RecordDecoder::RemoteLog
         } else {
-            Decoder::Text
+            RecordDecoder::Text
         }
     }
 
     fn prints_data(&self) -> bool {
-        self.print_data_log || self.decoder() != Decoder::Text
+        self.print_data_log || self.decoder() != RecordDecoder::Text
     }
 
     fn is_deep(&self) -> bool {
@@ -89,21 +89,21 @@ impl Options {
 
 /// The problems found in each file. They are reported after all files have been read.
 #[derive(Debug, Default)]
-struct Problems {
-    /// Offsets of an index, and of the batches that are there instead.
+struct FileProblems {
+    /// The entries of offset indexes that do not match their logs: the indexed offset, and the last offset of the batch there.
     mismatches: BTreeMap<PathBuf, BTreeMap<i64, i64>>,
-    /// Times of an index, and of the batches.
+    /// The entries of time indexes that do not match their logs: the indexed timestamp, and the newest one in the batch.
     times: BTreeMap<PathBuf, Vec<(i64, i64)>>,
-    /// Times of an index, and of the entries before.
+    /// The entries of time indexes that do not ascend: the indexed timestamp, and that of the entry before.
     out_of_order: BTreeMap<PathBuf, Vec<(i64, i64)>>,
-    /// Offsets of a time index, and of the batches that are there instead.
+    /// The entries of time indexes at whose offset no batch ends: the indexed offset, and the last offset of the batch found, or -1.
     not_found: BTreeMap<PathBuf, Vec<(i64, i64)>>,
-    /// Offsets of records, and of those after them.
+    /// The gaps in logs: the offset of a record, and that of the next record.
     gaps: BTreeMap<PathBuf, BTreeMap<i64, i64>>,
 }
 
-impl Problems {
-    fn tell(&self, console: &mut Console) {
+impl FileProblems {
+    fn print(&self, console: &mut ToolConsole) {
         for (file, pairs) in &self.mismatches {
             console.error(&format!("Mismatches in :{}", file.display()));
             for (index, log) in pairs.iter().rev() {
@@ -140,10 +140,10 @@ impl Problems {
     }
 }
 
-pub(super) fn run(options: &Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) fn run(options: &DumpLogOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let files = required(options.files.as_deref(), "files")?;
     warn_of_journals(files, console);
-    let mut problems = Problems::default();
+    let mut problems = FileProblems::default();
     for file in files {
         console.line(&format!("Dumping {}", file.display()))?;
         let suffix = file.extension().and_then(|suffix| suffix.to_str());
@@ -158,12 +158,13 @@ pub(super) fn run(options: &Options, console: &mut Console) -> Result<(), Failur
             _ => console.error(&format!("Ignoring unknown file {}", file.display())),
         }
     }
-    problems.tell(console);
+    problems.print(console);
     Ok(())
 }
 
-/// It comes first, because the torn end of a segment ends the dump with an error.
-fn warn_of_journals(files: &[PathBuf], console: &mut Console) {
+/// Warns if a journal may have records that the segments lack. The warning precedes the dump, because the torn end of a segment ends that
+/// with an error.
+fn warn_of_journals(files: &[PathBuf], console: &mut ToolConsole) {
     let log_dirs =
         files.iter().filter_map(|it| Some(it.canonicalize().ok()?.ancestors().nth(2)?.to_owned()));
     for dir in BTreeSet::from_iter(log_dirs) {
@@ -177,7 +178,7 @@ fn warn_of_journals(files: &[PathBuf], console: &mut Console) {
     }
 }
 
-fn dump_producers(file: &Path, console: &mut Console) -> Result<(), Failure> {
+fn dump_producers(file: &Path, console: &mut ToolConsole) -> Result<(), ToolError> {
     let entries = match producers::decode_snapshot(&read(file)?) {
         Ok(entries) => entries,
         Err(reason) => {
@@ -190,7 +191,7 @@ fn dump_producers(file: &Path, console: &mut Console) -> Result<(), Failure> {
             "producerId: {id} producerEpoch: {} coordinatorEpoch: {} currentTxnFirstOffset: {} lastTimestamp: {}",
             producer.epoch,
             producer.coordinator_epoch,
-            optional(producer.current_txn_first_offset),
+            optional_long(producer.current_txn_first_offset),
             producer.last_timestamp
         );
         if let Some(batch) = producer.batches.front() {
@@ -208,7 +209,7 @@ fn dump_producers(file: &Path, console: &mut Console) -> Result<(), Failure> {
     Ok(())
 }
 
-fn dump_aborted(file: &Path, console: &mut Console) -> Result<(), Failure> {
+fn dump_aborted(file: &Path, console: &mut ToolConsole) -> Result<(), ToolError> {
     for aborted in aborted::decode_all(&read(file)?) {
         console.line(&format!(
             "version: 0 producerId: {} firstOffset: {} lastOffset: {} lastStableOffset: {}",
@@ -222,27 +223,27 @@ fn dump_aborted(file: &Path, console: &mut Console) -> Result<(), Failure> {
 }
 
 /// Formats an optional number as Java prints it.
-fn optional(number: Option<i64>) -> String {
+fn optional_long(number: Option<i64>) -> String {
     number.map_or("OptionalLong.empty".to_owned(), |number| format!("OptionalLong[{number}]"))
 }
 
-/// The offset that a segment's files are named after.
-fn base_offset(file: &Path) -> Result<i64, Failure> {
+/// Returns the offset that a segment's files are named after.
+fn base_offset(file: &Path) -> Result<i64, ToolError> {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let (number, _) = name.split_once('.').unwrap_or((&name, ""));
     number
         .parse()
-        .map_err(|_| Failure::Refused(format!("{} is not named after an offset", file.display())))
+        .map_err(|_| ToolError::Refused(format!("{} is not named after an offset", file.display())))
 }
 
 fn absolute(file: &Path) -> PathBuf {
     std::path::absolute(file).unwrap_or_else(|_| file.to_owned())
 }
 
-fn read(file: &Path) -> Result<Vec<u8>, Failure> {
+fn read(file: &Path) -> Result<Vec<u8>, ToolError> {
     fs::read(file).map_err(|err| unreadable(file, &err))
 }
 
-fn unreadable(file: &Path, err: &std::io::Error) -> Failure {
-    Failure::Refused(format!("{}: {err}", file.display()))
+fn unreadable(file: &Path, err: &std::io::Error) -> ToolError {
+    ToolError::Refused(format!("{}: {err}", file.display()))
 }

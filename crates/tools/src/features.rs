@@ -10,8 +10,8 @@ use kafka_protocol::messages::{
 use serde_json::json;
 
 use crate::{
-    EitherConnection, Failure,
-    console::Console,
+    BrokerOrControllerOptions, ToolError,
+    console::ToolConsole,
     json_flag::JsonFlag,
     table::{known, or_dash},
 };
@@ -30,26 +30,26 @@ const METADATA_VERSIONS: [&str; 27] = [
 const FIRST_METADATA_VERSION: i16 = 7;
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct FeaturesOptions {
     #[command(flatten)]
-    connection: EitherConnection,
+    connection: BrokerOrControllerOptions,
     #[command(subcommand)]
-    action: Action,
+    action: FeaturesSubcommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum FeaturesSubcommand {
     /// Show the features with their supported and finalized levels
     Describe(JsonFlag),
     /// Raise the levels of features
     Upgrade {
         #[command(flatten)]
-        levels: Levels,
+        levels: LevelOptions,
     },
     /// Lower the levels of features
     Downgrade {
         #[command(flatten)]
-        levels: Levels,
+        levels: LevelOptions,
         /// Do it even if metadata is lost
         #[arg(long = "unsafe")]
         is_unsafe: bool,
@@ -69,7 +69,7 @@ enum Action {
 }
 
 #[derive(Debug, Args)]
-struct Levels {
+struct LevelOptions {
     /// The feature and its new level; may be repeated
     #[arg(long, value_name = "feature=level", required = true)]
     feature: Vec<String>,
@@ -78,21 +78,21 @@ struct Levels {
     dry_run: bool,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: FeaturesOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let connection = &options.connection;
     let downgrade = |is_unsafe| if is_unsafe { UNSAFE_DOWNGRADE } else { SAFE_DOWNGRADE };
     let (verb, kind, dry_run, levels) = match options.action {
-        Action::Describe(json) => {
+        FeaturesSubcommand::Describe(json) => {
             json.apply(console);
             let mut client = connection.guessing().open("sordini-features", console).await?;
             return describe(client.versions().await?, console);
         }
-        Action::Upgrade { levels } => ("upgrade", UPGRADE, levels.dry_run, parse(&levels.feature)?),
-        Action::Downgrade { levels, is_unsafe } => {
+        FeaturesSubcommand::Upgrade { levels } => ("upgrade", UPGRADE, levels.dry_run, parse(&levels.feature)?),
+        FeaturesSubcommand::Downgrade { levels, is_unsafe } => {
             let parsed = parse(&levels.feature)?;
             ("downgrade", downgrade(is_unsafe), levels.dry_run, parsed)
         }
-        Action::Disable { feature, is_unsafe, dry_run } => {
+        FeaturesSubcommand::Disable { feature, is_unsafe, dry_run } => {
             let levels = feature.into_iter().map(|name| (name, 0)).collect();
             ("disable", downgrade(is_unsafe), dry_run, levels)
         }
@@ -101,7 +101,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     update(verb, kind, dry_run, &levels, &mut client, console).await
 }
 
-fn describe(versions: &ApiVersionsResponse, console: &mut Console) -> Result<(), Failure> {
+fn describe(versions: &ApiVersionsResponse, console: &mut ToolConsole) -> Result<(), ToolError> {
     let mut features: BTreeMap<&str, (i16, i16, i16)> = BTreeMap::new();
     for feature in &versions.supported_features {
         features.insert(&feature.name, (feature.min_version, feature.max_version, 0));
@@ -142,7 +142,7 @@ pub(super) fn level_text(feature: &str, level: i16) -> String {
     }
 }
 
-/// The level of metadata.version that has this name, or the newest of this release.
+/// Returns the level of `metadata.version` for a name such as `3.9-IV0`, or the newest level of a release such as `3.9`.
 pub(super) fn metadata_version(release: &str) -> Option<i16> {
     let is_meant = |name: &&str| {
         let rest = name.strip_prefix(release);
@@ -152,7 +152,7 @@ pub(super) fn metadata_version(release: &str) -> Option<i16> {
     Some(FIRST_METADATA_VERSION + i16::try_from(at).ok()?)
 }
 
-pub(super) fn parse(features: &[String]) -> Result<Vec<(String, i16)>, Failure> {
+pub(super) fn parse(features: &[String]) -> Result<Vec<(String, i16)>, ToolError> {
     let parse_one = |text: &String| {
         let (name, level) = text.split_once('=')?;
         Some((name.trim().to_owned(), level.trim().parse().ok()?))
@@ -161,7 +161,7 @@ pub(super) fn parse(features: &[String]) -> Result<Vec<(String, i16)>, Failure> 
         .iter()
         .map(|text| {
             parse_one(text).ok_or_else(|| {
-                Failure::Refused(format!(
+                ToolError::Refused(format!(
                     "Can't parse feature=level string {text}: a feature, = and a number are expected"
                 ))
             })
@@ -169,15 +169,15 @@ pub(super) fn parse(features: &[String]) -> Result<Vec<(String, i16)>, Failure> 
         .collect()
 }
 
-/// Brokers apply all updates or none, so the error of one is reported for each.
+/// Sends the updates, and prints a line for each. Brokers apply all updates or none, so one error is reported for all of them.
 async fn update(
     verb: &str,
     kind: i8,
     dry_run: bool,
     levels: &[(String, i16)],
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let update = |(name, level): &(String, i16)| {
         FeatureUpdateKey::default()
             .with_feature(name.clone().into())
@@ -210,7 +210,7 @@ async fn update(
     }
     match failures {
         0 => Ok(()),
-        _ => Err(Failure::Refused(format!(
+        _ => Err(ToolError::Refused(format!(
             "{failures} out of {} operation(s) failed.",
             levels.len()
         ))),

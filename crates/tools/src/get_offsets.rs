@@ -8,12 +8,12 @@ use clap::Args;
 use protocol::error::ErrorCode;
 use serde_json::json;
 
-use crate::{Connection, Failure, console::Console, json_flag::JsonFlag, refuse};
+use crate::{ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag, refuse};
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct GetOffsetsOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// Topics, as a regular expression; all if not given
     #[arg(long, value_name = "regex")]
     topic: Option<String>,
@@ -33,15 +33,15 @@ pub struct Options {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: GetOffsetsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     if options.topic_partitions.is_some()
         && (options.topic.is_some() || options.partitions.is_some())
     {
         return refuse("--topic-partitions cannot be used with --topic or --partitions");
     }
     options.json.apply(console);
-    let time = time(&options.time)?;
-    let patterns = patterns::Patterns::new(&options)?;
+    let time = parse_time(&options.time)?;
+    let patterns = patterns::PartitionPatterns::new(&options)?;
     let mut client = options.connection.guessing().open("sordini-get-offsets", console).await?;
 
     let metadata = client.metadata(None).await?;
@@ -86,7 +86,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     Ok(())
 }
 
-fn time(text: &str) -> Result<i64, Failure> {
+fn parse_time(text: &str) -> Result<i64, ToolError> {
     Ok(match text {
         "latest" => -1,
         "earliest" => -2,
@@ -95,7 +95,7 @@ fn time(text: &str) -> Result<i64, Failure> {
         "latest-tiered" => -5,
         "earliest-pending-upload" => -6,
         _ => text.parse().map_err(|_| {
-            Failure::Refused(format!(
+            ToolError::Refused(format!(
                 "Malformed time argument {text}. Please use -1 or latest / -2 or earliest / -3 or max-timestamp / \
                  -4 or earliest-local / -5 or latest-tiered / -6 or earliest-pending-upload, or a specified long format timestamp"
             ))

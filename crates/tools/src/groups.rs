@@ -13,14 +13,14 @@ use clap::Args;
 use client::Client;
 
 use crate::{
-    Connection, Failure, console::Console, json_flag::JsonFlag, not_together, one_action,
+    ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag, not_together, one_action,
     topic_filter, usage,
 };
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct GroupsOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// List the groups
     #[arg(long)]
     list: bool,
@@ -79,12 +79,12 @@ pub struct Options {
     #[arg(long)]
     export: bool,
     #[command(flatten)]
-    goals: reset::Goals,
+    goals: reset::ResetOptions,
     #[command(flatten)]
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: GroupsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let actions = [
         options.list,
         options.describe,
@@ -99,7 +99,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     if let Some(regex) = &options.validate_regex {
         return console.line(&match topic_filter::TopicFilter::new(regex, false) {
             Ok(_) => format!("The regular expression `{regex}` is valid."),
-            Err(Failure::Refused(why)) => {
+            Err(ToolError::Refused(why)) => {
                 let why = why.rsplit(": ").next().unwrap_or_default();
                 format!("The regular expression `{regex}` is invalid: {why}.")
             }
@@ -115,7 +115,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
     if options.reset_offsets {
         let all = options.all_topics;
-        let plan = reset::Plan::new(&options.goals, &options.topic, all)?;
+        let plan = reset::ResetPlan::new(&options.goals, &options.topic, all)?;
         let client = &mut connect(&options, console).await?;
         return reset::run(plan, &options, client, console).await;
     }
@@ -127,13 +127,13 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     delete::groups(&options, &mut connect(&options, console).await?, console).await
 }
 
-async fn connect(options: &Options, console: &mut Console) -> Result<Client, Failure> {
+async fn connect(options: &GroupsOptions, console: &mut ToolConsole) -> Result<Client, ToolError> {
     let connection = options.connection.guessing_if(options.list || options.describe);
     connection.open_within(options.timeout, "sordini-groups", console).await
 }
 
 /// Refuses options that conflict, in Kafka's words.
-fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
+fn check(options: &GroupsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let has_group = !options.group.is_empty();
     if options.list {
         for (name, given) in [
@@ -188,8 +188,8 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The groups that are meant.
-async fn chosen(options: &Options, client: &mut Client) -> Result<Vec<String>, Failure> {
+/// Returns the groups that the options name, or all consumer groups with `--all-groups`.
+async fn selected_groups(options: &GroupsOptions, client: &mut Client) -> Result<Vec<String>, ToolError> {
     if !options.all_groups {
         let mut groups = options.group.clone();
         groups.sort_unstable();

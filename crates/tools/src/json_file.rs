@@ -6,11 +6,11 @@ use client::TopicPartition;
 use network::text_file;
 use serde_json::Value;
 
-use crate::Failure;
+use crate::ToolError;
 
-pub(super) fn read(file: &Path) -> Result<String, Failure> {
+pub(super) fn read(file: &Path) -> Result<String, ToolError> {
     text_file::read(file)
-        .map_err(|err| Failure::Refused(format!("Unable to read file {}: {err}", file.display())))
+        .map_err(|err| ToolError::Refused(format!("Unable to read file {}: {err}", file.display())))
 }
 
 /// Parses a file whose `version` is 1 or missing.

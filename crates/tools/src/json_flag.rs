@@ -1,10 +1,10 @@
 //! The option `--json` of the commands that list or describe.
 //!
-//! A command applies it before it prints anything or connects. [`Console`] then takes the command's data in place of its text.
+//! A command applies it before it prints anything or connects. [`ToolConsole`] then takes the command's data in place of its text.
 
 use clap::Args;
 
-use crate::{Failure, console::Console, usage};
+use crate::{ToolError, console::ToolConsole, usage};
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct JsonFlag {
@@ -14,7 +14,7 @@ pub(super) struct JsonFlag {
 }
 
 impl JsonFlag {
-    pub(super) fn apply(self, console: &mut Console) {
+    pub(super) fn apply(self, console: &mut ToolConsole) {
         if self.is_given {
             console.use_json();
         }
@@ -26,8 +26,8 @@ impl JsonFlag {
         self,
         actions: &str,
         is_chosen: bool,
-        console: &mut Console,
-    ) -> Result<(), Failure> {
+        console: &mut ToolConsole,
+    ) -> Result<(), ToolError> {
         if self.is_given && !is_chosen {
             return usage(format!("--json can only be used with {actions}."));
         }

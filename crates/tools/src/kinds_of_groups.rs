@@ -5,8 +5,8 @@ use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
 use serde_json::json;
 
 use crate::{
-    Failure,
-    console::Console,
+    ToolError,
+    console::ToolConsole,
     table::{TableCell, TableColumn, fixed, growing, or_dash},
     words,
 };
@@ -20,8 +20,8 @@ pub(super) async fn list(
     kind: &str,
     state: Option<&str>,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let wanted = words(state.unwrap_or_default());
     let wanted: Vec<String> = wanted.map(str::to_owned).collect();
     let groups = client.list_groups(&wanted, &[kind.to_owned()]).await?;
@@ -43,7 +43,7 @@ pub(super) async fn selected_groups(
     named: &[String],
     all: bool,
     client: &mut Client,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Vec<String>, ToolError> {
     if !all {
         let mut groups = named.to_vec();
         groups.sort_unstable();
@@ -67,7 +67,7 @@ pub(super) async fn delete(id: &str, client: &mut Client) -> Result<Result<(), B
 }
 
 /// Returns the cell under [`COORDINATOR`]. Kafka's tools differ in the `gap` between the address and the id.
-pub(super) async fn coordinator(id: i32, gap: &str, client: &mut Client) -> Result<TableCell, Failure> {
+pub(super) async fn coordinator(id: i32, gap: &str, client: &mut Client) -> Result<TableCell, ToolError> {
     let address = client.brokers().await?.remove(&id);
     let text = format!("{}{gap}({id})", or_dash(address.as_ref()));
     Ok(TableCell::new(text, json!({"id": id, "address": address})))

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::Value;
 
-use crate::{Failure, console::Console};
+use crate::{ToolError, console::ToolConsole};
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct KubernetesOptions {
     /// The object's path in the API, such as /api/v1/nodes/NAME
     #[arg(long, value_name = "path")]
     object: String,
@@ -24,9 +24,9 @@ pub struct Options {
     service_account: PathBuf,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: KubernetesOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let object = client::kubernetes::get(&options.service_account, &options.object).await;
-    let object = object.map_err(Failure::Refused)?.unwrap_or_default();
+    let object = object.map_err(ToolError::Refused)?.unwrap_or_default();
     match options.field.iter().find_map(|it| object.pointer(it)) {
         Some(Value::String(text)) => console.line(text),
         Some(value) => console.line(&value.to_string()),

@@ -12,12 +12,12 @@ use network::text_file;
 use protocol::{error::ErrorCode, extensions::tag};
 use serde_json::Value;
 
-use crate::{Connection, Failure, console::Console, json_file, json_flag::JsonFlag, refuse};
+use crate::{ConnectionOptions, ToolError, console::ToolConsole, json_file, json_flag::JsonFlag, refuse};
 
 #[derive(Debug, Args)]
 pub struct LeaderElectionOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// preferred: the first replica; unclean: any replica, where no leader is left
     #[arg(long, value_name = "preferred|unclean")]
     election_type: Option<String>,
@@ -43,7 +43,7 @@ pub struct LeaderElectionOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: LeaderElectionOptions, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: LeaderElectionOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     options.connection.require_servers()?;
     let kind = match options.election_type.as_deref().map(str::to_ascii_lowercase).as_deref() {
         None | Some("unclean") if options.dry_run => description::DRY_RUN,
@@ -126,8 +126,8 @@ fn print_results(
     mut elected: Vec<String>,
     mut unneeded: Vec<String>,
     failed: &[(String, BrokerError)],
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     elected.sort_unstable();
     unneeded.sort_unstable();
     if !elected.is_empty() {
@@ -161,8 +161,8 @@ fn grouped(partitions: &[(String, i32)]) -> Vec<TopicPartitions> {
     })
 }
 
-fn read(file: &Path) -> Result<Vec<(String, i32)>, Failure> {
-    let wrong = |why: String| Failure::Refused(format!("{}: {why}", file.display()));
+fn read(file: &Path) -> Result<Vec<(String, i32)>, ToolError> {
+    let wrong = |why: String| ToolError::Refused(format!("{}: {why}", file.display()));
     let text = text_file::read(file).map_err(|err| wrong(err.to_string()))?;
     let json: Value = serde_json::from_str(&text).map_err(|err| wrong(err.to_string()))?;
     let list = json.get("partitions").and_then(Value::as_array);

@@ -11,14 +11,14 @@ use kafka_protocol::messages::{
 use serde_json::{Value, json};
 
 use crate::{
-    Connection, Failure, console::Console, joined, json_flag::JsonFlag, required, table::known,
+    ConnectionOptions, ToolError, console::ToolConsole, joined, json_flag::JsonFlag, required, table::known,
     words,
 };
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct LogDirsOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// Describe the log directories
     #[arg(long)]
     describe: bool,
@@ -37,10 +37,10 @@ pub struct Options {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: LogDirsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     required(options.describe.then_some(&()), "describe")?;
     let mut client = options.connection.guessing().open("sordini-log-dirs", console).await?;
-    let brokers = chosen(&options.brokers, &mut client).await?;
+    let brokers = selected_brokers(&options.brokers, &mut client).await?;
     options.json.apply(console);
     console.line("Querying brokers for log directories information")?;
 
@@ -48,7 +48,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let request = DescribeLogDirsRequest::default().with_topics(if topics.is_empty() {
         None
     } else {
-        Some(named(&topics, &mut client).await?)
+        Some(describable_topics(&topics, &mut client).await?)
     });
     let mut responses = Vec::new();
     for broker in &brokers {
@@ -65,7 +65,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     console.line(&format!("{{\"brokers\":[{}],\"version\":1}}", responses.join(",")))
 }
 
-/// The JSON that Kafka's tool prints has another style of keys, and joins a topic's name with the partition's index.
+/// Describes a directory for `--json`. The JSON of Kafka's tool has another style of keys, and joins a topic's name with the partition's
+/// index.
 fn directory_json(broker: i32, dir: &DescribeLogDirsResult) -> Value {
     let partitions = dir.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|it| {
@@ -88,7 +89,7 @@ fn directory_json(broker: i32, dir: &DescribeLogDirsResult) -> Value {
     })
 }
 
-/// Kafka's keys stand in Kafka's order, which a map would not keep.
+/// Describes a directory in the JSON of Kafka's tool. It is built as text, because a map would not keep Kafka's order of keys.
 fn directory(dir: &DescribeLogDirsResult) -> String {
     let mut partitions = Vec::new();
     for topic in &dir.topics {
@@ -113,17 +114,17 @@ fn directory(dir: &DescribeLogDirsResult) -> String {
     )
 }
 
-async fn chosen(list: &str, client: &mut Client) -> Result<Vec<i32>, Failure> {
+async fn selected_brokers(list: &str, client: &mut Client) -> Result<Vec<i32>, ToolError> {
     let there: Vec<i32> = client.brokers().await?.into_keys().collect();
     let mut chosen = Vec::new();
     for word in words(list) {
         chosen.push(word.parse().map_err(|_| {
-            Failure::Refused(format!("'{word}' in --broker-list is not a broker's id"))
+            ToolError::Refused(format!("'{word}' in --broker-list is not a broker's id"))
         })?);
     }
     let missing: Vec<&i32> = chosen.iter().filter(|id| !there.contains(id)).collect();
     if !missing.is_empty() {
-        return Err(Failure::Refused(format!(
+        return Err(ToolError::Refused(format!(
             "ERROR: The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",
             joined(missing, ","),
             joined(there, ",")
@@ -132,11 +133,11 @@ async fn chosen(list: &str, client: &mut Client) -> Result<Vec<i32>, Failure> {
     Ok(if chosen.is_empty() { there } else { chosen })
 }
 
-/// The topics with all their partitions, since the request names partitions. Topics that do not exist have none.
-async fn named(
+/// Returns the topics with all their partitions, because the request must name partitions. A topic that does not exist has none.
+async fn describable_topics(
     topics: &BTreeSet<&str>,
     client: &mut Client,
-) -> Result<Vec<DescribableLogDirTopic>, Failure> {
+) -> Result<Vec<DescribableLogDirTopic>, ToolError> {
     let names: Vec<&str> = topics.iter().copied().collect();
     let leaders = client.leaders(&names).await?;
     let topic = |name: &str| {

@@ -9,7 +9,7 @@ use std::{
 use chrono::DateTime;
 use clap::{Args, Subcommand};
 use config::Config;
-use controller::quorum::recover::{self, Plan, Source};
+use controller::quorum::recover::{self, RecoveryPlan, RecoverySource};
 use protocol::records::control::{KRaftVersionFeature, VoterEndpoint, VoterNode};
 use storage::{
     directory, disk,
@@ -17,22 +17,22 @@ use storage::{
 };
 use uuid::Uuid;
 
-use crate::{Failure, console::Console, refuse, table};
+use crate::{ToolError, console::ToolConsole, refuse, table};
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct MetadataOptions {
     #[command(subcommand)]
-    action: Action,
+    action: MetadataSubcommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum MetadataSubcommand {
     /// Make a new quorum from what is left of the metadata. Run it on stopped controllers. Without --confirm it changes nothing
-    Recover(Recover),
+    Recover(RecoverOptions),
 }
 
 #[derive(Debug, Args)]
-struct Recover {
+struct RecoverOptions {
     /// The node's file
     #[arg(short, long, value_name = "server.properties")]
     config: PathBuf,
@@ -53,12 +53,12 @@ struct Recover {
     confirm: Option<String>,
 }
 
-pub(super) fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    let Action::Recover(options) = options.action;
+pub(super) fn run(options: MetadataOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+    let MetadataSubcommand::Recover(options) = options.action;
     let config = crate::storage::load(Some(options.config.clone()))?;
     let (identity, directory_id) = identify(&config)?;
     let sources = read_sources(&options, &config, &identity.cluster_id, console)?;
-    // Of equal sources the first is taken.
+    // The first of several equal sources is taken.
     let Some(newest) = sources.iter().rev().max_by_key(|it| it.position()) else {
         return refuse(
             "This node has no metadata. Name copies of other nodes' metadata folders, or backups, with --from.",
@@ -74,7 +74,7 @@ pub(super) fn run(options: Options, console: &mut Console) -> Result<(), Failure
         }
     }
     let (voters, is_static) = voters(&options.voters, &config, chosen, directory_id)?;
-    let plan = Plan::new(chosen, &voters, is_static, options.round).map_err(Failure::refused)?;
+    let plan = RecoveryPlan::new(chosen, &voters, is_static, options.round).map_err(ToolError::refused)?;
     if let Some(later) = sources.iter().find(|it| !plan.is_ahead_of(it)) {
         return refuse(format!(
             "{} comes from a recovery, and its epochs would be repeated. Give a higher --round. Nothing has been changed.",
@@ -123,12 +123,12 @@ pub(super) fn run(options: Options, console: &mut Console) -> Result<(), Failure
         "Recovered node {}. Its former metadata is kept in {}. Start the voters {ids:?} when all of them are recovered. Do not start \
          another controller with its old metadata folder.",
         config.node_id,
-        kept.map_err(Failure::refused)?.display()
+        kept.map_err(ToolError::refused)?.display()
     ))
 }
 
-/// The stopped controller, and the id of its metadata directory.
-fn identify(config: &Config) -> Result<(NodeIdentity, Uuid), Failure> {
+/// Returns the identity of this controller, and the id of its metadata directory. Fails unless it is stopped and formatted.
+fn identify(config: &Config) -> Result<(NodeIdentity, Uuid), ToolError> {
     let node_id = config.node_id;
     let home = &config.metadata_log_dir;
     let disk = disk::real();
@@ -142,61 +142,61 @@ fn identify(config: &Config) -> Result<(NodeIdentity, Uuid), Failure> {
     {
         return refuse(format!("A process uses {}. Stop node {node_id} first.", dir.display()));
     }
-    let Some(cluster_id) = directory::cluster_id(&*disk, home).map_err(Failure::refused)? else {
+    let Some(cluster_id) = directory::cluster_id(&*disk, home).map_err(ToolError::refused)? else {
         return refuse(format!(
             "{} is not formatted. Run `sordini storage format --ignore-formatted --no-initial-controllers` with the cluster's id, which \
              is in the meta.properties of any other node.",
             home.display()
         ));
     };
-    let directory_id = directory::id(&*disk, home).map_err(Failure::refused)?;
+    let directory_id = directory::id(&*disk, home).map_err(ToolError::refused)?;
     Ok((NodeIdentity { cluster_id, node_id }, directory_id.unwrap_or_default()))
 }
 
 fn read_sources(
-    options: &Recover,
+    options: &RecoverOptions,
     config: &Config,
     cluster_id: &str,
-    console: &mut Console,
-) -> Result<Vec<Source>, Failure> {
+    console: &mut ToolConsole,
+) -> Result<Vec<RecoverySource>, ToolError> {
     let mut sources = Vec::new();
     let own =
-        recover::own_folder(&*disk::real(), &config.metadata_log_dir).map_err(Failure::refused)?;
+        recover::own_folder(&*disk::real(), &config.metadata_log_dir).map_err(ToolError::refused)?;
     if own.exists() {
-        match Source::read(&own, cluster_id) {
+        match RecoverySource::read(&own, cluster_id) {
             Ok(source) => sources.extend(source),
-            // Damage may be why the command is run.
+            // Damaged metadata may be the reason for the recovery, so the command goes on without it.
             Err(controller::error::Error::Corrupt(why)) => {
                 console.error(&format!("This node's own metadata cannot be used: {why}"))
             }
-            Err(err) => return Err(Failure::refused(err)),
+            Err(err) => return Err(ToolError::refused(err)),
         }
     }
-    // After a run that broke off, the node's folder is half replaced, and `own` is what it was.
+    // After an interrupted run, the node's folder is half replaced, and `own` is the copy of its former content.
     let replaced = own.with_file_name("__cluster_metadata-0").canonicalize().ok();
     let is_replaced = |path: &Path| replaced.is_some() && path.canonicalize().ok() == replaced;
     for path in &options.from {
         if is_replaced(path) || is_replaced(&path.join("__cluster_metadata-0")) {
             continue;
         }
-        let source = Source::read(path, cluster_id).map_err(Failure::refused)?;
+        let source = RecoverySource::read(path, cluster_id).map_err(ToolError::refused)?;
         sources.push(source.ok_or_else(|| {
-            Failure::Refused(format!("{} has no metadata. Name a metadata folder, or a checkpoint file under its original name.", path.display()))
+            ToolError::Refused(format!("{} has no metadata. Name a metadata folder, or a checkpoint file under its original name.", path.display()))
         })?);
     }
     Ok(sources)
 }
 
-/// The source that `wanted` names, or else the newest, unless that lacks records which another proves committed.
+/// Returns the source that `wanted` names, or else the newest. Fails if the newest lacks records that another source proves committed.
 fn choose<'a>(
-    sources: &'a [Source],
-    newest: &'a Source,
+    sources: &'a [RecoverySource],
+    newest: &'a RecoverySource,
     wanted: Option<&Path>,
-) -> Result<&'a Source, Failure> {
+) -> Result<&'a RecoverySource, ToolError> {
     if let Some(wanted) = wanted {
         let found = sources.iter().find(|it| it.path == wanted);
         return found.ok_or_else(|| {
-            Failure::Refused(format!(
+            ToolError::Refused(format!(
                 "--source: {} is not in the table of sources.",
                 wanted.display()
             ))
@@ -213,20 +213,20 @@ fn choose<'a>(
     }
 }
 
-fn time(source: &Source) -> String {
+fn last_record_time(source: &RecoverySource) -> String {
     let time = DateTime::from_timestamp_millis(source.image.timestamp);
     table::or_dash(time.map(|it| format!("{}Z", it.naive_utc()).replace(' ', "T")))
 }
 
-fn print_sources(sources: &[Source], console: &mut Console) -> Result<(), Failure> {
-    let row = |it: &Source| {
+fn print_sources(sources: &[RecoverySource], console: &mut ToolConsole) -> Result<(), ToolError> {
+    let row = |it: &RecoverySource| {
         let (epoch, end_offset) = it.position();
         vec![
             it.path.display().to_string(),
             epoch.to_string(),
             end_offset.to_string(),
             it.committed.to_string(),
-            time(it),
+            last_record_time(it),
             it.image.topic_count().to_string(),
         ]
     };
@@ -240,7 +240,7 @@ fn print_sources(sources: &[Source], console: &mut Console) -> Result<(), Failur
 }
 
 /// Returns what a recovery from `chosen` may lose or wait for.
-fn risks(sources: &[Source], chosen: &Source, config: &Config) -> Vec<String> {
+fn risks(sources: &[RecoverySource], chosen: &RecoverySource, config: &Config) -> Vec<String> {
     let is_newest = sources.iter().all(|it| it.position() <= chosen.position());
     let which = if is_newest { "newest" } else { "chosen" };
     let mut lines = vec![format!("The {which} source is {}.", chosen.path.display())];
@@ -255,7 +255,7 @@ fn risks(sources: &[Source], chosen: &Source, config: &Config) -> Vec<String> {
     }
     lines.push(format!(
         "Changes after {} may be missing: topics, partitions, reassignments, settings, ACLs and credentials.",
-        time(chosen)
+        last_record_time(chosen)
     ));
     let others = sources.iter().flat_map(|it| it.image.topics());
     let others = others.filter(|it| chosen.image.topic_by_id(it.id).is_none());
@@ -282,8 +282,8 @@ fn risks(sources: &[Source], chosen: &Source, config: &Config) -> Vec<String> {
     lines
 }
 
-/// The partitions on this node's disks that `source` does not have here, or has under another topic id.
-fn unknown_logs(config: &Config, source: &Source) -> BTreeSet<String> {
+/// Returns the partitions on this node's disks that `source` does not have here, or has under another topic id.
+fn unknown_logs(config: &Config, source: &RecoverySource) -> BTreeSet<String> {
     let folders = config.log_dirs.iter().flat_map(fs::read_dir).flatten().flatten();
     let unknown = folders.filter_map(|folder| {
         let name = folder.file_name().into_string().ok()?;
@@ -303,9 +303,9 @@ fn unknown_logs(config: &Config, source: &Source) -> BTreeSet<String> {
 fn voters(
     names: &[String],
     config: &Config,
-    source: &Source,
+    source: &RecoverySource,
     directory_id: Uuid,
-) -> Result<(Vec<VoterNode>, bool), Failure> {
+) -> Result<(Vec<VoterNode>, bool), ToolError> {
     let own = config.node_id;
     let mut configured: Vec<i32> = config.controller_quorum_voters.iter().map(|it| it.id).collect();
     configured.sort_unstable();
@@ -317,7 +317,7 @@ fn voters(
     let mut voters = Vec::new();
     for name in names {
         voters.push(parse(name, listener).ok_or_else(|| {
-            Failure::Refused(format!(
+            ToolError::Refused(format!(
                 "--voters: {name} is neither an id nor id@host:port:directory-id."
             ))
         })?);
@@ -398,7 +398,7 @@ fn parse(name: &str, listener: &str) -> Option<VoterNode> {
     Some(voter)
 }
 
-/// The voter as `--voters` takes it.
+/// Formats a voter as `--voters` takes it.
 fn name_of(voter: &VoterNode, is_static: bool) -> String {
     match voter.endpoints.first().filter(|_| !is_static) {
         Some(it) => format!(
@@ -412,7 +412,7 @@ fn name_of(voter: &VoterNode, is_static: bool) -> String {
     }
 }
 
-/// One word for a shell.
+/// Quotes a word for a shell, if it needs that.
 fn quoted(word: &str) -> String {
     if word.chars().all(|it| it.is_ascii_alphanumeric() || "/._-@:,".contains(it)) {
         word.to_owned()

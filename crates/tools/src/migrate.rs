@@ -1,6 +1,7 @@
 //! `sordini migrate`: the checks and steps of a move from Apache Kafka, and of the way back.
 //!
-//! `cluster`, `files` and `metadata_log` gather [`facts`] and judge nothing. `rules`, `settings`, `tiering`, `health` and `status` are pure.
+//! `cluster`, `files` and `metadata_log` gather [`facts`] and judge nothing. `rules`, `settings`, `tiering`, `health` and `status` are
+//! pure.
 
 mod cluster;
 mod facts;
@@ -27,7 +28,7 @@ use self::{
     releases::KafkaRelease,
     status::{MigrationDirection, MigrationStatus},
 };
-use crate::{Connection, Failure, console::Console, json_flag::JsonFlag};
+use crate::{ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag};
 
 const CLIENT_ID: &str = "sordini-migrate";
 
@@ -82,13 +83,13 @@ enum MigrateSubcommand {
 #[derive(Debug, Args)]
 struct MigrateConnectionOptions {
     #[command(flatten)]
-    brokers: Connection,
+    brokers: ConnectionOptions,
     /// Client properties for the controllers' listeners, if they differ from --command-config
     #[arg(long, value_name = "file")]
     controller_config: Option<PathBuf>,
 }
 
-pub(super) async fn run(options: MigrateOptions, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: MigrateOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     match options.action {
         MigrateSubcommand::Check { connections, env, files, json } => {
             json.apply(console);
@@ -113,8 +114,8 @@ async fn check(
     connections: &MigrateConnectionOptions,
     variables: &[String],
     paths: &[PathBuf],
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let environment: Result<Vec<_>, _> = variables.iter().map(|it| variable(it)).collect();
     let environment = environment?;
     let mut survey = connections.survey(console).await?;
@@ -133,27 +134,27 @@ async fn check(
 
 /// Prints the lines, and ends the command with `code`. A reader that closes standard output early, as `head` does, must not turn a failure
 /// into exit code 0.
-fn conclude(lines: &[String], code: u8, console: &mut Console) -> Result<(), Failure> {
+fn conclude(lines: &[String], code: u8, console: &mut ToolConsole) -> Result<(), ToolError> {
     let printed = lines.iter().try_for_each(|line| console.line(line));
     let printed = printed.and_then(|()| console.flush());
     match code {
         0 => printed,
-        code => Err(Failure::Said(code)),
+        code => Err(ToolError::Reported(code)),
     }
 }
 
-fn variable(text: &str) -> Result<(String, String), Failure> {
+fn variable(text: &str) -> Result<(String, String), ToolError> {
     if let Some((name, value)) = text.split_once('=') {
         return Ok((name.to_owned(), value.to_owned()));
     }
     match std::env::var(text) {
         Ok(value) => Ok((text.to_owned(), value)),
-        Err(err) => Err(Failure::Usage(format!("--env {text}: {err}"))),
+        Err(err) => Err(ToolError::Usage(format!("--env {text}: {err}"))),
     }
 }
 
 impl MigrateConnectionOptions {
-    async fn survey(&self, console: &mut Console) -> Result<ClusterSurvey, Failure> {
+    async fn survey(&self, console: &mut ToolConsole) -> Result<ClusterSurvey, ToolError> {
         let brokers = self.brokers.settings(CLIENT_ID)?;
         let mut controllers = brokers.clone();
         if let Some(file) = &self.controller_config {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use client::{Metric, ClientSettings};
 
-use crate::{Connection, Failure, console::Console};
+use crate::{ConnectionOptions, ToolError, console::ToolConsole};
 
 /// The "MB" of Kafka's tools.
 pub(super) const MEGABYTE: f64 = 1024.0 * 1024.0;
@@ -12,12 +12,12 @@ pub(super) const MEGABYTE: f64 = 1024.0 * 1024.0;
 /// Returns the client properties of the command line, in their order. Kafka's performance tools refuse a word without `=`, unlike its
 /// console tools.
 pub(super) fn properties(
-    connection: &Connection,
+    connection: &ConnectionOptions,
     file: Option<&PathBuf>,
     pairs: &[String],
-) -> Result<Vec<(String, String)>, Failure> {
+) -> Result<Vec<(String, String)>, ToolError> {
     match pairs.iter().find(|pair| !pair.contains('=')) {
-        Some(word) => Err(Failure::Usage(format!("Invalid property: {word}"))),
+        Some(word) => Err(ToolError::Usage(format!("Invalid property: {word}"))),
         None => connection.given_properties(file, pairs),
     }
 }
@@ -29,7 +29,7 @@ pub(super) fn take(properties: &mut Vec<(String, String)>, key: &str) -> Option<
 }
 
 /// Warns of each property that has no effect, so that the user does not credit the result to it.
-pub(super) fn warn_of_unused(settings: &ClientSettings, console: &mut Console) -> Result<(), Failure> {
+pub(super) fn warn_of_unused(settings: &ClientSettings, console: &mut ToolConsole) -> Result<(), ToolError> {
     for key in settings.unused()? {
         console.error(&format!("Warning: the property {key} has no effect."));
     }
@@ -40,8 +40,8 @@ pub(super) fn print_metrics(
     group: &str,
     client_id: &str,
     metrics: &[Metric],
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let full = |name: &str| format!("{group}:{name}:{{client-id={client_id}}}");
     let width = metrics.iter().map(|(name, _)| full(name).len()).max();
     let width = width.unwrap_or(0);

@@ -29,8 +29,8 @@ use tokio::{
 };
 
 use crate::{
-    Connection, Failure,
-    console::Console,
+    ConnectionOptions, ToolError,
+    console::ToolConsole,
     required,
     tuning::{self, Properties},
 };
@@ -70,7 +70,7 @@ const TUNING: [&str; 8] = [
 #[derive(Debug, Args)]
 pub struct ProduceOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// The topic to write to
     #[arg(long, value_name = "topic")]
     topic: Option<String>,
@@ -140,13 +140,13 @@ struct RecordWriter<'a> {
     ahead_max: usize,
 }
 
-pub(super) async fn run(options: ProduceOptions, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ProduceOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     options.connection.require_servers()?;
     let topic = required(options.topic.as_deref(), "topic")?.to_owned();
     if let Some(class) = options.line_reader.as_deref()
         && !class.ends_with("LineMessageReader")
     {
-        return Err(Failure::Refused(format!(
+        return Err(ToolError::Refused(format!(
             "--line-reader {class}: Java classes cannot be loaded. Lines are read as by Kafka's LineMessageReader"
         )));
     }
@@ -159,7 +159,7 @@ pub(super) async fn run(options: ProduceOptions, console: &mut Console) -> Resul
     }
     let config = ProducerConfig::read(&properties, &mut settings)?;
     if let Some(id) = &config.transactional_id {
-        return Err(Failure::Refused(format!(
+        return Err(ToolError::Refused(format!(
             "Invalid value {id} for configuration transactional.id: this tool does not support transactions"
         )));
     }
@@ -190,7 +190,7 @@ pub(super) async fn run(options: ProduceOptions, console: &mut Console) -> Resul
     let Some(first) = lines.recv().await else {
         return Ok(());
     };
-    let mut record = parse(first, 1).map_err(Failure::Refused)?;
+    let mut record = parse(first, 1).map_err(ToolError::Refused)?;
     let mut writer = RecordWriter::open(client, &topic, config).await?;
     for number in 1.. {
         if let Some(record) = &record {
@@ -210,7 +210,7 @@ pub(super) async fn run(options: ProduceOptions, console: &mut Console) -> Resul
             Some(Ok(next)) => record = next,
             Some(Err(wrong)) => {
                 writer.flush(console).await?;
-                return Err(Failure::Refused(wrong));
+                return Err(ToolError::Refused(wrong));
             }
         }
     }
@@ -218,12 +218,12 @@ pub(super) async fn run(options: ProduceOptions, console: &mut Console) -> Resul
     match writer.has_lost {
         false => Ok(()),
         // Kafka's tool exits with 0 here, which hides the lost records from a script.
-        true => Err(Failure::Said(1)),
+        true => Err(ToolError::Reported(1)),
     }
 }
 
 impl<'a> RecordWriter<'a> {
-    async fn open(client: Client, topic: &'a str, config: ProducerConfig) -> Result<Self, Failure> {
+    async fn open(client: Client, topic: &'a str, config: ProducerConfig) -> Result<Self, ToolError> {
         Ok(Self {
             ahead: 0,
             ahead_max: config.batch_size.saturating_mul(BATCHES_AHEAD),
@@ -238,8 +238,8 @@ impl<'a> RecordWriter<'a> {
         &mut self,
         record: &lines::ParsedLine,
         line_number: u64,
-        console: &mut Console,
-    ) -> Result<(), Failure> {
+        console: &mut ToolConsole,
+    ) -> Result<(), ToolError> {
         let headers = record.headers.iter();
         let headers: Vec<_> = headers.map(|(k, v)| (&k[..], v.as_deref())).collect();
         let record = ProducerRecord {
@@ -261,7 +261,7 @@ impl<'a> RecordWriter<'a> {
         }
     }
 
-    async fn flush(&mut self, console: &mut Console) -> Result<(), Failure> {
+    async fn flush(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
         self.ahead = 0;
         self.producer.flush();
         while !self.producer.is_empty() {
@@ -271,14 +271,14 @@ impl<'a> RecordWriter<'a> {
     }
 
     /// Waits for the producer's next event, and reports failed batches. It may be cancelled at any time.
-    async fn advance(&mut self, console: &mut Console) -> Result<(), Failure> {
+    async fn advance(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
         self.producer.advance(Instant::now() + WAIT).await?;
         self.report(console)
     }
 
     /// Prints an error for each record of a failed batch. The tool goes on after a broker has refused a batch, and ends after any other
     /// failure.
-    fn report(&mut self, console: &mut Console) -> Result<(), Failure> {
+    fn report(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
         crate::warn_of_retries(self.producer.warning(), console);
         let mut fatal = None;
         while let Some(outcome) = self.producer.outcome() {
@@ -303,7 +303,7 @@ impl<'a> RecordWriter<'a> {
                 ));
             }
             if !matches!(*err, client::Error::Refused(_)) {
-                fatal = Some(Failure::Refused(err.to_string()));
+                fatal = Some(ToolError::Refused(err.to_string()));
             }
         }
         fatal.map_or(Ok(()), Err)
@@ -348,24 +348,24 @@ fn read_lines(size_max: usize) -> mpsc::Receiver<Result<QueuedLine, input::Input
     receiver
 }
 
-fn format(options: &ProduceOptions) -> Result<LineFormat, Failure> {
+fn format(options: &ProduceOptions) -> Result<LineFormat, ToolError> {
     let mut format = LineFormat::default();
     if let Some(file) = &options.reader_config {
         for (key, value) in literal_properties(file)? {
-            format.set(&key, &value).map_err(Failure::Refused)?;
+            format.set(&key, &value).map_err(ToolError::Refused)?;
         }
     }
     for property in &options.reader_property {
         // A property without a value has the empty one, as in Kafka's tool.
         let (key, value) = property.split_once('=').unwrap_or((property, ""));
-        format.set(key, value).map_err(Failure::Refused)?;
+        format.set(key, value).map_err(ToolError::Refused)?;
     }
-    format.check().map_err(Failure::Refused)?;
+    format.check().map_err(ToolError::Refused)?;
     Ok(format)
 }
 
 /// Returns the producer's properties. Some have an option of their own, which the property overrides, as in Kafka's tool.
-fn properties(options: &ProduceOptions) -> Result<Properties, Failure> {
+fn properties(options: &ProduceOptions) -> Result<Properties, ToolError> {
     fn text(value: Option<impl ToString>) -> Option<String> {
         value.map(|value| value.to_string())
     }
@@ -395,7 +395,7 @@ fn adapt(properties: &mut Properties) -> Vec<String> {
     properties.push(("max.in.flight.requests.per.connection".into(), "1".into()));
     tuning::keep_last(properties);
     let mut warnings = tuning::drop_invalid(properties, &TUNING, |property| {
-        // A level is checked only together with its codec.
+        // A compression level is checked only together with its codec.
         let codec = property.0.strip_prefix("compression.");
         let codec = codec.and_then(|it| it.strip_suffix(".level"));
         let codec = ("compression.type".into(), codec.unwrap_or("none").into());

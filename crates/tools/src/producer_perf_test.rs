@@ -27,7 +27,7 @@ use throttle::ThroughputThrottle;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::{Connection, Failure, console::Console, perf_test, signals::stop_on_signal};
+use crate::{ConnectionOptions, ToolError, console::ToolConsole, perf_test, signals::stop_on_signal};
 
 /// The bytes of records that are appended in one turn, after which the producer serves its connections. The records of a turn share one
 /// reading of the clock.
@@ -48,7 +48,7 @@ const TRANSACTION_DURATION: Duration = Duration::from_secs(3);
 #[command(allow_negative_numbers = true, group = ArgGroup::new("payload").required(true))]
 pub struct ProducerPerfTestOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// The topic to write to
     #[arg(long, value_name = "topic")]
     topic: String,
@@ -126,7 +126,7 @@ struct ProducerPerfTest {
     printed_errors: BTreeSet<String>,
 }
 
-pub(super) async fn run(options: ProducerPerfTestOptions, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ProducerPerfTestOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let throttle = check(&options)?;
     let (connection, settings, config) = configure(&options, console)?;
     let payloads = payloads(&options, &config, console)?;
@@ -176,7 +176,7 @@ pub(super) async fn run(options: ProducerPerfTestOptions, console: &mut Console)
     // Kafka's tool exits with 0 all the same, and a script would take the result for valid.
     match test.plan.count - test.statistics.count() {
         0 => Ok(()),
-        missing => Err(Failure::Refused(format!(
+        missing => Err(ToolError::Refused(format!(
             "{missing} of {} records were not acknowledged.",
             test.plan.count
         ))),
@@ -184,7 +184,7 @@ pub(super) async fn run(options: ProducerPerfTestOptions, console: &mut Console)
 }
 
 impl ProducerPerfTest {
-    async fn run(&mut self, console: &mut Console) -> Result<(), Failure> {
+    async fn run(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
         let stopping = stop_on_signal();
         while self.sent < self.plan.count && !self.must_stop() && !stopping.load(Ordering::Relaxed)
         {
@@ -199,7 +199,7 @@ impl ProducerPerfTest {
                 None => self.plan.throttle.due_time(self.sent),
                 Some(since) if now - since <= self.plan.max_block => Duration::MAX,
                 Some(_) => {
-                    return Err(Failure::Refused(format!(
+                    return Err(ToolError::Refused(format!(
                         "The buffer has had no room for a record within {} ms (buffer.memory, max.block.ms).",
                         self.plan.max_block.as_millis()
                     )));
@@ -256,7 +256,7 @@ impl ProducerPerfTest {
     }
 
     /// Waits until all batches are complete, and ends the open transaction.
-    async fn flush(&mut self, console: &mut Console) -> Result<(), Failure> {
+    async fn flush(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
         self.producer.flush();
         while !self.producer.is_empty() {
             self.advance(self.now() + WAIT_MAX, console).await?;
@@ -272,7 +272,7 @@ impl ProducerPerfTest {
     }
 
     /// Lets the producer send and receive, counts the batches that are complete, and prints the progress.
-    async fn advance(&mut self, until: Duration, console: &mut Console) -> Result<(), Failure> {
+    async fn advance(&mut self, until: Duration, console: &mut ToolConsole) -> Result<(), ToolError> {
         let until = until.min(self.statistics.progress_due());
         self.producer.advance(self.started_at + until).await?;
         let now = self.now();
@@ -304,8 +304,8 @@ impl ProducerPerfTest {
 }
 
 /// Refuses what Kafka's tool refuses, in its words. Returns the throttle, which is valid only for some numbers.
-fn check(options: &ProducerPerfTestOptions) -> Result<ThroughputThrottle, Failure> {
-    let usage = |text: &str| Failure::Usage(text.to_owned());
+fn check(options: &ProducerPerfTestOptions) -> Result<ThroughputThrottle, ToolError> {
+    let usage = |text: &str| ToolError::Usage(text.to_owned());
     for (name, value) in [
         ("num-records", Some(options.num_records)),
         ("record-size", options.record_size.map(i64::from)),
@@ -334,8 +334,8 @@ fn check(options: &ProducerPerfTestOptions) -> Result<ThroughputThrottle, Failur
 /// Returns the connection options, and the settings of the client and of the producer.
 fn configure(
     options: &ProducerPerfTestOptions,
-    console: &mut Console,
-) -> Result<(Connection, ClientSettings, ProducerConfig), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(ConnectionOptions, ClientSettings, ProducerConfig), ToolError> {
     let file = options.producer_config.as_ref();
     for (is_given, old, new) in [
         (!options.producer_props.is_empty(), "producer-props", "command-property"),
@@ -371,8 +371,8 @@ fn configure(
 fn payloads(
     options: &ProducerPerfTestOptions,
     config: &ProducerConfig,
-    console: &mut Console,
-) -> Result<PayloadSource, Failure> {
+    console: &mut ToolConsole,
+) -> Result<PayloadSource, ToolError> {
     if options.payload_delimiter.is_some() && options.payload_file.is_none() {
         console.error("Warning: --payload-delimiter has no effect without --payload-file.");
     }
@@ -392,16 +392,16 @@ fn payloads(
 fn read_payloads(
     file: &Path,
     delimiter: Option<&str>,
-    console: &mut Console,
-) -> Result<PayloadSource, Failure> {
+    console: &mut ToolConsole,
+) -> Result<PayloadSource, ToolError> {
     let delimiter = delimiter.filter(|it| *it != "\\n").unwrap_or("\r\n|\r|\n");
     let delimiter = Regex::new(delimiter).map_err(|_| {
-        Failure::Usage(format!("--payload-delimiter {delimiter} is an invalid regex."))
+        ToolError::Usage(format!("--payload-delimiter {delimiter} is an invalid regex."))
     })?;
     let absolute = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
     console.line(&format!("Reading payloads from: {}", absolute.display()))?;
     let unreadable = |why: &dyn std::fmt::Display| {
-        Failure::Refused(format!("cannot read {}: {why}", file.display()))
+        ToolError::Refused(format!("cannot read {}: {why}", file.display()))
     };
     let text = text_file::read(file).map_err(|err| unreadable(&err))?;
     let payloads = PayloadSource::parts(text, &delimiter);

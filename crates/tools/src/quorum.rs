@@ -16,26 +16,26 @@ use storage::properties::encode_uuid;
 use uuid::Uuid;
 
 use crate::{
-    EitherConnection, Failure,
-    console::Console,
+    BrokerOrControllerOptions, ToolError,
+    console::ToolConsole,
     joined,
     json_flag::JsonFlag,
-    table::{Cell, cells, known},
+    table::{TableCell, cells, known},
     usage,
 };
 
 const CLIENT_ID: &str = "sordini-metadata-quorum";
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct QuorumOptions {
     #[command(flatten)]
-    connection: EitherConnection,
+    connection: BrokerOrControllerOptions,
     #[command(subcommand)]
-    action: Action,
+    action: QuorumSubcommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum QuorumSubcommand {
     /// Describe the quorum
     Describe {
         /// Show the leader, the voters and their lag
@@ -57,28 +57,28 @@ enum Action {
         dry_run: bool,
     },
     /// Remove a controller from the voters
-    RemoveController(voters::Removal),
+    RemoveController(voters::RemoveControllerOptions),
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: QuorumOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let connection = &options.connection;
     match options.action {
-        Action::Describe { status, replication, human_readable, json } => {
+        QuorumSubcommand::Describe { status, replication, human_readable, json } => {
             json.apply(console);
             describe(connection, status, replication, human_readable, console).await
         }
-        Action::AddController { dry_run } => voters::add(connection, dry_run, console).await,
-        Action::RemoveController(removal) => voters::remove(connection, &removal, console).await,
+        QuorumSubcommand::AddController { dry_run } => voters::add(connection, dry_run, console).await,
+        QuorumSubcommand::RemoveController(removal) => voters::remove(connection, &removal, console).await,
     }
 }
 
 async fn describe(
-    connection: &EitherConnection,
+    connection: &BrokerOrControllerOptions,
     status: bool,
     replication: bool,
     human_readable: bool,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     if !status && !replication {
         return usage(
             "One of --status or --replication must be specified with describe sub-command",
@@ -120,7 +120,7 @@ async fn describe(
     Ok(())
 }
 
-/// The request for the quorum of the metadata log.
+/// Returns the request for the quorum of the metadata log.
 pub(super) fn describe_request() -> DescribeQuorumRequest {
     let partition = PartitionData::default().with_partition_index(0);
     let topic = TopicData::default()
@@ -131,19 +131,19 @@ pub(super) fn describe_request() -> DescribeQuorumRequest {
 
 async fn state(
     client: &mut Client,
-) -> Result<(describe_quorum_response::PartitionData, Vec<Node>), Failure> {
+) -> Result<(describe_quorum_response::PartitionData, Vec<Node>), ToolError> {
     let response = client.any(2, &describe_request()).await?;
     refused(response.error_code, response.error_message.as_ref())?;
     let nodes = response.nodes;
     let quorum = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
     let quorum = quorum.ok_or_else(|| {
-        Failure::Refused("the response does not describe __cluster_metadata".to_owned())
+        ToolError::Refused("the response does not describe __cluster_metadata".to_owned())
     })?;
     refused(quorum.error_code, quorum.error_message.as_ref())?;
     Ok((quorum, nodes))
 }
 
-/// How far the slowest voter is behind the leader: in records, and in milliseconds or -1.
+/// Returns how far the slowest voter is behind the leader: in records, and in milliseconds or -1.
 fn lag(quorum: &describe_quorum_response::PartitionData) -> (i64, i64) {
     let voters = &quorum.current_voters;
     let leader = voters.iter().find(|voter| voter.replica_id == quorum.leader_id);
@@ -174,7 +174,7 @@ fn voter_text(voter: &ReplicaState, nodes: &[Node]) -> String {
     format!("{{{}}}", fields.join(", "))
 }
 
-/// The voters of a static quorum have none.
+/// Returns the voter's directory id, or `None` for a voter of a static quorum.
 fn directory_id(voter: &ReplicaState) -> Option<String> {
     Some(voter.replica_directory_id).filter(|id| *id != Uuid::nil()).map(encode_uuid)
 }
@@ -193,24 +193,24 @@ fn print_replication(
     quorum: &describe_quorum_response::PartitionData,
     human_readable: bool,
     now: i64,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let is_leader = |state: &&ReplicaState| state.replica_id == quorum.leader_id;
     let leader = quorum.current_voters.iter().find(is_leader);
     let end = leader.map_or(0, |leader| leader.log_end_offset);
     let followers = quorum.current_voters.iter().filter(|state| !is_leader(state));
     let time = |time: i64| {
         if human_readable && 0 <= time {
-            Cell::new(format!("{} ms ago", now - time), time)
+            TableCell::new(format!("{} ms ago", now - time), time)
         } else {
-            Cell::unless_negative(time)
+            TableCell::unless_negative(time)
         }
     };
     let row = |state: &ReplicaState, status: &str| {
         cells![
             state.replica_id.0,
-            Cell::new(encode_uuid(state.replica_directory_id), directory_id(state)),
-            Cell::unless_negative(state.log_end_offset),
+            TableCell::new(encode_uuid(state.replica_directory_id), directory_id(state)),
+            TableCell::unless_negative(state.log_end_offset),
             end - state.log_end_offset,
             time(state.last_fetch_timestamp),
             time(state.last_caught_up_timestamp),

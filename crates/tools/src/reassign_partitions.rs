@@ -22,7 +22,7 @@ use self::{
     plan::{ReassignmentPlan, PartitionReplica},
 };
 use crate::{
-    EitherConnection, Failure, console::Console, joined, json_file::read, json_flag::JsonFlag,
+    BrokerOrControllerOptions, ToolError, console::ToolConsole, joined, json_file::read, json_flag::JsonFlag,
     required, usage,
 };
 
@@ -37,7 +37,7 @@ const DIFFERS: &str = "differs";
 #[derive(Debug, Args)]
 pub struct ReassignPartitionsOptions {
     #[command(flatten)]
-    connection: EitherConnection,
+    connection: BrokerOrControllerOptions,
     /// Propose where the partitions of topics go; move nothing
     #[arg(long)]
     generate: bool,
@@ -96,16 +96,16 @@ enum ReassignAction {
     List,
 }
 
-pub(super) async fn run(options: ReassignPartitionsOptions, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ReassignPartitionsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let action = options.action()?;
     options.check(action)?;
     let has_json = matches!(action, ReassignAction::List | ReassignAction::Verify | ReassignAction::Generate);
     options.json.apply_to("--list, --verify or --generate", has_json, console)?;
     let plan = match &options.reassignment_json_file {
-        Some(file) => ReassignmentPlan::parse(&read(file)?).map_err(Failure::Refused)?,
+        Some(file) => ReassignmentPlan::parse(&read(file)?).map_err(ToolError::Refused)?,
         None => ReassignmentPlan::default(),
     };
-    // `--verify` removes throttles.
+    // `--verify` removes throttles, so it must not guess its cluster.
     let connection =
         options.connection.guessing_if(matches!(action, ReassignAction::Generate | ReassignAction::List));
     let mut client = connection.open("sordini-reassign-partitions", console).await?;
@@ -119,7 +119,7 @@ pub(super) async fn run(options: ReassignPartitionsOptions, console: &mut Consol
 }
 
 impl ReassignPartitionsOptions {
-    fn action(&self) -> Result<ReassignAction, Failure> {
+    fn action(&self) -> Result<ReassignAction, ToolError> {
         let actions = [
             (self.generate, ReassignAction::Generate),
             (self.execute, ReassignAction::Execute),
@@ -137,7 +137,7 @@ impl ReassignPartitionsOptions {
     }
 
     /// Refuses an action that lacks a required option, or has one that it does not use.
-    fn check(&self, action: ReassignAction) -> Result<(), Failure> {
+    fn check(&self, action: ReassignAction) -> Result<(), ToolError> {
         use ReassignAction::{Cancel, Execute, Generate, List, Verify};
         match action {
             Generate => {
@@ -193,19 +193,19 @@ impl ReassignPartitionsOptions {
 async fn generate(
     options: &ReassignPartitionsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let brokers = options.broker_list.as_deref().unwrap_or_default();
-    let brokers = plan::brokers(brokers).map_err(Failure::Refused)?;
+    let brokers = plan::brokers(brokers).map_err(ToolError::Refused)?;
     let file = required(options.topics_to_move_json_file.as_ref(), "topics-to-move-json-file")?;
-    let topics = plan::topics(&read(file)?).map_err(Failure::Refused)?;
+    let topics = plan::topics(&read(file)?).map_err(ToolError::Refused)?;
     let current = cluster::replicas(&topics, client).await?;
     let racks = cluster::racks(&brokers, client).await?;
-    let racks = plan::usable_racks(racks, options.disable_rack_aware).map_err(Failure::Refused)?;
+    let racks = plan::usable_racks(racks, options.disable_rack_aware).map_err(ToolError::Refused)?;
     let proposed =
-        plan::propose(&current, &racks, u64::from(std::process::id())).map_err(Failure::Refused)?;
-    let homes = cluster::replica_log_dirs(plan::replicas(&current), client).await?;
-    let current = plan::to_json(&current, &homes);
+        plan::propose(&current, &racks, u64::from(std::process::id())).map_err(ToolError::Refused)?;
+    let replica_dirs = cluster::replica_log_dirs(plan::replicas(&current), client).await?;
+    let current = plan::to_json(&current, &replica_dirs);
     let proposed = plan::to_json(&proposed, &BTreeMap::new());
     console.document(&format!(r#"{{"current":{current},"proposed":{proposed}}}"#));
     console.line("Current partition replica assignment")?;
@@ -218,9 +218,9 @@ async fn execute(
     options: &ReassignPartitionsOptions,
     plan: ReassignmentPlan,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
-    let targets = plan.targets().map_err(Failure::Refused)?;
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
+    let targets = plan.targets().map_err(ToolError::Refused)?;
     let underway = cluster::ongoing_reassignments(client.timeout_ms(), client).await?;
     if !options.additional && !underway.is_empty() {
         console.line(
@@ -228,22 +228,22 @@ async fn execute(
              a new partition assignment in addition to the existing one. The --additional flag can also be used to change the \
              throttle by resubmitting the current reassignment.",
         )?;
-        return Err(Failure::Said(1));
+        return Err(ToolError::Reported(1));
     }
     let brokers = client.brokers().await?;
     let mut wanted = targets.values().flatten();
     if let Some(unknown) = wanted.find(|id| !brokers.contains_key(id)) {
-        return Err(Failure::Refused(format!("Unknown broker id {unknown}")));
+        return Err(ToolError::Refused(format!("Unknown broker id {unknown}")));
     }
     let topics: BTreeSet<String> = targets.keys().map(|(topic, _)| topic.clone()).collect();
     let mut current = cluster::replicas(&topics, client).await?;
     current.retain(|partition, _| targets.contains_key(partition));
     if let Some((topic, index)) = targets.keys().find(|it| !current.contains_key(*it)) {
-        return Err(Failure::Refused(format!("Unable to find partition: {topic}-{index}")));
+        return Err(ToolError::Refused(format!("Unable to find partition: {topic}-{index}")));
     }
-    let homes = cluster::replica_log_dirs(plan::replicas(&current), client).await?;
+    let replica_dirs = cluster::replica_log_dirs(plan::replicas(&current), client).await?;
     console.line("Current partition replica assignment")?;
-    console.paragraph(&plan::to_json(&current, &homes))?;
+    console.paragraph(&plan::to_json(&current, &replica_dirs))?;
     console.paragraph("Save this to use as the --reassignment-json-file option during rollback")?;
 
     let between_brokers = options.throttle.filter(|rate| 0 <= *rate);
@@ -282,8 +282,8 @@ async fn verify(
     options: &ReassignPartitionsOptions,
     plan: &ReassignmentPlan,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let underway = cluster::ongoing_reassignments(client.timeout_ms(), client).await?;
     let topics: BTreeSet<String> = plan.topics();
     let current = cluster::known_replicas(&topics, client).await?;
@@ -314,24 +314,24 @@ async fn verify(
         let (topic, index) = partition;
         partitions.push(json!({"topic": topic, "partition": index, "status": status, "replicas": there, "target_replicas": target}));
     }
-    let homes = cluster::replica_log_dirs(plan.directories.keys().cloned(), client).await?;
+    let replica_dirs = cluster::replica_log_dirs(plan.directories.keys().cloned(), client).await?;
     if plan.directories.is_empty() {
         console.line("")?;
     }
     let mut is_moving = false;
     let mut log_dirs = Vec::new();
     for (replica, target) in &plan.directories {
-        let home = homes.get(replica);
-        is_moving |= home.is_some_and(|home| home.future.is_some());
-        let (status, line) = state(replica, target, home);
+        let dirs = replica_dirs.get(replica);
+        is_moving |= dirs.is_some_and(|dirs| dirs.future.is_some());
+        let (status, line) = state(replica, target, dirs);
         console.line(&line)?;
         log_dirs.push(json!({
             "topic": replica.0,
             "partition": replica.1,
             "broker": replica.2,
             "status": status,
-            "log_dir": home.map(|it| &it.current),
-            "future_log_dir": home.and_then(|it| it.future.as_ref()),
+            "log_dir": dirs.map(|it| &it.current),
+            "future_log_dir": dirs.and_then(|it| it.future.as_ref()),
             "target_log_dir": target,
         }));
     }
@@ -349,10 +349,10 @@ async fn verify(
 fn state(
     (topic, index, broker): &PartitionReplica,
     target: &str,
-    home: Option<&ReplicaLogDirs>,
+    dirs: Option<&ReplicaLogDirs>,
 ) -> (&'static str, String) {
     let replica = format!("{topic}-{index}-{broker}");
-    let Some(ReplicaLogDirs { current, future }) = home else {
+    let Some(ReplicaLogDirs { current, future }) = dirs else {
         let line = format!(
             "Partition {topic}-{index} is not found in any live log dir on broker {broker}. There is likely an offline log \
              directory on the broker."
@@ -385,8 +385,8 @@ async fn cancel(
     options: &ReassignPartitionsOptions,
     plan: &ReassignmentPlan,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let underway = cluster::ongoing_reassignments(client.timeout_ms(), client).await?;
     let partitions = plan.partitions.iter().map(|(partition, _)| partition);
     let active: BTreeSet<&TopicPartition> = partitions.filter(|it| underway.contains_key(*it)).collect();
@@ -409,9 +409,9 @@ async fn cancel(
         ))?;
     }
     // Moving a replica to its current directory cancels its move.
-    let homes = cluster::replica_log_dirs(plan.directories.keys().cloned(), client).await?;
-    let moving = homes.into_iter().filter(|(_, home)| home.future.is_some());
-    let moving: BTreeMap<PartitionReplica, String> = moving.map(|(it, home)| (it, home.current)).collect();
+    let replica_dirs = cluster::replica_log_dirs(plan.directories.keys().cloned(), client).await?;
+    let moving = replica_dirs.into_iter().filter(|(_, dirs)| dirs.future.is_some());
+    let moving: BTreeMap<PartitionReplica, String> = moving.map(|(it, dirs)| (it, dirs.current)).collect();
     if moving.is_empty() {
         console.line("None of the specified partition moves are active.")?;
     }
@@ -419,7 +419,7 @@ async fn cancel(
     if options.preserve_throttles { Ok(()) } else { clear_throttles(plan, client, console).await }
 }
 
-async fn list(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
+async fn list(client: &mut Client, console: &mut ToolConsole) -> Result<(), ToolError> {
     let underway = cluster::ongoing_reassignments(client.timeout_ms(), client).await?;
     if underway.is_empty() {
         return console.line("No partition reassignments found.");
@@ -453,8 +453,8 @@ async fn move_to_directories(
     mut waiting: BTreeMap<PartitionReplica, String>,
     timeout: Duration,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let deadline = tokio::time::Instant::now() + timeout;
     while !waiting.is_empty() {
         for (replica, refusal) in cluster::move_to_directories(&waiting, client).await? {
@@ -468,7 +468,7 @@ async fn move_to_directories(
                 }
                 Some(refusal) if refusal.code == ErrorCode::ReplicaNotAvailable => (),
                 Some(refusal) => {
-                    return Err(Failure::Refused(format!(
+                    return Err(ToolError::Refused(format!(
                         "Failed to alter dir for {topic}-{index}-{broker}: {refusal}"
                     )));
                 }
@@ -486,7 +486,7 @@ async fn move_to_directories(
                 plural(waiting.len()),
                 joined(replicas, ",")
             ))?;
-            return Err(Failure::Said(1));
+            return Err(ToolError::Reported(1));
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -496,8 +496,8 @@ async fn move_to_directories(
 async fn clear_throttles(
     plan: &ReassignmentPlan,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let mut brokers: BTreeSet<i32> = client.brokers().await?.into_keys().collect();
     brokers.extend(plan.partitions.iter().flat_map(|(_, replicas)| replicas));
     console.line(&format!(
@@ -516,11 +516,11 @@ async fn clear_throttles(
 }
 
 /// Prints which partitions were refused and why, and fails.
-fn report_refusals(refusals: &BTreeMap<TopicPartition, BrokerError>, console: &mut Console) -> Result<(), Failure> {
+fn report_refusals(refusals: &BTreeMap<TopicPartition, BrokerError>, console: &mut ToolConsole) -> Result<(), ToolError> {
     for (partition, refusal) in refusals {
         console.line(&format!("{}: {refusal}", name(partition)))?;
     }
-    Err(Failure::Said(1))
+    Err(ToolError::Reported(1))
 }
 
 fn name((topic, index): &TopicPartition) -> String {

@@ -8,7 +8,7 @@ use registry::{
     source::SchemaSource,
 };
 
-use crate::Failure;
+use crate::ToolError;
 
 /// The limits of [`ParsedSchema::parse_stored`] on all references together.
 const COUNT_MAX: usize = 1000;
@@ -17,10 +17,10 @@ const SIZE_MAX: usize = 8 << 20;
 /// Fetches the schemas that `entry` refers to, and parses it.
 ///
 /// # Errors
-/// [`Failure::Refused`] if the schema is at fault, [`Failure::Client`] if the registry is.
-pub(super) async fn parse(registry: &mut RegistryClient, entry: SchemaEntry) -> Result<ParsedSchema, Failure> {
+/// [`ToolError::Refused`] if the schema is at fault, [`ToolError::Client`] if the registry is.
+pub(super) async fn parse(registry: &mut RegistryClient, entry: SchemaEntry) -> Result<ParsedSchema, ToolError> {
     let invalid = |why: &dyn std::fmt::Display| {
-        Failure::Refused(format!("the schema cannot be parsed: {why}"))
+        ToolError::Refused(format!("the schema cannot be parsed: {why}"))
     };
     let format = entry.definition.format.parse::<SchemaType>();
     let format = format.map_err(|_| invalid(&"its type is unknown"))?;

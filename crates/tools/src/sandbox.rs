@@ -27,22 +27,22 @@ use nix::{
 };
 use tokio::signal::unix::{self, SignalKind};
 
-use self::{cluster::Cluster, socket::Socket};
+use self::{cluster::SandboxCluster, socket::ControlSocket};
 use crate::{
-    Failure,
+    ToolError,
     connection::target::{CONFIG_VARIABLE, SERVERS_VARIABLE},
-    console::Console,
+    console::ToolConsole,
     signals,
 };
 
 #[derive(Debug, Args)]
 #[command(after_help = control::HELP)]
-pub struct Options {
+pub struct SandboxOptions {
     /// How many nodes to start. Each is broker and controller
     #[arg(long, value_name = "count", default_value_t = 1, value_parser = value_parser!(i32).range(1..=9))]
     nodes: i32,
     /// Create this topic; may be repeated
-    #[arg(long = "topic", value_name = "name[:partitions]", value_parser = topic)]
+    #[arg(long = "topic", value_name = "name[:partitions]", value_parser = parse_topic)]
     topics: Vec<(String, i32)>,
     /// Set a key on all nodes; may be repeated
     #[arg(long = "override", value_name = "key=value")]
@@ -68,37 +68,37 @@ pub struct Options {
 }
 
 /// The signals that end the sandbox.
-struct Signals {
+struct TerminationSignals {
     streams: Vec<(Signal, unix::Signal)>,
     last: Option<Signal>,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: SandboxOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     if let Some(line) = &options.control {
         return socket::call(line, console).await;
     }
-    let mut signals = Signals::new().map_err(Failure::refused)?;
+    let mut signals = TerminationSignals::new().map_err(ToolError::refused)?;
     match run_cluster(&options, &mut signals, console).await {
-        // It may quote a node's log.
-        Err(Failure::Refused(why)) => {
+        // The message may quote a node's log, so it is printed line by line.
+        Err(ToolError::Refused(why)) => {
             why.lines().for_each(|line| console.error(line));
-            Err(Failure::Said(1))
+            Err(ToolError::Reported(1))
         }
-        Err(Failure::Said(code)) => {
+        Err(ToolError::Reported(code)) => {
             signals.end_if_interrupted(code);
-            Err(Failure::Said(code))
+            Err(ToolError::Reported(code))
         }
         outcome => outcome,
     }
 }
 
 async fn run_cluster(
-    options: &Options,
-    signals: &mut Signals,
-    console: &mut Console,
-) -> Result<(), Failure> {
-    let mut cluster = Cluster::new(options)?;
-    let mut socket = Socket::bind()?;
+    options: &SandboxOptions,
+    signals: &mut TerminationSignals,
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
+    let mut cluster = SandboxCluster::new(options)?;
+    let mut socket = ControlSocket::bind()?;
     let outcome = match options.command.split_first() {
         None => {
             let serving = control::serve(&mut cluster, &options.topics, &mut socket, console);
@@ -115,7 +115,7 @@ async fn run_cluster(
         }
     };
     if signals.last == Some(Signal::SIGTERM) && !cluster.has_started() {
-        // The caller's timeout has probably expired.
+        // The caller's timeout has probably expired, and the logs show what the start was waiting for.
         let logs = cluster.log_tails();
         logs.lines().for_each(|line| console.error(line));
     }
@@ -125,11 +125,11 @@ async fn run_cluster(
 /// Runs the command, and responds to the lines that it sends.
 async fn serve_command(
     mut command: Command,
-    cluster: &mut Cluster,
-    socket: &mut Socket,
-    signals: &mut Signals,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    cluster: &mut SandboxCluster,
+    socket: &mut ControlSocket,
+    signals: &mut TerminationSignals,
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     command.env(SERVERS_VARIABLE, cluster.bootstrap_servers());
     let config = cluster.write_command_config()?;
     match &config {
@@ -152,18 +152,18 @@ async fn serve_command(
     };
     let code = exit.unwrap_or_else(|err| {
         console.error(&format!("cannot run {}: {err}", program.display()));
-        // The codes of a shell.
+        // A shell exits with the same codes.
         if err.kind() == io::ErrorKind::NotFound { 127 } else { 126 }
     });
-    // The node's log is about to be removed.
-    if let Err(Failure::Refused(why)) = cluster.check_nodes() {
+    // A node that has exited by itself is reported now, because its log is about to be removed.
+    if let Err(ToolError::Refused(why)) = cluster.check_nodes() {
         why.lines().for_each(|line| console.error(line));
     }
-    Err(Failure::Said(code))
+    Err(ToolError::Reported(code))
 }
 
 /// Returns the command's exit code. Signals are passed on, and the cluster serves until the command has exited.
-async fn run_command(mut command: Command, signals: &mut Signals) -> io::Result<u8> {
+async fn run_command(mut command: Command, signals: &mut TerminationSignals) -> io::Result<u8> {
     let mut exits = unix::signal(SignalKind::child())?;
     let mut child = platform::process::kill_with_parent(&mut command).spawn()?;
     loop {
@@ -190,12 +190,12 @@ fn is_in_foreground() -> bool {
         .is_ok_and(|it| unsafe { libc::tcgetpgrp(it.as_raw_fd()) == libc::getpgrp() })
 }
 
-impl Signals {
+impl TerminationSignals {
     fn new() -> io::Result<Self> {
         let mut wanted = vec![Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM];
         // SAFETY: no handler is installed that could run at a bad moment.
         let inherited = unsafe { signal::signal(Signal::SIGHUP, SigHandler::SigIgn) }?;
-        // `nohup` has it ignored.
+        // Under `nohup`, SIGHUP is ignored, and stays so.
         if !matches!(inherited, SigHandler::SigIgn) {
             wanted.push(Signal::SIGHUP);
         }
@@ -210,12 +210,13 @@ impl Signals {
         *self.last.insert(self.streams[at].0)
     }
 
-    /// A shell leaves its loop only if Ctrl-C has killed the program. An exit code tells it that the program has handled the key.
+    /// Kills this process by SIGINT if that signal has ended the work. A shell leaves its loop only if Ctrl-C has killed the program, and
+    /// takes an exit code to mean that the program has handled the key.
     fn end_if_interrupted(&self, code: u8) {
         if self.last == Some(Signal::SIGINT) && code == 128 + Signal::SIGINT as u8 {
             // SAFETY: no handler is installed that could run at a bad moment.
             let restored = unsafe { signal::signal(Signal::SIGINT, SigHandler::SigDfl) };
-            // If this fails, the exit code has to do.
+            // If this fails, the process still exits with `code`.
             let _ = restored.and_then(|_| signal::raise(Signal::SIGINT));
         }
     }
@@ -223,17 +224,17 @@ impl Signals {
     /// Does the work, unless a signal comes first.
     async fn interrupt(
         &mut self,
-        work: impl Future<Output = Result<(), Failure>>,
-    ) -> Result<(), Failure> {
+        work: impl Future<Output = Result<(), ToolError>>,
+    ) -> Result<(), ToolError> {
         tokio::select! {
             outcome = work => outcome,
-            signal = self.next() => Err(Failure::Said(128 + signal as u8)),
+            signal = self.next() => Err(ToolError::Reported(128 + signal as u8)),
         }
     }
 }
 
-/// A name and a count of partitions. -1 leaves the count to `num.partitions`.
-fn topic(text: &str) -> Result<(String, i32), &'static str> {
+/// Parses `--topic` into a name and a number of partitions. -1 leaves the number to `num.partitions`.
+fn parse_topic(text: &str) -> Result<(String, i32), &'static str> {
     match text.split_once(':').map(|(name, count)| (name, count.parse())) {
         None => Ok((text.to_owned(), -1)),
         Some((name, Ok(count @ 1..))) => Ok((name.to_owned(), count)),

@@ -13,7 +13,7 @@ use registry::{json::Json, schema::SchemaType};
 use serde_json::json;
 
 use crate::{
-    Connection, Failure, connection, console::Console, joined, json_flag::JsonFlag, required,
+    ConnectionOptions, ToolError, connection, console::ToolConsole, joined, json_flag::JsonFlag, required,
 };
 
 /// The exit code for a schema that is invalid or incompatible.
@@ -88,7 +88,7 @@ pub struct SchemasOptions {
     #[arg(long, value_name = "name", value_parser = NonEmptyStringValueParser::new())]
     subject: Option<String>,
     /// One version of the subject: a number, or latest
-    #[arg(long, value_name = "version", value_parser = version, allow_negative_numbers = true)]
+    #[arg(long, value_name = "version", value_parser = parse_version, allow_negative_numbers = true)]
     version: Option<i32>,
     /// The id of the schema to describe
     #[arg(long, value_name = "id", conflicts_with = "version")]
@@ -100,7 +100,7 @@ pub struct SchemasOptions {
     #[arg(long = "type", value_name = "type", value_parser = ["AVRO", "PROTOBUF", "JSON"], ignore_case = true)]
     format: Option<String>,
     /// A schema that --file refers to, by Avro's full name, Protobuf's import path or JSON's $ref; may be repeated
-    #[arg(long, value_name = "name=subject:version", value_parser = reference)]
+    #[arg(long, value_name = "name=subject:version", value_parser = parse_reference)]
     reference: Vec<SchemaReference>,
     /// Normalize --file first
     #[arg(long)]
@@ -118,12 +118,12 @@ pub struct SchemasOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: SchemasOptions, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: SchemasOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     options.json.apply(console);
     refuse_idle_options(&options)?;
     if options.audit {
         let connection =
-            Connection::new(options.bootstrap_server, options.command_config, options.wait)
+            ConnectionOptions::new(options.bootstrap_server, options.command_config, options.wait)
                 .guessing();
         let topic = options.topic.as_deref().unwrap_or("_schemas");
         return audit::run(&connection, topic, console).await;
@@ -166,7 +166,7 @@ pub(super) async fn run(options: SchemasOptions, console: &mut Console) -> Resul
 }
 
 /// Refuses an option without effect, which shows a misunderstanding: `--delete --subject S --id 7` would delete the whole subject.
-fn refuse_idle_options(options: &SchemasOptions) -> Result<(), Failure> {
+fn refuse_idle_options(options: &SchemasOptions) -> Result<(), ToolError> {
     let SchemasOptions { list, describe, register, check, delete, .. } = *options;
     let of_file = (register || check, "--register or --check");
     let of_version = (describe || check || delete, "--describe, --check or --delete");
@@ -200,7 +200,7 @@ fn refuse_idle_options(options: &SchemasOptions) -> Result<(), Failure> {
         ("json", options.json.is_given, of_json),
     ] {
         if is_given && !has_effect {
-            return Err(Failure::Usage(format!("--{name} needs {actions}")));
+            return Err(ToolError::Usage(format!("--{name} needs {actions}")));
         }
     }
     Ok(())
@@ -209,8 +209,8 @@ fn refuse_idle_options(options: &SchemasOptions) -> Result<(), Failure> {
 async fn list(
     options: &SchemasOptions,
     registry: &mut RegistryClient,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let deleted = options.include_deleted;
     let Some(subject) = &options.subject else {
         let mut subjects = registry.subjects(deleted).await?;
@@ -223,14 +223,14 @@ async fn list(
 async fn describe(
     options: &SchemasOptions,
     registry: &mut RegistryClient,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let version = options.version.unwrap_or(LATEST);
     let deleted = options.include_deleted;
     let entry = match (options.id, options.subject.as_deref()) {
         (Some(id), subject) => registry.by_id(id, subject).await?,
         (None, Some(subject)) => registry.version(subject, version, deleted).await?,
-        (None, None) => return Err(Failure::Usage("--describe needs --subject or --id".into())),
+        (None, None) => return Err(ToolError::Usage("--describe needs --subject or --id".into())),
     };
     console.document(&json!({
         "subject": entry.subject,
@@ -270,12 +270,12 @@ fn heading(entry: &SchemaEntry) -> Vec<String> {
 async fn register(
     options: &SchemasOptions,
     registry: &mut RegistryClient,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let subject = required(options.subject.as_deref(), "subject")?;
     let schema = definition(options)?;
     let registered = registry.register(subject, &schema, options.normalize).await;
-    let rest::RegisteredSchema { id, version } = registered.map_err(|err| failure(err, console))?;
+    let rest::RegisteredSchema { id, version } = registered.map_err(|err| schema_error(err, console))?;
     let version = version.map_or("a version".to_owned(), |it| format!("version {it}"));
     console.line(&format!("The schema has id {id} and is {version} of subject {subject}."))
 }
@@ -283,12 +283,12 @@ async fn register(
 async fn check(
     options: &SchemasOptions,
     registry: &mut RegistryClient,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let subject = required(options.subject.as_deref(), "subject")?;
     let schema = definition(options)?;
     let verdict = registry.check(subject, options.version, &schema, options.normalize);
-    let verdict = verdict.await.map_err(|err| failure(err, console))?;
+    let verdict = verdict.await.map_err(|err| schema_error(err, console))?;
     let document = |is_new: bool| json!({"is_compatible": verdict.is_compatible, "is_new_subject": is_new, "reasons": verdict.messages});
     if !verdict.is_compatible {
         console.document(&document(false));
@@ -297,9 +297,9 @@ async fn check(
         let mut lines = std::iter::once(first).chain(reasons);
         // A closed output must not turn the verdict into success.
         let _ = lines.try_for_each(|line| console.line(&line));
-        return Err(Failure::Said(BAD_SCHEMA));
+        return Err(ToolError::Reported(BAD_SCHEMA));
     }
-    // Any schema is compatible with a misspelt subject.
+    // Any schema is compatible with a misspelt subject, so the output says if the subject does not exist.
     let is_new = match registry.versions(subject, false).await {
         Ok(_) => false,
         Err(err) if err.is_not_found() => true,
@@ -316,12 +316,12 @@ async fn check(
 async fn delete(
     options: &SchemasOptions,
     registry: &mut RegistryClient,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let subject = required(options.subject.as_deref(), "subject")?;
     if options.version == Some(LATEST) {
         let why = "--delete needs the number of the version. --list --subject shows the numbers";
-        return Err(Failure::Usage(why.to_owned()));
+        return Err(ToolError::Usage(why.to_owned()));
     }
     let deleted = registry.delete(subject, options.version, options.permanent);
     let versions = deleted.await?;
@@ -331,7 +331,7 @@ async fn delete(
     console.line(&format!("{verb} version{plural} {versions} of subject {subject}."))
 }
 
-fn definition(options: &SchemasOptions) -> Result<SchemaDefinition, Failure> {
+fn definition(options: &SchemasOptions) -> Result<SchemaDefinition, ToolError> {
     let path = required(options.file.as_deref(), "file")?;
     let text = file::read(path)?;
     let format = match &options.format {
@@ -342,15 +342,15 @@ fn definition(options: &SchemasOptions) -> Result<SchemaDefinition, Failure> {
 }
 
 /// Converts the error of a request that carries a schema. A fault of the schema is printed here, and gives [`BAD_SCHEMA`].
-fn failure(err: rest::Error, console: &mut Console) -> Failure {
+fn schema_error(err: rest::Error, console: &mut ToolConsole) -> ToolError {
     if !err.is_bad_schema() {
         return err.into();
     }
     console.error(&err.to_string());
-    Failure::Said(BAD_SCHEMA)
+    ToolError::Reported(BAD_SCHEMA)
 }
 
-fn version(text: &str) -> Result<i32, &'static str> {
+fn parse_version(text: &str) -> Result<i32, &'static str> {
     match text.parse() {
         Ok(number @ (LATEST | 1..)) => Ok(number),
         _ if text.eq_ignore_ascii_case("latest") => Ok(LATEST),
@@ -359,14 +359,14 @@ fn version(text: &str) -> Result<i32, &'static str> {
 }
 
 /// Parses `NAME=SUBJECT:VERSION`. A name may be a URL, and a subject may have a context, so both may hold colons.
-fn reference(text: &str) -> Result<SchemaReference, &'static str> {
+fn parse_reference(text: &str) -> Result<SchemaReference, &'static str> {
     let parts = text.split_once('=');
     match parts.and_then(|(name, rest)| Some((name, rest.rsplit_once(':')?))) {
         Some((name, (subject, number))) if !name.is_empty() && !subject.is_empty() => {
             Ok(SchemaReference {
                 name: name.to_owned(),
                 subject: subject.to_owned(),
-                version: version(number)?,
+                version: parse_version(number)?,
             })
         }
         _ => Err("NAME=SUBJECT:VERSION is expected, as in shop.Address=address:1"),
@@ -388,7 +388,7 @@ mod tests {
             ("a=:1", None),
             ("b:1", None),
         ] {
-            let parsed = reference(text).ok();
+            let parsed = parse_reference(text).ok();
             let parsed = parsed.map(|it| format!("{} {} {}", it.name, it.subject, it.version));
             assert_eq!(parsed.as_deref(), expected, "{text}");
         }

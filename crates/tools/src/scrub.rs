@@ -9,14 +9,14 @@ use client::{
 };
 use serde_json::{Value, json};
 
-use crate::{Connection, Failure, console::Console, json_flag::JsonFlag, required};
+use crate::{ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag, required};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 pub struct ScrubOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// The topic to check
     #[arg(long)]
     topic: Option<String>,
@@ -24,7 +24,7 @@ pub struct ScrubOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: ScrubOptions, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ScrubOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     options.connection.require_servers()?;
     let topic = required(options.topic.as_ref(), "topic")?.clone();
     let mut client = options.connection.open("sordini-scrub", console).await?;
@@ -92,7 +92,7 @@ pub(super) async fn run(options: ScrubOptions, console: &mut Console) -> Result<
     if is_whole {
         console.line("All replicas are intact now.")
     } else {
-        Err(Failure::refused(
+        Err(ToolError::refused(
             "Some replicas are damaged, or were not checked. A broker checks none if it is away, has restarted or runs Apache Kafka.",
         ))
     }

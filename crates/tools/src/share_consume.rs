@@ -24,8 +24,8 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
-    Connection, Failure,
-    console::Console,
+    ConnectionOptions, ToolError,
+    console::ToolConsole,
     consume::{FetchedRecord, FormatterOptions, RecordPrinter, records_of},
     required,
     signals::stop_on_signal,
@@ -49,7 +49,7 @@ const FINAL_EPOCH: i32 = -1;
 #[derive(Debug, Args)]
 pub struct ShareConsumeOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// The topic to read
     #[arg(long, value_name = "topic")]
     topic: Option<String>,
@@ -72,7 +72,7 @@ pub struct ShareConsumeOptions {
     formatting: FormatterOptions,
 }
 
-pub(super) async fn run(options: ShareConsumeOptions, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ShareConsumeOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     options.connection.require_servers()?;
     let topic = required(options.topic.as_deref(), "topic")?;
     let properties = options.connection.properties(None, &[])?;
@@ -104,8 +104,8 @@ async fn read(
     options: &ShareConsumeOptions,
     printer: &mut RecordPrinter,
     printed: &mut u64,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let stopping = stop_on_signal();
     let timeout = options.timeout_ms.map(Duration::from_millis);
     let kind = match (options.release, options.reject) {
@@ -172,7 +172,7 @@ struct LeaderSession {
 
 impl ShareGroupMember {
     /// Sends a heartbeat if one is due, and takes the assignment from the response.
-    async fn heartbeat_if_due(&mut self, topic: &str) -> Result<(), Failure> {
+    async fn heartbeat_if_due(&mut self, topic: &str) -> Result<(), ToolError> {
         if self.epoch != 0 && self.heard_at.elapsed() < self.heartbeat_interval {
             return Ok(());
         }
@@ -227,7 +227,7 @@ impl ShareGroupMember {
     }
 
     /// Fetches records from every leader, and acknowledges those of the previous fetch.
-    async fn fetch(&mut self) -> Result<Vec<(PartitionAtLeader, Vec<FetchedRecord>)>, Failure> {
+    async fn fetch(&mut self) -> Result<Vec<(PartitionAtLeader, Vec<FetchedRecord>)>, ToolError> {
         let mut leaders: Vec<i32> = self.assigned.keys().map(|(leader, ..)| *leader).collect();
         leaders.dedup();
         let unused = self.sessions.keys().filter(|it| !leaders.contains(it));
@@ -306,7 +306,7 @@ impl ShareGroupMember {
     }
 
     /// Returns the records of a response that this member has acquired.
-    fn take(&mut self, place: PartitionAtLeader, data: PartitionData) -> Result<Vec<FetchedRecord>, Failure> {
+    fn take(&mut self, place: PartitionAtLeader, data: PartitionData) -> Result<Vec<FetchedRecord>, ToolError> {
         let moves = refused(data.error_code, None).is_err_and(|it| it.code.is_retriable());
         if moves {
             // Another broker leads the partition. The member joins again, and then looks the leader up.
@@ -353,7 +353,7 @@ impl ShareGroupMember {
     }
 
     /// Sends the pending acknowledgements to the leaders, and leaves the group.
-    async fn leave(&mut self) -> Result<(), Failure> {
+    async fn leave(&mut self) -> Result<(), ToolError> {
         while let Some(&leader) = self.sessions.keys().next() {
             self.end_session(leader).await?;
         }
@@ -369,7 +369,7 @@ impl ShareGroupMember {
     }
 
     /// Sends a leader the last acknowledgements, and closes the session. The leader releases all other records of this member.
-    async fn end_session(&mut self, leader: i32) -> Result<(), Failure> {
+    async fn end_session(&mut self, leader: i32) -> Result<(), ToolError> {
         let session = self.sessions.remove(&leader).unwrap_or_default();
         let mut topics = Vec::new();
         for place @ (_, topic_id, index) in session.places {

@@ -7,8 +7,8 @@ use clap::Args;
 use client::Client;
 
 use crate::{
-    Connection, Failure,
-    console::Console,
+    ConnectionOptions, ToolError,
+    console::ToolConsole,
     json_flag::JsonFlag,
     kinds_of_groups::{self, status},
     one_action,
@@ -20,9 +20,9 @@ use crate::{
 const KIND: &str = "share";
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct ShareGroupsOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// List the share groups
     #[arg(long)]
     list: bool,
@@ -84,7 +84,7 @@ pub struct Options {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: ShareGroupsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let actions = [
         options.list,
         options.describe,
@@ -117,13 +117,13 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 }
 
 async fn delete(
-    options: &Options,
+    options: &ShareGroupsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let mut deleted = Vec::new();
     let mut failed = false;
-    for id in chosen(options, client).await? {
+    for id in selected_groups(options, client).await? {
         match kinds_of_groups::delete(&id, client).await? {
             Ok(()) => deleted.push(format!("'{id}'")),
             Err(refusal) => {
@@ -138,14 +138,14 @@ async fn delete(
         let deleted = deleted.join(", ");
         console.line(&format!("Deletion of requested share groups ({deleted}) was successful."))?;
     }
-    if failed { Err(Failure::Said(1)) } else { Ok(()) }
+    if failed { Err(ToolError::Reported(1)) } else { Ok(()) }
 }
 
 async fn delete_offsets(
-    options: &Options,
+    options: &ShareGroupsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let [group] = &options.group[..] else {
         return usage("Option [delete-offsets] takes exactly one --group.");
     };
@@ -159,7 +159,7 @@ async fn delete_offsets(
     console.table_paragraph(&columns, &rows.collect::<Vec<_>>())
 }
 
-/// The groups that the command is about.
-async fn chosen(options: &Options, client: &mut Client) -> Result<Vec<String>, Failure> {
-    kinds_of_groups::chosen(KIND, &options.group, options.all_groups, client).await
+/// Returns the groups that the options name, or all share groups with `--all-groups`.
+async fn selected_groups(options: &ShareGroupsOptions, client: &mut Client) -> Result<Vec<String>, ToolError> {
+    kinds_of_groups::selected_groups(KIND, &options.group, options.all_groups, client).await
 }

@@ -19,7 +19,7 @@ const KINDS: [SignalKind; 2] = [SignalKind::interrupt(), SignalKind::terminate()
 /// The tool has called [`leave_to_tool`].
 static STOPS_BY_ITSELF: AtomicBool = AtomicBool::new(false);
 
-/// Becomes true when the process is told to stop.
+/// Returns a flag that becomes true at SIGINT or SIGTERM.
 pub(crate) fn stop_on_signal() -> Arc<AtomicBool> {
     let stopping = Arc::new(AtomicBool::new(false));
     for kind in KINDS {
@@ -40,7 +40,7 @@ pub(crate) fn stop_on_signal() -> Arc<AtomicBool> {
     stopping
 }
 
-/// The tool handles the signals, so they no longer end process 1 at once.
+/// Declares that the tool handles the signals, so that they no longer end process 1 at once.
 pub(crate) fn leave_to_tool() {
     STOPS_BY_ITSELF.store(true, Ordering::Relaxed);
 }

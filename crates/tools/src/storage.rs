@@ -8,7 +8,7 @@ use std::{path::PathBuf, sync::Arc};
 use clap::{Args, Subcommand};
 use config::{Config, InitialController, Sources, features};
 use controller::{
-    metadata::snapshot::write_beginning,
+    metadata::snapshot::write_bootstrap_file,
     quorum::formatted::{format_initial_controllers, format_standalone},
 };
 use network::clock;
@@ -20,25 +20,25 @@ use storage::{
     properties::{NodeIdentity, decode_uuid, encode_uuid},
 };
 
-use crate::{Failure, console::Console, features as levels, json_flag::JsonFlag, refuse};
+use crate::{ToolError, console::ToolConsole, features as levels, json_flag::JsonFlag, refuse};
 
-/// Enough for formatting: no log is opened.
+/// The limit on open files. Formatting opens no log, so it needs few.
 const FILES_MAX: usize = 16;
 
 const KRAFT_VERSION: &str = "kraft.version";
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct StorageOptions {
     #[command(subcommand)]
-    action: Action,
+    action: StorageSubcommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum StorageSubcommand {
     /// Print an id for a new cluster
     RandomUuid,
     /// Format the log directories of a node for a cluster
-    Format(Format),
+    Format(FormatOptions),
     /// Show to which cluster the log directories of a node belong
     Info {
         /// The node's configuration
@@ -50,7 +50,7 @@ enum Action {
 }
 
 #[derive(Debug, Args)]
-struct Format {
+struct FormatOptions {
     /// The node's configuration
     #[arg(short, long, value_name = "server.properties")]
     config: PathBuf,
@@ -80,32 +80,32 @@ struct Format {
     add_scram: Vec<String>,
 }
 
-pub(super) fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) fn run(options: StorageOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     match options.action {
-        Action::RandomUuid => {
-            // One that begins with - would look like an option on a command line.
+        StorageSubcommand::RandomUuid => {
+            // An id that begins with a dash would look like an option on a command line.
             let mut ids = std::iter::repeat_with(|| encode_uuid(uuid::Uuid::new_v4()));
             match ids.find(|id| !id.starts_with('-')) {
                 Some(id) => console.line(&id),
                 None => Ok(()),
             }
         }
-        Action::Format(options) => format_directories(&options, console),
-        Action::Info { config, json } => {
+        StorageSubcommand::Format(options) => format_directories(&options, console),
+        StorageSubcommand::Info { config, json } => {
             json.apply(console);
             info(&load(Some(config))?, console)
         }
     }
 }
 
-/// The configuration of a node, as the node itself reads it: the file, and on top the variables of this process.
-pub(super) fn load(file: Option<PathBuf>) -> Result<Config, Failure> {
+/// Loads a node's configuration as the node does: from the file, and then from the variables of this process.
+pub(super) fn load(file: Option<PathBuf>) -> Result<Config, ToolError> {
     Config::load(&Sources::of_process(file, Vec::new()))
-        .map_err(|err| Failure::Refused(err.to_string().replace('\n', "; ")))
+        .map_err(|err| ToolError::Refused(err.to_string().replace('\n', "; ")))
 }
 
-fn format_directories(options: &Format, console: &mut Console) -> Result<(), Failure> {
-    let failed = |err: storage::error::Error| Failure::Refused(err.to_string());
+fn format_directories(options: &FormatOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+    let failed = |err: storage::error::Error| ToolError::Refused(err.to_string());
     if decode_uuid(&options.cluster_id).is_none() {
         return refuse(format!(
             "Cluster ID string {} does not appear to be a valid UUID: 22 characters of base64 are expected, as \
@@ -114,7 +114,7 @@ fn format_directories(options: &Format, console: &mut Console) -> Result<(), Fai
         ));
     }
     let users: Result<Vec<_>, _> = options.add_scram.iter().map(|it| scram::user(it)).collect();
-    let users = users.map_err(Failure::Refused)?;
+    let users = users.map_err(ToolError::Refused)?;
     let config = load(Some(options.config.clone()))?;
     let initial = initial_controllers(options, &config)?;
     check_levels(options, &config, console)?;
@@ -151,7 +151,7 @@ fn format_directories(options: &Format, console: &mut Console) -> Result<(), Fai
         if has_voters && let Some(listener) = &config.controller_listener_name {
             let voters: Vec<_> = initial.iter().map(|it| it.voter(listener)).collect();
             let written = format_initial_controllers(&*disk, path, &voters);
-            written.map_err(Failure::refused)?;
+            written.map_err(ToolError::refused)?;
             if let Some(own) = own {
                 directory::format(&*disk, path, &identity, own.directory, clock::now())
                     .map_err(failed)?;
@@ -162,7 +162,7 @@ fn format_directories(options: &Format, console: &mut Console) -> Result<(), Fai
     }
     if options.standalone && config.is_controller {
         let written = format_standalone(&*disk, &config.metadata_log_dir);
-        written.map_err(Failure::refused)?;
+        written.map_err(ToolError::refused)?;
     }
     if !users.is_empty() && config.is_controller {
         let levels = features::initial().into_iter().filter(|(_, level)| *level != 0);
@@ -171,23 +171,23 @@ fn format_directories(options: &Format, console: &mut Console) -> Result<(), Fai
         });
         let users = users.into_iter().map(MetadataRecord::UserScramCredential);
         let records: Vec<_> = levels.chain(users).collect();
-        let written = write_beginning(&*disk, &config.metadata_log_dir, &records);
-        written.map_err(Failure::refused)?;
+        let written = write_bootstrap_file(&*disk, &config.metadata_log_dir, &records);
+        written.map_err(ToolError::refused)?;
     }
     Ok(())
 }
 
-/// The voters to format for: those of the flag, or without any flag those of `sordini.initial.controllers`.
+/// Returns the voters to format for: those of the flag, or without any flag those of `sordini.initial.controllers`.
 fn initial_controllers(
-    options: &Format,
+    options: &FormatOptions,
     config: &Config,
-) -> Result<Vec<InitialController>, Failure> {
+) -> Result<Vec<InitialController>, ToolError> {
     let configured = &config.initial_controllers;
     let Some(list) = &options.initial_controllers else {
         let has_flag = options.standalone || options.no_initial_controllers;
         return Ok(if has_flag { Vec::new() } else { configured.clone() });
     };
-    let initial = InitialController::parse_list(list).map_err(Failure::Refused)?;
+    let initial = InitialController::parse_list(list).map_err(ToolError::Refused)?;
     if initial.is_empty() {
         return refuse("--initial-controllers needs at least one id@host:port:directory.");
     }
@@ -219,13 +219,13 @@ fn is_static(config: &Config) -> bool {
     !config.controller_quorum_voters.is_empty() && config.initial_controllers.is_empty()
 }
 
-/// Formatting decides no levels, so it takes only those that a new cluster begins with.
-fn check_levels(options: &Format, config: &Config, console: &mut Console) -> Result<(), Failure> {
+/// Refuses feature levels other than those with which a new cluster begins, because formatting cannot choose them.
+fn check_levels(options: &FormatOptions, config: &Config, console: &mut ToolConsole) -> Result<(), ToolError> {
     let initial = features::initial();
     let mut wanted = levels::parse(&options.feature)?;
     if let Some(release) = &options.release_version {
         let level = levels::metadata_version(release)
-            .ok_or_else(|| Failure::Refused(format!("Unknown release version {release}.")))?;
+            .ok_or_else(|| ToolError::Refused(format!("Unknown release version {release}.")))?;
         wanted.push(("metadata.version".to_owned(), level));
     }
     for (name, level) in wanted {
@@ -246,13 +246,13 @@ fn check_levels(options: &Format, config: &Config, console: &mut Console) -> Res
     Ok(())
 }
 
-/// The kind of quorum decides this level: 0 for a static one, and 1 for a dynamic one.
+/// Checks the requested `kraft.version` against the kind of quorum: a static one has 0, and a dynamic one has 1.
 fn check_kraft_version(
     level: i16,
-    options: &Format,
+    options: &FormatOptions,
     config: &Config,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let why = match (level, is_static(config)) {
         (0, true) | (1, false) => return Ok(()),
         (0, false) if options.initial_controllers.is_none() => {
@@ -265,15 +265,15 @@ fn check_kraft_version(
                       using one of --standalone, --initial-controllers, or --no-initial-controllers and removing controller.quorum.voters.".to_owned(),
         _ => format!("No feature:kraft.version with feature level {level}. The levels are 0 and 1."),
     };
-    Err(Failure::Refused(why))
+    Err(ToolError::Refused(why))
 }
 
-fn info(config: &Config, console: &mut Console) -> Result<(), Failure> {
+fn info(config: &Config, console: &mut ToolConsole) -> Result<(), ToolError> {
     let disk = disk::real();
     let mut formatted = true;
     let mut directories = Vec::new();
     for path in config.all_dirs() {
-        let id = directory::cluster_id(&*disk, path).map_err(Failure::refused)?;
+        let id = directory::cluster_id(&*disk, path).map_err(ToolError::refused)?;
         formatted &= id.is_some();
         directories.push(json!({"directory": path.to_string_lossy(), "cluster_id": id}));
         console.line(&match id {
@@ -282,5 +282,5 @@ fn info(config: &Config, console: &mut Console) -> Result<(), Failure> {
         })?;
     }
     console.document(&Value::from(directories));
-    if formatted { Ok(()) } else { Err(Failure::Said(1)) }
+    if formatted { Ok(()) } else { Err(ToolError::Reported(1)) }
 }

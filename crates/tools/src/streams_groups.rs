@@ -9,7 +9,7 @@ use client::Client;
 use protocol::error::ErrorCode;
 
 use crate::{
-    Connection, Failure, console::Console, groups::reset::Goals, json_flag::JsonFlag,
+    ConnectionOptions, ToolError, console::ToolConsole, groups::reset::ResetOptions, json_flag::JsonFlag,
     kinds_of_groups, one_action, usage,
 };
 
@@ -17,9 +17,9 @@ use crate::{
 const KIND: &str = "streams";
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct StreamsGroupsOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// List the streams groups
     #[arg(long)]
     list: bool,
@@ -75,12 +75,12 @@ pub struct Options {
     #[arg(long)]
     export: bool,
     #[command(flatten)]
-    goals: Goals,
+    goals: ResetOptions,
     #[command(flatten)]
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: StreamsGroupsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let actions = [options.list, options.describe, options.delete, options.reset_offsets];
     let names = "--list, --describe, --delete, --reset-offsets.";
     one_action(&actions, names)?;
@@ -101,7 +101,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     } else if options.reset_offsets {
         reset::run(&options, client, console).await
     } else if options.describe {
-        for id in chosen(&options, client).await? {
+        for id in selected_groups(&options, client).await? {
             describe::run(&id, &options, client, console).await?;
         }
         Ok(())
@@ -110,18 +110,18 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
 }
 
-/// Succeeds even if a deletion is refused, as Kafka's tool does.
+/// Deletes the groups. It succeeds even if a deletion is refused, as Kafka's tool does.
 async fn delete(
-    options: &Options,
+    options: &StreamsGroupsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let mut deleted = Vec::new();
     let mut failures = Vec::new();
     let mut internal = Vec::new();
-    for id in chosen(options, client).await? {
+    for id in selected_groups(options, client).await? {
         let topics = if options.delete_all_internal_topics {
-            internal::of(&id, client, console).await?
+            internal::topics_of(&id, client, console).await?
         } else {
             Vec::new()
         };
@@ -155,6 +155,6 @@ async fn delete(
     internal::delete_all(internal, client, console).await
 }
 
-async fn chosen(options: &Options, client: &mut Client) -> Result<Vec<String>, Failure> {
-    kinds_of_groups::chosen(KIND, &options.group, options.all_groups, client).await
+async fn selected_groups(options: &StreamsGroupsOptions, client: &mut Client) -> Result<Vec<String>, ToolError> {
+    kinds_of_groups::selected_groups(KIND, &options.group, options.all_groups, client).await
 }

@@ -1,4 +1,4 @@
-//! Tables in columns of a least width, the way Kafka's tools lay them out (pure).
+//! Tables whose columns have a minimum width, as Kafka's tools lay them out (pure).
 //!
 //! Cells are escaped before they are measured, so that columns stay aligned and a tab in a name begins no column.
 //!
@@ -7,9 +7,9 @@
 use security::escape::Escaped;
 use serde_json::Value;
 
-/// A column: its heading, and how wide it is at least.
+/// A column's heading and its minimum width.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Column {
+pub(super) struct TableColumn {
     heading: &'static str,
     width: usize,
     /// The column is as wide as its widest cell, rather than letting a long one push the others aside.
@@ -19,99 +19,99 @@ pub(super) struct Column {
     key: Option<&'static str>,
 }
 
-/// A value with its text.
+/// A cell's JSON value, and the text that a table shows for it.
 #[derive(Debug, Clone)]
-pub(super) struct Cell {
+pub(super) struct TableCell {
     pub(super) text: String,
     pub(super) value: Value,
 }
 
-impl Column {
+impl TableColumn {
     /// Hides the column unless `is_shown`. Rows have a cell for it either way.
-    pub(super) fn only_if(self, is_shown: bool) -> Column {
-        Column { is_shown, ..self }
+    pub(super) fn only_if(self, is_shown: bool) -> TableColumn {
+        TableColumn { is_shown, ..self }
     }
 
     /// Gives the column another key in JSON than its heading.
-    pub(super) const fn keyed(self, key: &'static str) -> Column {
-        Column { key: Some(key), ..self }
+    pub(super) const fn keyed(self, key: &'static str) -> TableColumn {
+        TableColumn { key: Some(key), ..self }
     }
 }
 
-impl Cell {
-    /// A value whose text is not the usual one.
-    pub(super) fn new(text: impl Into<String>, value: impl Into<Value>) -> Cell {
-        Cell { text: text.into(), value: value.into() }
+impl TableCell {
+    /// Returns a cell whose text differs from the usual one for its value.
+    pub(super) fn new(text: impl Into<String>, value: impl Into<Value>) -> TableCell {
+        TableCell { text: text.into(), value: value.into() }
     }
 
-    /// A value whose absence the text shows as `missing`.
-    pub(super) fn or(value: Option<impl Into<Value>>, missing: &str) -> Cell {
-        value.map_or_else(|| Cell::new(missing, Value::Null), Cell::from)
+    /// Returns a cell for an optional value. Its text is `missing` if there is no value.
+    pub(super) fn or(value: Option<impl Into<Value>>, missing: &str) -> TableCell {
+        value.map_or_else(|| TableCell::new(missing, Value::Null), TableCell::from)
     }
 
-    /// A number for which the protocol has -1 if it is unknown. The text shows that too.
-    pub(super) fn unless_negative(number: impl Into<i64>) -> Cell {
+    /// Returns a cell for a number that is negative if it is unknown. The text then shows the number, and JSON has null.
+    pub(super) fn unless_negative(number: impl Into<i64>) -> TableCell {
         let number = number.into();
-        Cell::new(number.to_string(), known(number))
+        TableCell::new(number.to_string(), known(number))
     }
 }
 
-impl<T: Into<Value>> From<T> for Cell {
-    fn from(value: T) -> Cell {
+impl<T: Into<Value>> From<T> for TableCell {
+    fn from(value: T) -> TableCell {
         let value = value.into();
         let text = match &value {
             Value::Null => "-".to_owned(),
             Value::String(text) => text.clone(),
             other => other.to_string(),
         };
-        Cell { text, value }
+        TableCell { text, value }
     }
 }
 
-/// An array of cells, from values of different types.
+/// Makes an array of cells from values of different types.
 macro_rules! cells {
-    ($($value:expr),* $(,)?) => { [$($crate::table::Cell::from($value)),*] };
+    ($($value:expr),* $(,)?) => { [$($crate::table::TableCell::from($value)),*] };
 }
 pub(super) use cells;
 
 /// Columns, and the rows under them.
-pub(super) type Table = (Vec<Column>, Vec<Vec<Cell>>);
+pub(super) type Table = (Vec<TableColumn>, Vec<Vec<TableCell>>);
 
-/// A number of the protocol, unless it is negative, which stands for an unknown one.
+/// Returns a number of the protocol, or `None` if it is negative, which means that it is unknown.
 pub(super) fn known<T: Default + PartialOrd>(number: T) -> Option<T> {
     (T::default() <= number).then_some(number)
 }
 
-/// The cell for a value that may be unknown.
+/// Formats a value, or returns a dash if there is none.
 pub(super) fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or("-".to_owned(), |value| value.to_string())
 }
 
-/// A column that long cells run out of.
-pub(super) const fn fixed(heading: &'static str, width: usize) -> Column {
-    Column { heading, width, grows: false, is_shown: true, key: None }
+/// Returns a column of a fixed width. A longer cell pushes the rest of its row aside.
+pub(super) const fn fixed(heading: &'static str, width: usize) -> TableColumn {
+    TableColumn { heading, width, grows: false, is_shown: true, key: None }
 }
 
-/// A column that is as wide as its widest cell.
-pub(super) const fn growing(heading: &'static str, width: usize) -> Column {
-    Column { grows: true, ..fixed(heading, width) }
+/// Returns a column that is as wide as its widest cell.
+pub(super) const fn growing(heading: &'static str, width: usize) -> TableColumn {
+    TableColumn { grows: true, ..fixed(heading, width) }
 }
 
-/// A column that only JSON has.
-pub(super) const fn json_only(key: &'static str) -> Column {
-    Column { is_shown: false, ..fixed(key, 0) }
+/// Returns a column that only JSON has.
+pub(super) const fn json_only(key: &'static str) -> TableColumn {
+    TableColumn { is_shown: false, ..fixed(key, 0) }
 }
 
 /// Lays out rows under their headings: cells are filled up to the column's width and joined with a blank.
 ///
 /// The last column is filled up too where it has a width; Kafka's tools leave such blanks at the ends of lines.
-pub(super) fn lines(columns: &[Column], rows: &[Vec<Cell>]) -> Vec<String> {
-    let shown_cells = |row: &Vec<Cell>| {
+pub(super) fn lines(columns: &[TableColumn], rows: &[Vec<TableCell>]) -> Vec<String> {
+    let shown_cells = |row: &Vec<TableCell>| {
         let cells = row.iter().zip(columns).filter(|(_, it)| it.is_shown);
         cells.map(|(cell, _)| Escaped(&cell.text).to_string()).collect()
     };
     let rows: Vec<Vec<String>> = rows.iter().map(shown_cells).collect();
-    let columns: Vec<&Column> = columns.iter().filter(|it| it.is_shown).collect();
+    let columns: Vec<&TableColumn> = columns.iter().filter(|it| it.is_shown).collect();
     let widths: Vec<usize> = columns
         .iter()
         .enumerate()
@@ -148,24 +148,24 @@ pub(super) fn tabbed<const N: usize>(
     rows.iter().map(line).collect()
 }
 
-/// The rows as JSON objects. A column without a heading only serves the layout, and is left out.
-pub(super) fn objects(columns: &[Column], rows: &[Vec<Cell>]) -> Vec<Value> {
-    let key = |it: &Column| it.key.map_or_else(|| snake_case(it.heading), str::to_owned);
+/// Returns the rows as JSON objects. A column without a heading only serves the layout, and is left out.
+pub(super) fn objects(columns: &[TableColumn], rows: &[Vec<TableCell>]) -> Vec<Value> {
+    let key = |it: &TableColumn| it.key.map_or_else(|| snake_case(it.heading), str::to_owned);
     let keys: Vec<String> = columns.iter().map(key).collect();
-    let object = |row: &Vec<Cell>| {
+    let object = |row: &Vec<TableCell>| {
         let fields = keys.iter().zip(row).filter(|(key, _)| !key.is_empty());
         fields.map(|(key, cell)| (key, cell.value.clone())).collect()
     };
     rows.iter().map(object).collect()
 }
 
-/// Both `LOG-END-OFFSET` and `LogEndOffset` become `log_end_offset`.
+/// Converts a heading to snake case. Both `LOG-END-OFFSET` and `LogEndOffset` become `log_end_offset`.
 fn snake_case(heading: &str) -> String {
     let words = regex::regex!("[A-Z]?[a-z]+|[A-Z]+").find_iter(heading);
     words.map(|word| word.as_str().to_lowercase()).collect::<Vec<_>>().join("_")
 }
 
-/// `format!` panics at a width above 65,535, which an escaped name can reach.
+/// Pads a cell with blanks. `format!` would panic at a width above 65,535, which an escaped name can reach.
 fn padded(cell: &str, width: usize) -> String {
     cell.to_owned() + &" ".repeat(width.saturating_sub(cell.chars().count()))
 }
@@ -185,7 +185,7 @@ mod tests {
     fn a_cell_is_as_wide_as_its_escaped_text_however_long_that_is() {
         let rows = [["\0".repeat(30_000)]];
         assert_eq!(tabbed(["A"], rows.clone())[0].len(), 180_001);
-        let rows = rows.map(|[text]| vec![Cell::from(text)]);
+        let rows = rows.map(|[text]| vec![TableCell::from(text)]);
         assert_eq!(lines(&[growing("A", 0)], &rows)[0].len(), 180_000);
     }
 
@@ -199,7 +199,7 @@ mod tests {
             json_only("is_open"),
             fixed("", 0),
         ];
-        let rows = [Vec::from(cells!["-\n", None::<i64>, Cell::unless_negative(-1), 2, true, ""])];
+        let rows = [Vec::from(cells!["-\n", None::<i64>, TableCell::unless_negative(-1), 2, true, ""])];
         assert_eq!(lines(&columns, &rows)[1], r"-\n - -1 2 ");
         let object = serde_json::json!({
             "client_id": "-\n", "log_end_offset": null, "duration_min": null, "member_count": 2, "is_open": true

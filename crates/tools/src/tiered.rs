@@ -22,8 +22,8 @@ use clap::{Args, Subcommand};
 use config::{Config, Sources, TieringConfig};
 use uuid::Uuid;
 
-use self::{cluster::Cluster, progress::Progress};
-use crate::{Connection, Failure, console::Console};
+use self::{cluster::TieredCluster, progress::ProgressReporter};
+use crate::{ConnectionOptions, ToolError, console::ToolConsole};
 
 const CLIENT_ID: &str = "sordini-tiered";
 
@@ -40,32 +40,32 @@ Exit codes:
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
-pub struct Options {
+pub struct TieredOptions {
     #[command(subcommand)]
-    action: Action,
+    action: TieredSubcommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum TieredSubcommand {
     /// Compare the metadata with the bucket, and name missing, damaged and unknown objects. Changes nothing
     #[command(after_help = EXIT_CODES)]
-    Verify(verify::Options),
+    Verify(verify::VerifyOptions),
     /// Write lost metadata again from the bucket, for topics that exist
     #[command(after_help = EXIT_CODES)]
-    Rebuild(rebuild::Options),
+    Rebuild(rebuild::RebuildOptions),
     /// Create a topic from the objects of an old one, which are only read
     #[command(after_help = EXIT_CODES)]
-    Restore(restore::Options),
+    Restore(restore::RestoreOptions),
     /// Delete second copies and failed uploads, or else the objects that you name
     #[command(after_help = EXIT_CODES)]
-    Clean(clean::Options),
+    Clean(clean::CleanOptions),
 }
 
 /// The options of all commands.
 #[derive(Debug, Args)]
-struct Common {
+struct CommonOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// How many segments are read, copied or deleted at a time
     #[arg(long, value_name = "count", default_value_t = 8, value_parser = clap::value_parser!(u8).range(1..=64))]
     concurrency: u8,
@@ -74,30 +74,30 @@ struct Common {
     file: Option<PathBuf>,
 }
 
-/// The cluster and its bucket.
-struct Session<'a> {
-    cluster: Cluster,
+/// A command's connections to the cluster and to its bucket.
+struct TieredSession<'a> {
+    cluster: TieredCluster,
     bucket: Bucket,
     config: TieringConfig,
-    progress: Progress<'a>,
+    progress: ProgressReporter<'a>,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: TieredOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     match options.action {
-        Action::Verify(options) => verify::run(options, console).await,
-        Action::Rebuild(options) => rebuild::run(options, console).await,
-        Action::Restore(options) => restore::run(options, console).await,
-        Action::Clean(options) => clean::run(options, console).await,
+        TieredSubcommand::Verify(options) => verify::run(options, console).await,
+        TieredSubcommand::Rebuild(options) => rebuild::run(options, console).await,
+        TieredSubcommand::Restore(options) => restore::run(options, console).await,
+        TieredSubcommand::Clean(options) => clean::run(options, console).await,
     }
 }
 
-impl Common {
-    /// `topic` limits the survey of the cluster.
+impl CommonOptions {
+    /// Opens the bucket, and connects to the cluster. `topic` limits the survey to one topic name.
     async fn open<'a>(
         &self,
         topic: Option<&str>,
-        console: &'a mut Console,
-    ) -> Result<Session<'a>, Failure> {
+        console: &'a mut ToolConsole,
+    ) -> Result<TieredSession<'a>, ToolError> {
         self.connection.require_servers()?;
         if let Some(topic) = topic {
             check_name(topic)?;
@@ -105,22 +105,22 @@ impl Common {
         let (bucket, config) =
             open_bucket(&Sources::of_process(self.file.clone(), Vec::new())).await?;
         let client = self.connection.open(CLIENT_ID, console).await?;
-        Ok(Session {
-            cluster: Cluster::new(client, topic),
+        Ok(TieredSession {
+            cluster: TieredCluster::new(client, topic),
             bucket,
             config,
-            progress: Progress::new(console, self.concurrency.into()),
+            progress: ProgressReporter::new(console, self.concurrency.into()),
         })
     }
 }
 
-impl Session<'_> {
+impl TieredSession<'_> {
     /// Lists the bucket, and then surveys the cluster. See [`Bucket::inventory`].
     async fn survey_bucket(
         &mut self,
         key_prefix: Option<&str>,
         topic: Option<&str>,
-    ) -> Result<Vec<ListedSegment>, Failure> {
+    ) -> Result<Vec<ListedSegment>, ToolError> {
         let listed = self.progress.list(&self.bucket, key_prefix, topic).await?;
         self.cluster.refresh(topic_names(&listed), &mut self.progress).await?;
         self.cluster.check_topic_is_known(!listed.is_empty())?;
@@ -129,11 +129,11 @@ impl Session<'_> {
     }
 }
 
-async fn open_bucket(sources: &Sources) -> Result<(Bucket, TieringConfig), Failure> {
+async fn open_bucket(sources: &Sources) -> Result<(Bucket, TieringConfig), ToolError> {
     let config = Config::load(sources)
-        .map_err(|err| Failure::Refused(err.to_string().replace('\n', "; ")))?;
+        .map_err(|err| ToolError::Refused(err.to_string().replace('\n', "; ")))?;
     let config = config.tiering.ok_or_else(|| {
-        Failure::Usage(format!(
+        ToolError::Usage(format!(
             "No store is configured. Name the server.properties of a broker that has {ENABLE}=true, or set its KAFKA_* variables."
         ))
     })?;
@@ -142,7 +142,7 @@ async fn open_bucket(sources: &Sources) -> Result<(Bucket, TieringConfig), Failu
     Ok((bucket, config))
 }
 
-/// The distinct topic names of a listing.
+/// Returns the distinct topic names of a listing.
 fn topic_names(listed: &[ListedSegment]) -> impl Iterator<Item = &str> {
     let topics = listed.chunk_by(|a, b| a.topic() == b.topic());
     topics.map(|segments| segments[0].topic())
@@ -157,31 +157,31 @@ fn or_damage<T>(result: Result<T, bucket::Error>) -> Result<Result<T, String>, b
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
-fn store_failure(err: bucket::Error) -> Failure {
-    Failure::Refused(format!("The store failed: {err}"))
+fn store_failure(err: bucket::Error) -> ToolError {
+    ToolError::Refused(format!("The store failed: {err}"))
 }
 
-fn conclude(problem_count: usize) -> Result<(), Failure> {
+fn conclude(problem_count: usize) -> Result<(), ToolError> {
     match problem_count {
         0 => Ok(()),
-        _ => Err(Failure::Said(PROBLEMS)),
+        _ => Err(ToolError::Reported(PROBLEMS)),
     }
 }
 
-fn check_name(topic: &str) -> Result<(), Failure> {
+fn check_name(topic: &str) -> Result<(), ToolError> {
     let checked = protocol::topic_name::check(topic);
-    checked.map_err(|_| Failure::Usage(format!("\"{topic}\" is not a valid topic name.")))
+    checked.map_err(|_| ToolError::Usage(format!("\"{topic}\" is not a valid topic name.")))
 }
 
-fn id(text: &str) -> Result<Uuid, &'static str> {
+fn parse_id(text: &str) -> Result<Uuid, &'static str> {
     decode_uuid(text).ok_or("an id has 22 characters, as `sordini tiered verify` prints it")
 }
 
-fn time(ms: i64) -> Option<impl std::fmt::Display> {
+fn format_time(ms: i64) -> Option<impl std::fmt::Display> {
     Some(chrono::DateTime::from_timestamp_millis(ms)?.format("%Y-%m-%dT%H:%M:%SZ"))
 }
 
-fn offsets(range: &Range<i64>) -> String {
+fn format_offsets(range: &Range<i64>) -> String {
     format!("offsets {} to {}", range.start, range.end - 1)
 }
 

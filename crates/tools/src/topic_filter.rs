@@ -4,7 +4,7 @@
 
 use regex::Regex;
 
-use crate::Failure;
+use crate::ToolError;
 
 #[derive(Debug)]
 pub(super) struct TopicFilter {
@@ -13,11 +13,11 @@ pub(super) struct TopicFilter {
 }
 
 impl TopicFilter {
-    pub(super) fn new(pattern: &str, excludes_internal: bool) -> Result<TopicFilter, Failure> {
+    pub(super) fn new(pattern: &str, excludes_internal: bool) -> Result<TopicFilter, ToolError> {
         let alternatives = pattern.trim().replace(',', "|");
         let alternatives = alternatives.trim_matches(['"', '\'']);
         let regex = Regex::new(&format!("\\A(?:{alternatives})\\z")).map_err(|err| {
-            Failure::Refused(format!("{pattern} is an invalid regex: {}", cause(&err)))
+            ToolError::Refused(format!("{pattern} is an invalid regex: {}", cause(&err)))
         })?;
         Ok(TopicFilter { regex, excludes_internal })
     }
@@ -27,7 +27,7 @@ impl TopicFilter {
     }
 }
 
-/// The reason alone: the whole of it shows the pattern again, over several lines.
+/// Returns only the reason of the error. The whole message repeats the pattern, over several lines.
 fn cause(err: &regex::Error) -> String {
     let text = err.to_string();
     let last = text.lines().last().unwrap_or_default();

@@ -18,14 +18,14 @@ use protocol::error::ErrorCode;
 
 pub(crate) use self::describe::configs;
 use crate::{
-    Connection, Failure, console::Console, json_flag::JsonFlag, not_together, one_action, refuse,
+    ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag, not_together, one_action, refuse,
     required, topic_filter::TopicFilter, usage,
 };
 
 #[derive(Debug, Args)]
-pub struct Options {
+pub struct TopicsOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// Create a topic
     #[arg(long)]
     create: bool,
@@ -108,7 +108,7 @@ pub struct Options {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: TopicsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let actions = [
         options.create,
         options.list,
@@ -146,7 +146,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 }
 
 /// Refuses options that conflict, in Kafka's words.
-fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
+fn check(options: &TopicsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     if !options.delete_config.is_empty() {
         console.error(
             "delete-config is no longer an option of this tool: `sordini configs --alter --delete-config` does it.",
@@ -201,7 +201,7 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
     if options.alter { Ok(()) } else { only_with(factor, create) }
 }
 
-fn only_with(option: (&str, bool), action: (&str, bool)) -> Result<(), Failure> {
+fn only_with(option: (&str, bool), action: (&str, bool)) -> Result<(), ToolError> {
     if option.1 && !action.1 {
         usage(format!("Option \"[{}]\" can only be used with option \"[{}]\"", option.0, action.0))
     } else {
@@ -210,16 +210,16 @@ fn only_with(option: (&str, bool), action: (&str, bool)) -> Result<(), Failure> 
 }
 
 async fn create(
-    options: &Options,
+    options: &TopicsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let name = required(options.topic.as_deref(), "topic")?;
-    let partitions = number(options.partitions.as_deref(), "partitions")?;
+    let partitions = parse_number(options.partitions.as_deref(), "partitions")?;
     if partitions.is_some_and(|count| count < 1) {
         return refuse("The partitions must be greater than 0");
     }
-    let factor = number(options.replication_factor.as_deref(), "replication-factor")?;
+    let factor = parse_number(options.replication_factor.as_deref(), "replication-factor")?;
     let factor = match factor.map(i16::try_from) {
         None => None,
         Some(Ok(factor)) if 0 < factor => Some(factor),
@@ -242,7 +242,7 @@ async fn create(
             .with_partition_index(index)
             .with_broker_ids(brokers.into_iter().map(Into::into).collect())
     };
-    let configs = options.config.iter().map(|pair| config(pair));
+    let configs = options.config.iter().map(|pair| parse_config(pair));
     let topic = CreatableTopic::default()
         .with_name(topic_name(name))
         // -1 stands for the cluster's default, or for the count in the assignment.
@@ -267,9 +267,9 @@ async fn create(
     }
 }
 
-fn config(pair: &str) -> Result<CreatableTopicConfig, Failure> {
+fn parse_config(pair: &str) -> Result<CreatableTopicConfig, ToolError> {
     let (key, value) = pair.split_once('=').ok_or_else(|| {
-        Failure::Refused(format!(
+        ToolError::Refused(format!(
             "Invalid topic config: all configs to be added must be in the format \"key=val\", not \"{pair}\""
         ))
     })?;
@@ -278,14 +278,14 @@ fn config(pair: &str) -> Result<CreatableTopicConfig, Failure> {
         .with_value(Some(value.trim().to_owned().into())))
 }
 
-/// `1:2,2:1`: partition 0 on brokers 1 and 2, partition 1 on 2 and 1.
-fn replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
+/// Parses `--replica-assignment`. `1:2,2:1` puts partition 0 on brokers 1 and 2, and partition 1 on brokers 2 and 1.
+fn replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, ToolError> {
     let mut partitions: Vec<Vec<i32>> = Vec::new();
     for (index, brokers) in text.split(',').enumerate() {
         let mut replicas = Vec::new();
         for broker in brokers.split(':') {
             let broker: i32 = broker.trim().parse().map_err(|_| {
-                Failure::Refused(format!("'{broker}' in --replica-assignment is not a broker's id"))
+                ToolError::Refused(format!("'{broker}' in --replica-assignment is not a broker's id"))
             })?;
             if replicas.contains(&broker) {
                 return refuse(format!(
@@ -305,24 +305,24 @@ fn replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
 }
 
 async fn list(
-    options: &Options,
+    options: &TopicsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
-    let names = matching(options, client).await?;
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
+    let names = matching_topics(options, client).await?;
     if names.is_empty() {
-        // As Kafka's tool does.
+        // Kafka's tool prints an empty line for an empty list.
         return console.line("");
     }
     console.list(names)
 }
 
-async fn alter(options: &Options, client: &mut Client) -> Result<(), Failure> {
-    let names = existing(options, client).await?;
+async fn alter(options: &TopicsOptions, client: &mut Client) -> Result<(), ToolError> {
+    let names = existing_topics(options, client).await?;
     if names.is_empty() {
         return Ok(());
     }
-    let count = number(options.partitions.as_deref(), "partitions")?.unwrap_or(0);
+    let count = parse_number(options.partitions.as_deref(), "partitions")?.unwrap_or(0);
     let assignment = match &options.replica_assignment {
         None => None,
         Some(text) => Some(replica_assignment(text)?),
@@ -357,8 +357,8 @@ async fn alter(options: &Options, client: &mut Client) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn delete(options: &Options, client: &mut Client) -> Result<(), Failure> {
-    let names = existing(options, client).await?;
+async fn delete(options: &TopicsOptions, client: &mut Client) -> Result<(), ToolError> {
+    let names = existing_topics(options, client).await?;
     Ok(delete_named(&names, client).await?)
 }
 
@@ -382,9 +382,9 @@ pub(super) async fn delete_named(names: &[String], client: &mut Client) -> Resul
     Ok(())
 }
 
-/// The topics that are meant, which must be there unless `--if-exists` is given.
-async fn existing(options: &Options, client: &mut Client) -> Result<Vec<String>, Failure> {
-    let names = matching(options, client).await?;
+/// Returns the topics that the options select. Fails if there is none, unless `--if-exists` is given.
+async fn existing_topics(options: &TopicsOptions, client: &mut Client) -> Result<Vec<String>, ToolError> {
+    let names = matching_topics(options, client).await?;
     if names.is_empty() && !options.if_exists {
         let topic = options.topic.as_deref().unwrap_or_default();
         return refuse(format!("Topic '{topic}' does not exist as expected"));
@@ -392,8 +392,8 @@ async fn existing(options: &Options, client: &mut Client) -> Result<Vec<String>,
     Ok(names)
 }
 
-/// The names of all topics that are meant, sorted.
-async fn matching(options: &Options, client: &mut Client) -> Result<Vec<String>, Failure> {
+/// Returns the sorted names of the topics that the options select.
+async fn matching_topics(options: &TopicsOptions, client: &mut Client) -> Result<Vec<String>, ToolError> {
     let filter = match &options.topic {
         None => None,
         Some(pattern) => Some(TopicFilter::new(pattern, options.exclude_internal)?),
@@ -413,10 +413,10 @@ async fn matching(options: &Options, client: &mut Client) -> Result<Vec<String>,
     Ok(names.into_keys().collect())
 }
 
-fn number(text: Option<&str>, option: &str) -> Result<Option<i32>, Failure> {
+fn parse_number(text: Option<&str>, option: &str) -> Result<Option<i32>, ToolError> {
     text.map(|text| {
         text.parse().map_err(|_| {
-            Failure::Refused(format!("Cannot parse argument '{text}' of option {option}"))
+            ToolError::Refused(format!("Cannot parse argument '{text}' of option {option}"))
         })
     })
     .transpose()

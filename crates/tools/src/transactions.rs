@@ -10,8 +10,8 @@ use network::clock;
 use serde_json::{Value, json};
 
 use crate::{
-    Connection, Failure,
-    console::Console,
+    ConnectionOptions, ToolError,
+    console::ToolConsole,
     json_flag::JsonFlag,
     table::{TableCell, cells, known},
 };
@@ -21,7 +21,7 @@ const CLIENT_ID: &str = "sordini-transactions";
 #[derive(Debug, Args)]
 pub struct TransactionsOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     #[command(subcommand)]
     action: TransactionsSubcommand,
 }
@@ -80,7 +80,7 @@ struct OnePartition {
     partition: i32,
 }
 
-pub(super) async fn run(options: TransactionsOptions, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: TransactionsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let TransactionsOptions { connection, action } = options;
     if let TransactionsSubcommand::List { json, .. }
     | TransactionsSubcommand::Describe { json, .. }
@@ -122,8 +122,8 @@ pub(super) async fn run(options: TransactionsOptions, console: &mut Console) -> 
 async fn list(
     request: &ListTransactionsRequest,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let listed = client.list_transactions(request).await;
     let listed = listed.map_err(failed_to("list transactions"))?;
     let rows = listed.iter().map(|(coordinator, state)| {
@@ -138,11 +138,11 @@ async fn list(
     console.tabbed_table(headings, rows)
 }
 
-async fn describe(id: &str, client: &mut Client, console: &mut Console) -> Result<(), Failure> {
+async fn describe(id: &str, client: &mut Client, console: &mut ToolConsole) -> Result<(), ToolError> {
     let what = format!("describe transaction state of transactional-id `{id}`");
     let described = client.describe_transaction(id).await;
     let Some((coordinator, state)) = described.map_err(failed_to(&what))? else {
-        return Err(Failure::Refused(format!(
+        return Err(ToolError::Refused(format!(
             "Failed to {what}: DescribeTransactions request for transactionalId `{id}` failed because the ID could not be found"
         )));
     };
@@ -187,8 +187,8 @@ async fn describe_producers(
     partition: TopicPartition,
     broker: Option<i32>,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let replica = broker.map_or("leader".to_owned(), |id| format!("broker {id}"));
     let what = format!("describe producers for partition {} on {replica}", name(&partition));
     let producers = client.describe_producers(&[partition], broker).await;
@@ -215,8 +215,8 @@ async fn describe_producers(
 }
 
 /// Puts an error into the sentence of Kafka's tool.
-fn failed_to(what: impl std::fmt::Display) -> impl FnOnce(Error) -> Failure {
-    move |err| Failure::Refused(format!("Failed to {what}: {err}"))
+fn failed_to(what: impl std::fmt::Display) -> impl FnOnce(Error) -> ToolError {
+    move |err| ToolError::Refused(format!("Failed to {what}: {err}"))
 }
 
 fn name((topic, index): &TopicPartition) -> String {

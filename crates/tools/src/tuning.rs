@@ -1,7 +1,7 @@
 //! The properties of `produce` and `consume` (pure). A file of properties is often shared with other clients, so an invalid
 //! value that would only tune the tool is a warning.
 
-/// Keys and values, of which later ones win.
+/// Client properties as keys and values. A later value of a key overrides an earlier one.
 pub(super) type Properties = Vec<(String, String)>;
 
 /// Removes the values that later ones override, so that they are not checked.

@@ -7,19 +7,19 @@
 
 use security::{
     acl::{Operation, PatternType, Permission, ResourceType, WILDCARD},
-    sasl::scram::Hash,
+    sasl::scram::ScramHash,
 };
 
-use crate::acls::{Binding, Entry, Resource};
+use crate::acls::{AclBinding, AccessControlEntry, ResourcePattern};
 
 /// The mechanism of an account's marker.
-pub(super) const HASH: Hash = Hash::Sha256;
+pub(super) const HASH: ScramHash = ScramHash::Sha256;
 
 const USER_PREFIX: &str = "sordini-accounts:";
 const TOKEN: &str = "sordini-accounts";
 const PRINCIPAL_PREFIX: &str = "Owns:";
 
-pub(super) fn of_user(user: &str) -> String {
+pub(super) fn marker_of_user(user: &str) -> String {
     format!("{USER_PREFIX}{user}")
 }
 
@@ -27,7 +27,7 @@ pub(super) fn marked_user(marker: &str) -> Option<&str> {
     marker.strip_prefix(USER_PREFIX)
 }
 
-pub(super) fn of_acl(Binding { resource, entry }: &Binding) -> Binding {
+pub(super) fn marker_of_acl(AclBinding { resource, entry }: &AclBinding) -> AclBinding {
     let fields = serde_json::json!([
         entry.permission.name(),
         entry.principal,
@@ -37,13 +37,13 @@ pub(super) fn of_acl(Binding { resource, entry }: &Binding) -> Binding {
         resource.name,
         entry.host,
     ]);
-    Binding {
-        resource: Resource {
+    AclBinding {
+        resource: ResourcePattern {
             kind: ResourceType::DELEGATION_TOKEN,
             name: Some(TOKEN.to_owned()),
             pattern_type: PatternType::LITERAL,
         },
-        entry: Entry {
+        entry: AccessControlEntry {
             principal: format!("{PRINCIPAL_PREFIX}{fields}"),
             host: WILDCARD.to_owned(),
             operation: Operation::DESCRIBE,
@@ -52,22 +52,22 @@ pub(super) fn of_acl(Binding { resource, entry }: &Binding) -> Binding {
     }
 }
 
-pub(super) fn marked_acl(marker: &Binding) -> Option<Binding> {
+pub(super) fn marked_acl(marker: &AclBinding) -> Option<AclBinding> {
     let fields = marker.entry.principal.strip_prefix(PRINCIPAL_PREFIX)?;
     let fields: [String; 7] = serde_json::from_str(fields).ok()?;
     let [permission, principal, operation, kind, pattern_type, name, host] = fields;
-    let acl = Binding {
-        resource: Resource {
+    let acl = AclBinding {
+        resource: ResourcePattern {
             kind: ResourceType::parse(&kind)?,
             name: Some(name),
             pattern_type: PatternType::parse(&pattern_type)?,
         },
-        entry: Entry {
+        entry: AccessControlEntry {
             principal,
             host,
             operation: Operation::parse(&operation)?,
             permission: Permission::parse(&permission)?,
         },
     };
-    (of_acl(&acl) == *marker).then_some(acl)
+    (marker_of_acl(&acl) == *marker).then_some(acl)
 }

@@ -8,20 +8,20 @@ use std::net::IpAddr;
 use clap::{Args, Command, FromArgMatches};
 use regex::regex;
 use security::{
-    acl::{Acl, Parts, PatternType, ResourceType, WILDCARD},
+    acl::{Acl, AclFields, PatternType, ResourceType, WILDCARD},
     escape::is_special,
 };
 
-use super::{Binding, Options, bindings};
-use crate::Failure;
+use super::{AclBinding, AclsOptions, bindings};
+use crate::ToolError;
 
 /// The maximum size of the names of users, resources and principals.
 pub(crate) const NAME_SIZE_MAX: usize = 1024;
 
-/// The most ACLs of one line. A controller takes no more from one command.
+/// The largest number of ACLs that one line may make. A controller accepts no more in one request.
 const ACLS_MAX: usize = 10_000;
 
-/// The lines with their numbers, without blank lines and lines of comment. A backslash at the end continues a line.
+/// Returns the lines with their numbers, without blank lines and lines of comment. A backslash at the end continues a line.
 pub(crate) fn split(text: &str) -> Vec<(usize, String)> {
     let mut lines: Vec<(usize, String)> = Vec::new();
     let mut is_continued = false;
@@ -34,7 +34,7 @@ pub(crate) fn split(text: &str) -> Vec<(usize, String)> {
             .replace_all(line, r"${1}\${2}");
         match lines.last_mut().filter(|_| is_continued) {
             Some((_, start)) => {
-                // The backslash goes here, because shlex would make an empty word of it.
+                // The backslash is removed here, because shlex would make an empty word of it.
                 start.pop();
                 start.push_str(&line);
             }
@@ -46,8 +46,8 @@ pub(crate) fn split(text: &str) -> Vec<(usize, String)> {
     lines
 }
 
-/// The ACLs that a line makes for the account `user`.
-pub(crate) fn parse(line: &str, user: &str) -> Result<Vec<Binding>, String> {
+/// Returns the ACLs that a line makes for the account `user`.
+pub(crate) fn parse(line: &str, user: &str) -> Result<Vec<AclBinding>, String> {
     let words =
         shlex::split(line).ok_or("a quote is not closed, or nothing follows a backslash")?;
     let mut options = options(&words)?;
@@ -55,17 +55,18 @@ pub(crate) fn parse(line: &str, user: &str) -> Result<Vec<Binding>, String> {
     options.allow_principal.push(format!("User:{user}"));
     check_effect(&options)?;
     check_count(&options)?;
-    let lists = options.check().and_then(|()| options.lists());
-    let lists = lists.map_err(|failure| match failure {
-        Failure::Usage(why) | Failure::Refused(why) => why,
+    let by_resource = options.check().and_then(|()| options.acls_by_resource());
+    let by_resource = by_resource.map_err(|failure| match failure {
+        ToolError::Usage(why) | ToolError::Refused(why) => why,
         _ => "the line is invalid".to_owned(),
     })?;
-    let acls: Vec<_> = lists.iter().flat_map(bindings).collect();
+    let acls: Vec<_> = by_resource.iter().flat_map(bindings).collect();
     acls.iter().try_for_each(check_match)?;
     Ok(acls)
 }
 
-/// Characters that come with text from a web page or a word processor, and make a name differ from its look.
+/// Whether `c` is a character that makes a name differ from how it looks. Such characters come with text from web pages and word
+/// processors.
 pub(crate) fn is_invisible(c: char) -> bool {
     is_special(c)
         || matches!(
@@ -74,7 +75,7 @@ pub(crate) fn is_invisible(c: char) -> bool {
         )
 }
 
-fn options(words: &[String]) -> Result<Options, String> {
+fn options(words: &[String]) -> Result<AclsOptions, String> {
     for (position, word) in (1..).zip(words) {
         if NAME_SIZE_MAX < word.len() {
             return Err(format!("word {position} is longer than {NAME_SIZE_MAX} bytes"));
@@ -87,10 +88,10 @@ fn options(words: &[String]) -> Result<Options, String> {
         }
     }
     let command =
-        Options::augment_args(Command::new("acls")).no_binary_name(true).disable_help_flag(true);
+        AclsOptions::augment_args(Command::new("acls")).no_binary_name(true).disable_help_flag(true);
     let words = respell(&command, words)?;
     let matches = command.try_get_matches_from(words);
-    matches.and_then(|it| Options::from_arg_matches(&it)).map_err(|err| {
+    matches.and_then(|it| AclsOptions::from_arg_matches(&it)).map_err(|err| {
         let text = err.to_string();
         let first = text.lines().next().unwrap_or_default();
         first.trim_start_matches("error: ").to_owned()
@@ -144,7 +145,7 @@ fn respell(command: &Command, words: &[String]) -> Result<Vec<String>, String> {
 }
 
 /// Refuses an option that adds nothing to the ACLs of its line.
-fn check_effect(options: &Options) -> Result<(), &'static str> {
+fn check_effect(options: &AclsOptions) -> Result<(), &'static str> {
     let has_role = options.producer || options.consumer;
     let has_other_resource = (options.cluster && !options.idempotent)
         || (!options.group.is_empty() && !options.consumer)
@@ -169,7 +170,7 @@ fn check_effect(options: &Options) -> Result<(), &'static str> {
 }
 
 /// Options multiply, so their ACLs are counted before they are made. `--producer` and `--consumer` count as one operation.
-fn check_count(options: &Options) -> Result<(), String> {
+fn check_count(options: &AclsOptions) -> Result<(), String> {
     let pairs = |principals: &[String], hosts: &[String]| {
         principals.len().saturating_mul(hosts.len().max(1))
     };
@@ -193,10 +194,10 @@ fn check_count(options: &Options) -> Result<(), String> {
 }
 
 /// Refuses an ACL that cannot match the requests that its author means.
-fn check_match(Binding { resource, entry }: &Binding) -> Result<(), String> {
+fn check_match(AclBinding { resource, entry }: &AclBinding) -> Result<(), String> {
     let name = resource.name.as_deref().unwrap_or_default();
     let host = &*entry.host;
-    let acl = Acl::new(&Parts {
+    let acl = Acl::new(&AclFields {
         resource_type: resource.kind.0,
         pattern_type: resource.pattern_type.0,
         name,

@@ -10,12 +10,12 @@ use kafka_protocol::{
 };
 use security::acl::{Operation, PatternType, Permission, ResourceType};
 
-use super::{Binding, Entry, Resource};
+use super::{AclBinding, AccessControlEntry, ResourcePattern};
 
 pub(crate) async fn describe(
     client: &mut Client,
-    filter: &Resource,
-) -> Result<Vec<Binding>, Error> {
+    filter: &ResourcePattern,
+) -> Result<Vec<AclBinding>, Error> {
     let request = DescribeAclsRequest::default()
         .with_resource_type_filter(filter.kind.0)
         .with_resource_name_filter(filter.name.as_deref().map(text))
@@ -28,13 +28,13 @@ pub(crate) async fn describe(
     refused(described.error_code, described.error_message.as_ref())?;
     let mut found = Vec::new();
     for resource in &described.resources {
-        found.extend(resource.acls.iter().map(|acl| Binding {
-            resource: Resource {
+        found.extend(resource.acls.iter().map(|acl| AclBinding {
+            resource: ResourcePattern {
                 kind: ResourceType(resource.resource_type),
                 name: Some(resource.resource_name.to_string()),
                 pattern_type: PatternType(resource.pattern_type),
             },
-            entry: Entry {
+            entry: AccessControlEntry {
                 principal: acl.principal.to_string(),
                 host: acl.host.to_string(),
                 operation: Operation(acl.operation),
@@ -47,9 +47,9 @@ pub(crate) async fn describe(
 
 pub(crate) async fn create(
     client: &mut Client,
-    acls: impl IntoIterator<Item = &Binding>,
+    acls: impl IntoIterator<Item = &AclBinding>,
 ) -> Result<(), Error> {
-    let creations = acls.into_iter().map(|Binding { resource, entry }| {
+    let creations = acls.into_iter().map(|AclBinding { resource, entry }| {
         AclCreation::default()
             .with_resource_type(resource.kind.0)
             .with_resource_name(text(resource.name.as_deref().unwrap_or_default()))
@@ -68,9 +68,9 @@ pub(crate) async fn create(
 
 pub(crate) async fn delete(
     client: &mut Client,
-    acls: impl IntoIterator<Item = &Binding>,
+    acls: impl IntoIterator<Item = &AclBinding>,
 ) -> Result<(), Error> {
-    let filters = acls.into_iter().map(|Binding { resource, entry }| {
+    let filters = acls.into_iter().map(|AclBinding { resource, entry }| {
         filter(resource)
             .with_principal_filter(Some(text(&entry.principal)))
             .with_host_filter(Some(text(&entry.host)))
@@ -80,7 +80,7 @@ pub(crate) async fn delete(
     delete_matching(client, filters.collect()).await
 }
 
-pub(super) async fn delete_all(client: &mut Client, resource: &Resource) -> Result<(), Error> {
+pub(super) async fn delete_all(client: &mut Client, resource: &ResourcePattern) -> Result<(), Error> {
     delete_matching(client, vec![filter(resource)]).await
 }
 
@@ -95,7 +95,7 @@ async fn delete_matching(client: &mut Client, filters: Vec<DeleteAclsFilter>) ->
     Ok(())
 }
 
-fn filter(resource: &Resource) -> DeleteAclsFilter {
+fn filter(resource: &ResourcePattern) -> DeleteAclsFilter {
     DeleteAclsFilter::default()
         .with_resource_type_filter(resource.kind.0)
         .with_resource_name_filter(resource.name.as_deref().map(text))

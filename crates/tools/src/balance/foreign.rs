@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use balancer::{
-    Balancer, Input,
-    load::{Disk, LoadReport, Replica, Reports, WriteRate},
-    status::{Call, Status},
+    Balancer, BalancerInput,
+    load::{DiskLoad, LoadReport, ReplicaLoad, LoadReports, WriteRate},
+    status::{BalancerCall, BalancerStatus},
 };
 use client::{Client, refused};
 use cluster::ClusterImage;
@@ -17,11 +17,11 @@ use protocol::records::metadata::{
     MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
 
-use crate::{Failure, reassign_partitions::cluster::underway};
+use crate::{ToolError, reassign_partitions::cluster::ongoing_reassignments};
 
-pub(super) async fn plan(client: &mut Client, call: &Call) -> Result<Status, Failure> {
+pub(super) async fn plan(client: &mut Client, call: &BalancerCall) -> Result<BalancerStatus, ToolError> {
     let image = image(client).await?;
-    let mut reports = Reports::new();
+    let mut reports = LoadReports::new();
     for id in image.brokers.keys() {
         let response =
             client.at(*id, 4, &DescribeLogDirsRequest::default().with_topics(None)).await?;
@@ -29,11 +29,11 @@ pub(super) async fn plan(client: &mut Client, call: &Call) -> Result<Status, Fai
         let online = response.results.iter().filter(|it| it.error_code == 0);
         reports.insert(*id, Arc::new(LoadReport::new(online.map(|it| disk(&image, it)).collect())));
     }
-    let defaults = Config::load(&Sources::default()).map_err(Failure::refused)?;
+    let defaults = Config::load(&Sources::default()).map_err(ToolError::refused)?;
     let mut settings = defaults.balancer().clone();
     // Metadata leaves out the brokers that are offline, which the balancer would take for dead.
     settings.broker_failure_ms = None;
-    let input = Input {
+    let input = BalancerInput {
         image: &image,
         reports: &reports,
         settings: &settings,
@@ -41,11 +41,11 @@ pub(super) async fn plan(client: &mut Client, call: &Call) -> Result<Status, Fai
         now: 0,
     };
     let round = Balancer::default().call(input, call);
-    Ok(round.map_err(Failure::Refused)?.status)
+    Ok(round.map_err(ToolError::Refused)?.status)
 }
 
-async fn image(client: &mut Client) -> Result<ClusterImage, Failure> {
-    let moving = underway(client.timeout_ms(), client).await?;
+async fn image(client: &mut Client) -> Result<ClusterImage, ToolError> {
+    let moving = ongoing_reassignments(client.timeout_ms(), client).await?;
     let metadata = client.metadata(None).await?;
     let ids = |ids: &[BrokerId]| ids.iter().map(|it| it.0).collect();
     let mut records: Vec<MetadataRecord> = Vec::new();
@@ -81,28 +81,28 @@ async fn image(client: &mut Client) -> Result<ClusterImage, Failure> {
     for (offset, record) in (0..).zip(&records) {
         let replayed = image.replay(offset, record);
         replayed.map_err(|err| {
-            Failure::Refused(format!("The cluster's metadata contradicts itself: {err}"))
+            ToolError::Refused(format!("The cluster's metadata contradicts itself: {err}"))
         })?;
     }
     Ok(image)
 }
 
-/// Each log directory counts as a disk of its own.
-fn disk(image: &ClusterImage, directory: &DescribeLogDirsResult) -> Disk {
+/// Converts a log directory to a disk of the balancer. Each directory counts as a disk of its own.
+fn disk(image: &ClusterImage, directory: &DescribeLogDirsResult) -> DiskLoad {
     let bytes = |count: i64| u64::try_from(count).unwrap_or(0);
     let topics =
         directory.topics.iter().filter_map(|it| Some((image.topic(&it.name)?.id, &it.partitions)));
     let logs = topics.flat_map(|(id, partitions)| {
         partitions.iter().filter(|it| !it.is_future_key).map(move |it| (id, it))
     });
-    let replicas = logs.map(|(id, it)| Replica {
+    let replicas = logs.map(|(id, it)| ReplicaLoad {
         key: (id, it.partition_index),
         size_bytes: bytes(it.partition_size),
         write_rate: WriteRate::default(),
     });
-    let replicas: Vec<Replica> = replicas.collect();
+    let replicas: Vec<ReplicaLoad> = replicas.collect();
     let used_bytes = bytes(directory.total_bytes).saturating_sub(bytes(directory.usable_bytes));
-    Disk {
+    DiskLoad {
         total_bytes: bytes(directory.total_bytes),
         other_bytes: replicas.iter().map(|it| it.size_bytes).fold(used_bytes, u64::saturating_sub),
         takes_replicas: true,

@@ -1,19 +1,19 @@
 //! The balancer's status as text and as JSON.
 
 use balancer::{
-    Move,
-    status::{BrokerStatus, Load, Status, format_size},
+    ReplicaMove,
+    status::{BrokerStatus, BrokerLoad, BalancerStatus, format_size},
 };
 use serde_json::{Value, json};
 
 use crate::{
-    Failure,
-    console::Console,
+    ToolError,
+    console::ToolConsole,
     joined,
     table::{growing, or_dash},
 };
 
-pub(super) fn describe(status: &Status, console: &mut Console) -> Result<(), Failure> {
+pub(super) fn describe(status: &BalancerStatus, console: &mut ToolConsole) -> Result<(), ToolError> {
     console.document(&status_json(status));
     for (name, value) in &status.settings {
         console.line(&format!("{name}={value}"))?;
@@ -34,7 +34,7 @@ pub(super) fn describe(status: &Status, console: &mut Console) -> Result<(), Fai
     obstacles(status, console)
 }
 
-pub(super) fn plan(status: &Status, console: &mut Console) -> Result<(), Failure> {
+pub(super) fn plan(status: &BalancerStatus, console: &mut ToolConsole) -> Result<(), ToolError> {
     match status.remaining_count() {
         0 => console.line("A balancing would move nothing.")?,
         _ => console.line(&format!("A balancing would make {}.", remaining(status)))?,
@@ -44,8 +44,8 @@ pub(super) fn plan(status: &Status, console: &mut Console) -> Result<(), Failure
     obstacles(status, console)
 }
 
-/// `3 move(s), with 1.5 GiB to copy`.
-pub(crate) fn remaining(status: &Status) -> String {
+/// Describes the remaining work, as in `3 move(s), with 1.5 GiB to copy`.
+pub(crate) fn remaining(status: &BalancerStatus) -> String {
     format!(
         "{} move(s), with {} to copy",
         status.remaining_count(),
@@ -53,10 +53,10 @@ pub(crate) fn remaining(status: &Status) -> String {
     )
 }
 
-/// A value that the moves change is shown as `now -> afterwards`.
-pub(super) fn brokers(status: &Status, console: &mut Console) -> Result<(), Failure> {
+/// Prints a row for each broker. A value that the moves change is shown as `now -> afterwards`.
+pub(super) fn brokers(status: &BalancerStatus, console: &mut ToolConsole) -> Result<(), ToolError> {
     let row = |it: &BrokerStatus| {
-        let change = |cell: &dyn Fn(&Load) -> String| match (cell(&it.now), cell(&it.after)) {
+        let change = |cell: &dyn Fn(&BrokerLoad) -> String| match (cell(&it.now), cell(&it.after)) {
             (now, after) if now == after => now,
             (now, after) => format!("{now} -> {after}"),
         };
@@ -77,12 +77,12 @@ pub(super) fn brokers(status: &Status, console: &mut Console) -> Result<(), Fail
     table(&columns, &Vec::from_iter(status.brokers.iter().map(row)), console)
 }
 
-pub(super) fn obstacles(status: &Status, console: &mut Console) -> Result<(), Failure> {
+pub(super) fn obstacles(status: &BalancerStatus, console: &mut ToolConsole) -> Result<(), ToolError> {
     status.obstacles.iter().try_for_each(|it| console.paragraph(it))
 }
 
-fn moves(status: &Status, console: &mut Console) -> Result<(), Failure> {
-    let row = |it: &Move, state: String| {
+fn moves(status: &BalancerStatus, console: &mut ToolConsole) -> Result<(), ToolError> {
+    let row = |it: &ReplicaMove, state: String| {
         let partition = format!("{}-{}", it.topic, it.index);
         let copied = or_dash(it.added().map(|_| format_size(it.size_bytes)));
         vec![
@@ -109,10 +109,10 @@ fn moves(status: &Status, console: &mut Console) -> Result<(), Failure> {
     }
 }
 
-/// [`Status`] serializes as the protocol needs it, which scripts must not depend on.
-fn status_json(status: &Status) -> Value {
+/// Returns the output of `--json`. It differs from the form in which brokers send the status, on which scripts must not depend.
+fn status_json(status: &BalancerStatus) -> Value {
     let broker = |it: &BrokerStatus| {
-        let load = |load: &Load| {
+        let load = |load: &BrokerLoad| {
             json!({
                 "replica_count": load.replicas,
                 "leader_count": load.leaders,
@@ -130,7 +130,7 @@ fn status_json(status: &Status) -> Value {
             "after": load(&it.after),
         })
     };
-    let a_move = |it: &Move, copied_bytes: Option<u64>| {
+    let a_move = |it: &ReplicaMove, copied_bytes: Option<u64>| {
         json!({
             "topic": it.topic,
             "partition": it.index,
@@ -157,10 +157,10 @@ fn status_json(status: &Status) -> Value {
 fn table(
     headings: &[&'static str],
     rows: &[Vec<String>],
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let columns: Vec<_> = headings.iter().map(|it| growing(it, it.len())).collect();
-    // Two blanks part the columns, because cells have blanks too.
+    // Two blanks separate the columns, because cells contain blanks too.
     let padded = |row: &Vec<String>| Vec::from_iter(row.iter().map(|cell| format!("{cell} ")));
     console.table_paragraph(&columns, &Vec::from_iter(rows.iter().map(padded)))
 }

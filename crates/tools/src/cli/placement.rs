@@ -8,7 +8,7 @@ use clap::Command;
 
 use super::spelling::find_option;
 
-/// `line` begins with the program's name. Unknown words keep their side, so that clap reports them.
+/// Returns `line`, which begins with the program's name, with its options moved. Unknown words keep their side, so that clap reports them.
 pub(super) fn place_options(program: &Command, line: Vec<OsString>) -> Vec<OsString> {
     let tool = line.get(1).and_then(|name| program.find_subcommand(name));
     let Some(tool) = tool.filter(|it| it.has_subcommands()) else {
@@ -24,7 +24,7 @@ pub(super) fn place_options(program: &Command, line: Vec<OsString>) -> Vec<OsStr
             Some(action) => word_count(action, word),
             None => tool.get_subcommands().find_map(|it| word_count(it, word)),
         };
-        // An option that both have stays where it is.
+        // An option that both the tool and its subcommand have stays where it is.
         let (is_after, count) = match (word_count(tool, word), of_action) {
             (Some(count), _) if action.is_none() => (false, count),
             (_, Some(count)) => (true, count),
@@ -48,7 +48,7 @@ pub(super) fn place_options(program: &Command, line: Vec<OsString>) -> Vec<OsStr
     [before, after, rest.to_vec()].concat()
 }
 
-/// How many words the option takes with its value, if `word` names an option of `command`.
+/// Returns the number of words that an option takes with its value, or `None` if `word` names no option of `command`.
 fn word_count(command: &Command, word: &str) -> Option<usize> {
     let name = word.split_once('=').map_or(word, |(name, _)| name);
     let option = match find_option(&[command], name) {

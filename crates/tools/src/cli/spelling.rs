@@ -21,7 +21,7 @@ pub(super) struct RespelledLine {
     pub(super) ignored: Vec<usize>,
 }
 
-/// `words` begins with the program's name. A command line without a subcommand stays as it is.
+/// Rewrites `words`, which begin with the program's name. A command line without a subcommand stays as it is.
 pub(super) fn respell(program: &Command, words: Vec<OsString>) -> RespelledLine {
     let Some(tool) = words.get(1).and_then(|name| program.find_subcommand(name)) else {
         return RespelledLine { words, ignored: Vec::new() };
@@ -78,7 +78,7 @@ pub(super) fn respell(program: &Command, words: Vec<OsString>) -> RespelledLine 
     all
 }
 
-/// The option that a word names in full, with one dash or two. Also returns its name, and what follows a `=`.
+/// Returns the option that a word names in full, with one dash or two, together with its name and the text after a `=`.
 pub(super) fn find_option<'a, 'w>(
     commands: &[&'a Command],
     word: &'w str,

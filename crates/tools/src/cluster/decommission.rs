@@ -1,21 +1,21 @@
 //! `sordini cluster decommission`: moves all replicas off a broker, so that it can be removed. Kafka has no such command.
 
-use balancer::status::{BrokerState, Call, Status};
+use balancer::status::{BrokerState, BalancerCall, BalancerStatus};
 use clap::Args;
 use client::Client;
 
 use crate::{
-    Connection, Failure,
+    ConnectionOptions, ToolError,
     balance::{progress, report},
-    console::Console,
-    quorum::{self, voters::Vote},
+    console::ToolConsole,
+    quorum::{self, voters::VoteRemoval},
 };
 
 #[derive(Debug, Args)]
 #[command(mut_arg("wait", |it| it.help("Show the progress until the broker has no replicas, and remove its vote from a dynamic quorum")))]
-pub(super) struct Options {
+pub(super) struct DecommissionOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// The broker's id
     #[arg(short, long, value_name = "broker")]
     id: i32,
@@ -27,18 +27,18 @@ pub(super) struct Options {
     ignore_racks: bool,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: DecommissionOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let id = options.id;
     let ignores_racks = options.ignore_racks;
     let mut client = options.connection.open("sordini-cluster", console).await?;
     if options.cancel {
-        client.call_balancer(&Call::Recommission { id }).await?;
+        client.call_balancer(&BalancerCall::Recommission { id }).await?;
         return console.line(&format!(
             "Broker {id} takes replicas again. `sordini balance --execute` gives it its share."
         ));
     }
-    let mut status = client.call_balancer(&Call::Decommission { id, ignores_racks }).await?;
-    let is_empty = |status: &Status| status.broker(id).is_none_or(|it| it.now.replicas == 0);
+    let mut status = client.call_balancer(&BalancerCall::Decommission { id, ignores_racks }).await?;
+    let is_empty = |status: &BalancerStatus| status.broker(id).is_none_or(|it| it.now.replicas == 0);
     if !is_empty(&status) {
         console.line(&format!("Broker {id} is being emptied: {}.", report::remaining(&status)))?;
         if !options.connection.wait {
@@ -46,11 +46,11 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
                 console.line("Repeat this command with --wait before you stop the broker.")
             });
         }
-        let is_kept = |status: &Status| status.broker(id).is_some_and(|it| !it.is_decommissioned);
+        let is_kept = |status: &BalancerStatus| status.broker(id).is_some_and(|it| !it.is_decommissioned);
         status =
-            progress::until(&mut client, status, console, |it| is_empty(it) || is_kept(it)).await?;
+            progress::follow_until(&mut client, status, console, |it| is_empty(it) || is_kept(it)).await?;
         if is_kept(&status) {
-            return Err(Failure::Refused(format!(
+            return Err(ToolError::Refused(format!(
                 "The decommission of broker {id} was cancelled."
             )));
         }
@@ -60,21 +60,21 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 
 async fn finish(
     client: &mut Client,
-    status: &Status,
+    status: &BalancerStatus,
     id: i32,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     console.line(&format!("Broker {id} has no replicas, and gets no new ones."))?;
     client.begin_operation();
     match quorum::voters::remove_vote(client, id).await? {
-        Vote::None => (),
-        Vote::Removed => console.line(&format!("Node {id} is no longer a voter of the quorum."))?,
-        Vote::Static => {
+        VoteRemoval::None => (),
+        VoteRemoval::Removed => console.line(&format!("Node {id} is no longer a voter of the quorum."))?,
+        VoteRemoval::Static => {
             return console.line(&format!(
                 "Node {id} is a voter of a static quorum, and stays a controller. Keep it running."
             ));
         }
-        Vote::Last => return console.line(&format!(
+        VoteRemoval::Last => return console.line(&format!(
             "Node {id} is the only voter of the quorum, and stays a controller. Keep it running."
         )),
     }

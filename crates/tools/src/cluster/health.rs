@@ -11,7 +11,7 @@ use client::{
 };
 use tokio::time::{sleep, timeout};
 
-use crate::{Connection, Failure, console::Console, json_flag::JsonFlag};
+use crate::{ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag};
 
 /// The pause between two checks. Each check queries all brokers.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -29,7 +29,7 @@ Exit codes:
 )]
 pub(super) struct HealthOptions {
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionOptions,
     /// Give up after this time; by default after default.api.timeout.ms, which is a minute
     #[arg(long, value_name = "ms", value_parser = value_parser!(u32).range(1..))]
     timeout: Option<u32>,
@@ -40,7 +40,7 @@ pub(super) struct HealthOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: HealthOptions, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: HealthOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     options.json.apply(console);
     let connection = options.connection.guessing();
     let mut settings = connection.settings("sordini-cluster")?;
@@ -74,8 +74,8 @@ pub(super) async fn run(options: HealthOptions, console: &mut Console) -> Result
     // A reader that closes standard output early, as `head` does, must not turn a failure into exit code 0.
     match report.status {
         HealthStatus::Healthy => printed,
-        HealthStatus::Unknown => Err(Failure::Said(1)),
-        HealthStatus::Unhealthy => Err(Failure::Said(3)),
+        HealthStatus::Unknown => Err(ToolError::Reported(1)),
+        HealthStatus::Unhealthy => Err(ToolError::Reported(3)),
     }
 }
 
@@ -90,7 +90,7 @@ async fn check(servers: &str, settings: &ClientSettings, scope: HealthScope) -> 
     }
 }
 
-fn print(report: &HealthReport, console: &mut Console) -> Result<(), Failure> {
+fn print(report: &HealthReport, console: &mut ToolConsole) -> Result<(), ToolError> {
     console.document(&String::from_utf8_lossy(&client::own_call::to_json(report)));
     let status = match report.status {
         HealthStatus::Healthy => "healthy",

@@ -6,13 +6,13 @@ use client::mirrors::{GROUPS_EXCLUDE, GROUPS_INCLUDE, source_settings};
 use security::tls;
 
 use super::alternatives;
-use crate::Failure;
+use crate::ToolError;
 
 /// The settings that say where the stores are and how to open them.
 const STORE_PREFIXES: [&str; 3] = ["ssl.keystore.", "ssl.truststore.", "ssl.key.password"];
 
-/// Returns the connection as a broker takes it.
-pub(super) fn read(file: &Path) -> Result<BTreeMap<String, String>, Failure> {
+/// Returns the settings of the connection to the source, in the form that a broker accepts.
+pub(super) fn read(file: &Path) -> Result<BTreeMap<String, String>, ToolError> {
     let mut connection = BTreeMap::from_iter(client::resolved_properties(file)?);
     // A list or a trailing space would match no group, and nothing would show that before a failover.
     for key in [GROUPS_INCLUDE, GROUPS_EXCLUDE] {
@@ -21,14 +21,14 @@ pub(super) fn read(file: &Path) -> Result<BTreeMap<String, String>, Failure> {
         }
     }
     let is_of_store = |key: &str| STORE_PREFIXES.iter().any(|it| key.starts_with(it));
-    let stores = tls::Settings::read(|key| {
+    let stores = tls::TlsSettings::read(|key| {
         let value = is_of_store(key).then(|| connection.remove(key))??;
         Some(value.trim().to_owned()).filter(|it| !it.is_empty())
     });
-    let stores = stores.and_then(|it| it.stores_as_pem()).map_err(Failure::refused)?;
+    let stores = stores.and_then(|it| it.stores_as_pem()).map_err(ToolError::refused)?;
     connection.extend(stores.into_iter().map(|(key, pem)| (key.to_owned(), pem)));
     source_settings(&connection)
-        .map_err(|err| Failure::refused(format!("{}: {err}", file.display())))?;
+        .map_err(|err| ToolError::refused(format!("{}: {err}", file.display())))?;
     Ok(connection)
 }
 
@@ -36,7 +36,7 @@ pub(super) fn read(file: &Path) -> Result<BTreeMap<String, String>, Failure> {
 mod tests {
     use super::*;
 
-    fn read_text(text: &str) -> Result<BTreeMap<String, String>, Failure> {
+    fn read_text(text: &str) -> Result<BTreeMap<String, String>, ToolError> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, format!("bootstrap.servers=source:9093\n{text}")).unwrap();
         read(file.path())

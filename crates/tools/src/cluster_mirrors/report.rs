@@ -1,4 +1,4 @@
-//! What `sordini cluster-mirrors` prints of mirrors and their partitions.
+//! The output of `sordini cluster-mirrors` about mirrors and their partitions.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +10,12 @@ use network::clock;
 use serde_json::{Value, json};
 
 use crate::{
-    Failure,
-    console::Console,
-    table::{self, Cell, Table, cells, fixed, growing},
+    ToolError,
+    console::ToolConsole,
+    table::{self, TableCell, Table, cells, fixed, growing},
 };
 
-pub(super) fn list(mirrors: &[MirrorSummary], console: &mut Console) -> Result<(), Failure> {
+pub(super) fn list(mirrors: &[MirrorSummary], console: &mut ToolConsole) -> Result<(), ToolError> {
     let columns = [
         growing("MIRROR", 6),
         growing("SOURCE", 6).keyed("bootstrap_servers"),
@@ -29,7 +29,7 @@ pub(super) fn list(mirrors: &[MirrorSummary], console: &mut Console) -> Result<(
     console.table(&columns, &Vec::from_iter(mirrors.iter().map(row)))
 }
 
-pub(super) fn describe(mirror: &MirrorDescription, console: &mut Console) -> Result<(), Failure> {
+pub(super) fn describe(mirror: &MirrorDescription, console: &mut ToolConsole) -> Result<(), ToolError> {
     console.line(&format!("Mirror:         {}", mirror.name))?;
     console.line(&format!("Source:         {}", mirror.bootstrap_servers))?;
     for pattern in &mirror.patterns {
@@ -44,7 +44,7 @@ pub(super) fn describe(mirror: &MirrorDescription, console: &mut Console) -> Res
     print_partitions(mirror, console)
 }
 
-pub(super) fn stop(mirror: &MirrorDescription, console: &mut Console) -> Result<(), Failure> {
+pub(super) fn stop(mirror: &MirrorDescription, console: &mut ToolConsole) -> Result<(), ToolError> {
     console.line(&format!("Recovery point: {}", recovery_point(mirror, clock::now())))?;
     print_partitions(mirror, console)
 }
@@ -61,7 +61,7 @@ pub(super) fn json(mirror: &MirrorDescription) -> Value {
     })
 }
 
-fn print_partitions(mirror: &MirrorDescription, console: &mut Console) -> Result<(), Failure> {
+fn print_partitions(mirror: &MirrorDescription, console: &mut ToolConsole) -> Result<(), ToolError> {
     if mirror.partitions.is_empty() {
         return Ok(());
     }
@@ -85,7 +85,7 @@ fn partitions(mirror: &MirrorDescription) -> Table {
         growing("MARK", 4),
         fixed("ERROR", 0),
     ];
-    let row = |it: &PartitionDescription| -> Vec<Cell> {
+    let row = |it: &PartitionDescription| -> Vec<TableCell> {
         Vec::from(cells![
             &*it.topic,
             it.index,

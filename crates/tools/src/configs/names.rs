@@ -8,13 +8,13 @@ const DEFAULT: &str = "entity_default";
 
 #[derive(Debug, Default)]
 pub(super) struct EntityNames {
-    /// The default has the empty name.
+    /// The names in their order. `--entity-default` gives the empty name.
     names: Vec<String>,
     pub(super) has_default: bool,
 }
 
 impl EntityNames {
-    /// The name for the `at`th entity type.
+    /// Returns the name that belongs to the entity type at position `at`.
     pub(super) fn get(&self, at: usize) -> Option<&str> {
         self.names.get(at).map(String::as_str)
     }

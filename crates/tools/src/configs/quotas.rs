@@ -9,15 +9,15 @@ use kafka_protocol::messages::{
     describe_client_quotas_request::ComponentData,
     describe_client_quotas_response::EntryData as Described,
 };
-use security::quotas::key::{CLIENT_ID, IP, Key, USER};
+use security::quotas::key::{CLIENT_ID, IP, QuotaKey, USER};
 use serde_json::{Value, json};
 
-use super::{Options, added, deleted};
-use crate::{Failure, console::Console, refuse};
+use super::{ConfigsOptions, added, deleted};
+use crate::{ToolError, console::ToolConsole, refuse};
 
 /// The types of entities that have quotas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum QuotaEntityType {
     User,
     Client,
     Ip,
@@ -25,27 +25,27 @@ enum Kind {
 
 /// One of the entities that a quota is for: a user, a client id, or an address.
 #[derive(Debug)]
-struct Part {
-    kind: Kind,
-    /// Empty for the default, `None` for all.
+struct QuotaEntityComponent {
+    kind: QuotaEntityType,
+    /// The name is empty for the default entity, and `None` for all entities of the type.
     name: Option<String>,
 }
 
-/// A user, a client id, both, or an address.
+/// The entity of a quota: a user, a client id, both, or an address.
 #[derive(Debug)]
-pub(super) struct Subject(Vec<Part>);
+pub(super) struct QuotaTarget(Vec<QuotaEntityComponent>);
 
-impl Subject {
-    /// The user, if this is one and nothing else. No name means all users.
+impl QuotaTarget {
+    /// Returns the user's name if the entity is only a user, and `None` otherwise. `Some(None)` stands for all users.
     pub(super) fn user(&self) -> Option<Option<&str>> {
         match &self.0[..] {
-            [part] if part.kind == Kind::User => Some(part.name.as_deref()),
+            [part] if part.kind == QuotaEntityType::User => Some(part.name.as_deref()),
             _ => None,
         }
     }
 }
 
-impl Kind {
+impl QuotaEntityType {
     fn parse(plural: &str) -> Option<Self> {
         match plural {
             "users" => Some(Self::User),
@@ -63,7 +63,7 @@ impl Kind {
         }
     }
 
-    /// The type's name in requests.
+    /// Returns the type's name in requests.
     fn entity_type(self) -> &'static str {
         match self {
             Self::User => USER,
@@ -73,35 +73,35 @@ impl Kind {
     }
 }
 
-/// The entity that the command line names, if it is one with quotas.
-pub(super) fn subject(options: &Options) -> Result<Option<Subject>, Failure> {
-    let mut parts: Vec<Part> = Vec::new();
+/// Returns the entity that the command line names, or `None` if that has no quotas.
+pub(super) fn subject(options: &ConfigsOptions) -> Result<Option<QuotaTarget>, ToolError> {
+    let mut parts: Vec<QuotaEntityComponent> = Vec::new();
     for (at, plural) in options.entity_type.iter().enumerate() {
-        if let Some(kind) = Kind::parse(plural) {
+        if let Some(kind) = QuotaEntityType::parse(plural) {
             let name = options.names.get(at).map(str::to_owned);
-            parts.push(Part { kind, name });
+            parts.push(QuotaEntityComponent { kind, name });
         }
     }
     for (kind, name, is_default) in [
-        (Kind::Client, &options.client, options.client_defaults),
-        (Kind::User, &options.user, options.user_defaults),
-        (Kind::Ip, &options.ip, options.ip_defaults),
+        (QuotaEntityType::Client, &options.client, options.client_defaults),
+        (QuotaEntityType::User, &options.user, options.user_defaults),
+        (QuotaEntityType::Ip, &options.ip, options.ip_defaults),
     ] {
         let name = name.clone().or(is_default.then(String::new));
-        parts.extend(name.map(|name| Part { kind, name: Some(name) }));
+        parts.extend(name.map(|name| QuotaEntityComponent { kind, name: Some(name) }));
     }
     if parts.is_empty() {
         return Ok(None);
     }
     check(&parts, options)?;
-    Ok(Some(Subject(parts)))
+    Ok(Some(QuotaTarget(parts)))
 }
 
-fn check(parts: &[Part], options: &Options) -> Result<(), Failure> {
-    let is_alone = parts.len() == 1 && options.others_named() == 0;
+fn check(parts: &[QuotaEntityComponent], options: &ConfigsOptions) -> Result<(), ToolError> {
+    let is_alone = parts.len() == 1 && options.count_without_quotas() == 0;
     let are_both = matches!(parts, [one, other] if one.kind != other.kind)
-        && options.others_named() == 0
-        && parts.iter().all(|part| part.kind != Kind::Ip);
+        && options.count_without_quotas() == 0
+        && parts.iter().all(|part| part.kind != QuotaEntityType::Ip);
     if !is_alone && !are_both {
         return refuse("Only 'users' and 'clients' entity types may be specified together");
     }
@@ -113,7 +113,7 @@ fn check(parts: &[Part], options: &Options) -> Result<(), Failure> {
     if options.alter && parts.iter().any(|part| part.name.is_none()) {
         return refuse("An entity name must be specified for every entity type");
     }
-    for part in parts.iter().filter(|part| part.kind == Kind::Ip) {
+    for part in parts.iter().filter(|part| part.kind == QuotaEntityType::Ip) {
         if let Some(name) = part.name.as_ref().filter(|name| !name.is_empty())
             && name.parse::<IpAddr>().is_err()
         {
@@ -126,12 +126,12 @@ fn check(parts: &[Part], options: &Options) -> Result<(), Failure> {
 }
 
 /// The quotas that `--alter` sets and removes.
-pub(super) struct Changes {
+pub(super) struct QuotaChanges {
     limits: Vec<(String, f64)>,
     removed: Vec<String>,
 }
 
-pub(super) fn changes(subject: &Subject, options: &Options) -> Result<Changes, Failure> {
+pub(super) fn changes(subject: &QuotaTarget, options: &ConfigsOptions) -> Result<QuotaChanges, ToolError> {
     let added = added(options)?;
     let deleted = deleted(options);
     let names = added.iter().map(|(key, _)| &**key);
@@ -141,21 +141,21 @@ pub(super) fn changes(subject: &Subject, options: &Options) -> Result<Changes, F
         Ok(limit) => Ok((key, limit)),
         Err(_) => refuse(format!("Cannot parse quota configuration value for {key}: {value}")),
     });
-    Ok(Changes {
+    Ok(QuotaChanges {
         limits: limits.collect::<Result<_, _>>()?,
         removed: deleted.into_iter().map(str::to_owned).collect(),
     })
 }
 
 pub(super) async fn alter(
-    subject: &Subject,
-    changes: Changes,
+    subject: &QuotaTarget,
+    changes: QuotaChanges,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
-    let Subject(parts) = subject;
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
+    let QuotaTarget(parts) = subject;
     if !changes.removed.is_empty() {
-        check_limited(parts, &changes.removed, client).await?;
+        check_quotas_are_set(parts, &changes.removed, client).await?;
     }
     let set = changes
         .limits
@@ -184,11 +184,11 @@ pub(super) async fn alter(
 }
 
 /// Refuses to remove a quota that is not set, as Kafka's tool does.
-async fn check_limited(
-    parts: &[Part],
+async fn check_quotas_are_set(
+    parts: &[QuotaEntityComponent],
     removed: &[String],
     client: &mut Client,
-) -> Result<(), Failure> {
+) -> Result<(), ToolError> {
     let known = describe(parts, client).await?;
     let is_known = |key: &&String| {
         let mut limits = known.iter().flat_map(|entry| &entry.values);
@@ -205,13 +205,13 @@ async fn check_limited(
 
 /// Refuses keys that are not quotas of these entities, as Kafka's tool does.
 fn check_keys<'a>(
-    parts: &[Part],
+    parts: &[QuotaEntityComponent],
     keys: impl Iterator<Item = &'a str>,
     action: &str,
-) -> Result<(), Failure> {
-    let of_addresses = parts[0].kind == Kind::Ip;
+) -> Result<(), ToolError> {
+    let of_addresses = parts[0].kind == QuotaEntityType::Ip;
     let is_known =
-        |key: &&str| Key::parse(key).is_some_and(|key| key.is_of_addresses() == of_addresses);
+        |key: &&str| QuotaKey::parse(key).is_some_and(|key| key.applies_to_addresses() == of_addresses);
     let unknown: Vec<&str> = keys.filter(|key| !is_known(key)).collect();
     if unknown.is_empty() {
         return Ok(());
@@ -225,10 +225,10 @@ fn check_keys<'a>(
 }
 
 pub(super) async fn show(
-    subject: &Subject,
+    subject: &QuotaTarget,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     for entry in describe(&subject.0, client).await? {
         let parts = entry.entity.iter();
         let parts = parts.map(|it| (it.entity_type.replace('-', "_"), it.entity_name.as_deref()));
@@ -240,7 +240,7 @@ pub(super) async fn show(
     Ok(())
 }
 
-async fn describe(parts: &[Part], client: &mut Client) -> Result<Vec<Described>, Failure> {
+async fn describe(parts: &[QuotaEntityComponent], client: &mut Client) -> Result<Vec<Described>, ToolError> {
     const EXACT: i8 = 0;
     const DEFAULT: i8 = 1;
     const ANY: i8 = 2;
@@ -275,7 +275,7 @@ fn line(entry: &Described) -> String {
         })
     });
     let limits = entry.values.iter();
-    let limits = limits.map(|value| format!("{}={}", &*value.key, number(value.value)));
+    let limits = limits.map(|value| format!("{}={}", &*value.key, java_double(value.value)));
     format!(
         "Quota configs for {} are {}",
         named.collect::<Vec<_>>().join(", "),
@@ -284,7 +284,7 @@ fn line(entry: &Described) -> String {
 }
 
 /// Formats as Java does, because scripts around Kafka's tool parse it: `1024.0`, and `1.048576E7` from ten million on.
-fn number(value: f64) -> String {
+fn java_double(value: f64) -> String {
     if (1e-3..1e7).contains(&value) {
         return format!("{value:?}");
     }
@@ -297,7 +297,7 @@ fn number(value: f64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::number;
+    use super::java_double;
 
     #[test]
     fn numbers_are_written_as_java_writes_them() {
@@ -309,7 +309,7 @@ mod tests {
             (10_485_760.0, "1.048576E7"),
             (0.0005, "5.0E-4"),
         ] {
-            assert_eq!(number(value), text);
+            assert_eq!(java_double(value), text);
         }
     }
 }

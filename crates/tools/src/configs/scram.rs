@@ -6,33 +6,33 @@ use kafka_protocol::messages::{
 };
 use protocol::error::ErrorCode;
 use security::{
-    quotas::key::Key,
+    quotas::key::QuotaKey,
     sasl::{
-        Mechanism, Secret,
-        scram::{Hash, ITERATIONS},
+        SaslMechanism, Secret,
+        scram::{ScramHash, ITERATIONS},
     },
 };
 use serde_json::{Value, json};
 
-use super::{Options, added, deleted};
-use crate::{Failure, console::Console, refuse};
+use super::{ConfigsOptions, added, deleted};
+use crate::{ToolError, console::ToolConsole, refuse};
 
 /// The changes to a user's credentials.
-pub(super) struct Changes {
+pub(super) struct CredentialChanges {
     user: String,
-    new: Vec<(Hash, u32, Secret)>,
-    removed: Vec<Hash>,
+    new: Vec<(ScramHash, u32, Secret)>,
+    removed: Vec<ScramHash>,
 }
 
-fn hash(name: &str) -> Option<Hash> {
-    match Mechanism::parse(name) {
-        Some(Mechanism::Scram(hash)) => Some(hash),
+fn hash(name: &str) -> Option<ScramHash> {
+    match SaslMechanism::parse(name) {
+        Some(SaslMechanism::Scram(hash)) => Some(hash),
         _ => None,
     }
 }
 
-/// `None` if the command line changes no credentials. `user` is empty for the default of all users.
-pub(super) fn changes(user: &str, options: &Options) -> Result<Option<Changes>, Failure> {
+/// Returns the changes to the credentials of `user`, or `None` if the command line has none. `user` is empty for the default user.
+pub(super) fn changes(user: &str, options: &ConfigsOptions) -> Result<Option<CredentialChanges>, ToolError> {
     let added = added(options)?;
     let deleted = deleted(options);
     let names = added.iter().map(|(name, _)| name.as_str());
@@ -45,7 +45,7 @@ pub(super) fn changes(user: &str, options: &Options) -> Result<Option<Changes>, 
             "The use of --entity-default or --user-defaults is not allowed with User SCRAM Credentials using --bootstrap-server.",
         );
     }
-    if names.iter().any(|name| Key::parse(name).is_some()) {
+    if names.iter().any(|name| QuotaKey::parse(name).is_some()) {
         return refuse(
             "Cannot alter both quota and SCRAM credential configs simultaneously for 'users' using --bootstrap-server.",
         );
@@ -60,18 +60,18 @@ pub(super) fn changes(user: &str, options: &Options) -> Result<Option<Changes>, 
     let mut new = Vec::new();
     for (name, value) in &added {
         if let Some(hash) = hash(name) {
-            let (iterations, password) = parse(name, value).map_err(Failure::Refused)?;
+            let (iterations, password) = parse(name, value).map_err(ToolError::Refused)?;
             new.push((hash, iterations, password));
         }
     }
-    Ok(Some(Changes {
+    Ok(Some(CredentialChanges {
         user: user.to_owned(),
         new,
         removed: deleted.into_iter().filter_map(hash).collect(),
     }))
 }
 
-/// `iterations=8192,password=secret`, or the second half alone.
+/// Parses `iterations=8192,password=secret`, or `password=secret` alone.
 fn parse(mechanism: &str, value: &str) -> Result<(u32, Secret), String> {
     let (iterations, rest) = match value.strip_prefix("iterations=") {
         Some(rest) => rest.split_once(',').unwrap_or((rest, "")),
@@ -101,11 +101,11 @@ fn parse(mechanism: &str, value: &str) -> Result<(u32, Secret), String> {
 }
 
 pub(super) async fn alter(
-    changes: Changes,
+    changes: CredentialChanges,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
-    let Changes { user, new, removed } = changes;
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
+    let CredentialChanges { user, new, removed } = changes;
     for hash in &removed {
         client.delete_password(&user, *hash).await?;
     }
@@ -128,8 +128,8 @@ pub(super) async fn alter(
 pub(super) async fn show(
     user: Option<&str>,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let users = user.map(|user| vec![UserName::default().with_name(user.to_owned().into())]);
     let request = DescribeUserScramCredentialsRequest::default().with_users(users);
     let described = client.any(0, &request).await?;
@@ -141,7 +141,7 @@ pub(super) async fn show(
         }
         refused(result.error_code, result.error_message.as_ref())?;
         let infos = result.credential_infos.iter().map(|info| {
-            (Hash::from_code(info.mechanism).map_or("UNKNOWN", Hash::mechanism), info.iterations)
+            (ScramHash::from_code(info.mechanism).map_or("UNKNOWN", ScramHash::mechanism), info.iterations)
         });
         let credentials = infos
             .clone()

@@ -3,7 +3,7 @@
 const WRONG: &str = "requirement failed: Invalid entity config: all configs to be added must be in the format \"key=val\" or  \
                      \"key=[val1,val2]\" to group values which contain commas.";
 
-/// The pairs in their order. `Err` is the message for the user.
+/// Returns the pairs in their order, or the error message for the user.
 pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     let mut pairs = Vec::new();
     for part in parts(text) {

@@ -7,7 +7,7 @@
 
 use std::{ffi::OsString, path::PathBuf};
 
-use super::Connection;
+use super::ConnectionOptions;
 
 pub(crate) const SERVERS_VARIABLE: &str = "KAFKA_BOOTSTRAP_SERVERS";
 
@@ -18,42 +18,42 @@ pub(super) const REDIRECT_PREFIX: &str = "sordini.redirect.";
 
 const GUESS: &str = "localhost:9092";
 
-/// The values of the two variables.
-pub(super) struct Environment {
+/// The values of [`SERVERS_VARIABLE`] and [`CONFIG_VARIABLE`].
+pub(super) struct ClusterVariables {
     pub(super) servers: Option<OsString>,
     pub(super) config: Option<OsString>,
 }
 
 #[derive(Debug)]
-pub(super) struct Target {
+pub(super) struct TargetCluster {
     pub(super) servers: String,
-    pub(super) origin: Origin,
+    pub(super) origin: TargetOrigin,
     /// The file of [`CONFIG_VARIABLE`], if it applies.
     pub(super) config: Option<PathBuf>,
-    /// A line for standard error.
+    /// A notice about the choice, which the tool prints on standard error.
     pub(super) notice: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(super) enum TargetOrigin {
     Option,
     Variable,
     Guess,
 }
 
-impl Target {
-    /// The error is a sentence for the user.
-    pub(super) fn choose(options: &Connection, environment: &Environment) -> Result<Self, String> {
+impl TargetCluster {
+    /// Chooses the cluster. The error is a sentence for the user.
+    pub(super) fn choose(options: &ConnectionOptions, environment: &ClusterVariables) -> Result<Self, String> {
         let has_own_config = options.command_config.is_some();
         if let Some(servers) = options.bootstrap_server.clone() {
             let notice = (environment.config.is_some() && !has_own_config).then(|| {
                 format!("{CONFIG_VARIABLE} is not used, because the command line names the cluster. Use --command-config.")
             });
-            return Ok(Self { servers, origin: Origin::Option, config: None, notice });
+            return Ok(Self { servers, origin: TargetOrigin::Option, config: None, notice });
         }
         if let Some(servers) = environment.servers()? {
             let config = if has_own_config { None } else { environment.config_file()? };
-            return Ok(Self { servers, origin: Origin::Variable, config, notice: None });
+            return Ok(Self { servers, origin: TargetOrigin::Variable, config, notice: None });
         }
         let why = if !options.only_reads {
             "This command does not guess its cluster"
@@ -64,7 +64,7 @@ impl Target {
                 "Trying {GUESS}, because neither --bootstrap-server nor {SERVERS_VARIABLE} names a cluster."
             );
             let servers = GUESS.to_owned();
-            return Ok(Self { servers, origin: Origin::Guess, config: None, notice: Some(notice) });
+            return Ok(Self { servers, origin: TargetOrigin::Guess, config: None, notice: Some(notice) });
         };
         // The first sentence is that of Kafka's tools.
         Err(format!(
@@ -73,8 +73,9 @@ impl Target {
     }
 }
 
-impl Environment {
-    /// An empty value is an error, because it is usually a script's mistake, which a guess would hide.
+impl ClusterVariables {
+    /// Returns the value of [`SERVERS_VARIABLE`]. An empty value is an error, because it is usually a script's mistake, which a guess would
+    /// hide.
     fn servers(&self) -> Result<Option<String>, String> {
         let Some(servers) = self.servers.as_ref().map(|it| it.to_str()) else {
             return Ok(None);
@@ -101,8 +102,8 @@ impl Environment {
     }
 }
 
-/// The key by which the variable's file replaces exactly these `servers` with other listeners of their cluster. A sandbox uses it, because
-/// the account in its file does not exist on the listener for clients.
+/// Returns the key with which the file of [`CONFIG_VARIABLE`] replaces exactly these `servers` with other listeners of their cluster. A
+/// sandbox uses it, because the account in its file does not exist on the listener for clients.
 pub(crate) fn redirect_key(servers: &str) -> String {
     format!("{REDIRECT_PREFIX}{servers}")
 }
@@ -113,17 +114,17 @@ mod tests {
 
     use super::*;
 
-    fn options(servers: Option<&str>, config: Option<&str>) -> Connection {
-        Connection::new(servers.map(Into::into), config.map(Into::into), false)
+    fn options(servers: Option<&str>, config: Option<&str>) -> ConnectionOptions {
+        ConnectionOptions::new(servers.map(Into::into), config.map(Into::into), false)
     }
 
     fn choose(
-        options: &Connection,
+        options: &ConnectionOptions,
         servers: Option<&str>,
         config: Option<&str>,
-    ) -> Result<Target, String> {
+    ) -> Result<TargetCluster, String> {
         let [servers, config] = [servers, config].map(|it| it.map(OsString::from));
-        Target::choose(options, &Environment { servers, config })
+        TargetCluster::choose(options, &ClusterVariables { servers, config })
     }
 
     #[test]
@@ -140,7 +141,7 @@ mod tests {
     fn the_variables_brokers_get_its_file_unless_an_option_names_another() {
         for (own, expected) in [(None, Some("secrets")), (Some("own"), None)] {
             let target = choose(&options(None, own).guessing(), Some("b:2"), Some("secrets"));
-            let Target { servers, config, notice, .. } = target.unwrap();
+            let TargetCluster { servers, config, notice, .. } = target.unwrap();
             assert_eq!((&*servers, config, notice), ("b:2", expected.map(PathBuf::from), None));
         }
     }
@@ -149,7 +150,7 @@ mod tests {
     fn only_a_command_that_reads_without_properties_guesses() {
         let plain = options(None, None);
         let target = choose(&plain.guessing(), None, None).unwrap();
-        assert_eq!((&*target.servers, target.origin), ("localhost:9092", Origin::Guess));
+        assert_eq!((&*target.servers, target.origin), ("localhost:9092", TargetOrigin::Guess));
         assert!(target.notice.unwrap().starts_with("Trying localhost:9092"));
         for refused in [
             choose(&plain, None, None),
@@ -172,6 +173,6 @@ mod tests {
         let why = choose(&reading, Some("a:1"), Some("")).unwrap_err();
         assert!(why.starts_with("SORDINI_COMMAND_CONFIG is empty"), "{why}");
         let servers = Some(OsString::from_vec(b"\xff:1".to_vec()));
-        assert!(Target::choose(&reading, &Environment { servers, config: None }).is_err());
+        assert!(TargetCluster::choose(&reading, &ClusterVariables { servers, config: None }).is_err());
     }
 }

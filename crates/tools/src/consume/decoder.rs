@@ -9,7 +9,7 @@ use registry::{
 };
 
 use super::FetchedRecord;
-use crate::{Failure, references};
+use crate::{ToolError, references};
 
 /// The cache is cleared when it has this many schemas. It needs a limit because producers choose the ids.
 const CACHED_MAX: usize = 1000;
@@ -29,16 +29,16 @@ impl SchemaDecoder {
     /// Converts `data`, which is that `part` of `record`, to JSON. Returns `None` if it has no schema id.
     ///
     /// # Errors
-    /// [`Failure::Refused`] if the record is at fault, so that it may be skipped. [`Failure::Client`] if the registry is.
+    /// [`ToolError::Refused`] if the record is at fault, so that it may be skipped. [`ToolError::Client`] if the registry is.
     pub(super) async fn json(
         &mut self,
         part: RecordPart,
         data: &[u8],
         record: &FetchedRecord,
-    ) -> Result<Option<String>, Failure> {
+    ) -> Result<Option<String>, ToolError> {
         let ((topic, partition), offset) = (&record.partition, record.offset);
         let undecodable = |why: String| {
-            Failure::Refused(format!(
+            ToolError::Refused(format!(
                 "Cannot decode the {part} at offset {offset} of {topic}-{partition}: {why}"
             ))
         };
@@ -67,11 +67,11 @@ impl SchemaDecoder {
         &mut self,
         id: SchemaId,
         subject: String,
-    ) -> Result<&Result<ParsedSchema, String>, Failure> {
+    ) -> Result<&Result<ParsedSchema, String>, ToolError> {
         let key = (id, subject);
         if !self.schemas.contains_key(&key) {
             let schema = match self.fetch(id, &key.1).await {
-                Err(Failure::Refused(why)) => Err(why),
+                Err(ToolError::Refused(why)) => Err(why),
                 fetched => Ok(fetched?),
             };
             if CACHED_MAX <= self.schemas.len() {
@@ -82,14 +82,14 @@ impl SchemaDecoder {
         Ok(&self.schemas[&key])
     }
 
-    async fn fetch(&mut self, id: SchemaId, subject: &str) -> Result<ParsedSchema, Failure> {
+    async fn fetch(&mut self, id: SchemaId, subject: &str) -> Result<ParsedSchema, ToolError> {
         let entry = match id {
             SchemaId::Id(id) => self.registry.by_id(id, Some(subject)).await,
             SchemaId::Guid(guid) => self.registry.by_guid(guid).await,
         };
         match entry {
             Err(err) if err.is_not_found() => {
-                Err(Failure::Refused("the registry does not have it".to_owned()))
+                Err(ToolError::Refused("the registry does not have it".to_owned()))
             }
             entry => references::parse(&mut self.registry, entry?).await,
         }

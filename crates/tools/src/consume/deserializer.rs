@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Deserializer {
-    /// Bytes as they are.
+    /// The bytes are printed unchanged.
     Raw,
     Short,
     Integer,
@@ -12,7 +12,7 @@ pub(super) enum Deserializer {
 }
 
 impl Deserializer {
-    /// By its Java class, with or without the package.
+    /// Returns the deserializer for a Java class, which may be named with or without its package.
     pub(super) fn named(class: &str) -> Result<Deserializer, String> {
         let name = class.rsplit('.').next().unwrap_or(class);
         match name {
@@ -26,7 +26,7 @@ impl Deserializer {
         }
     }
 
-    /// `Err` says why the bytes cannot be decoded.
+    /// Returns the text to print for `bytes`, or why they cannot be decoded.
     pub(super) fn text<'a>(self, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>, String> {
         let number = match self {
             Self::Raw => return Ok(Cow::Borrowed(bytes)),

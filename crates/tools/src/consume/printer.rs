@@ -2,15 +2,15 @@
 
 use client::literal_properties;
 use protocol::{batch::TimestampType, records::group::GroupRecord};
-use registry::framing::Part;
+use registry::framing::RecordPart;
 use serde_json::json;
 
-use super::{FetchedRecord, Formatting, decoder::Decoder, deserializer::Deserializer};
-use crate::{Connection, Failure, console::Console};
+use super::{FetchedRecord, FormatterOptions, decoder::SchemaDecoder, deserializer::Deserializer};
+use crate::{ConnectionOptions, ToolError, console::ToolConsole};
 
 #[derive(Debug)]
-pub(crate) struct Printer {
-    formatter: Formatter,
+pub(crate) struct RecordPrinter {
+    formatter: MessageFormatter,
     timestamp: bool,
     partition: bool,
     offset: bool,
@@ -23,41 +23,41 @@ pub(crate) struct Printer {
     line_separator: String,
     headers_separator: String,
     null_literal: String,
-    /// A deserializer that is named comes before the decoder: a number may begin like a schema id.
+    /// A deserializer that the user has named takes precedence over `decoder`, because a number may begin like a schema id.
     key_deserializer: Option<Deserializer>,
     value_deserializer: Option<Deserializer>,
     headers_deserializer: Deserializer,
-    decoder: Option<Decoder>,
+    decoder: Option<SchemaDecoder>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Formatter {
+enum MessageFormatter {
     Default,
-    /// Reads and counts without printing.
+    /// Records are read and counted, but not printed.
     NoOp,
-    /// The commits in `__consumer_offsets`.
+    /// Records are printed as the offset commits of `__consumer_offsets`.
     Offsets,
 }
 
-impl Printer {
-    /// `properties` are the client's, for the schema registry.
+impl RecordPrinter {
+    /// Creates the printer that `options` describe. The client's `properties` configure the access to the schema registry.
     pub(crate) fn new(
-        options: &Formatting,
-        connection: &Connection,
+        options: &FormatterOptions,
+        connection: &ConnectionOptions,
         properties: &[(String, String)],
-    ) -> Result<Printer, Failure> {
+    ) -> Result<RecordPrinter, ToolError> {
         let formatter = match options
             .formatter
             .as_deref()
             .map(|class| class.rsplit('.').next().unwrap_or(class))
         {
             None | Some("DefaultMessageFormatter" | "LoggingMessageFormatter") => {
-                Formatter::Default
+                MessageFormatter::Default
             }
-            Some("NoOpMessageFormatter") => Formatter::NoOp,
-            Some("OffsetsMessageFormatter") => Formatter::Offsets,
+            Some("NoOpMessageFormatter") => MessageFormatter::NoOp,
+            Some("OffsetsMessageFormatter") => MessageFormatter::Offsets,
             Some(_) => {
-                return Err(Failure::Refused(format!(
+                return Err(ToolError::Refused(format!(
                     "--formatter {}: Java classes cannot be loaded. Supported are Kafka's DefaultMessageFormatter, \
                      LoggingMessageFormatter, NoOpMessageFormatter and OffsetsMessageFormatter",
                     options.formatter.as_deref().unwrap_or_default()
@@ -65,7 +65,7 @@ impl Printer {
             }
         };
         let registry = connection.registry(options.registry.as_deref(), properties)?;
-        let mut printer = Printer {
+        let mut printer = RecordPrinter {
             formatter,
             timestamp: false,
             partition: false,
@@ -82,7 +82,7 @@ impl Printer {
             key_deserializer: None,
             value_deserializer: None,
             headers_deserializer: Deserializer::Raw,
-            decoder: registry.map(Decoder::new),
+            decoder: registry.map(SchemaDecoder::new),
         };
         if let Some(file) = &options.formatter_config {
             for (key, value) in literal_properties(file)? {
@@ -104,10 +104,10 @@ impl Printer {
         Ok(printer)
     }
 
-    /// Sets one property. Those it does not know are passed over, as Kafka does.
-    fn set(&mut self, key: &str, value: &str) -> Result<(), Failure> {
+    /// Sets one property. Unknown properties are ignored, as in Kafka's tool.
+    fn set(&mut self, key: &str, value: &str) -> Result<(), ToolError> {
         let flag = value.trim().eq_ignore_ascii_case("true");
-        let class = |class: &str| Deserializer::named(class).map_err(Failure::Refused);
+        let class = |class: &str| Deserializer::named(class).map_err(ToolError::Refused);
         match key {
             "print.timestamp" => self.timestamp = flag,
             "print.partition" => self.partition = flag,
@@ -134,19 +134,19 @@ impl Printer {
     pub(crate) async fn print(
         &mut self,
         record: &FetchedRecord,
-        console: &mut Console,
-    ) -> Result<(), Failure> {
+        console: &mut ToolConsole,
+    ) -> Result<(), ToolError> {
         match self.formatter {
-            Formatter::NoOp => Ok(()),
-            Formatter::Offsets => match commit(record) {
+            MessageFormatter::NoOp => Ok(()),
+            MessageFormatter::Offsets => match offset_commit_line(record) {
                 Some(line) => console.line(&line),
                 None => Ok(()),
             },
-            Formatter::Default => console.bytes(&self.line(record).await?),
+            MessageFormatter::Default => console.bytes(&self.line(record).await?),
         }
     }
 
-    async fn line(&mut self, record: &FetchedRecord) -> Result<Vec<u8>, Failure> {
+    async fn line(&mut self, record: &FetchedRecord) -> Result<Vec<u8>, ToolError> {
         let mut parts: Vec<Vec<u8>> = Vec::new();
         if self.timestamp {
             let kind = match record.timestamp_type {
@@ -164,7 +164,7 @@ impl Printer {
         if self.offset {
             parts.push(format!("Offset:{}", record.offset).into_bytes());
         }
-        // Neither is known to a consumer that is in no share group; Kafka's tool says the same.
+        // Kafka's tool prints these two fields as absent too, unless its consumer is in a share group.
         if self.delivery {
             parts.push(b"Delivery:NOT_PRESENT".to_vec());
         }
@@ -172,23 +172,23 @@ impl Printer {
             parts.push(b"Epoch:NOT_PRESENT".to_vec());
         }
         if self.headers {
-            parts.push(self.headers_text(record).map_err(Failure::Refused)?);
+            parts.push(self.headers_text(record).map_err(ToolError::Refused)?);
         }
         if self.key {
-            parts.push(self.part_text(Part::Key, record).await?);
+            parts.push(self.part_text(RecordPart::Key, record).await?);
         }
         if self.value {
-            parts.push(self.part_text(Part::Value, record).await?);
+            parts.push(self.part_text(RecordPart::Value, record).await?);
         }
         let mut line = parts.join(self.key_separator.as_bytes());
         line.extend_from_slice(self.line_separator.as_bytes());
         Ok(line)
     }
 
-    async fn part_text(&mut self, part: Part, record: &FetchedRecord) -> Result<Vec<u8>, Failure> {
+    async fn part_text(&mut self, part: RecordPart, record: &FetchedRecord) -> Result<Vec<u8>, ToolError> {
         let (bytes, deserializer) = match part {
-            Part::Key => (record.key.as_deref(), self.key_deserializer),
-            Part::Value => (record.value.as_deref(), self.value_deserializer),
+            RecordPart::Key => (record.key.as_deref(), self.key_deserializer),
+            RecordPart::Value => (record.value.as_deref(), self.value_deserializer),
         };
         if let (Some(bytes), None, Some(decoder)) = (bytes, deserializer, &mut self.decoder)
             && let Some(json) = decoder.json(part, bytes, record).await?
@@ -196,7 +196,7 @@ impl Printer {
             return Ok(json.into_bytes());
         }
         let text = self.text(bytes, deserializer.unwrap_or(Deserializer::Raw));
-        text.map_err(Failure::Refused)
+        text.map_err(ToolError::Refused)
     }
 
     fn headers_text(&self, record: &FetchedRecord) -> Result<Vec<u8>, String> {
@@ -221,8 +221,8 @@ impl Printer {
     }
 }
 
-/// A committed offset, or a deleted one, of `__consumer_offsets`. Other records there are passed over.
-fn commit(record: &FetchedRecord) -> Option<String> {
+/// Formats a record of `__consumer_offsets` that commits or deletes an offset. Returns `None` for any other record.
+fn offset_commit_line(record: &FetchedRecord) -> Option<String> {
     let decoded = GroupRecord::decode(record.key.clone()?, record.value.clone()).ok()?;
     let GroupRecord::OffsetCommit { key, value } = decoded else {
         return None;

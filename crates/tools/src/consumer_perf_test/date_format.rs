@@ -5,10 +5,10 @@ use std::fmt::Write;
 use chrono::{DateTime, FixedOffset};
 
 #[derive(Debug)]
-pub(super) struct DateFormat(Vec<Part>);
+pub(super) struct DateFormat(Vec<DateFormatPart>);
 
 #[derive(Debug)]
-enum Part {
+enum DateFormatPart {
     Literal(char),
     /// A field by its `strftime` specifier, with leading zeros up to a width.
     Field(&'static str, usize),
@@ -16,7 +16,7 @@ enum Part {
 }
 
 impl DateFormat {
-    /// The error names a letter that is not supported, or an open quote.
+    /// Parses a pattern. The error names a letter that is not supported, or an open quote.
     pub(super) fn new(pattern: &str) -> Result<Self, String> {
         let mut parts = Vec::new();
         let mut is_quoted = false;
@@ -27,7 +27,7 @@ impl DateFormat {
                 continue;
             }
             if is_quoted || !letter.is_ascii_alphabetic() {
-                parts.push(Part::Literal(letter));
+                parts.push(DateFormatPart::Literal(letter));
                 continue;
             }
             let count = 1 + std::iter::from_fn(|| letters.next_if_eq(&letter)).count();
@@ -41,9 +41,9 @@ impl DateFormat {
         let mut text = String::new();
         for part in &self.0 {
             let (field, width) = match part {
-                Part::Literal(letter) => (letter.to_string(), 0),
-                Part::Field(specifier, width) => (time.format(specifier).to_string(), *width),
-                Part::Milliseconds(width) => (time.timestamp_subsec_millis().to_string(), *width),
+                DateFormatPart::Literal(letter) => (letter.to_string(), 0),
+                DateFormatPart::Field(specifier, width) => (time.format(specifier).to_string(), *width),
+                DateFormatPart::Milliseconds(width) => (time.timestamp_subsec_millis().to_string(), *width),
             };
             // A write to a string does not fail.
             let _ = write!(text, "{}{field}", "0".repeat(width.saturating_sub(field.len())));
@@ -52,10 +52,10 @@ impl DateFormat {
     }
 }
 
-/// The field that a letter stands for when it is repeated `count` times.
-fn field(letter: char, count: usize) -> Option<Part> {
-    let number = |specifier| Part::Field(specifier, count);
-    let text = |specifier| Part::Field(specifier, 0);
+/// Returns the field that a letter stands for when it is repeated `count` times.
+fn field(letter: char, count: usize) -> Option<DateFormatPart> {
+    let number = |specifier| DateFormatPart::Field(specifier, count);
+    let text = |specifier| DateFormatPart::Field(specifier, 0);
     Some(match (letter, count) {
         ('y', 2) => number("%y"),
         ('y', _) => number("%Y"),
@@ -71,7 +71,7 @@ fn field(letter: char, count: usize) -> Option<Part> {
         ('h', _) => number("%-I"),
         ('m', _) => number("%-M"),
         ('s', _) => number("%-S"),
-        ('S', _) => Part::Milliseconds(count),
+        ('S', _) => DateFormatPart::Milliseconds(count),
         ('Z', _) | ('X', 2) => text("%z"),
         ('X', 1) => text("%:::z"),
         ('X', 3) => text("%:z"),

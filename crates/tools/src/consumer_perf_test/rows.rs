@@ -6,11 +6,11 @@ use crate::perf_test::{MEGABYTE, ratio};
 
 const COLUMNS: &str = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec";
 
-/// The totals since the start.
+/// The records and the time that the test has consumed since its start.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Totals {
+pub(super) struct ConsumedTotals {
     pub(super) count: u64,
-    /// Bytes of keys and values, decompressed.
+    /// The size of the keys and values in bytes, after decompression.
     pub(super) size: u64,
     pub(super) elapsed: Duration,
     /// The part of `elapsed` that was spent joining the group.
@@ -25,8 +25,8 @@ pub(super) fn detailed_header() -> String {
     format!("time, threadId, {COLUMNS}")
 }
 
-impl Totals {
-    /// The amounts count from the start. The rates and times are those since `before`.
+impl ConsumedTotals {
+    /// Formats a row. Its amounts count from the start of the test, and its rates and times from `before`.
     pub(super) fn row_since(&self, before: &Self) -> String {
         let elapsed = self.elapsed - before.elapsed;
         let rebalancing = self.rebalancing - before.rebalancing;
@@ -45,7 +45,7 @@ impl Totals {
         )
     }
 
-    /// The line of progress for a run without detailed rows.
+    /// Returns the line of progress for a run without detailed rows.
     pub(super) fn progress_since(&self, before: &Self, wanted: u64) -> String {
         let (megabytes, records) = self.rates_since(before, self.elapsed - before.elapsed);
         format!(
@@ -54,7 +54,7 @@ impl Totals {
         )
     }
 
-    /// Megabytes and records a second.
+    /// Returns the megabytes and the records per second.
     fn rates_since(&self, before: &Self, time: Duration) -> (f64, f64) {
         let megabytes = (self.size - before.size) as f64 / MEGABYTE;
         let records = (self.count - before.count) as f64;
@@ -67,8 +67,8 @@ impl Totals {
 mod tests {
     use super::*;
 
-    fn totals(count: u64, size: u64, elapsed_ms: u64, rebalancing_ms: u64) -> Totals {
-        Totals {
+    fn totals(count: u64, size: u64, elapsed_ms: u64, rebalancing_ms: u64) -> ConsumedTotals {
+        ConsumedTotals {
             count,
             size,
             elapsed: Duration::from_millis(elapsed_ms),
@@ -79,7 +79,7 @@ mod tests {
     /// The row is from a run of Kafka's tool.
     #[test]
     fn the_fetch_rates_leave_out_the_rebalance() {
-        let row = totals(300, 3000, 2868, 1134).row_since(&Totals::default());
+        let row = totals(300, 3000, 2868, 1134).row_since(&ConsumedTotals::default());
         assert_eq!(row, "0.0029, 0.0010, 300, 104.6025, 1134, 1734, 0.0016, 173.0104");
     }
 

@@ -10,16 +10,16 @@ use protocol::{
 };
 use security::escape::Escaped;
 
-use super::{Options, Problems, absolute, base_offset, optional, unreadable};
-use crate::{Failure, console::Console};
+use super::{DumpLogOptions, FileProblems, absolute, base_offset, optional_long, unreadable};
+use crate::{ToolError, console::ToolConsole};
 
-/// Offset, length, leader epoch or CRC, and magic: as much of a batch as all formats have in common.
+/// The size of the beginning that all formats of a batch have in common: offset, length, leader epoch or CRC, and magic.
 const PREFIX_SIZE: usize = 17;
 
 /// The leading bytes of a batch that its length field does not count.
 const LENGTH_END: u64 = 12;
 
-/// The least that the length of a batch of any format can be.
+/// The smallest valid value of the length field, in any format.
 const LENGTH_MIN: i32 = 14;
 
 /// The largest size of one batch's records when decompressed.
@@ -27,23 +27,23 @@ const DECOMPRESSED_MAX: usize = 1 << 30;
 
 const MAGIC: u8 = 2;
 
-/// The batches of a file, or of a part of it, one after the other.
-pub(crate) struct Batches<'a> {
+/// Reads the batches of a file, or of a part of it, one after the other.
+pub(crate) struct FileBatchReader<'a> {
     path: &'a Path,
     file: fs::File,
     position: u64,
     end: u64,
 }
 
-/// A batch, which may be damaged, and where it begins.
+/// A batch, which may be damaged, and its position in the file.
 pub(crate) struct FileBatch {
     pub(super) position: u64,
     pub(crate) header: BatchHeader,
     bytes: Bytes,
 }
 
-impl<'a> Batches<'a> {
-    pub(crate) fn open(path: &'a Path, from: u64, size_max: u64) -> Result<Self, Failure> {
+impl<'a> FileBatchReader<'a> {
+    pub(crate) fn open(path: &'a Path, from: u64, size_max: u64) -> Result<Self, ToolError> {
         let opened = fs::File::open(path).and_then(|file| {
             let size = file.metadata()?.len();
             Ok((file, size))
@@ -52,8 +52,8 @@ impl<'a> Batches<'a> {
         Ok(Self { path, file, position: from, end: size.min(from.saturating_add(size_max)) })
     }
 
-    /// `None` at the end, before which there may be the beginning of another.
-    pub(crate) fn next(&mut self) -> Result<Option<FileBatch>, Failure> {
+    /// Returns the next batch, or `None` if no whole batch is left.
+    pub(crate) fn next(&mut self) -> Result<Option<FileBatch>, ToolError> {
         let position = self.position;
         if self.end.saturating_sub(PREFIX_SIZE as u64) <= position {
             return Ok(None);
@@ -63,7 +63,7 @@ impl<'a> Batches<'a> {
         let [_, _, _, _, _, _, _, _, a, b, c, d, .., magic] = prefix;
         let length = i32::from_be_bytes([a, b, c, d]);
         if length < LENGTH_MIN {
-            return Err(Failure::Refused(format!(
+            return Err(ToolError::Refused(format!(
                 "Found record size {length} smaller than minimum record overhead ({LENGTH_MIN}) in file {}.",
                 self.path.display()
             )));
@@ -74,7 +74,7 @@ impl<'a> Batches<'a> {
         }
         let damaged = |why: String| {
             let path = self.path.display();
-            Failure::Refused(format!("At position {position} of {path}: {why}"))
+            ToolError::Refused(format!("At position {position} of {path}: {why}"))
         };
         if magic < MAGIC {
             return Err(damaged(format!("a message of format {magic}, which is not supported")));
@@ -87,19 +87,19 @@ impl<'a> Batches<'a> {
         Ok(Some(FileBatch { position, header, bytes: bytes.freeze() }))
     }
 
-    fn read(&self, buffer: &mut [u8], position: u64) -> Result<(), Failure> {
+    fn read(&self, buffer: &mut [u8], position: u64) -> Result<(), ToolError> {
         let read = self.file.read_exact_at(buffer, position);
         read.map_err(|err| unreadable(self.path, &err))
     }
 
-    /// The number of bytes after the last batch.
+    /// Returns the number of bytes after the last batch.
     fn rest(&self) -> u64 {
         self.end - self.position
     }
 }
 
 impl FileBatch {
-    /// The batch as far as it can be read, and whether it is as it was written.
+    /// Returns the batch, and whether its CRC is correct. A batch with a wrong CRC is parsed all the same.
     fn batch(&self) -> Result<(Batch, bool), BatchError> {
         match Batch::parse(self.bytes.clone()) {
             Err(BatchError::Crc { computed, .. }) => {
@@ -119,21 +119,21 @@ impl FileBatch {
 
 pub(super) fn dump(
     path: &Path,
-    options: &Options,
-    problems: &mut Problems,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    options: &DumpLogOptions,
+    problems: &mut FileProblems,
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     console.line(&title(path)?)?;
     let size_max = u64::from(options.max_bytes.unsigned_abs());
-    let mut batches = Batches::open(path, 0, size_max)?;
+    let mut batches = FileBatchReader::open(path, 0, size_max)?;
     let mut last_offset = -1;
     while let Some(found) = batches.next()? {
         let damaged = |err: BatchError| {
             let position = found.position;
-            Failure::Refused(format!("At position {position} of {}: {err}", path.display()))
+            ToolError::Refused(format!("At position {position} of {}: {err}", path.display()))
         };
         let (batch, is_valid) = found.batch().map_err(damaged)?;
-        console.line(&shown(&found, is_valid))?;
+        console.line(&batch_line(&found, is_valid))?;
         if !options.is_deep() {
             continue;
         }
@@ -155,7 +155,7 @@ pub(super) fn dump(
     Ok(())
 }
 
-fn title(path: &Path) -> Result<String, Failure> {
+fn title(path: &Path) -> Result<String, ToolError> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let Some(id) = name.strip_suffix(".checkpoint") else {
         return Ok(format!("Log starting offset: {}", base_offset(path)?));
@@ -167,14 +167,14 @@ fn title(path: &Path) -> Result<String, Failure> {
     let id = id.split_once('-').and_then(|(offset, epoch)| Some((number(offset)?, number(epoch)?)));
     match id {
         Some((offset, epoch)) => Ok(format!("Snapshot end offset: {offset}, epoch: {epoch}")),
-        None => Err(Failure::Refused(format!(
+        None => Err(ToolError::Refused(format!(
             "{} is not named after an offset and an epoch",
             path.display()
         ))),
     }
 }
 
-fn shown(found: &FileBatch, is_valid: bool) -> String {
+fn batch_line(found: &FileBatch, is_valid: bool) -> String {
     let header = &found.header;
     format!(
         "baseOffset: {} lastOffset: {} count: {} baseSequence: {} lastSequence: {} producerId: {} producerEpoch: {} \
@@ -190,7 +190,7 @@ fn shown(found: &FileBatch, is_valid: bool) -> String {
         header.leader_epoch,
         header.is_transactional(),
         header.is_control(),
-        optional(header.delete_horizon()),
+        optional_long(header.delete_horizon()),
         found.position,
         header.timestamp_type(),
         header.max_timestamp,
@@ -201,8 +201,8 @@ fn shown(found: &FileBatch, is_valid: bool) -> String {
     )
 }
 
-/// A record's line, with its line end. The key and value are not escaped.
-fn line(header: &BatchHeader, record: &Record, options: &Options) -> Result<Vec<u8>, Failure> {
+/// Formats a record as a line, with its line end. The key and the value are not escaped.
+fn line(header: &BatchHeader, record: &Record, options: &DumpLogOptions) -> Result<Vec<u8>, ToolError> {
     let mut line = Vec::new();
     if !options.skip_record_metadata {
         line.extend(metadata(header, record)?.into_bytes());
@@ -221,7 +221,7 @@ fn line(header: &BatchHeader, record: &Record, options: &Options) -> Result<Vec<
     Ok(line)
 }
 
-fn metadata(header: &BatchHeader, record: &Record) -> Result<String, Failure> {
+fn metadata(header: &BatchHeader, record: &Record) -> Result<String, ToolError> {
     let size = |bytes: &Option<Bytes>| match bytes {
         Some(bytes) => bytes.len().to_string(),
         None => "-1".to_owned(),
@@ -246,7 +246,7 @@ fn metadata(header: &BatchHeader, record: &Record) -> Result<String, Failure> {
 }
 
 /// Describes a control record, which a broker or a controller has written.
-fn control(record: &Record) -> Result<String, Failure> {
+fn control(record: &Record) -> Result<String, ToolError> {
     let key = record.key.clone().unwrap_or_default();
     let value = record.value.clone().unwrap_or_default();
     match ProducerReset::decode(&key, &value) {
@@ -256,7 +256,7 @@ fn control(record: &Record) -> Result<String, Failure> {
     }
     let control = ControlRecord::decode(key, value);
     let control =
-        control.map_err(|err| Failure::Refused(format!("At offset {}: {err}", record.offset)))?;
+        control.map_err(|err| ToolError::Refused(format!("At offset {}: {err}", record.offset)))?;
     Ok(match &control {
         ControlRecord::Abort(marker) => {
             format!(" endTxnMarker: ABORT coordinatorEpoch: {}", marker.coordinator_epoch)

@@ -13,26 +13,26 @@ use protocol::{
 };
 
 use super::remote_log;
-use crate::Failure;
+use crate::ToolError;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Decoder {
+pub(super) enum RecordDecoder {
     Text,
-    /// Those of `__consumer_offsets`.
+    /// Decodes the records of `__consumer_offsets`.
     Offsets,
-    /// Those of `__transaction_state`.
+    /// Decodes the records of `__transaction_state`.
     Transactions,
-    /// Those of `__cluster_metadata`.
+    /// Decodes the records of `__cluster_metadata`.
     Metadata,
-    /// Those of `__remote_log_metadata`.
+    /// Decodes the records of `__remote_log_metadata`.
     RemoteLog,
 }
 
-/// Key and value as they are shown.
+/// The texts that are printed for a record's key and value.
 type KeyValueText = (Option<String>, Option<String>);
 
-impl Decoder {
-    pub(super) fn parse(self, record: &Record) -> Result<KeyValueText, Failure> {
+impl RecordDecoder {
+    pub(super) fn parse(self, record: &Record) -> Result<KeyValueText, ToolError> {
         match self {
             Self::Text if has_secret(record) => Self::Metadata.parse(record),
             Self::Text => Ok((text(record.key.as_ref()), text(record.value.as_ref()))),
@@ -49,22 +49,22 @@ fn text(bytes: Option<&Bytes>) -> Option<String> {
 }
 
 /// A record of a coordinator: the number of its type, its key, and its value if there is one.
-struct Parts {
+struct CoordinatorRecordJson {
     number: i16,
     key: Json,
     value: Option<Json>,
 }
 
-/// `Err` has the number of a type that is not known.
-type DecodeResult = Result<Result<Parts, i16>, DecodeError>;
+/// The result of decoding a coordinator's record. The inner error is the number of an unknown record type.
+type DecodeResult = Result<Result<CoordinatorRecordJson, i16>, DecodeError>;
 
 fn coordinator(
     record: &Record,
     decode: impl Fn(Bytes, Option<Bytes>, i16) -> DecodeResult,
-) -> Result<KeyValueText, Failure> {
+) -> Result<KeyValueText, ToolError> {
     let offset = record.offset;
     let Some(key) = record.key.clone() else {
-        return Err(Failure::Refused(format!(
+        return Err(ToolError::Refused(format!(
             "Failed to decode message at offset {offset} using the specified decoder (message had a missing key)"
         )));
     };
@@ -100,14 +100,14 @@ fn offsets(key: Bytes, value: Option<Bytes>, version: i16) -> DecodeResult {
     {
         group::explain_members(group, shown);
     }
-    Ok(Ok(Parts { number: record.number(), key: record.key_json(), value }))
+    Ok(Ok(CoordinatorRecordJson { number: record.number(), key: record.key_json(), value }))
 }
 
 fn transactions(key: Bytes, value: Option<Bytes>, version: i16) -> DecodeResult {
     let record = TransactionRecord::decode(key, value)?;
     Ok(match record {
         TransactionRecord::Unknown(number) => Err(number),
-        record => Ok(Parts {
+        record => Ok(CoordinatorRecordJson {
             number: record.number(),
             key: record.key_json(),
             value: record.value_json(version),
@@ -132,7 +132,7 @@ fn metadata(record: &Record) -> String {
     }
     match decoded {
         Ok((decoded, version)) => Json::object([
-            ("type", Json::Text(constant(decoded.name()))),
+            ("type", Json::Text(upper_snake_case(decoded.name()))),
             ("version", Json::from(version)),
             ("data", decoded.json(version)),
         ])
@@ -141,8 +141,8 @@ fn metadata(record: &Record) -> String {
     }
 }
 
-/// `TopicRecord` to `TOPIC_RECORD`.
-fn constant(name: &str) -> String {
+/// Converts a name such as `TopicRecord` to `TOPIC_RECORD`.
+fn upper_snake_case(name: &str) -> String {
     let mut constant = String::new();
     for c in name.chars() {
         if c.is_ascii_uppercase() && !constant.is_empty() {
@@ -155,20 +155,20 @@ fn constant(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use cluster::mirrors::Entry;
+    use cluster::mirrors::MirrorEntry;
     use protocol::batch::BatchBuilder;
 
     use super::*;
 
     #[test]
     fn no_decoder_shows_the_password_of_a_source() {
-        let setting = Entry::Setting { mirror: "m", key: "sasl.password", value: Some("geheim") };
+        let setting = MirrorEntry::Setting { mirror: "m", key: "sasl.password", value: Some("geheim") };
         let value = MetadataRecord::Config(setting.record()).encode_for(i16::MAX).unwrap();
         let mut batch = BatchBuilder::new();
         batch.push(0, None, value.as_deref(), &[]);
         let batch = batch.build().unwrap();
         let record = batch.records(1000).unwrap().next().unwrap().unwrap();
-        for decoder in [Decoder::Text, Decoder::Metadata] {
+        for decoder in [RecordDecoder::Text, RecordDecoder::Metadata] {
             let Ok((_, Some(shown))) = decoder.parse(&record) else { panic!("it has a value") };
             assert!(shown.contains("sasl.password") && !shown.contains("geheim"), "{shown}");
         }

@@ -4,18 +4,18 @@ use std::path::Path;
 
 use storage::index::{IndexEntry, OffsetEntry, TimeEntry};
 
-use super::{Options, Problems, absolute, base_offset, batches::Batches, read};
-use crate::{Failure, console::Console};
+use super::{DumpLogOptions, FileProblems, absolute, base_offset, batches::FileBatchReader, read};
+use crate::{ToolError, console::ToolConsole};
 
-/// All entries of an index, unchecked: a file that is being written ends in zeros.
+/// Returns all entries of an index without checking them. A file that is being written ends in zeros.
 fn entries<E: IndexEntry>(bytes: &[u8]) -> Vec<E> {
     bytes.chunks_exact(E::SIZE).filter_map(E::decode).collect()
 }
 
-fn is_whole<E: IndexEntry>(path: &Path, bytes: &[u8], kind: &str) -> Result<(), Failure> {
+fn is_whole<E: IndexEntry>(path: &Path, bytes: &[u8], kind: &str) -> Result<(), ToolError> {
     match bytes.len() % E::SIZE {
         0 => Ok(()),
-        _ => Err(Failure::Refused(format!(
+        _ => Err(ToolError::Refused(format!(
             "{kind} file {} is corrupt, found {} bytes which is neither positive nor a multiple of {}",
             absolute(path).display(),
             bytes.len(),
@@ -26,10 +26,10 @@ fn is_whole<E: IndexEntry>(path: &Path, bytes: &[u8], kind: &str) -> Result<(), 
 
 pub(super) fn dump_offsets(
     path: &Path,
-    options: &Options,
-    problems: &mut Problems,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    options: &DumpLogOptions,
+    problems: &mut FileProblems,
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let base = base_offset(path)?;
     let bytes = read(path)?;
     let entries: Vec<OffsetEntry> = entries(&bytes);
@@ -38,7 +38,7 @@ pub(super) fn dump_offsets(
     };
     if options.index_sanity_check {
         if last.relative_offset < 0 {
-            return Err(Failure::Refused(format!(
+            return Err(ToolError::Refused(format!(
                 "Corrupt index found, index file ({}) has non-zero size but the last offset is {} which is less than the \
                  base offset {base}",
                 absolute(path).display(),
@@ -56,8 +56,8 @@ pub(super) fn dump_offsets(
         let offset = base + i64::from(entry.relative_offset);
         let position = u64::try_from(entry.position).unwrap_or(u64::MAX);
         let size_max = u64::from(options.max_message_size.unsigned_abs());
-        let Some(found) = Batches::open(&log, position, size_max)?.next()? else {
-            return Err(Failure::Refused(format!(
+        let Some(found) = FileBatchReader::open(&log, position, size_max)?.next()? else {
+            return Err(ToolError::Refused(format!(
                 "There is no whole batch at position {} of {}",
                 entry.position,
                 log.display()
@@ -76,10 +76,10 @@ pub(super) fn dump_offsets(
 
 pub(super) fn dump_times(
     path: &Path,
-    options: &Options,
-    problems: &mut Problems,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    options: &DumpLogOptions,
+    problems: &mut FileProblems,
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let base = base_offset(path)?;
     let bytes = read(path)?;
     let entries: Vec<TimeEntry> = entries(&bytes);
@@ -101,9 +101,9 @@ pub(super) fn dump_times(
         let offset = base + i64::from(entry.relative_offset);
         compare_time(&log, &positions, *entry, offset, before, |problem| {
             let (all, index, other) = match problem {
-                Problem::NotFound(other) => (&mut problems.not_found, offset, other),
-                Problem::Time(other) => (&mut problems.times, entry.timestamp, other),
-                Problem::Order(other) => (&mut problems.out_of_order, entry.timestamp, other),
+                TimeIndexProblem::NotFound(other) => (&mut problems.not_found, offset, other),
+                TimeIndexProblem::Time(other) => (&mut problems.times, entry.timestamp, other),
+                TimeIndexProblem::Order(other) => (&mut problems.out_of_order, entry.timestamp, other),
             };
             all.entry(absolute(path)).or_default().push((index, other));
         })?;
@@ -116,7 +116,7 @@ pub(super) fn dump_times(
 }
 
 /// The fault of an index entry, with the value that was found instead.
-enum Problem {
+enum TimeIndexProblem {
     NotFound(i64),
     Time(i64),
     Order(i64),
@@ -128,12 +128,12 @@ fn compare_time(
     entry: TimeEntry,
     offset: i64,
     before: i64,
-    mut wrong: impl FnMut(Problem),
-) -> Result<(), Failure> {
+    mut wrong: impl FnMut(TimeIndexProblem),
+) -> Result<(), ToolError> {
     let after = positions.partition_point(|it| it.relative_offset <= entry.relative_offset);
     let at = positions[..after].last();
     let position = at.map_or(0, |it| u64::try_from(it.position).unwrap_or(0));
-    let mut batches = Batches::open(log, position, u64::MAX)?;
+    let mut batches = FileBatchReader::open(log, position, u64::MAX)?;
     let found = loop {
         match batches.next()? {
             Some(found) if found.header.last_offset() < offset => (),
@@ -141,29 +141,29 @@ fn compare_time(
         }
     };
     let Some(found) = found else {
-        wrong(Problem::NotFound(-1));
+        wrong(TimeIndexProblem::NotFound(-1));
         return Ok(());
     };
     if found.header.last_offset() != offset {
-        wrong(Problem::NotFound(found.header.last_offset()));
+        wrong(TimeIndexProblem::NotFound(found.header.last_offset()));
         return Ok(());
     }
     let records = found.records().map_err(|err| {
-        Failure::Refused(format!("At position {} of {}: {err}", found.position, log.display()))
+        ToolError::Refused(format!("At position {} of {}: {err}", found.position, log.display()))
     })?;
     let newest = records.iter().map(|record| record.timestamp).max();
     let newest = newest.unwrap_or(-1);
     if newest != entry.timestamp {
-        wrong(Problem::Time(newest));
+        wrong(TimeIndexProblem::Time(newest));
     }
     if entry.timestamp <= before {
-        wrong(Problem::Order(before));
+        wrong(TimeIndexProblem::Order(before));
     }
     Ok(())
 }
 
-/// Would a broker use the index as it is?
-fn check_times(path: &Path, base: i64, entries: &[TimeEntry]) -> Result<(), Failure> {
+/// Fails if a broker would not use the time index as it is.
+fn check_times(path: &Path, base: i64, entries: &[TimeEntry]) -> Result<(), ToolError> {
     let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
         return Ok(());
     };
@@ -174,7 +174,7 @@ fn check_times(path: &Path, base: i64, entries: &[TimeEntry]) -> Result<(), Fail
     } else {
         return Ok(());
     };
-    Err(Failure::Refused(format!(
+    Err(ToolError::Refused(format!(
         "Corrupt time index found, time index file ({}) has non-zero size but the last {what} is {found} which is less \
          than the first {what} {less_than}",
         absolute(path).display()

@@ -21,7 +21,7 @@ const SEGMENT_STATES: [&str; 4] = [
 const PARTITION_STATES: [&str; 3] =
     ["DELETE_PARTITION_MARKED", "DELETE_PARTITION_STARTED", "DELETE_PARTITION_FINISHED"];
 
-/// Where Kafka's tool prints the text of a Java exception, the reason is in other words.
+/// Formats a record. For an invalid record the reason differs from that of Kafka's tool, which prints the text of a Java exception.
 pub(super) fn show(record: &Record) -> String {
     let value = record.value.clone().ok_or_else(|| "the record has no value".to_owned());
     value

@@ -1,26 +1,26 @@
 //! Patterns that select partitions: `topic:1`, `topic:0-3` (3 left out), `topic:5-`, `topic:-3`, `:2`.
 
-use super::Options;
-use crate::{Failure, topic_filter::TopicFilter, words};
+use super::GetOffsetsOptions;
+use crate::{ToolError, topic_filter::TopicFilter, words};
 
-/// One of these must match.
+/// The patterns of the command line. A partition is selected if any of them matches.
 #[derive(Debug)]
-pub(super) struct Patterns(Vec<Pattern>);
+pub(super) struct PartitionPatterns(Vec<PartitionPattern>);
 
 #[derive(Debug)]
-struct Pattern {
-    /// `None` is any topic.
+struct PartitionPattern {
+    /// The filter of topics. `None` matches every topic.
     topic: Option<TopicFilter>,
-    /// From the first, up to but without the second.
+    /// The ranges of partition indexes. Each includes its start and excludes its end.
     ranges: Vec<(i32, i32)>,
 }
 
 const ALL: (i32, i32) = (0, i32::MAX);
 
-impl Patterns {
-    pub(super) fn new(options: &Options) -> Result<Patterns, Failure> {
+impl PartitionPatterns {
+    pub(super) fn new(options: &GetOffsetsOptions) -> Result<PartitionPatterns, ToolError> {
         if let Some(patterns) = &options.topic_partitions {
-            return Ok(Patterns(patterns.split(',').map(pattern).collect::<Result<_, _>>()?));
+            return Ok(PartitionPatterns(patterns.split(',').map(pattern).collect::<Result<_, _>>()?));
         }
         let topic =
             options.topic.as_deref().map(|topic| TopicFilter::new(topic, false)).transpose()?;
@@ -31,9 +31,9 @@ impl Patterns {
                     let first = number(index, list)?;
                     Ok((first, first.saturating_add(1)))
                 })
-                .collect::<Result<_, Failure>>()?,
+                .collect::<Result<_, ToolError>>()?,
         };
-        Ok(Patterns(vec![Pattern { topic, ranges }]))
+        Ok(PartitionPatterns(vec![PartitionPattern { topic, ranges }]))
     }
 
     pub(super) fn matches(&self, topic: &str, index: i32) -> bool {
@@ -45,7 +45,7 @@ impl Patterns {
     }
 }
 
-fn pattern(text: &str) -> Result<Pattern, Failure> {
+fn pattern(text: &str) -> Result<PartitionPattern, ToolError> {
     let text = text.trim();
     let (topic, indexes) = text.split_once(':').unwrap_or((text, ""));
     let bound = |part: &str, missing| match part {
@@ -61,12 +61,12 @@ fn pattern(text: &str) -> Result<Pattern, Failure> {
         Some((first, end)) => (bound(first, 0)?, bound(end, i32::MAX)?),
     };
     let topic = if topic.is_empty() { None } else { Some(TopicFilter::new(topic, false)?) };
-    Ok(Pattern { topic, ranges: vec![range] })
+    Ok(PartitionPattern { topic, ranges: vec![range] })
 }
 
-fn number(text: &str, whole: &str) -> Result<i32, Failure> {
+fn number(text: &str, whole: &str) -> Result<i32, ToolError> {
     text.parse().map_err(|_| {
-        Failure::Refused(format!("Invalid partition '{text}' in '{whole}': a number is expected"))
+        ToolError::Refused(format!("Invalid partition '{text}' in '{whole}': a number is expected"))
     })
 }
 
@@ -84,7 +84,7 @@ mod tests {
             (":2", vec![("a", 2), ("b", 2)], vec![("a", 1)]),
             ("a.*", vec![("a", 7), ("abc", 0)], vec![("b", 0)]),
         ] {
-            let patterns = Patterns(vec![pattern(text).expect("a pattern")]);
+            let patterns = PartitionPatterns(vec![pattern(text).expect("a pattern")]);
             assert!(
                 matching.iter().all(|(topic, index)| patterns.matches(topic, *index)),
                 "{text}"

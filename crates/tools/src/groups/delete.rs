@@ -7,23 +7,23 @@ use kafka_protocol::messages::{
 };
 use protocol::error::ErrorCode;
 
-use super::{Options, chosen, scope::Scope};
+use super::{GroupsOptions, selected_groups, scope::TopicScope};
 use crate::{
-    Failure,
-    console::Console,
+    ToolError,
+    console::ToolConsole,
     kinds_of_groups::{self, status},
     table::{fixed, growing},
 };
 
-/// Deletes whole groups, each for itself: one that cannot be deleted does not save the others.
+/// Deletes the groups one by one, and goes on after a group that cannot be deleted.
 pub(super) async fn groups(
-    options: &Options,
+    options: &GroupsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let mut deleted = Vec::new();
     let mut kept = Vec::new();
-    for id in chosen(options, client).await? {
+    for id in selected_groups(options, client).await? {
         match kinds_of_groups::delete(&id, client).await? {
             Ok(()) => deleted.push(format!("'{id}'")),
             Err(refusal) => kept.push(format!(
@@ -54,14 +54,14 @@ pub(super) async fn groups(
 /// Deletes a group's committed offsets for some topics.
 pub(super) async fn offsets(
     group: &str,
-    scopes: &[Scope],
+    scopes: &[TopicScope],
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let mut rows = Vec::new();
     let mut topics = Vec::new();
     for scope in scopes {
-        // The coordinator judges partitions that are named; all of a topic's can only be had from the topic.
+        // The coordinator checks the partitions that are named. If none is named, the metadata tells which ones the topic has.
         let partitions = if scope.partitions.is_empty() {
             match client.partitions(&scope.topic).await {
                 Ok(partitions) => partitions,

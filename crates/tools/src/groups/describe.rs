@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use super::{GroupsOptions, selected_groups};
 use crate::{
-    Failure,
-    console::Console,
+    ToolError,
+    console::ToolConsole,
     joined,
     kinds_of_groups::{COORDINATOR, MEMBER_COUNT, coordinator},
     table::{TableCell, Table, cells, fixed, growing},
@@ -20,8 +20,8 @@ use crate::{
 pub(super) async fn run(
     options: &GroupsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     for id in selected_groups(options, client).await? {
         let group = client.describe_group(&id).await.map_err(Error::naming_exception)?;
         warn_of_state(&group, console)?;
@@ -41,7 +41,7 @@ pub(super) async fn run(
 }
 
 /// Warns the reader of the table if the group is empty, rebalancing or dead.
-fn warn_of_state(group: &GroupDescription, console: &mut Console) -> Result<(), Failure> {
+fn warn_of_state(group: &GroupDescription, console: &mut ToolConsole) -> Result<(), ToolError> {
     let id = &group.id;
     match &*group.state {
         "Empty" => {
@@ -58,7 +58,7 @@ fn warn_of_state(group: &GroupDescription, console: &mut Console) -> Result<(), 
     Ok(())
 }
 
-async fn offsets(group: &GroupDescription, verbose: bool, client: &mut Client) -> Result<Table, Failure> {
+async fn offsets(group: &GroupDescription, verbose: bool, client: &mut Client) -> Result<Table, ToolError> {
     let committed = client.committed(&group.id).await?;
     let assigned: BTreeSet<TopicPartition> =
         group.members.iter().flat_map(|member| partitions(&member.assignment)).collect();
@@ -160,7 +160,7 @@ fn busiest_first(group: &GroupDescription) -> Vec<&MemberDescription> {
     members
 }
 
-async fn state(group: &GroupDescription, verbose: bool, client: &mut Client) -> Result<Table, Failure> {
+async fn state(group: &GroupDescription, verbose: bool, client: &mut Client) -> Result<Table, ToolError> {
     let columns = vec![
         growing("GROUP", 15),
         COORDINATOR,

@@ -3,10 +3,10 @@
 use client::Client;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 
-use super::Options;
+use super::GroupsOptions;
 use crate::{
-    Failure,
-    console::Console,
+    ToolError,
+    console::ToolConsole,
     table::{fixed, growing},
     words,
 };
@@ -25,12 +25,12 @@ const STATES: [&str; 7] = [
 const TYPES: [&str; 2] = ["Consumer", "Classic"];
 
 pub(super) async fn run(
-    options: &Options,
+    options: &GroupsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
-    let states = wanted(options.state.as_deref(), &STATES, "state")?;
-    let types = wanted(options.kind.as_deref(), &TYPES, "types")?;
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
+    let states = parse_names(options.state.as_deref(), &STATES, "state")?;
+    let types = parse_names(options.kind.as_deref(), &TYPES, "types")?;
     let groups = client.list_groups(&states, &types).await?;
     let groups: Vec<ListedGroup> = groups.into_iter().filter(is_consumer_group).collect();
     let with_state = options.state.is_some();
@@ -57,20 +57,20 @@ pub(super) async fn run(
     console.table(&columns, &rows)
 }
 
-/// Share and streams groups have tools of their own; a group without members may have no protocol.
+/// Whether this tool lists the group. Share and streams groups have tools of their own. A group without members may have no protocol.
 pub(super) fn is_consumer_group(group: &ListedGroup) -> bool {
     let another = matches!(&*group.group_type.to_ascii_lowercase(), "share" | "streams");
     !another && (group.protocol_type.is_empty() || &*group.protocol_type == "consumer")
 }
 
-/// The names in a list after `--state` or `--type`, in whatever case they are written.
-fn wanted(list: Option<&str>, known: &[&str], what: &str) -> Result<Vec<String>, Failure> {
+/// Parses the list after `--state` or `--type` into names from `known`, ignoring case.
+fn parse_names(list: Option<&str>, known: &[&str], what: &str) -> Result<Vec<String>, ToolError> {
     let list = list.unwrap_or_default();
     words(list)
         .map(|word| {
             let name = known.iter().find(|name| name.eq_ignore_ascii_case(word));
             name.map(|name| (*name).to_owned()).ok_or_else(|| {
-                Failure::Usage(format!(
+                ToolError::Usage(format!(
                     "Invalid {what} list '{list}'. Valid {} are: {}",
                     if what == "state" { "states" } else { what },
                     known.join(", ")
@@ -80,7 +80,7 @@ fn wanted(list: Option<&str>, known: &[&str], what: &str) -> Result<Vec<String>,
         .collect()
 }
 
-/// A broker may write `classic` where Kafka's tool shows `Classic`. An empty text is shown as `Unknown`.
+/// Returns a name as Kafka's tool spells it: a broker may write `classic` for `Classic`. An empty name is shown as `Unknown`.
 fn canonical(text: &str, known: &[&str]) -> String {
     let name = known.iter().find(|name| name.eq_ignore_ascii_case(text));
     match name {

@@ -11,12 +11,12 @@ use client::{Client, Error};
 use network::text_file;
 use protocol::error::ErrorCode;
 
-use super::{csv, reset::Offsets};
-use crate::Failure;
+use super::{csv, reset::OffsetsByPartition};
+use crate::ToolError;
 
 #[derive(Debug, PartialEq, Eq)]
-struct Row {
-    /// Counted from 1.
+struct OffsetRow {
+    /// The number of the row's line, counted from 1.
     line: usize,
     group: String,
     topic: String,
@@ -24,20 +24,20 @@ struct Row {
     offset: i64,
 }
 
-/// The offsets that the file has for each of `groups`. Their partitions exist.
+/// Returns the offsets that the file has for each of `groups`. Fails if one of their partitions does not exist.
 pub(super) async fn read(
     path: &Path,
     groups: &[String],
     client: &mut Client,
-) -> Result<BTreeMap<String, Offsets>, Failure> {
+) -> Result<BTreeMap<String, OffsetsByPartition>, ToolError> {
     let text = text_file::read(path).map_err(|err| {
-        Failure::Refused(format!("Unable to read file {}: {err}", path.display()))
+        ToolError::Refused(format!("Unable to read file {}: {err}", path.display()))
     })?;
-    let wrong = |(line, why)| Failure::Refused(format!("{}:{line}: {why}", path.display()));
+    let wrong = |(line, why)| ToolError::Refused(format!("{}:{line}: {why}", path.display()));
     let mut partitions: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    let mut offsets: BTreeMap<String, Offsets> = BTreeMap::new();
+    let mut offsets: BTreeMap<String, OffsetsByPartition> = BTreeMap::new();
     for row in parse(&text, groups).map_err(wrong)? {
-        let Row { line, topic, index, .. } = row;
+        let OffsetRow { line, topic, index, .. } = row;
         let indexes = match partitions.entry(topic.clone()) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(place) => match client.partitions(&topic).await {
@@ -64,12 +64,12 @@ pub(super) async fn read(
     Ok(offsets)
 }
 
-/// The rows for `groups`, or the first line that is wrong and why.
-fn parse(text: &str, groups: &[String]) -> Result<Vec<Row>, (usize, String)> {
+/// Returns the rows for `groups`, or the first line that is wrong and why.
+fn parse(text: &str, groups: &[String]) -> Result<Vec<OffsetRow>, (usize, String)> {
     let mut rows = Vec::new();
     let mut seen = BTreeMap::new();
     let mut columns = None;
-    for csv::Row { line, fields } in csv::rows(text) {
+    for csv::CsvRow { line, fields } in csv::rows(text) {
         let malformed = |expected: &str| {
             let found: String = fields.join(",").chars().take(200).collect();
             (line, format!("{expected} is expected, not {found}"))
@@ -87,11 +87,11 @@ fn parse(text: &str, groups: &[String]) -> Result<Vec<Row>, (usize, String)> {
         if *columns.get_or_insert(fields.len()) != fields.len() {
             return Err(malformed("the number of columns of the first row"));
         }
-        // People give the columns of a spreadsheet headings.
+        // The first row may hold the headings of a spreadsheet.
         if seen.is_empty() && index.eq_ignore_ascii_case("partition") {
             continue;
         }
-        let row = Row {
+        let row = OffsetRow {
             line,
             group: group.clone(),
             topic: topic.clone(),
@@ -119,7 +119,7 @@ mod tests {
     fn headings_and_the_rows_of_other_groups_are_passed_over() {
         let text = "Group,Topic,Partition,Offset\nother,gone,0,1\ng,t,2,3\n";
         let row =
-            Row { line: 3, group: "g".to_owned(), topic: "t".to_owned(), index: 2, offset: 3 };
+            OffsetRow { line: 3, group: "g".to_owned(), topic: "t".to_owned(), index: 2, offset: 3 };
         assert_eq!(parse(text, &["g".to_owned()]), Ok(vec![row]));
     }
 

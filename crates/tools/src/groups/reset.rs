@@ -13,8 +13,8 @@ use super::{
     time,
 };
 use crate::{
-    Failure,
-    console::Console,
+    ToolError,
+    console::ToolConsole,
     not_together,
     table::{fixed, growing},
     usage,
@@ -49,7 +49,7 @@ pub(crate) struct ResetOptions {
     by_duration: Option<String>,
 }
 
-/// How the offsets are reset, and for which partitions.
+/// The way in which offsets are reset, and the partitions that this applies to.
 #[derive(Debug)]
 pub(crate) struct ResetPlan {
     goal: ResetScenario,
@@ -74,11 +74,11 @@ pub(crate) type OffsetsByPartition = BTreeMap<TopicPartition, i64>;
 
 impl ResetPlan {
     /// Makes the plan from the options. If `all` is true, it covers all topics of the group.
-    pub(crate) fn new(options: &ResetOptions, topics: &[String], all: bool) -> Result<ResetPlan, Failure> {
-        let datetime = options.to_datetime.as_deref().map(time::datetime);
-        let datetime = datetime.transpose().map_err(Failure::Refused)?;
-        let span = options.by_duration.as_deref().map(time::duration);
-        let span = span.transpose().map_err(Failure::Refused)?;
+    pub(crate) fn new(options: &ResetOptions, topics: &[String], all: bool) -> Result<ResetPlan, ToolError> {
+        let datetime = options.to_datetime.as_deref().map(time::parse_datetime);
+        let datetime = datetime.transpose().map_err(ToolError::Refused)?;
+        let span = options.by_duration.as_deref().map(time::parse_duration);
+        let span = span.transpose().map_err(ToolError::Refused)?;
         let since = span.map(|span| clock::now().saturating_sub(span));
         let goals = [
             ("to-offset", options.to_offset.map(ResetScenario::Offset)),
@@ -113,8 +113,8 @@ pub(super) async fn run(
     plan: ResetPlan,
     options: &GroupsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let groups = selected_groups(options, client).await?;
     let file = plan.file(&groups, client).await?;
     let mut planned: BTreeMap<String, OffsetsByPartition> = BTreeMap::new();
@@ -155,7 +155,7 @@ impl ResetPlan {
         &self,
         groups: &[String],
         client: &mut Client,
-    ) -> Result<Option<OffsetsByGroup>, Failure> {
+    ) -> Result<Option<OffsetsByGroup>, ToolError> {
         let ResetScenario::File(path) = &self.goal else {
             return Ok(None);
         };
@@ -168,8 +168,8 @@ impl ResetPlan {
         group: &str,
         file: Option<&OffsetsByGroup>,
         client: &mut Client,
-        console: &mut Console,
-    ) -> Result<Option<OffsetsByPartition>, Failure> {
+        console: &mut ToolConsole,
+    ) -> Result<Option<OffsetsByPartition>, ToolError> {
         let Some(file) = file else {
             return new_offsets(self, group, client, console).await.map(Some);
         };
@@ -185,7 +185,7 @@ pub(crate) async fn commit(
     group: &str,
     offsets: &OffsetsByPartition,
     client: &mut Client,
-) -> Result<(), Failure> {
+) -> Result<(), ToolError> {
     if offsets.is_empty() {
         return Ok(());
     }
@@ -211,7 +211,7 @@ pub(crate) fn rows(planned: &BTreeMap<String, OffsetsByPartition>) -> Vec<Vec<St
     rows
 }
 
-fn show(planned: &BTreeMap<String, OffsetsByPartition>, console: &mut Console) -> Result<(), Failure> {
+fn show(planned: &BTreeMap<String, OffsetsByPartition>, console: &mut ToolConsole) -> Result<(), ToolError> {
     let columns = [
         growing("GROUP", 15),
         growing("TOPIC", 15),
@@ -225,8 +225,8 @@ fn show(planned: &BTreeMap<String, OffsetsByPartition>, console: &mut Console) -
 pub(crate) fn export(
     planned: &BTreeMap<String, OffsetsByPartition>,
     single: bool,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     for (group, offsets) in planned {
         for ((topic, index), offset) in offsets {
             let names: [&str; 2] = [group, topic];
@@ -241,8 +241,8 @@ async fn new_offsets(
     plan: &ResetPlan,
     group: &str,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<OffsetsByPartition, Failure> {
+    console: &mut ToolConsole,
+) -> Result<OffsetsByPartition, ToolError> {
     let committed: OffsetsByPartition = match (&plan.scopes, &plan.goal) {
         (None, _) | (_, ResetScenario::Current | ResetScenario::ShiftBy(_)) => {
             let committed = client.committed(group).await?;
@@ -277,7 +277,7 @@ async fn new_offsets(
         ResetScenario::ShiftBy(count) => {
             let shifted = |partition: &TopicPartition| match committed.get(partition) {
                 Some(offset) => Ok((partition.clone(), offset.saturating_add(*count))),
-                None => Err(Failure::Refused(format!(
+                None => Err(ToolError::Refused(format!(
                     "Cannot shift offset for partition {}-{} since there is no current committed offset",
                     partition.0, partition.1
                 ))),
@@ -302,7 +302,7 @@ pub(crate) fn without_match(offsets: &OffsetsByPartition) -> OffsetsByPartition 
 }
 
 /// Looks up the offset for each partition's timestamp, which may be [`EARLIEST`] or [`LATEST`].
-pub(crate) async fn list_offsets(wanted: &OffsetsByPartition, client: &mut Client) -> Result<OffsetsByPartition, Failure> {
+pub(crate) async fn list_offsets(wanted: &OffsetsByPartition, client: &mut Client) -> Result<OffsetsByPartition, ToolError> {
     let responses = client.list_offsets(wanted).await?;
     let offset = |(partition, listed): (TopicPartition, Result<client::ListedOffset, _>)| {
         Ok((partition, listed.map_err(Error::Refused)?.offset))
@@ -313,8 +313,8 @@ pub(crate) async fn list_offsets(wanted: &OffsetsByPartition, client: &mut Clien
 async fn by_time(
     wanted: &OffsetsByPartition,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<OffsetsByPartition, Failure> {
+    console: &mut ToolConsole,
+) -> Result<OffsetsByPartition, ToolError> {
     let mut offsets = list_offsets(wanted, client).await?;
     let none = without_match(&offsets);
     for (topic, index) in none.keys() {
@@ -330,8 +330,8 @@ async fn by_time(
 async fn clamp(
     wanted: &OffsetsByPartition,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<OffsetsByPartition, Failure> {
+    console: &mut ToolConsole,
+) -> Result<OffsetsByPartition, ToolError> {
     let starts = list_offsets(&all_at(wanted.keys(), EARLIEST), client).await?;
     let ends = list_offsets(&all_at(wanted.keys(), LATEST), client).await?;
     let mut offsets = OffsetsByPartition::new();

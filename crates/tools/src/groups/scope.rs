@@ -2,7 +2,7 @@
 
 use client::{Client, TopicPartition};
 
-use crate::Failure;
+use crate::ToolError;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct TopicScope {
@@ -11,15 +11,15 @@ pub(crate) struct TopicScope {
     pub(crate) partitions: Vec<i32>,
 }
 
-pub(super) fn parse(arguments: &[String]) -> Result<Vec<TopicScope>, Failure> {
+pub(super) fn parse(arguments: &[String]) -> Result<Vec<TopicScope>, ToolError> {
     arguments.iter().map(|argument| parse_one(argument)).collect()
 }
 
-fn parse_one(argument: &str) -> Result<TopicScope, Failure> {
+fn parse_one(argument: &str) -> Result<TopicScope, ToolError> {
     let (topic, indexes) = argument.split_once(':').unwrap_or((argument, ""));
     let index = |text: &str| {
         text.parse().map_err(|_| {
-            Failure::Usage(format!(
+            ToolError::Usage(format!(
                 "Invalid partition '{text}' specified in topic arg '{argument}''"
             ))
         })
@@ -30,12 +30,12 @@ fn parse_one(argument: &str) -> Result<TopicScope, Failure> {
 
 impl TopicScope {
     /// Returns the partitions of the scope. Fails if one of them does not exist.
-    pub(super) async fn resolve(&self, client: &mut Client) -> Result<Vec<TopicPartition>, Failure> {
+    pub(super) async fn resolve(&self, client: &mut Client) -> Result<Vec<TopicPartition>, ToolError> {
         let there = client.partitions(&self.topic).await?;
         let missing = self.partitions.iter().filter(|index| !there.contains(index));
         let missing: Vec<String> = missing.map(|index| format!("{}-{index}", self.topic)).collect();
         if !missing.is_empty() {
-            return Err(Failure::Refused(format!(
+            return Err(ToolError::Refused(format!(
                 "The partitions \"{}\" do not exist",
                 missing.join(", ")
             )));

@@ -3,8 +3,8 @@
 use chrono::{NaiveDate, NaiveTime};
 use config::duration_ms;
 
-/// `2026-11-21T14:30:00.000`, and after it nothing, `Z`, `+01`, `+0100` or `+01:00`: milliseconds since the epoch.
-pub(crate) fn datetime(text: &str) -> Result<i64, String> {
+/// Parses a time such as `2026-11-21T14:30:00.000` into milliseconds since the Unix epoch. It may end with `Z`, `+01`, `+0100` or `+01:00`.
+pub(crate) fn parse_datetime(text: &str) -> Result<i64, String> {
     let Some((date, clock)) = text.split_once('T') else {
         return Err(
             "Error parsing timestamp. It does not contain a 'T' according to ISO8601 format"
@@ -39,7 +39,7 @@ fn zone(clock: &str) -> Option<(&str, i64)> {
     Some((clock, sign * (hours * 60 + minutes) * 60_000))
 }
 
-/// The start of a day in UTC, in milliseconds since the epoch.
+/// Returns the start of a day in UTC, in milliseconds since the epoch.
 fn midnight_ms(date: &str) -> Option<i64> {
     let mut parts = date.splitn(3, '-');
     let year = number(parts.next()?, 1..=9999)?.try_into().ok()?;
@@ -74,8 +74,8 @@ fn number(text: &str, range: std::ops::RangeInclusive<i64>) -> Option<i64> {
     range.contains(&number).then_some(number)
 }
 
-/// `P1DT2H3M4.5S`, any part of it, in milliseconds.
-pub(super) fn duration(text: &str) -> Result<i64, String> {
+/// Parses a duration such as `P1DT2H3M4.5S` into milliseconds. Any of its parts may be left out.
+pub(super) fn parse_duration(text: &str) -> Result<i64, String> {
     duration_ms(text).ok_or_else(|| {
         format!(
             "Text cannot be parsed to a Duration: {text} (PnDTnHnMnS is expected, as in PT1H30M)"
@@ -89,13 +89,13 @@ mod tests {
 
     #[test]
     fn dates_are_utc_unless_they_name_a_zone() {
-        assert_eq!(datetime("1970-01-01T00:00:00.000"), Ok(0));
-        assert_eq!(datetime("2020-01-01T00:00:00.000"), Ok(1_577_836_800_000));
-        assert_eq!(datetime("2020-01-01T00:00:00"), Ok(1_577_836_800_000));
-        assert_eq!(datetime("2020-01-01T02:00:00.000+0200"), Ok(1_577_836_800_000));
-        assert_eq!(datetime("2019-12-31T23:00:00.000-01:00"), Ok(1_577_836_800_000));
-        assert_eq!(datetime("2024-02-29T12:34:56.789Z"), Ok(1_709_210_096_789));
-        assert_eq!(datetime("1969-12-31T23:59:59.999"), Ok(-1));
+        assert_eq!(parse_datetime("1970-01-01T00:00:00.000"), Ok(0));
+        assert_eq!(parse_datetime("2020-01-01T00:00:00.000"), Ok(1_577_836_800_000));
+        assert_eq!(parse_datetime("2020-01-01T00:00:00"), Ok(1_577_836_800_000));
+        assert_eq!(parse_datetime("2020-01-01T02:00:00.000+0200"), Ok(1_577_836_800_000));
+        assert_eq!(parse_datetime("2019-12-31T23:00:00.000-01:00"), Ok(1_577_836_800_000));
+        assert_eq!(parse_datetime("2024-02-29T12:34:56.789Z"), Ok(1_709_210_096_789));
+        assert_eq!(parse_datetime("1969-12-31T23:59:59.999"), Ok(-1));
         for wrong in [
             "2023-02-29T00:00:00.000",
             "2020-13-01T00:00:00.000",
@@ -106,8 +106,8 @@ mod tests {
             "2020-01-01-01T00:00:00",
             "2020-01-01T+1:00:00",
         ] {
-            assert!(datetime(wrong).is_err(), "{wrong}");
+            assert!(parse_datetime(wrong).is_err(), "{wrong}");
         }
-        assert!(datetime("soon").unwrap_err().contains("does not contain a 'T'"));
+        assert!(parse_datetime("soon").unwrap_err().contains("does not contain a 'T'"));
     }
 }

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use controller::decisions::recovery::description::{Description, Replica};
+use controller::decisions::recovery::description::{LeaderlessPartition, DescribedReplica};
 use kafka_protocol::messages::ElectLeadersResponse;
 
 use crate::{
-    Failure,
-    console::Console,
-    table::{Cell, Column, cells, fixed, growing, json_only, known},
+    ToolError,
+    console::ToolConsole,
+    table::{TableCell, TableColumn, cells, fixed, growing, json_only, known},
 };
 
-const COLUMNS: [Column; 8] = [
+const COLUMNS: [TableColumn; 8] = [
     growing("TOPIC", 5),
     growing("PARTITION", 9),
     growing("REPLICA", 7),
@@ -25,15 +25,15 @@ const COLUMNS: [Column; 8] = [
 const ADVICE: &str = "GIVES-UP counts the records of the other logs shown. A broker that is away may have more: start it if you can. \
     Otherwise elect a replica with --election-type unclean --replica ID.";
 
-/// Prints a table for each reason. `wanted` is `None` for all partitions of the response.
+/// Prints a table for each reason why partitions wait. If `wanted` is `None`, it covers all partitions of the response.
 pub(super) fn print(
     response: &ElectLeadersResponse,
     wanted: Option<Vec<(String, i32)>>,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let wanted = wanted.map(BTreeSet::from_iter);
-    let mut by_reason: BTreeMap<String, BTreeMap<(&str, i32), Vec<Replica>>> = BTreeMap::new();
-    for (topic, index, it) in Description::all_in(response) {
+    let mut by_reason: BTreeMap<String, BTreeMap<(&str, i32), Vec<DescribedReplica>>> = BTreeMap::new();
+    for (topic, index, it) in LeaderlessPartition::all_in(response) {
         if wanted.as_ref().is_none_or(|wanted| wanted.contains(&(topic.to_owned(), index))) {
             by_reason.entry(it.waits_for).or_default().insert((topic, index), it.replicas);
         }
@@ -55,7 +55,7 @@ pub(super) fn print(
     console.line(ADVICE)
 }
 
-fn row((topic, index): (&str, i32), replica: &Replica, reason: &str) -> Vec<Cell> {
+fn row((topic, index): (&str, i32), replica: &DescribedReplica, reason: &str) -> Vec<TableCell> {
     let log = replica.log;
     Vec::from(cells![
         topic,
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn a_replica_without_a_log_has_no_offsets_in_json() {
-        let replica = Replica { broker_id: 2, state: "away".to_owned(), log: None };
+        let replica = DescribedReplica { broker_id: 2, state: "away".to_owned(), log: None };
         let objects = crate::table::objects(&COLUMNS, &[row(("t", 0), &replica, "a log")]);
         let expected = serde_json::json!({
             "topic": "t", "partition": 0, "replica": 2, "log_end_offset": null, "last_epoch": null, "gives_up": null,

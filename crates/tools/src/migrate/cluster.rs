@@ -26,17 +26,17 @@ use tokio::task::JoinSet;
 
 use super::{
     CLIENT_ID,
-    facts::{Cluster, FailedRequest, Node, Progress, Software},
+    facts::{ClusterFacts, FailedRequest, NodeFacts, MetadataLag, NodeSoftware},
 };
 use crate::{
-    configs::{Kind, describe_request},
+    configs::{ConfigResourceType, describe_request},
     quorum, words,
 };
 
 /// The timeout of a connection, and of a request that a broker forwards. A broker would wait for an active controller for a minute.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The active controller lists an observer for minutes after its last fetch.
+/// An observer counts as gone after this time without a fetch. The active controller goes on listing it for minutes.
 const OBSERVER_GONE_MS: i64 = 10_000;
 
 /// The number of topics in one DescribeConfigs request.
@@ -46,33 +46,33 @@ const TOPICS_PER_REQUEST: usize = 500;
 const CONTROLLERS: i8 = 2;
 
 /// The sources of a value in DescribeConfigs.
-const OF_TOPIC: i8 = 1;
-const OF_BROKER: i8 = 2;
-const OF_ALL_BROKERS: i8 = 3;
+const DYNAMIC_TOPIC: i8 = 1;
+const DYNAMIC_BROKER: i8 = 2;
+const DYNAMIC_DEFAULT_BROKER: i8 = 3;
 const STATIC: i8 = 4;
 
 const DESCRIBE: &str = "DESCRIBE on the cluster";
 
-pub(super) struct Survey {
-    pub(super) cluster: Cluster,
+pub(super) struct ClusterSurvey {
+    pub(super) cluster: ClusterFacts,
     client: Client,
 }
 
-impl Survey {
+impl ClusterSurvey {
     /// Reads the nodes, the quorum and the state of the partitions. Fails only if no broker sends metadata.
     pub(super) async fn take(
         mut client: Client,
         brokers: &ConnectionSecurity,
         controllers: &ConnectionSecurity,
-    ) -> Result<Survey, Error> {
+    ) -> Result<ClusterSurvey, Error> {
         let metadata = client.metadata(None).await?;
         let levels = client.versions().await?.finalized_features.iter();
-        let cluster = Cluster {
+        let cluster = ClusterFacts {
             id: metadata.cluster_id.as_deref().unwrap_or_default().to_owned(),
             features: levels.map(|it| (it.name.to_string(), it.max_version_level)).collect(),
-            ..Cluster::default()
+            ..ClusterFacts::default()
         };
-        let mut survey = Survey { cluster, client };
+        let mut survey = ClusterSurvey { cluster, client };
         let addresses = metadata.brokers.iter();
         let addresses = addresses.map(|it| (it.node_id.0, address(&it.host, it.port)));
         let mut peers = survey.identify(addresses.collect(), brokers).await;
@@ -168,7 +168,7 @@ impl Survey {
         brokers.map(|(id, _)| *id).collect()
     }
 
-    /// Finds the programs of these nodes. Returns the connections.
+    /// Connects to these nodes, and records which program each runs. Returns the connections.
     async fn identify(
         &mut self,
         addresses: Vec<(i32, String)>,
@@ -179,7 +179,7 @@ impl Survey {
             let node = self.cluster.node(id);
             match connected {
                 Ok(peer) => {
-                    node.software = Some(Software::of(peer.versions()));
+                    node.software = Some(NodeSoftware::of(peer.versions()));
                     node.is_controller |= node.part().is_some();
                     peers.push(peer);
                 }
@@ -205,7 +205,8 @@ impl Survey {
         cluster.under_replicated.sort();
     }
 
-    /// Apache Kafka 3.9 does not list fenced brokers. They show as replicas on a broker that the metadata lacks.
+    /// Adds the fenced brokers. Apache Kafka 3.9 does not list them, so they also include each broker that has replicas and that the
+    /// metadata lacks.
     async fn read_fenced_brokers(&mut self, metadata: &MetadataResponse) -> Result<(), Error> {
         let partitions = metadata.topics.iter().flat_map(|it| &it.partitions);
         let mut ids: BTreeSet<i32> =
@@ -249,7 +250,7 @@ impl Survey {
         if unlisted.is_empty() {
             return Ok(());
         }
-        // Metadata leaves out the topics that the client may not describe. By name, it tells them from new or deleted ones.
+        // Metadata leaves out the topics that the client may not describe. A request by name tells them from new or deleted ones.
         let unlisted: Vec<&str> = unlisted.into_iter().collect();
         let topics = self.client.metadata(Some(&unlisted)).await?.topics;
         let denied = ErrorCode::TopicAuthorizationFailed.code();
@@ -279,7 +280,7 @@ impl Survey {
             time => leader.last_caught_up_timestamp.saturating_sub(time),
         };
         for state in quorum.observers.iter().chain(voters) {
-            let progress = Progress {
+            let progress = MetadataLag {
                 lag: leader.log_end_offset.saturating_sub(state.log_end_offset).max(0),
                 silent_ms: since(state.last_fetch_timestamp),
                 behind_ms: since(state.last_caught_up_timestamp),
@@ -333,7 +334,7 @@ impl Survey {
         servers
     }
 
-    fn note_voter(&mut self, id: i32) -> &mut Node {
+    fn note_voter(&mut self, id: i32) -> &mut NodeFacts {
         self.cluster.are_voters_unknown = false;
         let node = self.cluster.node(id);
         node.is_voter = true;
@@ -341,8 +342,8 @@ impl Survey {
         node
     }
 
-    /// Adds what DescribeQuorum has not told: the addresses of observers, and without a leader the voters. Every controller knows
-    /// the registered controllers, and every node of sordini the voters of a dynamic quorum.
+    /// Adds the facts that DescribeQuorum has not given: the addresses of observers, and the voters if there is no leader. Every controller
+    /// knows the registered controllers, and every node of sordini knows the voters of a dynamic quorum.
     async fn find_controllers(
         &mut self,
         mut servers: BTreeSet<String>,
@@ -394,7 +395,7 @@ impl Survey {
                 let node = self.cluster.node(id);
                 node.is_controller = true;
                 node.controller_address = address;
-                node.software = Some(Software::of(peer.versions()));
+                node.software = Some(NodeSoftware::of(peer.versions()));
             }
         }
         if let Err(err) = read {
@@ -424,8 +425,8 @@ impl Survey {
             let key = it.name.to_string();
             let value = it.value.as_ref().map(|it| it.to_string());
             match (it.source, value) {
-                (OF_BROKER, value) => _ = self.cluster.node(id).dynamic.insert(key, value),
-                (OF_ALL_BROKERS, value) => _ = self.cluster.broker_defaults.insert(key, value),
+                (DYNAMIC_BROKER, value) => _ = self.cluster.node(id).dynamic.insert(key, value),
+                (DYNAMIC_DEFAULT_BROKER, value) => _ = self.cluster.broker_defaults.insert(key, value),
                 (STATIC, Some(value)) => _ = self.cluster.node(id).started_with.insert(key, value),
                 _ => (),
             }
@@ -447,7 +448,7 @@ impl Survey {
         &mut self,
         id: i32,
     ) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
-        let request = describe_request(Kind::Broker, &[id.to_string()]).with_include_synonyms(true);
+        let request = describe_request(ConfigResourceType::Broker, &[id.to_string()]).with_include_synonyms(true);
         let results = self.client.at(id, 4, &request).await?.results;
         let entries: Result<Vec<_>, _> = results.into_iter().map(entries).collect();
         Ok(entries?.concat())
@@ -455,7 +456,7 @@ impl Survey {
 
     async fn read_topic_settings(&mut self, names: &[String]) -> Result<(), Error> {
         let mut outcome = Ok(());
-        for result in self.client.any(4, &describe_request(Kind::Topic, names)).await?.results {
+        for result in self.client.any(4, &describe_request(ConfigResourceType::Topic, names)).await?.results {
             let name = result.resource_name.to_string();
             if result.error_code == ErrorCode::UnknownTopicOrPartition.code() {
                 self.cluster.topics.remove(&name);
@@ -465,7 +466,7 @@ impl Survey {
                 (Ok(entries), Some(topic)) => {
                     topic.min_insync_replicas =
                         value(&entries, "min.insync.replicas").parse().unwrap_or(1);
-                    let own = entries.iter().filter(|it| it.config_source == OF_TOPIC);
+                    let own = entries.iter().filter(|it| it.config_source == DYNAMIC_TOPIC);
                     let pair = |it: &DescribeConfigsResourceResult| {
                         (it.name.to_string(), it.value.as_deref().unwrap_or_default().to_owned())
                     };
@@ -497,7 +498,7 @@ pub(super) async fn connect(
     connected
 }
 
-/// The ids and addresses of the controllers that this controller knows, if it belongs to the cluster.
+/// Returns the ids and addresses of the controllers that this controller knows, if it belongs to the cluster.
 async fn registered_controllers(
     peer: &mut Peer,
     cluster_id: &str,
@@ -519,7 +520,7 @@ fn entries(result: DescribeConfigsResult) -> Result<Vec<DescribeConfigsResourceR
     Ok(result.configs)
 }
 
-/// Empty if the key has no value.
+/// Returns the value of `key`, or the empty string if it has none.
 fn value<'a>(entries: &'a [DescribeConfigsResourceResult], key: &str) -> &'a str {
     let entry = entries.iter().find(|it| *it.name == *key);
     entry.and_then(|it| it.value.as_deref()).unwrap_or_default()

@@ -15,22 +15,22 @@ use security::{sasl::client::SaslCredentials, tls};
 
 use super::{
     cluster::connect,
-    facts::{Cluster, Contents, Dir, Node, NodeFile, Software, Values},
+    facts::{ClusterFacts, DirectoryContents, DirectoryFacts, NodeFacts, NodeFile, NodeSoftware, SettingValues},
     metadata_log,
 };
 use crate::words;
 
-/// Offset, length, CRC or leader epoch, and magic: the beginning that all message formats have in common.
+/// The size of the beginning that all message formats have in common: offset, length, CRC or leader epoch, and magic.
 const PREFIX_SIZE: usize = 17;
 
-/// The address of one of a node's listeners.
-type AddressOf = fn(&Node) -> Option<String>;
+/// A function that returns the address of one of a node's listeners.
+type AddressOf = fn(&NodeFacts) -> Option<String>;
 
 /// Reads a file as a node with only these variables would.
 pub(super) fn read(path: &Path, environment: &[(String, String)], cluster_id: &str) -> NodeFile {
     let (config, refusals) = load(path, environment);
     let mut file =
-        NodeFile { path: path.to_owned(), values: written(path), refusals, ..NodeFile::default() };
+        NodeFile { path: path.to_owned(), values: file_values(path), refusals, ..NodeFile::default() };
     for (key, value, origin) in config.iter().flat_map(Config::effective) {
         if origin.is_some_and(|it| *it != Origin::BuiltIn) {
             file.values.insert(key.to_owned(), value);
@@ -49,7 +49,7 @@ pub(super) fn read(path: &Path, environment: &[(String, String)], cluster_id: &s
     dirs.extend(of_metadata.filter(|it| !dirs.contains(it)));
     if let Some(id) = id {
         let look = |path: PathBuf| {
-            let dir = look_into(&path, cluster_id, id).unwrap_or_else(Dir::Unreadable);
+            let dir = look_into(&path, cluster_id, id).unwrap_or_else(DirectoryFacts::Unreadable);
             (path, dir)
         };
         file.dirs = dirs.into_iter().map(look).collect();
@@ -58,9 +58,9 @@ pub(super) fn read(path: &Path, environment: &[(String, String)], cluster_id: &s
     file
 }
 
-/// The lines of a file of properties. Empty if it cannot be read.
-pub(super) fn written(path: &Path) -> Values {
-    Values::from_iter(client::literal_properties(path).unwrap_or_default())
+/// Returns the settings in a properties file, or none if it cannot be read.
+pub(super) fn file_values(path: &Path) -> SettingValues {
+    SettingValues::from_iter(client::literal_properties(path).unwrap_or_default())
 }
 
 fn load(path: &Path, environment: &[(String, String)]) -> (Option<Config>, Vec<String>) {
@@ -85,25 +85,26 @@ fn load(path: &Path, environment: &[(String, String)]) -> (Option<Config>, Vec<S
     (None, problems.iter().map(ToString::to_string).collect())
 }
 
-fn look_into(dir: &Path, cluster_id: &str, node_id: i32) -> Result<Dir, String> {
+fn look_into(dir: &Path, cluster_id: &str, node_id: i32) -> Result<DirectoryFacts, String> {
     let meta = dir.join("meta.properties");
     if !meta.try_exists().map_err(|err| err.to_string())? {
-        return Ok(Dir::Remote);
+        return Ok(DirectoryFacts::Remote);
     }
-    let meta = Values::from_iter(client::literal_properties(&meta).map_err(|err| err.to_string())?);
+    let meta = SettingValues::from_iter(client::literal_properties(&meta).map_err(|err| err.to_string())?);
     let value = |key: &str| meta.get(key).map(|it| it.trim());
     let id = value("node.id").or(value("broker.id"));
     if value("cluster.id") != Some(cluster_id) || id != Some(&node_id.to_string()) {
-        return Ok(Dir::Remote);
+        return Ok(DirectoryFacts::Remote);
     }
-    Ok(Dir::Local(Contents {
+    Ok(DirectoryFacts::Local(DirectoryContents {
         version: value("version").unwrap_or("0").to_owned(),
         old_logs: old_logs(dir).map_err(|err| err.to_string())?,
         metadata: metadata_log::read(dir)?,
     }))
 }
 
-/// Reads only the first message of each segment. Old formats precede the current one, which is all that KRaft's brokers write.
+/// Returns the logs that have messages of magic 0 or 1. The first message of each segment is enough, because old formats precede the
+/// current one, which is all that KRaft's brokers write.
 fn old_logs(dir: &Path) -> io::Result<Vec<String>> {
     let mut old = Vec::new();
     for name in names(dir)? {
@@ -136,7 +137,7 @@ fn begins_with_old_message(segment: &Path) -> io::Result<bool> {
     }
 }
 
-/// The sorted names in a directory. Empty if it is missing: a running broker deletes logs.
+/// Returns the sorted names in a directory. A missing directory counts as empty, because a running broker deletes logs.
 pub(super) fn names(dir: &Path) -> io::Result<Vec<String>> {
     let entries = match fs::read_dir(dir) {
         Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -151,13 +152,13 @@ pub(super) fn names(dir: &Path) -> io::Result<Vec<String>> {
 /// On the node's machine, opens its stores and connects to the other nodes, as sordini would with this file.
 ///
 /// The credentials go only to addresses that the cluster has named. A controller that responds has a known program afterwards.
-pub(super) async fn try_credentials(file: &mut NodeFile, cluster: &mut Cluster) {
+pub(super) async fn try_credentials(file: &mut NodeFile, cluster: &mut ClusterFacts) {
     let Some(config) = file.config.as_ref().filter(|_| file.is_local()) else {
         return;
     };
     let mut failures = Vec::new();
     for listener in config.listeners.iter().chain(&config.controller_listeners) {
-        let opened = config.tls.get(&listener.name).cloned().map(tls::Server::open);
+        let opened = config.tls.get(&listener.name).cloned().map(tls::TlsServer::open);
         if let Some(Err(err)) = opened {
             failures.push(format!("the listener {} has no TLS: {err}", listener.name));
         }
@@ -185,7 +186,7 @@ pub(super) async fn try_credentials(file: &mut NodeFile, cluster: &mut Cluster) 
                     _ = cluster
                         .node(id)
                         .software
-                        .get_or_insert_with(|| Software::of(peer.versions()))
+                        .get_or_insert_with(|| NodeSoftware::of(peer.versions()))
                 }
                 // A node does not connect to itself, and needs no credentials if it is alone.
                 Err(_) if id == config.node_id => (),
@@ -202,8 +203,8 @@ fn security(
     config: &Config,
     listener: &str,
     credentials: Option<Arc<SaslCredentials>>,
-) -> Result<ConnectionSecurity, tls::Error> {
-    let tls = config.tls.get(listener).cloned().map(tls::Client::open);
+) -> Result<ConnectionSecurity, tls::TlsError> {
+    let tls = config.tls.get(listener).cloned().map(tls::TlsClient::open);
     let tls = tls.transpose()?.map(Arc::new);
     Ok(ConnectionSecurity { tls, credentials })
 }

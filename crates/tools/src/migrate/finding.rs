@@ -10,35 +10,35 @@ use crate::joined;
 const LISTED_MAX: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
+pub(super) enum FindingKind {
     Obstacle,
-    /// An obstacle may be hidden behind it, so it fails the check too.
+    /// The check could not be made. That may hide an obstacle, so it fails the command too.
     Unchecked,
     Note,
 }
 
 #[derive(Debug)]
-pub(super) struct Finding {
-    pub(super) kind: Kind,
-    /// `None` for the cluster as a whole.
+pub(super) struct MigrationFinding {
+    pub(super) kind: FindingKind,
+    /// The node that the finding is about, or `None` for the cluster as a whole.
     pub(super) node: Option<i32>,
     pub(super) fact: String,
     pub(super) remedy: String,
 }
 
-impl Kind {
-    /// `fact` and `remedy` are whole sentences. The remedy may be empty.
+impl FindingKind {
+    /// Returns a finding of this kind. `fact` and `remedy` are whole sentences, but the remedy may be empty.
     pub(super) fn of(
         self,
         node: Option<i32>,
         fact: impl Into<String>,
         remedy: impl Into<String>,
-    ) -> Finding {
-        Finding { kind: self, node, fact: fact.into(), remedy: remedy.into() }
+    ) -> MigrationFinding {
+        MigrationFinding { kind: self, node, fact: fact.into(), remedy: remedy.into() }
     }
 }
 
-impl Finding {
+impl MigrationFinding {
     pub(super) fn json(&self) -> Value {
         json!({
             "kind": format!("{:?}", self.kind).to_lowercase(),
@@ -49,8 +49,8 @@ impl Finding {
     }
 }
 
-/// The findings by kind, and then the verdict. Equal findings of several nodes are printed once.
-pub(super) fn report(findings: &[Finding]) -> Vec<String> {
+/// Returns the report's lines: the findings by kind, and then the verdict. Equal findings of several nodes appear once.
+pub(super) fn report(findings: &[MigrationFinding]) -> Vec<String> {
     let mut merged: BTreeMap<_, (usize, BTreeSet<i32>)> = BTreeMap::new();
     for (at, it) in findings.iter().enumerate() {
         let entry = merged.entry((it.kind, &it.fact, &it.remedy));
@@ -67,7 +67,7 @@ pub(super) fn report(findings: &[Finding]) -> Vec<String> {
         lines.push(String::new());
     }
     let count = |kind| merged.iter().filter(|((it, ..), _)| *it == kind).count();
-    let [obstacles, unchecked, notes] = [Kind::Obstacle, Kind::Unchecked, Kind::Note].map(count);
+    let [obstacles, unchecked, notes] = [FindingKind::Obstacle, FindingKind::Unchecked, FindingKind::Note].map(count);
     let verdict = match (obstacles, unchecked) {
         (0, 0) => "The cluster can move.",
         (0, _) => "The check is incomplete.",
@@ -78,15 +78,15 @@ pub(super) fn report(findings: &[Finding]) -> Vec<String> {
     lines
 }
 
-/// `node 1`, or `nodes 1, 2`.
+/// Formats ids as in `node 1` or `nodes 1, 2`.
 pub(super) fn nodes<'a>(ids: impl IntoIterator<Item = &'a i32>) -> String {
     let ids: Vec<&i32> = ids.into_iter().collect();
     let noun = if ids.len() == 1 { "node" } else { "nodes" };
     format!("{noun} {}", joined(ids, ", "))
 }
 
-/// The first items, and how many others there are.
-pub(super) fn listed(items: &[impl AsRef<str>]) -> String {
+/// Lists the first items, and says how many others there are.
+pub(super) fn short_list(items: &[impl AsRef<str>]) -> String {
     let first = joined(items.iter().take(LISTED_MAX).map(AsRef::as_ref), ", ");
     match items.len().saturating_sub(LISTED_MAX) {
         0 => first,
@@ -97,9 +97,9 @@ pub(super) fn listed(items: &[impl AsRef<str>]) -> String {
 /// Asserts that the findings are these: each has the kind, and a fact with the text.
 #[cfg(test)]
 #[track_caller]
-pub(super) fn assert_findings(findings: &[Finding], wanted: &[(Kind, &str)]) {
+pub(super) fn assert_findings(findings: &[MigrationFinding], wanted: &[(FindingKind, &str)]) {
     let matches =
-        |(it, (kind, text)): (&Finding, &(Kind, &str))| it.kind == *kind && it.fact.contains(text);
+        |(it, (kind, text)): (&MigrationFinding, &(FindingKind, &str))| it.kind == *kind && it.fact.contains(text);
     let are_equal = findings.len() == wanted.len() && findings.iter().zip(wanted).all(matches);
     assert!(are_equal, "wanted {wanted:?}, found {findings:#?}");
 }
@@ -111,9 +111,9 @@ mod tests {
     #[test]
     fn obstacles_come_first_and_equal_findings_are_merged() {
         let findings = [
-            Kind::Note.of(None, "N.", ""),
-            Kind::Obstacle.of(Some(2), "O.", "R."),
-            Kind::Obstacle.of(Some(1), "O.", "R."),
+            FindingKind::Note.of(None, "N.", ""),
+            FindingKind::Obstacle.of(Some(2), "O.", "R."),
+            FindingKind::Obstacle.of(Some(1), "O.", "R."),
         ];
         assert_eq!(
             report(&findings),
@@ -126,6 +126,6 @@ mod tests {
                 "The cluster cannot move yet. Obstacles: 1, unchecked: 0, notes: 1."
             ]
         );
-        assert_eq!(listed(&["a"; 10]), "a, a, a, a, a, a, a, a and 2 more");
+        assert_eq!(short_list(&["a"; 10]), "a, a, a, a, a, a, a, a and 2 more");
     }
 }

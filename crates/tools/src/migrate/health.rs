@@ -3,19 +3,19 @@
 use protocol::program::Part;
 
 use super::{
-    facts::{Cluster, Node},
+    facts::{ClusterFacts, NodeFacts},
     finding::{
-        Finding,
-        Kind::{Obstacle, Unchecked},
-        listed,
+        MigrationFinding,
+        FindingKind::{Obstacle, Unchecked},
+        short_list,
     },
 };
 
 /// A voter that has not fetched, or has not caught up, for this long does not count. Healthy ones do both every 500 ms.
 const BEHIND_MAX_MS: i64 = 2000;
 
-/// Empty if any one node may be stopped.
-pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
+/// Returns the reasons against stopping a node. There are none if any one node may be stopped.
+pub(super) fn findings(cluster: &ClusterFacts) -> Vec<MigrationFinding> {
     let mut found = Vec::new();
     for it in &cluster.failed_requests {
         let remedy = match it.acl {
@@ -25,22 +25,22 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
         let why = it.why.trim_end_matches('.');
         found.push(Unchecked.of(it.node, format!("Cannot read {}: {why}.", it.subject), remedy));
     }
-    found.extend(of_majority(cluster));
+    found.extend(check_majority(cluster));
     for (id, node) in &cluster.nodes {
-        found.extend(of_node(cluster, *id, node));
+        found.extend(check_node(cluster, *id, node));
         if !node.offline_dirs.is_empty() {
-            let fact = format!("Log directories are offline: {}.", listed(&node.offline_dirs));
+            let fact = format!("Log directories are offline: {}.", short_list(&node.offline_dirs));
             let remedy = "Repair the disk or remove it from log.dirs, and restart the broker.";
             found.push(Obstacle.of(Some(*id), fact, remedy));
         }
     }
     if !cluster.under_replicated.is_empty() {
-        let partitions = listed(&cluster.under_replicated);
+        let partitions = short_list(&cluster.under_replicated);
         let fact = format!("Partitions are under-replicated or have no leader: {partitions}.");
         found.push(Obstacle.of(None, fact, "Wait until all replicas are in the ISR."));
     }
     if !cluster.moving.is_empty() {
-        let fact = format!("Partitions are being reassigned: {}.", listed(&cluster.moving));
+        let fact = format!("Partitions are being reassigned: {}.", short_list(&cluster.moving));
         let remedy =
             "Wait for the reassignment, or cancel it: sordini reassign-partitions --cancel.";
         found.push(Obstacle.of(None, fact, remedy));
@@ -48,11 +48,11 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
     found
 }
 
-/// Controllers whose program is unknown, though they may be healthy.
-pub(super) fn of_unknown_controllers(cluster: &Cluster) -> Vec<Finding> {
+/// Reports the controllers whose program is unknown, although they may be healthy.
+pub(super) fn check_unknown_controllers(cluster: &ClusterFacts) -> Vec<MigrationFinding> {
     let nodes = cluster.nodes.iter();
     let unknown = nodes.filter(|(_, it)| !it.is_broker && it.software.is_none());
-    let finding = |(id, node): (&i32, &Node)| {
+    let finding = |(id, node): (&i32, &NodeFacts)| {
         let why = node.failure.as_deref().unwrap_or("its address is unknown");
         Unchecked.of(
             Some(*id),
@@ -63,12 +63,12 @@ pub(super) fn of_unknown_controllers(cluster: &Cluster) -> Vec<Finding> {
     unknown.map(finding).collect()
 }
 
-/// The program that leads must run a majority of the voters. Otherwise the quorum is changing hands, or is stuck.
-fn of_majority(cluster: &Cluster) -> Option<Finding> {
-    let count = |has: fn(&Node) -> bool| cluster.voters().filter(|(_, it)| has(it)).count();
+/// Checks that the program of the active controller runs a majority of the voters. Otherwise the quorum is changing hands, or is stuck.
+fn check_majority(cluster: &ClusterFacts) -> Option<MigrationFinding> {
+    let count = |has: fn(&NodeFacts) -> bool| cluster.voters().filter(|(_, it)| has(it)).count();
     let all = count(|_| true);
-    let kafka = count(Node::runs_kafka);
-    let sordini = count(Node::runs_sordini);
+    let kafka = count(NodeFacts::runs_kafka);
+    let sordini = count(NodeFacts::runs_sordini);
     let is_changing_hands = match cluster.active_controller() {
         Some(active) if active.runs_kafka() => all < 2 * sordini,
         Some(active) if active.runs_sordini() => {
@@ -104,7 +104,7 @@ fn of_majority(cluster: &Cluster) -> Option<Finding> {
     is_changing_hands.then(|| Obstacle.of(None, fact, "Wait a few seconds."))
 }
 
-fn of_node(cluster: &Cluster, id: i32, node: &Node) -> Option<Finding> {
+fn check_node(cluster: &ClusterFacts, id: i32, node: &NodeFacts) -> Option<MigrationFinding> {
     let obstacle = |fact: &str, remedy: &str| Some(Obstacle.of(Some(id), fact, remedy));
     if node.is_fenced {
         return obstacle(
@@ -143,22 +143,22 @@ fn of_node(cluster: &Cluster, id: i32, node: &Node) -> Option<Finding> {
 mod tests {
     use super::{
         super::{
-            facts::{FailedRequest, Progress},
-            finding::{Kind, assert_findings},
+            facts::{FailedRequest, MetadataLag},
+            finding::{FindingKind, assert_findings},
         },
         *,
     };
 
     #[track_caller]
-    fn check(nodes: &str, change: impl FnOnce(&mut Cluster), wanted: &[(Kind, &str)]) {
-        let mut cluster = Cluster::sample(nodes);
+    fn check(nodes: &str, change: impl FnOnce(&mut ClusterFacts), wanted: &[(FindingKind, &str)]) {
+        let mut cluster = ClusterFacts::sample(nodes);
         change(&mut cluster);
         assert_findings(&findings(&cluster), wanted);
     }
 
-    fn behind(lag: i64, ms: i64) -> impl FnOnce(&mut Cluster) {
+    fn behind(lag: i64, ms: i64) -> impl FnOnce(&mut ClusterFacts) {
         move |cluster| {
-            cluster.node(3).progress = Some(Progress { lag, silent_ms: ms, behind_ms: ms });
+            cluster.node(3).progress = Some(MetadataLag { lag, silent_ms: ms, behind_ms: ms });
         }
     }
 
@@ -186,14 +186,14 @@ mod tests {
         for nodes in ["kc wc wc", "sc kc kc", "sc sc wc"] {
             check(nodes, |_| (), &[(Obstacle, "is passing")]);
         }
-        let without_leader = |it: &mut Cluster| it.leader = None;
+        let without_leader = |it: &mut ClusterFacts| it.leader = None;
         check("kc kc wc wc", without_leader, &[(Obstacle, "Neither")]);
         check("kc ?c wc", without_leader, &[(Obstacle, "Neither")]);
     }
 
     #[test]
     fn every_fault_is_named_at_once() {
-        let faults = |it: &mut Cluster| {
+        let faults = |it: &mut ClusterFacts| {
             it.failed_requests.push(FailedRequest {
                 subject: "the quorum",
                 node: None,

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use protocol::records::metadata::MetadataRecord;
 
-use super::{facts::Metadata, files::names};
-use crate::{Failure, dump_log::batches::Batches};
+use super::{facts::MetadataLogFacts, files::names};
+use crate::{ToolError, dump_log::batches::FileBatchReader};
 
 pub(super) const LOG_NAME: &str = "__cluster_metadata-0";
 
@@ -14,8 +14,8 @@ const BROKER_RESOURCE: i8 = 4;
 /// The states MIGRATION and PRE_MIGRATION of a ZkMigrationStateRecord.
 const LEAVING_ZOOKEEPER: [i8; 2] = [1, 2];
 
-/// `None` if the directory has no metadata log. Fails with a sentence if a file cannot be read.
-pub(super) fn read(log_dir: &Path) -> Result<Option<Metadata>, String> {
+/// Reads the metadata log, or returns `None` if the directory has none. The error is a sentence about a file that cannot be read.
+pub(super) fn read(log_dir: &Path) -> Result<Option<MetadataLogFacts>, String> {
     let dir = log_dir.join(LOG_NAME);
     let names = names(&dir).map_err(|err| err.to_string())?;
     let files = |suffix: &'static str| {
@@ -31,23 +31,23 @@ pub(super) fn read(log_dir: &Path) -> Result<Option<Metadata>, String> {
     let first = segments.iter().rposition(|(base, _)| *base <= start);
     let segments = segments.iter().skip(first.unwrap_or(0));
     let paths = snapshot.iter().map(|it| (&it.1, 0));
-    let mut metadata = Metadata::default();
+    let mut metadata = MetadataLogFacts::default();
     for (path, from) in paths.chain(segments.map(|it| (&it.1, start))) {
-        if let Err(Failure::Refused(why)) = replay(path, from, &mut metadata) {
+        if let Err(ToolError::Refused(why)) = replay(path, from, &mut metadata) {
             return Err(why);
         }
     }
     Ok(Some(metadata))
 }
 
-/// Applies the batches of a file that end after the offset `from`. Every failure is [`Failure::Refused`].
-fn replay(path: &Path, from: i64, metadata: &mut Metadata) -> Result<(), Failure> {
-    let mut batches = Batches::open(path, 0, u64::MAX)?;
+/// Applies the batches of a file that end after the offset `from`. Every failure is [`ToolError::Refused`].
+fn replay(path: &Path, from: i64, metadata: &mut MetadataLogFacts) -> Result<(), ToolError> {
+    let mut batches = FileBatchReader::open(path, 0, u64::MAX)?;
     while let Some(found) = batches.next()? {
         if found.header.is_control() || found.header.next_offset() <= from {
             continue;
         }
-        let damaged = |err| Failure::Refused(format!("{}: {err}", path.display()));
+        let damaged = |err| ToolError::Refused(format!("{}: {err}", path.display()));
         for record in found.records().map_err(damaged)? {
             match MetadataRecord::decode(record.value.unwrap_or_default()) {
                 Ok(record) => apply(record, metadata),
@@ -61,7 +61,7 @@ fn replay(path: &Path, from: i64, metadata: &mut Metadata) -> Result<(), Failure
     Ok(())
 }
 
-fn apply(record: MetadataRecord, metadata: &mut Metadata) {
+fn apply(record: MetadataRecord, metadata: &mut MetadataLogFacts) {
     match record {
         MetadataRecord::FeatureLevel(it) => _ = metadata.features.insert(it.name, it.feature_level),
         MetadataRecord::ZkMigrationState(it) => {

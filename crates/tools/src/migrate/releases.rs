@@ -4,29 +4,29 @@ use std::fmt;
 
 use cluster::METADATA_VERSION;
 
-use super::facts::Levels;
+use super::facts::FeatureLevels;
 use crate::{features::level_text, joined};
 
-/// A release, by its highest `metadata.version`.
+/// A release of Apache Kafka, which is identified by its highest `metadata.version`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Release {
+pub(super) struct KafkaRelease {
     pub(super) metadata_version: i16,
     name: &'static str,
 }
 
-const fn release(name: &'static str, metadata_version: i16) -> Release {
-    Release { metadata_version, name }
+const fn release(name: &'static str, metadata_version: i16) -> KafkaRelease {
+    KafkaRelease { metadata_version, name }
 }
 
-pub(super) const OLDEST: Release = release("3.9", 21);
-const V4_0: Release = release("4.0", 25);
-const V4_1: Release = release("4.1", 27);
-pub(super) const NEWEST: Release = release("4.4", 33);
+pub(super) const OLDEST: KafkaRelease = release("3.9", 21);
+const V4_0: KafkaRelease = release("4.0", 25);
+const V4_1: KafkaRelease = release("4.1", 27);
+pub(super) const NEWEST: KafkaRelease = release("4.4", 33);
 
-const ALL: [Release; 6] = [OLDEST, V4_0, V4_1, release("4.2", 29), release("4.3", 30), NEWEST];
+const ALL: [KafkaRelease; 6] = [OLDEST, V4_0, V4_1, release("4.2", 29), release("4.3", 30), NEWEST];
 
 /// A feature, a level, and the first release that supports the levels up to it.
-const FEATURES: [(&str, i16, Release); 7] = [
+const FEATURES: [(&str, i16, KafkaRelease); 7] = [
     ("eligible.leader.replicas.version", 1, V4_0),
     ("group.version", 1, V4_0),
     ("kraft.version", 1, OLDEST),
@@ -36,26 +36,26 @@ const FEATURES: [(&str, i16, Release); 7] = [
     ("transaction.version", 2, V4_0),
 ];
 
-impl Release {
+impl KafkaRelease {
     /// Parses `3.9` or `3.9.1`.
-    pub(super) fn named(text: &str) -> Result<Release, String> {
+    pub(super) fn named(text: &str) -> Result<KafkaRelease, String> {
         let name = joined(text.split('.').take(2), ".");
         let found = ALL.into_iter().find(|it| it.name == name);
         found.ok_or_else(|| format!("the known releases are {}", joined(ALL, ", ")))
     }
 
-    /// The release whose highest `metadata.version` is `level`.
-    pub(super) fn supporting(level: i16) -> Option<Release> {
+    /// Returns the release whose highest `metadata.version` is `level`.
+    pub(super) fn supporting(level: i16) -> Option<KafkaRelease> {
         ALL.into_iter().find(|it| it.metadata_version == level)
     }
 
-    /// The oldest release that runs with these finalized levels.
-    pub(super) fn oldest_for(levels: &Levels) -> Option<Release> {
+    /// Returns the oldest release that runs with these finalized levels.
+    pub(super) fn oldest_for(levels: &FeatureLevels) -> Option<KafkaRelease> {
         ALL.into_iter().find(|it| it.lacks(levels).is_empty())
     }
 
-    /// The finalized levels that this release does not support, as `name=level`.
-    pub(super) fn lacks(self, levels: &Levels) -> Vec<String> {
+    /// Returns the finalized levels that this release does not support, as `name=level`.
+    pub(super) fn lacks(self, levels: &FeatureLevels) -> Vec<String> {
         let is_supported = |name: &str, level: i16| match name {
             METADATA_VERSION => level <= self.metadata_version,
             _ if level == 0 => true,
@@ -68,7 +68,7 @@ impl Release {
     }
 }
 
-impl fmt::Display for Release {
+impl fmt::Display for KafkaRelease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name)
     }
@@ -84,15 +84,15 @@ mod tests {
             let level = crate::features::metadata_version(release.name);
             assert_eq!(level, Some(release.metadata_version), "{release}");
         }
-        assert_eq!(Release::named("3.9.1"), Ok(OLDEST));
-        assert!(Release::named("3.8").is_err());
+        assert_eq!(KafkaRelease::named("3.9.1"), Ok(OLDEST));
+        assert!(KafkaRelease::named("3.8").is_err());
     }
 
     #[test]
     fn a_feature_can_need_a_newer_release_than_the_metadata_version() {
         let oldest = |name: &str, level| {
             let levels = [(METADATA_VERSION.to_owned(), 21), (name.to_owned(), level)];
-            Release::oldest_for(&levels.into())
+            KafkaRelease::oldest_for(&levels.into())
         };
         assert_eq!(oldest("kraft.version", 1), Some(OLDEST));
         assert_eq!(oldest("group.version", 0), Some(OLDEST));
@@ -100,6 +100,6 @@ mod tests {
         assert_eq!(oldest("share.version", 2), Some(NEWEST));
         assert_eq!(oldest("later.version", 1), None);
         let new_cluster = config::features::initial();
-        assert_eq!(Release::oldest_for(&new_cluster), Some(NEWEST));
+        assert_eq!(KafkaRelease::oldest_for(&new_cluster), Some(NEWEST));
     }
 }

@@ -1,7 +1,7 @@
 //! `sordini migrate revert`: prepares a stopped node for Apache Kafka.
 //!
-//! The journals of its log directories are replayed, and a controller's metadata is rewritten. But a node of sordini also starts with files and directories that Apache Kafka refuses, so
-//! those are named first, while sordini can still be started again.
+//! The journals of its log directories are replayed, and a controller's metadata is rewritten. A node of sordini also starts with files and
+//! directories that Apache Kafka refuses. The command names those first, while sordini can still be started again.
 
 use std::{
     fs,
@@ -12,7 +12,7 @@ use std::{
 use config::{Config, Origin};
 use controller::quorum::{
     migration::revert::{self, RevertOutcome},
-    opening::{Opening, opening},
+    opening::{FoundMetadata, opening},
 };
 use network::clock;
 use storage::{
@@ -23,13 +23,13 @@ use storage::{
 
 use super::{
     files::names,
-    finding::listed,
+    finding::short_list,
     metadata_log::{self, LOG_NAME},
-    releases::Release,
+    releases::KafkaRelease,
 };
-use crate::{Failure, console::Console, refuse};
+use crate::{ToolError, console::ToolConsole, refuse};
 
-pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Result<(), Failure> {
+pub(super) fn run(file: &Path, release: KafkaRelease, console: &mut ToolConsole) -> Result<(), ToolError> {
     let config = crate::storage::load(Some(file.to_owned()))?;
     let id = config.node_id;
     let disk = disk::real();
@@ -41,7 +41,7 @@ pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Resul
     }
     let mut cluster_ids = Vec::new();
     for dir in &dirs {
-        cluster_ids.push(directory::cluster_id(&*disk, dir).map_err(Failure::refused)?);
+        cluster_ids.push(directory::cluster_id(&*disk, dir).map_err(ToolError::refused)?);
     }
     let Some(cluster_id) = cluster_ids.iter().flatten().next().cloned() else {
         return refuse(format!(
@@ -49,9 +49,9 @@ pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Resul
         ));
     };
 
-    let mut obstacles = of_settings(&config);
+    let mut obstacles = check_settings(&config);
     for (dir, found) in dirs.iter().zip(&cluster_ids) {
-        obstacles.extend(of_directory(dir, &config).map_err(Failure::refused)?);
+        obstacles.extend(check_directory(dir, &config).map_err(ToolError::refused)?);
         if found.is_none() {
             obstacles.push(format!(
                 "{} is not formatted. Run: kafka-storage.sh format --ignore-formatted --cluster-id {cluster_id} --config {}",
@@ -62,13 +62,13 @@ pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Resul
     }
     // A broker's own copy of the log is out of date, if it has one.
     if config.is_controller {
-        // A log that cannot be read is for `revert::revert` to judge, which has the journal too.
+        // `revert::revert` judges a log that cannot be read here, because it reads the journal too.
         let metadata = metadata_log::read(&config.metadata_log_dir).ok().flatten();
         let lacking = release.lacks(&metadata.unwrap_or_default().features);
         if !lacking.is_empty() {
             obstacles.push(format!(
                 "That release does not support {}. Go back to a newer one.",
-                listed(&lacking)
+                short_list(&lacking)
             ));
         }
     }
@@ -77,18 +77,18 @@ pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Resul
             "Apache Kafka {release} would not start as node {id}. Nothing has been changed."
         ));
         obstacles.iter().for_each(|it| console.error(&format!("  - {it}")));
-        return Err(Failure::Said(1));
+        return Err(ToolError::Reported(1));
     }
 
     let identity = NodeIdentity { cluster_id, node_id: id };
     for dir in dirs.iter().filter(|it| directory::has_journal(&*disk, it)) {
-        replay_journal(dir, &identity).map_err(Failure::refused)?;
+        replay_journal(dir, &identity).map_err(ToolError::refused)?;
         console.line(&format!("Replayed the journal in {}.", dir.display()))?;
     }
     let outcome = if config.is_controller {
         let reverted =
             revert::revert(disk, &config.metadata_log_dir, &identity, release.metadata_version);
-        match reverted.map_err(Failure::refused)? {
+        match reverted.map_err(ToolError::refused)? {
             RevertOutcome::Unchanged => {
                 format!("The metadata of node {id} is ready for Apache Kafka already.")
             }
@@ -110,15 +110,16 @@ pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Resul
     console.line(&format!("{outcome} Start Apache Kafka with the same file."))
 }
 
-/// Apache Kafka does not read the journal, which may have the only copy of acknowledged records.
+/// Moves the journal's records into the segments. Apache Kafka does not read the journal, which may have the only copy of acknowledged
+/// records.
 fn replay_journal(dir: &Path, identity: &NodeIdentity) -> Result<(), storage::error::Error> {
     const FILES_MAX: usize = 16;
     let directory = Directory::open(disk::real(), dir, identity, FILES_MAX, clock::now())?;
     directory.close(directory.previous_broker_epoch().unwrap_or(-1))
 }
 
-/// The keys that Apache Kafka needs and sordini does without.
-fn of_settings(config: &Config) -> Vec<String> {
+/// Returns an obstacle for each missing setting that Apache Kafka needs and sordini does without.
+fn check_settings(config: &Config) -> Vec<String> {
     let is_set = |key: &&str| config.origin(key).is_some_and(|it| it != Origin::BuiltIn);
     let needed: [&[&str]; 4] = [
         &["process.roles"],
@@ -135,7 +136,7 @@ fn of_settings(config: &Config) -> Vec<String> {
     obstacles
 }
 
-fn of_directory(dir: &Path, config: &Config) -> Result<Vec<String>, String> {
+fn check_directory(dir: &Path, config: &Config) -> Result<Vec<String>, String> {
     let names = names(dir).map_err(|err| format!("cannot list {}: {err}", dir.display()))?;
     let foreign = names.iter().filter(|it| !is_kafkas_folder(it) && dir.join(it).is_dir());
     let mut obstacles: Vec<String> = foreign
@@ -147,7 +148,7 @@ fn of_directory(dir: &Path, config: &Config) -> Result<Vec<String>, String> {
     let home = &config.metadata_log_dir;
     if config.is_controller
         && dir != home
-        && matches!(opening(&*disk::real(), dir), Ok(Opening::Ours | Opening::Kafkas))
+        && matches!(opening(&*disk::real(), dir), Ok(FoundMetadata::Ours | FoundMetadata::Kafkas))
     {
         let log = dir.join(LOG_NAME);
         let dir = dir.display();
@@ -157,14 +158,15 @@ fn of_directory(dir: &Path, config: &Config) -> Result<Vec<String>, String> {
     Ok(obstacles)
 }
 
-/// Apache Kafka exits if a log directory has any other folder, such as `lost+found`. It ignores files.
+/// Whether Apache Kafka accepts a folder of this name in a log directory. It exits if there is any other, such as `lost+found`, but ignores
+/// files.
 fn is_kafkas_folder(name: &str) -> bool {
     let (topic, last) = name.rsplit_once('-').unwrap_or_default();
     let is_log = last.parse::<u32>().is_ok() || ["delete", "future", "stray"].contains(&last);
     is_log && !topic.is_empty() || name == "remote-log-index-cache"
 }
 
-/// Finds what a run as root, of the node or of this command, has left.
+/// Finds a file that has another owner than `dir`. The node or this command leaves such files if it runs as root.
 fn file_of_another_user(dir: &Path) -> Option<PathBuf> {
     let owner = |path: &Path| fs::metadata(path).ok().map(|it| it.uid());
     let inside =
@@ -193,7 +195,7 @@ mod tests {
     #[test]
     fn a_node_without_configuration_lacks_all_that_kafka_needs() {
         assert_eq!(
-            of_settings(&Config::single_node(&[]).unwrap())[..2],
+            check_settings(&Config::single_node(&[]).unwrap())[..2],
             ["Set process.roles in the file.", "Set node.id in the file."]
         );
     }

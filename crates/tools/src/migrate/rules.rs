@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use cluster::METADATA_VERSION;
 
 use super::{
-    facts::{Cluster, Contents, Dir, Node, NodeFile, Software},
+    facts::{ClusterFacts, DirectoryContents, DirectoryFacts, NodeFacts, NodeFile, NodeSoftware},
     finding::{
-        Finding,
-        Kind::{Note, Obstacle, Unchecked},
-        listed,
+        MigrationFinding,
+        FindingKind::{Note, Obstacle, Unchecked},
+        short_list,
     },
     health, releases, settings, status,
 };
@@ -31,25 +31,25 @@ const ESSENTIAL: [&str; 10] = [
     "process.roles",
 ];
 
-pub(super) fn findings(cluster: &Cluster, files: &[NodeFile]) -> Vec<Finding> {
-    let mut found = of_versions(cluster);
+pub(super) fn findings(cluster: &ClusterFacts, files: &[NodeFile]) -> Vec<MigrationFinding> {
+    let mut found = check_versions(cluster);
     found.extend(health::findings(cluster));
-    found.extend(health::of_unknown_controllers(cluster));
-    found.extend(status::superseded(cluster));
-    found.extend(of_voter_count(cluster));
-    found.extend(of_coverage(cluster, files));
+    found.extend(health::check_unknown_controllers(cluster));
+    found.extend(status::check_superseded(cluster));
+    found.extend(check_voter_count(cluster));
+    found.extend(check_file_coverage(cluster, files));
     for file in files {
-        found.extend(of_zookeeper(cluster, file));
-        found.extend(of_quorum(cluster, file));
-        found.extend(of_running_node(cluster, file));
-        found.extend(of_directories(file));
+        found.extend(check_zookeeper(cluster, file));
+        found.extend(check_quorum(cluster, file));
+        found.extend(check_running_node(cluster, file));
+        found.extend(check_directories(file));
     }
     found.extend(settings::findings(cluster, files));
-    found.extend(of_replication(cluster));
+    found.extend(check_replication(cluster));
     found
 }
 
-fn of_versions(cluster: &Cluster) -> Vec<Finding> {
+fn check_versions(cluster: &ClusterFacts) -> Vec<MigrationFinding> {
     let oldest = releases::OLDEST;
     let newest = releases::NEWEST;
     let mut found = Vec::new();
@@ -62,7 +62,7 @@ fn of_versions(cluster: &Cluster) -> Vec<Finding> {
         found.push(Obstacle.of(None, format!("The feature {beyond}."), remedy));
     }
     for (id, node) in &cluster.nodes {
-        let Some(Software::Kafka(level)) = node.software else {
+        let Some(NodeSoftware::Kafka(level)) = node.software else {
             continue;
         };
         let id = Some(*id);
@@ -85,8 +85,8 @@ fn of_versions(cluster: &Cluster) -> Vec<Finding> {
     found
 }
 
-/// Each program needs a majority of its own, so some sizes of a quorum have a step without an active controller.
-fn of_voter_count(cluster: &Cluster) -> Option<Finding> {
+/// Reports a size of the quorum that has a step without an active controller. Each program needs a majority of its own.
+fn check_voter_count(cluster: &ClusterFacts) -> Option<MigrationFinding> {
     if cluster.active_controller()?.runs_sordini() {
         return None;
     }
@@ -112,8 +112,8 @@ fn of_voter_count(cluster: &Cluster) -> Option<Finding> {
     })
 }
 
-/// Each node needs exactly one file.
-fn of_coverage(cluster: &Cluster, files: &[NodeFile]) -> Vec<Finding> {
+/// Checks that each node has exactly one file.
+fn check_file_coverage(cluster: &ClusterFacts, files: &[NodeFile]) -> Vec<MigrationFinding> {
     let mut found = Vec::new();
     for id in cluster.nodes.keys() {
         let own = files.iter().filter(|file| file.id == Some(*id));
@@ -153,9 +153,9 @@ fn of_coverage(cluster: &Cluster, files: &[NodeFile]) -> Vec<Finding> {
     found
 }
 
-fn of_zookeeper(cluster: &Cluster, file: &NodeFile) -> Option<Finding> {
+fn check_zookeeper(cluster: &ClusterFacts, file: &NodeFile) -> Option<MigrationFinding> {
     let is_enabled = file.value("zookeeper.metadata.migration.enable");
-    let runs_sordini = node_of(cluster, file).is_some_and(Node::runs_sordini);
+    let runs_sordini = node_of(cluster, file).is_some_and(NodeFacts::runs_sordini);
     let has_no_roles = file.id.is_some() && file.value("process.roles").is_empty();
     let mut logs = file.contents().filter_map(|it| it.metadata.as_ref());
     let fact = if is_enabled.eq_ignore_ascii_case("true") {
@@ -172,8 +172,8 @@ fn of_zookeeper(cluster: &Cluster, file: &NodeFile) -> Option<Finding> {
     Some(Obstacle.of(file.id, fact, FINISH_ZOOKEEPER))
 }
 
-/// During the take-over a node must find the active controller among voters of both programs, so it must know them all.
-fn of_quorum(cluster: &Cluster, file: &NodeFile) -> Option<Finding> {
+/// Checks that the file names all voters. During the take-over, a node must find the active controller among voters of both programs.
+fn check_quorum(cluster: &ClusterFacts, file: &NodeFile) -> Option<MigrationFinding> {
     let node = node_of(cluster, file).filter(|_| cluster.leader.is_some())?;
     let is_controller = words(file.value("process.roles")).any(|it| it == "controller");
     if is_controller && !node.is_voter {
@@ -210,7 +210,7 @@ fn of_quorum(cluster: &Cluster, file: &NodeFile) -> Option<Finding> {
 }
 
 /// Finds a copy that is out of date, and settings that Apache Kafka has from `--override`.
-fn of_running_node(cluster: &Cluster, file: &NodeFile) -> Option<Finding> {
+fn check_running_node(cluster: &ClusterFacts, file: &NodeFile) -> Option<MigrationFinding> {
     let node = node_of(cluster, file).filter(|it| it.runs_kafka())?;
     let differs = |(key, value): &(&String, &String)| {
         let written = file.value(key);
@@ -224,13 +224,13 @@ fn of_running_node(cluster: &Cluster, file: &NodeFile) -> Option<Finding> {
     (!keys.is_empty()).then(|| {
         kind.of(
             file.id,
-            format!("The node runs with other values than its file has: {}.", listed(&keys)),
+            format!("The node runs with other values than its file has: {}.", short_list(&keys)),
             "sordini will use the file's. Check that the copy is current, and write each --override into the file. After an edit, restart Apache Kafka with it.",
         )
     })
 }
 
-fn of_directories(file: &NodeFile) -> Vec<Finding> {
+fn check_directories(file: &NodeFile) -> Vec<MigrationFinding> {
     let mut found = Vec::new();
     for failure in &file.connection_failures {
         let remedy =
@@ -240,18 +240,18 @@ fn of_directories(file: &NodeFile) -> Vec<Finding> {
     for (path, dir) in &file.dirs {
         let path = path.display();
         match dir {
-            Dir::Local(contents) => found.extend(of_contents(file.id, contents)),
-            Dir::Unreadable(why) => found.push(Unchecked.of(
+            DirectoryFacts::Local(contents) => found.extend(check_contents(file.id, contents)),
+            DirectoryFacts::Unreadable(why) => found.push(Unchecked.of(
                 file.id,
                 format!("Cannot read the directory {path}: {why}."),
                 "Run the check as the user that Apache Kafka runs as.",
             )),
-            Dir::Remote if file.is_local() => found.push(Obstacle.of(
+            DirectoryFacts::Remote if file.is_local() => found.push(Obstacle.of(
                 file.id,
                 format!("{path} is missing or is not formatted for this node, though its other directories are here."),
                 "Mount or format it, or remove it from the file.",
             )),
-            Dir::Remote => found.push(Note.of(
+            DirectoryFacts::Remote => found.push(Note.of(
                 file.id,
                 "The directories are not on this machine. Not looked at: message formats, the metadata log, key stores, and the \
                  connections to other nodes.",
@@ -262,10 +262,10 @@ fn of_directories(file: &NodeFile) -> Vec<Finding> {
     found
 }
 
-fn of_contents(id: Option<i32>, contents: &Contents) -> Vec<Finding> {
+fn check_contents(id: Option<i32>, contents: &DirectoryContents) -> Vec<MigrationFinding> {
     let mut found = Vec::new();
     if !contents.old_logs.is_empty() {
-        let logs = listed(&contents.old_logs);
+        let logs = short_list(&contents.old_logs);
         found.push(Obstacle.of(
             id,
             format!("Logs have messages of magic 0 or 1, which sordini cannot read: {logs}."),
@@ -282,7 +282,7 @@ fn of_contents(id: Option<i32>, contents: &Contents) -> Vec<Finding> {
     found
 }
 
-fn of_replication(cluster: &Cluster) -> Option<Finding> {
+fn check_replication(cluster: &ClusterFacts) -> Option<MigrationFinding> {
     let topics = cluster.topics.iter();
     let topics = topics.filter(|(_, it)| it.replica_count <= it.min_insync_replicas.max(1));
     let names: Vec<&String> = topics.map(|(name, _)| name).collect();
@@ -291,14 +291,14 @@ fn of_replication(cluster: &Cluster) -> Option<Finding> {
             None,
             format!(
                 "Topics have no replica to spare, and take no writes with acks=all while one of their brokers is swapped: {}.",
-                listed(&names)
+                short_list(&names)
             ),
             "Give them more replicas than min.insync.replicas, or accept a pause as in any restart.",
         )
     })
 }
 
-fn node_of<'a>(cluster: &'a Cluster, file: &NodeFile) -> Option<&'a Node> {
+fn node_of<'a>(cluster: &'a ClusterFacts, file: &NodeFile) -> Option<&'a NodeFacts> {
     cluster.nodes.get(&file.id?)
 }
 
@@ -306,15 +306,15 @@ fn node_of<'a>(cluster: &'a Cluster, file: &NodeFile) -> Option<&'a Node> {
 mod tests {
     use super::{
         super::{
-            facts::{Metadata, Topic},
-            finding::{Kind, assert_findings},
+            facts::{MetadataLogFacts, TopicFacts},
+            finding::{FindingKind, assert_findings},
         },
         *,
     };
 
     /// Three nodes of Apache Kafka 4.4 on this machine, with `change`. The note on JMX is left out.
     #[track_caller]
-    fn check(change: impl FnOnce(&mut Cluster, &mut Vec<NodeFile>), wanted: &[(Kind, &str)]) {
+    fn check(change: impl FnOnce(&mut ClusterFacts, &mut Vec<NodeFile>), wanted: &[(FindingKind, &str)]) {
         let file = |id: i32| {
             let mut file = NodeFile {
                 path: format!("{id}.properties").into(),
@@ -326,7 +326,7 @@ mod tests {
             set(&mut file, "controller.quorum.voters", "1@a:1, 2@b:1, 3@c:1");
             file
         };
-        let mut cluster = Cluster::sample("kbc kbc kbc");
+        let mut cluster = ClusterFacts::sample("kbc kbc kbc");
         let mut files = vec![file(1), file(2), file(3)];
         change(&mut cluster, &mut files);
         let mut found = findings(&cluster, &files);
@@ -338,17 +338,17 @@ mod tests {
         file.values.insert(key.to_owned(), value.to_owned());
     }
 
-    fn local(change: impl FnOnce(&mut Contents)) -> Dir {
-        let mut contents = Contents { version: "1".to_owned(), ..Contents::default() };
+    fn local(change: impl FnOnce(&mut DirectoryContents)) -> DirectoryFacts {
+        let mut contents = DirectoryContents { version: "1".to_owned(), ..DirectoryContents::default() };
         change(&mut contents);
-        Dir::Local(contents)
+        DirectoryFacts::Local(contents)
     }
 
     #[test]
     fn releases_and_levels_must_be_known() {
         check(|_, _| (), &[]);
         let release = |level| {
-            move |it: &mut Cluster, _: &mut _| it.node(2).software = Some(Software::Kafka(level))
+            move |it: &mut ClusterFacts, _: &mut _| it.node(2).software = Some(NodeSoftware::Kafka(level))
         };
         check(release(20), &[(Obstacle, "older than")]);
         check(release(34), &[(Obstacle, "newer than")]);
@@ -377,7 +377,7 @@ mod tests {
         check(|_, it| set(&mut it[0], "process.roles", ""), &[(Obstacle, "no process.roles")]);
         let old = local(|it| it.version = "0".to_owned());
         check(|_, it| it[0].dirs[0].1 = old, &[(Obstacle, "meta.properties")]);
-        let metadata = Metadata { is_leaving_zookeeper: true, ..Metadata::default() };
+        let metadata = MetadataLogFacts { is_leaving_zookeeper: true, ..MetadataLogFacts::default() };
         let leaving = local(|it| it.metadata = Some(metadata));
         check(|_, it| it[0].dirs[0].1 = leaving, &[(Obstacle, "not finalized")]);
     }
@@ -389,7 +389,7 @@ mod tests {
             &[(Obstacle, "names 1, 2, and")],
         );
         let dynamic = |servers: &'static str| {
-            move |cluster: &mut Cluster, files: &mut Vec<NodeFile>| {
+            move |cluster: &mut ClusterFacts, files: &mut Vec<NodeFile>| {
                 cluster.is_dynamic = true;
                 set(&mut files[0], "controller.quorum.voters", "1@a:1");
                 set(&mut files[0], "controller.quorum.bootstrap.servers", servers);
@@ -401,17 +401,17 @@ mod tests {
 
     #[test]
     fn a_controller_that_does_not_vote_may_be_a_change_of_voters() {
-        let mut cluster = Cluster::sample("kc kc");
+        let mut cluster = ClusterFacts::sample("kc kc");
         cluster.node(2).is_voter = false;
         let mut file = NodeFile { id: Some(2), ..NodeFile::default() };
         set(&mut file, "process.roles", "controller");
-        let found = Vec::from_iter(of_quorum(&cluster, &file));
+        let found = Vec::from_iter(check_quorum(&cluster, &file));
         assert_findings(&found, &[(Obstacle, "not a voter")]);
     }
 
     #[test]
     fn an_even_number_of_voters_has_a_step_without_a_majority() {
-        let kind = |nodes| of_voter_count(&Cluster::sample(nodes)).map(|it| it.kind);
+        let kind = |nodes| check_voter_count(&ClusterFacts::sample(nodes)).map(|it| it.kind);
         assert_eq!(kind("kbc kbc"), Some(Obstacle));
         assert_eq!(kind("kc kc kc kc kb"), Some(Note));
         assert_eq!(kind("kbc"), Some(Note));
@@ -421,7 +421,7 @@ mod tests {
     #[test]
     fn a_file_is_compared_with_the_running_node() {
         let runs_with = |key: &'static str, value: &'static str| {
-            move |it: &mut Cluster, _: &mut _| {
+            move |it: &mut ClusterFacts, _: &mut _| {
                 _ = it.node(1).started_with.insert(key.into(), value.into())
             }
         };
@@ -432,12 +432,12 @@ mod tests {
 
     #[test]
     fn directories_are_judged_where_they_are_and_named_where_they_are_not() {
-        check(|_, it| it[0].dirs[0].1 = Dir::Remote, &[(Note, "Not looked at")]);
+        check(|_, it| it[0].dirs[0].1 = DirectoryFacts::Remote, &[(Note, "Not looked at")]);
         check(
-            |_, it| it[0].dirs.push(("/more".into(), Dir::Remote)),
+            |_, it| it[0].dirs.push(("/more".into(), DirectoryFacts::Remote)),
             &[(Obstacle, "/more is missing")],
         );
-        let denied = Dir::Unreadable("denied".to_owned());
+        let denied = DirectoryFacts::Unreadable("denied".to_owned());
         check(|_, it| it[0].dirs[0].1 = denied, &[(Unchecked, "/data: denied")]);
         let bad = local(|it| {
             it.old_logs.push("a-0".to_owned());
@@ -449,8 +449,8 @@ mod tests {
     #[test]
     fn a_topic_without_a_spare_replica_is_noted() {
         let add = |replica_count, min_insync_replicas| {
-            move |it: &mut Cluster, _: &mut _| {
-                let topic = Topic { replica_count, min_insync_replicas, ..Topic::default() };
+            move |it: &mut ClusterFacts, _: &mut _| {
+                let topic = TopicFacts { replica_count, min_insync_replicas, ..TopicFacts::default() };
                 it.topics.insert("a".to_owned(), topic);
             }
         };

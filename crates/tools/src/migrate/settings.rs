@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 
 use cluster::ResourceKind;
 use config::Config;
-use security::{principal::Principal, sasl::Mechanism, tls::ClientAuth};
+use security::{principal::Principal, sasl::SaslMechanism, tls::ClientAuth};
 
 use super::{
-    facts::{Cluster, Dynamic, Node, NodeFile, Values},
+    facts::{ClusterFacts, DynamicSettings, NodeFacts, NodeFile, SettingValues},
     finding::{
-        Finding,
-        Kind::{self, Note, Obstacle},
-        listed,
+        MigrationFinding,
+        FindingKind::{self, Note, Obstacle},
+        short_list,
     },
     releases, tiering,
 };
@@ -22,8 +22,8 @@ use crate::words;
 const IGNORED: &str = "Remove the setting, if the cluster can do without the class.";
 const NO_METRICS: &str = "Scrape /metrics instead. `sordini balance` takes the place of Cruise Control, which needs its reporter.";
 
-/// The keys of Java classes with which a node starts all the same. They may have the prefix of a listener.
-const PLUG_INS: [(&str, Kind, &str); 14] = [
+/// The keys that name Java classes, and that do not keep a node from starting. They may have the prefix of a listener.
+const PLUG_INS: [(&str, FindingKind, &str); 14] = [
     ("group.consumer.assignors", Obstacle, "Name only uniform and range."),
     ("group.share.assignors", Obstacle, IGNORED),
     ("group.share.dlq.manager.class.name", Obstacle, IGNORED),
@@ -54,18 +54,18 @@ const CHANGED_DEFAULTS: [(&str, &str, &str); 2] = [
     ("num.recovery.threads.per.data.dir", "1", "two threads open the logs of a directory"),
 ];
 
-pub(super) fn findings(cluster: &Cluster, files: &[NodeFile]) -> Vec<Finding> {
-    let mut found: Vec<Finding> = files.iter().flat_map(of_file).collect();
+pub(super) fn findings(cluster: &ClusterFacts, files: &[NodeFile]) -> Vec<MigrationFinding> {
+    let mut found: Vec<MigrationFinding> = files.iter().flat_map(check_file).collect();
     for (id, node) in cluster.nodes.iter().filter(|(_, node)| node.is_broker) {
-        found.extend(of_broker(cluster, *id, node, files));
+        found.extend(check_broker(cluster, *id, node, files));
     }
-    found.extend(of_super_users(files));
+    found.extend(check_super_users(files));
     found.extend(tiering::findings(cluster, files));
-    found.extend(of_topics(cluster));
+    found.extend(check_topics(cluster));
     found
 }
 
-fn of_file(file: &NodeFile) -> Vec<Finding> {
+fn check_file(file: &NodeFile) -> Vec<MigrationFinding> {
     let mut found = Vec::new();
     for refusal in &file.refusals {
         let remedy = if file.values.is_empty() {
@@ -79,7 +79,7 @@ fn of_file(file: &NodeFile) -> Vec<Finding> {
         };
         found.push(Obstacle.of(file.id, format!("{refusal}."), remedy));
     }
-    found.extend(of_plug_ins(file.id, &file.values, "the file", &file.refusals));
+    found.extend(check_plug_ins(file.id, &file.values, "the file", &file.refusals));
     let is_of_strimzi = |(key, value): (&String, &String)| {
         key.starts_with("config.providers.strimzi") || value.trim().starts_with("io.strimzi.")
     };
@@ -95,8 +95,8 @@ fn of_file(file: &NodeFile) -> Vec<Finding> {
     found
 }
 
-/// `refusals` are reported already, so their keys are skipped.
-fn of_plug_ins(id: Option<i32>, values: &Values, place: &str, refusals: &[String]) -> Vec<Finding> {
+/// Reports the Java classes that sordini would ignore. The keys in `refusals` are skipped, because they are reported already.
+fn check_plug_ins(id: Option<i32>, values: &SettingValues, place: &str, refusals: &[String]) -> Vec<MigrationFinding> {
     let mut found = Vec::new();
     for (key, value) in values {
         let is_meant = |name: &str| {
@@ -112,7 +112,7 @@ fn of_plug_ins(id: Option<i32>, values: &Values, place: &str, refusals: &[String
         let classes = words(value).filter(|it| it.contains('.') && !is_built_in(it));
         let classes: Vec<&str> = classes.collect();
         if !classes.is_empty() && !refusals.iter().any(|it| it.contains(name)) {
-            let classes = listed(&classes);
+            let classes = short_list(&classes);
             let fact = format!(
                 "{key} in {place} names {classes}. sordini loads no Java class, and would ignore it."
             );
@@ -122,7 +122,7 @@ fn of_plug_ins(id: Option<i32>, values: &Values, place: &str, refusals: &[String
     found
 }
 
-fn of_broker(cluster: &Cluster, id: i32, node: &Node, files: &[NodeFile]) -> Vec<Finding> {
+fn check_broker(cluster: &ClusterFacts, id: i32, node: &NodeFacts, files: &[NodeFile]) -> Vec<MigrationFinding> {
     let file = files.iter().find(|file| file.id == Some(id));
     let (all, mut hidden) = revealed(&cluster.broker_defaults, "", files);
     let (own, hidden_own) = revealed(&node.dynamic, &id.to_string(), files);
@@ -144,12 +144,12 @@ fn of_broker(cluster: &Cluster, id: i32, node: &Node, files: &[NodeFile]) -> Vec
             ));
         }
     }
-    found.extend(of_plug_ins(None, &all, "the dynamic settings of all brokers", &[]));
-    found.extend(of_plug_ins(Some(id), &own, "the dynamic settings", &[]));
+    found.extend(check_plug_ins(None, &all, "the dynamic settings of all brokers", &[]));
+    found.extend(check_plug_ins(Some(id), &own, "the dynamic settings", &[]));
     if !hidden.is_empty() {
         found.push(Note.of(
             Some(id),
-            format!("Not looked at, because the broker hides their dynamic values: {}.", listed(&hidden)),
+            format!("Not looked at, because the broker hides their dynamic values: {}.", short_list(&hidden)),
             "Run the same check on a controller's machine, where it reads them from the metadata log.",
         ));
     }
@@ -166,20 +166,20 @@ fn of_broker(cluster: &Cluster, id: i32, node: &Node, files: &[NodeFile]) -> Vec
         found.push(Note.of(
             Some(id),
             format!("sordini has the defaults of Apache Kafka 4: {}.", effects.join(", and ")),
-            format!("To keep those of 3.9, add to the file: {}.", listed(&lines)),
+            format!("To keep those of 3.9, add to the file: {}.", short_list(&lines)),
         ));
     }
     found
 }
 
-/// The dynamic values of `broker`, and the keys whose values stay hidden.
+/// Returns the dynamic values of `broker`, and the keys whose values stay hidden.
 ///
 /// A controller's log has the values as they are stored: with secrets, and with references to config providers unresolved.
-fn revealed(dynamic: &Dynamic, broker: &str, files: &[NodeFile]) -> (Values, Vec<String>) {
+fn revealed(dynamic: &DynamicSettings, broker: &str, files: &[NodeFile]) -> (SettingValues, Vec<String>) {
     let controllers = files.iter().filter(|it| it.value("process.roles").contains("controller"));
     let mut logs = controllers.flat_map(NodeFile::contents);
     let stored = logs.find_map(|it| it.metadata.as_ref()?.broker_settings.get(broker));
-    let mut values = Values::new();
+    let mut values = SettingValues::new();
     let mut hidden = Vec::new();
     for (key, shown) in dynamic {
         let stored = stored.and_then(|it| it.get(key));
@@ -193,8 +193,9 @@ fn revealed(dynamic: &Dynamic, broker: &str, files: &[NodeFile]) -> (Values, Vec
     (values, hidden)
 }
 
-/// A controller that starts has no ACLs yet, so it lets only super users take part in the quorum.
-fn of_super_users(files: &[NodeFile]) -> Vec<Finding> {
+/// Checks that the controllers are super users. A controller that starts has no ACLs yet, so it lets only super users take part in the
+/// quorum.
+fn check_super_users(files: &[NodeFile]) -> Vec<MigrationFinding> {
     let configs = files.iter().filter_map(|file| file.config.as_ref());
     let controllers: Vec<&Config> = configs.filter(|it| it.is_controller).collect();
     let mut found = Vec::new();
@@ -225,20 +226,20 @@ fn of_super_users(files: &[NodeFile]) -> Vec<Finding> {
     found
 }
 
-/// A controller's principal at the others. `None` if a certificate, a token or Kerberos decides it.
+/// Returns the principal that a controller has at the other controllers, or `None` if a certificate, a token or Kerberos decides it.
 fn principal(config: &Config) -> Option<Principal> {
     let credentials = &config.controller_credentials;
     if let Some(credentials) = credentials {
-        let is_named = matches!(credentials.mechanism(), Mechanism::Plain | Mechanism::Scram(_));
+        let is_named = matches!(credentials.mechanism(), SaslMechanism::Plain | SaslMechanism::Scram(_));
         return is_named.then(|| Principal::user(credentials.user()));
     }
     let tls = config.tls.get(config.controller_listener_name.as_ref()?);
     tls.is_none_or(|it| it.client_auth == ClientAuth::None).then(Principal::anonymous)
 }
 
-/// Overrides that sordini would ignore. Topics with the same one share a finding.
-fn of_topics(cluster: &Cluster) -> Vec<Finding> {
-    let mut by_fact: BTreeMap<(Kind, String), Vec<&str>> = BTreeMap::new();
+/// Reports the topics' overrides that sordini would ignore. Topics with the same override share a finding.
+fn check_topics(cluster: &ClusterFacts) -> Vec<MigrationFinding> {
+    let mut by_fact: BTreeMap<(FindingKind, String), Vec<&str>> = BTreeMap::new();
     for (name, topic) in &cluster.topics {
         for (key, value) in &topic.overrides {
             let fact = match Config::key(ResourceKind::Topic, key).map(|it| it.parse(value)) {
@@ -253,8 +254,8 @@ fn of_topics(cluster: &Cluster) -> Vec<Finding> {
             by_fact.entry(fact).or_default().push(name);
         }
     }
-    let finding = |((kind, fact), names): ((Kind, String), Vec<&str>)| {
-        let fact = format!("{fact} for {}.", listed(&names));
+    let finding = |((kind, fact), names): ((FindingKind, String), Vec<&str>)| {
+        let fact = format!("{fact} for {}.", short_list(&names));
         kind.of(None, fact, "Change or delete it with `sordini configs --alter --topic`.")
     };
     by_fact.into_iter().map(finding).collect()
@@ -264,19 +265,19 @@ fn of_topics(cluster: &Cluster) -> Vec<Finding> {
 mod tests {
     use super::{
         super::{
-            facts::{Contents, Dir, Metadata},
+            facts::{DirectoryContents, DirectoryFacts, MetadataLogFacts},
             finding::assert_findings,
         },
         *,
     };
 
-    fn values(lines: &str) -> Values {
+    fn values(lines: &str) -> SettingValues {
         let pairs = lines.split(' ').filter_map(|it| it.split_once('='));
         pairs.map(|(key, value)| (key.into(), value.into())).collect()
     }
 
     /// `?` is a hidden value.
-    fn dynamic(lines: &str) -> Dynamic {
+    fn dynamic(lines: &str) -> DynamicSettings {
         let shown = |(key, value): (String, String)| (key, Some(value).filter(|it| it != "?"));
         values(lines).into_iter().map(shown).collect()
     }
@@ -287,7 +288,7 @@ mod tests {
 
     #[test]
     fn a_class_that_would_be_ignored_is_named() {
-        let check = |lines, wanted: &[_]| assert_findings(&of_file(&file(lines)), wanted);
+        let check = |lines, wanted: &[_]| assert_findings(&check_file(&file(lines)), wanted);
         check(
             "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
             &[],
@@ -316,7 +317,7 @@ mod tests {
 
     #[test]
     fn dynamic_settings_are_checked_without_a_file_too() {
-        let mut cluster = Cluster::sample("kb");
+        let mut cluster = ClusterFacts::sample("kb");
         cluster.broker_defaults =
             dynamic("log.segment.bytes=1024 log.retention.ms=5 metric.reporters=a.B");
         cluster.node(1).dynamic =
@@ -332,13 +333,13 @@ mod tests {
 
     #[test]
     fn a_controllers_log_reveals_secrets_and_references() {
-        let metadata = Metadata {
+        let metadata = MetadataLogFacts {
             broker_settings: [("1".to_owned(), values("a=secret b=${x:y} c=old gone=1"))].into(),
-            ..Metadata::default()
+            ..MetadataLogFacts::default()
         };
-        let contents = Contents { metadata: Some(metadata), ..Contents::default() };
+        let contents = DirectoryContents { metadata: Some(metadata), ..DirectoryContents::default() };
         let mut file = file("process.roles=controller");
-        file.dirs.push(("/data".into(), Dir::Local(contents)));
+        file.dirs.push(("/data".into(), DirectoryFacts::Local(contents)));
         assert_eq!(
             revealed(&dynamic("a=? b=resolved c=new d=?"), "1", &[file]),
             (values("a=secret b=${x:y} c=new"), vec!["d".to_owned()])
@@ -347,7 +348,7 @@ mod tests {
 
     #[test]
     fn a_changed_default_is_noted_until_the_key_is_set() {
-        let mut cluster = Cluster::sample("3b");
+        let mut cluster = ClusterFacts::sample("3b");
         let files = [file("num.recovery.threads.per.data.dir=1")];
         assert_findings(&findings(&cluster, &files), &[(Note, "an hour ahead are refused.")]);
         cluster.broker_defaults = dynamic("log.message.timestamp.after.max.ms=5");
@@ -379,7 +380,7 @@ mod tests {
                 NodeFile { config: Some(config.unwrap()), ..NodeFile::default() }
             };
             let files = [node("1", users), node("2", "User:c;User:ANONYMOUS")];
-            assert_findings(&of_super_users(&files), wanted);
+            assert_findings(&check_super_users(&files), wanted);
         };
         check("PLAINTEXT", "User:ANONYMOUS", &[]);
         check("PLAINTEXT", "User:c", &[(Obstacle, "lacks User:ANONYMOUS")]);
@@ -389,7 +390,7 @@ mod tests {
 
     #[test]
     fn topics_with_the_same_override_share_a_finding() {
-        let mut cluster = Cluster::default();
+        let mut cluster = ClusterFacts::default();
         for (name, lines) in [
             ("a", "segment.bytes=1024 retention.ms=5"),
             ("b", "segment.bytes=1024 remote.storage.enable=false"),

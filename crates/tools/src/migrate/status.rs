@@ -4,17 +4,17 @@ use protocol::program::Part;
 use serde_json::{Value, json};
 
 use super::{
-    facts::{Cluster, Node, Software},
-    finding::{Finding, Kind, nodes},
+    facts::{ClusterFacts, NodeFacts, NodeSoftware},
+    finding::{MigrationFinding, FindingKind, nodes},
     health,
-    releases::Release,
+    releases::KafkaRelease,
 };
 use crate::{
     joined,
-    table::{self, Cell, Column, cells, fixed, growing},
+    table::{self, TableCell, TableColumn, cells, fixed, growing},
 };
 
-const COLUMNS: [Column; 6] = [
+const COLUMNS: [TableColumn; 6] = [
     growing("NODE", 5),
     growing("ROLES", 11),
     growing("PROGRAM", 8),
@@ -28,35 +28,35 @@ const SORDINI: &str = "sordini";
 const UNKNOWN: &str = "unknown";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Direction {
+pub(super) enum MigrationDirection {
     /// From Apache Kafka to sordini.
     Forward,
     Back,
 }
 
 #[derive(Debug)]
-pub(super) struct Status {
+pub(super) struct MigrationStatus {
     pub(super) lines: Vec<String>,
     pub(super) json: Value,
     /// The next node may be swapped, or the move is complete and the cluster is healthy.
     pub(super) is_ready: bool,
 }
 
-impl Status {
-    /// `release` is the one to go back to. Without it, the oldest that runs in the cluster counts.
-    pub(super) fn of(cluster: &Cluster, direction: Direction, release: Option<Release>) -> Status {
-        let release = release.or_else(|| cluster.nodes.values().filter_map(Node::release).min());
+impl MigrationStatus {
+    /// Judges the cluster. `release` is the release to go back to. Without it, the oldest release that runs in the cluster counts.
+    pub(super) fn of(cluster: &ClusterFacts, direction: MigrationDirection, release: Option<KafkaRelease>) -> MigrationStatus {
+        let release = release.or_else(|| cluster.nodes.values().filter_map(NodeFacts::release).min());
         let way_back = way_back(cluster, release);
-        let left = left(cluster, direction);
+        let left = nodes_to_swap(cluster, direction);
         let mut reasons = health::findings(cluster);
         // Only the swap of a controller depends on the programs of the other controllers.
         if left.first().is_none_or(|id| cluster.nodes[id].is_controller) {
-            reasons.extend(health::of_unknown_controllers(cluster));
+            reasons.extend(health::check_unknown_controllers(cluster));
         }
-        if direction == Direction::Forward {
-            reasons.extend(superseded(cluster));
+        if direction == MigrationDirection::Forward {
+            reasons.extend(check_superseded(cluster));
         } else if way_back.is_err() {
-            reasons.push(Kind::Obstacle.of(None, "The way back is closed.", ""));
+            reasons.push(FindingKind::Obstacle.of(None, "The way back is closed.", ""));
         }
 
         let rows: Vec<_> = cluster.nodes.iter().map(|(id, it)| row(cluster, *id, it)).collect();
@@ -65,7 +65,7 @@ impl Status {
             "active_controller": cluster.leader.map(|(id, epoch)| json!({"node": id, "epoch": epoch})),
             "nodes_to_swap": left,
             "is_ready": reasons.is_empty(),
-            "findings": Value::from_iter(reasons.iter().map(Finding::json)),
+            "findings": Value::from_iter(reasons.iter().map(MigrationFinding::json)),
             "is_way_back_open": way_back.is_ok(),
             "way_back": way_back.as_ref().unwrap_or_else(|closed| closed),
         });
@@ -78,8 +78,8 @@ impl Status {
             None => "No active controller is known.".to_owned(),
         });
         let (from, to) = match direction {
-            Direction::Forward => (KAFKA, SORDINI),
-            Direction::Back => (SORDINI, KAFKA),
+            MigrationDirection::Forward => (KAFKA, SORDINI),
+            MigrationDirection::Back => (SORDINI, KAFKA),
         };
         if !left.is_empty() {
             lines.push(format!("Left on {from}, in the order to swap: {}.", nodes(&left)));
@@ -95,32 +95,32 @@ impl Status {
             lines.push(line.trim_end().to_owned());
         }
         lines.push(way_back.unwrap_or_else(|closed| closed));
-        Status { lines, json, is_ready: reasons.is_empty() }
+        MigrationStatus { lines, json, is_ready: reasons.is_empty() }
     }
 }
 
-/// The nodes that are still to be swapped, in order. The active controller goes after the others, which saves an election.
-fn left(cluster: &Cluster, direction: Direction) -> Vec<i32> {
-    let is_left = |node: &Node| match direction {
-        Direction::Forward => node.runs_kafka(),
-        Direction::Back => node.runs_sordini(),
+/// Returns the nodes that are still to be swapped, in order. The active controller goes after the others, which saves an election.
+fn nodes_to_swap(cluster: &ClusterFacts, direction: MigrationDirection) -> Vec<i32> {
+    let is_left = |node: &NodeFacts| match direction {
+        MigrationDirection::Forward => node.runs_kafka(),
+        MigrationDirection::Back => node.runs_sordini(),
     };
     let left = cluster.nodes.iter().filter(|(_, node)| is_left(node));
-    let mut left: Vec<(&i32, &Node)> = left.collect();
+    let mut left: Vec<(&i32, &NodeFacts)> = left.collect();
     left.sort_by_key(|(id, node)| {
-        let is_later = node.is_controller == (direction == Direction::Forward);
+        let is_later = node.is_controller == (direction == MigrationDirection::Forward);
         let is_active = cluster.leader.is_some_and(|(leader, _)| leader == **id);
         (is_later, node.is_voter, is_active)
     });
     left.into_iter().map(|(id, _)| *id).collect()
 }
 
-/// Such a node cannot take part in another take-over.
-pub(super) fn superseded(cluster: &Cluster) -> impl Iterator<Item = Finding> {
+/// Reports the superseded controllers, which cannot take part in another take-over.
+pub(super) fn check_superseded(cluster: &ClusterFacts) -> impl Iterator<Item = MigrationFinding> {
     let nodes = cluster.nodes.iter();
     let nodes = nodes.filter(|(_, node)| node.part() == Some(Part::Superseded));
     nodes.map(|(id, _)| {
-        Kind::Obstacle.of(
+        FindingKind::Obstacle.of(
             Some(*id),
             "The controller is superseded: Apache Kafka's controllers lead again.",
             "Stop it, run `sordini migrate revert` on its file, and start either program. On the way back, use status --back.",
@@ -128,11 +128,11 @@ pub(super) fn superseded(cluster: &Cluster) -> impl Iterator<Item = Finding> {
     })
 }
 
-/// A sentence, as `Err` if the way is closed.
-fn way_back(cluster: &Cluster, release: Option<Release>) -> Result<String, String> {
+/// Returns a sentence about the way back to Apache Kafka, as `Err` if the way is closed.
+fn way_back(cluster: &ClusterFacts, release: Option<KafkaRelease>) -> Result<String, String> {
     const KEEP: &str = "It stays open while no feature level is raised.";
     let Some(release) = release else {
-        return match Release::oldest_for(&cluster.features) {
+        return match KafkaRelease::oldest_for(&cluster.features) {
             Some(oldest) => {
                 Ok(format!("The way back is open to {KAFKA} {oldest} and later. {KEEP}"))
             }
@@ -152,11 +152,11 @@ fn way_back(cluster: &Cluster, release: Option<Release>) -> Result<String, Strin
     }
 }
 
-fn row(cluster: &Cluster, id: i32, node: &Node) -> Vec<Cell> {
+fn row(cluster: &ClusterFacts, id: i32, node: &NodeFacts) -> Vec<TableCell> {
     let roles = [(node.is_broker, "broker"), (node.is_controller, "controller")];
     let roles: Vec<&str> = roles.into_iter().filter(|it| it.0).map(|it| it.1).collect();
     let version = match &node.software {
-        Some(Software::Sordini { version, .. }) if !version.is_empty() => Some(version.clone()),
+        Some(NodeSoftware::Sordini { version, .. }) if !version.is_empty() => Some(version.clone()),
         _ => node.release().map(|it| it.to_string()),
     };
     let (part, progress) = match node.part() {
@@ -168,39 +168,39 @@ fn row(cluster: &Cluster, id: i32, node: &Node) -> Vec<Cell> {
         }
         _ => ("observer", node.progress),
     };
-    let word = |word: &str| Cell::new(word, (word != UNKNOWN).then_some(word));
+    let word = |word: &str| TableCell::new(word, (word != UNKNOWN).then_some(word));
     Vec::from(cells![
         id,
-        Cell::new(roles.join(","), roles),
+        TableCell::new(roles.join(","), roles),
         word(program(node)),
-        Cell::or(version, UNKNOWN),
+        TableCell::or(version, UNKNOWN),
         word(part),
         progress.map(|it| it.lag),
     ])
 }
 
-fn program(node: &Node) -> &'static str {
+fn program(node: &NodeFacts) -> &'static str {
     match node.software {
-        Some(Software::Kafka(_)) => KAFKA,
-        Some(Software::Sordini { .. }) => SORDINI,
+        Some(NodeSoftware::Kafka(_)) => KAFKA,
+        Some(NodeSoftware::Sordini { .. }) => SORDINI,
         None => UNKNOWN,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Direction::*, *};
+    use super::{MigrationDirection::*, *};
 
     #[track_caller]
-    fn check(nodes: &str, direction: Direction, is_ready: bool, wanted: &str) {
-        let status = Status::of(&Cluster::sample(nodes), direction, None);
+    fn check(nodes: &str, direction: MigrationDirection, is_ready: bool, wanted: &str) {
+        let status = MigrationStatus::of(&ClusterFacts::sample(nodes), direction, None);
         let text = status.lines.join("\n");
         assert!(text.contains(wanted) && status.is_ready == is_ready, "{text}");
     }
 
     #[test]
     fn a_mixed_cluster_is_shown_node_by_node() {
-        let status = Status::of(&Cluster::sample("3bc wbc 3c sb"), Forward, None);
+        let status = MigrationStatus::of(&ClusterFacts::sample("3bc wbc 3c sb"), Forward, None);
         assert_eq!(
             status.lines.join("\n"),
             "\
@@ -219,7 +219,7 @@ The way back to Apache Kafka 3.9 is open. It stays open while no feature level i
 
     #[test]
     fn json_has_the_order_to_swap_and_null_for_what_is_unknown() {
-        let json = Status::of(&Cluster::sample("3bc wbc 3c sb ?c"), Forward, None).json;
+        let json = MigrationStatus::of(&ClusterFacts::sample("3bc wbc 3c sb ?c"), Forward, None).json;
         assert_eq!((&json["nodes_to_swap"], &json["is_ready"]), (&json!([3, 1]), &json!(false)));
         let waiting = json!({
             "node": 2, "roles": ["broker", "controller"], "program": "sordini", "version": "1.2.3", "quorum": "waiting", "lag": null
@@ -244,7 +244,7 @@ The way back to Apache Kafka 3.9 is open. It stays open while no feature level i
 
     #[test]
     fn no_node_is_called_an_observer_that_may_be_a_voter() {
-        let mut cluster = Cluster::sample("kbc kb kb sb ?c");
+        let mut cluster = ClusterFacts::sample("kbc kb kb sb ?c");
         cluster.leader = None;
         cluster.are_voters_unknown = true;
         cluster.nodes.values_mut().for_each(|it| it.is_voter = false);
@@ -252,7 +252,7 @@ The way back to Apache Kafka 3.9 is open. It stays open while no feature level i
         let parts = cluster.nodes.iter().map(|(id, it)| row(&cluster, *id, it).remove(4).text);
         let wanted = ["unknown", "unknown", "observer", "observer", "unknown"];
         assert_eq!(parts.collect::<Vec<_>>(), wanted);
-        let status = Status::of(&cluster, Forward, None);
+        let status = MigrationStatus::of(&cluster, Forward, None);
         let text = status.lines.join("\n");
         assert!(!status.is_ready && text.contains("Of the 2 known controllers"), "{text}");
     }
@@ -265,10 +265,10 @@ The way back to Apache Kafka 3.9 is open. It stays open while no feature level i
 
     #[test]
     fn a_raised_feature_closes_the_way_back_to_an_older_release() {
-        let mut cluster = Cluster::sample("sbc");
+        let mut cluster = ClusterFacts::sample("sbc");
         cluster.features.insert("group.version".to_owned(), 1);
         let status = |direction, release: &str| {
-            let status = Status::of(&cluster, direction, Release::named(release).ok());
+            let status = MigrationStatus::of(&cluster, direction, KafkaRelease::named(release).ok());
             (status.is_ready, status.lines.join("\n"))
         };
         let (is_ready, text) = status(Back, "3.9");

@@ -1,17 +1,17 @@
 //! The rules of `sordini migrate check` for tiered storage (pure).
 //!
-//! The node's own refusals name another plug-in, encryption and Iceberg. This file has their remedies, and the obstacles with which a
-//! node would start all the same.
+//! A node refuses to start with another plug-in, with encryption or with Iceberg. This file has the remedies for those refusals, and the
+//! obstacles that do not keep a node from starting.
 
 use config::Config;
 use tiered::metadata::TOPIC;
 
 use super::{
-    facts::{Cluster, NodeFile, Values},
+    facts::{ClusterFacts, NodeFile, SettingValues},
     finding::{
-        Finding,
-        Kind::{Note, Obstacle},
-        listed,
+        MigrationFinding,
+        FindingKind::{Note, Obstacle},
+        short_list,
     },
 };
 
@@ -27,19 +27,19 @@ const FORMAT_KEYS: [&str; 6] = [
     "iceberg.catalog.class",
 ];
 
-pub(super) fn findings(cluster: &Cluster, files: &[NodeFile]) -> Vec<Finding> {
+pub(super) fn findings(cluster: &ClusterFacts, files: &[NodeFile]) -> Vec<MigrationFinding> {
     let topics = cluster.topics.iter();
     let tiered = topics.filter(|(_, it)| is_on(&it.overrides, "remote.storage.enable"));
     let tiered: Vec<&String> = tiered.map(|(name, _)| name).collect();
     let mut found = Vec::new();
     for file in files {
-        found.extend(of_file(file, &tiered));
+        found.extend(check_file(file, &tiered));
     }
-    found.extend(of_metadata_topic(cluster, files));
+    found.extend(check_metadata_topic(cluster, files));
     found
 }
 
-/// The remedy for a refusal whose setting must stay, because the remote segments would be out of reach without it.
+/// Returns the remedy for a refusal whose setting must stay, because the remote segments would be out of reach without it.
 pub(super) fn remedy(refusal: &str) -> Option<&'static str> {
     let names = |key: &str| refusal.contains(&format!("{key}: "));
     if names(ENABLE) && refusal.contains("built without") {
@@ -53,7 +53,7 @@ pub(super) fn remedy(refusal: &str) -> Option<&'static str> {
     }
 }
 
-fn of_file(file: &NodeFile, tiered: &[&String]) -> Vec<Finding> {
+fn check_file(file: &NodeFile, tiered: &[&String]) -> Vec<MigrationFinding> {
     let mut found = Vec::new();
     let is_broker = !file.values.is_empty() && file.value("process.roles") != "controller";
     if is_broker && !tiered.is_empty() && !is_on(&file.values, ENABLE) {
@@ -61,7 +61,7 @@ fn of_file(file: &NodeFile, tiered: &[&String]) -> Vec<Finding> {
             file.id,
             format!(
                 "The file lacks {ENABLE}=true, so sordini would not serve the tiered topics: {}.",
-                listed(tiered)
+                short_list(tiered)
             ),
             "Write the broker's settings for tiered storage into the file.",
         ));
@@ -84,28 +84,28 @@ fn of_file(file: &NodeFile, tiered: &[&String]) -> Vec<Finding> {
     found
 }
 
-fn of_metadata_topic(cluster: &Cluster, files: &[NodeFile]) -> Option<Finding> {
+fn check_metadata_topic(cluster: &ClusterFacts, files: &[NodeFile]) -> Option<MigrationFinding> {
     let overrides = &cluster.topics.get(TOPIC)?.overrides;
     let defaults = cluster.broker_defaults.iter();
-    let defaults: Values =
+    let defaults: SettingValues =
         defaults.filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     let single = Config::single_node(&[]).ok();
     let mut configs = files.iter().filter_map(|file| file.config.as_ref());
     let config = configs.find(|it| it.is_broker).or(single.as_ref())?;
-    let log = config.following(&defaults, &Values::new()).0.topic_settings(overrides).log;
+    let log = config.following(&defaults, &SettingValues::new()).0.topic_settings(overrides).log;
     let limits = [("retention.ms", log.retention_ms), ("retention.bytes", log.retention_bytes)];
     let finite = limits.into_iter().filter(|(_, limit)| log.delete && 0 <= *limit);
     let finite: Vec<String> = finite.map(|(key, limit)| format!("{key}={limit}")).collect();
     (!finite.is_empty()).then(|| {
         Note.of(
             None,
-            format!("{TOPIC} has {}. A remote segment cannot be read once its records there are deleted.", listed(&finite)),
+            format!("{TOPIC} has {}. A remote segment cannot be read once its records there are deleted.", short_list(&finite)),
             "Set retention.ms=-1 and retention.bytes=-1 for the topic with `sordini configs --alter --topic`.",
         )
     })
 }
 
-fn is_on(values: &Values, key: &str) -> bool {
+fn is_on(values: &SettingValues, key: &str) -> bool {
     values.get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
@@ -154,7 +154,7 @@ mod tests {
                 &cluster("retention.ms=-1"),
                 &[file(&format!("{AIVEN}{line}"), &KEYS)],
             );
-            let is_named = |it: &Finding| {
+            let is_named = |it: &MigrationFinding| {
                 it.kind == Obstacle
                     && it.fact.contains(fact)
                     && it.remedy.starts_with("Keep the setting")
@@ -184,8 +184,8 @@ mod tests {
     }
 
     /// A cluster with the tiered topic `t`, and this override of the metadata topic.
-    fn cluster(of_metadata: &str) -> Cluster {
-        let mut cluster = Cluster::default();
+    fn cluster(of_metadata: &str) -> ClusterFacts {
+        let mut cluster = ClusterFacts::default();
         for (name, line) in [("t", "remote.storage.enable=true"), (TOPIC, of_metadata)] {
             let (key, value) = line.split_once('=').unwrap();
             let topic = cluster.topics.entry(name.to_owned()).or_default();

@@ -9,7 +9,7 @@ use registry::{
 };
 
 use super::lines::{self, ParsedLine};
-use crate::{Failure, references};
+use crate::{ToolError, references};
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -62,13 +62,13 @@ impl SchemaEncoder {
         options: &SchemaOptions,
         topic: &str,
         format: &lines::LineFormat,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, ToolError> {
         let names_key = options.key_subject.is_some()
             || options.key_schema_id.is_some()
             || options.key_message.is_some();
         if names_key && !format.parses_key() {
             let why = "A schema of keys needs --reader-property parse.key=true";
-            return Err(Failure::Usage(why.to_owned()));
+            return Err(ToolError::Usage(why.to_owned()));
         }
         let subject = options.value_subject.clone();
         let subject = subject.unwrap_or_else(|| format!("{topic}-value"));
@@ -132,15 +132,15 @@ impl SchemaSerializer {
         registry: &mut RegistryClient,
         entry: SchemaEntry,
         message: Option<&str>,
-    ) -> Result<Self, Failure> {
-        let no_id = || Failure::Refused("The registry's response has no schema id".to_owned());
+    ) -> Result<Self, ToolError> {
+        let no_id = || ToolError::Refused("The registry's response has no schema id".to_owned());
         let id = entry.id.ok_or_else(no_id)?;
         let schema = references::parse(registry, entry).await?;
         let indexes = match message {
             None if schema.format() == SchemaType::Protobuf => vec![0],
             None => Vec::new(),
             Some(name) => schema.indexes_of(name).ok_or_else(|| {
-                Failure::Refused(format!("Schema {id} has no Protobuf message {name}"))
+                ToolError::Refused(format!("Schema {id} has no Protobuf message {name}"))
             })?,
         };
         Ok(Self { id, schema, indexes })

@@ -2,36 +2,36 @@
 
 use std::io::{self, BufRead, ErrorKind};
 
-/// Why there is no next line.
+/// The reason why the next line cannot be read.
 #[derive(Debug)]
-pub(super) enum Error {
+pub(super) enum InputError {
     /// The line is longer than allowed. Its rest has not been read, since it may have no end.
     TooLong,
     Io(io::Error),
 }
 
-pub(super) struct Input<R> {
+pub(super) struct LineReader<R> {
     bytes: R,
-    /// Bytes that a line may have, without its end.
+    /// The largest size of a line in bytes, without its end.
     size_max: usize,
-    /// The last line ended with CR: a LF that follows belongs to it. It is not waited for, since a person may have typed
-    /// the line.
+    /// The last line ended with CR, so an LF that follows belongs to it. The reader does not wait for that LF, because a person may have
+    /// typed the line.
     after_cr: bool,
 }
 
-impl<R: BufRead> Input<R> {
-    pub(super) fn new(bytes: R, size_max: usize) -> Input<R> {
-        Input { bytes, size_max, after_cr: false }
+impl<R: BufRead> LineReader<R> {
+    pub(super) fn new(bytes: R, size_max: usize) -> LineReader<R> {
+        LineReader { bytes, size_max, after_cr: false }
     }
 
-    /// The next line without its end; `None` when there is no more.
-    pub(super) fn line(&mut self) -> Result<Option<Vec<u8>>, Error> {
+    /// Returns the next line without its end, or `None` at the end of the input.
+    pub(super) fn line(&mut self) -> Result<Option<Vec<u8>>, InputError> {
         let mut line: Option<Vec<u8>> = None;
         loop {
             let buffer = match self.bytes.fill_buf() {
                 Ok(buffer) => buffer,
                 Err(err) if err.kind() == ErrorKind::Interrupted => continue,
-                Err(err) => return Err(Error::Io(err)),
+                Err(err) => return Err(InputError::Io(err)),
             };
             let Some(first) = buffer.first() else {
                 return Ok(line);
@@ -44,7 +44,7 @@ impl<R: BufRead> Input<R> {
             let text = &buffer[..end.unwrap_or(buffer.len())];
             let read = line.get_or_insert_default();
             if self.size_max < read.len() + text.len() {
-                return Err(Error::TooLong);
+                return Err(InputError::TooLong);
             }
             read.extend_from_slice(text);
             let size = text.len();
@@ -71,7 +71,7 @@ mod tests {
     fn lines_end_with_lf_cr_or_both() {
         let text = "one\rtwo\r\nthree\n\rfive\r\r\nsix";
         for buffer_size in [1, 2, 3, 100] {
-            let mut input = Input::new(BufReader::with_capacity(buffer_size, text.as_bytes()), 5);
+            let mut input = LineReader::new(BufReader::with_capacity(buffer_size, text.as_bytes()), 5);
             let lines = std::iter::from_fn(|| input.line().expect("text"));
             let lines: Vec<String> =
                 lines.map(|line| String::from_utf8(line).expect("text")).collect();

@@ -4,14 +4,14 @@
 use bytes::Bytes;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Record {
+pub(super) struct ParsedLine {
     pub(super) key: Option<Bytes>,
     pub(super) value: Option<Bytes>,
     pub(super) headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
 #[derive(Debug)]
-pub(super) struct Format {
+pub(super) struct LineFormat {
     parse_key: bool,
     parse_headers: bool,
     ignore_error: bool,
@@ -22,9 +22,9 @@ pub(super) struct Format {
     null_marker: Option<String>,
 }
 
-impl Default for Format {
-    fn default() -> Format {
-        Format {
+impl Default for LineFormat {
+    fn default() -> LineFormat {
+        LineFormat {
             parse_key: false,
             parse_headers: false,
             ignore_error: false,
@@ -37,8 +37,8 @@ impl Default for Format {
     }
 }
 
-impl Format {
-    /// Sets one property. Those it does not know are passed over, as Kafka does.
+impl LineFormat {
+    /// Sets one property. Unknown properties are ignored, as in Kafka's tool.
     pub(super) fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
         let flag = || match value.trim().to_ascii_lowercase().as_str() {
             "true" => Ok(true),
@@ -59,7 +59,7 @@ impl Format {
         Ok(())
     }
 
-    /// Separators that could not be told apart are refused.
+    /// Refuses separators that could not be told apart.
     pub(super) fn check(&self) -> Result<(), String> {
         let same = [
             (
@@ -100,8 +100,8 @@ impl Format {
         Ok(())
     }
 
-    /// The record of a line. `Err` names the missing part.
-    pub(super) fn parse(&self, line: &[u8], number: u64) -> Result<Record, String> {
+    /// Parses a line into its key, value and headers. The error names the missing part.
+    pub(super) fn parse(&self, line: &[u8], number: u64) -> Result<ParsedLine, String> {
         let mut rest = line;
         let mut headers = Vec::new();
         if self.parse_headers
@@ -117,10 +117,10 @@ impl Format {
             None
         };
         let bytes = |part: &[u8]| (!self.is_null(part)).then(|| Bytes::copy_from_slice(part));
-        Ok(Record { key: key.and_then(bytes), value: bytes(rest), headers })
+        Ok(ParsedLine { key: key.and_then(bytes), value: bytes(rest), headers })
     }
 
-    /// Takes the bytes before a separator off the front. `None` if there is no separator and that is no error.
+    /// Takes the bytes before a separator off the front of `rest`. Returns `None` if the separator is missing and `ignore.error` is set.
     fn take<'a>(
         &self,
         rest: &mut &'a [u8],
@@ -217,7 +217,7 @@ mod tests {
             "a\tv",
             "No header key separator found on line number 7: 'a\tv'",
         );
-        let mut format = Format::default();
+        let mut format = LineFormat::default();
         format.set("parse.headers", "true").expect("a flag");
         format.set("headers.separator", ":").expect("a separator");
         assert!(format.check().is_err());
@@ -226,7 +226,7 @@ mod tests {
 
     #[track_caller]
     fn check(properties: &[(&str, &str)], line: &str, expected: &str) {
-        let mut format = Format::default();
+        let mut format = LineFormat::default();
         for (key, value) in properties {
             format.set(key, value).expect("a property");
         }

@@ -5,12 +5,12 @@ use std::{io::Write, ops::Range};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use regex::Regex;
 
-/// The bounds on the letters that pass before the first one comes again, in bytes.
+/// The bounds on the length of the ring of random letters, in bytes.
 const PERIOD_MIN: usize = 1 << 20;
 const PERIOD_MAX: usize = 64 << 20;
 
 #[derive(Debug)]
-pub(super) enum Payloads {
+pub(super) enum PayloadSource {
     /// Random letters from A to Z. The values are consecutive parts of a ring that is longer than a batch, so they compress no
     /// better than letters that are drawn anew.
     Letters { ring: Vec<u8>, size: usize, at: usize },
@@ -20,8 +20,8 @@ pub(super) enum Payloads {
     Monotonic(Vec<u8>),
 }
 
-impl Payloads {
-    /// Values of `size` bytes for batches of `batch_size` bytes.
+impl PayloadSource {
+    /// Returns a source of values of `size` bytes, for batches of `batch_size` bytes.
     pub(super) fn letters(size: usize, batch_size: usize) -> Self {
         let period = batch_size.saturating_mul(4).clamp(PERIOD_MIN, PERIOD_MAX);
         let mut random = SmallRng::seed_from_u64(0);
@@ -29,8 +29,8 @@ impl Payloads {
         Self::Letters { ring: letters.collect(), size, at: 0 }
     }
 
-    /// The parts of `text` between delimiters, as Java's `Scanner` finds them: a delimiter at either end makes no empty part.
-    /// `None` if there is no part.
+    /// Splits `text` at the delimiters as Java's `Scanner` does: a delimiter at either end makes no empty part. Returns `None` if there is
+    /// no part.
     pub(super) fn parts(text: String, delimiter: &Regex) -> Option<Self> {
         let mut parts = Vec::new();
         let mut start = 0;
@@ -47,7 +47,7 @@ impl Payloads {
         (!parts.is_empty()).then_some(Self::Parts { text, parts, random })
     }
 
-    /// The sizes of the values in bytes, of which the largest is a bound for all.
+    /// Returns the sizes of the values in bytes. No value is larger than the largest of them.
     pub(super) fn sizes(&self) -> Vec<usize> {
         match self {
             Self::Letters { size, .. } => vec![*size],
@@ -56,7 +56,7 @@ impl Payloads {
         }
     }
 
-    /// The value of the record with this index.
+    /// Returns the value of the record with this index.
     pub(super) fn value(&mut self, index: u64) -> &[u8] {
         match self {
             Self::Letters { ring, size, at } => {
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn a_batch_of_letters_compresses_no_better_than_random_ones() {
         let batch_size = 1 << 20;
-        let mut payloads = Payloads::letters(1000, batch_size);
+        let mut payloads = PayloadSource::letters(1000, batch_size);
         let mut batch = Vec::new();
         for index in 0..6000 {
             batch.extend_from_slice(payloads.value(index));
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn a_file_is_split_as_by_javas_scanner() {
         let sizes = |text: &str, delimiter| {
-            let payloads = Payloads::parts(text.to_owned(), &Regex::new(delimiter).unwrap());
+            let payloads = PayloadSource::parts(text.to_owned(), &Regex::new(delimiter).unwrap());
             payloads.map(|it| it.sizes())
         };
         assert_eq!(sizes("a\n\nbb\n\n", "\n"), Some(vec![1, 0, 2, 0]));

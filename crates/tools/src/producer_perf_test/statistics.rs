@@ -14,32 +14,32 @@ const PRECISION: u32 = 14;
 pub(super) struct SentRecords {
     pub(super) at: Duration,
     pub(super) count: u64,
-    /// Bytes of the values.
+    /// The size of the values in bytes.
     pub(super) size: u64,
     /// The records follow the warm-up.
     pub(super) is_steady: bool,
 }
 
 #[derive(Debug)]
-pub(super) struct Statistics {
+pub(super) struct ProducerStatistics {
     interval: Duration,
-    window: Sums,
-    all: Summary,
-    /// `None` until the warm-up ends.
-    steady: Option<Summary>,
+    window: AcknowledgedTotals,
+    all: LatencySummary,
+    /// The summary of the records after the warm-up, or `None` until the warm-up ends.
+    steady: Option<LatencySummary>,
     /// The warm-up has ended since the last line of progress.
     is_newly_steady: bool,
 }
 
 #[derive(Debug, Default)]
-struct Summary {
-    sums: Sums,
+struct LatencySummary {
+    sums: AcknowledgedTotals,
     /// The number of records by latency in milliseconds.
     histogram: BTreeMap<u128, u64>,
 }
 
 #[derive(Debug, Default)]
-struct Sums {
+struct AcknowledgedTotals {
     since: Duration,
     count: u64,
     size: u64,
@@ -47,23 +47,23 @@ struct Sums {
     latency_max_ms: f64,
 }
 
-impl Statistics {
-    /// `interval` is the time between two lines of progress.
+impl ProducerStatistics {
+    /// Creates empty statistics. `interval` is the time between two lines of progress.
     pub(super) fn new(interval: Duration) -> Self {
         Self {
             interval,
-            window: Sums::default(),
-            all: Summary::default(),
+            window: AcknowledgedTotals::default(),
+            all: LatencySummary::default(),
             steady: None,
             is_newly_steady: false,
         }
     }
 
-    /// From now on the progress shows only the records that follow the warm-up. A second call changes nothing.
+    /// Ends the warm-up, so that the progress shows only the records that follow it. A second call changes nothing.
     pub(super) fn end_warmup(&mut self, now: Duration) {
         if self.steady.is_none() {
-            self.steady.insert(Summary::default()).sums.since = now;
-            self.window = Sums::since(now);
+            self.steady.insert(LatencySummary::default()).sums.since = now;
+            self.window = AcknowledgedTotals::since(now);
             self.is_newly_steady = true;
         }
     }
@@ -79,17 +79,17 @@ impl Statistics {
         self.window.add(sent, latency);
     }
 
-    /// The records that were acknowledged.
+    /// Returns the number of acknowledged records.
     pub(super) fn count(&self) -> u64 {
         self.all.sums.count
     }
 
-    /// When the next line of progress is due.
+    /// Returns the time at which the next line of progress is due.
     pub(super) fn progress_due(&self) -> Duration {
         self.window.since.saturating_add(self.interval)
     }
 
-    /// The lines of progress that are due. An interval without an acknowledgement has its line too.
+    /// Returns the lines of progress that are due. An interval without an acknowledgement has its line too.
     pub(super) fn progress(&mut self, now: Duration) -> Vec<String> {
         let mut lines = Vec::new();
         if now < self.progress_due() {
@@ -98,7 +98,7 @@ impl Statistics {
         if std::mem::take(&mut self.is_newly_steady) {
             lines.push("In steady state.".to_owned());
         }
-        let sums = std::mem::replace(&mut self.window, Sums::since(now));
+        let sums = std::mem::replace(&mut self.window, AcknowledgedTotals::since(now));
         let [records, megabytes, average, max] = sums.results(now);
         lines.push(format!(
             "{} records sent, {records:.1} records/sec ({megabytes:.2} MB/sec), {average:.1} ms avg latency, {max:.1} ms max latency.",
@@ -107,14 +107,14 @@ impl Statistics {
         lines
     }
 
-    /// The line for all records, and the one for those after the warm-up.
+    /// Returns the line for all records, and the one for those after the warm-up.
     pub(super) fn summary(&self, now: Duration) -> Vec<String> {
         let steady = self.steady.iter().map(|it| it.line(" steady state", now));
         [self.all.line("", now)].into_iter().chain(steady).collect()
     }
 }
 
-impl Summary {
+impl LatencySummary {
     fn add(&mut self, sent: &SentRecords, latency: Duration) {
         self.sums.add(sent, latency);
         let ms = (latency.as_micros() + 500) / 1000;
@@ -122,7 +122,7 @@ impl Summary {
         *self.histogram.entry(ms >> dropped << dropped).or_default() += sent.count;
     }
 
-    /// The latency in milliseconds of the record that so many thousandths of all are faster than.
+    /// Returns a percentile of the latency in milliseconds. `thousandths` is 990 for the 99th percentile.
     fn percentile(&self, thousandths: u128) -> u128 {
         let rank = u128::from(self.sums.count) * thousandths / 1000;
         let mut seen = 0;
@@ -144,7 +144,7 @@ impl Summary {
     }
 }
 
-impl Sums {
+impl AcknowledgedTotals {
     fn since(since: Duration) -> Self {
         Self { since, ..Self::default() }
     }
@@ -157,7 +157,7 @@ impl Sums {
         self.latency_max_ms = self.latency_max_ms.max(ms);
     }
 
-    /// Records and megabytes a second, and the average and the largest latency in milliseconds.
+    /// Returns the records and the megabytes per second, and the average and the largest latency in milliseconds.
     fn results(&self, now: Duration) -> [f64; 4] {
         let seconds = now.saturating_sub(self.since).as_secs_f64();
         [
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn the_summary_weighs_each_latency_by_its_records() {
-        let mut statistics = Statistics::new(ms(5000));
+        let mut statistics = ProducerStatistics::new(ms(5000));
         for (count, latency) in [(500, 1), (450, 2), (40, 30), (9, 400), (1, 1000)] {
             statistics.acknowledge(&sent(0, count, false), ms(latency));
         }
@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn a_warmup_record_that_is_acknowledged_late_is_not_in_the_steady_state() {
-        let mut statistics = Statistics::new(ms(1000));
+        let mut statistics = ProducerStatistics::new(ms(1000));
         statistics.end_warmup(ms(500));
         statistics.acknowledge(&sent(0, 10, false), ms(900));
         statistics.end_warmup(ms(950));
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn the_histogram_grows_with_the_logarithm_of_the_latency() {
-        let mut summary = Summary::default();
+        let mut summary = LatencySummary::default();
         for latency in 0..1 << 17 {
             summary.add(&sent(0, 1, false), ms(latency));
         }

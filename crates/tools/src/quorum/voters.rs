@@ -17,7 +17,7 @@ use storage::{
 use uuid::Uuid;
 
 use super::{CLIENT_ID, endpoint_text};
-use crate::{EitherConnection, Failure, console::Console, joined, storage::load};
+use crate::{BrokerOrControllerOptions, ToolError, console::ToolConsole, joined, storage::load};
 
 const INVALID_FILE: &str = "Is this a valid controller configuration file?";
 
@@ -38,10 +38,10 @@ pub(super) struct RemoveControllerOptions {
 }
 
 pub(super) async fn add(
-    connection: &EitherConnection,
+    connection: &BrokerOrControllerOptions,
     dry_run: bool,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let config = controller_config(connection)?;
     let (cluster_id, directory) = metadata_directory(&config)?;
     let endpoints = &config.advertised_controller_listeners;
@@ -62,7 +62,7 @@ pub(super) async fn add(
             .with_listeners(listeners.collect());
         let added =
             send(&mut client, &request, |it| refused(it.error_code, it.error_message.as_ref()));
-        added.await?.map_err(|refusal| Failure::Refused(with_advice(&refusal)))?;
+        added.await?.map_err(|refusal| ToolError::Refused(with_advice(&refusal)))?;
     }
     let endpoints = endpoints.iter().map(|it| endpoint_text(&it.name, &it.host, it.port));
     console.line(&format!(
@@ -75,17 +75,17 @@ pub(super) async fn add(
 }
 
 pub(super) async fn remove(
-    connection: &EitherConnection,
+    connection: &BrokerOrControllerOptions,
     removal: &RemoveControllerOptions,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let id = removal.controller_id;
     let text = &removal.controller_directory_id;
     if id < 0 {
-        return Err(Failure::Refused(format!("Invalid negative --controller-id: {id}")));
+        return Err(ToolError::Refused(format!("Invalid negative --controller-id: {id}")));
     }
     let directory = decode_uuid(text).ok_or_else(|| {
-        Failure::Refused(format!(
+        ToolError::Refused(format!(
             "Failed to parse --controller-directory-id: {text} is not 22 characters of base64. \
              `sordini metadata-quorum describe --status` prints the voters' directory ids."
         ))
@@ -110,7 +110,7 @@ pub(super) async fn remove(
     );
     removed.await?.map_err(|refusal| {
         let why = with_advice(&refusal);
-        Failure::Refused(match refusal.code {
+        ToolError::Refused(match refusal.code {
             ErrorCode::UnsupportedVersion | ErrorCode::VoterNotFound if removal.unregister => {
                 format!("Failed to remove KRaft voter {id}: {why} {later}")
             }
@@ -120,7 +120,7 @@ pub(super) async fn remove(
     console.line(&format!("Removed {voter}"))?;
     if removal.unregister {
         client.unregister_controller(id).await.map_err(|err| {
-            Failure::Refused(format!(
+            ToolError::Refused(format!(
                 "Failed to unregister controller {id}: {} {later}",
                 sentence(&err)
             ))
@@ -131,7 +131,7 @@ pub(super) async fn remove(
 }
 
 /// Returns the configuration of the controller to add. In a container it may consist of variables alone.
-fn controller_config(connection: &EitherConnection) -> Result<Config, Failure> {
+fn controller_config(connection: &BrokerOrControllerOptions) -> Result<Config, ToolError> {
     let file = &connection.common.command_config;
     let config = load(file.clone())?;
     let why = if config.origin("node.id").is_none_or(|it| it == Origin::BuiltIn) {
@@ -148,18 +148,18 @@ fn controller_config(connection: &EitherConnection) -> Result<Config, Failure> {
     } else {
         return Ok(config);
     };
-    Err(Failure::Refused(why))
+    Err(ToolError::Refused(why))
 }
 
 /// Returns the cluster id and the directory id in `meta.properties` of the controller's metadata directory.
-fn metadata_directory(config: &Config) -> Result<(String, Uuid), Failure> {
+fn metadata_directory(config: &Config) -> Result<(String, Uuid), ToolError> {
     let disk = disk::real();
     let path = &config.metadata_log_dir;
-    let failed = |err: storage::error::Error| Failure::Refused(err.to_string());
+    let failed = |err: storage::error::Error| ToolError::Refused(err.to_string());
     let cluster_id = directory::cluster_id(&*disk, path).map_err(failed)?;
     let id = directory::id(&*disk, path).map_err(failed)?;
     cluster_id.zip(id).ok_or_else(|| {
-        Failure::Refused(format!(
+        ToolError::Refused(format!(
             "Unable to read meta.properties from {}. Start the controller first, and run this command on its machine. \
              metadata.log.dir or the first of log.dirs must name its directory.",
             path.display()
@@ -179,7 +179,7 @@ pub(crate) enum VoteRemoval {
 }
 
 /// Removes node `id` from the voters, if it is one and that is possible.
-pub(crate) async fn remove_vote(client: &mut Client, id: i32) -> Result<VoteRemoval, Failure> {
+pub(crate) async fn remove_vote(client: &mut Client, id: i32) -> Result<VoteRemoval, ToolError> {
     let (quorum, _) = super::state(client).await?;
     let directory = match quorum.current_voters.iter().find(|it| it.replica_id.0 == id) {
         None => return Ok(VoteRemoval::None),
@@ -195,7 +195,7 @@ pub(crate) async fn remove_vote(client: &mut Client, id: i32) -> Result<VoteRemo
         Ok(()) => Ok(VoteRemoval::Removed),
         Err(refusal) if refusal.code == ErrorCode::UnsupportedVersion => Ok(VoteRemoval::Static),
         Err(refusal) => {
-            Err(Failure::Refused(format!("Node {id} is still a voter: {}", with_advice(&refusal))))
+            Err(ToolError::Refused(format!("Node {id} is still a voter: {}", with_advice(&refusal))))
         }
     }
 }
@@ -205,7 +205,7 @@ async fn send<R: Request>(
     client: &mut Client,
     request: &R,
     outcome: fn(&R::Response) -> Result<(), BrokerError>,
-) -> Result<Result<(), BrokerError>, Failure> {
+) -> Result<Result<(), BrokerError>, ToolError> {
     loop {
         match outcome(&client.any(0, request).await?) {
             Err(refusal) if client.follows_election(&refusal).await? => (),

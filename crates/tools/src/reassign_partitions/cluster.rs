@@ -14,7 +14,7 @@ use protocol::error::ErrorCode;
 
 use super::plan::{self, ReplicaAssignment, PartitionMove, PartitionReplica};
 use crate::{
-    Failure,
+    ToolError,
     configs::{self, ConfigResourceType},
 };
 
@@ -66,14 +66,14 @@ pub(crate) async fn ongoing_reassignments(
 pub(super) async fn replicas(
     topics: &BTreeSet<String>,
     client: &mut Client,
-) -> Result<ReplicaAssignment, Failure> {
+) -> Result<ReplicaAssignment, ToolError> {
     let (assignment, missing) = describe(topics, client).await?;
     match missing.first() {
         None => Ok(assignment),
         Some(topic) => {
             let message = format!("Topic {topic} not found.");
             let refusal = BrokerError::new(ErrorCode::UnknownTopicOrPartition, message);
-            Err(Failure::Refused(refusal.with_exception()))
+            Err(ToolError::Refused(refusal.with_exception()))
         }
     }
 }
@@ -82,14 +82,14 @@ pub(super) async fn replicas(
 pub(super) async fn known_replicas(
     topics: &BTreeSet<String>,
     client: &mut Client,
-) -> Result<ReplicaAssignment, Failure> {
+) -> Result<ReplicaAssignment, ToolError> {
     Ok(describe(topics, client).await?.0)
 }
 
 async fn describe(
     topics: &BTreeSet<String>,
     client: &mut Client,
-) -> Result<(ReplicaAssignment, Vec<String>), Failure> {
+) -> Result<(ReplicaAssignment, Vec<String>), ToolError> {
     let mut assignment = ReplicaAssignment::new();
     let mut missing = Vec::new();
     if topics.is_empty() {
@@ -114,7 +114,7 @@ async fn describe(
 pub(super) async fn racks(
     brokers: &BTreeSet<i32>,
     client: &mut Client,
-) -> Result<BTreeMap<i32, Option<String>>, Failure> {
+) -> Result<BTreeMap<i32, Option<String>>, ToolError> {
     let there = client.metadata(Some(&[])).await?.brokers.into_iter();
     let there = there.filter(|broker| brokers.contains(&broker.node_id.0));
     Ok(there.map(|it| (it.node_id.0, it.rack.map(|rack| rack.to_string()))).collect())
@@ -124,13 +124,13 @@ pub(super) async fn racks(
 pub(super) async fn replica_log_dirs(
     replicas: impl IntoIterator<Item = PartitionReplica>,
     client: &mut Client,
-) -> Result<BTreeMap<PartitionReplica, ReplicaLogDirs>, Failure> {
+) -> Result<BTreeMap<PartitionReplica, ReplicaLogDirs>, ToolError> {
     let mut by_broker: BTreeMap<i32, BTreeMap<String, Vec<i32>>> = BTreeMap::new();
     for (topic, index, broker) in replicas {
         let topics = by_broker.entry(broker).or_default();
         topics.entry(topic).or_default().push(index);
     }
-    let mut homes: BTreeMap<PartitionReplica, ReplicaLogDirs> = BTreeMap::new();
+    let mut replica_dirs: BTreeMap<PartitionReplica, ReplicaLogDirs> = BTreeMap::new();
     for (broker, topics) in by_broker {
         let topics = topics.into_iter().map(|(topic, indexes)| {
             DescribableLogDirTopic::default()
@@ -152,18 +152,18 @@ pub(super) async fn replica_log_dirs(
                         futures.push((replica, path));
                         continue;
                     }
-                    let home = ReplicaLogDirs { current: path, future: None };
-                    homes.insert(replica, home);
+                    let dirs = ReplicaLogDirs { current: path, future: None };
+                    replica_dirs.insert(replica, dirs);
                 }
             }
         }
         for (replica, path) in futures {
-            if let Some(home) = homes.get_mut(&replica) {
-                home.future = Some(path);
+            if let Some(dirs) = replica_dirs.get_mut(&replica) {
+                dirs.future = Some(path);
             }
         }
     }
-    Ok(homes)
+    Ok(replica_dirs)
 }
 
 /// Starts reassignments, or cancels them where no replicas are given. Returns the partitions that were refused.
@@ -171,7 +171,7 @@ pub(super) async fn reassign(
     wanted: BTreeMap<&TopicPartition, Option<&[i32]>>,
     may_change_factor: bool,
     client: &mut Client,
-) -> Result<BTreeMap<TopicPartition, BrokerError>, Failure> {
+) -> Result<BTreeMap<TopicPartition, BrokerError>, ToolError> {
     let partitions = wanted.into_iter().map(|((topic, index), replicas)| {
         let replicas = replicas.map(|ids| ids.iter().copied().map(BrokerId).collect());
         let partition =
@@ -202,7 +202,7 @@ pub(super) async fn reassign(
 pub(super) async fn move_to_directories(
     wanted: &BTreeMap<PartitionReplica, String>,
     client: &mut Client,
-) -> Result<Vec<(PartitionReplica, Option<BrokerError>)>, Failure> {
+) -> Result<Vec<(PartitionReplica, Option<BrokerError>)>, ToolError> {
     let mut brokers: BTreeMap<i32, Vec<AlterReplicaLogDir>> = BTreeMap::new();
     for ((topic, index, broker), dir) in wanted {
         let topic = AlterReplicaLogDirTopic::default()
@@ -230,7 +230,7 @@ pub(super) async fn throttle_moves(
     moves: &BTreeMap<TopicPartition, PartitionMove>,
     rate: i64,
     client: &mut Client,
-) -> Result<(), Failure> {
+) -> Result<(), ToolError> {
     let mut topics: BTreeMap<&str, Vec<(i32, &PartitionMove)>> = BTreeMap::new();
     for ((topic, index), it) in moves {
         topics.entry(topic).or_default().push((*index, it));
@@ -261,7 +261,7 @@ pub(super) async fn throttle_directory_moves(
     brokers: &BTreeSet<i32>,
     rate: i64,
     client: &mut Client,
-) -> Result<(), Failure> {
+) -> Result<(), ToolError> {
     for broker in brokers {
         let changes = [(DIRECTORIES_RATE, Some(rate.to_string()))];
         alter(ConfigResourceType::Broker, &broker.to_string(), changes, client).await?;
@@ -272,7 +272,7 @@ pub(super) async fn throttle_directory_moves(
 pub(super) async fn clear_broker_throttles(
     brokers: &BTreeSet<i32>,
     client: &mut Client,
-) -> Result<(), Failure> {
+) -> Result<(), ToolError> {
     for broker in brokers {
         let changes = [LEADER_RATE, FOLLOWER_RATE, DIRECTORIES_RATE].map(|name| (name, None));
         alter(ConfigResourceType::Broker, &broker.to_string(), changes, client).await?;
@@ -283,7 +283,7 @@ pub(super) async fn clear_broker_throttles(
 pub(super) async fn clear_topic_throttles(
     topics: &BTreeSet<String>,
     client: &mut Client,
-) -> Result<(), Failure> {
+) -> Result<(), ToolError> {
     for topic in topics {
         let changes = [LEADER_REPLICAS, FOLLOWER_REPLICAS].map(|name| (name, None));
         alter(ConfigResourceType::Topic, topic, changes, client).await?;
@@ -297,7 +297,7 @@ async fn alter<const N: usize>(
     name: &str,
     changes: [(&str, Option<String>); N],
     client: &mut Client,
-) -> Result<(), Failure> {
+) -> Result<(), ToolError> {
     let changes = changes.map(|(key, value)| configs::change(key, value));
     let request = configs::alter_request(kind, name, changes.into());
     let response = match name.parse() {
@@ -313,7 +313,7 @@ async fn alter<const N: usize>(
     };
     for result in &response.responses {
         if let Err(refusal) = refused(result.error_code, result.error_message.as_ref()) {
-            return Err(Failure::Refused(refusal.with_exception()));
+            return Err(ToolError::Refused(refusal.with_exception()));
         }
     }
     Ok(())

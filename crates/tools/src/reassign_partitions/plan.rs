@@ -12,7 +12,7 @@ use crate::json_file::versioned;
 /// The word in `log_dirs` that lets the broker choose the directory.
 const ANY: &str = "any";
 
-/// A topic, a partition's index, and a broker.
+/// A replica, as its topic, its partition's index and its broker's id.
 pub(super) type PartitionReplica = (String, i32, i32);
 
 /// The replicas of each partition. The first one is the preferred leader.
@@ -176,11 +176,11 @@ pub(super) fn replicas(assignment: &ReplicaAssignment) -> impl Iterator<Item = P
 }
 
 /// Returns the reassignment file for this assignment. Kafka's keys stand in Kafka's order, which a map would not keep.
-pub(crate) fn to_json(assignment: &ReplicaAssignment, homes: &BTreeMap<PartitionReplica, ReplicaLogDirs>) -> String {
+pub(crate) fn to_json(assignment: &ReplicaAssignment, replica_dirs: &BTreeMap<PartitionReplica, ReplicaLogDirs>) -> String {
     let partitions = assignment.iter().map(|((topic, index), replicas)| {
         let dir = |broker: &i32| {
-            let home = homes.get(&(topic.clone(), *index, *broker));
-            home.map_or(ANY, |home| &home.current)
+            let dirs = replica_dirs.get(&(topic.clone(), *index, *broker));
+            dirs.map_or(ANY, |dirs| &dirs.current)
         };
         let dirs: Vec<&str> = replicas.iter().map(dir).collect();
         format!(

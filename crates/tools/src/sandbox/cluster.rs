@@ -16,33 +16,33 @@ use tempfile::{NamedTempFile, TempDir};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    Options,
-    node::{Node, Port, State},
+    SandboxOptions,
+    node::{SandboxNode, SandboxPort, NodeProcessState},
     ready::{self, NotReady},
-    settings::{self, Overrides},
+    settings::{self, SettingOverrides},
 };
-use crate::{Failure, console::Console, joined, refuse};
+use crate::{ToolError, console::ToolConsole, joined, refuse};
 
-/// Longer than a broker's session, and than a controlled shutdown without a quorum.
+/// The time that an operation may take. It is longer than a broker's session, and than a controlled shutdown without a quorum.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 const BACKOFF_MIN: Duration = Duration::from_millis(2);
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
 
-pub(super) struct Cluster {
-    /// They are dropped before their directory.
-    nodes: Vec<Node>,
+pub(super) struct SandboxCluster {
+    /// The nodes are declared first, so that they are dropped before their directory.
+    nodes: Vec<SandboxNode>,
     dir: PathBuf,
     _temporary: Option<TempDir>,
     /// The nodes' warnings about their settings. `None` until all have started.
     warnings: Option<BTreeSet<String>>,
 }
 
-impl Cluster {
+impl SandboxCluster {
     /// Reserves the ports and the directory, and starts nothing.
-    pub(super) fn new(options: &Options) -> Result<Self, Failure> {
+    pub(super) fn new(options: &SandboxOptions) -> Result<Self, ToolError> {
         let (dir, temporary) = match &options.dir {
-            Some(dir) => (path::absolute(dir).map_err(Failure::refused)?, None),
+            Some(dir) => (path::absolute(dir).map_err(ToolError::refused)?, None),
             None => {
                 let dir = private_dir_in(&env::temp_dir())
                     .or_else(|err| refuse(format!("cannot create a temporary directory: {err}")))?;
@@ -50,28 +50,28 @@ impl Cluster {
             }
         };
         let dir_of = |id| dir.join(format!("node-{id}"));
-        // Other voters could elect a leader that lacks the metadata.
+        // A reused directory needs its earlier number of nodes, because other voters could elect a leader that lacks the metadata.
         if let Some(count) = (1..).take_while(|id| dir_of(*id).exists()).last()
             && count != options.nodes
         {
             return refuse(format!("{} has a sandbox that needs --nodes {count}", dir.display()));
         }
-        let overrides = Overrides::read(options)?;
+        let overrides = SettingOverrides::read(options)?;
         let password = uuid::Uuid::new_v4().to_string();
         let mut nodes = Vec::new();
         let mut port = options.port;
         for id in 1..=options.nodes {
-            let mut node = Node::new(id, dir_of(id), port.take().unwrap_or(0))?;
-            node.registry = options.schema_registry.then(|| Port::reserve(0)).transpose()?;
+            let mut node = SandboxNode::new(id, dir_of(id), port.take().unwrap_or(0))?;
+            node.registry = options.schema_registry.then(|| SandboxPort::reserve(0)).transpose()?;
             if overrides.enable_security() {
-                node.internal = Some((Port::reserve(0)?, password.clone()));
+                node.internal = Some((SandboxPort::reserve(0)?, password.clone()));
             }
             nodes.push(node);
         }
         let voters =
             joined(nodes.iter().map(|it| format!("{}@{}", it.id, it.controller.address)), ",");
         for node in &mut nodes {
-            node.settings = settings::of_node(node, &voters, options.nodes, &overrides)?;
+            node.settings = settings::node_properties(node, &voters, options.nodes, &overrides)?;
         }
         Ok(Self { nodes, dir, _temporary: temporary, warnings: None })
     }
@@ -81,12 +81,12 @@ impl Cluster {
     }
 
     /// Writes the properties with which the tools are the sandbox's super user. A cluster without authentication or ACLs needs none.
-    pub(super) fn write_command_config(&self) -> Result<Option<NamedTempFile>, Failure> {
+    pub(super) fn write_command_config(&self) -> Result<Option<NamedTempFile>, ToolError> {
         let Some((_, password)) = self.nodes.first().and_then(|it| it.internal.as_ref()) else {
             return Ok(None);
         };
-        let admin_servers = joined(self.nodes.iter().map(Node::admin_address), ",");
-        let text = settings::of_tools(&self.bootstrap_servers(), &admin_servers, password);
+        let admin_servers = joined(self.nodes.iter().map(SandboxNode::admin_address), ",");
+        let text = settings::tool_properties(&self.bootstrap_servers(), &admin_servers, password);
         // Only the owner can read the file, and it is removed when it is dropped.
         let written =
             NamedTempFile::new().and_then(|file| std::fs::write(&file, text).map(|()| file));
@@ -103,7 +103,7 @@ impl Cluster {
     }
 
     pub(super) fn log_tails(&self) -> String {
-        let tail = |it: &&Node| format!("node {}:\n{}", it.id, it.log_tail());
+        let tail = |it: &&SandboxNode| format!("node {}:\n{}", it.id, it.log_tail());
         joined(self.running().iter().map(tail), "\n")
     }
 
@@ -123,29 +123,29 @@ impl Cluster {
     pub(super) async fn start_all(
         &mut self,
         topics: &[(String, i32)],
-        console: &mut Console,
-    ) -> Result<(), Failure> {
-        self.nodes.iter_mut().try_for_each(Node::start)?;
+        console: &mut ToolConsole,
+    ) -> Result<(), ToolError> {
+        self.nodes.iter_mut().try_for_each(SandboxNode::start)?;
         self.until(async |it| ready::brokers(&it.running()).await).await?;
         self.until(async |it| ready::create_topics(&it.nodes[0], topics).await).await?;
         for at in 0..self.nodes.len() {
             self.until(async |it| ready::services(&it.nodes[at], topics).await).await?;
         }
         self.settle().await?;
-        let warnings = self.nodes.iter().flat_map(Node::warnings).collect();
+        let warnings = self.nodes.iter().flat_map(SandboxNode::warnings).collect();
         for warning in self.warnings.insert(warnings).iter() {
             console.error(&format!("warning: {warning}"));
         }
         Ok(())
     }
 
-    pub(super) async fn start(&mut self, id: i32) -> Result<(), Failure> {
+    pub(super) async fn start(&mut self, id: i32) -> Result<(), ToolError> {
         self.node(id)?.start()?;
         self.settle().await
     }
 
-    /// Waits until the running nodes are ready for a fault. None can serve without a majority, so that is not waited for.
-    pub(super) async fn settle(&mut self) -> Result<(), Failure> {
+    /// Waits until the running nodes are ready for a fault. Returns at once if they are not a majority, because none can serve then.
+    pub(super) async fn settle(&mut self) -> Result<(), ToolError> {
         if 2 * self.running().len() <= self.nodes.len() {
             return Ok(());
         }
@@ -161,8 +161,8 @@ impl Cluster {
         &mut self,
         id: i32,
         signals: &[Signal],
-        effect: State,
-    ) -> Result<(), Failure> {
+        effect: NodeProcessState,
+    ) -> Result<(), ToolError> {
         let node = self.node(id)?;
         signals.iter().try_for_each(|it| node.signal(*it))?;
         self.until(async |it| {
@@ -172,29 +172,29 @@ impl Cluster {
         .await
     }
 
-    pub(super) async fn leader(&mut self, topic: &str, partition: i32) -> Result<i32, Failure> {
+    pub(super) async fn leader(&mut self, topic: &str, partition: i32) -> Result<i32, ToolError> {
         self.until(async |it| ready::leader(&it.running(), topic, partition).await).await
     }
 
     /// Fails if a node has exited by itself since the last check.
-    pub(super) fn check_nodes(&mut self) -> Result<(), Failure> {
-        self.nodes.iter_mut().try_for_each(Node::check)
+    pub(super) fn check_nodes(&mut self) -> Result<(), ToolError> {
+        self.nodes.iter_mut().try_for_each(SandboxNode::check)
     }
 
-    fn node(&mut self, id: i32) -> Result<&mut Node, Failure> {
+    fn node(&mut self, id: i32) -> Result<&mut SandboxNode, ToolError> {
         self.check_nodes()?;
         let node = self.nodes.iter_mut().find(|it| it.id == id);
-        node.ok_or_else(|| Failure::Refused(format!("there is no node {id}")))
+        node.ok_or_else(|| ToolError::Refused(format!("there is no node {id}")))
     }
 
-    fn running(&self) -> Vec<&Node> {
-        self.nodes.iter().filter(|it| it.state() == State::Running).collect()
+    fn running(&self) -> Vec<&SandboxNode> {
+        self.nodes.iter().filter(|it| it.state() == NodeProcessState::Running).collect()
     }
 
     async fn until<T>(
         &mut self,
         attempt: impl AsyncFn(&Self) -> Result<T, NotReady>,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, ToolError> {
         let began = Instant::now();
         loop {
             self.check_nodes()?;
@@ -213,7 +213,7 @@ impl Cluster {
     }
 }
 
-/// A temporary directory that other users cannot enter, whatever the umask is.
+/// Creates a temporary directory that other users cannot enter, whatever the umask is.
 pub(super) fn private_dir_in(parent: &Path) -> io::Result<TempDir> {
     tempfile::Builder::new()
         .prefix("sordini-sandbox-")

@@ -18,8 +18,8 @@ use nix::{
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{cluster::Cluster, node::State, socket::Socket};
-use crate::{Failure, console::Console, refuse};
+use super::{cluster::SandboxCluster, node::NodeProcessState, socket::ControlSocket};
+use crate::{ToolError, console::ToolConsole, refuse};
 
 pub(super) const HELP: &str = "\
 Without a command, the sandbox prints its addresses as a line of JSON. It runs until its input ends, or until a signal if it has no input.
@@ -31,13 +31,13 @@ It responds to these lines, from its input or from --control:
 
 /// Starts the cluster, and responds to each line of the input and of the socket.
 pub(super) async fn serve(
-    cluster: &mut Cluster,
+    cluster: &mut SandboxCluster,
     topics: &[(String, i32)],
-    socket: &mut Socket,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    socket: &mut ControlSocket,
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let (mut lines, caller_gone) = read_input();
-    let print = |console: &mut Console, value: Value| {
+    let print = |console: &mut ToolConsole, value: Value| {
         console.bytes(format!("{value}\n").as_bytes())?;
         console.flush()
     };
@@ -52,42 +52,42 @@ pub(super) async fn serve(
                     Some(line) => print(console, respond(cluster, &String::from_utf8_lossy(&line)).await)?,
                     None => return Ok(()),
                 },
-                // The caller may have gone.
+                // The response is dropped if the caller has gone.
                 (line, caller) = socket.next() => drop(caller.send(respond(cluster, &line).await)),
             }
         }
     };
     tokio::select! {
         outcome = serving => outcome,
-        _ = caller_gone => Err(Failure::Closed),
+        _ = caller_gone => Err(ToolError::OutputClosed),
     }
 }
 
-pub(super) async fn serve_socket(cluster: &mut Cluster, socket: &mut Socket) -> ! {
+pub(super) async fn serve_socket(cluster: &mut SandboxCluster, socket: &mut ControlSocket) -> ! {
     loop {
         let (line, caller) = socket.next().await;
-        // The caller may have gone.
+        // The response is dropped if the caller has gone.
         drop(caller.send(respond(cluster, &line).await));
     }
 }
 
-async fn respond(cluster: &mut Cluster, line: &str) -> Value {
+async fn respond(cluster: &mut SandboxCluster, line: &str) -> Value {
     match execute(cluster, line).await {
         Ok(response) => response,
-        Err(Failure::Refused(why)) => json!({"error": why}),
+        Err(ToolError::Refused(why)) => json!({"error": why}),
         Err(other) => json!({"error": format!("{other:?}")}),
     }
 }
 
-async fn execute(cluster: &mut Cluster, line: &str) -> Result<Value, Failure> {
+async fn execute(cluster: &mut SandboxCluster, line: &str) -> Result<Value, ToolError> {
     let number = |word: &str| word.parse().or_else(|_| refuse(format!("{word} is not a number")));
     match Vec::from_iter(line.split_whitespace())[..] {
-        ["kill", id] => cluster.signal(number(id)?, &[SIGKILL], State::Down).await?,
-        // The node may be frozen.
-        ["stop", id] => cluster.signal(number(id)?, &[SIGTERM, SIGCONT], State::Down).await?,
-        ["freeze", id] => cluster.signal(number(id)?, &[SIGSTOP], State::Frozen).await?,
+        ["kill", id] => cluster.signal(number(id)?, &[SIGKILL], NodeProcessState::Down).await?,
+        // SIGCONT lets a frozen node handle SIGTERM.
+        ["stop", id] => cluster.signal(number(id)?, &[SIGTERM, SIGCONT], NodeProcessState::Down).await?,
+        ["freeze", id] => cluster.signal(number(id)?, &[SIGSTOP], NodeProcessState::Frozen).await?,
         ["thaw", id] => {
-            cluster.signal(number(id)?, &[SIGCONT], State::Running).await?;
+            cluster.signal(number(id)?, &[SIGCONT], NodeProcessState::Running).await?;
             cluster.settle().await?
         }
         ["start", id] => cluster.start(number(id)?).await?,
@@ -122,7 +122,8 @@ fn read_input() -> (mpsc::Receiver<Vec<u8>>, oneshot::Receiver<()>) {
     (lines, caller_gone)
 }
 
-/// Returns false if there is no input that could end. A job in the background has `/dev/null`, or a terminal that it may not read.
+/// Sends the lines of standard input to `lines`. Returns false if there is no input that could end: a job in the background has
+/// `/dev/null`, or a terminal that it may not read.
 fn forward_input(lines: &mpsc::Sender<Vec<u8>>) -> bool {
     let is_device = fs::metadata("/dev/stdin").is_ok_and(|it| it.file_type().is_char_device());
     if is_device && !io::stdin().is_terminal() {

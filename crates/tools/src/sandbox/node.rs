@@ -23,7 +23,7 @@ use nix::{
 use regex::Regex;
 use tokio::net::TcpSocket;
 
-use crate::{Failure, refuse};
+use crate::{ToolError, refuse};
 
 const LOG_FILE: &str = "server.log";
 const SETTINGS_FILE: &str = "server.properties";
@@ -31,7 +31,7 @@ const SETTINGS_FILE: &str = "server.properties";
 /// The texts that precede a warning about the settings in the log.
 const WARNINGS: [&str; 2] = [" WARN sordini: ", " WARN sordini::node::start: "];
 
-/// How much of the log's end an error quotes.
+/// The number of bytes at the end of the log that an error quotes.
 const LOG_TAIL_BYTES: u64 = 4096;
 
 /// Variables that begin like this belong to the application or its service, and would configure a node.
@@ -46,29 +46,29 @@ const FOREIGN_VARIABLES: [&str; 8] = [
     "SORDINI_SERVICE",
 ];
 
-/// Dropping a node kills its process.
-pub(super) struct Node {
+/// A node of a sandbox. Dropping it kills its process.
+pub(super) struct SandboxNode {
     pub(super) id: i32,
     pub(super) dir: PathBuf,
-    pub(super) broker: Port,
-    pub(super) controller: Port,
-    pub(super) registry: Option<Port>,
-    /// In a secured sandbox: the listener for the nodes and the sandbox, and their password.
-    pub(super) internal: Option<(Port, String)>,
-    /// The content of its `server.properties`.
+    pub(super) broker: SandboxPort,
+    pub(super) controller: SandboxPort,
+    pub(super) registry: Option<SandboxPort>,
+    /// The listener that the nodes and the sandbox use, and their password. Only a secured sandbox has it.
+    pub(super) internal: Option<(SandboxPort, String)>,
+    /// The content of the node's `server.properties`.
     pub(super) settings: String,
-    /// Where this sandbox's part of the log begins.
+    /// The position in the log file at which this sandbox's lines begin.
     log_start: u64,
-    /// Read once, because the system reports no usable path after the file has been replaced.
+    /// The path of this program. It is read once, because the system reports no usable path after the file has been replaced.
     program: PathBuf,
-    /// The process has not been reaped, so no other one has its id.
+    /// The id of the node's process. That has not been reaped, so no other process has the id.
     process: Option<Pid>,
-    state: State,
+    state: NodeProcessState,
     is_exit_expected: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum NodeProcessState {
     Running,
     Frozen,
     Down,
@@ -77,41 +77,41 @@ pub(super) enum State {
 /// A loopback port that stays reserved while its node is down.
 ///
 /// Linux lets the node share the port with this socket, which never listens. It does not give it to a program that requests a free port.
-pub(super) struct Port {
+pub(super) struct SandboxPort {
     pub(super) address: SocketAddr,
     _socket: TcpSocket,
 }
 
-impl Node {
-    /// Port 0 stands for a free one.
-    pub(super) fn new(id: i32, dir: PathBuf, port: u16) -> Result<Self, Failure> {
+impl SandboxNode {
+    /// Reserves the node's ports, and starts nothing. `port` is that of its broker, or 0 for a free one.
+    pub(super) fn new(id: i32, dir: PathBuf, port: u16) -> Result<Self, ToolError> {
         Ok(Self {
             id,
             log_start: fs::metadata(dir.join(LOG_FILE)).map_or(0, |it| it.len()),
             dir,
-            broker: Port::reserve(port)?,
-            controller: Port::reserve(0)?,
+            broker: SandboxPort::reserve(port)?,
+            controller: SandboxPort::reserve(0)?,
             registry: None,
             internal: None,
             settings: String::new(),
-            program: env::current_exe().map_err(Failure::refused)?,
+            program: env::current_exe().map_err(ToolError::refused)?,
             process: None,
-            state: State::Down,
+            state: NodeProcessState::Down,
             is_exit_expected: false,
         })
     }
 
     /// Returns the state as of the last [`Self::check`].
-    pub(super) fn state(&self) -> State {
+    pub(super) fn state(&self) -> NodeProcessState {
         self.state
     }
 
-    /// Where the sandbox sends its own requests.
+    /// Returns the address to which the sandbox sends its own requests.
     pub(super) fn admin_address(&self) -> SocketAddr {
         self.internal.as_ref().map_or(&self.broker, |(port, _)| port).address
     }
 
-    pub(super) fn start(&mut self) -> Result<(), Failure> {
+    pub(super) fn start(&mut self) -> Result<(), ToolError> {
         let id = self.id;
         let dir = self.dir.display();
         if self.process.is_some() {
@@ -121,34 +121,34 @@ impl Node {
             .spawn()
             .or_else(|err| refuse(format!("cannot start node {id} in {dir}: {err}")))?;
         self.process = Some(pid);
-        self.state = State::Running;
+        self.state = NodeProcessState::Running;
         self.is_exit_expected = false;
         Ok(())
     }
 
-    pub(super) fn signal(&mut self, signal: Signal) -> Result<(), Failure> {
+    pub(super) fn signal(&mut self, signal: Signal) -> Result<(), ToolError> {
         let Some(pid) = self.process else {
             return refuse(format!("node {} is down", self.id));
         };
         self.is_exit_expected |= matches!(signal, Signal::SIGKILL | Signal::SIGTERM);
-        kill(pid, signal).map_err(Failure::refused)
+        kill(pid, signal).map_err(ToolError::refused)
     }
 
     /// Updates the state. Fails once if the node has exited by itself.
-    pub(super) fn check(&mut self) -> Result<(), Failure> {
+    pub(super) fn check(&mut self) -> Result<(), ToolError> {
         let Some(pid) = self.process else {
             return Ok(());
         };
         let changes = WaitPidFlag::WNOHANG | WaitPidFlag::WUNTRACED | WaitPidFlag::WCONTINUED;
-        match waitpid(pid, Some(changes)).map_err(Failure::refused)? {
+        match waitpid(pid, Some(changes)).map_err(ToolError::refused)? {
             WaitStatus::Exited(_, code) => {
                 return self.note_exit(&format!("exited with code {code}"));
             }
             WaitStatus::Signaled(_, signal, _) => {
                 return self.note_exit(&format!("was killed by {signal}"));
             }
-            WaitStatus::Stopped(..) => self.state = State::Frozen,
-            WaitStatus::Continued(_) => self.state = State::Running,
+            WaitStatus::Stopped(..) => self.state = NodeProcessState::Frozen,
+            WaitStatus::Continued(_) => self.state = NodeProcessState::Running,
             _ => (),
         }
         Ok(())
@@ -162,7 +162,7 @@ impl Node {
     /// Returns the warnings that the node has logged about its settings.
     pub(super) fn warnings(&self) -> Vec<String> {
         let log = self.read_log(|_| self.log_start).unwrap_or_default();
-        // The user has not written that file.
+        // The line number is removed, because the user has not written that file.
         let origin = Regex::new(r" \(server\.properties:\d+\)").expect("a valid expression");
         let warning = |line: &str| {
             let (_, text) = WARNINGS.iter().find_map(|it| line.split_once(it))?;
@@ -171,9 +171,9 @@ impl Node {
         log.lines().filter_map(warning).collect()
     }
 
-    fn note_exit(&mut self, how: &str) -> Result<(), Failure> {
+    fn note_exit(&mut self, how: &str) -> Result<(), ToolError> {
         self.process = None;
-        self.state = State::Down;
+        self.state = NodeProcessState::Down;
         if self.is_exit_expected {
             return Ok(());
         }
@@ -205,7 +205,7 @@ impl Node {
         Ok(Pid::from_raw(child.id().cast_signed()))
     }
 
-    /// `start` gives the position for the log's size.
+    /// Reads the log to its end. `start` computes the first position from the log's size.
     fn read_log(&self, start: impl FnOnce(u64) -> u64) -> io::Result<String> {
         let mut log = File::open(self.dir.join(LOG_FILE))?;
         let mut tail = Vec::new();
@@ -215,7 +215,7 @@ impl Node {
     }
 }
 
-impl Drop for Node {
+impl Drop for SandboxNode {
     fn drop(&mut self) {
         if let Some(pid) = self.process {
             // Neither call fails for a child that has not been reaped.
@@ -224,9 +224,9 @@ impl Drop for Node {
     }
 }
 
-impl Port {
-    /// Port 0 stands for a free one.
-    pub(super) fn reserve(port: u16) -> Result<Self, Failure> {
+impl SandboxPort {
+    /// Reserves `port`, or a free port if that is 0.
+    pub(super) fn reserve(port: u16) -> Result<Self, ToolError> {
         let bind = || {
             let socket = TcpSocket::new_v4()?;
             socket.set_reuseaddr(true)?;

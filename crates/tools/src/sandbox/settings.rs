@@ -8,25 +8,25 @@ use std::collections::BTreeMap;
 use config::properties;
 use network::text_file;
 
-use super::{Options, node::Node};
-use crate::{Failure, connection::target::redirect_key, refuse, usage};
+use super::{SandboxOptions, node::SandboxNode};
+use crate::{ToolError, connection::target::redirect_key, refuse, usage};
 
 const PROTOCOLS: &str = "listener.security.protocol.map";
 
 /// The super user of a secured sandbox.
 const USER: &str = "sordini-sandbox";
 
-/// The default is 1 GiB, which many CI runners do not have.
+/// The value of `sordini.log.dir.reserve.bytes`. The default is 1 GiB, which many CI runners do not have.
 const RESERVE_BYTES: &str = "4194304";
 
-type Settings = BTreeMap<String, String>;
+type NodeSettings = BTreeMap<String, String>;
 
 /// The settings of `--config` and `--override`.
-pub(super) struct Overrides(Settings);
+pub(super) struct SettingOverrides(NodeSettings);
 
-impl Overrides {
-    pub(super) fn read(options: &Options) -> Result<Self, Failure> {
-        let mut all = Settings::new();
+impl SettingOverrides {
+    pub(super) fn read(options: &SandboxOptions) -> Result<Self, ToolError> {
+        let mut all = NodeSettings::new();
         if let Some(path) = &options.config {
             let shown = path.display();
             let text = text_file::read_properties(path)
@@ -51,13 +51,13 @@ impl Overrides {
     }
 }
 
-/// The content of the node's file. The cluster has `count` nodes.
-pub(super) fn of_node(
-    node: &Node,
+/// Returns the content of the node's file. The cluster has `count` nodes.
+pub(super) fn node_properties(
+    node: &SandboxNode,
     voters: &str,
     count: i32,
-    overrides: &Overrides,
-) -> Result<String, Failure> {
+    overrides: &SettingOverrides,
+) -> Result<String, ToolError> {
     let mut all = defaults(count);
     all.extend(overrides.0.clone());
     if node.id != 1 {
@@ -101,8 +101,8 @@ pub(super) fn of_node(
     Ok(all.iter().map(|(key, value)| line(key, value)).collect())
 }
 
-/// The client properties of the super user.
-pub(super) fn of_super_user(password: &str) -> [(&'static str, String); 3] {
+/// Returns the client properties of the super user.
+pub(super) fn super_user_properties(password: &str) -> [(&'static str, String); 3] {
     [
         ("security.protocol", "SASL_PLAINTEXT".to_owned()),
         ("sasl.mechanism", "PLAIN".to_owned()),
@@ -110,13 +110,14 @@ pub(super) fn of_super_user(password: &str) -> [(&'static str, String); 3] {
     ]
 }
 
-/// The content of the tools' file. It leads them from the clients' `servers` to `admin_servers`, where the super user has its account.
-pub(super) fn of_tools(servers: &str, admin_servers: &str, password: &str) -> String {
-    let account = of_super_user(password).map(|(key, value)| line(key, &value));
+/// Returns the content of the tools' file. It leads them from the clients' `servers` to `admin_servers`, where the super user has its
+/// account.
+pub(super) fn tool_properties(servers: &str, admin_servers: &str, password: &str) -> String {
+    let account = super_user_properties(password).map(|(key, value)| line(key, &value));
     account.concat() + &line(&redirect_key(servers), admin_servers)
 }
 
-/// The JAAS text of the super user, for both ends of a connection.
+/// Returns the JAAS text of the super user, for both ends of a connection.
 fn jaas(password: &str) -> String {
     format!(
         "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"{USER}\" password=\"{password}\" \
@@ -124,7 +125,7 @@ fn jaas(password: &str) -> String {
     )
 }
 
-fn defaults(count: i32) -> Settings {
+fn defaults(count: i32) -> NodeSettings {
     let replicas = &*count.min(3).to_string();
     let min_isr = if count < 3 { "1" } else { "2" };
     let defaults = [
@@ -147,7 +148,7 @@ fn defaults(count: i32) -> Settings {
     defaults.into_iter().map(owned).collect()
 }
 
-fn secure(all: &mut Settings, password: &str) {
+fn secure(all: &mut NodeSettings, password: &str) {
     all.remove("security.inter.broker.protocol");
     let map = all.remove(PROTOCOLS).unwrap_or_default().to_uppercase();
     let mut protocols = map.split(',').filter_map(|it| it.trim().strip_prefix("PLAINTEXT:"));
@@ -175,7 +176,7 @@ fn line(key: &str, value: &str) -> String {
     format!("{}={}\n", escape(key), escape(value))
 }
 
-/// A key or a value as a properties file has it.
+/// Escapes a key or a value for a properties file.
 fn escape(text: &str) -> String {
     let escaped = |c: char| match c {
         '\n' => "\\n".to_owned(),

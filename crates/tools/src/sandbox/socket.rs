@@ -1,4 +1,4 @@
-//! The Unix socket by which other processes send the lines of [`control`](super::control), such as the command under the sandbox.
+//! The Unix socket by which other processes, such as the sandbox's command, send the lines of [`control`](super::control).
 
 use std::{
     env, io,
@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::cluster::private_dir_in;
-use crate::{Failure, console::Console, refuse};
+use crate::{ToolError, console::ToolConsole, refuse};
 
 /// The variable that has the socket's path.
 pub(super) const VARIABLE: &str = "SORDINI_SANDBOX";
@@ -22,17 +22,17 @@ pub(super) const VARIABLE: &str = "SORDINI_SANDBOX";
 const FILE: &str = "control";
 const LINE_MAX: u64 = 4096;
 
-/// A line, and where its response goes.
-type Request = (String, oneshot::Sender<Value>);
+/// A control line, and the channel for its response.
+type ControlRequest = (String, oneshot::Sender<Value>);
 
-pub(super) struct Socket {
-    requests: mpsc::Receiver<Request>,
-    /// Only this user can enter it.
+pub(super) struct ControlSocket {
+    requests: mpsc::Receiver<ControlRequest>,
+    /// The socket's directory, which only this user can enter.
     dir: TempDir,
 }
 
-impl Socket {
-    pub(super) fn bind() -> Result<Self, Failure> {
+impl ControlSocket {
+    pub(super) fn bind() -> Result<Self, ToolError> {
         let bind_in = |parent: &Path| {
             let dir = private_dir_in(parent)?;
             io::Result::Ok((UnixListener::bind(dir.path().join(FILE))?, dir))
@@ -54,7 +54,7 @@ impl Socket {
         self.dir.path().join(FILE)
     }
 
-    pub(super) async fn next(&mut self) -> Request {
+    pub(super) async fn next(&mut self) -> ControlRequest {
         match self.requests.recv().await {
             Some(request) => request,
             None => std::future::pending().await,
@@ -63,7 +63,7 @@ impl Socket {
 }
 
 /// Sends one line to a running sandbox, and prints the response.
-pub(super) async fn call(line: &str, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn call(line: &str, console: &mut ToolConsole) -> Result<(), ToolError> {
     let Some(path) = env::var_os(VARIABLE) else {
         return refuse(format!(
             "{VARIABLE} is not set: run this under `sordini sandbox -- COMMAND`, or set it to the sandbox's control_socket"
@@ -86,7 +86,7 @@ pub(super) async fn call(line: &str, console: &mut Console) -> Result<(), Failur
     }
 }
 
-async fn serve(stream: UnixStream, requests: mpsc::Sender<Request>) -> Option<()> {
+async fn serve(stream: UnixStream, requests: mpsc::Sender<ControlRequest>) -> Option<()> {
     let mut stream = BufReader::new(stream);
     loop {
         let (mut line, (respond, response)) = (Vec::new(), oneshot::channel());

@@ -13,13 +13,13 @@ use registry::{
 use serde_json::json;
 
 use super::BAD_SCHEMA;
-use crate::{Connection, Failure, console::Console, consume::records_of, topics};
+use crate::{ConnectionOptions, ToolError, console::ToolConsole, consume::records_of, topics};
 
 pub(super) async fn run(
-    connection: &Connection,
+    connection: &ConnectionOptions,
     topic: &str,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let mut settings = connection.settings("sordini-schemas")?;
     let mut config = ConsumerConfig::read(&[], &mut settings)?;
     config.creates_topic = false;
@@ -52,11 +52,11 @@ pub(super) async fn run(
     );
     let printed = findings.iter().chain([&summary]).try_for_each(|it| console.line(it));
     // A closed output must not turn the verdict into success.
-    if findings.is_empty() { printed } else { Err(Failure::Said(BAD_SCHEMA)) }
+    if findings.is_empty() { printed } else { Err(ToolError::Reported(BAD_SCHEMA)) }
 }
 
 /// Returns the topic's settings that would make the registry refuse changes, each as a sentence.
-async fn faults_of_topic(client: &mut Client, topic: &str) -> Result<Vec<String>, Failure> {
+async fn faults_of_topic(client: &mut Client, topic: &str) -> Result<Vec<String>, ToolError> {
     let mut faults = Vec::new();
     let count = client.partitions(topic).await?.len();
     if count != 1 {
@@ -74,7 +74,7 @@ async fn faults_of_topic(client: &mut Client, topic: &str) -> Result<Vec<String>
     Ok(faults)
 }
 
-async fn offset(client: &mut Client, topic: &str, time: i64) -> Result<i64, Failure> {
+async fn offset(client: &mut Client, topic: &str, time: i64) -> Result<i64, ToolError> {
     let wanted = BTreeMap::from([((topic.to_owned(), 0), time)]);
     let listed = client.list_offsets(&wanted).await?.into_values().next();
     Ok(listed.ok_or_else(client::unknown_partition)??.offset)
@@ -86,13 +86,13 @@ async fn replay(
     mut offsets: Range<i64>,
     timeout: Duration,
     findings: &mut Vec<String>,
-    console: &mut Console,
-) -> Result<RegistryState, Failure> {
+    console: &mut ToolConsole,
+) -> Result<RegistryState, ToolError> {
     consumer.subscribe().await?;
     let mut state = RegistryState::default();
     while !offsets.is_empty() {
         if consumer.is_idle_for(timeout) {
-            return Err(Failure::Refused(format!(
+            return Err(ToolError::Refused(format!(
                 "The topic cannot be read beyond offset {}",
                 offsets.start
             )));

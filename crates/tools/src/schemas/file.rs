@@ -5,21 +5,21 @@ use std::{io, path::Path};
 use network::text_file;
 use registry::{json::Json, schema::SchemaType};
 
-use crate::Failure;
+use crate::ToolError;
 
 /// Reads a file, or standard input for `-`. All line ends become LF, because only LF ends a comment of Protobuf.
-pub(super) fn read(path: &Path) -> Result<String, Failure> {
+pub(super) fn read(path: &Path) -> Result<String, ToolError> {
     let (text, name) = if path == Path::new("-") {
         (text_file::read_from(io::stdin()), "standard input".into())
     } else {
         (text_file::read(path), path.to_string_lossy())
     };
-    let text = text.map_err(|err| Failure::Refused(format!("cannot read {name}: {err}")))?;
+    let text = text.map_err(|err| ToolError::Refused(format!("cannot read {name}: {err}")))?;
     Ok(text_file::with_line_feeds(&text))
 }
 
 /// Infers the schema's format from the file's extension.
-pub(super) fn format(path: &Path, text: &str) -> Result<SchemaType, Failure> {
+pub(super) fn format(path: &Path, text: &str) -> Result<SchemaType, ToolError> {
     let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
     let why = match extension.to_str() {
         Some("avsc") => return Ok(SchemaType::Avro),
@@ -28,7 +28,7 @@ pub(super) fn format(path: &Path, text: &str) -> Result<SchemaType, Failure> {
         Some("json") => "A .json file stands for JSON Schema, but this one looks like Avro",
         _ => "Only the extensions .avsc, .proto and .json tell the format",
     };
-    Err(Failure::Usage(format!("{why}: add --type AVRO, PROTOBUF or JSON")))
+    Err(ToolError::Usage(format!("{why}: add --type AVRO, PROTOBUF or JSON")))
 }
 
 /// Whether the text begins as only an Avro schema does.

@@ -4,21 +4,21 @@ use client::{Client, Error};
 use kafka_protocol::messages::share_group_describe_response::{DescribedGroup, Member};
 use serde_json::Value;
 
-use super::{Options, chosen};
+use super::{ShareGroupsOptions, selected_groups};
 use crate::{
-    Failure,
-    console::Console,
+    ToolError,
+    console::ToolConsole,
     joined,
     kinds_of_groups::{COORDINATOR, MEMBER_COUNT, coordinator},
-    table::{Cell, cells, fixed, growing, or_dash},
+    table::{TableCell, cells, fixed, growing, or_dash},
 };
 
 pub(super) async fn run(
-    options: &Options,
+    options: &ShareGroupsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
-    for id in chosen(options, client).await? {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
+    for id in selected_groups(options, client).await? {
         let group = client.describe_share_group(&id).await;
         let group = group.map_err(Error::naming_exception)?;
         if options.members {
@@ -36,8 +36,8 @@ async fn offsets(
     id: &str,
     verbose: bool,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let progress = client.share_progress(id).await?;
     if progress.is_empty() {
         return console.notice_paragraph(&format!("Share group '{id}' has no offset information."));
@@ -51,13 +51,13 @@ async fn offsets(
         fixed("LAG", 0),
     ];
     let rows = progress.into_iter().map(|((topic, index), reached)| {
-        let epoch = Cell::unless_negative(reached.leader_epoch);
+        let epoch = TableCell::unless_negative(reached.leader_epoch);
         Vec::from(cells![id, topic, index, epoch, reached.start_offset, reached.lag])
     });
     console.table_paragraph(&columns, &rows.collect::<Vec<_>>())
 }
 
-fn members(group: &DescribedGroup, verbose: bool, console: &mut Console) -> Result<(), Failure> {
+fn members(group: &DescribedGroup, verbose: bool, console: &mut ToolConsole) -> Result<(), ToolError> {
     let id = group.group_id.to_string();
     if group.members.is_empty() {
         console.error_paragraph(&format!("Share group '{id}' has no active members."));
@@ -86,10 +86,10 @@ fn members(group: &DescribedGroup, verbose: bool, console: &mut Console) -> Resu
             member.client_id.as_str(),
             count,
             member.member_epoch,
-            Cell::new(text, Value::from_iter(assignment)),
+            TableCell::new(text, Value::from_iter(assignment)),
         ])
     };
-    let rows: Vec<Vec<Cell>> = group.members.iter().map(row).collect();
+    let rows: Vec<Vec<TableCell>> = group.members.iter().map(row).collect();
     console.table_paragraph(&columns, &rows)
 }
 
@@ -97,8 +97,8 @@ async fn state(
     group: &DescribedGroup,
     verbose: bool,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let id = group.group_id.to_string();
     if group.members.is_empty() {
         console.error_paragraph(&format!("Share group '{id}' has no active members."));

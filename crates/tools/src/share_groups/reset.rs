@@ -7,8 +7,8 @@ use protocol::error::ErrorCode;
 
 use super::ShareGroupsOptions;
 use crate::{
-    Failure,
-    console::Console,
+    ToolError,
+    console::ToolConsole,
     groups::{reset, time},
     not_together,
     table::{fixed, growing},
@@ -18,8 +18,8 @@ use crate::{
 pub(super) async fn run(
     options: &ShareGroupsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let [group] = &options.group[..] else {
         return usage("Option [reset-offsets] takes exactly one --group.");
     };
@@ -29,7 +29,7 @@ pub(super) async fn run(
     }
     match client.describe_share_group(group).await {
         Ok(described) if !described.members.is_empty() => {
-            return Err(Failure::Refused(format!("Share group '{group}' is not empty.")));
+            return Err(ToolError::Refused(format!("Share group '{group}' is not empty.")));
         }
         // A group may be given offsets before it exists.
         Err(Error::Refused(refusal)) if refusal.code == ErrorCode::GroupIdNotFound => (),
@@ -62,7 +62,7 @@ pub(super) async fn run(
 }
 
 /// Returns the timestamp whose offsets the group moves to. It may be [`EARLIEST`] or [`LATEST`].
-fn target_timestamp(options: &ShareGroupsOptions) -> Result<i64, Failure> {
+fn target_timestamp(options: &ShareGroupsOptions) -> Result<i64, ToolError> {
     let datetime = options.to_datetime.as_deref();
     not_together(("to-earliest", options.to_earliest), ("to-latest", options.to_latest))?;
     not_together(
@@ -70,7 +70,7 @@ fn target_timestamp(options: &ShareGroupsOptions) -> Result<i64, Failure> {
         ("to-latest", options.to_latest || options.to_earliest),
     )?;
     match datetime {
-        Some(text) => time::datetime(text).map_err(Failure::Refused),
+        Some(text) => time::parse_datetime(text).map_err(ToolError::Refused),
         None if options.to_earliest => Ok(EARLIEST),
         None if options.to_latest => Ok(LATEST),
         None => usage(

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::StreamsGroupsOptions;
 use crate::{
-    Failure,
-    console::Console,
+    ToolError,
+    console::ToolConsole,
     groups::reset::all_at,
     joined,
     kinds_of_groups::{COORDINATOR, MEMBER_COUNT, coordinator},
@@ -22,8 +22,8 @@ pub(super) async fn run(
     id: &str,
     options: &StreamsGroupsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let group = client.describe_streams_group(id).await;
     let group = group.map_err(Error::naming_exception)?;
     if group.members.is_empty() {
@@ -44,7 +44,7 @@ async fn offsets(
     group: &DescribedGroup,
     verbose: bool,
     client: &mut Client,
-) -> Result<Table, Failure> {
+) -> Result<Table, ToolError> {
     let subtopologies = group.topology.iter().flat_map(|it| &it.subtopologies);
     let mut topics = BTreeSet::new();
     for subtopology in subtopologies.flatten() {
@@ -130,7 +130,7 @@ async fn state(
     group: &DescribedGroup,
     verbose: bool,
     client: &mut Client,
-) -> Result<Table, Failure> {
+) -> Result<Table, ToolError> {
     let coordinator = coordinator(client.coordinator(id).await?, " ", client).await?;
     let columns = vec![
         growing("GROUP", 15),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use client::{Client, Error};
 use kafka_protocol::messages::streams_group_describe_response::DescribedGroup;
 
-use crate::{Failure, console::Console, topics};
+use crate::{ToolError, console::ToolConsole, topics};
 
 /// The suffixes of internal topics' names. Other topics in the topology may belong to another application.
 const ENDINGS: [&str; 4] = [
@@ -15,24 +15,24 @@ const ENDINGS: [&str; 4] = [
     "-subscription-response-topic",
 ];
 
-/// Such topics of joins on foreign keys have a number in their names.
+/// The infixes of the internal topics of foreign-key joins. A number and `-topic` follow them.
 const NUMBERED: [&str; 2] =
     ["-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-", "-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-"];
 
-/// The topics of the group's application, if there is such a group.
-pub(super) async fn of(
+/// Returns the internal topics of the group's application, or none if the group cannot be described.
+pub(super) async fn topics_of(
     id: &str,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<Vec<String>, Failure> {
+    console: &mut ToolConsole,
+) -> Result<Vec<String>, ToolError> {
     let group = match client.describe_streams_group(id).await {
         Ok(group) => group,
-        // It is said when the group is to be deleted.
+        // The deletion of the group reports this error.
         Err(Error::Refused(_)) => return Ok(Vec::new()),
         Err(err) => return Err(err.into()),
     };
     let (own, others): (Vec<String>, Vec<String>) =
-        named(&group).into_iter().partition(|topic| is_own(topic, id));
+        topology_topics(&group).into_iter().partition(|topic| is_own(topic, id));
     for topic in others {
         console.paragraph(&format!(
             "Error: The internal topic '{topic}' is not inferred as internal and thus will not be deleted with the group '{id}'."
@@ -45,8 +45,8 @@ pub(super) async fn of(
 pub(super) async fn delete_all(
     groups: Vec<(String, Vec<String>)>,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let mut done = Vec::new();
     let mut failures = Vec::new();
     for (id, topics) in groups.into_iter().filter(|(_, topics)| !topics.is_empty()) {
@@ -72,8 +72,8 @@ pub(super) async fn delete_all(
     Ok(())
 }
 
-/// The topology's repartition and changelog topics, without its source topics.
-fn named(group: &DescribedGroup) -> BTreeSet<String> {
+/// Returns the topology's repartition and changelog topics, without its source topics.
+fn topology_topics(group: &DescribedGroup) -> BTreeSet<String> {
     let subtopologies = group.topology.iter().flat_map(|it| &it.subtopologies);
     let topics = subtopologies.flatten().flat_map(|subtopology| {
         let repartition = subtopology.repartition_source_topics.iter();
@@ -87,7 +87,7 @@ fn named(group: &DescribedGroup) -> BTreeSet<String> {
     topics
 }
 
-/// The topics that others write for the application.
+/// Returns the application's source topics, which other clients write.
 pub(super) fn sources(group: &DescribedGroup) -> BTreeSet<String> {
     let subtopologies = group.topology.iter().flat_map(|it| &it.subtopologies);
     let sources = subtopologies.flatten().flat_map(|it| &it.source_topics);

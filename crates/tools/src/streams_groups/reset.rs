@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 
 use client::Client;
 
-use super::{Options, chosen, internal};
+use super::{StreamsGroupsOptions, selected_groups, internal};
 use crate::{
-    Failure,
-    console::Console,
+    ToolError,
+    console::ToolConsole,
     groups::{
-        reset::{self, Offsets, Plan},
-        scope::Scope,
+        reset::{self, OffsetsByPartition, ResetPlan},
+        scope::TopicScope,
     },
     table::fixed,
     topics, usage,
 };
 
 /// Refuses options that conflict, in Kafka's words.
-pub(super) fn check(options: &Options) -> Result<(), Failure> {
+pub(super) fn check(options: &StreamsGroupsOptions) -> Result<(), ToolError> {
     if options.dry_run && options.execute {
         return usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]");
     }
@@ -38,18 +38,18 @@ pub(super) fn check(options: &Options) -> Result<(), Failure> {
 }
 
 pub(super) async fn run(
-    options: &Options,
+    options: &StreamsGroupsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let all = options.all_input_topics;
-    let mut plan = Plan::new(&options.goals, &options.input_topic, all)?;
-    let groups = chosen(options, client).await?;
+    let mut plan = ResetPlan::new(&options.goals, &options.input_topic, all)?;
+    let groups = selected_groups(options, client).await?;
     let file = plan.file(&groups, client).await?;
-    let mut planned: BTreeMap<String, Offsets> = BTreeMap::new();
+    let mut planned: BTreeMap<String, OffsetsByPartition> = BTreeMap::new();
     for id in groups {
         let group = client.describe_streams_group(&id).await;
-        let group = group.map_err(|err| Failure::Refused(err.with_exception()))?;
+        let group = group.map_err(|err| ToolError::Refused(err.with_exception()))?;
         let state = &*group.group_state;
         if !matches!(state, "Empty" | "Dead") {
             console.paragraph(&format!(
@@ -66,7 +66,7 @@ pub(super) async fn run(
             }
             let scopes = scopes
                 .into_iter()
-                .map(|(topic, partitions)| Scope { topic: topic.to_owned(), partitions });
+                .map(|(topic, partitions)| TopicScope { topic: topic.to_owned(), partitions });
             plan.scopes = Some(scopes.collect());
         }
         let offsets = plan.offsets(&id, file.as_ref(), client, console).await?;
@@ -82,7 +82,7 @@ pub(super) async fn run(
         if options.execute {
             reset::commit(&id, &offsets, client).await?;
             let own = if options.delete_all_internal_topics {
-                internal::of(&id, client, console).await?
+                internal::topics_of(&id, client, console).await?
             } else {
                 options.delete_internal_topic.clone()
             };

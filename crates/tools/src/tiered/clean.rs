@@ -12,32 +12,32 @@ use clap::Args;
 use storage::properties::encode_uuid;
 use tiered::{
     bucket::ListedSegment,
-    segment::{Segment, State},
+    segment::{RemoteLogSegment, SegmentState},
 };
 use uuid::Uuid;
 
-use self::verdict::{Candidate, Judge, Verdict};
+use self::verdict::{DeletionCandidate, DeletionRules, DeletionVerdict};
 use super::{
-    Common, Session, conclude, counted,
-    histories::{Fit, Histories, fit},
-    id, or_damage,
-    survey::{Copies, offsets_of},
+    CommonOptions, TieredSession, conclude, counted,
+    histories::{LogComparison, BucketHistories, compare_with_log},
+    parse_id, or_damage,
+    survey::{SegmentsByOffset, offsets_of},
     topic_names,
 };
-use crate::{Failure, console::Console};
+use crate::{ToolError, console::ToolConsole};
 
-/// How many segments are deleted on one survey.
+/// The number of segments that are deleted before the cluster is surveyed again.
 const ROUND_SIZE: usize = 1000;
 
 #[derive(Debug, Args)]
-pub(super) struct Options {
+pub(super) struct CleanOptions {
     #[command(flatten)]
-    common: Common,
+    common: CommonOptions,
     /// Only this topic name
     #[arg(long, value_name = "name")]
     topic: Option<String>,
     #[command(flatten)]
-    named: PossibleLastCopy,
+    named: NamedObjects,
     /// Delete nothing if the named segments have more records than this, as the preview counts them
     #[arg(long, value_name = "count")]
     max_records: Option<usize>,
@@ -46,50 +46,50 @@ pub(super) struct Options {
     execute: bool,
 }
 
-/// Objects that may be the only copy of their records.
+/// The options that name objects which may be the only copy of their records.
 #[derive(Debug, Args)]
-struct PossibleLastCopy {
+struct NamedObjects {
     /// Delete the objects of this topic id, which is no tiered topic of the cluster. No other cluster may use them; may be repeated
-    #[arg(long, value_name = "id", value_parser = id, allow_hyphen_values = true)]
+    #[arg(long, value_name = "id", value_parser = parse_id, allow_hyphen_values = true)]
     topic_id: Vec<Uuid>,
     /// Delete the segments of this history, which `verify` names; may be repeated
-    #[arg(long, value_name = "id", value_parser = id, allow_hyphen_values = true)]
+    #[arg(long, value_name = "id", value_parser = parse_id, allow_hyphen_values = true)]
     history: Vec<Uuid>,
     /// Delete the objects of this segment, which has no metadata; may be repeated
-    #[arg(long, value_name = "id", value_parser = id, allow_hyphen_values = true)]
+    #[arg(long, value_name = "id", value_parser = parse_id, allow_hyphen_values = true)]
     segment: Vec<Uuid>,
 }
 
 /// The facts that the command has found out by reading the bucket and the logs.
-struct Evidence {
-    histories: Histories,
-    /// The candidates whose last batch the log has.
+struct CopyEvidence {
+    histories: BucketHistories,
+    /// The ids of the candidates whose last batch the log has too.
     same: HashSet<Uuid>,
-    /// The finished segments of the logs that could take the place of those, and whose objects are whole.
+    /// The ids of the finished segments that overlap the candidates in `same`, and whose objects are whole.
     whole: HashSet<Uuid>,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: CleanOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let topic = options.topic.as_deref();
     let named = &options.named;
     let mut session = options.common.open(topic, console).await?;
     let listed = session.survey_bucket(None, topic).await?;
-    let histories = Histories::find(&mut session, &listed).await?;
+    let histories = BucketHistories::find(&mut session, &listed).await?;
     let candidates = candidates(&mut session, &listed, &histories, named).await?;
     check_names(&mut session, named, &histories, &candidates).await?;
     let evidence = evidence(&mut session, &candidates, histories).await?;
 
-    let judge = Judge::new(&session.cluster.survey, &evidence, named);
+    let judge = DeletionRules::new(&session.cluster.survey, &evidence, named);
     let mut doomed = Vec::new();
     let mut kept = BTreeSet::new();
     for candidate in &candidates {
         match judge.verdict(candidate) {
-            Verdict::Delete(why) => {
+            DeletionVerdict::Delete(why) => {
                 session.progress.line(&format!("DELETE {candidate}: {why}"))?;
                 doomed.push(candidate);
             }
-            Verdict::Keep(line) => drop(kept.insert(line)),
-            Verdict::Ignore => {}
+            DeletionVerdict::Keep(line) => drop(kept.insert(line)),
+            DeletionVerdict::Ignore => {}
         }
     }
     kept.iter().try_for_each(|it| session.progress.line(&format!("KEEP {it}")))?;
@@ -101,7 +101,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             .progress
             .line(&format!("The named objects have {records}, and may be their only copy."))?;
         if options.max_records.is_some_and(|max| max < record_count) {
-            return Err(Failure::Refused("That is more than --max-records allows: a cluster may still write there. Nothing was changed.".to_owned()));
+            return Err(ToolError::Refused("That is more than --max-records allows: a cluster may still write there. Nothing was changed.".to_owned()));
         }
     }
     if doomed.is_empty() || !options.execute {
@@ -122,9 +122,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         session.cluster.refresh(topic_names(&listed), &mut session.progress).await?;
         let names: BTreeSet<String> = round.iter().map(|it| it.topic().to_owned()).collect();
         session.cluster.confirm(&names).await?;
-        let judge = Judge::new(&session.cluster.survey, &evidence, named);
+        let judge = DeletionRules::new(&session.cluster.survey, &evidence, named);
         let mut round = round.to_vec();
-        round.retain(|it| matches!(judge.verdict(it), Verdict::Delete(_)));
+        round.retain(|it| matches!(judge.verdict(it), DeletionVerdict::Delete(_)));
         let action = if doomed.len() <= ROUND_SIZE {
             "Deleting".to_owned()
         } else {
@@ -144,19 +144,19 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     conclude(kept.len() + changed_count)
 }
 
-impl PossibleLastCopy {
+impl NamedObjects {
     fn is_empty(&self) -> bool {
         self.topic_id.is_empty() && self.history.is_empty() && self.segment.is_empty()
     }
 }
 
 async fn candidates<'a>(
-    session: &mut Session<'_>,
+    session: &mut TieredSession<'_>,
     listed: &'a [ListedSegment],
-    histories: &Histories,
-    named: &PossibleLastCopy,
-) -> Result<Vec<Candidate<'a>>, Failure> {
-    let Session { cluster, bucket, progress, .. } = session;
+    histories: &BucketHistories,
+    named: &NamedObjects,
+) -> Result<Vec<DeletionCandidate<'a>>, ToolError> {
+    let TieredSession { cluster, bucket, progress, .. } = session;
     let survey = &cluster.survey;
     let is_meant = |it: &&ListedSegment| {
         histories.unrecorded.contains_key(&it.id())
@@ -173,25 +173,25 @@ async fn candidates<'a>(
             Some(described) => described.clone(),
             None => or_damage(bucket.describe(it).await)?,
         };
-        Ok(Some(Candidate::Objects(it, described.ok())))
+        Ok(Some(DeletionCandidate::Objects(it, described.ok())))
     };
     let objects =
         progress.each("Looking at objects without metadata", &unrecorded, describe).await?;
     let mut recorded = survey.segments();
-    recorded.retain(|it| !survey.is_tiered(it) || histories.other_of(it.id).is_some());
-    let recorded = recorded.into_iter().cloned().map(Candidate::Recorded);
+    recorded.retain(|it| !survey.is_tiered(it) || histories.foreign_history_of(it.id).is_some());
+    let recorded = recorded.into_iter().cloned().map(DeletionCandidate::Recorded);
     Ok(objects.into_iter().flatten().chain(recorded).collect())
 }
 
 async fn check_names(
-    session: &mut Session<'_>,
-    named: &PossibleLastCopy,
-    histories: &Histories,
-    candidates: &[Candidate<'_>],
-) -> Result<(), Failure> {
+    session: &mut TieredSession<'_>,
+    named: &NamedObjects,
+    histories: &BucketHistories,
+    candidates: &[DeletionCandidate<'_>],
+) -> Result<(), ToolError> {
     let refused =
-        |id: &Uuid, why: &str| Err(Failure::Refused(format!("{} {why}", encode_uuid(*id))));
-    if let Some(id) = named.history.iter().find(|id| histories.other_of(**id).is_none()) {
+        |id: &Uuid, why: &str| Err(ToolError::Refused(format!("{} {why}", encode_uuid(*id))));
+    if let Some(id) = named.history.iter().find(|id| histories.foreign_history_of(**id).is_none()) {
         return refused(
             id,
             "is no history that the cluster's logs lack. `sordini tiered verify` names those.",
@@ -200,7 +200,7 @@ async fn check_names(
     let is_unrecorded = |id: &Uuid| {
         candidates
             .iter()
-            .any(|it| matches!(it, Candidate::Objects(listed, _) if listed.id() == *id))
+            .any(|it| matches!(it, DeletionCandidate::Objects(listed, _) if listed.id() == *id))
     };
     if let Some(id) = named.segment.iter().find(|id| !is_unrecorded(id)) {
         return refused(id, "is no segment without metadata under one of the cluster's topics.");
@@ -228,27 +228,27 @@ async fn check_names(
 }
 
 async fn evidence(
-    session: &mut Session<'_>,
-    candidates: &[Candidate<'_>],
-    histories: Histories,
-) -> Result<Evidence, Failure> {
-    let is_own = |it: &&Segment| histories.other_of(it.id).is_none();
+    session: &mut TieredSession<'_>,
+    candidates: &[DeletionCandidate<'_>],
+    histories: BucketHistories,
+) -> Result<CopyEvidence, ToolError> {
+    let is_own = |it: &&RemoteLogSegment| histories.foreign_history_of(it.id).is_none();
     let mut same = Vec::new();
-    for segment in candidates.iter().filter_map(Candidate::segment).filter(is_own) {
-        if session.cluster.survey.is_tiered(segment) && fit(session, segment).await? == Fit::Same {
+    for segment in candidates.iter().filter_map(DeletionCandidate::segment).filter(is_own) {
+        if session.cluster.survey.is_tiered(segment) && compare_with_log(session, segment).await? == LogComparison::Same {
             same.push(segment);
         }
     }
-    let Session { cluster, bucket, progress, .. } = session;
-    let copies = Copies::new(cluster.survey.segments_in_use().into_iter().filter(is_own));
+    let TieredSession { cluster, bucket, progress, .. } = session;
+    let copies = SegmentsByOffset::new(cluster.survey.segments_in_use().into_iter().filter(is_own));
     let needed = same.iter().flat_map(|it| copies.overlapping(it.partition, &offsets_of(it)));
-    let needed: HashMap<Uuid, &Segment> = needed.map(|it| (it.id, it)).collect();
+    let needed: HashMap<Uuid, &RemoteLogSegment> = needed.map(|it| (it.id, it)).collect();
     let check =
-        async |it: &&Segment| Ok(or_damage(bucket.check_contents(it).await)?.ok().map(|()| it.id));
+        async |it: &&RemoteLogSegment| Ok(or_damage(bucket.check_contents(it).await)?.ok().map(|()| it.id));
     let whole = progress
         .each("Checking other copies", &Vec::from_iter(needed.into_values()), check)
         .await?;
-    Ok(Evidence {
+    Ok(CopyEvidence {
         same: same.iter().map(|it| it.id).collect(),
         whole: whole.into_iter().flatten().collect(),
         histories,
@@ -256,21 +256,21 @@ async fn evidence(
 }
 
 async fn delete(
-    session: &mut Session<'_>,
-    doomed: &[&Candidate<'_>],
+    session: &mut TieredSession<'_>,
+    doomed: &[&DeletionCandidate<'_>],
     action: &str,
-) -> Result<(), Failure> {
-    let Session { cluster, bucket, progress, .. } = session;
+) -> Result<(), ToolError> {
+    let TieredSession { cluster, bucket, progress, .. } = session;
     let recorded = doomed.iter().filter_map(|it| match it {
-        Candidate::Recorded(segment) => Some(segment),
-        Candidate::Objects(..) => None,
+        DeletionCandidate::Recorded(segment) => Some(segment),
+        DeletionCandidate::Objects(..) => None,
     });
-    let recorded: Vec<&Segment> = recorded.collect();
-    cluster.record(&recorded, State::DeleteStarted).await?;
-    let delete = async |it: &&Candidate<'_>| match it {
-        Candidate::Objects(listed, _) => bucket.delete_listed(listed).await,
-        Candidate::Recorded(segment) => bucket.delete(segment).await,
+    let recorded: Vec<&RemoteLogSegment> = recorded.collect();
+    cluster.record(&recorded, SegmentState::DeleteStarted).await?;
+    let delete = async |it: &&DeletionCandidate<'_>| match it {
+        DeletionCandidate::Objects(listed, _) => bucket.delete_listed(listed).await,
+        DeletionCandidate::Recorded(segment) => bucket.delete(segment).await,
     };
     progress.each(action, doomed, delete).await?;
-    cluster.record(&recorded, State::DeleteFinished).await
+    cluster.record(&recorded, SegmentState::DeleteFinished).await
 }

@@ -29,7 +29,7 @@ use super::{
     progress::ProgressReporter,
     survey::{LogOffsets, TieringSurvey, SurveyedTopic},
 };
-use crate::{Failure, configs::ConfigResourceType};
+use crate::{ToolError, configs::ConfigResourceType};
 
 pub(super) const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 
@@ -73,7 +73,7 @@ impl TieredCluster {
         &mut self,
         listed: impl Iterator<Item = &str>,
         progress: &mut ProgressReporter<'_>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ToolError> {
         self.read_metadata(progress).await?;
         let described = self.survey.catalog.segments().map(|it| it.topic.as_str());
         let mut remote: BTreeSet<&str> = described.collect();
@@ -107,7 +107,7 @@ impl TieredCluster {
     pub(super) async fn find_deleted_topics(
         &mut self,
         listed: &[ListedSegment],
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ToolError> {
         let survey = &self.survey;
         let recorded = survey.catalog.segments().map(|it| (it.topic.as_str(), it.partition));
         let mut all = listed.iter().map(|it| (it.topic(), it.partition())).chain(recorded);
@@ -144,12 +144,12 @@ impl TieredCluster {
     }
 
     /// Fails unless every broker sees these topics as the survey does. A broker that lags may not know a new or newly tiered topic.
-    pub(super) async fn confirm(&mut self, names: &BTreeSet<String>) -> Result<(), Failure> {
+    pub(super) async fn confirm(&mut self, names: &BTreeSet<String>) -> Result<(), ToolError> {
         for broker in self.client.brokers().await?.into_keys() {
             let theirs = self.topics(Some(broker), names).await?;
             let differs = |name: &&String| theirs.get(*name) != self.survey.topics.get(*name);
             if let Some(name) = names.iter().find(differs) {
-                return Err(Failure::Refused(format!(
+                return Err(ToolError::Refused(format!(
                     "The brokers disagree about the topic {name}, or it has just changed. Repeat the command."
                 )));
             }
@@ -160,7 +160,7 @@ impl TieredCluster {
     pub(super) async fn until_all_brokers_allow_writes(
         &mut self,
         name: &str,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ToolError> {
         let names = BTreeSet::from([name.to_owned()]);
         let check = async |client: &mut Client| {
             for broker in client.brokers().await?.into_keys() {
@@ -181,13 +181,13 @@ impl TieredCluster {
     }
 
     /// Fails if the survey is limited to a name that neither the cluster, its metadata nor the bucket knows.
-    pub(super) fn check_topic_is_known(&self, has_objects: bool) -> Result<(), Failure> {
+    pub(super) fn check_topic_is_known(&self, has_objects: bool) -> Result<(), ToolError> {
         let survey = &self.survey;
         match &survey.only {
             Some(name)
                 if !has_objects && survey.topics.is_empty() && survey.segments().is_empty() =>
             {
-                Err(Failure::Refused(format!(
+                Err(ToolError::Refused(format!(
                     "Neither the cluster nor the bucket has a topic {name}."
                 )))
             }
@@ -201,7 +201,7 @@ impl TieredCluster {
         &mut self,
         mut segments: Vec<&RemoteLogSegment>,
         progress: &mut ProgressReporter<'_>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ToolError> {
         segments.sort_by_key(|it| (it.partition, -it.end_offset));
         // Brokers ignore the first record for a segment that they know.
         let values = |it: &RemoteLogSegment| metadata::found(it).into();
@@ -218,7 +218,7 @@ impl TieredCluster {
         &mut self,
         segments: &[&RemoteLogSegment],
         state: SegmentState,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ToolError> {
         let values = |it: &RemoteLogSegment| vec![metadata::updated(it, state, it.broker_id, clock::now())];
         self.write(segments, values, drop).await
     }
@@ -228,7 +228,7 @@ impl TieredCluster {
         segments: &[&RemoteLogSegment],
         values: impl Fn(&RemoteLogSegment) -> Vec<Bytes>,
         mut on_written: impl FnMut(usize),
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ToolError> {
         let partition_count = self.metadata_topic().await?.partition_count;
         let mut by_partition: BTreeMap<i32, Vec<&RemoteLogSegment>> = BTreeMap::new();
         for segment in segments {
@@ -259,7 +259,7 @@ impl TieredCluster {
     }
 
     /// Reads all that was committed before the call into the catalog.
-    async fn read_metadata(&mut self, progress: &mut ProgressReporter<'_>) -> Result<(), Failure> {
+    async fn read_metadata(&mut self, progress: &mut ProgressReporter<'_>) -> Result<(), ToolError> {
         let topic = self.metadata_topic().await?;
         let mut bounds = Vec::new();
         for time in [EARLIEST, LATEST] {
@@ -303,10 +303,10 @@ impl TieredCluster {
         Ok(())
     }
 
-    async fn metadata_topic(&mut self) -> Result<SurveyedTopic, Failure> {
+    async fn metadata_topic(&mut self) -> Result<SurveyedTopic, ToolError> {
         let names = BTreeSet::from([TOPIC.to_owned()]);
         let topic = self.topics(None, &names).await?.remove(TOPIC).ok_or_else(|| {
-            Failure::Refused(format!(
+            ToolError::Refused(format!(
                 "The cluster has no topic {TOPIC}. Brokers create it soon after they start with {ENABLE}=true."
             ))
         })?;
@@ -320,7 +320,7 @@ impl TieredCluster {
         &mut self,
         broker: Option<i32>,
         names: &BTreeSet<String>,
-    ) -> Result<BTreeMap<String, SurveyedTopic>, Failure> {
+    ) -> Result<BTreeMap<String, SurveyedTopic>, ToolError> {
         Ok(self.client.retry(async |client| topics(client, broker, names).await).await?)
     }
 
@@ -329,7 +329,7 @@ impl TieredCluster {
         &mut self,
         topics: &BTreeMap<String, SurveyedTopic>,
         time: i64,
-    ) -> Result<HashMap<PartitionId, i64>, Failure> {
+    ) -> Result<HashMap<PartitionId, i64>, ToolError> {
         let partitions = topics.iter().flat_map(|(name, topic)| {
             topic.partitions().map(|it| ((name.clone(), it.index), time))
         });
@@ -460,12 +460,12 @@ fn naming(topic: &str, refusal: &BrokerError) -> BrokerError {
     BrokerError::new(refusal.code, format!("Cannot describe the topic {topic}: {refusal}"))
 }
 
-fn metadata_failure(action: &str, index: i32, err: &dyn std::fmt::Display) -> Failure {
-    Failure::Refused(format!("Cannot {action} {TOPIC}-{index}: {err}"))
+fn metadata_failure(action: &str, index: i32, err: &dyn std::fmt::Display) -> ToolError {
+    ToolError::Refused(format!("Cannot {action} {TOPIC}-{index}: {err}"))
 }
 
-fn changed() -> Failure {
-    Failure::Refused(format!(
+fn changed() -> ToolError {
+    ToolError::Refused(format!(
         "{TOPIC} has lost records or was replaced while it was read. Repeat the command."
     ))
 }

@@ -10,51 +10,53 @@ use std::{
 use storage::properties::encode_uuid;
 use tiered::{
     bucket::ListedSegment,
-    history::{self, History},
-    segment::{PartitionId, Segment, State},
+    history::{self, PartitionHistory},
+    segment::{PartitionId, RemoteLogSegment, SegmentState},
 };
 use uuid::Uuid;
 
-use super::{Session, counted, offsets, or_damage, store_failure, survey::offsets_of};
-use crate::{Failure, table};
+use super::{TieredSession, counted, format_offsets, or_damage, store_failure, survey::offsets_of};
+use crate::{ToolError, table};
 
-/// The segments of the cluster's tiered partitions that have a leader.
+/// The segments in the bucket that have no metadata, or that belong to another history than the cluster's logs. Histories are compared only
+/// for tiered partitions that have a leader.
 #[derive(Default)]
-pub(super) struct Histories {
-    /// The manifests' data on the objects that lie under the cluster's topics and have no metadata, or why they are not whole.
-    pub(super) unrecorded: HashMap<Uuid, Result<Segment, String>>,
-    pub(super) others: Vec<Other>,
+pub(super) struct BucketHistories {
+    /// The segments that lie under the cluster's topics and have no metadata, by id. Each is described by its manifest, or has the reason
+    /// why it is not whole.
+    pub(super) unrecorded: HashMap<Uuid, Result<RemoteLogSegment, String>>,
+    pub(super) others: Vec<ForeignHistory>,
     /// The ids of the segments in `others`, each with its position there.
     foreign: HashMap<Uuid, usize>,
 }
 
 /// Segments whose records the log does not have. The id of any of them names them all.
-pub(super) struct Other {
-    /// Not empty, and by start offset.
-    pub(super) segments: Vec<Segment>,
-    /// They have no metadata, and lie below the log start offset.
+pub(super) struct ForeignHistory {
+    /// At least one segment, in the order of the start offsets.
+    pub(super) segments: Vec<RemoteLogSegment>,
+    /// The segments have no metadata, and lie below the log start offset.
     pub(super) is_before_start: bool,
 }
 
 /// How the last batch of a segment compares with the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Fit {
+pub(super) enum LogComparison {
     Differs,
-    /// The log or the segment cannot be read there.
+    /// The log or the segment cannot be read at the segment's last offset.
     Unknown,
     Same,
 }
 
 /// Displays the offsets, the size and the age of segments that ascend by start offset.
-pub(super) struct Extent<'a>(pub(super) &'a [Segment]);
+pub(super) struct HistoryExtent<'a>(pub(super) &'a [RemoteLogSegment]);
 
-impl Histories {
-    /// The survey must be later than `listed`.
+impl BucketHistories {
+    /// Compares the `listed` segments with the cluster's logs. The cluster must have been surveyed after the listing.
     pub(super) async fn find(
-        session: &mut Session<'_>,
+        session: &mut TieredSession<'_>,
         listed: &[ListedSegment],
-    ) -> Result<Self, Failure> {
-        let Session { cluster, bucket, progress, .. } = session;
+    ) -> Result<Self, ToolError> {
+        let TieredSession { cluster, bucket, progress, .. } = session;
         let survey = &cluster.survey;
         let is_unrecorded = |it: &&ListedSegment| {
             survey.topic(it.topic(), it.partition()).is_some()
@@ -71,15 +73,15 @@ impl Histories {
             listed.iter().filter(|it| it.is_complete()).map(ListedSegment::id).collect();
         let recorded = survey.segments().into_iter();
         let recorded =
-            recorded.filter(|it| it.state == State::CopyFinished || complete.contains(&it.id));
-        let mut partitions: BTreeMap<(String, PartitionId), Vec<Segment>> = BTreeMap::new();
+            recorded.filter(|it| it.state == SegmentState::CopyFinished || complete.contains(&it.id));
+        let mut partitions: BTreeMap<(String, PartitionId), Vec<RemoteLogSegment>> = BTreeMap::new();
         for segment in recorded.chain(histories.unrecorded.values().flatten()) {
             let is_served = survey
                 .topic(&segment.topic, segment.partition)
                 .is_some_and(|it| it.is_tiered && !it.is_being_restored)
                 && survey.bounds.contains_key(&segment.partition);
             if is_served && !survey.catalog.is_deleted(segment.id) {
-                let finished = Segment { state: State::CopyFinished, ..segment.clone() };
+                let finished = RemoteLogSegment { state: SegmentState::CopyFinished, ..segment.clone() };
                 partitions
                     .entry((segment.topic.clone(), segment.partition))
                     .or_default()
@@ -98,35 +100,35 @@ impl Histories {
         Ok(histories)
     }
 
-    /// The other history that a segment belongs to.
-    pub(super) fn other_of(&self, segment_id: Uuid) -> Option<&Other> {
+    /// Returns the other history that a segment belongs to.
+    pub(super) fn foreign_history_of(&self, segment_id: Uuid) -> Option<&ForeignHistory> {
         self.foreign.get(&segment_id).map(|at| &self.others[*at])
     }
 }
 
-/// `all` are the histories of one partition, the latest first.
-async fn others(session: &mut Session<'_>, all: &[History]) -> Result<Vec<Other>, Failure> {
+/// Returns the parts of `all` that the log does not have. `all` are the histories of one partition, the latest first.
+async fn others(session: &mut TieredSession<'_>, all: &[PartitionHistory]) -> Result<Vec<ForeignHistory>, ToolError> {
     let mut compared = Vec::new();
     for history in all {
-        let mut segments: Vec<&Segment> = history.whole().collect();
+        let mut segments: Vec<&RemoteLogSegment> = history.whole().collect();
         segments.sort_by_key(|it| it.end_offset);
-        let fit = fit(session, &history.last).await?;
+        let fit = compare_with_log(session, &history.last).await?;
         // A history that has left the log never returns to it, so a bisection finds the place.
         let (mut shared, mut differing) = match fit {
-            Fit::Differs => (0, segments.len().saturating_sub(1)),
-            Fit::Unknown | Fit::Same => (segments.len(), segments.len()),
+            LogComparison::Differs => (0, segments.len().saturating_sub(1)),
+            LogComparison::Unknown | LogComparison::Same => (segments.len(), segments.len()),
         };
         while shared < differing {
             let middle = shared.midpoint(differing);
-            match self::fit(session, segments[middle]).await? {
-                Fit::Differs => differing = middle,
-                Fit::Unknown | Fit::Same => shared = middle + 1,
+            match compare_with_log(session, segments[middle]).await? {
+                LogComparison::Differs => differing = middle,
+                LogComparison::Unknown | LogComparison::Same => shared = middle + 1,
             }
         }
         compared.push((fit, shared, segments));
     }
-    let rank = |(fit, shared, _): &&(Fit, usize, _)| {
-        (*fit, if *fit == Fit::Differs { *shared } else { 0 })
+    let rank = |(fit, shared, _): &&(LogComparison, usize, _)| {
+        (*fit, if *fit == LogComparison::Differs { *shared } else { 0 })
     };
     let own = compared
         .iter()
@@ -137,32 +139,32 @@ async fn others(session: &mut Session<'_>, all: &[History]) -> Result<Vec<Other>
     let survey = &session.cluster.survey;
     let mut taken: HashSet<Uuid> = own.iter().map(|it| it.id).collect();
     let is_in_use =
-        |it: &Segment| survey.catalog.segment(it.id).is_some_and(|it| survey.is_in_use(it));
-    let is_unrecorded_before_start = |it: &&Segment| {
+        |it: &RemoteLogSegment| survey.catalog.segment(it.id).is_some_and(|it| survey.is_in_use(it));
+    let is_unrecorded_before_start = |it: &&RemoteLogSegment| {
         survey.catalog.segment(it.id).is_none()
             && it.end_offset < survey.bounds[&it.partition].start
     };
     let mut others =
-        Vec::from_iter(Other::of(own.iter().copied().filter(is_unrecorded_before_start), true));
+        Vec::from_iter(ForeignHistory::of(own.iter().copied().filter(is_unrecorded_before_start), true));
     for (_, shared, segments) in &compared {
         let (shared, differing) = segments.split_at(*shared);
         let foreign = shared.iter().filter(|it| !is_in_use(it)).chain(differing);
-        others.extend(Other::of(foreign.copied().filter(|it| taken.insert(it.id)), false));
+        others.extend(ForeignHistory::of(foreign.copied().filter(|it| taken.insert(it.id)), false));
     }
     Ok(others)
 }
 
-pub(super) async fn fit(session: &mut Session<'_>, segment: &Segment) -> Result<Fit, Failure> {
+pub(super) async fn compare_with_log(session: &mut TieredSession<'_>, segment: &RemoteLogSegment) -> Result<LogComparison, ToolError> {
     let survey = &session.cluster.survey;
     let offset = segment.end_offset;
     // An empty log goes on after any history that gets metadata.
     let Some(bounds) =
         survey.bounds.get(&segment.partition).filter(|it| 0 < it.end && it.start <= offset)
     else {
-        return Ok(Fit::Unknown);
+        return Ok(LogComparison::Unknown);
     };
     if bounds.end <= offset {
-        return Ok(Fit::Differs);
+        return Ok(LogComparison::Differs);
     }
     let is_local = bounds.local_start <= offset;
     let is_recorded = survey.catalog.segment(segment.id).is_some();
@@ -173,7 +175,7 @@ pub(super) async fn fit(session: &mut Session<'_>, segment: &Segment) -> Result<
         Err(err) if is_local && !is_recorded => {
             let name = &segment.topic;
             let index = segment.partition.index;
-            return Err(Failure::Refused(format!(
+            return Err(ToolError::Refused(format!(
                 "Cannot read {name}-{index} at offset {offset}, to compare it with the bucket: {err}"
             )));
         }
@@ -186,15 +188,15 @@ pub(super) async fn fit(session: &mut Session<'_>, segment: &Segment) -> Result<
             && Some(it.leader_epoch) != segment.epoch_at(offset)
     });
     Ok(match history::is_same_batch(own, theirs) {
-        Some(true) => Fit::Same,
-        None if !is_of_other_leader => Fit::Unknown,
-        None | Some(false) => Fit::Differs,
+        Some(true) => LogComparison::Same,
+        None if !is_of_other_leader => LogComparison::Unknown,
+        None | Some(false) => LogComparison::Differs,
     })
 }
 
-impl Other {
-    fn of<'a>(segments: impl Iterator<Item = &'a Segment>, is_before_start: bool) -> Option<Self> {
-        let mut segments: Vec<Segment> = segments.cloned().collect();
+impl ForeignHistory {
+    fn of<'a>(segments: impl Iterator<Item = &'a RemoteLogSegment>, is_before_start: bool) -> Option<Self> {
+        let mut segments: Vec<RemoteLogSegment> = segments.cloned().collect();
         segments.sort_by_key(|it| it.start_offset);
         (!segments.is_empty()).then_some(Self { segments, is_before_start })
     }
@@ -204,7 +206,7 @@ impl Other {
     }
 }
 
-impl fmt::Display for Other {
+impl fmt::Display for ForeignHistory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let first = &self.segments[0];
         let why = if self.is_before_start { "begins after" } else { "does not have" };
@@ -214,29 +216,29 @@ impl fmt::Display for Other {
             first.topic,
             first.partition.index,
             self.id(),
-            Extent(&self.segments)
+            HistoryExtent(&self.segments)
         )
     }
 }
 
-impl fmt::Display for Extent<'_> {
+impl fmt::Display for HistoryExtent<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let start = self.0.first().map_or(0, |it| it.start_offset);
-        let end = self.0.iter().map(Segment::next_offset).max().unwrap_or(0);
+        let end = self.0.iter().map(RemoteLogSegment::next_offset).max().unwrap_or(0);
         let uploaded_at = self.0.iter().map(|it| it.event_timestamp_ms).max();
         let records = counted(record_count(self.0), "record");
         let segments = counted(self.0.len(), "segment");
         write!(
             f,
             "{}, {records} in {segments}, uploaded until {}",
-            offsets(&(start..end)),
-            table::or_dash(uploaded_at.and_then(super::time))
+            format_offsets(&(start..end)),
+            table::or_dash(uploaded_at.and_then(super::format_time))
         )
     }
 }
 
-/// How many different offsets the segments of one history have. They ascend by start offset.
-pub(super) fn record_count<'a>(segments: impl IntoIterator<Item = &'a Segment>) -> usize {
+/// Counts the distinct offsets in the segments of one history, which must ascend by start offset.
+pub(super) fn record_count<'a>(segments: impl IntoIterator<Item = &'a RemoteLogSegment>) -> usize {
     let mut end = 0;
     let new = segments.into_iter().map(offsets_of).map(|it| {
         let start = it.start.max(end);

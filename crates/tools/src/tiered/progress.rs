@@ -6,26 +6,26 @@ use futures_util::{StreamExt, stream};
 use tiered::bucket::{self, Bucket, ListedSegment};
 
 use super::{counted, store_failure};
-use crate::{Failure, console::Console};
+use crate::{ToolError, console::ToolConsole};
 
 /// The least time between two lines of progress.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-pub(super) struct Progress<'a> {
-    console: &'a mut Console,
+pub(super) struct ProgressReporter<'a> {
+    console: &'a mut ToolConsole,
     concurrency: usize,
     printed_at: Instant,
 }
 
-impl<'a> Progress<'a> {
-    pub(super) fn new(console: &'a mut Console, concurrency: usize) -> Self {
+impl<'a> ProgressReporter<'a> {
+    pub(super) fn new(console: &'a mut ToolConsole, concurrency: usize) -> Self {
         Self { console, concurrency, printed_at: Instant::now() }
     }
 
     /// Prints a line of the result. A closed standard output, as after `head`, must not end the work with exit code 0.
-    pub(super) fn line(&mut self, text: &str) -> Result<(), Failure> {
+    pub(super) fn line(&mut self, text: &str) -> Result<(), ToolError> {
         match self.console.line(text).and_then(|()| self.console.flush()) {
-            Err(Failure::Closed) => Ok(()),
+            Err(ToolError::OutputClosed) => Ok(()),
             printed => printed,
         }
     }
@@ -48,13 +48,13 @@ impl<'a> Progress<'a> {
         if done == total { self.tell_now(&text()) } else { self.tell(text) }
     }
 
-    /// See [`Bucket::inventory`].
+    /// Lists the bucket by [`Bucket::inventory`], and prints the number of objects meanwhile.
     pub(super) async fn list(
         &mut self,
         bucket: &Bucket,
         key_prefix: Option<&str>,
         topic: Option<&str>,
-    ) -> Result<Vec<ListedSegment>, Failure> {
+    ) -> Result<Vec<ListedSegment>, ToolError> {
         let text = |count| format!("Listing the bucket: {}", counted(count, "object"));
         let mut count = 0;
         let on_object = || {
@@ -67,13 +67,13 @@ impl<'a> Progress<'a> {
         Ok(listed)
     }
 
-    /// The results of `work`, in the order of `items`. The first error ends all work.
+    /// Runs `work` on each item, and returns the results in the order of `items`. The first error ends all work.
     pub(super) async fn each<'i, T, R>(
         &mut self,
         action: &str,
         items: &'i [T],
         work: impl AsyncFn(&'i T) -> Result<R, bucket::Error>,
-    ) -> Result<Vec<R>, Failure> {
+    ) -> Result<Vec<R>, ToolError> {
         let work = &work;
         let started = stream::iter(items.iter().enumerate())
             .map(|(at, item)| async move { (at, work(item).await) });

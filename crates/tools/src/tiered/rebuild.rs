@@ -7,22 +7,22 @@ use std::collections::HashSet;
 use clap::Args;
 use tiered::{
     bucket::ListedSegment,
-    segment::{Segment, State},
+    segment::{RemoteLogSegment, SegmentState},
 };
 
 use super::{
-    Common, Session, conclude, counted,
-    histories::Histories,
-    offsets, or_damage,
-    survey::{Copies, Survey, offsets_of},
+    CommonOptions, TieredSession, conclude, counted,
+    histories::BucketHistories,
+    format_offsets, or_damage,
+    survey::{SegmentsByOffset, TieringSurvey, offsets_of},
     topic_names,
 };
-use crate::{Failure, console::Console};
+use crate::{ToolError, console::ToolConsole};
 
 #[derive(Debug, Args)]
-pub(super) struct Options {
+pub(super) struct RebuildOptions {
     #[command(flatten)]
-    common: Common,
+    common: CommonOptions,
     /// Only this topic
     #[arg(long, value_name = "name")]
     topic: Option<String>,
@@ -34,12 +34,12 @@ pub(super) struct Options {
     execute: bool,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: RebuildOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     let topic = options.topic.as_deref();
     let mut session = options.common.open(topic, console).await?;
     let listed = session.survey_bucket(options.key_prefix.as_deref(), topic).await?;
-    let histories = Histories::find(&mut session, &listed).await?;
-    let Session { mut cluster, bucket, mut progress, .. } = session;
+    let histories = BucketHistories::find(&mut session, &listed).await?;
+    let TieredSession { mut cluster, bucket, mut progress, .. } = session;
 
     let (lost, mut problems) = without_metadata(&cluster.survey, &listed);
     let mut segments = Vec::new();
@@ -57,7 +57,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
     // No broker has vouched for these objects, so all of their bytes are checked.
     let unfinished = needed_unfinished(&cluster.survey, &listed);
-    let check = async |it: &&Segment| or_damage(bucket.check_contents(it).await);
+    let check = async |it: &&RemoteLogSegment| or_damage(bucket.check_contents(it).await);
     let checked = progress.each("Checking unfinished copies", &unfinished, check).await?;
     for (segment, checked) in unfinished.into_iter().zip(checked) {
         match checked {
@@ -69,7 +69,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 
     cluster.refresh(topic_names(&listed), &mut progress).await?;
     let bounds = &cluster.survey.bounds;
-    let is_expired = |it: &&Segment| {
+    let is_expired = |it: &&RemoteLogSegment| {
         bounds.get(&it.partition).is_some_and(|bounds| it.end_offset < bounds.start)
     };
     let expired_count = segments.iter().filter(is_expired).count();
@@ -79,7 +79,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             counted(expired_count, "segment")
         ))?;
     }
-    let is_unrecorded = |it: &Segment| cluster.survey.catalog.segment(it.id).is_none();
+    let is_unrecorded = |it: &RemoteLogSegment| cluster.survey.catalog.segment(it.id).is_none();
     let others = histories
         .others
         .iter()
@@ -87,7 +87,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     problems.extend(others.map(|it| {
         format!("SKIPPED {it}. `sordini tiered restore --as --history` copies them to a new topic")
     }));
-    segments.retain(|it| is_wanted(&cluster.survey, it) && histories.other_of(it.id).is_none());
+    segments.retain(|it| is_wanted(&cluster.survey, it) && histories.foreign_history_of(it.id).is_none());
     segments.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     for line in summary(&segments).iter().chain(&problems) {
         progress.line(line)?;
@@ -106,9 +106,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     conclude(problems.len())
 }
 
-/// The listed segments of the cluster's topics that no record mentions, and a line for each partition that cannot get its own.
+/// Returns the listed segments of the cluster's topics that no record mentions, and a line for each partition whose metadata cannot be
+/// rebuilt.
 fn without_metadata<'a>(
-    survey: &Survey,
+    survey: &TieringSurvey,
     listed: &'a [ListedSegment],
 ) -> (Vec<&'a ListedSegment>, Vec<String>) {
     let mut lost = Vec::new();
@@ -136,13 +137,13 @@ fn without_metadata<'a>(
     (lost, problems)
 }
 
-/// The unfinished copies with offsets that neither the leader's disk nor a finished segment has.
-fn needed_unfinished<'a>(survey: &'a Survey, listed: &[ListedSegment]) -> Vec<&'a Segment> {
+/// Returns the unfinished copies with offsets that neither the leader's disk nor a finished segment has.
+fn needed_unfinished<'a>(survey: &'a TieringSurvey, listed: &[ListedSegment]) -> Vec<&'a RemoteLogSegment> {
     let complete: HashSet<_> =
         listed.iter().filter(|it| it.is_complete()).map(ListedSegment::id).collect();
     let finished = survey.segments_in_use().into_iter();
     // Custom metadata may name objects outside of the listing.
-    let copies = Copies::new(
+    let copies = SegmentsByOffset::new(
         finished.filter(|it| complete.contains(&it.id) || it.custom_metadata.is_some()),
     );
     let mut segments = survey.segments();
@@ -150,35 +151,35 @@ fn needed_unfinished<'a>(survey: &'a Survey, listed: &[ListedSegment]) -> Vec<&'
         let not_local =
             survey.bounds.get(&it.partition).map(|bounds| bounds.not_local(&offsets_of(it)));
         let mut not_local = not_local.into_iter().flatten();
-        it.state == State::CopyStarted
+        it.state == SegmentState::CopyStarted
             && is_wanted(survey, it)
             && not_local.any(|range| !copies.gaps(it.partition, &range).is_empty())
     });
     segments
 }
 
-fn is_wanted(survey: &Survey, segment: &Segment) -> bool {
+fn is_wanted(survey: &TieringSurvey, segment: &RemoteLogSegment) -> bool {
     let known = survey.catalog.segment(segment.id);
     let bounds = survey.bounds.get(&segment.partition);
     survey.is_tiered(segment)
-        && known.is_none_or(|it| it.state == State::CopyStarted)
+        && known.is_none_or(|it| it.state == SegmentState::CopyStarted)
         && !survey.catalog.is_deleted(segment.id)
         && bounds.is_some_and(|it| it.start <= segment.end_offset)
 }
 
-/// A line for each partition. `segments` are sorted by partition.
-fn summary(segments: &[Segment]) -> Vec<String> {
-    let line = |all: &[Segment]| {
+/// Returns a line for each partition. `segments` are sorted by partition.
+fn summary(segments: &[RemoteLogSegment]) -> Vec<String> {
+    let line = |all: &[RemoteLogSegment]| {
         let start = all.iter().map(|it| it.start_offset).min().unwrap_or(0);
-        let end = all.iter().map(Segment::next_offset).max().unwrap_or(0);
+        let end = all.iter().map(RemoteLogSegment::next_offset).max().unwrap_or(0);
         let name = &all[0].topic;
         let index = all[0].partition.index;
         let count = counted(all.len(), "segment");
-        match all.iter().filter(|it| it.state == State::CopyStarted).count() {
-            0 => format!("{name}-{index}: {count}, {}", offsets(&(start..end))),
+        match all.iter().filter(|it| it.state == SegmentState::CopyStarted).count() {
+            0 => format!("{name}-{index}: {count}, {}", format_offsets(&(start..end))),
             unfinished => format!(
                 "{name}-{index}: {count}, {}; the copy of {unfinished} was not finished",
-                offsets(&(start..end))
+                format_offsets(&(start..end))
             ),
         }
     };

@@ -34,20 +34,20 @@ use tiered::{
 };
 use uuid::Uuid;
 
-use self::plan::Plan;
+use self::plan::RestorePlan;
 use super::{
-    Common, ENABLE, Session, check_name,
+    CommonOptions, ENABLE, TieredSession, check_name,
     cluster::TIERED,
-    conclude, counted, id, open_bucket,
-    survey::{Survey, Topic},
+    conclude, counted, parse_id, open_bucket,
+    survey::{TieringSurvey, SurveyedTopic},
 };
 use crate::{
-    Failure,
-    configs::{Kind, alter_request},
-    console::Console,
+    ToolError,
+    configs::{ConfigResourceType, alter_request},
+    console::ToolConsole,
 };
 
-/// The cluster's default retention must not delete the old records as soon as they are there.
+/// The settings of the new topic. They keep the cluster's default retention from deleting the old records as soon as they are there.
 const CONFIGS: [(&str, &str); 5] = [
     TIERED,
     NO_WRITES,
@@ -61,22 +61,22 @@ const DELETE: i8 = 1;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The leaders get this long to begin behind their segments, and some of their rounds besides.
+/// The leaders get this time, plus [`BEGIN_ROUNDS`] intervals of their tiering task, to begin their logs behind the restored segments.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(120);
 const BEGIN_ROUNDS: u32 = 4;
 
 #[derive(Debug, Args)]
-pub(super) struct Options {
+pub(super) struct RestoreOptions {
     #[command(flatten)]
-    common: Common,
+    common: CommonOptions,
     /// The name of the topic in the bucket
     #[arg(long, value_name = "name")]
     topic: String,
     /// Its id, if the bucket has several topics of that name
-    #[arg(long, value_name = "id", value_parser = id, allow_hyphen_values = true)]
+    #[arg(long, value_name = "id", value_parser = parse_id, allow_hyphen_values = true)]
     topic_id: Option<Uuid>,
     /// The history to restore of a partition that has several. The default is the one with the latest upload; may be repeated
-    #[arg(long, value_name = "id", value_parser = id, allow_hyphen_values = true)]
+    #[arg(long, value_name = "id", value_parser = parse_id, allow_hyphen_values = true)]
     history: Vec<Uuid>,
     /// The name of the new topic, if it differs
     #[arg(long = "as", value_name = "name")]
@@ -98,16 +98,16 @@ pub(super) struct Options {
     execute: bool,
 }
 
-/// How far an earlier command has come.
+/// The step that an earlier run of the command has reached.
 #[derive(Debug, Clone, Copy)]
-enum Stage {
+enum RestoreStage {
     NoTopic,
-    Copying(Topic),
-    Recording(Topic),
+    Copying(SurveyedTopic),
+    Recording(SurveyedTopic),
     Complete,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: RestoreOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     check_name(&options.topic)?;
     let name = options.new_name.as_deref().unwrap_or(&options.topic);
     let mut session = options.common.open(Some(name), console).await?;
@@ -119,13 +119,13 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 
     let stage = stage(&session.cluster.survey, name, &listed, &options.history)?;
     let existing = match stage {
-        Stage::NoTopic => None,
-        Stage::Copying(topic) | Stage::Recording(topic) => Some(topic),
-        Stage::Complete => {
+        RestoreStage::NoTopic => None,
+        RestoreStage::Copying(topic) | RestoreStage::Recording(topic) => Some(topic),
+        RestoreStage::Complete => {
             return session.progress.line(&format!("The topic {name} is restored already."));
         }
     };
-    let plan = Plan::read(&source, &listed, &options, &mut session.progress).await?;
+    let plan = RestorePlan::read(&source, &listed, &options, &mut session.progress).await?;
     let partition_count =
         plan.partition_count(existing.map(|it| it.partition_count).or(options.partitions))?;
     for line in plan.preview(name, partition_count) {
@@ -136,13 +136,13 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
     if !options.execute {
         session.progress.line(&match stage {
-            Stage::Recording(_) => format!("All segments of {name} are copied, and it still refuses writes. Add --execute to complete the restore."),
+            RestoreStage::Recording(_) => format!("All segments of {name} are copied, and it still refuses writes. Add --execute to complete the restore."),
             _ => "Nothing was changed. Add --execute to restore the topic.".to_owned(),
         })?;
         return conclude(plan.problem_count());
     }
     let (topic, segments) = match stage {
-        Stage::Recording(topic) => (topic, copied_segments(&mut session, name, topic).await?),
+        RestoreStage::Recording(topic) => (topic, copied_segments(&mut session, name, topic).await?),
         _ => {
             let topic = until_empty_and_closed(&mut session, name).await?;
             (topic, copy_all(&mut session, &source, &plan, name, topic).await?)
@@ -156,9 +156,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     conclude(plan.problem_count())
 }
 
-impl Options {
-    /// A bucket of its own even for the same store, so that its cache holds only the source.
-    async fn source(&self, session: &Session<'_>) -> Result<Bucket, Failure> {
+impl RestoreOptions {
+    /// Opens the bucket of the old topic. It is opened separately even in the same store, so that its cache holds only the source.
+    async fn source(&self, session: &TieredSession<'_>) -> Result<Bucket, ToolError> {
         let Some(file) = &self.source_config else {
             return Bucket::open(&session.config.bucket).map_err(super::store_failure);
         };
@@ -171,15 +171,16 @@ impl Options {
     }
 }
 
-/// A topic that has another history than the `named` ones is not the one to restore.
+/// Finds the step that an earlier run has reached. Fails if the topic `name` exists and is not a restore of `source` with the `named`
+/// histories.
 fn stage(
-    survey: &Survey,
+    survey: &TieringSurvey,
     name: &str,
     source: &[ListedSegment],
     named: &[Uuid],
-) -> Result<Stage, Failure> {
+) -> Result<RestoreStage, ToolError> {
     let Some(&topic) = survey.topics.get(name) else {
-        return Ok(Stage::NoTopic);
+        return Ok(RestoreStage::NoTopic);
     };
     let mut segments = survey.segments();
     segments.retain(|it| it.partition.topic_id == topic.id);
@@ -190,30 +191,30 @@ fn stage(
         source.iter().map(ListedSegment::id).any(is_copied) && named.iter().copied().all(is_copied);
     let is_empty = topic.partitions().all(|id| survey.bounds.get(&id).is_none_or(|it| it.end == 0));
     match (topic.is_being_restored, has_copies) {
-        (true, true) => Ok(Stage::Recording(topic)),
-        (true, false) if is_empty && segments.is_empty() => Ok(Stage::Copying(topic)),
-        (false, true) => Ok(Stage::Complete),
-        _ => Err(exists(name)),
+        (true, true) => Ok(RestoreStage::Recording(topic)),
+        (true, false) if is_empty && segments.is_empty() => Ok(RestoreStage::Copying(topic)),
+        (false, true) => Ok(RestoreStage::Complete),
+        _ => Err(topic_exists_error(name)),
     }
 }
 
-fn exists(name: &str) -> Failure {
-    Failure::Refused(format!(
+fn topic_exists_error(name: &str) -> ToolError {
+    ToolError::Refused(format!(
         "The cluster has a topic {name} already. Choose another name with --as. If only its metadata is lost, use `sordini tiered rebuild`."
     ))
 }
 
-async fn refresh(session: &mut Session<'_>) -> Result<(), Failure> {
+async fn refresh(session: &mut TieredSession<'_>) -> Result<(), ToolError> {
     session.cluster.refresh(std::iter::empty(), &mut session.progress).await
 }
 
-/// Without `--execute`, the cluster only validates the request.
+/// Creates the topic, closed to writes. Without `--execute`, the cluster only validates the request.
 async fn create(
-    session: &mut Session<'_>,
+    session: &mut TieredSession<'_>,
     name: &str,
     partition_count: i32,
-    options: &Options,
-) -> Result<(), Failure> {
+    options: &RestoreOptions,
+) -> Result<(), ToolError> {
     let configs = CONFIGS.map(|(key, value)| {
         CreatableTopicConfig::default().with_name(key.into()).with_value(Some(value.into()))
     });
@@ -230,13 +231,13 @@ async fn create(
     for topic in client.any(7, &request).await?.topics {
         let created = refused(topic.error_code, topic.error_message.as_ref());
         created
-            .map_err(|why| Failure::Refused(format!("Cannot create the topic {name}: {why}")))?;
+            .map_err(|why| ToolError::Refused(format!("Cannot create the topic {name}: {why}")))?;
     }
     Ok(())
 }
 
 /// Waits until each partition of the new topic has a leader, and checks that none has a record.
-async fn until_empty_and_closed(session: &mut Session<'_>, name: &str) -> Result<Topic, Failure> {
+async fn until_empty_and_closed(session: &mut TieredSession<'_>, name: &str) -> Result<SurveyedTopic, ToolError> {
     let deadline = Instant::now() + BEGIN_TIMEOUT;
     loop {
         refresh(session).await?;
@@ -248,11 +249,11 @@ async fn until_empty_and_closed(session: &mut Session<'_>, name: &str) -> Result
             return if topic.is_being_restored && bounds.iter().all(|it| it.end == 0) {
                 Ok(topic)
             } else {
-                Err(exists(name))
+                Err(topic_exists_error(name))
             };
         }
         if deadline < Instant::now() {
-            return Err(Failure::Refused(format!(
+            return Err(ToolError::Refused(format!(
                 "A partition of {name} has no leader. Repeat the command when it has one."
             )));
         }
@@ -263,12 +264,12 @@ async fn until_empty_and_closed(session: &mut Session<'_>, name: &str) -> Result
 
 /// Makes the new topic's objects exactly those of the plan, and returns their segments.
 async fn copy_all(
-    session: &mut Session<'_>,
+    session: &mut TieredSession<'_>,
     source: &Bucket,
-    plan: &Plan<'_>,
+    plan: &RestorePlan<'_>,
     name: &str,
-    topic: Topic,
-) -> Result<Vec<RemoteLogSegment>, Failure> {
+    topic: SurveyedTopic,
+) -> Result<Vec<RemoteLogSegment>, ToolError> {
     let target = RestoreTarget { topic: name, topic_id: topic.id };
     let mut wanted: Vec<RestoredSegment<'_>> =
         plan.chains.values().flat_map(|it| restoring::restored(it, target)).collect();
@@ -276,14 +277,14 @@ async fn copy_all(
     wanted.sort_by_key(|it| it.segment.max_timestamp_ms);
     let earlier = objects_of(session, name, topic).await?;
     let by_id: HashMap<_, _> = earlier.iter().map(|it| (it.id(), it)).collect();
-    let Session { bucket, progress, .. } = session;
+    let TieredSession { bucket, progress, .. } = session;
     let copy_once = async |restored: &RestoredSegment<'_>| {
         if let Some(listed) = by_id.get(&restored.segment.id).filter(|it| it.is_complete())
             && let Ok(segment) = super::or_damage(bucket.describe(listed).await)?
         {
             return Ok(segment);
         }
-        copy(source, bucket, plan, restored).await.map_err(advised)
+        copy(source, bucket, plan, restored).await.map_err(with_advice)
     };
     let segments = progress.each("Copying", &wanted, copy_once).await?;
 
@@ -291,7 +292,7 @@ async fn copy_all(
     if until_empty_and_closed(session, name).await? != topic
         || session.cluster.survey.segments().iter().any(|it| it.partition.topic_id == topic.id)
     {
-        return Err(Failure::Refused(format!(
+        return Err(ToolError::Refused(format!(
             "The topic {name} has changed meanwhile. Repeat the command."
         )));
     }
@@ -302,8 +303,8 @@ async fn copy_all(
     Ok(segments)
 }
 
-/// Adds the way out to the error about a damaged segment.
-fn advised(err: bucket::Error) -> bucket::Error {
+/// Adds advice to the error about a damaged segment.
+fn with_advice(err: bucket::Error) -> bucket::Error {
     match err {
         bucket::Error::Damaged(why) => bucket::Error::Damaged(format!(
             "{why}. Repeat the command with --read-records to leave the segment out."
@@ -315,7 +316,7 @@ fn advised(err: bucket::Error) -> bucket::Error {
 async fn copy(
     source: &Bucket,
     target: &Bucket,
-    plan: &Plan<'_>,
+    plan: &RestorePlan<'_>,
     restored: &RestoredSegment<'_>,
 ) -> Result<RemoteLogSegment, bucket::Error> {
     let mut segment = restored.segment.clone();
@@ -351,20 +352,20 @@ async fn copy(
 }
 
 async fn copied_segments(
-    session: &mut Session<'_>,
+    session: &mut TieredSession<'_>,
     name: &str,
-    topic: Topic,
-) -> Result<Vec<RemoteLogSegment>, Failure> {
+    topic: SurveyedTopic,
+) -> Result<Vec<RemoteLogSegment>, ToolError> {
     let listed = objects_of(session, name, topic).await?;
     let describe = async |it: &ListedSegment| session.bucket.describe(it).await;
     session.progress.each("Reading manifests", &listed, describe).await
 }
 
 async fn objects_of(
-    session: &mut Session<'_>,
+    session: &mut TieredSession<'_>,
     name: &str,
-    topic: Topic,
-) -> Result<Vec<ListedSegment>, Failure> {
+    topic: SurveyedTopic,
+) -> Result<Vec<ListedSegment>, ToolError> {
     let mut listed = session.progress.list(&session.bucket, None, Some(name)).await?;
     listed.retain(|it| it.partition().topic_id == topic.id);
     Ok(listed)
@@ -372,11 +373,11 @@ async fn objects_of(
 
 /// Writes the metadata that is not there yet, and waits until each partition ends behind its segments.
 async fn record(
-    session: &mut Session<'_>,
+    session: &mut TieredSession<'_>,
     name: &str,
-    topic: Topic,
+    topic: SurveyedTopic,
     segments: &[RemoteLogSegment],
-) -> Result<(), Failure> {
+) -> Result<(), ToolError> {
     let catalog = &session.cluster.survey.catalog;
     let missing =
         segments.iter().filter(|it| catalog.segment(it.id).is_none() && !catalog.is_deleted(it.id));
@@ -395,7 +396,7 @@ async fn record(
         refresh(session).await?;
         let survey = &session.cluster.survey;
         if survey.topics.get(name) != Some(&topic) {
-            return Err(Failure::Refused(format!(
+            return Err(ToolError::Refused(format!(
                 "The topic {name} has changed meanwhile. Repeat the command."
             )));
         }
@@ -407,7 +408,7 @@ async fn record(
             return Ok(());
         };
         if timeout < started.elapsed() {
-            return Err(Failure::Refused(format!(
+            return Err(ToolError::Refused(format!(
                 "{name}-{} has not begun behind its segments, and the topic still refuses writes. Check that the brokers use the same store as \
                  this command, look at the leader's log, and repeat the command.",
                 waiting.index
@@ -423,10 +424,10 @@ async fn record(
     }
 }
 
-async fn allow_writes(session: &mut Session<'_>, name: &str) -> Result<(), Failure> {
+async fn allow_writes(session: &mut TieredSession<'_>, name: &str) -> Result<(), ToolError> {
     let config =
         AlterableConfig::default().with_name(NO_WRITES.0.into()).with_config_operation(DELETE);
-    let request = alter_request(Kind::Topic, name, vec![config]);
+    let request = alter_request(ConfigResourceType::Topic, name, vec![config]);
     let alter = async |client: &mut client::Client| {
         for outcome in client.any(1, &request).await?.responses {
             refused(outcome.error_code, outcome.error_message.as_ref())?;

@@ -7,27 +7,28 @@ use std::{
 
 use tiered::{
     history,
-    metadata::Catalog,
-    segment::{PartitionId, Segment, State},
+    metadata::SegmentCatalog,
+    segment::{PartitionId, RemoteLogSegment, SegmentState},
 };
 use uuid::Uuid;
 
 #[derive(Debug, Default)]
-pub(super) struct Survey {
-    /// By name.
-    pub(super) topics: BTreeMap<String, Topic>,
-    /// Lacks the partitions without a leader, and the untiered topics without objects or segments.
-    pub(super) bounds: HashMap<PartitionId, Bounds>,
-    /// Has the segments of all topics, even if the survey is limited to one.
-    pub(super) catalog: Catalog,
-    /// By id, the names of the deleted topics that the brokers keep for an undelete.
+pub(super) struct TieringSurvey {
+    /// The cluster's topics, by name.
+    pub(super) topics: BTreeMap<String, SurveyedTopic>,
+    /// The offsets of each partition's log. Partitions without a leader are missing, and so are untiered topics without objects or
+    /// segments.
+    pub(super) bounds: HashMap<PartitionId, LogOffsets>,
+    /// The metadata of the segments of all topics, even if the survey is limited to one.
+    pub(super) catalog: SegmentCatalog,
+    /// The names of the deleted topics that the brokers keep for an undelete, by id.
     pub(super) deleted: HashMap<Uuid, String>,
-    /// The one topic name that is surveyed.
+    /// The topic name to which the survey is limited, if any.
     pub(super) only: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Topic {
+pub(super) struct SurveyedTopic {
     pub(super) id: Uuid,
     pub(super) partition_count: i32,
     pub(super) is_tiered: bool,
@@ -37,64 +38,64 @@ pub(super) struct Topic {
 
 /// The offsets of a leader's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Bounds {
+pub(super) struct LogOffsets {
     pub(super) start: i64,
     pub(super) local_start: i64,
     pub(super) end: i64,
 }
 
 /// Segments by partition, for look-ups by offset.
-pub(super) struct Copies<'a>(HashMap<PartitionId, Vec<Entry<'a>>>);
+pub(super) struct SegmentsByOffset<'a>(HashMap<PartitionId, Vec<SegmentWithReach<'a>>>);
 
-/// Entries ascend by start offset.
-struct Entry<'a> {
-    segment: &'a Segment,
+/// A segment in a list that ascends by start offset.
+struct SegmentWithReach<'a> {
+    segment: &'a RemoteLogSegment,
     /// The highest next offset of this segment and the ones before it.
     reach: i64,
 }
 
-impl Survey {
-    /// The cluster's topic with this name and this id.
-    pub(super) fn topic(&self, name: &str, partition: PartitionId) -> Option<&Topic> {
+impl TieringSurvey {
+    /// Returns the cluster's topic with this name and this id.
+    pub(super) fn topic(&self, name: &str, partition: PartitionId) -> Option<&SurveyedTopic> {
         self.topics.get(name).filter(|it| it.id == partition.topic_id)
     }
 
-    pub(super) fn is_tiered(&self, segment: &Segment) -> bool {
+    pub(super) fn is_tiered(&self, segment: &RemoteLogSegment) -> bool {
         self.topic(&segment.topic, segment.partition).is_some_and(|it| it.is_tiered)
     }
 
-    /// The segments of the surveyed topic names, by topic, partition and start offset.
-    pub(super) fn segments(&self) -> Vec<&Segment> {
-        let is_surveyed = |it: &&Segment| self.only.as_ref().is_none_or(|only| *only == it.topic);
-        let mut segments: Vec<&Segment> = self.catalog.segments().filter(is_surveyed).collect();
+    /// Returns the segments of the surveyed topic names, by topic, partition and start offset.
+    pub(super) fn segments(&self) -> Vec<&RemoteLogSegment> {
+        let is_surveyed = |it: &&RemoteLogSegment| self.only.as_ref().is_none_or(|only| *only == it.topic);
+        let mut segments: Vec<&RemoteLogSegment> = self.catalog.segments().filter(is_surveyed).collect();
         segments.sort_unstable_by_key(|it| (&it.topic, it.partition, it.start_offset, it.id));
         segments
     }
 
     /// Whether consumers can get records from the segment.
-    pub(super) fn is_in_use(&self, segment: &Segment) -> bool {
+    pub(super) fn is_in_use(&self, segment: &RemoteLogSegment) -> bool {
         let start = self.bounds.get(&segment.partition).map_or(0, |it| it.start);
-        segment.state == State::CopyFinished
+        segment.state == SegmentState::CopyFinished
             && self.is_tiered(segment)
             && start <= segment.end_offset
     }
 
-    pub(super) fn segments_in_use(&self) -> Vec<&Segment> {
+    pub(super) fn segments_in_use(&self) -> Vec<&RemoteLogSegment> {
         let mut segments = self.segments();
         segments.retain(|it| self.is_in_use(it));
         segments
     }
 }
 
-impl Topic {
+impl SurveyedTopic {
     pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
         let topic_id = self.id;
         (0..self.partition_count).map(move |index| PartitionId { topic_id, index })
     }
 }
 
-impl Bounds {
-    /// Those of `offsets` that are neither below the log start offset nor on the leader's disk.
+impl LogOffsets {
+    /// Returns the parts of `offsets` that are neither below the log start offset nor on the leader's disk.
     pub(super) fn not_local(
         &self,
         offsets: &Range<i64>,
@@ -105,24 +106,24 @@ impl Bounds {
     }
 }
 
-impl<'a> Copies<'a> {
-    /// `segments` are in the order of [`Survey::segments`].
-    pub(super) fn new(segments: impl IntoIterator<Item = &'a Segment>) -> Self {
-        let mut partitions: HashMap<PartitionId, Vec<Entry<'a>>> = HashMap::new();
+impl<'a> SegmentsByOffset<'a> {
+    /// Indexes `segments`, which must be in the order of [`TieringSurvey::segments`].
+    pub(super) fn new(segments: impl IntoIterator<Item = &'a RemoteLogSegment>) -> Self {
+        let mut partitions: HashMap<PartitionId, Vec<SegmentWithReach<'a>>> = HashMap::new();
         for segment in segments {
             let entries = partitions.entry(segment.partition).or_default();
             let reach = entries.last().map_or(0, |it| it.reach).max(segment.next_offset());
-            entries.push(Entry { segment, reach });
+            entries.push(SegmentWithReach { segment, reach });
         }
         Self(partitions)
     }
 
-    /// The segments with any of these offsets, by start offset.
+    /// Returns the segments with any of these offsets, by start offset.
     pub(super) fn overlapping(
         &self,
         partition: PartitionId,
         offsets: &Range<i64>,
-    ) -> impl Iterator<Item = &'a Segment> + use<'a, '_> {
+    ) -> impl Iterator<Item = &'a RemoteLogSegment> + use<'a, '_> {
         let Range { start, end } = *offsets;
         let entries = self.0.get(&partition).map_or(&[][..], Vec::as_slice);
         let entries = &entries[entries.partition_point(|it| it.reach <= start)..];
@@ -136,6 +137,6 @@ impl<'a> Copies<'a> {
     }
 }
 
-pub(super) fn offsets_of(segment: &Segment) -> Range<i64> {
+pub(super) fn offsets_of(segment: &RemoteLogSegment) -> Range<i64> {
     segment.start_offset..segment.next_offset()
 }

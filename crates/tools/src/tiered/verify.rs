@@ -1,6 +1,7 @@
 //! `sordini tiered verify`: the comparison of the metadata with the bucket.
 //!
-//! The cluster goes on copying and deleting. So the metadata is read again after the objects, and only findings that still hold are printed.
+//! The cluster goes on copying and deleting. So the metadata is read again after the objects, and only findings that still hold are
+//! printed.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -9,22 +10,22 @@ use serde_json::{Value, json};
 use storage::properties::encode_uuid;
 use tiered::{
     bucket::ListedSegment,
-    segment::{Segment, State},
+    segment::{RemoteLogSegment, SegmentState},
 };
 
 use super::{
-    Common, Session, conclude, counted,
-    histories::Histories,
-    offsets, or_damage,
-    survey::{Copies, Survey, offsets_of},
+    CommonOptions, TieredSession, conclude, counted,
+    histories::BucketHistories,
+    format_offsets, or_damage,
+    survey::{SegmentsByOffset, TieringSurvey, offsets_of},
     topic_names,
 };
-use crate::{Failure, console::Console, json_flag::JsonFlag};
+use crate::{ToolError, console::ToolConsole, json_flag::JsonFlag};
 
 #[derive(Debug, Args)]
-pub(super) struct Options {
+pub(super) struct VerifyOptions {
     #[command(flatten)]
-    common: Common,
+    common: CommonOptions,
     /// Only this topic
     #[arg(long, value_name = "name")]
     topic: Option<String>,
@@ -36,26 +37,26 @@ pub(super) struct Options {
 }
 
 /// A problem or a note.
-struct Finding<'a> {
-    /// The first word of its line.
+struct VerifyFinding<'a> {
+    /// The first word of the finding's line.
     kind: &'static str,
     topic: &'a str,
     partition: Option<i32>,
-    /// The rest of its line.
+    /// The rest of the finding's line.
     message: String,
 }
 
-pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+pub(super) async fn run(options: VerifyOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
     options.json.apply(console);
     let topic = options.topic.as_deref();
     let mut session = options.common.open(topic, console).await?;
     let listed = session.survey_bucket(None, topic).await?;
-    let histories = Histories::find(&mut session, &listed).await?;
-    let Session { mut cluster, bucket, mut progress, .. } = session;
+    let histories = BucketHistories::find(&mut session, &listed).await?;
+    let TieredSession { mut cluster, bucket, mut progress, .. } = session;
 
     let by_id: HashMap<_, _> = listed.iter().map(|it| (it.id(), it)).collect();
     let in_use = cluster.survey.segments_in_use();
-    let check = async |segment: &&Segment| {
+    let check = async |segment: &&RemoteLogSegment| {
         let mut checked = bucket.check_objects(segment, by_id.get(&segment.id).copied()).await;
         if checked.is_ok() && options.read_records {
             checked = bucket.check_contents(segment).await;
@@ -70,30 +71,30 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     for (id, why) in checked.iter().flatten() {
         if let Some(it) = survey.catalog.segment(*id).filter(|it| survey.is_in_use(it)) {
             let (topic, index) = (it.topic.as_str(), it.partition.index);
-            let message = format!("{topic}-{index}, {}: {why}", offsets(&offsets_of(it)));
-            problems.push(Finding { kind: "DAMAGED", topic, partition: Some(index), message });
+            let message = format!("{topic}-{index}, {}: {why}", format_offsets(&offsets_of(it)));
+            problems.push(VerifyFinding { kind: "DAMAGED", topic, partition: Some(index), message });
         }
     }
     let unknown =
-        listed.iter().filter(|it| is_unknown(survey, it) && histories.other_of(it.id()).is_none());
+        listed.iter().filter(|it| is_unknown(survey, it) && histories.foreign_history_of(it.id()).is_none());
     let (deleted, mut unknown): (Vec<_>, Vec<_>) =
         unknown.partition(|it| survey.catalog.is_deleted(it.id()));
-    // Their deletion may have finished after the listing.
+    // The deletion of these segments may have finished after the listing.
     let remaining = async |it: &&ListedSegment| bucket.still_has(it).await;
     let remains = progress.each("Looking for deleted objects", &deleted, remaining).await?;
     unknown.extend(deleted.iter().zip(remains).filter_map(|(it, remains)| remains.then_some(*it)));
     problems.extend(unknown.iter().map(|it| {
         let (topic, index) = (it.topic(), it.partition().index);
         let message = format!("{topic}-{index}: no metadata describes {it}");
-        Finding { kind: "UNKNOWN", topic, partition: Some(index), message }
+        VerifyFinding { kind: "UNKNOWN", topic, partition: Some(index), message }
     }));
     problems.extend(partition_problems(survey, &histories));
-    // Retention may have deleted them meanwhile.
+    // Retention may have deleted the segments of a history meanwhile.
     let mut others = Vec::from_iter(&histories.others);
     others.retain(|other| !other.segments.iter().all(|it| survey.catalog.is_deleted(it.id)));
     problems.extend(others.iter().map(|it| {
         let first = &it.segments[0];
-        Finding {
+        VerifyFinding {
             kind: "HISTORY",
             topic: &first.topic,
             partition: Some(first.partition.index),
@@ -120,8 +121,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     conclude(problems.len())
 }
 
-fn to_json(findings: &[Finding<'_>]) -> Value {
-    let object = |it: &Finding<'_>| {
+fn to_json(findings: &[VerifyFinding<'_>]) -> Value {
+    let object = |it: &VerifyFinding<'_>| {
         let kind = it.kind.to_lowercase();
         json!({"kind": kind, "topic": it.topic, "partition": it.partition, "message": it.message})
     };
@@ -129,17 +130,17 @@ fn to_json(findings: &[Finding<'_>]) -> Value {
 }
 
 /// Whether the objects lie under one of the cluster's topics, and lack metadata.
-fn is_unknown(survey: &Survey, listed: &ListedSegment) -> bool {
+fn is_unknown(survey: &TieringSurvey, listed: &ListedSegment) -> bool {
     let topic = survey.topic(listed.topic(), listed.partition());
     topic.is_some_and(|it| !it.is_being_restored) && survey.catalog.segment(listed.id()).is_none()
 }
 
-fn partition_problems<'a>(survey: &'a Survey, histories: &Histories) -> Vec<Finding<'a>> {
+fn partition_problems<'a>(survey: &'a TieringSurvey, histories: &BucketHistories) -> Vec<VerifyFinding<'a>> {
     let own = survey.segments_in_use().into_iter();
-    let copies = Copies::new(own.filter(|it| histories.other_of(it.id).is_none()));
+    let copies = SegmentsByOffset::new(own.filter(|it| histories.foreign_history_of(it.id).is_none()));
     let mut problems = Vec::new();
     for (name, topic) in survey.topics.iter().filter(|(_, it)| it.is_tiered) {
-        let finding = |kind, partition, message| Finding { kind, topic: name, partition, message };
+        let finding = |kind, partition, message| VerifyFinding { kind, topic: name, partition, message };
         if topic.is_being_restored {
             let message = format!(
                 "{name}: the topic refuses writes until `sordini tiered restore` has completed"
@@ -158,7 +159,7 @@ fn partition_problems<'a>(survey: &'a Survey, histories: &Histories) -> Vec<Find
             let gaps = copies.gaps(id, &(bounds.start..bounds.local_start));
             problems.extend(gaps.iter().map(|gap| {
                 let message =
-                    format!("{name}-{index}: no segment in the metadata has the {}", offsets(gap));
+                    format!("{name}-{index}: no segment in the metadata has the {}", format_offsets(gap));
                 finding("GAP", Some(index), message)
             }));
         }
@@ -166,8 +167,9 @@ fn partition_problems<'a>(survey: &'a Survey, histories: &Histories) -> Vec<Find
     problems
 }
 
-/// Segments of no tiered topic are no problem: the brokers may be about to delete them, or another cluster may own them.
-fn notes<'a>(survey: &'a Survey, listed: &'a [ListedSegment]) -> Vec<Finding<'a>> {
+/// Returns the notes on segments that are no problem. The brokers may be about to delete those of no tiered topic, or another cluster may
+/// own them.
+fn notes<'a>(survey: &'a TieringSurvey, listed: &'a [ListedSegment]) -> Vec<VerifyFinding<'a>> {
     let mut counts: BTreeMap<_, usize> = BTreeMap::new();
     for it in survey.segments() {
         let why = match survey.topic(&it.topic, it.partition) {
@@ -176,7 +178,7 @@ fn notes<'a>(survey: &'a Survey, listed: &'a [ListedSegment]) -> Vec<Finding<'a>
             }
             None => "in the metadata, and the cluster has no such topic",
             Some(topic) if !topic.is_tiered => "in the metadata, and the topic is not tiered",
-            Some(_) if it.state == State::CopyStarted => "whose copy is not finished",
+            Some(_) if it.state == SegmentState::CopyStarted => "whose copy is not finished",
             Some(_) => continue,
         };
         *counts.entry((it.topic.as_str(), it.partition.topic_id, why)).or_default() += 1;
@@ -192,7 +194,7 @@ fn notes<'a>(survey: &'a Survey, listed: &'a [ListedSegment]) -> Vec<Finding<'a>
     let note = |((topic, id, why), count)| {
         let message =
             format!("{topic} with the id {}: {} {why}", encode_uuid(id), counted(count, "segment"));
-        Finding { kind: "NOTE", topic, partition: None, message }
+        VerifyFinding { kind: "NOTE", topic, partition: None, message }
     };
     counts.into_iter().map(note).collect()
 }

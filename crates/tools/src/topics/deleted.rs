@@ -9,8 +9,8 @@ use storage::properties::{decode_uuid, encode_uuid};
 
 use super::TopicsOptions;
 use crate::{
-    Failure,
-    console::Console,
+    ToolError,
+    console::ToolConsole,
     required,
     table::{TableCell, cells, fixed, growing, json_only, or_dash},
     topic_filter::TopicFilter,
@@ -19,8 +19,8 @@ use crate::{
 pub(super) async fn list(
     options: &TopicsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let filter = options.topic.as_deref().map(|it| TopicFilter::new(it, false)).transpose()?;
     let mut topics = client.deleted_topics().await?;
     topics.retain(|topic| filter.as_ref().is_none_or(|it| it.matches(&topic.name, false)));
@@ -53,11 +53,11 @@ pub(super) async fn list(
 pub(super) async fn undelete(
     options: &TopicsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let name = required(options.topic.as_deref(), "topic")?;
     let decode = |id: &str| {
-        decode_uuid(id).ok_or_else(|| Failure::Refused(format!("'{id}' is not a topic id")))
+        decode_uuid(id).ok_or_else(|| ToolError::Refused(format!("'{id}' is not a topic id")))
     };
     let topic_id = options.topic_id.as_deref().map(decode).transpose()?;
     let decisions = UndeleteDecisions {

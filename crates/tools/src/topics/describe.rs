@@ -15,13 +15,13 @@ use kafka_protocol::messages::{
 use serde_json::{Value, json};
 use storage::properties::{decode_uuid, encode_uuid};
 
-use super::{Options, matching};
+use super::{TopicsOptions, matching_topics};
 use crate::{
-    Failure,
-    configs::{Kind, describe_request},
-    console::Console,
+    ToolError,
+    configs::{ConfigResourceType, describe_request},
+    console::ToolConsole,
     joined,
-    reassign_partitions::cluster::{Underway, underway},
+    reassign_partitions::cluster::{OngoingReassignment, ongoing_reassignments},
     table::known,
 };
 
@@ -33,34 +33,34 @@ const DEFAULT_CONFIG: i8 = 5;
 const CONTROLLER_WAIT_MS: i32 = 5000;
 
 /// A topic's configurations that have been set, on the topic or on the brokers.
-type Configs = BTreeMap<String, String>;
+type TopicConfigs = BTreeMap<String, String>;
 
-/// The replicas a partition is moving to and from.
-type Moves = BTreeMap<(String, i32), Underway>;
+/// The reassignments in progress, by partition.
+type OngoingReassignments = BTreeMap<(String, i32), OngoingReassignment>;
 
 pub(super) async fn run(
-    options: &Options,
+    options: &TopicsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let names = match &options.topic_id {
-        // The id of no topic at all means all, in Kafka's tool too.
+        // The zero id counts as no id, as in Kafka's tool.
         Some(id) if id != "AAAAAAAAAAAAAAAAAAAAAA" => by_id(id, options, client).await?,
-        _ => matching(options, client).await?,
+        _ => matching_topics(options, client).await?,
     };
     if names.is_empty() {
         return match &options.topic {
             Some(topic) if !options.if_exists => {
-                Err(Failure::Refused(format!("Topic '{topic}' does not exist as expected")))
+                Err(ToolError::Refused(format!("Topic '{topic}' does not exist as expected")))
             }
             _ => Ok(()),
         };
     }
     let topics = describe(&names, options.partition_size_limit_per_response, client).await?;
     let configs = configs(&names, client).await?;
-    let moves = match underway(CONTROLLER_WAIT_MS, client).await {
+    let moves = match ongoing_reassignments(CONTROLLER_WAIT_MS, client).await {
         // A broker that cannot move partitions does not serve the request.
-        Err(Error::Peer(network::peer::Error::Unserved { .. })) => Moves::new(),
+        Err(Error::Peer(network::peer::Error::Unserved { .. })) => OngoingReassignments::new(),
         moves => moves?,
     };
     let alive: Vec<i32> = client.brokers().await?.into_keys().collect();
@@ -105,14 +105,14 @@ pub(super) async fn run(
 
 fn is_shown(
     partition: &Partition,
-    options: &Options,
-    moving: Option<&Underway>,
+    options: &TopicsOptions,
+    moving: Option<&OngoingReassignment>,
     min_isr: usize,
     alive: &[i32],
 ) -> bool {
     let leader = partition.leader_id.0;
     if options.under_replicated_partitions {
-        // Replicas that are being added are not missed yet.
+        // Replicas that are being added do not count as missing from the ISR.
         let adding = moving.map_or(0, |it| it.adding.len());
         partition.isr_nodes.len()
             < partition.replica_nodes.len() - adding.min(partition.replica_nodes.len())
@@ -127,14 +127,14 @@ fn is_shown(
     }
 }
 
-fn replication_factor(topic: &Topic, name: &str, moves: &Moves) -> usize {
+fn replication_factor(topic: &Topic, name: &str, moves: &OngoingReassignments) -> usize {
     topic.partitions.first().map_or(0, |partition| {
         let moving = moves.get(&(name.to_owned(), partition.partition_index));
         partition.replica_nodes.len().saturating_sub(moving.map_or(0, |it| it.adding.len()))
     })
 }
 
-fn topic_line(topic: &Topic, name: &str, factor: usize, set: &Configs) -> String {
+fn topic_line(topic: &Topic, name: &str, factor: usize, set: &TopicConfigs) -> String {
     let configs = set.iter().map(|(key, value)| format!("{key}={value}"));
     format!(
         "Topic: {name}\tTopicId: {}\tPartitionCount: {}\tReplicationFactor: {factor}\tConfigs: {}",
@@ -144,7 +144,7 @@ fn topic_line(topic: &Topic, name: &str, factor: usize, set: &Configs) -> String
     )
 }
 
-fn partition_line(partition: &Partition, name: &str, moving: Option<&Underway>) -> String {
+fn partition_line(partition: &Partition, name: &str, moving: Option<&OngoingReassignment>) -> String {
     let leader = match partition.leader_id.0 {
         -1 => "none".to_owned(),
         leader => leader.to_string(),
@@ -174,7 +174,7 @@ fn partition_line(partition: &Partition, name: &str, moving: Option<&Underway>) 
     line
 }
 
-fn partition_json(partition: &Partition, moving: Option<&Underway>) -> Value {
+fn partition_json(partition: &Partition, moving: Option<&OngoingReassignment>) -> Value {
     let ids = |brokers: &[BrokerId]| Value::from_iter(brokers.iter().map(|broker| broker.0));
     json!({
         "partition": partition.partition_index,
@@ -192,25 +192,25 @@ fn ids(brokers: &[BrokerId]) -> String {
     joined(brokers.iter().map(|broker| broker.0), ",")
 }
 
-async fn by_id(id: &str, options: &Options, client: &mut Client) -> Result<Vec<String>, Failure> {
+async fn by_id(id: &str, options: &TopicsOptions, client: &mut Client) -> Result<Vec<String>, ToolError> {
     let wanted = decode_uuid(id).ok_or_else(|| {
-        Failure::Refused(format!("'{id}' is not a topic id: 22 characters of base64 are expected"))
+        ToolError::Refused(format!("'{id}' is not a topic id: 22 characters of base64 are expected"))
     })?;
     let all = client.metadata(None).await?;
     let found = all.topics.into_iter().find(|topic| topic.topic_id == wanted);
     match found.and_then(|topic| topic.name) {
         Some(name) => Ok(vec![name.to_string()]),
         None if options.if_exists => Ok(Vec::new()),
-        None => Err(Failure::Refused(format!("TopicId '{id}' does not exist as expected"))),
+        None => Err(ToolError::Refused(format!("TopicId '{id}' does not exist as expected"))),
     }
 }
 
-/// The topics with their partitions, which may take several responses.
+/// Returns the topics with their partitions, which may take several responses.
 async fn describe(
     names: &[String],
     limit: i32,
     client: &mut Client,
-) -> Result<Vec<Topic>, Failure> {
+) -> Result<Vec<Topic>, ToolError> {
     let mut topics: Vec<Topic> = Vec::new();
     let mut cursor = None;
     loop {
@@ -245,17 +245,17 @@ async fn describe(
     }
 }
 
-/// The configurations that are set for each topic, and its min.insync.replicas.
+/// Returns the configurations that are set for each topic, and its min.insync.replicas.
 pub(crate) async fn configs(
     names: &[String],
     client: &mut Client,
-) -> Result<BTreeMap<String, (Configs, usize)>, Failure> {
-    let request = describe_request(Kind::Topic, names);
+) -> Result<BTreeMap<String, (TopicConfigs, usize)>, ToolError> {
+    let request = describe_request(ConfigResourceType::Topic, names);
     let response = client.any(4, &request).await?;
     let mut topics = BTreeMap::new();
     for result in response.results {
         refused(result.error_code, result.error_message.as_ref())?;
-        let mut set = Configs::new();
+        let mut set = TopicConfigs::new();
         let mut min_isr = 0;
         for config in result.configs {
             let value = config.value.map(|value| value.to_string()).unwrap_or_default();

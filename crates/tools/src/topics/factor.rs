@@ -1,30 +1,30 @@
 //! `sordini topics --alter --replication-factor`, which Kafka's tool refuses. The balancer adds or removes the replicas.
 
-use balancer::status::{Call, Status};
+use balancer::status::{BalancerCall, BalancerStatus};
 use client::Client;
 
-use super::{Options, existing, number};
+use super::{TopicsOptions, existing_topics, parse_number};
 use crate::{
-    Failure,
+    ToolError,
     balance::{progress, report},
-    console::Console,
+    console::ToolConsole,
 };
 
 /// The number of times that the broker is polled for the result, which it learns a moment after the controller.
 const CHECKS_MAX: usize = 20;
 
 pub(super) async fn alter(
-    options: &Options,
+    options: &TopicsOptions,
     client: &mut Client,
-    console: &mut Console,
-) -> Result<(), Failure> {
-    let factor = number(options.replication_factor.as_deref(), "replication-factor")?;
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
+    let factor = parse_number(options.replication_factor.as_deref(), "replication-factor")?;
     let factor = factor.and_then(|it| usize::try_from(it).ok()).unwrap_or(0);
-    let topics = existing(options, client).await?;
+    let topics = existing_topics(options, client).await?;
     if topics.is_empty() {
         return Ok(());
     }
-    let status = client.call_balancer(&Call::SetFactor { topics: topics.clone(), factor }).await?;
+    let status = client.call_balancer(&BalancerCall::SetFactor { topics: topics.clone(), factor }).await?;
     console.line(&format!(
         "{} topic(s) are getting the replication factor {factor}: {}.",
         topics.len(),
@@ -33,10 +33,10 @@ pub(super) async fn alter(
     if !options.connection.wait {
         return progress::advise(&status, console);
     }
-    let is_done = |status: &Status| {
+    let is_done = |status: &BalancerStatus| {
         status.factors.iter().all(|(topic, _)| topics.binary_search(topic).is_err())
     };
-    progress::until(client, status, console, is_done).await?;
+    progress::follow_until(client, status, console, is_done).await?;
     for _ in 0..CHECKS_MAX {
         let metadata = client.metadata(None).await?;
         let meant = metadata.topics.iter().filter(|it| {
@@ -47,7 +47,7 @@ pub(super) async fn alter(
         }
         client.pause().await;
     }
-    Err(Failure::Refused(format!(
+    Err(ToolError::Refused(format!(
         "The change has ended, but not all partitions have {factor} replica(s). It may have been cancelled."
     )))
 }

@@ -5,7 +5,7 @@ use client::{AbortMarker, Client, Error, TopicPartition};
 use protocol::error::ErrorCode;
 
 use super::{CLIENT_ID, OnePartition, failed_to, name};
-use crate::{Connection, Failure, console::Console};
+use crate::{ConnectionOptions, ToolError, console::ToolConsole};
 
 #[derive(Debug, Args)]
 #[group(skip)]
@@ -34,10 +34,10 @@ enum TransactionSelector {
 
 pub(super) async fn run(
     options: AbortOptions,
-    connection: &Connection,
-    console: &mut Console,
-) -> Result<(), Failure> {
-    let named = options.named().map_err(|why| Failure::Refused(why.to_owned()))?;
+    connection: &ConnectionOptions,
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
+    let named = options.named().map_err(|why| ToolError::Refused(why.to_owned()))?;
     let partition = (options.partition.topic, options.partition.partition);
     let mut client = connection.open(CLIENT_ID, console).await?;
     let mut abort = match named {
@@ -68,7 +68,7 @@ pub(super) async fn run(
         }
         _ => err.to_string(),
     };
-    Err(Failure::Refused(format!("Failed to abort transaction {spec}: {why}")))
+    Err(ToolError::Refused(format!("Failed to abort transaction {spec}: {why}")))
 }
 
 impl AbortOptions {
@@ -92,7 +92,7 @@ async fn starting_at(
     offset: i64,
     partition: &TopicPartition,
     client: &mut Client,
-) -> Result<AbortMarker, Failure> {
+) -> Result<AbortMarker, ToolError> {
     let name = name(partition);
     let partitions = std::slice::from_ref(partition);
     let producers = client.describe_producers(partitions, None).await;
@@ -109,7 +109,7 @@ async fn starting_at(
         })
     });
     abort.ok_or_else(|| {
-        Failure::Refused(format!(
+        ToolError::Refused(format!(
             "Could not find any open transactions starting at offset {offset} on partition {name}"
         ))
     })

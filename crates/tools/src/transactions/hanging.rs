@@ -12,8 +12,8 @@ use network::clock;
 
 use super::{CLIENT_ID, failed_to};
 use crate::{
-    Connection, Failure,
-    console::Console,
+    ConnectionOptions, ToolError,
+    console::ToolConsole,
     json_flag::JsonFlag,
     table::{TableCell, cells},
 };
@@ -41,10 +41,10 @@ pub(super) struct FindHangingOptions {
 
 pub(super) async fn run(
     options: FindHangingOptions,
-    connection: &Connection,
-    console: &mut Console,
-) -> Result<(), Failure> {
-    options.check().map_err(|why| Failure::Refused(why.to_owned()))?;
+    connection: &ConnectionOptions,
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
+    options.check().map_err(|why| ToolError::Refused(why.to_owned()))?;
     let mut client = connection.guessing().open(CLIENT_ID, console).await?;
     let partitions = options.partitions(&mut client).await;
     let partitions = partitions.map_err(failed_to(match options.topic {
@@ -134,7 +134,7 @@ impl FindHangingOptions {
 async fn known_to_coordinators(
     producers: BTreeSet<ProducerId>,
     client: &mut Client,
-) -> Result<BTreeSet<(ProducerId, TopicPartition)>, Failure> {
+) -> Result<BTreeSet<(ProducerId, TopicPartition)>, ToolError> {
     let mut known = BTreeSet::new();
     if producers.is_empty() {
         // An empty filter would list all transactions.

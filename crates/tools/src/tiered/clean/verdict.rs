@@ -1,131 +1,131 @@
-//! Whether `clean` deletes a segment (pure).
+//! The rules that decide whether `clean` deletes a segment (pure).
 
 use std::{collections::BTreeMap, fmt};
 
 use storage::properties::encode_uuid;
 use tiered::{
     bucket::ListedSegment,
-    segment::{PartitionId, Segment},
+    segment::{PartitionId, RemoteLogSegment},
 };
 use uuid::Uuid;
 
-use super::{Evidence, PossibleLastCopy};
+use super::{CopyEvidence, NamedObjects};
 use crate::tiered::{
-    histories::{self, Histories},
-    offsets,
-    survey::{Copies, Survey, offsets_of},
+    histories::{self, BucketHistories},
+    format_offsets,
+    survey::{SegmentsByOffset, TieringSurvey, offsets_of},
 };
 
-/// A segment that no log may use.
-pub(super) enum Candidate<'a> {
+/// A segment that may be unused, so that `clean` considers deleting it.
+pub(super) enum DeletionCandidate<'a> {
     /// Objects without metadata, with the metadata in their manifest if they are whole.
-    Objects(&'a ListedSegment, Option<Segment>),
+    Objects(&'a ListedSegment, Option<RemoteLogSegment>),
     /// A segment in the metadata that is of another history, or whose topic is unknown or not tiered.
-    Recorded(Segment),
+    Recorded(RemoteLogSegment),
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum DeletionVerdict {
     Delete(&'static str),
     /// The objects stay, for this reason. The segments of one topic or history have the same text.
     Keep(String),
-    /// The segment is not named, has found its owner since the first survey, or is gone.
+    /// The segment is neither deleted nor reported: it is not named, has got metadata since the first survey, or is gone.
     Ignore,
 }
 
-pub(super) struct Judge<'a> {
-    survey: &'a Survey,
-    evidence: &'a Evidence,
-    /// The copies of [`Evidence::whole`], as far as they are still in use.
-    copies: Copies<'a>,
-    named: &'a PossibleLastCopy,
+pub(super) struct DeletionRules<'a> {
+    survey: &'a TieringSurvey,
+    evidence: &'a CopyEvidence,
+    /// The copies of [`CopyEvidence::whole`], as far as they are still in use.
+    copies: SegmentsByOffset<'a>,
+    named: &'a NamedObjects,
 }
 
-impl<'a> Judge<'a> {
+impl<'a> DeletionRules<'a> {
     pub(super) fn new(
-        survey: &'a Survey,
-        evidence: &'a Evidence,
-        named: &'a PossibleLastCopy,
+        survey: &'a TieringSurvey,
+        evidence: &'a CopyEvidence,
+        named: &'a NamedObjects,
     ) -> Self {
         let in_use = survey.segments_in_use().into_iter();
         Self {
             survey,
             evidence,
-            copies: Copies::new(in_use.filter(|it| evidence.whole.contains(&it.id))),
+            copies: SegmentsByOffset::new(in_use.filter(|it| evidence.whole.contains(&it.id))),
             named,
         }
     }
 
-    pub(super) fn verdict(&self, candidate: &Candidate<'_>) -> Verdict {
+    pub(super) fn verdict(&self, candidate: &DeletionCandidate<'_>) -> DeletionVerdict {
         let is_recorded = self.survey.catalog.segment(candidate.id()).is_some();
-        if is_recorded != matches!(candidate, Candidate::Recorded(_)) {
-            return Verdict::Ignore;
+        if is_recorded != matches!(candidate, DeletionCandidate::Recorded(_)) {
+            return DeletionVerdict::Ignore;
         }
         if self.named.is_empty() { self.without_names(candidate) } else { self.by_names(candidate) }
     }
 
-    fn by_names(&self, candidate: &Candidate<'_>) -> Verdict {
+    fn by_names(&self, candidate: &DeletionCandidate<'_>) -> DeletionVerdict {
         let named = self.named;
         let partition = candidate.partition();
         let topic = self.survey.topic(candidate.topic(), partition);
-        let other = self.evidence.histories.other_of(candidate.id());
+        let other = self.evidence.histories.foreign_history_of(candidate.id());
         if topic.is_some_and(|it| it.is_being_restored)
             || self.survey.deleted.contains_key(&partition.topic_id)
         {
-            Verdict::Ignore
+            DeletionVerdict::Ignore
         } else if named.topic_id.contains(&partition.topic_id)
             && topic.is_none_or(|it| !it.is_tiered)
         {
-            Verdict::Delete("its topic id is named")
+            DeletionVerdict::Delete("its topic id is named")
         } else if other.is_some_and(|it| {
             named.history.iter().any(|id| {
-                self.evidence.histories.other_of(*id).is_some_and(|named| std::ptr::eq(named, it))
+                self.evidence.histories.foreign_history_of(*id).is_some_and(|named| std::ptr::eq(named, it))
             })
         }) {
-            Verdict::Delete("its history is named")
+            DeletionVerdict::Delete("its history is named")
         } else if named.segment.contains(&candidate.id()) {
-            Verdict::Delete("it is named")
+            DeletionVerdict::Delete("it is named")
         } else {
-            Verdict::Ignore
+            DeletionVerdict::Ignore
         }
     }
 
-    fn without_names(&self, candidate: &Candidate<'_>) -> Verdict {
+    fn without_names(&self, candidate: &DeletionCandidate<'_>) -> DeletionVerdict {
         let survey = self.survey;
         let name = candidate.topic();
         let partition = candidate.partition();
         let topic_id = encode_uuid(partition.topic_id);
-        let keep_topic = |why: &str| Verdict::Keep(format!("{name} with the id {topic_id}: {why}"));
+        let keep_topic = |why: &str| DeletionVerdict::Keep(format!("{name} with the id {topic_id}: {why}"));
         let by_topic_id = "Its segments may be the only copy. `restore` copies them, and `clean --topic-id` deletes them";
         match (candidate, survey.topic(name, partition)) {
             // The brokers delete these by themselves, so they are no problem.
-            _ if survey.deleted.contains_key(&partition.topic_id) => return Verdict::Ignore,
+            _ if survey.deleted.contains_key(&partition.topic_id) => return DeletionVerdict::Ignore,
             (_, None) => {
                 return keep_topic(&format!("the cluster has no such topic. {by_topic_id}"));
             }
             (_, Some(topic)) if topic.is_being_restored => {
                 return keep_topic("the topic is being restored");
             }
-            (Candidate::Objects(..), _) if survey.catalog.is_deleted(candidate.id()) => {
-                return Verdict::Delete("its deletion is recorded");
+            (DeletionCandidate::Objects(..), _) if survey.catalog.is_deleted(candidate.id()) => {
+                return DeletionVerdict::Delete("its deletion is recorded");
             }
-            (Candidate::Objects(it, _), _) if it.log_size_bytes().is_none() => {
-                return Verdict::Delete("it has no metadata and no records");
+            (DeletionCandidate::Objects(it, _), _) if it.log_size_bytes().is_none() => {
+                return DeletionVerdict::Delete("it has no metadata and no records");
             }
             (_, Some(topic)) if !topic.is_tiered => {
                 return keep_topic(&format!("the topic is not tiered. {by_topic_id}"));
             }
             _ => (),
         }
-        if let Some(other) = self.evidence.histories.other_of(candidate.id()) {
-            return Verdict::Keep(format!(
+        if let Some(other) = self.evidence.histories.foreign_history_of(candidate.id()) {
+            return DeletionVerdict::Keep(format!(
                 "{other}. `restore --as --history` copies them, and `clean --history` deletes them"
             ));
         }
-        let Candidate::Objects(listed, _) = candidate else {
-            return Verdict::Ignore;
+        let DeletionCandidate::Objects(listed, _) = candidate else {
+            return DeletionVerdict::Ignore;
         };
-        let keep = |why: &str| Verdict::Keep(format!("{listed}: {why}"));
+        let keep = |why: &str| DeletionVerdict::Keep(format!("{listed}: {why}"));
         let Some(bounds) = survey.bounds.get(&partition) else {
             return keep("the partition does not exist, or has no leader");
         };
@@ -139,22 +139,23 @@ impl<'a> Judge<'a> {
         let not_local = segment.start_offset..segment.next_offset().min(bounds.local_start);
         match self.copies.gaps(partition, &not_local).first() {
             None if self.evidence.same.contains(&segment.id) && segment.end_offset < bounds.end => {
-                Verdict::Delete("it has no metadata, and is a second copy")
+                DeletionVerdict::Delete("it has no metadata, and is a second copy")
             }
             None => keep("it cannot be compared with the log. Run `sordini tiered rebuild`"),
             Some(gap) => keep(&format!(
                 "nothing else is known to have its {}. Run `sordini tiered rebuild`",
-                offsets(gap)
+                format_offsets(gap)
             )),
         }
     }
 }
 
-/// Offsets that several segments of one history have count once. Segments that are not whole do not count.
-pub(super) fn record_count(candidates: &[&Candidate<'_>], histories: &Histories) -> usize {
-    let mut groups: BTreeMap<_, Vec<&Segment>> = BTreeMap::new();
+/// Counts the records of the candidates. Offsets that several segments of one history have count once, and segments that are not whole do
+/// not count.
+pub(super) fn record_count(candidates: &[&DeletionCandidate<'_>], histories: &BucketHistories) -> usize {
+    let mut groups: BTreeMap<_, Vec<&RemoteLogSegment>> = BTreeMap::new();
     for segment in candidates.iter().filter_map(|it| it.segment()) {
-        let history = histories.other_of(segment.id).map(|it| it.segments[0].id);
+        let history = histories.foreign_history_of(segment.id).map(|it| it.segments[0].id);
         groups.entry((segment.partition, history)).or_default().push(segment);
     }
     let counts = groups.into_values().map(|mut segments| {
@@ -164,7 +165,7 @@ pub(super) fn record_count(candidates: &[&Candidate<'_>], histories: &Histories)
     counts.fold(0, usize::saturating_add)
 }
 
-impl Candidate<'_> {
+impl DeletionCandidate<'_> {
     pub(super) fn topic(&self) -> &str {
         match self {
             Self::Objects(listed, _) => listed.topic(),
@@ -172,7 +173,7 @@ impl Candidate<'_> {
         }
     }
 
-    pub(super) fn segment(&self) -> Option<&Segment> {
+    pub(super) fn segment(&self) -> Option<&RemoteLogSegment> {
         match self {
             Self::Objects(_, segment) => segment.as_ref(),
             Self::Recorded(segment) => Some(segment),
@@ -194,10 +195,10 @@ impl Candidate<'_> {
     }
 }
 
-impl fmt::Display for Candidate<'_> {
+impl fmt::Display for DeletionCandidate<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Objects(listed, Some(it)) => write!(f, "{listed}, {}", offsets(&offsets_of(it))),
+            Self::Objects(listed, Some(it)) => write!(f, "{listed}, {}", format_offsets(&offsets_of(it))),
             Self::Objects(listed, None) => write!(
                 f,
                 "{listed}, {} bytes of records that cannot be counted",
@@ -205,7 +206,7 @@ impl fmt::Display for Candidate<'_> {
             ),
             Self::Recorded(it) => {
                 let id = encode_uuid(it.partition.topic_id);
-                let held = offsets(&offsets_of(it));
+                let held = format_offsets(&offsets_of(it));
                 write!(f, "{}-{id}/{}, {held}", it.topic, it.partition.index)
             }
         }

@@ -6,37 +6,37 @@ use futures_util::TryStreamExt;
 use storage::properties::encode_uuid;
 use tiered::{
     bucket::{self, Bucket, IndexFiles, ListedSegment},
-    history::History,
-    restoring::{self, Indexer, Link, OpenTransaction},
-    segment::Segment,
+    history::PartitionHistory,
+    restoring::{self, SegmentIndexer, ChainLink, OpenTransaction},
+    segment::RemoteLogSegment,
 };
 use uuid::Uuid;
 
-use super::{Options, advised};
+use super::{RestoreOptions, with_advice};
 use crate::{
-    Failure,
-    table::{self, Cell, growing},
+    ToolError,
+    table::{self, TableCell, growing},
     tiered::{
-        counted, histories::Extent, offsets, or_damage, progress::Progress, store_failure, time,
+        counted, histories::HistoryExtent, format_offsets, or_damage, progress::ProgressReporter, store_failure, format_time,
     },
 };
 
 #[derive(Default)]
-pub(super) struct Plan<'a> {
-    /// By partition. None is empty.
-    pub(super) chains: BTreeMap<i32, Vec<Link>>,
-    /// By id, the segments in the chains that are read without their indexes and manifest.
+pub(super) struct RestorePlan<'a> {
+    /// The segments to copy, by partition. No chain is empty.
+    pub(super) chains: BTreeMap<i32, Vec<ChainLink>>,
+    /// The segments in the chains that are read without their indexes and manifest, by id.
     pub(super) salvaged: HashMap<Uuid, (&'a ListedSegment, IndexFiles)>,
-    /// Includes the partitions that have only damaged segments.
+    /// The highest partition index in the bucket, even if that partition has only damaged segments.
     highest_partition: i32,
-    /// Each with its partition.
-    remarks: Vec<(i32, Remark)>,
+    /// The remarks of the preview, each with its partition.
+    remarks: Vec<(i32, PlanRemark)>,
 }
 
-enum Remark {
-    /// Why the segment's indexes are made again.
+enum PlanRemark {
+    /// A segment's indexes are made again, for this reason.
     Salvaged(String),
-    /// Why a segment is left out whose records no other may have.
+    /// A segment is left out for this reason, and may have the only copy of its records.
     Skipped(String),
     /// One of several histories, and whether it is left out although the operator has not chosen.
     History { text: String, is_problem: bool },
@@ -44,20 +44,20 @@ enum Remark {
 
 /// The condition in which a listed segment was found.
 enum SegmentCondition {
-    Whole(Segment),
-    /// Its batches are whole. The text says what else is wrong.
-    Salvaged(Segment, String),
+    Whole(RemoteLogSegment),
+    /// The segment's batches are whole. The text says what else is wrong.
+    Salvaged(RemoteLogSegment, String),
     Damaged(String),
 }
 
-impl<'a> Plan<'a> {
-    /// `listed` are the segments of one topic.
+impl<'a> RestorePlan<'a> {
+    /// Examines `listed`, which are the segments of one topic, and plans their restore.
     pub(super) async fn read(
         bucket: &Bucket,
         listed: &'a [ListedSegment],
-        options: &Options,
-        progress: &mut Progress<'_>,
-    ) -> Result<Self, Failure> {
+        options: &RestoreOptions,
+        progress: &mut ProgressReporter<'_>,
+    ) -> Result<Self, ToolError> {
         let starts: BTreeSet<(i32, i64)> =
             listed.iter().map(|it| (it.partition().index, it.start_offset())).collect();
         let examine = async |it: &'a ListedSegment| {
@@ -70,17 +70,17 @@ impl<'a> Plan<'a> {
             let index = found[0].0.partition().index;
             progress.tell(|| format!("Planning partition {index}"));
             let planned = plan.add(bucket, index, found, &mut unknown_ids).await;
-            planned.map_err(|err| store_failure(advised(err)))?;
+            planned.map_err(|err| store_failure(with_advice(err)))?;
         }
         if let Some(id) = unknown_ids.first() {
-            return Err(Failure::Refused(format!(
+            return Err(ToolError::Refused(format!(
                 "The topic has no history {}, or a partition is named twice. Without --history, the command lists them.",
                 encode_uuid(*id)
             )));
         }
         match plan.remarks.first() {
-            Some((_, Remark::Skipped(why))) if plan.chains.is_empty() => {
-                Err(Failure::Refused(format!("No segment of the topic is whole: {why}")))
+            Some((_, PlanRemark::Skipped(why))) if plan.chains.is_empty() => {
+                Err(ToolError::Refused(format!("No segment of the topic is whole: {why}")))
             }
             _ => Ok(plan),
         }
@@ -118,12 +118,12 @@ impl<'a> Plan<'a> {
             let link = &mut chain[at];
             let ends_run = following.is_none_or(|(_, start)| link.next_offset < start);
             if let Some((listed, why)) = salvaged.get(&link.source.id) {
-                let indexer = Indexer::new(link.source.start_offset, end, &open);
+                let indexer = SegmentIndexer::new(link.source.start_offset, end, &open);
                 let files;
                 (files, open) = make_indexes(bucket, listed, link, indexer).await?;
                 link.source.txn_index_empty = files.txn_index.is_none();
                 self.salvaged.insert(link.source.id, (listed, files));
-                self.remarks.push((index, Remark::Salvaged((*why).clone())));
+                self.remarks.push((index, PlanRemark::Salvaged((*why).clone())));
             } else if ends_run || following.is_some_and(|(id, _)| salvaged.contains_key(&id)) {
                 open = open_transactions(bucket, link).await?;
             }
@@ -136,44 +136,44 @@ impl<'a> Plan<'a> {
             if let SegmentCondition::Damaged(why) = found
                 && !is_replaced(listed, &chain)
             {
-                self.remarks.push((index, Remark::Skipped(why.clone())));
+                self.remarks.push((index, PlanRemark::Skipped(why.clone())));
             }
         }
         self.chains.extend((!chain.is_empty()).then_some((index, chain)));
         Ok(())
     }
 
-    /// The latest history that has a segment of `ids`, or else the latest of all.
+    /// Chooses the latest history that has a segment of `ids`, or else the latest of all.
     fn choose<'h>(
         &mut self,
         index: i32,
-        histories: &'h [History],
+        histories: &'h [PartitionHistory],
         ids: &mut Vec<Uuid>,
-    ) -> Option<&'h History> {
+    ) -> Option<&'h PartitionHistory> {
         let named = histories.iter().enumerate().find_map(|(at, history)| {
             let position = history.whole().find_map(|it| ids.iter().position(|id| *id == it.id))?;
             Some((at, ids.remove(position)))
         });
         let chosen = named.map_or(0, |(at, _)| at);
         let mut counts: HashMap<Uuid, usize> = HashMap::new();
-        for segment in histories.iter().flat_map(History::whole) {
+        for segment in histories.iter().flat_map(PartitionHistory::whole) {
             *counts.entry(segment.id).or_default() += 1;
         }
         for (at, history) in histories.iter().enumerate().filter(|_| 1 < histories.len()) {
             let id = history.whole().find(|it| counts[&it.id] == 1).unwrap_or(&history.last).id;
             let fate = if at == chosen { "is restored" } else { "is left out" };
             let text =
-                format!("the history {} {fate}: {}", encode_uuid(id), Extent(&history.segments));
+                format!("the history {} {fate}: {}", encode_uuid(id), HistoryExtent(&history.segments));
             let is_problem = at != chosen && named.is_none();
-            self.remarks.push((index, Remark::History { text, is_problem }));
+            self.remarks.push((index, PlanRemark::History { text, is_problem }));
         }
         histories.get(chosen)
     }
 
-    /// The new topic's partition count, which is `given` if that is enough.
-    pub(super) fn partition_count(&self, given: Option<i32>) -> Result<i32, Failure> {
+    /// Returns the new topic's partition count, which is `given` if that is enough.
+    pub(super) fn partition_count(&self, given: Option<i32>) -> Result<i32, ToolError> {
         match given {
-            Some(count) if count <= self.highest_partition => Err(Failure::Refused(format!(
+            Some(count) if count <= self.highest_partition => Err(ToolError::Refused(format!(
                 "The bucket has segments of partition {}, and the new topic has only {}.",
                 self.highest_partition,
                 counted(count.try_into().unwrap_or(0), "partition")
@@ -182,11 +182,11 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// The gaps, the damaged segments and the histories whose records are left out.
+    /// Counts the gaps, the damaged segments and the histories whose records are left out.
     pub(super) fn problem_count(&self) -> usize {
         let gaps = self.chains.values().flat_map(|it| restoring::gaps(it));
-        let is_problem = |(_, it): &&(i32, Remark)| {
-            matches!(it, Remark::Skipped(_) | Remark::History { is_problem: true, .. })
+        let is_problem = |(_, it): &&(i32, PlanRemark)| {
+            matches!(it, PlanRemark::Skipped(_) | PlanRemark::History { is_problem: true, .. })
         };
         gaps.count() + self.remarks.iter().filter(is_problem).count()
     }
@@ -208,7 +208,7 @@ impl<'a> Plan<'a> {
         lines.extend(table::lines(&columns, &rows).iter().map(|it| it.trim_end().to_owned()));
         for (index, chain) in &self.chains {
             let gaps = restoring::gaps(chain);
-            lines.extend(gaps.map(|gap| format!("GAP {name}-{index}: the bucket lacks the {}, and consumers will pass over them", offsets(&gap))));
+            lines.extend(gaps.map(|gap| format!("GAP {name}-{index}: the bucket lacks the {}, and consumers will pass over them", format_offsets(&gap))));
             lines.extend(chain.iter().filter(|it| !it.open.is_empty()).map(|it| {
                 let open = counted(it.open.len(), "open transaction");
                 let at = it.next_offset;
@@ -216,10 +216,10 @@ impl<'a> Plan<'a> {
             }));
         }
         lines.extend(self.remarks.iter().map(|(index, remark)| match remark {
-            Remark::Salvaged(why) => format!("REPAIR {name}-{index}: the batches are whole, and the rest is made from them: {why}"),
-            Remark::Skipped(why) => format!("SKIPPED {name}-{index}: {why}"),
-            Remark::History { text, is_problem: true } => format!("HISTORY {name}-{index}: {text}. Choose one with --history"),
-            Remark::History { text, .. } => format!("HISTORY {name}-{index}: {text}"),
+            PlanRemark::Salvaged(why) => format!("REPAIR {name}-{index}: the batches are whole, and the rest is made from them: {why}"),
+            PlanRemark::Skipped(why) => format!("SKIPPED {name}-{index}: {why}"),
+            PlanRemark::History { text, is_problem: true } => format!("HISTORY {name}-{index}: {text}. Choose one with --history"),
+            PlanRemark::History { text, .. } => format!("HISTORY {name}-{index}: {text}"),
         }));
         if self.chains.len() < partition_count.try_into().unwrap_or(0) {
             lines.push(
@@ -232,14 +232,14 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// `starts` are the partitions and start offsets of all listed segments.
+/// Finds the condition of a segment. `starts` are the partitions and start offsets of all listed segments.
 async fn examine(
     bucket: &Bucket,
     listed: &ListedSegment,
     starts: &BTreeSet<(i32, i64)>,
     reads_records: bool,
 ) -> Result<SegmentCondition, bucket::Error> {
-    let may_end_early = |it: &Segment| {
+    let may_end_early = |it: &RemoteLogSegment| {
         let index = it.partition.index;
         starts.range((index, it.start_offset + 1)..).next() == Some(&(index, it.next_offset()))
     };
@@ -259,8 +259,8 @@ async fn examine(
 async fn make_indexes(
     bucket: &Bucket,
     listed: &ListedSegment,
-    link: &Link,
-    mut indexer: Indexer,
+    link: &ChainLink,
+    mut indexer: SegmentIndexer,
 ) -> Result<(IndexFiles, Vec<OpenTransaction>), bucket::Error> {
     let mut batches = std::pin::pin!(bucket.batches_without_index(listed, link.next_offset));
     while let Some(batch) = batches.try_next().await? {
@@ -271,7 +271,7 @@ async fn make_indexes(
 
 async fn open_transactions(
     bucket: &Bucket,
-    link: &Link,
+    link: &ChainLink,
 ) -> Result<Vec<OpenTransaction>, bucket::Error> {
     link.open_transactions(&bucket.index_files(&link.source).await?).map_err(|why| {
         let index = link.source.partition.index;
@@ -283,7 +283,7 @@ async fn open_transactions(
 }
 
 /// Whether the chain has all records of a damaged segment, or shows the others as a gap. The end of such a segment is not known.
-fn is_replaced(damaged: &ListedSegment, chain: &[Link]) -> bool {
+fn is_replaced(damaged: &ListedSegment, chain: &[ChainLink]) -> bool {
     let start = damaged.start_offset();
     let begun = chain.partition_point(|it| it.source.start_offset <= start);
     let Some(link) = chain[..begun].last().filter(|it| start < it.next_offset) else {
@@ -295,13 +295,13 @@ fn is_replaced(damaged: &ListedSegment, chain: &[Link]) -> bool {
             && damaged.log_size_bytes() <= Some(link.source.size_bytes))
 }
 
-fn row(index: i32, chain: &[Link]) -> Vec<Cell> {
+fn row(index: i32, chain: &[ChainLink]) -> Vec<TableCell> {
     let start = chain.first().map_or(0, |it| it.source.start_offset);
     let end =
         chain.last().map_or(0, |it| it.next_offset.saturating_add_unsigned(it.open.len() as u64));
     let size: u64 = chain.iter().map(|it| it.source.size_bytes).sum();
     let newest = chain.iter().map(|it| it.source.max_timestamp_ms).max();
-    let newest = table::or_dash(newest.and_then(time));
+    let newest = table::or_dash(newest.and_then(format_time));
     let texts = [
         index.to_string(),
         start.to_string(),
@@ -310,5 +310,5 @@ fn row(index: i32, chain: &[Link]) -> Vec<Cell> {
         size.to_string(),
         newest,
     ];
-    texts.map(Cell::from).into()
+    texts.map(TableCell::from).into()
 }

@@ -4,20 +4,20 @@ use storage::properties::encode_uuid;
 use tiered::bucket::ListedSegment;
 use uuid::Uuid;
 
-use super::{Options, exists};
-use crate::{Failure, tiered::counted};
+use super::{RestoreOptions, topic_exists_error};
+use crate::{ToolError, tiered::counted};
 
-/// The segments of the one topic id that the options mean. `existing` is the id of the cluster's topic with the new name.
+/// Returns the segments of the one topic id that the options select. `existing` is the id of the cluster's topic with the new name.
 pub(super) fn of_one_topic(
     mut listed: Vec<ListedSegment>,
-    options: &Options,
+    options: &RestoreOptions,
     existing: Option<Uuid>,
-) -> Result<Vec<ListedSegment>, Failure> {
+) -> Result<Vec<ListedSegment>, ToolError> {
     let name = &options.topic;
     listed.retain(|it| options.topic_id.is_none_or(|id| id == it.partition().topic_id));
     if listed.is_empty() {
         let id = options.topic_id.map(|id| format!(" with the id {}", encode_uuid(id)));
-        return Err(Failure::Refused(format!(
+        return Err(ToolError::Refused(format!(
             "The bucket has no segment of a topic {name}{}. `sordini tiered verify` lists its topics.",
             id.unwrap_or_default()
         )));
@@ -29,9 +29,9 @@ pub(super) fn of_one_topic(
         format!("{} ({})", encode_uuid(all[0].partition().topic_id), counted(all.len(), "segment"))
     });
     match topics.len() {
-        0 => Err(exists(name)),
+        0 => Err(topic_exists_error(name)),
         1 => Ok(listed),
-        _ => Err(Failure::Refused(format!(
+        _ => Err(ToolError::Refused(format!(
             "The bucket has several topics named {name}. Choose one with --topic-id: {}.",
             crate::joined(described, ", ")
         ))),
