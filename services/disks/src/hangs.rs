@@ -17,7 +17,7 @@ use std::{
 };
 
 use cluster::PartitionKey;
-use controller::decisions::disks::{DiskHealthReport, State};
+use controller::decisions::disks::{DiskHealthReport, DiskState};
 use network::{clock, task};
 use storage::directory::{CallProgress, Directory};
 use tracing::{error, info};
@@ -54,11 +54,11 @@ impl Disks {
                 let directory = Arc::clone(directory);
                 drop(task::spawn_blocking(move || directory.probe()));
             }
-            let any_hung = states.iter().any(|(_, state)| *state == State::Hung);
+            let any_hung = states.iter().any(|(_, state)| *state == DiskState::Hung);
             if any_hung {
                 while_hung();
             }
-            let is_applying_stuck = applying.sample([self.applying(any_hung)]) == State::Hung;
+            let is_applying_stuck = applying.sample([self.applying(any_hung)]) == DiskState::Hung;
             let is_stuck = is_applying_stuck || self.host.link().is_metadata_hung();
             let is_behind = self.host.applied_image().offset < self.newest_offset.load(Relaxed);
             self.is_metadata_stale.store(is_stuck && is_behind, Relaxed);
@@ -84,16 +84,16 @@ impl Disks {
 
     fn report_of(
         &self,
-        states: &[(&Arc<Directory>, State)],
+        states: &[(&Arc<Directory>, DiskState)],
         is_applying_stuck: bool,
     ) -> DiskHealthReport {
         let is_metadata = |it| self.metadata_directory().is_some_and(|own| Arc::ptr_eq(own, it));
         let metadata = states.iter().find(|(it, _)| is_metadata(it));
         let least = match metadata {
-            _ if is_applying_stuck => State::CannotLead,
-            Some((_, State::Hung)) => State::CannotLead,
-            Some((_, State::Slow)) => State::Slow,
-            _ => State::Healthy,
+            _ if is_applying_stuck => DiskState::CannotLead,
+            Some((_, DiskState::Hung)) => DiskState::CannotLead,
+            Some((_, DiskState::Slow)) => DiskState::Slow,
+            _ => DiskState::Healthy,
         };
         let of_logs = states.iter().take(self.host.partitions().directories().len());
         DiskHealthReport::new(of_logs.map(|(it, state)| (it.id(), least.max(*state))))
@@ -120,11 +120,11 @@ impl Disks {
     fn follow_state(
         &self,
         directory: &Arc<Directory>,
-        state: State,
+        state: DiskState,
         resume: &(impl Fn() + Clone + Send + 'static),
     ) {
         let dir = directory.path().display();
-        match (directory.is_hung(), state == State::Hung) {
+        match (directory.is_hung(), state == DiskState::Hung) {
             (false, true) => {
                 error!(
                     %dir,

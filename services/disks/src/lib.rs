@@ -13,7 +13,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
 };
 
-use balancer::load::Stray;
+use balancer::load::StrayLog;
 use controller::decisions::disks::DiskHealthReport;
 use host::Host;
 use parking_lot::Mutex;
@@ -32,7 +32,7 @@ pub struct Disks {
     /// Notified when the active controller requests a report of the load.
     load_wanted: Notify,
     /// The stray logs, as they were last measured.
-    strays: Mutex<Vec<Stray>>,
+    strays: Mutex<Vec<StrayLog>>,
 }
 
 impl Disks {

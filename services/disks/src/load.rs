@@ -7,8 +7,8 @@ use std::{
 };
 
 use balancer::{
-    Mode,
-    load::{Disk, LoadReport, Replica, WriteRate},
+    BalancerMode,
+    load::{DiskLoad, LoadReport, ReplicaLoad, WriteRate},
 };
 use cluster::PartitionKey;
 use futures_util::future::BoxFuture;
@@ -30,7 +30,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 struct LoadSamples {
     at: Option<Instant>,
     logs: HashMap<PartitionKey, LogSample>,
-    /// The last measured [`Disk::other_bytes`] and the time of that measurement, by the id of each disk's first directory.
+    /// The last measured [`DiskLoad::other_bytes`] and the time of that measurement, by the id of each disk's first directory.
     other_bytes: HashMap<Uuid, (u64, Instant)>,
 }
 
@@ -123,7 +123,7 @@ impl Disks {
         let config = self.host.config();
         let image = self.host.image();
         let partitions = self.host.partitions();
-        if config.balancer().mode < Mode::Heal || !partitions.relocations().is_empty() {
+        if config.balancer().mode < BalancerMode::Heal || !partitions.relocations().is_empty() {
             return;
         }
         let find = |(id, index): PartitionKey| {
@@ -196,12 +196,12 @@ impl LoadSamples {
                 directories.iter().any(|it| Arc::ptr_eq(it, directory))
             };
             let replicas =
-                all.iter().filter(|it| is_here(&it.location().directory)).map(|it| Replica {
+                all.iter().filter(|it| is_here(&it.location().directory)).map(|it| ReplicaLoad {
                     key: key(it),
                     size_bytes: it.log().size(),
                     write_rate: self.logs.get(&key(it)).map(|it| it.write_rate).unwrap_or_default(),
                 });
-            let replicas: Vec<Replica> = replicas.collect();
+            let replicas: Vec<ReplicaLoad> = replicas.collect();
             let deleted = directories.iter().map(|it| partitions.deleted_bytes(it));
             let copies =
                 relocations.iter().filter(|it| is_here(it.directory())).map(|it| it.progress().0);
@@ -214,7 +214,7 @@ impl LoadSamples {
             let earlier =
                 self.other_bytes.insert(directories[0].id(), (other_bytes, Instant::now()));
             let earlier = earlier.filter(|(_, at)| at.elapsed() < 2 * SAMPLE_INTERVAL);
-            Disk {
+            DiskLoad {
                 total_bytes,
                 other_bytes: earlier.map_or(other_bytes, |(it, _)| it.min(other_bytes)),
                 takes_replicas: directories.iter().any(|it| takes_replicas(host, it)),

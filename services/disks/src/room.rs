@@ -2,28 +2,28 @@
 
 use std::sync::Arc;
 
-use controller::decisions::disks::State;
+use controller::decisions::disks::DiskState;
 use host::Host;
 use replication::partition::Partition;
 use storage::directory::Directory;
 
-/// A directory is reported as low for so many samples before it is as full. Followers that fill up as fast have reported by then.
+/// A full directory is first reported as low for this many samples. Followers that fill up as fast have reported by then.
 const SAMPLES_BEFORE_FULL: u8 = 2;
 
 #[derive(Debug, Default)]
-pub(super) struct Room {
+pub(super) struct FullnessSampler {
     full_samples: u8,
 }
 
-impl Room {
-    pub(super) fn sample(&mut self, host: &Host, directory: &Arc<Directory>) -> State {
+impl FullnessSampler {
+    pub(super) fn sample(&mut self, host: &Host, directory: &Arc<Directory>) -> DiskState {
         let file_system = directory.file_system();
         if !file_system.is_some_and(|it| it.is_full()) {
             self.full_samples = 0;
             return if file_system.is_some_and(|it| it.is_low()) {
-                State::Low
+                DiskState::Low
             } else {
-                State::Healthy
+                DiskState::Healthy
             };
         }
         self.full_samples = self.full_samples.saturating_add(1);
@@ -35,9 +35,9 @@ impl Room {
         };
         if self.full_samples <= SAMPLES_BEFORE_FULL || host.partitions().all().iter().any(is_ahead)
         {
-            State::Low
+            DiskState::Low
         } else {
-            State::Full
+            DiskState::Full
         }
     }
 }

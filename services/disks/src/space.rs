@@ -34,20 +34,20 @@ const RETENTION_PAUSE_FACTOR: u32 = 9;
 const BALLAST_BYTES: u64 = 4 << 20;
 const BALLAST_BYTES_PER_LOG: u64 = 16 << 10;
 
-struct Keeper {
+struct SpaceWatcher {
     host: Arc<Host>,
     file_system: Arc<SpaceTracker>,
     /// The open log directories on the file system.
     directories: Vec<Arc<Directory>>,
     retention_due: Instant,
-    /// The threads that begin logs for which there was no room. A stop waits for them.
-    beginnings: Vec<JoinHandle<()>>,
+    /// The tasks that create the logs for which there was no room. A stop waits for them.
+    log_creations: Vec<JoinHandle<()>>,
     /// Whether the broker has last logged that the directory is full.
     was_full: bool,
     was_exhausted: bool,
 }
 
-/// The disk through which the node writes to all its directories. Blocks.
+/// Returns the disk through which the node writes to all its directories. The call blocks.
 pub fn open(disk: Arc<dyn Disk>, config: &Config) -> Arc<MeteredDisk> {
     let topics = config.clone();
     let classify = move |log: &str| match log.rsplit_once('-') {
@@ -66,16 +66,16 @@ pub fn watch(host: &Arc<Host>, spaces: &MeteredDisk) -> Vec<JoinHandle<()>> {
         let is_here =
             |it: &&Arc<Directory>| file_system.roots().iter().any(|root| root == it.path());
         let directories = host.partitions().directories().iter();
-        let keeper = Keeper {
+        let watcher = SpaceWatcher {
             host: Arc::clone(host),
             file_system: Arc::clone(file_system),
             directories: directories.filter(is_here).cloned().collect(),
             retention_due: Instant::now(),
-            beginnings: Vec::new(),
+            log_creations: Vec::new(),
             was_full: false,
             was_exhausted: false,
         };
-        task::spawn(keeper.run())
+        task::spawn(watcher.run())
     };
     spaces.file_systems().iter().map(start).collect()
 }
@@ -89,7 +89,7 @@ fn partitions_in(host: &Host, directories: &[Arc<Directory>]) -> Vec<Arc<Partiti
     partitions
 }
 
-impl Keeper {
+impl SpaceWatcher {
     async fn run(mut self) {
         let host = Arc::clone(&self.host);
         let file_system = Arc::clone(&self.file_system);
@@ -104,7 +104,7 @@ impl Keeper {
                 self
             });
             self = match turn.await {
-                Ok(keeper) => keeper,
+                Ok(watcher) => watcher,
                 Err(err) => return error!(%err, "free space is not measured any more"),
             };
             let interval = if file_system.is_low() || file_system.is_full() {
@@ -117,9 +117,9 @@ impl Keeper {
                 break;
             }
         }
-        for beginning in self.beginnings {
+        for log_creation in self.log_creations {
             // The task only waits, and cannot panic.
-            let _ = beginning.await;
+            let _ = log_creation.await;
         }
     }
 
@@ -138,17 +138,17 @@ impl Keeper {
         self.file_system.resize_ballast(ballast);
         self.log_changes();
         if self.file_system.should_retry_new_logs() {
-            // On another thread, because it may wait for another disk.
+            // The logs are created on another thread, because that may wait for another disk.
             let host = Arc::clone(&self.host);
             let begin = move || host.partitions().create_postponed_logs(clock::now());
-            self.beginnings.retain(|it| !it.is_finished());
+            self.log_creations.retain(|it| !it.is_finished());
             let begun = task::spawn_blocking(begin);
             // A panic has been printed.
-            self.beginnings.push(task::spawn(async { drop(begun.await) }));
+            self.log_creations.push(task::spawn(async { drop(begun.await) }));
         }
     }
 
-    /// Measures the free space.
+    /// Measures the free space, and returns whether it is low.
     fn is_low(&self) -> bool {
         if self.file_system.measure().is_err() {
             for directory in self.online() {
@@ -175,7 +175,8 @@ impl Keeper {
         }
     }
 
-    /// DeleteRecords and a shorter retention free their space in seconds, instead of after `log.retention.check.interval.ms`.
+    /// Applies retention early. DeleteRecords and a shorter retention then free their space in seconds, and not after
+    /// `log.retention.check.interval.ms`.
     fn apply_retention(&mut self) {
         let started = Instant::now();
         if started < self.retention_due || !self.is_low() {

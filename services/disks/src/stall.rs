@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use controller::decisions::disks::State;
+use controller::decisions::disks::DiskState;
 use storage::directory::CallProgress;
 
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -15,22 +15,22 @@ const SLOW: Duration = Duration::from_secs(1);
 /// How long a directory counts as slow after a hang.
 const PROBATION: Duration = Duration::from_secs(60);
 
-/// The samples of `N` kinds of calls. One kind without progress is enough.
+/// Detects a hang from samples of `N` kinds of calls. One kind without progress is enough.
 #[derive(Debug)]
-pub(super) struct Stall<const N: usize> {
+pub(super) struct StallDetector<const N: usize> {
     timeout: Duration,
     /// The last sample of each kind, and for how long it has been waiting unchanged.
     kinds: [(CallProgress, Duration); N],
     probation: Duration,
 }
 
-impl<const N: usize> Stall<N> {
+impl<const N: usize> StallDetector<N> {
     pub(super) fn new(timeout: Duration) -> Self {
         Self { timeout, kinds: [Default::default(); N], probation: Duration::ZERO }
     }
 
-    /// To be called each [`SAMPLE_INTERVAL`].
-    pub(super) fn sample(&mut self, samples: [CallProgress; N]) -> State {
+    /// Takes a sample, and returns the directory's state. The caller must call it every [`SAMPLE_INTERVAL`].
+    pub(super) fn sample(&mut self, samples: [CallProgress; N]) -> DiskState {
         let mut longest = Duration::ZERO;
         for ((last, stalled), sample) in self.kinds.iter_mut().zip(samples) {
             *stalled = if sample.is_waiting && sample == *last {
@@ -44,11 +44,11 @@ impl<const N: usize> Stall<N> {
         self.probation = self.probation.saturating_sub(SAMPLE_INTERVAL);
         if self.timeout <= longest {
             self.probation = PROBATION;
-            State::Hung
+            DiskState::Hung
         } else if SLOW <= longest || !self.probation.is_zero() {
-            State::Slow
+            DiskState::Slow
         } else {
-            State::Healthy
+            DiskState::Healthy
         }
     }
 }
@@ -58,8 +58,8 @@ mod tests {
     use super::*;
 
     /// The states of a directory whose calls always wait, and have returned so often at each sample.
-    fn states(returned: impl IntoIterator<Item = u64>) -> Vec<State> {
-        let mut stall = Stall::new(Duration::from_secs(5));
+    fn states(returned: impl IntoIterator<Item = u64>) -> Vec<DiskState> {
+        let mut stall = StallDetector::new(Duration::from_secs(5));
         let sample = |returned| {
             let is_waiting = true;
             let busy = CallProgress { is_waiting, returned };
@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn a_disk_that_takes_four_seconds_for_each_call_does_not_hang() {
         let states = states((0..1000).map(|sample| sample / 8));
-        assert_eq!(states.iter().max(), Some(&State::Slow));
+        assert_eq!(states.iter().max(), Some(&DiskState::Slow));
     }
 
     #[test]
@@ -79,11 +79,11 @@ mod tests {
         let states = states([0; 11].into_iter().chain(1..=120));
         let runs = states.chunk_by(|a, b| a == b).map(|it| (it[0], it.len()));
         let expected = [
-            (State::Healthy, 2),
-            (State::Slow, 8),
-            (State::Hung, 1),
-            (State::Slow, 119),
-            (State::Healthy, 1),
+            (DiskState::Healthy, 2),
+            (DiskState::Slow, 8),
+            (DiskState::Hung, 1),
+            (DiskState::Slow, 119),
+            (DiskState::Healthy, 1),
         ];
         assert_eq!(runs.collect::<Vec<_>>(), expected);
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
-use balancer::load::Stray;
+use balancer::load::StrayLog;
 use network::{clock, task};
 use protocol::error::ErrorCode;
 use replication::partitions::MovedLog;
@@ -24,7 +24,7 @@ impl Disks {
             let waiting: BTreeSet<PathBuf> = unconfirmed.iter().map(MovedLog::path).collect();
             let mut strays = Vec::new();
             for (path, size_bytes) in self.measure_strays().await {
-                let stray = Stray::new(path.display().to_string(), size_bytes);
+                let stray = StrayLog::new(path.display().to_string(), size_bytes);
                 if !waiting.contains(&path) && named.insert(path) {
                     warn!("this broker keeps {stray}");
                 }

@@ -14,25 +14,25 @@ use storage::{compaction::PaceDecision, error::Error as StorageError, log::Repai
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use super::{Scrub, Scrubber, backoff, id_of};
+use super::{Scrub, DirectoryScrubber, backoff, id_of};
 
-/// How often the requests that wait are looked at.
+/// The interval at which waiting requests are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A copy that has failed, and has not ended since.
+/// A copy that has failed, and has not succeeded since.
 pub(super) struct FailedCopy {
-    obstacle: Obstacle,
+    obstacle: CopyObstacle,
     /// The next attempt has begun to write.
     is_running: bool,
     since: Instant,
     due_at: Instant,
-    /// The end offset of the log. A follower that has gone on needs the copy no more.
+    /// The end offset of the log at the failure. A follower whose log has grown since no longer needs the copy.
     end_offset: i64,
 }
 
-/// Why a copy does not go on.
+/// The reason why a copy is blocked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Obstacle {
+enum CopyObstacle {
     NoRoom,
     Leader,
 }
@@ -40,7 +40,7 @@ enum Obstacle {
 impl Scrub {
     /// Returns the number of replicas whose copy does not go on, for each directory and each reason.
     pub fn blocked_copies(&self) -> impl Iterator<Item = (String, &'static str, usize)> {
-        let reasons = [(Obstacle::NoRoom, "no_room"), (Obstacle::Leader, "leader")];
+        let reasons = [(CopyObstacle::NoRoom, "no_room"), (CopyObstacle::Leader, "leader")];
         self.0.iter().flat_map(move |it| {
             reasons.map(|(obstacle, reason)| {
                 let state = it.state();
@@ -52,7 +52,7 @@ impl Scrub {
     }
 }
 
-impl Scrubber {
+impl DirectoryScrubber {
     pub(super) async fn run_copies(self: &Arc<Self>) {
         loop {
             self.blocking(Self::copy_all).await;
@@ -97,7 +97,7 @@ impl Scrubber {
         let state = self.state();
         let failed = state.failed_copies.get(&id_of(partition, 0));
         !is_moving
-            && self.flow() == PaceDecision::Continue
+            && self.stop_or_continue() == PaceDecision::Continue
             && failed.is_none_or(|it| it.due_at <= Instant::now())
     }
 
@@ -111,7 +111,7 @@ impl Scrubber {
                 self.state().failed_copies.entry(id).and_modify(|it| it.is_running = true);
             }
             if partition.leadership().leader == purge.leader {
-                self.flow()
+                self.stop_or_continue()
             } else {
                 PaceDecision::Stop
             }
@@ -126,14 +126,14 @@ impl Scrubber {
             return partition.record_copy_after_purge(purge);
         };
         let obstacle = match &err {
-            RepairError::Storage(StorageError::NoRoom { .. }) => Obstacle::NoRoom,
-            _ => Obstacle::Leader,
+            RepairError::Storage(StorageError::NoRoom { .. }) => CopyObstacle::NoRoom,
+            _ => CopyObstacle::Leader,
         };
         let now = Instant::now();
         let before = state.failed_copies.remove(&id);
         let since = before.as_ref().map_or(now, |it| it.since);
         let pause = match (obstacle, leader.fetched_bytes()) {
-            (Obstacle::NoRoom, 0) => Duration::ZERO,
+            (CopyObstacle::NoRoom, 0) => Duration::ZERO,
             (_, fetched_bytes) => backoff::pause(now - since, fetched_bytes),
         };
         let failed = FailedCopy {
@@ -144,7 +144,7 @@ impl Scrubber {
             end_offset: log.end_offset(),
         };
         state.failed_copies.insert(id, failed);
-        if before.is_none_or(|it| it.obstacle != obstacle) && self.flow() == PaceDecision::Continue
+        if before.is_none_or(|it| it.obstacle != obstacle) && self.stop_or_continue() == PaceDecision::Continue
         {
             warn!(
                 partition = %name,
@@ -152,7 +152,7 @@ impl Scrubber {
                 "the replica may have missed tombstones, and stays outside the ISR until it can copy its records anew; see docs/repair.md"
             );
         }
-        if obstacle != Obstacle::NoRoom {
+        if obstacle != CopyObstacle::NoRoom {
             partition.end_copy();
         }
     }

@@ -9,25 +9,25 @@ use std::{
 use network::clock;
 use storage::compaction::PaceDecision;
 
-use super::{Scrubber, id_of};
+use super::{DirectoryScrubber, id_of};
 
 /// The time before the first pass, the least time between two, and the most work that a crash can undo.
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// The pause after a pass is so many times as long as the pass, so that an idle node stays idle.
+/// The pause after a pass is this many times as long as the pass, so that an idle node stays idle.
 const PAUSE_FACTOR: i64 = 1000;
 const PAUSE_MAX_MS: i64 = 86_400_000;
 
-/// An active segment is checked if it has had no write for so long. Reading past the page cache would force its writes out.
+/// An active segment is checked only after this time without a write. Reading past the page cache would force its writes out.
 const QUIET_MS: i64 = 3_600_000;
 
-/// Opening the files of a segment counts as reading so many bytes.
+/// Opening the files of a segment counts as reading this many bytes.
 const SEGMENT_COST: usize = 64 << 10;
 
-/// A stop waits for the rate limit for at most so long.
+/// The longest time for which the rate limit delays a stop.
 const SLEEP_MAX: Duration = Duration::from_millis(50);
 
-impl Scrubber {
+impl DirectoryScrubber {
     pub(super) async fn run_passes(self: &Arc<Self>) {
         while let Some(()) = self.host.until_stop(tokio::time::sleep(MINUTE)).await {
             // A longer wait means that the clock was set back.
@@ -75,12 +75,12 @@ impl Scrubber {
         }
     }
 
-    /// Sleeps for as long as so many bytes take at the rate, which may change meanwhile.
+    /// Sleeps for as long as reading `bytes` takes at the configured rate, which may change meanwhile.
     fn pace(&self, bytes: usize) -> PaceDecision {
         let began = Instant::now();
         loop {
             let rate = self.host.config().scrub_bytes_per_second();
-            if rate == 0 || self.flow() == PaceDecision::Stop {
+            if rate == 0 || self.stop_or_continue() == PaceDecision::Stop {
                 return PaceDecision::Stop;
             }
             match Duration::from_secs_f64(bytes as f64 / rate as f64)

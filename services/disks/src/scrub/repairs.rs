@@ -17,21 +17,21 @@ use storage::{
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
-use super::{NAMED_MAX, Scrubber, SegmentId, backoff, id_of, replicas::Remote};
+use super::{NAMED_MAX, DirectoryScrubber, SegmentId, backoff, id_of, replicas::RemoteReplica};
 
-/// Readers wait for so long for a replica that is away. Then they get CORRUPT_MESSAGE.
+/// Readers wait this long for a repair whose source replica is away. Then they get CORRUPT_MESSAGE.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) struct Repair {
+pub(super) struct PendingRepair {
     pub(super) damaged: DamagedFile,
-    /// Readers no longer wait for it.
+    /// Readers no longer wait for this repair.
     pub(super) has_failed: bool,
     findings: Arc<SegmentFindings>,
     found_at: Instant,
     due_at: Instant,
 }
 
-impl Scrubber {
+impl DirectoryScrubber {
     pub(super) async fn run_repairs(self: &Arc<Self>) {
         loop {
             self.blocking(Self::repair_all).await;
@@ -66,7 +66,7 @@ impl Scrubber {
                 let path = path.display().to_string();
                 let damaged = DamagedFile { topic, path, offsets, reason: None };
                 warn!(partition = %partition.name(), "{damaged}; the repair begins");
-                entry.insert(Repair {
+                entry.insert(PendingRepair {
                     damaged,
                     has_failed: false,
                     findings,
@@ -83,7 +83,7 @@ impl Scrubber {
 
     fn repair_all(&self) {
         for partition in
-            self.partitions().into_iter().take_while(|_| self.flow() == PaceDecision::Continue)
+            self.partitions().into_iter().take_while(|_| self.stop_or_continue() == PaceDecision::Continue)
         {
             for base_offset in partition.log().take_suspects() {
                 let is_known = self.state().repairs.contains_key(&id_of(&partition, base_offset));
@@ -94,17 +94,17 @@ impl Scrubber {
                     findings.release_cache_if_intact();
                 }
             }
-            // The log has named the offsets.
+            // The log has already logged which offsets are lost.
             self.state().found += u64::from(partition.log().take_lost_end());
         }
-        let due = |(id, it): (&SegmentId, &Repair)| {
+        let due = |(id, it): (&SegmentId, &PendingRepair)| {
             (it.due_at <= Instant::now()).then(|| (*id, Arc::clone(&it.findings)))
         };
         let due = Vec::from_iter(self.state().repairs.iter().filter_map(due));
         for (id, findings) in due {
             match self.partition(id) {
                 None => self.end_repair(id),
-                Some(_) if self.flow() == PaceDecision::Stop => (),
+                Some(_) if self.stop_or_continue() == PaceDecision::Stop => (),
                 // The copy holds the log for long, and replaces the segment too.
                 Some(partition) if self.state().copying == Some(id_of(&partition, 0)) => (),
                 Some(partition) => {
@@ -130,10 +130,10 @@ impl Scrubber {
         let remotes = self.replicas(partition);
         let replicas = Vec::from_iter(remotes.iter().map(|it| it as &dyn RepairSource));
         let outcome =
-            partition.log().repair(findings, &replicas, clock::now(), &mut |_| self.flow());
+            partition.log().repair(findings, &replicas, clock::now(), &mut |_| self.stop_or_continue());
         if let Err(RepairError::Stale) = outcome {
             match self.check(partition, id.2, &mut |_| PaceDecision::Continue) {
-                _ if self.flow() == PaceDecision::Stop => return,
+                _ if self.stop_or_continue() == PaceDecision::Stop => return,
                 Ok(None) => return self.end_repair(id),
                 Ok(Some(_)) | Err(_) => (),
             }
@@ -143,7 +143,7 @@ impl Scrubber {
         };
         if let Some(repair) = self.state().repairs.get_mut(&id) {
             let age = repair.found_at.elapsed();
-            let fetched_bytes = remotes.iter().map(Remote::fetched_bytes).sum();
+            let fetched_bytes = remotes.iter().map(RemoteReplica::fetched_bytes).sum();
             repair.due_at = Instant::now() + backoff::pause(age, fetched_bytes);
             repair.damaged.reason = Some(reason.to_string());
             if !repair.has_failed && (matches!(reason, RepairError::NoCopy) || TIMEOUT < age) {

@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use host::{Host, leader::Leader};
+use host::{Host, leader::LeaderClient};
 use protocol::{batch::Batch, error::ErrorCode};
 use replication::partition::Partition;
 use storage::{
@@ -18,23 +18,23 @@ use storage::{
 };
 use tiering::Tiering;
 
-use super::Scrubber;
+use super::DirectoryScrubber;
 
 const FETCH_MAX_BYTES: i32 = 1 << 20;
 
 #[derive(Clone)]
-pub(super) struct Remote {
+pub(super) struct RemoteReplica {
     host: Arc<Host>,
     tiering: Option<Tiering>,
     partition: Arc<Partition>,
-    /// `None` stands for remote storage.
+    /// The broker that has the replica, or `None` for remote storage.
     broker: Option<i32>,
     fetched_bytes: Arc<AtomicU64>,
 }
 
-impl Scrubber {
-    /// The ISR first, and remote storage last.
-    pub(super) fn replicas(&self, partition: &Arc<Partition>) -> Vec<Remote> {
+impl DirectoryScrubber {
+    /// Returns the sources for a repair: the members of the ISR first, and remote storage last.
+    pub(super) fn replicas(&self, partition: &Arc<Partition>) -> Vec<RemoteReplica> {
         let leadership = partition.leadership();
         let brokers =
             leadership.replicas.iter().filter(|id| **id != self.host.node_id()).map(|id| Some(*id));
@@ -44,8 +44,8 @@ impl Scrubber {
         all
     }
 
-    pub(super) fn replica(&self, partition: &Arc<Partition>, broker: Option<i32>) -> Remote {
-        Remote {
+    pub(super) fn replica(&self, partition: &Arc<Partition>, broker: Option<i32>) -> RemoteReplica {
+        RemoteReplica {
             host: Arc::clone(&self.host),
             tiering: self.tiering.clone(),
             partition: Arc::clone(partition),
@@ -55,12 +55,13 @@ impl Scrubber {
     }
 }
 
-impl Remote {
+impl RemoteReplica {
     pub(super) fn fetched_bytes(&self) -> u64 {
         self.fetched_bytes.load(Ordering::Relaxed)
     }
 
-    /// CORRUPT_MESSAGE if it lacks the records too. It waits for the replication throttles.
+    /// Reads batches from the replica, and waits for the replication throttles. Fails with CORRUPT_MESSAGE if the replica lacks the records
+    /// too.
     async fn read(&self, offsets: Range<i64>) -> Result<Vec<Batch>, ErrorCode> {
         let batches = match self.broker {
             Some(broker) => {
@@ -83,7 +84,7 @@ impl Remote {
         Ok(batches)
     }
 
-    fn client(&self, broker: i32) -> Result<Leader<'_>, ErrorCode> {
+    fn client(&self, broker: i32) -> Result<LeaderClient<'_>, ErrorCode> {
         let name = self.partition.name();
         let leader = self.host.leader(&name.topic, name.index)?;
         if leader.topic_id != name.topic_id || !self.host.image().is_active(broker) {
@@ -106,7 +107,7 @@ impl Remote {
     }
 }
 
-impl RepairSource for Remote {
+impl RepairSource for RemoteReplica {
     fn fetch(&self, offset: i64) -> Result<Vec<Batch>, RepairError> {
         self.fetch_range(offset..offset + 1)
     }
