@@ -22,31 +22,31 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use cluster::{Endpoint, MinIsr, min_isr};
+use cluster::{ListenerEndpoint, MinIsr, min_isr};
 use config::{Config, Users, features};
 use controller::{
     active::{Controller, ControllerConfig},
     decisions::{
-        brokers::{Registration, SupportedFeature},
+        brokers::{BrokerRegistration, SupportedFeature},
         handovers, recovery,
         scram::credential_record,
-        topics::{self, Defaults},
+        topics::{self, TopicDefaults},
         witnesses,
     },
-    metadata::{self, log::History},
-    quorum::{existing_logs::check_logs_belong_to, voters::Voters},
+    metadata::{self, log::MetadataRetention},
+    quorum::{existing_logs::check_logs_belong_to, voters::QuorumHandle},
 };
 use disks::space;
 use host::{
-    Link,
+    ControllerLink,
     controller::{ActiveController, config_rules::ConfigValidator, warnings},
     metrics::Metrics,
     process::descriptors::DescriptorBudget,
-    request::Role,
+    request::ListenerRole,
     router::Router,
 };
 use network::{clock, oauth::jwks, stream::ConnectionSecurity, task};
-use security::sasl::scram::{Credential, ITERATIONS, new_salt};
+use security::sasl::scram::{ScramCredential, ITERATIONS, new_salt};
 use storage::{
     directory::{self, Directory},
     disk::{self, Disk},
@@ -138,7 +138,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     let address_limits = address_limits(&config).await?;
     check_keys(&config)?;
     let outgoing = OutgoingSecurity::new(&config, &certificates);
-    let keys = jwks::Readers::default();
+    let keys = jwks::KeyRefreshTasks::default();
     keys.follow(config.issuers());
     keys.have_read().await;
     formatting::restore_meta(&disk, &config, now)?;
@@ -146,7 +146,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     let addresses: BTreeMap<String, SocketAddr> =
         listeners.iter().map(|listener| (listener.name.to_string(), listener.address())).collect();
     let (controllers, listeners): (Vec<_>, Vec<_>) =
-        listeners.into_iter().partition(|listener| listener.role == Role::Controller);
+        listeners.into_iter().partition(|listener| listener.role == ListenerRole::Controller);
     let own: Vec<SocketAddr> = controllers.iter().map(|it| it.address()).collect();
     let voters = if config.is_controller {
         Some(quorum::voters(&*disk, &config, known_id.clone(), &own, &outgoing.controllers).await?)
@@ -228,7 +228,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     };
     let security = [&outgoing.brokers, &outgoing.controllers];
     let router = Router::new(&config, images, active, security, stopping.subscribe());
-    let link = Link::new(controller, router);
+    let link = ControllerLink::new(controller, router);
 
     let parts = BrokerParts {
         config: shared_config,
@@ -292,7 +292,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
 /// Registers, opens the logs, and returns when the cluster lets the broker serve. Without a majority of the controllers it waits.
 async fn join_cluster(
     broker: &Arc<Broker>,
-    endpoints: Vec<Endpoint>,
+    endpoints: Vec<ListenerEndpoint>,
     member: Option<Member>,
     health: &Health,
     tasks: &mut Vec<JoinHandle<()>>,
@@ -343,7 +343,7 @@ fn failed_directory(directories: &[Arc<Directory>]) -> Option<StartError> {
 }
 
 /// The registration that this broker sends to the controller.
-fn registration(broker: &Broker, endpoints: Vec<Endpoint>) -> Registration {
+fn registration(broker: &Broker, endpoints: Vec<ListenerEndpoint>) -> BrokerRegistration {
     let config = broker.fixed_config();
     let link = broker.link();
     let directories = broker.partitions().directories();
@@ -362,7 +362,7 @@ fn registration(broker: &Broker, endpoints: Vec<Endpoint>) -> Registration {
     if config.uses_witnesses && !link.is_alone() {
         features.insert(witnesses::FEATURE.to_owned(), (0, 1));
     }
-    Registration {
+    BrokerRegistration {
         broker_id: config.node_id,
         cluster_id: link.router().image().cluster_id.to_string(),
         incarnation_id: Uuid::new_v4(),
@@ -470,15 +470,15 @@ fn following(
     cluster_id: String,
     directories: &[Arc<Directory>],
     security: &ConnectionSecurity,
-) -> metadata::Setup {
+) -> metadata::FollowerSetup {
     let voters = config.controller_quorum_voters.iter();
-    let voters = voters.map(|voter| metadata::Address {
+    let voters = voters.map(|voter| metadata::ControllerAddress {
         id: Some(voter.id),
         address: format!("{}:{}", voter.host, voter.port),
     });
     let others = config.controller_quorum_bootstrap_servers.iter();
-    let others = others.map(|address| metadata::Address { id: None, address: address.clone() });
-    metadata::Setup {
+    let others = others.map(|address| metadata::ControllerAddress { id: None, address: address.clone() });
+    metadata::FollowerSetup {
         node_id: config.node_id,
         cluster_id,
         directory: directories.first().map_or(Uuid::nil(), |it| it.id()),
@@ -519,16 +519,16 @@ async fn address_limits(config: &Config) -> Result<AddressLimits, StartError> {
 
 fn controller_config(
     config: &Config,
-    voters: Voters,
+    voters: QuorumHandle,
     cluster_id: &str,
     disk: Arc<dyn Disk>,
     home: Arc<Directory>,
-    endpoints: Vec<Endpoint>,
+    endpoints: Vec<ListenerEndpoint>,
     shared: Arc<ArcSwap<Config>>,
 ) -> ControllerConfig {
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let accounts = config.first_accounts.iter().map(|it| {
-        let credential = Credential::new(it.hash, &it.password, new_salt(), *ITERATIONS.start());
+        let credential = ScramCredential::new(it.hash, &it.password, new_salt(), *ITERATIONS.start());
         credential_record(&it.user, it.hash, credential)
     });
     ControllerConfig {
@@ -538,7 +538,7 @@ fn controller_config(
         directory: home,
         disk,
         log: config.metadata_log(),
-        history: History {
+        history: MetadataRetention {
             bytes: config.metadata_max_retention_bytes,
             ms: config.metadata_max_retention_ms,
         },
@@ -549,7 +549,7 @@ fn controller_config(
         supported_features: features::supported(),
         features: features::initial(),
         accounts: accounts.collect(),
-        defaults: Defaults {
+        defaults: TopicDefaults {
             partition_count: config.num_partitions,
             replication_factor: config.chosen_replication_factor(),
         },

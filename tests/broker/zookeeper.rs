@@ -9,7 +9,7 @@ use std::{
 };
 
 use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest};
-use network::zookeeper::{Error, Session};
+use network::zookeeper::{Error, ZooKeeperSession};
 use tempfile::TempDir;
 
 use crate::common::{
@@ -613,11 +613,11 @@ impl ZooKeeper {
         String::from_utf8_lossy(&data.unwrap_or_default()).into_owned()
     }
 
-    fn call<T>(&self, call: impl AsyncFn(&mut Session) -> Result<T, Error>) -> T {
+    fn call<T>(&self, call: impl AsyncFn(&mut ZooKeeperSession) -> Result<T, Error>) -> T {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build().expect("a runtime");
         let servers = [self.address.to_string()];
-        until_ok(|| runtime.block_on(async { call(&mut Session::connect(&servers).await?).await }))
+        until_ok(|| runtime.block_on(async { call(&mut ZooKeeperSession::connect(&servers).await?).await }))
     }
 }
 

@@ -14,7 +14,7 @@ const BRIEF_WAIT: Duration = Duration::from_millis(1);
 /// The interval at which a waiting thread checks whether it should give up.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A mutex whose waiters do not keep a tokio worker from its other tasks, and can give up when the disk hangs. A panic does not poison it.
+/// A mutex whose waiters do not keep a tokio worker from its other tasks, and can give up when the disk hangs.
 #[derive(Debug, Default)]
 pub struct DiskLock<T>(Mutex<T>);
 

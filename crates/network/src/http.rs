@@ -14,13 +14,13 @@ use crate::stream::{ConnectionSecurity, Stream};
 #[derive(Clone, PartialEq, Eq)]
 pub struct Url {
     uri: Uri,
-    /// `host:port`
+    /// The server's address, as `host:port`.
     address: String,
     is_https: bool,
 }
 
 impl Url {
-    /// The error says why the URL is invalid, and does not quote it.
+    /// Parses a URL. The error says why it is invalid, and does not quote it.
     pub fn parse(url: &str) -> Result<Self, String> {
         let (scheme, _) = url.split_once(':').unwrap_or_default();
         let (is_https, port) = match scheme.to_ascii_lowercase().as_str() {
@@ -45,7 +45,7 @@ impl Url {
         self.is_https
     }
 
-    /// The path and the query string.
+    /// Returns the path and the query string.
     pub fn target(&self) -> &str {
         self.uri.path_and_query().map_or("/", |it| it.as_str())
     }
@@ -68,7 +68,7 @@ impl Url {
     /// any other status such a body counts as empty.
     pub async fn exchange(
         &self,
-        tls: Option<Arc<tls::Client>>,
+        tls: Option<Arc<tls::TlsClient>>,
         request: Request<Bytes>,
         size_max: usize,
     ) -> Result<Response<String>, String> {
@@ -115,7 +115,7 @@ async fn text(body: Incoming, size_max: usize) -> Result<String, String> {
     String::from_utf8(body.into()).map_err(|_| "the response is not text".to_owned())
 }
 
-/// The error with its causes: hyper's own message names only the step that failed.
+/// Formats an error with its causes, because hyper's own message names only the step that failed.
 fn reason(err: impl std::error::Error) -> String {
     let mut text = err.to_string();
     let mut source = err.source();

@@ -55,7 +55,7 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 pub struct Peer {
     address: String,
     client_id: StrBytes,
-    transport: Transport,
+    transport: PeerTransport,
     /// The time at which the SASL session is so close to expiry that a new connection should be used.
     expires_at: Option<Instant>,
     /// The time at which the last call ended.
@@ -66,7 +66,7 @@ pub struct Peer {
 }
 
 #[derive(Debug)]
-enum Transport {
+enum PeerTransport {
     Stream(Stream),
     /// A relay, and the pending request. The request is sent when its response is awaited.
     Relay(Arc<dyn Relay>, Bytes),
@@ -88,7 +88,7 @@ impl Peer {
         Self::negotiate_versions(
             address,
             &caller.client_id,
-            Transport::Stream(stream),
+            PeerTransport::Stream(stream),
             expires_at,
             timeout,
         )
@@ -105,7 +105,7 @@ impl Peer {
         Self::negotiate_versions(
             address,
             client_id,
-            Transport::Relay(relay, Bytes::new()),
+            PeerTransport::Relay(relay, Bytes::new()),
             None,
             timeout,
         )
@@ -115,7 +115,7 @@ impl Peer {
     async fn negotiate_versions(
         address: &str,
         client_id: &str,
-        transport: Transport,
+        transport: PeerTransport,
         expires_at: Option<Instant>,
         timeout: Duration,
     ) -> Result<Peer, Error> {
@@ -173,12 +173,12 @@ impl Peer {
         (!self.has_ended()).then_some(self)
     }
 
-    /// The peer's address, as the caller gave it.
+    /// Returns the peer's address, as the caller gave it.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// The peer's ApiVersions response.
+    /// Returns the peer's ApiVersions response.
     pub fn versions(&self) -> &ApiVersionsResponse {
         &self.versions
     }
@@ -298,8 +298,8 @@ impl Peer {
 
     async fn write(&mut self, frame: BytesMut, timeout: Duration) -> Result<(), Error> {
         let stream = match &mut self.transport {
-            Transport::Stream(stream) => stream,
-            Transport::Relay(_, request) => {
+            PeerTransport::Stream(stream) => stream,
+            PeerTransport::Relay(_, request) => {
                 *request = frame.freeze().split_off(size_of::<u32>());
                 return Ok(());
             }
@@ -398,8 +398,8 @@ impl Peer {
                 return Ok(frame);
             }
             let read = match &mut self.transport {
-                Transport::Stream(stream) => stream.read_buf(&mut self.inbox.room()).await,
-                Transport::Relay(relay, request) => {
+                PeerTransport::Stream(stream) => stream.read_buf(&mut self.inbox.room()).await,
+                PeerTransport::Relay(relay, request) => {
                     let response = relay.call(&self.address, std::mem::take(request)).await;
                     self.used_at = Instant::now();
                     return response.map_err(|err| self.io_error(err));
@@ -429,7 +429,7 @@ impl Peer {
     }
 }
 
-impl Transport {
+impl PeerTransport {
     fn stream(&mut self) -> io::Result<&mut Stream> {
         match self {
             Self::Stream(stream) => Ok(stream),

@@ -11,7 +11,8 @@ use tokio::{io::AsyncReadExt, time::timeout};
 
 use crate::stream::{ConnectionSecurity, Stream, lookup};
 
-/// Docker's name server knows a container at once, but takes ten seconds for an unknown name if it has no upstream server.
+/// The timeout of a lookup. Docker's name server knows a container at once, but takes ten seconds for an unknown name if it has no upstream
+/// server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A server that is starting may accept a connection, and never respond on it.
@@ -46,7 +47,7 @@ const REFUSALS: [(i32, &str); 7] = [
 ];
 
 /// A session with one server. It cannot be used after an error.
-pub struct Session {
+pub struct ZooKeeperSession {
     stream: Stream,
     /// The scheme and the id of those who may use the znodes that it creates.
     acl: [&'static str; 2],
@@ -54,7 +55,7 @@ pub struct Session {
 
 /// The number of changes that a znode had when it was read.
 #[derive(Debug, Clone, Copy)]
-pub struct Version(i32);
+pub struct ZnodeVersion(i32);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -68,7 +69,7 @@ pub enum Error {
     Refused(&'static str),
 }
 
-impl Session {
+impl ZooKeeperSession {
     /// Connects to the first of `servers` (`host:port`) that responds.
     pub async fn connect(servers: &[String]) -> Result<Self, Error> {
         let mut failure = Error::Unresolved("no server is named".to_owned());
@@ -96,8 +97,8 @@ impl Session {
         self.acl = ["auth", ""];
     }
 
-    /// `None` if the znode does not exist.
-    pub async fn read(&mut self, path: &str) -> Result<Option<(Bytes, Version)>, Error> {
+    /// Returns the data and the version of a znode, or `None` if it does not exist.
+    pub async fn read(&mut self, path: &str) -> Result<Option<(Bytes, ZnodeVersion)>, Error> {
         /// Two transaction ids and two timestamps precede the version.
         const BEFORE_VERSION: usize = 32;
         let Some(mut body) = self.call(GET_DATA, path, &[0]).await? else {
@@ -106,11 +107,11 @@ impl Session {
         // The length of null is -1.
         let size = usize::try_from(body.try_get_i32()?).unwrap_or(0);
         let mut stat = body.get(size + BEFORE_VERSION..).unwrap_or_default();
-        let version = Version(stat.try_get_i32()?);
+        let version = ZnodeVersion(stat.try_get_i32()?);
         Ok(Some((body.slice(..size), version)))
     }
 
-    /// False also if the znode does not exist.
+    /// Whether the znode exists and has children.
     pub async fn has_children(&mut self, path: &str) -> Result<bool, Error> {
         match self.call(GET_CHILDREN, path, &[0]).await? {
             Some(mut body) => Ok(0 < body.try_get_i32()?),
@@ -118,14 +119,15 @@ impl Session {
         }
     }
 
-    /// Writes the znode if it is still as it was read, and returns whether it was. `None` creates it with its ancestors.
+    /// Writes the znode if it still has the version `read`, and returns whether it had. Without a version, it creates the znode and its
+    /// ancestors.
     pub async fn compare_and_set(
         &mut self,
         path: &str,
-        read: Option<Version>,
+        read: Option<ZnodeVersion>,
         data: &[u8],
     ) -> Result<bool, Error> {
-        let Some(Version(version)) = read else {
+        let Some(ZnodeVersion(version)) = read else {
             for (end, _) in path.match_indices('/').skip(1) {
                 // The right to create is checked before the existence.
                 if self.read(&path[..end]).await?.is_none() {
@@ -170,7 +172,7 @@ impl Session {
         Ok(self.call(CREATE, path, &fields).await?.is_some())
     }
 
-    /// The response's body. `None` if the znode is not as the operation expects it.
+    /// Sends a request, and returns the response's body. Returns `None` if the znode is missing, exists already or has another version.
     async fn call(
         &mut self,
         operation: i32,
@@ -220,7 +222,7 @@ impl From<TryGetError> for Error {
     }
 }
 
-/// The shared lookup may have begun before the server's container existed, so a new one runs beside it.
+/// Resolves a server's name. The shared lookup may have begun before the server's container existed, so a new one runs beside it.
 async fn resolve(server: &str) -> Result<Vec<SocketAddr>, String> {
     tokio::select! {
         shared = timeout(LOOKUP_TIMEOUT, lookup::addresses_of(server)) => {

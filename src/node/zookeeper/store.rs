@@ -3,15 +3,15 @@
 //! The znode is persistent. An ephemeral one would forget that a stopped broker has metadata.
 
 use config::zookeeper::ZooKeeper;
-use network::zookeeper::{self, Session, Version};
+use network::zookeeper::{self, ZooKeeperSession, ZnodeVersion};
 
 use super::brokers::Brokers;
 
 pub(super) struct Store {
-    session: Session,
+    session: ZooKeeperSession,
     chroot: String,
     /// The znode's version at the last read. `None` if the znode did not exist.
-    version: Option<Version>,
+    version: Option<ZnodeVersion>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -24,12 +24,12 @@ pub(super) enum Error {
 
 impl Store {
     pub(super) async fn connect(zookeeper: &ZooKeeper) -> Result<Self, Error> {
-        let mut session = Session::connect(&zookeeper.servers).await?;
+        let mut session = ZooKeeperSession::connect(&zookeeper.servers).await?;
         if let Some((user, password)) = &zookeeper.credentials {
             match session.authenticate(user, password.reveal()).await {
                 // Many files have a password that their ZooKeeper does not require. One that does will refuse the next request.
                 Err(zookeeper::Error::Refused(_)) => {
-                    session = Session::connect(&zookeeper.servers).await?
+                    session = ZooKeeperSession::connect(&zookeeper.servers).await?
                 }
                 outcome => outcome?,
             }

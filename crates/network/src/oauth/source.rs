@@ -5,7 +5,7 @@ use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 use bytes::Bytes;
 use hyper::{Method, Request, StatusCode, header};
 use security::{
-    sasl::oauthbearer::issued::{self, Grant},
+    sasl::oauthbearer::issued::{self, TokenRequest},
     tls,
 };
 
@@ -18,22 +18,22 @@ const TIME_MAX: Duration = Duration::from_secs(10);
 const SIZE_MAX: usize = 1 << 20;
 
 #[derive(Clone, PartialEq, Eq)]
-pub enum Source {
+pub enum IssuerSource {
     File(PathBuf),
-    Web(Box<Address>),
+    Web(Box<WebEndpoint>),
 }
 
 /// A page that is read by HTTP.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Address {
+pub struct WebEndpoint {
     url: Url,
     /// The trust settings for this address. `None`: the connection is not encrypted.
-    tls: Option<tls::Settings>,
+    tls: Option<tls::TlsSettings>,
 }
 
-impl Source {
-    /// `trust` has the `ssl.*` settings for such connections. The error says why the address is invalid.
-    pub fn parse(url: &str, trust: tls::Settings) -> Result<Self, String> {
+impl IssuerSource {
+    /// Parses an address. `trust` has the `ssl.*` settings for an `https:` address. The error says why the address is invalid.
+    pub fn parse(url: &str, trust: tls::TlsSettings) -> Result<Self, String> {
         let (scheme, rest) = url.split_once(':').unwrap_or_default();
         match scheme.to_ascii_lowercase().as_str() {
             "file" => {
@@ -49,7 +49,7 @@ impl Source {
             "http" | "https" => {
                 let url = Url::parse(url)?;
                 let tls = url.is_https().then_some(trust);
-                Ok(Self::Web(Box::new(Address { url, tls })))
+                Ok(Self::Web(Box::new(WebEndpoint { url, tls })))
             }
             _ => Err("it does not begin with https, http or file".to_owned()),
         }
@@ -57,7 +57,7 @@ impl Source {
 
     /// Reads the file or the page, within limits on time and size. The request for a page carries `grant`, if there is one. The error is
     /// the reason.
-    pub async fn read(&self, grant: Option<&Grant>) -> Result<String, String> {
+    pub async fn read(&self, grant: Option<&TokenRequest>) -> Result<String, String> {
         match self {
             Self::File(path) => {
                 let path = path.clone();
@@ -73,8 +73,8 @@ impl Source {
     }
 }
 
-impl Address {
-    async fn call(&self, grant: Option<&Grant>) -> Result<String, String> {
+impl WebEndpoint {
+    async fn call(&self, grant: Option<&TokenRequest>) -> Result<String, String> {
         let tls = self.trust().await?;
         let request = self.request(grant)?;
         let response = self.url.exchange(tls, request, SIZE_MAX).await?;
@@ -88,16 +88,16 @@ impl Address {
     }
 
     /// Reads the stores again, because they may have been replaced.
-    async fn trust(&self) -> Result<Option<Arc<tls::Client>>, String> {
+    async fn trust(&self) -> Result<Option<Arc<tls::TlsClient>>, String> {
         let Some(settings) = self.tls.clone() else {
             return Ok(None);
         };
-        let opened = tokio::task::spawn_blocking(move || tls::Client::open(settings));
+        let opened = tokio::task::spawn_blocking(move || tls::TlsClient::open(settings));
         let opened = opened.await.map_err(|err| err.to_string())?;
         opened.map(|client| Some(Arc::new(client))).map_err(|err| err.to_string())
     }
 
-    fn request(&self, grant: Option<&Grant>) -> Result<Request<Bytes>, String> {
+    fn request(&self, grant: Option<&TokenRequest>) -> Result<Request<Bytes>, String> {
         let request = self.url.request(Method::GET, self.url.target());
         let request = match grant {
             None => request.body(Bytes::new()),
@@ -111,7 +111,7 @@ impl Address {
     }
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for IssuerSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File(path) => write!(f, "{}", path.display()),
@@ -120,7 +120,7 @@ impl fmt::Display for Source {
     }
 }
 
-impl fmt::Debug for Source {
+impl fmt::Debug for IssuerSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
@@ -159,7 +159,7 @@ mod tests {
         }
     }
 
-    fn parse(url: &str) -> Result<Source, String> {
-        Source::parse(url, tls::Settings::read(|_| None).expect("the defaults"))
+    fn parse(url: &str) -> Result<IssuerSource, String> {
+        IssuerSource::parse(url, tls::TlsSettings::read(|_| None).expect("the defaults"))
     }
 }

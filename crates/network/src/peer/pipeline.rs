@@ -17,7 +17,7 @@ use kafka_protocol::protocol::{HeaderVersion, Request};
 use nix::sys::socket::{setsockopt, sockopt};
 use protocol::message::Message;
 
-use super::{Error, Peer, Transport, timed_out};
+use super::{Error, Peer, PeerTransport, timed_out};
 use crate::stream::Stream;
 
 /// The settings for all requests of a [`Pipeline`].
@@ -121,7 +121,7 @@ impl<R: Request> Pipeline<R> {
         }
         // A read reserves buffer space. While the caller still holds the previous response, that would replace the large receive buffer, so
         // wait until there is something to read.
-        if let Transport::Stream(Stream::Plain(socket)) = &self.peer.transport
+        if let PeerTransport::Stream(Stream::Plain(socket)) = &self.peer.transport
             && self.peer.inbox.is_empty()
         {
             ready!(socket.poll_read_ready(cx)).map_err(|err| self.peer.io_error(err))?;

@@ -25,7 +25,7 @@ const RESPONSE_SIZE_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
 pub struct Wire {
-    link: Link,
+    link: WireTransport,
     client_id: Arc<str>,
     correlation_id: i32,
     /// A time shortly before the SASL session expires. The other side closes the connection at the first request after the expiry.
@@ -35,7 +35,7 @@ pub struct Wire {
 }
 
 #[derive(Debug)]
-enum Link {
+enum WireTransport {
     Stream(Stream),
     Simulated(DuplexStream),
 }
@@ -46,10 +46,10 @@ impl Wire {
         let connecting = async {
             if let Some(simulator) = simulation::installed() {
                 let pipe = simulator.connect(&caller.client_id, address).await?;
-                return io::Result::Ok((Link::Simulated(pipe), None));
+                return io::Result::Ok((WireTransport::Simulated(pipe), None));
             }
             let (stream, expires_at) = caller.connect(address).await?;
-            Ok((Link::Stream(stream), expires_at))
+            Ok((WireTransport::Stream(stream), expires_at))
         };
         let (link, expires_at) = tokio::time::timeout(timeout, connecting).await??;
         Ok(Wire {
@@ -69,8 +69,8 @@ impl Wire {
         // The frame is written in one piece, so that it wakes the other side only once.
         frame.put_slice(body);
         match &mut self.link {
-            Link::Stream(stream) => stream.send(&frame).await?,
-            Link::Simulated(pipe) => pipe.write_all(&frame).await?,
+            WireTransport::Stream(stream) => stream.send(&frame).await?,
+            WireTransport::Simulated(pipe) => pipe.write_all(&frame).await?,
         }
         let mut inbox = FrameBuffer::default();
         let mut response = loop {
@@ -79,8 +79,8 @@ impl Wire {
                 break frame;
             }
             let size = match &mut self.link {
-                Link::Stream(stream) => stream.read_buf(&mut inbox.room()).await?,
-                Link::Simulated(pipe) => pipe.read_buf(&mut inbox.room()).await?,
+                WireTransport::Stream(stream) => stream.read_buf(&mut inbox.room()).await?,
+                WireTransport::Simulated(pipe) => pipe.read_buf(&mut inbox.room()).await?,
             };
             if size == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
@@ -110,8 +110,8 @@ impl Wire {
     /// Returns when the other side has closed the connection. Call it only while no response is awaited.
     pub async fn ended(&mut self) {
         match &mut self.link {
-            Link::Stream(stream) => while stream.readable().await.is_ok() && !stream.has_ended() {},
-            Link::Simulated(pipe) => drop(pipe.read_u8().await),
+            WireTransport::Stream(stream) => while stream.readable().await.is_ok() && !stream.has_ended() {},
+            WireTransport::Simulated(pipe) => drop(pipe.read_u8().await),
         }
     }
 
@@ -126,8 +126,8 @@ impl Wire {
 
     fn has_ended(&mut self) -> bool {
         match &mut self.link {
-            Link::Stream(stream) => stream.has_ended(),
-            Link::Simulated(pipe) => {
+            WireTransport::Stream(stream) => stream.has_ended(),
+            WireTransport::Simulated(pipe) => {
                 let mut context = Context::from_waker(Waker::noop());
                 Pin::new(pipe).poll_read(&mut context, &mut ReadBuf::new(&mut [0])).is_ready()
             }

@@ -3,7 +3,8 @@
 //! A connection to an address that drops packets hangs for minutes, longer than any caller waits. So the next address is tried
 //! beside it after a short delay, and the first connection that is accepted wins.
 //!
-//! The name is looked up again meanwhile. A host that has moved, such as a restarted pod, is then reached as soon as DNS has its new address.
+//! The name is looked up again meanwhile. A host that has moved, such as a restarted pod, is then reached as soon as DNS has its new
+//! address.
 
 use std::{io, net::SocketAddr, pin::pin, time::Duration};
 

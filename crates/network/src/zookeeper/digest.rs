@@ -7,7 +7,7 @@ const REALM: &str = "zk-sasl-md5";
 const URI: &str = "zookeeper/zk-sasl-md5";
 const NONCE_COUNT: &str = "00000001";
 
-/// `None` if the challenge has no nonce.
+/// Returns the response to a challenge, or `None` if the challenge has no nonce.
 pub(super) fn response(challenge: &str, user: &str, password: &str) -> Option<String> {
     let (nonce, _) = challenge.split_once("nonce=\"")?.1.split_once('"')?;
     let own_nonce = hex_digest(new_salt());

@@ -8,7 +8,7 @@ const AGAIN_AFTER_MS: i64 = 60_000;
 /// This many keys are remembered, as in Kafka. A client that sends more is limited by the time between two refreshes.
 const REMEMBERED_MAX: usize = 16;
 
-/// Longer names are made up.
+/// The longest key id that triggers a refresh. No issuer uses longer ones.
 const ID_MAX: usize = 1000;
 
 /// Keys that triggered a refresh, with the time. The oldest come first.
@@ -16,7 +16,7 @@ const ID_MAX: usize = 1000;
 pub(super) struct MissingKeys(VecDeque<(String, i64)>);
 
 impl MissingKeys {
-    /// Also records that the key triggers a refresh now.
+    /// Whether the unknown key `id` should trigger a refresh. If so, the refresh is recorded.
     pub(super) fn should_refresh(&mut self, id: &str, now_ms: i64) -> bool {
         self.0.retain(|(_, refreshed_ms)| now_ms < refreshed_ms.saturating_add(AGAIN_AFTER_MS));
         if ID_MAX < id.len() || self.0.iter().any(|(known, _)| known == id) {
