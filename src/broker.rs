@@ -31,11 +31,11 @@ use host::{
     Host,
     metrics::Metrics,
     process::log_throttle::LogThrottle,
-    request::{Context, quotas::Quotas},
+    request::{Context, quotas::ClientQuotas},
 };
 use network::{clock, oauth::jwks};
 use parking_lot::{Mutex, MutexGuard};
-use replication::replica::throttle::Throttle;
+use replication::replica::throttle::ReplicationQuota;
 use tiering::Tiering;
 use tokio::task::JoinHandle;
 
@@ -69,14 +69,14 @@ pub(crate) struct Broker {
     pub(crate) listeners: Listeners,
     pub(crate) connections: Arc<Connections>,
     pub(crate) probes: Probes,
-    pub(crate) quotas: Arc<Quotas>,
+    pub(crate) quotas: Arc<ClientQuotas>,
     /// The memory budget for requests.
     pub(crate) budget: Arc<MemoryBudget>,
     pub(crate) fetch_sessions: FetchSessions,
     /// The pending ISR proposals of the partitions that this broker leads.
     pub(crate) isr_updates: IsrUpdates,
     /// Meters the bytes of throttled partitions that this broker sends to followers.
-    leader_throttle: Mutex<Throttle>,
+    leader_throttle: Mutex<ReplicationQuota>,
     pub(crate) cleaner: Cleaner,
     /// Throttles messages about clients' faults. It is separate, so that a flood of those cannot hide the broker's own.
     client_faults: LogThrottle,
@@ -124,7 +124,7 @@ impl Broker {
         self.services.tiering.as_ref()
     }
 
-    pub(crate) fn lock_leader_throttle(&self) -> MutexGuard<'_, Throttle> {
+    pub(crate) fn lock_leader_throttle(&self) -> MutexGuard<'_, ReplicationQuota> {
         self.leader_throttle.lock()
     }
 

@@ -33,7 +33,7 @@ mod server;
 mod services;
 
 pub use config::Config;
-pub use host::Failure;
+pub use host::FatalFailure;
 
 pub use self::node::{Running, StartError, start, start_on};
 

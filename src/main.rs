@@ -4,18 +4,18 @@ use std::{mem, path::PathBuf, process::ExitCode, ptr, time::Duration};
 
 use controller::error::Error;
 use host::process::{
-    descriptors, logging, memory, paths, resident, systemd, version::Build, workers,
+    descriptors, logging, memory, paths, resident, systemd, version::BuildInfo, workers,
 };
 use nix::libc;
-use sordini::{Config, Failure, StartError};
+use sordini::{Config, FatalFailure, StartError};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tools::cli::{self, Exit};
 use tracing::{error, info, warn};
 
 /// `scripts/with-version` tells the compiler which build this is.
-const BUILD: Build = match (option_env!("SORDINI_VERSION"), option_env!("SORDINI_COMMIT")) {
-    (Some(version), Some(commit)) => Build { version, commit },
-    _ => Build::UNKNOWN,
+const BUILD: BuildInfo = match (option_env!("SORDINI_VERSION"), option_env!("SORDINI_COMMIT")) {
+    (Some(version), Some(commit)) => BuildInfo { version, commit },
+    _ => BuildInfo::UNKNOWN,
 };
 
 /// The time for which the process waits for leftover blocking tasks before it exits.
@@ -218,10 +218,10 @@ fn explain(dirs: &[PathBuf], err: Option<&StartError>) {
     }
 }
 
-fn exit_after(failure: &Failure) -> Exit {
+fn exit_after(failure: &FatalFailure) -> Exit {
     match failure {
-        Failure::Directory(_) => Exit::Directory,
-        Failure::Process(_) => Exit::Failed,
+        FatalFailure::Directory(_) => Exit::Directory,
+        FatalFailure::Process(_) => Exit::Failed,
     }
 }
 

@@ -36,7 +36,7 @@ use std::{
 use cluster::ClusterImage;
 pub use cluster::is_tiered;
 use controller::decisions::{
-    directories::Assignment, recovery::BrokerReport, undelete::plan::DeletedCopiesReport,
+    directories::DirectoryAssignment, recovery::BrokerReport, undelete::plan::DeletedCopiesReport,
 };
 use network::task;
 use storage::directory::Directory;
@@ -255,7 +255,7 @@ impl Partitions {
     }
 
     /// Returns the replicas for which `image` has the wrong log directory, or none. Each is returned until an image has it right.
-    pub fn unreported_assignments(&self, image: &ClusterImage) -> Vec<Assignment> {
+    pub fn unreported_assignments(&self, image: &ClusterImage) -> Vec<DirectoryAssignment> {
         self.assignments.missing_from(image, &self.table)
     }
 
@@ -475,11 +475,11 @@ mod tests {
 
     use cluster::{
         METADATA_VERSION, ResourceKind,
-        mirrors::{Entry, MirrorState, MirroredTopic},
+        mirrors::{MirrorEntry, MirrorState, MirroredTopic},
     };
     use controller::decisions::undelete::{
         decide,
-        plan::{HOLD_MS, Plan, choose},
+        plan::{HOLD_MS, UndeletePlan, choose},
     };
     use network::stream::ConnectionSecurity;
     use protocol::{
@@ -495,7 +495,7 @@ mod tests {
     use crate::{
         admission::AdmissionRules,
         partition::tests::MARKER,
-        replica::fetchers::{FetcherSettings, Limits},
+        replica::fetchers::{FetcherSettings, FetcherLimits},
     };
 
     const NODE: i32 = 1;
@@ -583,8 +583,8 @@ mod tests {
                 partition_epoch: leader_epoch,
                 ..followed_partition(partition_id)
             });
-            let state = Entry::State { topic_id: TOPIC_ID, state };
-            for record in [Entry::Topic(&entry).into(), state.into(), led] {
+            let state = MirrorEntry::State { topic_id: TOPIC_ID, state };
+            for record in [MirrorEntry::Topic(&entry).into(), state.into(), led] {
                 image.replay(image.offset + 1, &record).expect("it fits");
             }
             partitions.apply(&Arc::new(image.clone()), 0);
@@ -992,12 +992,12 @@ mod tests {
         (partitions, deleted)
     }
 
-    fn plan(partitions: &Partitions, now: i64) -> Plan {
+    fn plan(partitions: &Partitions, now: i64) -> UndeletePlan {
         partitions.hold_deleted_topic(TOPIC_ID, now).unwrap();
         let reports = partitions.deleted_topics(Some("t"), 5);
         let deletion = reports[0].deletion.clone();
         let choice = choose(&deletion, &reports, &[NODE]).remove(0);
-        Plan {
+        UndeletePlan {
             deletion,
             isrs: [(0, choice.isr)].into(),
             deadline: now,
@@ -1124,7 +1124,7 @@ mod tests {
             quota_window: (Duration::from_secs(1), 11),
             cached_bytes: None,
         };
-        let limits = Limits { per_broker: 1, throttled_rate: None };
+        let limits = FetcherLimits { per_broker: 1, throttled_rate: None };
         let fetchers = Fetchers::new(settings, limits);
         let directories = vec![directory(dir)];
         let settings_of = Box::new(settings_of);

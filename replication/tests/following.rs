@@ -31,7 +31,7 @@ use protocol::{
 use sordini_replication::{
     admission::AdmissionRules,
     partition::{FetchIsolation, Leadership, LogLocation, Partition, PartitionName},
-    replica::fetchers::{FetcherSettings, Fetchers, Limits},
+    replica::fetchers::{FetcherSettings, Fetchers, FetcherLimits},
     watermark::Waiter,
 };
 use storage::{
@@ -340,8 +340,8 @@ fn leadership(leader: i32, leader_epoch: i32) -> Leadership {
     }
 }
 
-fn limits(per_broker: usize, throttled_rate: Option<u64>) -> Limits {
-    Limits { per_broker, throttled_rate }
+fn limits(per_broker: usize, throttled_rate: Option<u64>) -> FetcherLimits {
+    FetcherLimits { per_broker, throttled_rate }
 }
 
 fn rules() -> AdmissionRules {

@@ -4,7 +4,7 @@
 //!
 //! Versions: v1 flexible.
 
-use controller::decisions::quotas::Alteration;
+use controller::decisions::quotas::QuotaAlteration;
 use host::request::{Context, Error};
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse,
@@ -47,13 +47,13 @@ pub(crate) async fn handle(
     AlterClientQuotasResponse::default().with_entries(entries)
 }
 
-fn alteration(entry: &RequestEntry) -> Alteration {
+fn alteration(entry: &RequestEntry) -> QuotaAlteration {
     let parts = entry.entity.iter().map(|part| {
         let name = part.entity_name.as_ref();
         (part.entity_type.to_string(), name.map(ToString::to_string))
     });
     let limits = entry.ops.iter().map(|op| (op.key.to_string(), (!op.remove).then_some(op.value)));
-    Alteration { entity: parts.collect(), limits: limits.collect() }
+    QuotaAlteration { entity: parts.collect(), limits: limits.collect() }
 }
 
 fn entry_response(entry: RequestEntry, err: Option<&Error>) -> EntryData {

@@ -2,7 +2,7 @@
 //!
 //! Versions: v1 may forbid that a partition gets more or fewer replicas.
 
-use controller::{decisions::reassignments::Reassignment, error::Refusal};
+use controller::{decisions::reassignments::Reassignment, error::ChangeRefusal};
 use host::request::{Context, Error};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
@@ -78,7 +78,7 @@ fn wanted(req: &AlterPartitionReassignmentsRequest) -> Vec<Reassignment> {
     wanted
 }
 
-fn partition_response(index: i32, outcome: Result<(), Refusal>) -> ReassignablePartitionResponse {
+fn partition_response(index: i32, outcome: Result<(), ChangeRefusal>) -> ReassignablePartitionResponse {
     match outcome.map_err(Error::from) {
         Ok(()) => ReassignablePartitionResponse::default()
             .with_partition_index(index)

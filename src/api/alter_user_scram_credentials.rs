@@ -2,7 +2,7 @@
 //!
 //! The client sends salt and salted password, never the password itself.
 
-use controller::decisions::scram::{Change, NewCredential};
+use controller::decisions::scram::{CredentialChange, NewCredential};
 use host::request::{Context, Error};
 use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
@@ -17,12 +17,12 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
-    let deletions = req.deletions.into_iter().map(|deletion| Change {
+    let deletions = req.deletions.into_iter().map(|deletion| CredentialChange {
         user: deletion.name.to_string(),
         mechanism: deletion.mechanism,
         new: None,
     });
-    let upsertions = req.upsertions.into_iter().map(|new| Change {
+    let upsertions = req.upsertions.into_iter().map(|new| CredentialChange {
         user: new.name.to_string(),
         mechanism: new.mechanism,
         new: Some(NewCredential {
@@ -31,7 +31,7 @@ pub(crate) async fn handle(
             salted_password: new.salted_password,
         }),
     });
-    let changes: Vec<Change> = deletions.chain(upsertions).collect();
+    let changes: Vec<CredentialChange> = deletions.chain(upsertions).collect();
     let users: Vec<String> = changes.iter().map(|change| change.user.clone()).collect();
     let altered = async {
         ctx.access.cluster(Operation::ALTER)?;

@@ -1,6 +1,6 @@
 //! CallBalancer (key 20202), v0: describe or steer the balancer of the active controller.
 
-use balancer::status::{Call, Status};
+use balancer::status::{BalancerCall, BalancerStatus};
 use host::request::{Context, Error};
 use tracing::info;
 
@@ -9,9 +9,9 @@ use crate::broker::Broker;
 pub(crate) async fn handle(
     broker: &Broker,
     ctx: &Context,
-    call: Call,
+    call: BalancerCall,
     timeout_ms: i32,
-) -> Result<Status, Error> {
+) -> Result<BalancerStatus, Error> {
     let controller = broker.link().active();
     let controller = controller.ok_or(controller::error::Error::NotController { leader: None })?;
     let change = call.is_change().then(|| call.to_string());

@@ -5,7 +5,7 @@
 //! - Like that of CreateTopics, the response waits until this broker has the new partitions that it leads.
 
 use config::TopicChange;
-use controller::{decisions::topics::MorePartitions, error::Refusal};
+use controller::{decisions::topics::MorePartitions, error::ChangeRefusal};
 use host::request::{Context, Error};
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreatePartitionsResponse, TopicName,
@@ -39,7 +39,7 @@ pub(crate) async fn handle(
         let Some(why) = config.topic_refuses(&topic.name, TopicChange::AddPartitions) else {
             return true;
         };
-        let refusal = Refusal::invalid_request(why);
+        let refusal = ChangeRefusal::invalid_request(why);
         fixed.push(result(topic.name.clone(), Some(&refusal.into())));
         false
     });
@@ -69,7 +69,7 @@ pub(crate) async fn handle(
     let throttled = throttled.into_iter();
     results.extend(throttled.map(|topic| result(topic.name, Some(&Error::Throttled))));
     results.extend(fixed);
-    let duplicate = Refusal::invalid_request("Duplicate topic name.").into();
+    let duplicate = ChangeRefusal::invalid_request("Duplicate topic name.").into();
     results.extend(repeated.into_iter().map(|name| result(name, Some(&duplicate))));
     CreatePartitionsResponse::default()
         .with_throttle_time_ms(limit.throttle_time_ms())

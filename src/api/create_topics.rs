@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use controller::{
     decisions::topics::{CreatedTopic, PARTITIONS_MAX},
-    error::{Reason, Refusal},
+    error::{RefusalCause, ChangeRefusal},
 };
 use host::{
     controller::handlers::create_topics::{new_topic, refused},
@@ -87,7 +87,7 @@ pub(crate) async fn handle(
     results.extend(
         repeated
             .iter()
-            .map(|name| refused(name, &Refusal::invalid_request("Duplicate topic name.").into())),
+            .map(|name| refused(name, &ChangeRefusal::invalid_request("Duplicate topic name.").into())),
     );
     CreateTopicsResponse::default()
         .with_throttle_time_ms(limit.throttle_time_ms())
@@ -114,8 +114,8 @@ async fn create(
 ) -> Result<Vec<Result<CreatedTopic, Error>>, Error> {
     let requested_partitions: i64 = topics.iter().map(partition_count).sum();
     if PARTITIONS_MAX < requested_partitions {
-        return Err(Refusal::new(
-            Reason::PolicyViolation,
+        return Err(ChangeRefusal::new(
+            RefusalCause::PolicyViolation,
             "Excessively large number of partitions per request.",
         )
         .into());
@@ -133,7 +133,7 @@ async fn create(
     Ok(topics
         .iter()
         .filter_map(|topic| match &**topic.name {
-            controller::metadata::log::TOPIC => Some(Err(Refusal::invalid_request(format!(
+            controller::metadata::log::TOPIC => Some(Err(ChangeRefusal::invalid_request(format!(
                 "Creation of internal topic {} is prohibited.",
                 controller::metadata::log::TOPIC
             ))

@@ -16,7 +16,7 @@ use std::{
 
 use cluster::{ClusterImage, Topic};
 use config::TopicChange;
-use controller::{decisions::topics::TopicRef, error::Refusal};
+use controller::{decisions::topics::TopicRef, error::ChangeRefusal};
 use host::request::{Context, Error};
 use kafka_protocol::messages::{
     DeleteTopicsRequest, DeleteTopicsResponse, TopicName, delete_topics_request::DeleteTopicState,
@@ -54,7 +54,7 @@ pub(crate) async fn handle(
         let err = match ctx.version {
             ..DELETION_DISABLED => {
                 let why = "This version does not support topic deletion.";
-                Refusal::invalid_request(why).into()
+                ChangeRefusal::invalid_request(why).into()
             }
             _ => Error::TopicDeletionDisabled,
         };
@@ -82,7 +82,7 @@ pub(crate) async fn handle(
                 match guards::refusal(broker, ctx, name, TopicChange::Delete, req.timeout_ms).await
                 {
                     Some(why) => {
-                        let refusal = Refusal::invalid_request(why).into();
+                        let refusal = ChangeRefusal::invalid_request(why).into();
                         results.push(result(topic.name, topic.id, Err(&refusal)));
                     }
                     None => targets.push(topic),
@@ -148,7 +148,7 @@ fn log(ctx: &Context, topic: &str, id: Uuid, message: &str) {
 struct RequestedTopic {
     name: Option<TopicName>,
     id: Uuid,
-    refusal: Option<Refusal>,
+    refusal: Option<ChangeRefusal>,
 }
 
 impl RequestedTopic {
@@ -188,7 +188,7 @@ impl RequestedTopic {
                     }
                     _ => id,
                 };
-                let refusal = why.map(Refusal::invalid_request);
+                let refusal = why.map(ChangeRefusal::invalid_request);
                 Some(RequestedTopic { name, id, refusal })
             })
             .collect()

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use cluster::QuotaEntity;
 use controller::{
-    decisions::quotas::{Filter, Match},
-    error::{Reason, Refusal},
+    decisions::quotas::{QuotaFilter, EntityMatch},
+    error::{RefusalCause, ChangeRefusal},
 };
 use host::request::{Context, Error};
 use kafka_protocol::messages::{
@@ -49,40 +49,40 @@ pub(crate) fn handle(
         .with_entries(Some(found.map(entry).collect()))
 }
 
-fn filter(req: &DescribeClientQuotasRequest) -> Result<Filter, Refusal> {
-    let refuse = |reason, why: String| Err(Refusal::new(reason, why));
+fn filter(req: &DescribeClientQuotasRequest) -> Result<QuotaFilter, ChangeRefusal> {
+    let refuse = |reason, why: String| Err(ChangeRefusal::new(reason, why));
     let mut parts = BTreeMap::new();
     for component in &req.components {
         let kind = &*component.entity_type;
         if kind.is_empty() {
-            return refuse(Reason::InvalidRequest, "Invalid empty entity type.".into());
+            return refuse(RefusalCause::InvalidRequest, "Invalid empty entity type.".into());
         }
         if ![USER, CLIENT_ID, IP].contains(&kind) {
             let why = format!("Unsupported entity type {kind}");
-            return refuse(Reason::UnsupportedVersion, why);
+            return refuse(RefusalCause::UnsupportedVersion, why);
         }
         if parts.insert(kind.to_owned(), wanted(component)?).is_some() {
             let why = format!("Entity type {kind} cannot appear more than once in the filter.");
-            return refuse(Reason::InvalidRequest, why);
+            return refuse(RefusalCause::InvalidRequest, why);
         }
     }
     if parts.contains_key(IP) && 1 < parts.len() {
         let why = "Invalid entity filter component combination. IP filter component should not be used with user or \
                    clientId filter component.";
-        return refuse(Reason::InvalidRequest, why.into());
+        return refuse(RefusalCause::InvalidRequest, why.into());
     }
-    Ok(Filter { parts, strict: req.strict })
+    Ok(QuotaFilter { parts, strict: req.strict })
 }
 
-fn wanted(component: &ComponentData) -> Result<Match, Refusal> {
+fn wanted(component: &ComponentData) -> Result<EntityMatch, ChangeRefusal> {
     match (component.match_type, &component._match) {
-        (EXACT, Some(name)) => Ok(Match::Name(name.to_string())),
-        (DEFAULT, None) => Ok(Match::Default),
-        (ANY, None) => Ok(Match::Any),
+        (EXACT, Some(name)) => Ok(EntityMatch::Name(name.to_string())),
+        (DEFAULT, None) => Ok(EntityMatch::Default),
+        (ANY, None) => Ok(EntityMatch::Any),
         (EXACT | DEFAULT | ANY, _) => {
-            Err(Refusal::invalid_request("Only a match of an exact name has a match string."))
+            Err(ChangeRefusal::invalid_request("Only a match of an exact name has a match string."))
         }
-        (other, _) => Err(Refusal::invalid_request(format!("Unknown match type {other}"))),
+        (other, _) => Err(ChangeRefusal::invalid_request(format!("Unknown match type {other}"))),
     }
 }
 

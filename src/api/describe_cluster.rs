@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use cluster::ClusterImage;
 use host::{
     controller::ActiveController,
-    request::{Context, Error, Role},
+    request::{Context, Error, ListenerRole},
 };
 use kafka_protocol::{
     messages::{
@@ -45,9 +45,9 @@ pub(crate) async fn handle(
         Some((ErrorCode::MismatchedEndpointType, message))
     };
     let refused = match (req.endpoint_type, ctx.role) {
-        (BROKERS, Role::Broker) | (CONTROLLERS, Role::Controller) => None,
-        (BROKERS, Role::Controller) => mismatched("CONTROLLER", "BROKER"),
-        (CONTROLLERS, Role::Broker) => mismatched("BROKER", "CONTROLLER"),
+        (BROKERS, ListenerRole::Broker) | (CONTROLLERS, ListenerRole::Controller) => None,
+        (BROKERS, ListenerRole::Controller) => mismatched("CONTROLLER", "BROKER"),
+        (CONTROLLERS, ListenerRole::Broker) => mismatched("BROKER", "CONTROLLER"),
         (other, _) => {
             Some((ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {other}")))
         }
@@ -59,7 +59,7 @@ pub(crate) async fn handle(
             .with_controller_id(BrokerId(-1));
     }
 
-    if ctx.role == Role::Controller
+    if ctx.role == ListenerRole::Controller
         // sordini's brokers request the cluster id before they join. Apache Kafka's do not.
         && !ctx.access.has_cluster(Operation::ALTER)
         && let Err(forbidden) = broker.admit_node(ctx)
@@ -72,9 +72,9 @@ pub(crate) async fn handle(
     }
     let image = broker.image();
     let (brokers, controller) = match (ctx.role, broker.link().own()) {
-        (Role::Broker, _) => (brokers(broker, &image, ctx, &req), broker.node_id()),
-        (Role::Controller, Some(own)) => (controllers(own, ctx), own.decisions().quorum().leader),
-        (Role::Controller, None) => (Vec::new(), -1),
+        (ListenerRole::Broker, _) => (brokers(broker, &image, ctx, &req), broker.node_id()),
+        (ListenerRole::Controller, Some(own)) => (controllers(own, ctx), own.decisions().quorum().leader),
+        (ListenerRole::Controller, None) => (Vec::new(), -1),
     };
     let mut response = response
         .with_endpoint_type(req.endpoint_type)

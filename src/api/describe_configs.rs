@@ -17,7 +17,7 @@ use cluster::{ClusterImage, ResourceKind, min_isr};
 use config::{Config, Entry, Kind};
 use controller::{
     decisions::{placement, topics},
-    error::{Reason, Refusal},
+    error::{RefusalCause, ChangeRefusal},
 };
 use host::request::{Context, Error};
 use kafka_protocol::{
@@ -190,7 +190,7 @@ fn describe(
         TOPIC => {
             if let Some(why) = topics::why_invalid(name) {
                 let why = format!("Topic name is invalid: {why}");
-                return Err(Refusal::new(Reason::InvalidTopic, why).into());
+                return Err(ChangeRefusal::new(RefusalCause::InvalidTopic, why).into());
             }
             let topic = image.topic(name).ok_or(Error::UnknownTopicOrPartition)?;
             let mut results = describe_topic(overrides(ResourceKind::Topic));
@@ -248,7 +248,7 @@ fn check_is_this_broker(node_id: i32, name: &str, expected: &str) -> Result<(), 
 }
 
 fn invalid(why: &str) -> Error {
-    Refusal::invalid_request(why).into()
+    ChangeRefusal::invalid_request(why).into()
 }
 
 fn results_of(entries: Vec<Entry>) -> Vec<DescribeConfigsResourceResult> {

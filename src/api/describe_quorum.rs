@@ -12,9 +12,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use controller::active::{Quorum, VoterState};
+use controller::active::{QuorumSummary, VoterState};
 use host::{
-    controller::observers::Observer,
+    controller::observers::ObserverProgress,
     request::{Context, Error},
 };
 use kafka_protocol::messages::{
@@ -88,12 +88,12 @@ pub(crate) async fn handle(
 
 fn partition(
     ctx: &Context,
-    quorum: &Quorum,
+    quorum: &QuorumSummary,
     voters: &[VoterState],
-    mut observers: BTreeMap<i32, Observer>,
+    mut observers: BTreeMap<i32, ObserverProgress>,
 ) -> PartitionData {
     let time = |ago: Duration| ctx.now.saturating_sub(clock::millis(ago));
-    let state = |id: i32, progress: Observer| {
+    let state = |id: i32, progress: ObserverProgress| {
         let has_directory = ADDRESSES <= ctx.version;
         ReplicaState::default()
             .with_replica_id(BrokerId(id))
@@ -103,14 +103,14 @@ fn partition(
             .with_last_caught_up_timestamp(progress.caught_up_at.unwrap_or(-1))
     };
     let voters = voters.iter().map(|voter| {
-        let by_raft = Observer {
+        let by_raft = ObserverProgress {
             directory: voter.directory,
             end_offset: voter.end_offset,
             fetched_at: voter.since_response.map_or(-1, time),
             caught_up_at: voter.caught_up.map(time),
         };
         // A node with a voter's id and another disk is an observer.
-        let is_voter = |it: &Observer| {
+        let is_voter = |it: &ObserverProgress| {
             it.directory == voter.directory || it.directory.is_nil() || voter.directory.is_nil()
         };
         let by_fetch = if observers.get(&voter.id).is_some_and(is_voter) {
@@ -120,7 +120,7 @@ fn partition(
         };
         let newest = by_fetch.filter(|it| by_raft.fetched_at < it.fetched_at);
         let directory = voter.directory;
-        state(voter.id, Observer { directory, ..newest.unwrap_or(by_raft) })
+        state(voter.id, ObserverProgress { directory, ..newest.unwrap_or(by_raft) })
     });
     let voters = voters.collect();
     let observers = observers.into_iter().map(|(id, it)| state(id, it));

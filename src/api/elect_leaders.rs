@@ -12,13 +12,13 @@ use std::collections::HashSet;
 use cluster::{ClusterImage, Topic};
 use controller::{
     decisions::{
-        leaders::{Election, TopicElectionResult},
+        leaders::{ElectionType, TopicElectionResult},
         recovery::{
-            Reports,
-            description::{self, Description},
+            LogReports,
+            description::{self, LeaderlessPartition},
         },
     },
-    error::Refusal,
+    error::ChangeRefusal,
 };
 use host::request::{Context, Error};
 use kafka_protocol::{
@@ -69,9 +69,9 @@ fn describe(
     })?)
 }
 
-fn described(image: &ClusterImage, reports: &Reports, topic: &Topic) -> ReplicaElectionResult {
+fn described(image: &ClusterImage, reports: &LogReports, topic: &Topic) -> ReplicaElectionResult {
     let partitions = topic.partitions.keys().filter_map(|index| {
-        let field = Description::of(image, reports, topic, *index)?.encode();
+        let field = LeaderlessPartition::of(image, reports, topic, *index)?.encode();
         Some(partition(*index, None).with_unknown_tagged_field(tag::UNCLEAN_ELECTION, field))
     });
     ReplicaElectionResult::default()
@@ -88,12 +88,12 @@ async fn elect(
     let named = req.unknown_tagged_fields.get(&tag::UNCLEAN_ELECTION);
     let named = named.and_then(|it| it.first_chunk()).map(|it| i32::from_be_bytes(*it));
     let (election, replica) = match req.election_type {
-        0 => (Election::Preferred, None),
-        1 => (Election::Unclean, None),
-        description::NAMED_REPLICA if named.is_some() => (Election::Unclean, named),
+        0 => (ElectionType::Preferred, None),
+        1 => (ElectionType::Unclean, None),
+        description::NAMED_REPLICA if named.is_some() => (ElectionType::Unclean, named),
         other => {
             let why = format!("Unknown election type {other}");
-            return Err(Refusal::invalid_request(why).into());
+            return Err(ChangeRefusal::invalid_request(why).into());
         }
     };
     let targets = req.topic_partitions.as_ref().map(|topics| {

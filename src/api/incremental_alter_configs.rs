@@ -6,8 +6,8 @@
 //! - A resource is altered as a whole or not at all, and each has its own result.
 
 use controller::{
-    decisions::configs::{Operation, OperationKind},
-    error::Refusal,
+    decisions::configs::{ConfigOperation, OperationKind},
+    error::ChangeRefusal,
 };
 use host::request::Context;
 use kafka_protocol::messages::{
@@ -54,7 +54,7 @@ pub(crate) async fn handle(
     IncrementalAlterConfigsResponse::default().with_responses(responses.collect())
 }
 
-pub(crate) fn change(resource: &AlterConfigsResource) -> Change<'_, Vec<Operation>> {
+pub(crate) fn change(resource: &AlterConfigsResource) -> Change<'_, Vec<ConfigOperation>> {
     Change {
         kind: resource.resource_type,
         name: &resource.resource_name,
@@ -73,7 +73,7 @@ fn value(config: &AlterableConfig) -> Value<'_> {
     }
 }
 
-fn operation(config: &AlterableConfig) -> Result<Operation, Refusal> {
+fn operation(config: &AlterableConfig) -> Result<ConfigOperation, ChangeRefusal> {
     let kind = match config.config_operation {
         SET => OperationKind::Set,
         DELETE => OperationKind::Delete,
@@ -82,10 +82,10 @@ fn operation(config: &AlterableConfig) -> Result<Operation, Refusal> {
         // Apache Kafka responds with UNKNOWN_SERVER_ERROR, which tells the client nothing.
         other => {
             let why = format!("Unknown operation {other} for config {}", &*config.name);
-            return Err(Refusal::invalid_request(why));
+            return Err(ChangeRefusal::invalid_request(why));
         }
     };
-    Ok(Operation {
+    Ok(ConfigOperation {
         name: config.name.to_string(),
         kind,
         value: config.value.as_deref().map(str::to_owned),

@@ -220,7 +220,7 @@ fn brokers(
     image: &ClusterImage,
     ctx: &Context,
 ) -> Vec<MetadataResponseBroker> {
-    let listed = |is_listed: &dyn Fn(&cluster::Broker) -> bool| -> Vec<_> {
+    let listed = |is_listed: &dyn Fn(&cluster::RegisteredBroker) -> bool| -> Vec<_> {
         let brokers = image.brokers.values().filter(|it| is_listed(it));
         // A broker that does not have this listener cannot be reached by this client.
         let responses = brokers.filter_map(|broker| {

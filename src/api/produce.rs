@@ -50,7 +50,7 @@ use activity::connection::ConnectionActivity;
 use bytes::Bytes;
 use config::TopicChange;
 use coordinators::verification::TxnVerification;
-use host::request::{Context, Error, Software};
+use host::request::{Context, Error, ClientSoftware};
 use kafka_protocol::{
     messages::{
         ProduceRequest, ProduceResponse, TopicName,
@@ -127,7 +127,7 @@ struct ResolvedRequest {
     /// The time at which the request arrived, in ms since the Unix epoch.
     now_ms: i64,
     client_id: Option<StrBytes>,
-    software: Software,
+    software: ClientSoftware,
     listener: Arc<str>,
     registry_view: RegistryView,
     /// The last pass of the validation has stopped early, so that other connections get a turn.

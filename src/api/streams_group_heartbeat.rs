@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use controller::{decisions::topics::NewTopic, error::Reason};
+use controller::{decisions::topics::NewTopic, error::RefusalCause};
 use coordinator::group::streams::{
     StreamsHeartbeatResult, MISSING_INTERNAL_TOPICS, WAITING_INTERVAL_MS, topics, topology_record,
 };
@@ -124,7 +124,7 @@ async fn create(broker: &Broker, ctx: &Context, topics: Vec<NewTopic>) -> Vec<St
                 match outcome {
                     Ok(()) => tracing::info!(topic = name, "created for a streams application"),
                     // Another member was first.
-                    Err(refusal) if refusal.reason == Reason::TopicAlreadyExists => (),
+                    Err(refusal) if refusal.reason == RefusalCause::TopicAlreadyExists => (),
                     Err(refusal) => {
                         broker.warn_of_refusal(name, &refusal);
                         failures.push(format!("Creating {name} failed: {refusal}"));

@@ -6,8 +6,8 @@
 //! results per feature any more.
 
 use controller::{
-    decisions::features::{Direction, Update},
-    error::{Reason, Refusal},
+    decisions::features::{UpgradeType, FeatureUpdate},
+    error::{RefusalCause, ChangeRefusal},
 };
 use host::request::{Context, Error};
 use kafka_protocol::messages::{
@@ -51,7 +51,7 @@ pub(crate) async fn handle(
 
 async fn update(broker: &Broker, ctx: &Context, req: &UpdateFeaturesRequest) -> Result<(), Error> {
     ctx.access.cluster(Operation::ALTER)?;
-    let updates: Result<Vec<Update>, Refusal> =
+    let updates: Result<Vec<FeatureUpdate>, ChangeRefusal> =
         req.feature_updates.iter().map(|update| understood(ctx, update)).collect();
     let updates = updates.map_err(failed)?;
     let updated = async {
@@ -61,26 +61,26 @@ async fn update(broker: &Broker, ctx: &Context, req: &UpdateFeaturesRequest) -> 
     ctx.within(req.timeout_ms, updated).await??.map_err(|refusal| failed(refusal).into())
 }
 
-fn understood(ctx: &Context, update: &FeatureUpdateKey) -> Result<Update, Refusal> {
+fn understood(ctx: &Context, update: &FeatureUpdateKey) -> Result<FeatureUpdate, ChangeRefusal> {
     let direction = match (ctx.version, update.upgrade_type, update.allow_downgrade) {
-        (..UPGRADE_TYPES, _, false) | (_, 1, _) => Direction::Upgrade,
-        (..UPGRADE_TYPES, _, true) | (_, 2, _) => Direction::SafeDowngrade,
-        (_, 3, _) => Direction::UnsafeDowngrade,
+        (..UPGRADE_TYPES, _, false) | (_, 1, _) => UpgradeType::Upgrade,
+        (..UPGRADE_TYPES, _, true) | (_, 2, _) => UpgradeType::SafeDowngrade,
+        (_, 3, _) => UpgradeType::UnsafeDowngrade,
         _ => {
             let why = format!(
                 "Invalid update version {} for feature {}. \
                  The controller does not support the given upgrade type.",
                 update.max_version_level, &*update.feature
             );
-            return Err(Refusal::new(Reason::InvalidUpdateVersion, why));
+            return Err(ChangeRefusal::new(RefusalCause::InvalidUpdateVersion, why));
         }
     };
-    Ok(Update { feature: update.feature.to_string(), level: update.max_version_level, direction })
+    Ok(FeatureUpdate { feature: update.feature.to_string(), level: update.max_version_level, direction })
 }
 
-fn failed(refusal: Refusal) -> Refusal {
+fn failed(refusal: ChangeRefusal) -> ChangeRefusal {
     let why = refusal.message.unwrap_or_default();
-    Refusal::new(
+    ChangeRefusal::new(
         refusal.reason,
         format!(
             "The update failed for all features since the following feature had an error: {why}"

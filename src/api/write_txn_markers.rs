@@ -192,7 +192,7 @@ mod tests {
             now: clock::now(),
             version: 1,
             client_id: None,
-            software: host::request::Software::Other,
+            software: host::request::ClientSoftware::Other,
             node: None,
             principal: Principal::anonymous(),
             access: Default::default(),
@@ -201,7 +201,7 @@ mod tests {
             port: 0,
             listener: Arc::from("PLAINTEXT"),
             usage: None,
-            role: host::request::Role::Broker,
+            role: host::request::ListenerRole::Broker,
             is_relayed: false,
         };
         let topic = WritableTxnMarkerTopic::default()

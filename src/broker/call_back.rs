@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::{
-    request::{Context, Role},
+    request::{Context, ListenerRole},
     router::{Route, check},
 };
 use kafka_protocol::messages::DescribeClusterRequest;
@@ -51,14 +51,14 @@ impl Broker {
     pub(super) async fn call_node(
         &self,
         id: i32,
-        role: Role,
+        role: ListenerRole,
         caller: Option<i32>,
     ) -> Result<Option<Response>, String> {
         let address = (self.link().own()).and_then(|own| own.decisions().voter_address(id));
         let (route, endpoint_type) = match (role, &address) {
-            (Role::Broker, _) => (Route::Broker(id), BROKERS),
-            (Role::Controller, Some(address)) => (Route::Voter(address), CONTROLLERS),
-            (Role::Controller, None) => return Err("it is not a voter".to_owned()),
+            (ListenerRole::Broker, _) => (Route::Broker(id), BROKERS),
+            (ListenerRole::Controller, Some(address)) => (Route::Voter(address), CONTROLLERS),
+            (ListenerRole::Controller, None) => return Err("it is not a voter".to_owned()),
         };
         let request = DescribeClusterRequest::default()
             .with_endpoint_type(endpoint_type)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use balancer::Mode;
+use balancer::BalancerMode;
 use cluster::{ClusterImage, MinIsr, ResourceKind, min_isr};
 use config::{CORDONED_LOG_DIRS, Config, ConfigRefusal, IgnoredValue};
 use host::controller::warnings;
@@ -132,6 +132,6 @@ impl Broker {
 /// While the balancer may move replicas between directories, its limit holds unless Kafka's is set.
 pub(super) fn relocation_rate(config: &Config) -> Option<u64> {
     let balancer = config.balancer();
-    let own = (Mode::Heal <= balancer.mode).then_some(balancer.throttled_rate);
+    let own = (BalancerMode::Heal <= balancer.mode).then_some(balancer.throttled_rate);
     config.fetching.relocation_rate.or(own)
 }

@@ -6,7 +6,7 @@ use cluster::ClusterImage;
 use config::FirstTopic;
 use controller::{
     decisions::topics::NewTopic,
-    error::{Reason, Refusal},
+    error::{RefusalCause, ChangeRefusal},
 };
 use host::request::audit;
 use tracing::{info, warn};
@@ -39,12 +39,12 @@ impl Broker {
     }
 }
 
-fn must_wait(topic: &NewTopic, outcome: Result<(), Refusal>) -> bool {
+fn must_wait(topic: &NewTopic, outcome: Result<(), ChangeRefusal>) -> bool {
     let name = &topic.name;
     match outcome {
         Ok(()) => info!(topic = name, "created, as KAFKA_CREATE_TOPICS says"),
-        Err(refusal) if refusal.reason == Reason::TopicAlreadyExists => (),
-        Err(refusal) if refusal.reason == Reason::InvalidReplicationFactor => {
+        Err(refusal) if refusal.reason == RefusalCause::TopicAlreadyExists => (),
+        Err(refusal) if refusal.reason == RefusalCause::InvalidReplicationFactor => {
             warn!(topic = name, "KAFKA_CREATE_TOPICS waits for more brokers: {refusal}");
             return true;
         }

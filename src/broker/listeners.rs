@@ -11,9 +11,9 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use cluster::Endpoint;
+use cluster::ListenerEndpoint;
 use config::Config;
-use host::request::Role;
+use host::request::ListenerRole;
 use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
@@ -73,10 +73,10 @@ impl Listeners {
     }
 
     /// The advertised endpoints of these listeners. Port 0 is replaced with the bound port.
-    pub(crate) fn endpoints(&self, advertised: &[config::Listener]) -> Vec<Endpoint> {
+    pub(crate) fn endpoints(&self, advertised: &[config::Listener]) -> Vec<ListenerEndpoint> {
         let endpoint = |listener: &config::Listener| {
             let bound = self.address(&listener.name)?;
-            Some(Endpoint {
+            Some(ListenerEndpoint {
                 name: listener.name.clone(),
                 host: listener.host.clone(),
                 port: match listener.port {
@@ -125,7 +125,7 @@ impl Listeners {
                 // The listener's certificates cannot be used. That error is already logged.
                 continue;
             }
-            match Handle::current().block_on(Listener::bind(listener, Role::Broker, tls, config)) {
+            match Handle::current().block_on(Listener::bind(listener, ListenerRole::Broker, tls, config)) {
                 Ok(bound) => {
                     let open = OpenListener::at(bound.address());
                     self.open.lock().insert(listener.name.clone(), open);

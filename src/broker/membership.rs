@@ -29,13 +29,13 @@ use cluster::{self, ClusterImage};
 use config::features;
 use controller::{
     decisions::{
-        brokers::Registration,
+        brokers::BrokerRegistration,
         disks,
-        recovery::{BrokerReport, Intact},
+        recovery::{BrokerReport, IntactLogs},
     },
-    error::{Error, Reason, Refusal},
+    error::{Error, RefusalCause, ChangeRefusal},
 };
-use host::{Failure, Host};
+use host::{FatalFailure, Host};
 use kafka_protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
     broker_registration_request::{Feature, Listener},
@@ -91,7 +91,7 @@ impl Membership {
     }
 }
 
-fn request(registration: &Registration, intact: Option<&Intact>) -> BrokerRegistrationRequest {
+fn request(registration: &BrokerRegistration, intact: Option<&IntactLogs>) -> BrokerRegistrationRequest {
     let listeners = registration.endpoints.iter().map(|endpoint| {
         Listener::default()
             .with_name(endpoint.name.clone().into())
@@ -146,16 +146,16 @@ impl Broker {
     /// session of an earlier process is alive, and the broker retries for `initial.broker.registration.timeout.ms`.
     pub(crate) async fn register(
         &self,
-        registration: Registration,
-    ) -> Result<Result<(), Refusal>, Error> {
-        let intact = Intact::of(self.partitions().directories().iter().map(Arc::as_ref));
+        registration: BrokerRegistration,
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
+        let intact = IntactLogs::of(self.partitions().directories().iter().map(Arc::as_ref));
         may_block(|| self.partitions().write_incarnation_id(registration.incarnation_id));
         let registered = if self.link().is_alone() {
             let controller = self.link().decisions()?;
             // If there are other brokers, lost logs must be reported before any leader is elected.
             let ready = self.image().brokers.keys().all(|id| *id == self.node_id());
             let known = self.image().brokers.get(&self.node_id()).map(|it| it.epoch);
-            let registration = Registration { ready, ..registration };
+            let registration = BrokerRegistration { ready, ..registration };
             controller.admit_broker(known, registration, intact).await?
         } else {
             self.call_to_register(&request(&registration, intact.as_ref())).await?
@@ -166,7 +166,7 @@ impl Broker {
     async fn call_to_register(
         &self,
         request: &BrokerRegistrationRequest,
-    ) -> Result<Result<i64, Refusal>, Error> {
+    ) -> Result<Result<i64, ChangeRefusal>, Error> {
         let duplicate = ErrorCode::DuplicateBrokerRegistration.code();
         let timeout = self.fixed_config().initial_broker_registration_timeout;
         let mut refused_at: Option<Instant> = None;
@@ -185,8 +185,8 @@ impl Broker {
                 code if code == duplicate
                     && refused_at.is_some_and(|at| timeout < at.elapsed()) =>
                 {
-                    return Ok(Err(Refusal::new(
-                        Reason::DuplicateBrokerRegistration,
+                    return Ok(Err(ChangeRefusal::new(
+                        RefusalCause::DuplicateBrokerRegistration,
                         format!("{} is alive and has the same node.id", self.describe_duplicate()),
                     )));
                 }
@@ -213,7 +213,7 @@ impl Broker {
                         [] => format!("the controller responds with {name}, and its log says why"),
                         beyond => format!("the cluster is too new: {}", beyond.join("; ")),
                     };
-                    return Ok(Err(Refusal::new(Reason::InvalidRegistration, why)));
+                    return Ok(Err(ChangeRefusal::new(RefusalCause::InvalidRegistration, why)));
                 }
             }
         }
@@ -233,7 +233,7 @@ impl Broker {
     }
 
     /// Waits until this broker is unfenced. A node that is the whole quorum unfences itself, and must have reported its lost logs by now.
-    pub(crate) async fn may_serve(&self) -> Result<Result<(), Refusal>, Error> {
+    pub(crate) async fn may_serve(&self) -> Result<Result<(), ChangeRefusal>, Error> {
         if self.link().is_alone() && self.is_fenced() {
             let controller = self.link().decisions()?;
             let unfenced = controller.unfence_broker(self.node_id(), self.epoch()).await?;
@@ -249,7 +249,7 @@ impl Broker {
         self.image().brokers.get(&self.node_id()).is_none_or(|own| own.fenced)
     }
 
-    async fn wait_for_registration(&self, matches: fn(&cluster::Broker) -> bool) {
+    async fn wait_for_registration(&self, matches: fn(&cluster::RegisteredBroker) -> bool) {
         let matches = |image: &Arc<ClusterImage>| {
             let own = image.brokers.get(&self.node_id());
             own.is_some_and(|own| own.epoch == self.epoch() && matches(own))
@@ -265,7 +265,7 @@ impl Broker {
             () = self.send_heartbeats(interval) => (),
             never = self.probe_neighbours() => match never {},
             never = self.extend_lease_without_controllers() => match never {},
-            Some(()) = self.is_replaced() => self.fail(Failure::Process(format!(
+            Some(()) = self.is_replaced() => self.fail(FatalFailure::Process(format!(
                 "{} has registered with node.id {} in the place of this process. Each node needs an id of its own",
                 self.describe_duplicate(),
                 self.node_id()
@@ -487,11 +487,11 @@ impl Broker {
             fields.insert(tag::WITNESS_REPORTS, self.membership.witness.reports());
         }
         let report = self.disks().report();
-        if report.worst() != disks::State::Healthy {
+        if report.worst() != disks::DiskState::Healthy {
             fields.insert(tag::DISK_REPORT, report.encode());
         }
         fields.extend(report.encode_damaged().map(|it| (tag::DAMAGED_LOGS, it)));
-        if disks::State::CannotLead <= report.worst() {
+        if disks::DiskState::CannotLead <= report.worst() {
             // The controller may elect other leaders now. The response renews the lease once the broker has applied that.
             self.contact().with_lease(Lease::revoke);
         }

@@ -9,7 +9,7 @@ use std::{
 use arc_swap::ArcSwap;
 use config::{Compression, Config, TopicSettings};
 use host::{
-    Host, Link, metrics::Metrics, process::log_throttle::LogThrottle, request::quotas::Quotas,
+    Host, ControllerLink, metrics::Metrics, process::log_throttle::LogThrottle, request::quotas::ClientQuotas,
 };
 use network::oauth::jwks;
 use parking_lot::Mutex;
@@ -39,7 +39,7 @@ const SESSION_PARTITIONS_MAX: usize = 1_000_000;
 pub(crate) struct BrokerParts {
     /// The configuration in force, which a controller in this process reads too.
     pub(crate) config: Arc<ArcSwap<Config>>,
-    pub(crate) link: Link,
+    pub(crate) link: ControllerLink,
     pub(crate) directories: Vec<Arc<Directory>>,
     /// The log directories that could not be opened.
     pub(crate) unusable: Vec<PathBuf>,
@@ -95,7 +95,7 @@ impl Broker {
             keys: parts.keys,
             listeners: parts.listeners,
             connections: Arc::new(parts.connections),
-            quotas: Arc::new(Quotas::new(config.quotas)),
+            quotas: Arc::new(ClientQuotas::new(config.quotas)),
             budget: MemoryBudget::of(&config),
             fetch_sessions: FetchSessions::new(
                 config.max_incremental_fetch_session_cache_slots,

@@ -4,7 +4,7 @@
 
 use cluster::PartitionInfo;
 use futures_util::future::join_all;
-use host::request::Role;
+use host::request::ListenerRole;
 use protocol::program::Part;
 
 use super::{Broker, call_back::Response};
@@ -23,7 +23,7 @@ impl Broker {
         }
         let brokers = image.brokers.values().filter(|it| it.is_active());
         let brokers = brokers.filter(|_| self.fixed_config().is_broker);
-        let brokers = self.call_others(brokers.map(|it| it.id), Role::Broker, Some(id));
+        let brokers = self.call_others(brokers.map(|it| it.id), ListenerRole::Broker, Some(id));
         let (brokers, voter) = tokio::join!(brokers, self.check_voter());
         for (other, called) in brokers {
             let response =
@@ -54,7 +54,7 @@ impl Broker {
             return Err(format!("{count} partition(s) would have too few in-sync replicas"));
         }
         let voters = self.fellow_voters();
-        let called = self.call_others(voters.iter().copied(), Role::Controller, None).await;
+        let called = self.call_others(voters.iter().copied(), ListenerRole::Controller, None).await;
         let is_current = |it: &Response| it.has_vote && image.offset <= it.offset;
         let missing = called.into_iter().filter(|(_, called)| {
             !called.as_ref().is_ok_and(|it| it.as_ref().is_none_or(is_current))
@@ -87,7 +87,7 @@ impl Broker {
         if leader < 0 {
             return Err("the quorum has no active controller".to_owned());
         }
-        let called = self.call_others(voters.into_iter(), Role::Controller, Some(self.node_id()));
+        let called = self.call_others(voters.into_iter(), ListenerRole::Controller, Some(self.node_id()));
         for (other, called) in called.await {
             match called {
                 Ok(Some(Response { error: Some(why), .. })) => {
@@ -114,7 +114,7 @@ impl Broker {
     async fn call_others(
         &self,
         ids: impl Iterator<Item = i32>,
-        role: Role,
+        role: ListenerRole,
         caller: Option<i32>,
     ) -> Calls {
         let others: Vec<i32> = ids.filter(|id| *id != self.node_id()).collect();

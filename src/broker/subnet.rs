@@ -5,7 +5,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use cluster::Endpoint;
+use cluster::ListenerEndpoint;
 use host::request::Context;
 use nix::{ifaddrs::getifaddrs, sys::socket::SockaddrStorage};
 
@@ -13,7 +13,7 @@ use super::Broker;
 
 impl Broker {
     /// The host of a broker's endpoint, for the sender of a request.
-    pub(crate) fn advertised_host(&self, ctx: &Context, endpoint: &Endpoint) -> String {
+    pub(crate) fn advertised_host(&self, ctx: &Context, endpoint: &ListenerEndpoint) -> String {
         let config = self.fixed_config();
         let is_own = || (config.advertised_listeners.iter()).any(|it| it.host == endpoint.host);
         if !config.advertises_localhost() || !is_own() || ctx.is_relayed {

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use cluster::Endpoint;
+use cluster::ListenerEndpoint;
 use config::is_loopback;
 use host::process::paths;
 use tokio::time::timeout;
@@ -42,7 +42,7 @@ async fn warnings(broker: &Broker) -> Vec<String> {
     };
     let mut warnings = Vec::new();
     for endpoint in &own.endpoints {
-        let is_same = |it: &Endpoint| {
+        let is_same = |it: &ListenerEndpoint| {
             it.port == endpoint.port && it.host.eq_ignore_ascii_case(&endpoint.host)
         };
         let other = image
@@ -65,8 +65,8 @@ async fn warnings(broker: &Broker) -> Vec<String> {
     warnings
 }
 
-async fn leads_to_controller(broker: &Broker, endpoint: &Endpoint) -> bool {
-    let (config, Endpoint { host, port, .. }) = (broker.fixed_config(), endpoint);
+async fn leads_to_controller(broker: &Broker, endpoint: &ListenerEndpoint) -> bool {
+    let (config, ListenerEndpoint { host, port, .. }) = (broker.fixed_config(), endpoint);
     let has_port = |listeners: &[config::Listener]| listeners.iter().any(|it| it.port == *port);
     // A container's published port may lead to any of its own.
     let may_be_published = is_loopback(host) && paths::is_in_image();

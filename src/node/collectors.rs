@@ -24,8 +24,8 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use controller::metadata::Task;
-use host::metrics::{Rate, Scrape, list};
+use controller::metadata::FollowerTask;
+use host::metrics::{RecentRate, Scrape, list};
 use network::clock;
 use replication::partition::{Leadership, Partition};
 
@@ -42,7 +42,7 @@ pub(crate) fn register(broker: &Arc<Broker>) {
     let workers = Workers::of(&runtime);
     let fetch_rates = FetchRates::default();
     let stalls = Stalls::of(broker);
-    let depletion = Rate::default();
+    let depletion = RecentRate::default();
     broker.metrics().on_scrape(move |to| {
         if let Some(broker) = weak.upgrade() {
             workers.scrape(to);
@@ -59,9 +59,9 @@ pub(crate) fn register(broker: &Arc<Broker>) {
 }
 
 /// Registers the collector of the node's part in the quorum. On a node without a controller it reads `following`.
-pub(crate) fn register_quorum(broker: &Arc<Broker>, following: Option<&Task>) {
+pub(crate) fn register_quorum(broker: &Arc<Broker>, following: Option<&FollowerTask>) {
     let weak = Arc::downgrade(broker);
-    let observer = following.map(Task::monitor);
+    let observer = following.map(FollowerTask::monitor);
     let status = move || match &observer {
         Some(observer) => Some(observer.status()),
         None => Some(weak.upgrade()?.link().own()?.decisions().status()),

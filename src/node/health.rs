@@ -11,7 +11,7 @@ use std::{
 use arc_swap::ArcSwap;
 use host::{
     metrics::{Metrics, list},
-    process::{log_throttle::LogThrottle, systemd, systemd::Step},
+    process::{log_throttle::LogThrottle, systemd, systemd::StartupStep},
 };
 use tokio::sync::Mutex;
 use tracing::info;
@@ -59,8 +59,8 @@ impl Health {
 
     pub(super) fn enter(&self, phase: Phase) {
         let step = match phase {
-            Phase::Recovery => Step::Working,
-            _ => Step::Waiting,
+            Phase::Recovery => StartupStep::Working,
+            _ => StartupStep::Waiting,
         };
         self.phase.store(Arc::new(phase));
         if let Err(status) = self.broker() {

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
 
 use activity::last_states;
-use host::Failure;
+use host::FatalFailure;
 use network::task;
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
@@ -54,12 +54,12 @@ impl Running {
     }
 
     /// Returns when the broker cannot go on, with the reason. A clean shutdown is no longer possible: the process should exit.
-    pub async fn failed(&self) -> Failure {
+    pub async fn failed(&self) -> FatalFailure {
         self.broker.failure().await
     }
 
     /// Tells two other brokers why this one [has failed](Self::failed), for their consoles. It takes at most 500 ms.
-    pub async fn announce(&self, failure: &Failure) {
+    pub async fn announce(&self, failure: &FatalFailure) {
         Box::pin(last_states::share_last(
             self.broker.services.state_sources(),
             failure.to_string(),

@@ -20,13 +20,13 @@ use std::{
     time::Duration,
 };
 
-use cluster::{ClusterImage, Endpoint};
+use cluster::{ClusterImage, ListenerEndpoint};
 use config::{
     Config, Listener,
     ZooKeeperQuorum, is_loopback,
     zookeeper::ZooKeeper,
 };
-use controller::quorum::{formatted::has_had_other_voters, voters::Voters};
+use controller::quorum::{formatted::has_had_other_voters, voters::QuorumHandle};
 use network::task;
 use nix::{ifaddrs::getifaddrs, sys::socket::SockaddrStorage};
 use protocol::address::host_and_port;
@@ -121,8 +121,8 @@ impl Member {
         &self,
         (disk, home): (&dyn Disk, &Directory),
         cluster_id: &str,
-        endpoints: &[Endpoint],
-        (voters, health): (Voters, Arc<Health>),
+        endpoints: &[ListenerEndpoint],
+        (voters, health): (QuorumHandle, Arc<Health>),
         mut stopping: watch::Receiver<bool>,
     ) -> Result<JoinHandle<()>, StartError> {
         let membership = self.membership.as_ref();

@@ -10,7 +10,7 @@ use std::{
 };
 
 use config::Config;
-use host::request::Role;
+use host::request::ListenerRole;
 use network::task;
 use tokio::{net::TcpStream, sync::oneshot, time::timeout};
 use tracing::{debug, info};
@@ -44,13 +44,13 @@ enum ExceededLimit {
 pub(super) fn admit(
     broker: &Broker,
     listener: &Arc<str>,
-    role: Role,
+    role: ListenerRole,
     socket: TcpStream,
     peer: SocketAddr,
 ) -> Option<(TcpStream, ConnectionAdmission)> {
     let config = broker.config();
     // In a cluster of one broker, only clients connect to the inter-broker listener.
-    let is_used_by_nodes = role == Role::Controller
+    let is_used_by_nodes = role == ListenerRole::Controller
         || **listener == *config.inter_broker_listener_name && 1 < broker.image().brokers.len();
     let address_limit = broker.connections.address_limit(&peer.ip());
     let limits = ConnectionLimits {
@@ -96,8 +96,8 @@ fn is_node_address(broker: &Broker, ip: IpAddr) -> bool {
 }
 
 /// Whether only nodes use this listener. The broker-wide connection limits do not apply to such a listener (KIP-402, KIP-612).
-pub(super) fn is_only_for_nodes(config: &Config, listener: &str, role: Role) -> bool {
-    role == Role::Controller
+pub(super) fn is_only_for_nodes(config: &Config, listener: &str, role: ListenerRole) -> bool {
+    role == ListenerRole::Controller
         || 1 < config.listeners.len() && listener == config.inter_broker_listener_name
 }
 

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use host::request::{
     Context,
     audit,
-    audit::{AuditLog, AuditCaller, Change, AuditOutcome},
+    audit::{AuditLog, AuditCaller, ResourceChange, AuditOutcome},
 };
 use parking_lot::Mutex;
 use protocol::{
@@ -36,7 +36,7 @@ const BY_BROKER: &[u8] = &[1];
 const BY_PURE_CONTROLLER: &[u8] = &[0];
 
 /// [`AuditLog::record`] or [`AuditLog::keep`].
-type Recorder = fn(&AuditLog, &AuditCaller, Change<'_>, &AuditOutcome);
+type Recorder = fn(&AuditLog, &AuditCaller, ResourceChange<'_>, &AuditOutcome);
 
 /// The changes of a request that is being served. If it is dropped before its response, it logs them with an unknown outcome.
 pub(super) struct Attempt {
@@ -125,7 +125,7 @@ impl Attempt {
             let RequestedChange { resource_type, resource, .. } = requested;
             for (code, values) in codes.group(requested) {
                 if reported.insert((resource_type, resource, code, values.clone())) {
-                    let change = Change {
+                    let change = ResourceChange {
                         operation: &self.operation,
                         resource_type,
                         resource,
@@ -137,7 +137,7 @@ impl Attempt {
         }
     }
 
-    fn outcome(&self, change: Change<'_>, code: Option<i16>) -> AuditOutcome {
+    fn outcome(&self, change: ResourceChange<'_>, code: Option<i16>) -> AuditOutcome {
         let inactive = [ErrorCode::NotController, ErrorCode::NotLeaderOrFollower];
         let was_not_proposed =
             self.lacks_controller && inactive.iter().any(|it| code == Some(it.code()));
@@ -151,7 +151,7 @@ impl Attempt {
 
     /// Whether the client has any permission that could allow the change. If it has none, an unknown outcome is logged as a refusal. Only
     /// refusals are rate-limited, so such a client could otherwise flood the log by provoking timeouts.
-    fn may_change(&self, change: Change<'_>) -> bool {
+    fn may_change(&self, change: ResourceChange<'_>) -> bool {
         use Operation as O;
         let changing = [O::CREATE, O::DELETE, O::ALTER, O::ALTER_CONFIGS];
         let changing = changing.iter().fold(0, |bits, operation| bits | 1 << operation.0);

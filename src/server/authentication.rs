@@ -22,7 +22,7 @@ use std::{io, time::Duration};
 use bytes::{Bytes, BytesMut};
 use config::Sasl;
 pub(super) use exchange::{AuthenticatedUser, ExchangeOutcome, SaslExchange};
-use host::request::Software;
+use host::request::ClientSoftware;
 use kafka_protocol::{
     messages::{
         ApiVersionsRequest, ApiVersionsResponse, RequestKind, ResponseKind,
@@ -84,7 +84,7 @@ impl From<io::Error> for AuthenticationError {
 pub(super) struct AuthenticatedClient {
     pub(super) user: AuthenticatedUser,
     /// The client's library, if the client has named it in ApiVersions.
-    pub(super) software: Software,
+    pub(super) software: ClientSoftware,
 }
 
 /// Runs the SASL exchange with a client, until the client has authenticated or failed.
@@ -104,7 +104,7 @@ async fn run_exchange(
     authenticator: &SaslAuthenticator<'_>,
 ) -> Result<AuthenticatedClient, AuthenticationError> {
     let mut exchange = SaslExchange::Handshake;
-    let mut software = Software::default();
+    let mut software = ClientSoftware::default();
     let mut has_negotiated_versions = false;
     loop {
         let DecodedRequest { header, body } = next_request(stream, authenticator).await?;
@@ -112,7 +112,7 @@ async fn run_exchange(
             RequestBody::Codec(RequestKind::ApiVersions(req))
                 if exchange.mechanism().is_none() && !has_negotiated_versions =>
             {
-                software = Software::of(&req);
+                software = ClientSoftware::of(&req);
                 // A client that sends too new a version gets the supported versions, and may send ApiVersions again.
                 has_negotiated_versions = protocol::api::versions::served(header.api_key)
                     .is_some_and(|range| range.contains(header.version));

@@ -36,10 +36,10 @@ use std::{
 use activity::connection::ConnectionActivity;
 use cluster::METADATA_VERSION;
 use config::Sasl;
-use controller::quorum::voters::Voters;
+use controller::quorum::voters::QuorumHandle;
 use host::{
     metrics::SoftwareToken,
-    request::{Context, NodeClient, Role, Software},
+    request::{Context, NodeClient, ListenerRole, ClientSoftware},
 };
 use kafka_protocol::{
     messages::{ApiVersionsRequest, RequestKind},
@@ -111,7 +111,7 @@ pub(super) struct Connection {
     stream: Stream,
     peer: SocketAddr,
     listener: Arc<str>,
-    role: Role,
+    role: ListenerRole,
     admission: ConnectionAdmission,
     /// The first request has shown whether the peer is a client or another node, and the connection limits have been applied.
     is_admitted: bool,
@@ -126,7 +126,7 @@ pub(super) struct Connection {
     claimed_node: Option<NodeClient>,
     /// Whether the principal is a node's. `None` until the peer first looks like a node.
     has_node_principal: Option<bool>,
-    software: Software,
+    software: ClientSoftware,
     /// Counts the connection in the metrics of its client's software. It is set when the client first names that software.
     software_token: OnceLock<SoftwareToken>,
     /// The time of the last read. Each complete request in the inbox arrived then, because all are served before the next read.
@@ -158,7 +158,7 @@ impl Connection {
         pending: PendingConnection,
         admission: ConnectionAdmission,
         activity: Arc<ConnectionActivity>,
-        role: Role,
+        role: ListenerRole,
     ) -> Box<Self> {
         activity.set_principal(&pending.principal);
         let config = broker.config();
@@ -178,7 +178,7 @@ impl Connection {
             client_id: None,
             claimed_node: None,
             has_node_principal: None,
-            software: Software::default(),
+            software: ClientSoftware::default(),
             software_token: OnceLock::new(),
             read_at: Instant::now(),
             inbox: FrameBuffer::default(),
@@ -199,7 +199,7 @@ impl Connection {
     }
 
     /// Serves another controller, for as long as its session lasts and the ACLs allow it.
-    pub(super) async fn serve_voter(mut self: Box<Self>, voters: &Voters) {
+    pub(super) async fn serve_voter(mut self: Box<Self>, voters: &QuorumHandle) {
         let broker = &self.broker;
         let principal = &self.principal;
         let is_authorized = || {
@@ -240,7 +240,7 @@ impl Connection {
                 let config = broker.config();
                 let token_key = config.delegation_tokens.as_ref().map(|tokens| &tokens.key);
                 // A controller gets its first metadata, and with it the accounts, over a connection that is already authenticated.
-                let accounts = if role == Role::Controller && image.feature(METADATA_VERSION) == 0 {
+                let accounts = if role == ListenerRole::Controller && image.feature(METADATA_VERSION) == 0 {
                     Accounts::own(&sasl, exchange.mechanism())
                 } else {
                     Accounts::Metadata(&image, token_key)
@@ -532,7 +532,7 @@ impl Connection {
         }
         self.update_client_id(&mut request.header);
         if let RequestBody::Codec(RequestKind::ApiVersions(body)) = &request.body {
-            self.software = Software::of(body);
+            self.software = ClientSoftware::of(body);
             count_software(&self.broker, &self.activity, body, &self.software_token);
         }
         if !self.role.serves(api_key) {

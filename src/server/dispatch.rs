@@ -17,7 +17,7 @@ use host::{
         broker_registration,
     },
     request::{
-        Context, Role,
+        Context, ListenerRole,
         quotas::{QuotaUsage, throttle_time},
     },
 };
@@ -60,7 +60,7 @@ pub(super) fn dispatch(
     let DecodedRequest { header, body } = request;
     match body {
         Codec(Req::Produce(req)) => produce(broker, &ctx, header, req, activity),
-        Codec(Req::Fetch(req)) if ctx.role == Role::Broker => {
+        Codec(Req::Fetch(req)) if ctx.role == ListenerRole::Broker => {
             fetch(broker, &ctx, header, req, activity, held_memory)
         }
         // The connection is closed: clients turn to another broker after a disconnect, but may retry at the same one after an error.

@@ -10,10 +10,10 @@ use activity::{
     refusals::{RequestInputs, fields},
 };
 use bytes::Bytes;
-use controller::metadata::Location;
+use controller::metadata::ControllerLocation;
 use host::{
-    BACKOFF, CONTROLLER_TIMEOUT, Forwarded,
-    request::{Context, Role, quotas::throttle_time},
+    BACKOFF, CONTROLLER_TIMEOUT, ForwardOutcome,
+    request::{Context, ListenerRole, quotas::throttle_time},
 };
 use kafka_protocol::messages::{EnvelopeRequest, EnvelopeResponse, RequestKind as Req};
 use protocol::{
@@ -48,15 +48,15 @@ const REMOTE_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// this.
 pub(super) fn should_forward(broker: &Broker, ctx: &Context, request: &DecodedRequest) -> bool {
     match (ctx.role, &request.body) {
-        (Role::Broker, _) => {
+        (ListenerRole::Broker, _) => {
             is_controller_request(request) && !is_refused_locally(broker, ctx, request)
         }
         // The active controller hands over to a successor before it is removed. It must then forward the request itself, because the client
         // expects the outcome, and does not retry at the successor.
-        (Role::Controller, RequestBody::Codec(Req::RemoveRaftVoter(req))) => {
+        (ListenerRole::Controller, RequestBody::Codec(Req::RemoveRaftVoter(req))) => {
             req.voter_id == broker.node_id() && broker.link().active().is_some()
         }
-        (Role::Controller, _) => false,
+        (ListenerRole::Controller, _) => false,
     }
 }
 
@@ -121,7 +121,7 @@ pub(super) fn forward(
         let mut was_lost = false;
         loop {
             let reply = match link.locate(deadline).await {
-                Ok(Location::Here) => {
+                Ok(ControllerLocation::Here) => {
                     serve_if_active_controller(&broker, ctx.clone(), request.clone(), activity)
                         .await
                 }
@@ -152,24 +152,24 @@ async fn call_controller(
     broker: &Broker,
     ctx: &Context,
     (request, frame): (&DecodedRequest, &Bytes),
-    (location, deadline): (&Location, Instant),
+    (location, deadline): (&ControllerLocation, Instant),
     was_lost: &mut bool,
 ) -> Option<Result<Bytes, String>> {
     let attempt = Attempt::begin_remote(broker, ctx, request);
     let forwarded = broker.link().forward(location, frame.clone(), ctx);
     let forwarded = tokio::time::timeout_at((deadline + REMOTE_GRACE_PERIOD).into(), forwarded);
-    let response = match forwarded.await.unwrap_or(Forwarded::Lost) {
-        Forwarded::Response { frame, audited } => {
+    let response = match forwarded.await.unwrap_or(ForwardOutcome::Lost) {
+        ForwardOutcome::Response { frame, audited } => {
             attempt.inspect(|it| it.end_remote(&request.header, &frame, audited.as_deref()));
             return Some(Ok(frame));
         }
         // The attempt is dropped without being cancelled, which logs its changes with an unknown outcome.
-        Forwarded::Lost if !*was_lost => {
+        ForwardOutcome::Lost if !*was_lost => {
             *was_lost = true;
             return None;
         }
-        Forwarded::Lost | Forwarded::NotServed => None,
-        Forwarded::Rejected(reason) => Some(Err(reason)),
+        ForwardOutcome::Lost | ForwardOutcome::NotServed => None,
+        ForwardOutcome::Rejected(reason) => Some(Err(reason)),
     };
     attempt.inspect(|it| it.cancel());
     response

@@ -1,7 +1,7 @@
 //! The TLS handshake of a new connection, which yields the principal of the client's certificate.
 
 use activity::connection::ConnectionActivity;
-use host::metrics::Listener as ListenerMetrics;
+use host::metrics::ListenerMetrics;
 use network::stream::{ConnectError, Stream};
 use security::{principal::Principal, tls};
 use tokio::net::TcpStream;

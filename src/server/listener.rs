@@ -9,7 +9,7 @@ use std::{
 
 use activity::connection::ConnectionActivity;
 use config::{Config, Sasl, Sockets};
-use host::{metrics::Listener as ListenerMetrics, request::Role};
+use host::{metrics::ListenerMetrics, request::ListenerRole};
 use network::{run_queue, task};
 use security::{quotas::rate::SampledRate, tls};
 use socket2::SockRef;
@@ -26,7 +26,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct Listener<S = TcpListener> {
     pub(crate) name: Arc<str>,
-    pub(crate) role: Role,
+    pub(crate) role: ListenerRole,
     socket: S,
     /// `None` if the listener is not encrypted.
     tls: Option<Arc<tls::TlsServer>>,
@@ -39,7 +39,7 @@ impl Listener<ReservedPort> {
     /// Reserves the listener's address.
     pub(crate) async fn bind(
         listener: &config::Listener,
-        role: Role,
+        role: ListenerRole,
         tls: Option<Arc<tls::TlsServer>>,
         config: &Config,
     ) -> io::Result<Self> {
@@ -50,7 +50,7 @@ impl Listener<ReservedPort> {
             receive_buffer_bytes: config
                 .sockets
                 .receive_buffer_bytes
-                .filter(|_| role == Role::Broker),
+                .filter(|_| role == ListenerRole::Broker),
             ..config.sockets
         };
         Ok(Self {
@@ -173,8 +173,8 @@ impl Listener {
         let open_connection = OpenConnection(Arc::clone(listener_metrics));
         let id = admission.permit.id;
         let voters = match self.role {
-            Role::Broker => None,
-            Role::Controller => broker.link().voters().cloned(),
+            ListenerRole::Broker => None,
+            ListenerRole::Controller => broker.link().voters().cloned(),
         };
         let task_broker = Arc::clone(broker);
         let tls = self.tls();
@@ -196,7 +196,7 @@ impl Listener {
                     );
                 }
             };
-            if role == Role::Broker {
+            if role == ListenerRole::Broker {
                 admission.permit.list(&activity);
             }
             let mut connection = Connection::new(task_broker, pending, admission, activity, role);
@@ -215,9 +215,9 @@ impl Listener {
             drop(open_connection);
         };
         let task = match role {
-            Role::Broker => run_queue::spawn(watched_socket.serve(Box::pin(serve))),
+            ListenerRole::Broker => run_queue::spawn(watched_socket.serve(Box::pin(serve))),
             // Controllers' connections stay out of the run queue, so that votes and heartbeats do not wait behind appends.
-            Role::Controller => task::spawn(serve),
+            ListenerRole::Controller => task::spawn(serve),
         };
         let name = Arc::clone(&self.name);
         broker.connections.register_task(id, name, task.abort_handle());

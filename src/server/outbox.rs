@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use host::metrics::{Metrics, Served, Stages};
+use host::metrics::{Metrics, ServedRequest, RequestStages};
 use network::run_queue;
 use protocol::api::ApiKey;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -58,14 +58,14 @@ impl RequestMeter {
         let Some(api) = api else { return };
         let until_sending =
             |at: Option<Instant>| at.map_or(Duration::ZERO, |at| sending.start - at);
-        let served = Served {
+        let served = ServedRequest {
             version: self.version,
             total: sending.end - self.read_at,
             waited: until_sending(self.delayed_at),
             request_size: self.size,
             response_size,
         };
-        let stages = Stages {
+        let stages = RequestStages {
             request_queue: self.handler_started_at - self.read_at,
             response_queue: until_sending(self.response_queued_at),
             response_send: sending.end - sending.start,

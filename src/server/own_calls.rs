@@ -19,7 +19,7 @@ use controller::decisions::undelete::plan::DeletedCopiesReport;
 use futures_util::future::BoxFuture;
 use host::{
     ChangeMirror,
-    request::{Context, Role, error::refusal},
+    request::{Context, ListenerRole, error::refusal},
 };
 use mirrors::nodes::*;
 use protocol::{
@@ -50,7 +50,7 @@ pub(super) enum CallRoute {
     /// A client sends the call, and a broker forwards it to the active controller.
     ActiveController,
     /// A node sends the call to a listener with this role. The sender needs CLUSTER_ACTION.
-    BetweenNodes(Role),
+    BetweenNodes(ListenerRole),
 }
 
 /// Defines [`route`], [`audited`] and [`serve`] from the rows.
@@ -66,7 +66,7 @@ macro_rules! table {
         pub(super) fn route(key: ApiKey) -> Option<CallRoute> {
             match key {
                 $(ApiKey::$request => Some(CallRoute::$route),)*
-                $(ApiKey::$node_request => Some(CallRoute::BetweenNodes(Role::$role)),)*
+                $(ApiKey::$node_request => Some(CallRoute::BetweenNodes(ListenerRole::$role)),)*
                 _ => None,
             }
         }
@@ -126,7 +126,7 @@ table! {
             handler: broker.services.undelete.undelete(ctx, &call.topic, call.topic_id, &call.decisions, timeout_ms).await,
         }
         // The limit holds the names of some 4,000 topics of the greatest length.
-        CallBalancer => balancer::status::Status {
+        CallBalancer => balancer::status::BalancerStatus {
             route: ActiveController, size_max: 1024 * KIB,
             permission: on_cluster(ctx, if call.call.is_change() { Operation::ALTER } else { Operation::DESCRIBE }),
             audit: audit::call_balancer(call),
@@ -204,7 +204,7 @@ pub(super) async fn handle(
 /// Refuses a call that has reached the wrong listener, and a client that sends a call between nodes.
 fn check_route(broker: &Broker, ctx: &Context, key: ApiKey) -> Result<(), BrokerError> {
     let role = match route(key) {
-        Some(CallRoute::Here) => Role::Broker,
+        Some(CallRoute::Here) => ListenerRole::Broker,
         Some(CallRoute::BetweenNodes(role)) => {
             let why = "The principal of a node needs CLUSTER_ACTION on the cluster.";
             broker.admit_node(ctx).map_err(|it| BrokerError::new(it.0, why))?;
@@ -212,7 +212,7 @@ fn check_route(broker: &Broker, ctx: &Context, key: ApiKey) -> Result<(), Broker
         }
         Some(CallRoute::ActiveController) | None => return Ok(()),
     };
-    let nodes = if role == Role::Broker { "brokers" } else { "controllers" };
+    let nodes = if role == ListenerRole::Broker { "brokers" } else { "controllers" };
     (ctx.role == role).ok_or_else(|| {
         let why = format!("{key:?} is served only on a listener of {nodes}.");
         BrokerError::new(ErrorCode::MismatchedEndpointType, why)

@@ -14,7 +14,7 @@ use std::{
 };
 
 use config::{Config, Sasl};
-use controller::quorum::{network::KEYS, voters::Voters};
+use controller::quorum::{network::KEYS, voters::QuorumHandle};
 use network::{clock, stream::Stream, task};
 use protocol::frame::FrameBuffer;
 use security::acl::authorizer::Authorizer;
@@ -89,7 +89,7 @@ impl VoterAuthorization<'_> {
 pub(super) async fn serve(
     mut stream: Stream,
     inbox: FrameBuffer,
-    voters: &Voters,
+    voters: &QuorumHandle,
     authorization: VoterAuthorization<'_>,
 ) {
     let served = tokio::select! {
@@ -108,7 +108,7 @@ pub(super) async fn serve(
 async fn serve_requests(
     stream: &mut Stream,
     mut inbox: FrameBuffer,
-    voters: &Voters,
+    voters: &QuorumHandle,
     authorization: VoterAuthorization<'_>,
 ) -> io::Result<()> {
     let invalid = |err: String| io::Error::new(io::ErrorKind::InvalidData, err);
@@ -189,7 +189,7 @@ pub(crate) struct EarlyListeners {
 }
 
 impl EarlyListeners {
-    pub(crate) fn serve(listeners: Vec<Listener>, voters: &Voters, config: &Config) -> Self {
+    pub(crate) fn serve(listeners: Vec<Listener>, voters: &QuorumHandle, config: &Config) -> Self {
         let should_stop = watch::Sender::new(false);
         let tasks = listeners.into_iter().map(|listener| {
             let authenticator = Arc::new(EarlyAuthenticator {
@@ -225,7 +225,7 @@ impl Drop for EarlyListeners {
 
 async fn accept(
     listener: Listener,
-    voters: Voters,
+    voters: QuorumHandle,
     authenticator: Arc<EarlyAuthenticator>,
     mut should_stop: watch::Receiver<bool>,
 ) -> Listener {

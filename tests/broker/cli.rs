@@ -179,7 +179,7 @@ fn help_and_version_say_what_they_are_asked() {
     let version = sordini(&["--version"], &[]);
     assert_eq!(
         text(&version.stdout),
-        format!("sordini {}\n", host::process::version::Build::UNKNOWN)
+        format!("sordini {}\n", host::process::version::BuildInfo::UNKNOWN)
     );
 }
 

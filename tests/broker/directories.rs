@@ -37,7 +37,7 @@ use kafka_protocol::messages::{
     offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
 };
 use protocol::{codec, error::ErrorCode};
-use sordini::Failure;
+use sordini::FatalFailure;
 use storage::disk::{self, DirEntry, DirectoryLock, Disk, DiskSpace, File, OpenMode};
 
 use crate::{
@@ -413,7 +413,7 @@ fn without_the_metadata_the_broker_cannot_go_on() {
         format!("metadata: log directory {} is offline", first.display()),
     ];
     let is_reason = |text: &str| reasons.iter().any(|it| text.contains(it));
-    assert!(matches!(&why, Failure::Directory(text) if is_reason(text)), "{why:?}");
+    assert!(matches!(&why, FatalFailure::Directory(text) if is_reason(text)), "{why:?}");
     drop(client);
 
     // And with none at all.

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use balancer::status::Call;
+use balancer::status::BalancerCall;
 use client::{balancing::CallBalancer, mirrors::ListMirrors};
 use kafka_protocol::messages::{ApiVersionsRequest, CreateTopicsRequest};
 use protocol::{
@@ -94,7 +94,7 @@ fn a_node_that_lacks_a_call_does_not_get_it_and_the_refusal_names_that_node() {
 fn a_controller_serves_only_the_calls_that_are_routed_to_it() {
     let broker = TestBroker::start_with_controller(&[]);
     let mut client = broker.controller_client();
-    until(|| client.own_call(CallBalancer { call: Call::Describe }).is_ok());
+    until(|| client.own_call(CallBalancer { call: BalancerCall::Describe }).is_ok());
     let refusal = client.own_call(ListMirrors {}).unwrap_err();
     assert_eq!(refusal.to_string(), "ListMirrors is served only on a listener of brokers.");
 }

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use balancer::status::Call;
+use balancer::status::BalancerCall;
 use client::balancing::CallBalancer;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, CreatePartitionsRequest, FindCoordinatorRequest,
@@ -123,7 +123,7 @@ fn neither_a_reassignment_nor_the_balancer_lowers_a_factor_below_the_limit() {
     let moved = client.call(0, &request.with_topics(vec![topic]));
     assert_eq!(moved.responses[0].partitions[0].error_code, POLICY_VIOLATION, "{moved:?}");
 
-    let call = Call::SetFactor { topics: vec!["t".to_owned()], factor: 1 };
+    let call = BalancerCall::SetFactor { topics: vec!["t".to_owned()], factor: 1 };
     let refusal = client.own_call(CallBalancer { call }).unwrap_err();
     assert_eq!(refusal.code.code(), POLICY_VIOLATION, "{refusal:?}");
     let lower = "topics --alter --topic t --replication-factor 1 --wait";

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, process::Command};
 
-use controller::decisions::recovery::description::{DRY_RUN, Description, Replica};
+use controller::decisions::recovery::description::{DRY_RUN, LeaderlessPartition, DescribedReplica};
 use kafka_protocol::messages::ElectLeadersRequest;
 
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
 const FOLDER: &str = "__cluster_metadata-0";
 
 /// What `sordini leader-election --dry-run` shows. `None` if no controller responds.
-pub(crate) fn dry_run(cluster: &Cluster) -> Option<BTreeMap<Partition, Description>> {
+pub(crate) fn dry_run(cluster: &Cluster) -> Option<BTreeMap<Partition, LeaderlessPartition>> {
     let partitions = cluster.partitions();
     let known = |(topic, index, it): (String, _, _)| {
         Some((*partitions.iter().find(|it| **it == (&topic, index))?, it))
@@ -22,20 +22,20 @@ pub(crate) fn dry_run(cluster: &Cluster) -> Option<BTreeMap<Partition, Descripti
 }
 
 /// Includes the tiered topic and the internal ones.
-fn dry_run_of_all(cluster: &Cluster) -> Option<Vec<(String, i32, Description)>> {
+fn dry_run_of_all(cluster: &Cluster) -> Option<Vec<(String, i32, LeaderlessPartition)>> {
     let request = ElectLeadersRequest::default()
         .with_election_type(DRY_RUN)
         .with_topic_partitions(None)
         .with_timeout_ms(1000);
     let response = cluster.client(cluster.started()[0])?.try_call(2, &request).ok()?;
     let all =
-        Description::all_in(&response).map(|(topic, index, it)| (topic.to_owned(), index, it));
+        LeaderlessPartition::all_in(&response).map(|(topic, index, it)| (topic.to_owned(), index, it));
     (response.error_code == 0).then(|| all.collect())
 }
 
 /// Will the partition wait for as long as only these brokers run?
-pub(crate) fn is_needed(waiting: &Description, running: &[i32]) -> bool {
-    let is_settled = |it: &Replica| match running.contains(&it.broker_id) {
+pub(crate) fn is_needed(waiting: &LeaderlessPartition, running: &[i32]) -> bool {
+    let is_settled = |it: &DescribedReplica| match running.contains(&it.broker_id) {
         true if it.log.is_some() => !it.state.ends_with("away"),
         true => it.state.ends_with("log missing"),
         false => it.state.ends_with("away"),
@@ -74,7 +74,7 @@ fn elect_best(
     cluster: &Cluster,
     topic: &str,
     index: i32,
-    description: &Description,
+    description: &LeaderlessPartition,
 ) -> Result<String, String> {
     let choices =
         description.replicas.iter().filter_map(|it| Some((it.log?.given_up, it.broker_id)));

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use cluster::ClusterImage;
 
 use crate::{
-    Actions, Input, LEADER_RACKS, Move, Reason,
-    model::Model,
-    obstacles::{Cause, Goal, Obstacles},
+    BalancerActions, BalancerInput, LEADER_RACKS, ReplicaMove, MoveReason,
+    model::ClusterModel,
+    obstacles::{BlockingCause, BalancerGoal, Obstacles},
     settings::items,
     state::in_progress,
-    status::Call,
-    tasks::{Decommission, OwnMove, Tasks, Update, is_decommissioned},
+    status::BalancerCall,
+    tasks::{Decommission, OwnMove, BalancerTasks, TaskUpdate, is_decommissioned},
 };
 
 /// Refuses a value of `sordini.leader.racks` that names a rack which no registered broker has.
@@ -32,10 +32,10 @@ pub fn check_leader_racks(image: &ClusterImage, value: &str) -> Result<(), Strin
 }
 
 /// Applies the call to `tasks`, and returns the actions that make the same change in the metadata.
-pub(crate) fn apply(input: Input<'_>, call: &Call, tasks: &mut Tasks) -> Result<Actions, String> {
+pub(crate) fn apply(input: BalancerInput<'_>, call: &BalancerCall, tasks: &mut BalancerTasks) -> Result<BalancerActions, String> {
     let image = input.image;
-    let mut actions = Actions::default();
-    let moves = |tasks: &Tasks, is_meant: &dyn Fn(&OwnMove, &[i32]) -> bool| {
+    let mut actions = BalancerActions::default();
+    let moves = |tasks: &BalancerTasks, is_meant: &dyn Fn(&OwnMove, &[i32]) -> bool| {
         let meant = in_progress(image, tasks).into_iter().filter(|((topic_id, index), own)| {
             let partition = image.topic_by_id(*topic_id).and_then(|it| it.partitions.get(index));
             partition.is_some_and(|it| is_meant(own, &it.removing_replicas))
@@ -43,40 +43,40 @@ pub(crate) fn apply(input: Input<'_>, call: &Call, tasks: &mut Tasks) -> Result<
         meant.map(|(key, _)| key).collect()
     };
     match *call {
-        Call::Describe => (),
-        Call::Plan { .. } => tasks.is_balance_requested = true,
-        Call::Execute => {
+        BalancerCall::Describe => (),
+        BalancerCall::Plan { .. } => tasks.is_balance_requested = true,
+        BalancerCall::Execute => {
             tasks.is_balance_requested = true;
-            actions.updates.push(Update::Balance(true));
+            actions.updates.push(TaskUpdate::Balance(true));
         }
-        Call::Cancel => {
-            actions.cancel = moves(tasks, &|own, _| own.reason != Reason::Decommission);
+        BalancerCall::Cancel => {
+            actions.cancel = moves(tasks, &|own, _| own.reason != MoveReason::Decommission);
             let factors = std::mem::take(&mut tasks.factors).into_keys();
-            actions.updates.extend(factors.map(|id| Update::Factor(id, None)));
+            actions.updates.extend(factors.map(|id| TaskUpdate::Factor(id, None)));
             actions.updates.extend(
-                std::mem::take(&mut tasks.is_balance_requested).then_some(Update::Balance(false)),
+                std::mem::take(&mut tasks.is_balance_requested).then_some(TaskUpdate::Balance(false)),
             );
         }
-        Call::Decommission { id, .. } if has_left(image, tasks, id) => (),
-        Call::Decommission { id, .. } => {
+        BalancerCall::Decommission { id, .. } if has_left(image, tasks, id) => (),
+        BalancerCall::Decommission { id, .. } => {
             tasks.decommissions.insert(id, Decommission::Draining);
-            actions.updates.push(Update::Decommission(id, Some(Decommission::Draining)));
+            actions.updates.push(TaskUpdate::Decommission(id, Some(Decommission::Draining)));
         }
-        Call::Recommission { id } => {
+        BalancerCall::Recommission { id } => {
             tasks
                 .decommissions
                 .remove(&id)
                 .ok_or_else(|| format!("Broker {id} is not decommissioned."))?;
             actions.cancel = moves(tasks, &|own, removing| {
-                own.reason == Reason::Decommission && removing == [id]
+                own.reason == MoveReason::Decommission && removing == [id]
             });
-            actions.updates.push(Update::Decommission(id, None));
+            actions.updates.push(TaskUpdate::Decommission(id, None));
         }
-        Call::SetFactor { ref topics, factor } => {
+        BalancerCall::SetFactor { ref topics, factor } => {
             for name in BTreeSet::from_iter(topics) {
                 let id = check_factor(input, name, factor)?;
                 tasks.factors.insert(id, factor);
-                actions.updates.push(Update::Factor(id, Some(factor)));
+                actions.updates.push(TaskUpdate::Factor(id, Some(factor)));
             }
         }
     }
@@ -84,15 +84,15 @@ pub(crate) fn apply(input: Input<'_>, call: &Call, tasks: &mut Tasks) -> Result<
 }
 
 /// Refuses a call whose work the plan cannot finish. An operator's reassignment only delays it.
-pub(crate) fn check_plan(input: Input<'_>, call: &Call, model: &Model<'_>) -> Result<(), String> {
+pub(crate) fn check_plan(input: BalancerInput<'_>, call: &BalancerCall, model: &ClusterModel<'_>) -> Result<(), String> {
     let sentences = match *call {
-        Call::Decommission { id, .. }
+        BalancerCall::Decommission { id, .. }
             if is_decommissioned(input.image, id)
-                || has_left(input.image, &Tasks::of(input.image), id) =>
+                || has_left(input.image, &BalancerTasks::of(input.image), id) =>
         {
             Vec::new()
         }
-        Call::Decommission { id, ignores_racks } => {
+        BalancerCall::Decommission { id, ignores_racks } => {
             model.position_of(id).ok_or_else(|| unknown_broker(input.image, id))?;
             if !model.brokers.iter().any(|it| it.may_be_target()) {
                 return Err(format!("Broker {id} is the last broker that can take replicas."));
@@ -103,23 +103,23 @@ pub(crate) fn check_plan(input: Input<'_>, call: &Call, model: &Model<'_>) -> Re
             }
             // This broker may be the target that another decommission needs.
             obstacles.sentences(|goal, cause| match goal {
-                Goal::Decommission(other) => {
-                    cause != Cause::Reassigned
-                        && (other == id || [Cause::TooFewBrokers, Cause::NoRoom].contains(&cause))
+                BalancerGoal::Decommission(other) => {
+                    cause != BlockingCause::Reassigned
+                        && (other == id || [BlockingCause::TooFewBrokers, BlockingCause::NoRoom].contains(&cause))
                 }
                 _ => false,
             })
         }
-        Call::SetFactor { factor, .. } => model
+        BalancerCall::SetFactor { factor, .. } => model
             .obstacles
-            .sentences(|goal, cause| goal == Goal::Factor(factor) && cause != Cause::Reassigned),
+            .sentences(|goal, cause| goal == BalancerGoal::Factor(factor) && cause != BlockingCause::Reassigned),
         _ => Vec::new(),
     };
     if sentences.is_empty() { Ok(()) } else { Err(sentences.join(" ")) }
 }
 
 /// Whether the broker's decommission has finished, and no undeleted partition has brought back a replica on it.
-fn has_left(image: &ClusterImage, tasks: &Tasks, id: i32) -> bool {
+fn has_left(image: &ClusterImage, tasks: &BalancerTasks, id: i32) -> bool {
     let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
     matches!(tasks.decommissions.get(&id), Some(Decommission::Done(_)))
         && !image.brokers.contains_key(&id)
@@ -127,7 +127,7 @@ fn has_left(image: &ClusterImage, tasks: &Tasks, id: i32) -> bool {
 }
 
 /// Checks that the topic can have this replication factor, and returns its id.
-fn check_factor(input: Input<'_>, name: &str, factor: usize) -> Result<uuid::Uuid, String> {
+fn check_factor(input: BalancerInput<'_>, name: &str, factor: usize) -> Result<uuid::Uuid, String> {
     let image = input.image;
     let topic = image.topic(name).ok_or_else(|| format!("Topic '{name}' does not exist."))?;
     let broker_count = image.brokers.keys().filter(|id| !is_decommissioned(image, **id)).count();
@@ -148,18 +148,18 @@ fn check_factor(input: Input<'_>, name: &str, factor: usize) -> Result<uuid::Uui
 }
 
 /// Notes an obstacle for each partition that the decommission of broker `id` would leave in fewer racks.
-fn note_lost_racks(model: &Model<'_>, id: i32, obstacles: &mut Obstacles) {
+fn note_lost_racks(model: &ClusterModel<'_>, id: i32, obstacles: &mut Obstacles) {
     let racks = |ids: &[i32]| {
         let brokers = ids.iter().filter_map(|id| model.position_of(*id));
         brokers.filter_map(|it| model.brokers[it].rack_name).collect::<BTreeSet<_>>().len()
     };
-    let is_meant = |it: &&Move| it.reason == Reason::Decommission && it.removed().eq([id]);
+    let is_meant = |it: &&ReplicaMove| it.reason == MoveReason::Decommission && it.removed().eq([id]);
     for lost in
         model.moves.iter().filter(is_meant).filter(|it| racks(&it.after) < racks(&it.before))
     {
         obstacles.note_partition(
-            Goal::Decommission(id),
-            Cause::FewerRacks,
+            BalancerGoal::Decommission(id),
+            BlockingCause::FewerRacks,
             &lost.topic,
             lost.index,
         );

@@ -5,7 +5,7 @@
 
 use cluster::PartitionKey;
 
-use crate::{Settings, load::LoadReport};
+use crate::{BalancerSettings, load::LoadReport};
 
 /// A move fills its target to at most this many twentieths of the limit, so that the next writes do not send the replica back.
 const TARGET_TWENTIETHS: u64 = 19;
@@ -14,7 +14,7 @@ const TARGET_TWENTIETHS: u64 = 19;
 /// `may_move` accepts are considered.
 pub fn relieve(
     report: &LoadReport,
-    settings: &Settings,
+    settings: &BalancerSettings,
     may_move: impl Fn(PartitionKey) -> bool,
 ) -> Option<(PartitionKey, usize)> {
     let disks = report.disks();
@@ -35,12 +35,12 @@ pub fn relieve(
 }
 
 /// Returns how many bytes of a disk may be used.
-pub(crate) fn limit_bytes(total_bytes: u64, settings: &Settings) -> u64 {
+pub(crate) fn limit_bytes(total_bytes: u64, settings: &BalancerSettings) -> u64 {
     total_bytes * settings.disk_max_percent / 100
 }
 
 /// Returns up to how many bytes an optional move may fill a disk.
-pub(crate) fn target_bytes(total_bytes: u64, settings: &Settings) -> u64 {
+pub(crate) fn target_bytes(total_bytes: u64, settings: &BalancerSettings) -> u64 {
     limit_bytes(total_bytes, settings) * TARGET_TWENTIETHS / 20
 }
 

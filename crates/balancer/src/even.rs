@@ -1,19 +1,19 @@
 //! The goals that even out the load, among the brokers that may get replicas.
 //!
-//! Each goal moves from the highest broker to the lowest, until no two differ by more than its gap or no move is left that helps. Topics are
-//! spread first, because that gives a new broker its share of everything at once. Bytes come first in rank, though: later goals may use only
-//! the corridor that [`Measure`] leaves them.
+//! Each goal moves from the highest broker to the lowest, until no two differ by more than its gap or no move is left that helps. Topics
+//! are spread first, because that gives a new broker its share of everything at once. Bytes come first in rank, though: later goals may use
+//! only the corridor that [`LoadMeasure`] leaves them.
 
 mod measure;
 
 use std::collections::BTreeMap;
 
-pub(crate) use self::measure::Kind;
-use self::measure::Measure;
+pub(crate) use self::measure::LoadKind;
+use self::measure::LoadMeasure;
 use crate::{
-    Move, Reason,
+    ReplicaMove, MoveReason,
     directories::target_bytes,
-    model::{Model, Role},
+    model::{ClusterModel, PartitionRole},
 };
 
 /// The approximate number of partitions, of all sizes, that are tried for one pair of brokers.
@@ -24,60 +24,60 @@ const FAILURES_PER_RACK: u8 = 4;
 
 /// The part of the load that is evened out.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub(crate) enum BalanceScope {
     /// This kind of load is evened out, and so are the kinds that rank below it.
-    From(Kind),
+    From(LoadKind),
     /// Only the leaders of topics whose replication factor changes are evened out. They would otherwise all stay on the old replicas.
     NewReplicas,
 }
 
 /// The brokers among which the load is evened out, and the measures of that load.
-struct Field {
+struct BrokerPool {
     members: Vec<usize>,
-    scope: Scope,
+    scope: BalanceScope,
     /// The measures that the move of a replica changes, by rank. A move for one of them must not harm an earlier one.
-    replica_measures: Vec<Measure>,
-    leaders: Measure,
+    replica_measures: Vec<LoadMeasure>,
+    leaders: LoadMeasure,
 }
 
 /// Plans one pass over all goals.
-pub(crate) fn plan(model: &mut Model<'_>, scope: Scope) {
-    let pool = Field::of(model, scope);
-    if let Scope::From(first) = scope
-        && first.role() == Role::Replica
+pub(crate) fn plan(model: &mut ClusterModel<'_>, scope: BalanceScope) {
+    let pool = BrokerPool::of(model, scope);
+    if let BalanceScope::From(first) = scope
+        && first.role() == PartitionRole::Replica
     {
-        pool.spread_topics(model, Role::Replica);
+        pool.spread_topics(model, PartitionRole::Replica);
         for measure in pool.replica_measures.iter().filter(|it| first <= it.kind) {
             pool.level(model, measure, measure.gap_to_end());
         }
     }
-    pool.spread_topics(model, Role::PreferredLeader);
+    pool.spread_topics(model, PartitionRole::PreferredLeader);
     pool.level(model, &pool.leaders, pool.leaders.gap_to_end());
 }
 
 /// Returns the kinds of load in which two brokers differ by more than the tolerance, and for which a move would help however the sizes
 /// swing.
-pub(crate) fn uneven(model: &Model<'_>) -> Vec<Kind> {
-    let mut pool = Field::of(model, Scope::From(Kind::Bytes));
+pub(crate) fn uneven(model: &ClusterModel<'_>) -> Vec<LoadKind> {
+    let mut pool = BrokerPool::of(model, BalanceScope::From(LoadKind::Bytes));
     pool.replica_measures[0].has_margin = true;
     let measures = pool.replica_measures.iter().chain([&pool.leaders]);
     measures.filter(|it| !pool.trial_moves(model, it).is_empty()).map(|it| it.kind).collect()
 }
 
 /// Whether a balancing would fill a broker that has at most half of its share of everything. No swing of the load explains that.
-pub(crate) fn has_broker_to_fill(model: &Model<'_>) -> bool {
-    let pool = Field::of(model, Scope::From(Kind::Bytes));
+pub(crate) fn has_broker_to_fill(model: &ClusterModel<'_>) -> bool {
+    let pool = BrokerPool::of(model, BalanceScope::From(LoadKind::Bytes));
     let measures = || pool.replica_measures.iter();
     let is_nearly_empty = |broker: &&usize| measures().all(|it| it.is_far_below(model, **broker));
     let ids: Vec<i32> =
         pool.members.iter().filter(is_nearly_empty).map(|it| model.brokers[*it].id).collect();
-    let fills = |planned: &Move| planned.added().is_some_and(|id| ids.contains(&id));
+    let fills = |planned: &ReplicaMove| planned.added().is_some_and(|id| ids.contains(&id));
     !ids.is_empty() && measures().any(|it| pool.trial_moves(model, it).iter().any(fills))
 }
 
 /// Explains why the planned moves leave the replica counts of two brokers beyond the tolerance. Returns `None` if they do not.
-pub(crate) fn why_counts_differ(model: &Model<'_>) -> Option<String> {
-    let pool = Field::of(model, Scope::From(Kind::Bytes));
+pub(crate) fn why_counts_differ(model: &ClusterModel<'_>) -> Option<String> {
+    let pool = BrokerPool::of(model, BalanceScope::From(LoadKind::Bytes));
     let count = |broker: &usize| model.brokers[*broker].load.replicas;
     let from = pool.members.iter().copied().max_by_key(count)?;
     let to = pool.members.iter().copied().min_by_key(count)?;
@@ -102,7 +102,7 @@ pub(crate) fn why_counts_differ(model: &Model<'_>) -> Option<String> {
             target.id,
             target_bytes(100, model.settings)
         )
-    } else if !candidates.iter().any(|at| pool.allows(model, Role::Replica, *at, from, to)) {
+    } else if !candidates.iter().any(|at| pool.allows(model, PartitionRole::Replica, *at, from, to)) {
         "a move would leave a partition in fewer racks, or away from sordini.leader.racks"
             .to_owned()
     } else {
@@ -117,26 +117,26 @@ pub(crate) fn why_counts_differ(model: &Model<'_>) -> Option<String> {
     ))
 }
 
-impl Field {
-    fn of(model: &Model<'_>, scope: Scope) -> Self {
+impl BrokerPool {
+    fn of(model: &ClusterModel<'_>, scope: BalanceScope) -> Self {
         let members: Vec<usize> =
             (0..model.brokers.len()).filter(|it| model.brokers[*it].is_target()).collect();
-        let measure = |kind| Measure::new(model, &members, kind);
+        let measure = |kind| LoadMeasure::new(model, &members, kind);
         let kinds = [
-            Some(Kind::Bytes),
-            model.knows_write_rates.then_some(Kind::WriteRate),
-            Some(Kind::Replicas),
+            Some(LoadKind::Bytes),
+            model.knows_write_rates.then_some(LoadKind::WriteRate),
+            Some(LoadKind::Replicas),
         ];
         Self {
             replica_measures: kinds.into_iter().flatten().map(measure).collect(),
-            leaders: measure(Kind::Leaders),
+            leaders: measure(LoadKind::Leaders),
             members,
             scope,
         }
     }
 
     /// Returns the moves that would bring two brokers within the tolerance of one measure. The model stays as it is.
-    fn trial_moves(&self, model: &Model<'_>, measure: &Measure) -> Vec<Move> {
+    fn trial_moves(&self, model: &ClusterModel<'_>, measure: &LoadMeasure) -> Vec<ReplicaMove> {
         let gap = measure.gap_to_begin();
         if !self.exceeds(model, measure, gap) {
             return Vec::new();
@@ -147,15 +147,15 @@ impl Field {
     }
 
     /// Gives each broker the same number of each topic's replicas or leaders, give or take one.
-    fn spread_topics(&self, model: &mut Model<'_>, role: Role) {
+    fn spread_topics(&self, model: &mut ClusterModel<'_>, role: PartitionRole) {
         let (reason, total) = match role {
-            Role::Replica => (Reason::Replicas, &self.replica_measures[0]),
-            Role::PreferredLeader => (Reason::Leaders, &self.leaders),
+            PartitionRole::Replica => (MoveReason::Replicas, &self.replica_measures[0]),
+            PartitionRole::PreferredLeader => (MoveReason::Leaders, &self.leaders),
         };
         // The count of replicas ranks below the spread, and that of leaders above it.
         let guards = match role {
-            Role::Replica => &self.replica_measures[..self.replica_measures.len() - 1],
-            Role::PreferredLeader => std::slice::from_ref(&self.leaders),
+            PartitionRole::Replica => &self.replica_measures[..self.replica_measures.len() - 1],
+            PartitionRole::PreferredLeader => std::slice::from_ref(&self.leaders),
         };
         for topic in 0..model.topics.len() {
             if model.topics[topic].count_max(role) < 2 {
@@ -168,11 +168,11 @@ impl Field {
             let mut movable = MovablePartitions::new(partitions, |model, at| {
                 model.partitions[at].peak_bytes.abs_diff(average)
             });
-            let level = |model: &Model<'_>, broker| {
+            let level = |model: &ClusterModel<'_>, broker| {
                 (f64::from(model.topics[topic].count(role, broker)), total.level(model, broker))
             };
             self.pair_off(model, 1.0, level, |model, from, to| {
-                if role == Role::Replica && 0 < average && self.is_spared(model, topic, from) {
+                if role == PartitionRole::Replica && 0 < average && self.is_spared(model, topic, from) {
                     return None;
                 }
                 let candidates = movable.on(self, model, role, from);
@@ -189,30 +189,30 @@ impl Field {
 
     /// Whether `broker` is below its share of the bytes, and another of its rack that holds the topic is above. A replica that `broker`
     /// gave away would then be copied back to it from there.
-    fn is_spared(&self, model: &Model<'_>, topic: usize, broker: usize) -> bool {
+    fn is_spared(&self, model: &ClusterModel<'_>, topic: usize, broker: usize) -> bool {
         let bytes = &self.replica_measures[0];
         bytes.excess(model, broker) < 0.0
             && self.members.iter().any(|&other| {
                 model.brokers[other].rack == model.brokers[broker].rack
-                    && 0 < model.topics[topic].count(Role::Replica, other)
+                    && 0 < model.topics[topic].count(PartitionRole::Replica, other)
                     && 0.0 < bytes.excess(model, other)
             })
     }
 
     /// Evens out one measure until no two brokers differ by more than `gap`.
-    fn level(&self, model: &mut Model<'_>, measure: &Measure, gap: f64) {
+    fn level(&self, model: &mut ClusterModel<'_>, measure: &LoadMeasure, gap: f64) {
         let kind = measure.kind;
         let role = measure.kind.role();
         let guards =
-            self.replica_measures.iter().take_while(|it| role == Role::Replica && it.kind != kind);
-        let guards: Vec<&Measure> = guards.collect();
-        let order = |model: &Model<'_>, at: usize| {
+            self.replica_measures.iter().take_while(|it| role == PartitionRole::Replica && it.kind != kind);
+        let guards: Vec<&LoadMeasure> = guards.collect();
+        let order = |model: &ClusterModel<'_>, at: usize| {
             (kind.weight(&model.partitions[at]), model.partitions[at].peak_bytes)
         };
         // An even replica count is not worth the copy of a very large partition.
         let counted_bytes_max = self.replica_measures[0].gap_to_begin();
         let mut movable = MovablePartitions::new(0..model.partitions.len(), order);
-        let level = |model: &Model<'_>, broker| (measure.level(model, broker), 0.0);
+        let level = |model: &ClusterModel<'_>, broker| (measure.level(model, broker), 0.0);
         self.pair_off(model, gap, level, |model, from, to| {
             let candidates = movable.on(self, model, role, from);
             let mut spreads_worse = None;
@@ -221,7 +221,7 @@ impl Field {
                 let at = candidates[place];
                 let is_allowed = self.allows(model, role, at, from, to)
                     && measure.is_improved(model, at, from, to)
-                    && (kind != Kind::Replicas
+                    && (kind != LoadKind::Replicas
                         || model.partitions[at].peak_bytes as f64 <= counted_bytes_max)
                     && guards.iter().all(|it| it.tolerates(model, at, from, to));
                 if is_allowed
@@ -231,7 +231,7 @@ impl Field {
                     break;
                 }
                 spreads_worse =
-                    spreads_worse.or((is_allowed && kind != Kind::Replicas).then_some(place));
+                    spreads_worse.or((is_allowed && kind != LoadKind::Replicas).then_some(place));
             }
             shift(
                 model,
@@ -243,7 +243,7 @@ impl Field {
             );
             Some(())
         });
-        if kind == Kind::Leaders {
+        if kind == LoadKind::Leaders {
             self.pair_off(model, gap, level, |model, from, to| {
                 self.move_leader_via_third_broker(model, &mut movable, from, to)
             });
@@ -254,12 +254,12 @@ impl Field {
     /// gives another to `to`.
     fn move_leader_via_third_broker<K: Ord>(
         &self,
-        model: &mut Model<'_>,
-        movable: &mut MovablePartitions<K, impl Fn(&Model<'_>, usize) -> K>,
+        model: &mut ClusterModel<'_>,
+        movable: &mut MovablePartitions<K, impl Fn(&ClusterModel<'_>, usize) -> K>,
         from: usize,
         to: usize,
     ) -> Option<()> {
-        let role = Role::PreferredLeader;
+        let role = PartitionRole::PreferredLeader;
         let mut find = |from, to| {
             let candidates = movable.on(self, model, role, from);
             let is_allowed = |place: &usize| self.allows(model, role, candidates[*place], from, to);
@@ -271,12 +271,12 @@ impl Field {
         })?;
         for (from, to, place) in steps {
             let at = movable.on(self, model, role, from).remove(place);
-            shift(model, role, at, from, to, Reason::Leaders);
+            shift(model, role, at, from, to, MoveReason::Leaders);
         }
         Some(())
     }
 
-    fn exceeds(&self, model: &Model<'_>, measure: &Measure, gap: f64) -> bool {
+    fn exceeds(&self, model: &ClusterModel<'_>, measure: &LoadMeasure, gap: f64) -> bool {
         let levels = || self.members.iter().map(|it| measure.level(model, *it));
         gap < levels().fold(f64::MIN, f64::max) - levels().fold(f64::MAX, f64::min)
     }
@@ -285,10 +285,10 @@ impl Field {
     /// breaks ties. `step` plans one move, or returns `None`, and that pair is then left alone.
     fn pair_off(
         &self,
-        model: &mut Model<'_>,
+        model: &mut ClusterModel<'_>,
         gap: f64,
-        level: impl Fn(&Model<'_>, usize) -> (f64, f64),
-        mut step: impl FnMut(&mut Model<'_>, usize, usize) -> Option<()>,
+        level: impl Fn(&ClusterModel<'_>, usize) -> (f64, f64),
+        mut step: impl FnMut(&mut ClusterModel<'_>, usize, usize) -> Option<()>,
     ) {
         let by_level = |a: &((f64, f64), usize), b: &((f64, f64), usize)| {
             a.0.0.total_cmp(&b.0.0).then(a.0.1.total_cmp(&b.0.1))
@@ -336,25 +336,25 @@ impl Field {
         }
     }
 
-    fn may_move(&self, model: &Model<'_>, at: usize) -> bool {
+    fn may_move(&self, model: &ClusterModel<'_>, at: usize) -> bool {
         let partition = &model.partitions[at];
         let topic = model.topic_of(at);
-        (self.scope != Scope::NewReplicas || topic.factor.is_some())
+        (self.scope != BalanceScope::NewReplicas || topic.factor.is_some())
             && !topic.is_excluded
             && !partition.is_resting
             && partition.is_healthy
     }
 
     /// Whether `to` may take over a role from `from`, without harm to any goal of [`crate::repair`].
-    fn allows(&self, model: &Model<'_>, role: Role, at: usize, from: usize, to: usize) -> bool {
+    fn allows(&self, model: &ClusterModel<'_>, role: PartitionRole, at: usize, from: usize, to: usize) -> bool {
         match role {
-            Role::Replica => {
+            PartitionRole::Replica => {
                 model.fits(at, to, target_bytes)
                     && model.rack_mates(at, to, Some(from)) <= model.rack_mates(at, from, None)
                     && model.rank(at, to).min(model.best_rank(at, Some(from)))
                         <= model.best_rank(at, None)
             }
-            Role::PreferredLeader => {
+            PartitionRole::PreferredLeader => {
                 model.partitions[at].replicas.contains(&to)
                     && model.rank(at, to) <= model.rank(at, from)
             }
@@ -363,14 +363,14 @@ impl Field {
 }
 
 /// The partitions that each broker could give away, sorted by `order`. A partition that a broker receives is listed only in the next pass.
-struct MovablePartitions<K, F: Fn(&Model<'_>, usize) -> K> {
+struct MovablePartitions<K, F: Fn(&ClusterModel<'_>, usize) -> K> {
     partitions: std::ops::Range<usize>,
     order: F,
     /// Each broker's partitions, and whether they are sorted yet. The lists are built when the first one is needed.
     lists: Vec<(Vec<usize>, bool)>,
 }
 
-impl<K: Ord, F: Fn(&Model<'_>, usize) -> K> MovablePartitions<K, F> {
+impl<K: Ord, F: Fn(&ClusterModel<'_>, usize) -> K> MovablePartitions<K, F> {
     fn new(partitions: std::ops::Range<usize>, order: F) -> Self {
         let lists = Vec::new();
         Self { partitions, order, lists }
@@ -378,9 +378,9 @@ impl<K: Ord, F: Fn(&Model<'_>, usize) -> K> MovablePartitions<K, F> {
 
     fn on(
         &mut self,
-        pool: &Field,
-        model: &Model<'_>,
-        role: Role,
+        pool: &BrokerPool,
+        model: &ClusterModel<'_>,
+        role: PartitionRole,
         broker: usize,
     ) -> &mut Vec<usize> {
         if self.lists.is_empty() {
@@ -399,10 +399,10 @@ impl<K: Ord, F: Fn(&Model<'_>, usize) -> K> MovablePartitions<K, F> {
     }
 }
 
-fn shift(model: &mut Model<'_>, role: Role, at: usize, from: usize, to: usize, reason: Reason) {
+fn shift(model: &mut ClusterModel<'_>, role: PartitionRole, at: usize, from: usize, to: usize, reason: MoveReason) {
     match role {
-        Role::Replica => model.copy(at, Some(from), to, reason),
-        Role::PreferredLeader => model.prefer(at, to, reason),
+        PartitionRole::Replica => model.copy(at, Some(from), to, reason),
+        PartitionRole::PreferredLeader => model.prefer(at, to, reason),
     }
 }
 

@@ -39,8 +39,8 @@ mod state;
 
 pub use self::{
     checks::check_leader_racks,
-    moves::{Move, Reason},
-    schedule::Actions,
-    settings::{LEADER_RACKS, Mode, Settings, TopicPattern},
-    state::{Balancer, Input, Round},
+    moves::{ReplicaMove, MoveReason},
+    schedule::BalancerActions,
+    settings::{LEADER_RACKS, BalancerMode, BalancerSettings, TopicPattern},
+    state::{Balancer, BalancerInput, BalancerRound},
 };

@@ -29,38 +29,38 @@ const STRAYS_MAX: usize = 10;
 const PATH_MAX: usize = 4096;
 
 /// The last reports of brokers, by their ids.
-pub type Reports = BTreeMap<i32, Arc<LoadReport>>;
+pub type LoadReports = BTreeMap<i32, Arc<LoadReport>>;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LoadReport {
-    disks: Vec<Disk>,
-    /// The largest stray logs. All stray logs count in [`Disk::other_bytes`].
-    strays: Vec<Stray>,
+    disks: Vec<DiskLoad>,
+    /// The largest stray logs. All stray logs count in [`DiskLoad::other_bytes`].
+    strays: Vec<StrayLog>,
     /// The number of further stray logs, and their total size in bytes.
     unnamed_strays: (u64, u64),
 }
 
 /// The folder of a log that belongs to no replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stray {
+pub struct StrayLog {
     path: String,
     size_bytes: u64,
 }
 
 /// A file system with online log directories.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Disk {
+pub struct DiskLoad {
     pub total_bytes: u64,
     /// The space that is neither free, nor in `replicas`, nor in deleted logs that wait for their removal.
     pub other_bytes: u64,
     /// Whether the disk takes new replicas. It does not if it is full, hangs or is cordoned.
     pub takes_replicas: bool,
-    pub replicas: Vec<Replica>,
+    pub replicas: Vec<ReplicaLoad>,
 }
 
 /// The size and the write rate of one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Replica {
+pub struct ReplicaLoad {
     pub key: PartitionKey,
     /// The size of the replica on this disk. Remote segments do not count.
     pub size_bytes: u64,
@@ -77,7 +77,7 @@ pub struct WriteRate {
 
 impl LoadReport {
     /// Creates a report, and caps any number that is larger than a real broker can have.
-    pub fn new(mut disks: Vec<Disk>) -> Self {
+    pub fn new(mut disks: Vec<DiskLoad>) -> Self {
         disks.truncate(DISKS_MAX);
         let cut = |value: &mut u64, left: &mut u64| {
             *value = (*value).min(*left);
@@ -95,7 +95,7 @@ impl LoadReport {
         Self { disks, ..Self::default() }
     }
 
-    pub fn with_strays(mut self, mut strays: Vec<Stray>) -> Self {
+    pub fn with_strays(mut self, mut strays: Vec<StrayLog>) -> Self {
         strays.sort_by_key(|it| Reverse(it.size_bytes));
         let unnamed = strays.split_off(strays.len().min(STRAYS_MAX));
         let sizes = unnamed.iter().map(|it| it.size_bytes);
@@ -114,11 +114,11 @@ impl LoadReport {
         self.strays.iter().map(move |it| format!("Broker {id} keeps {it}")).chain(unnamed)
     }
 
-    pub fn disks(&self) -> &[Disk] {
+    pub fn disks(&self) -> &[DiskLoad] {
         &self.disks
     }
 
-    pub(crate) fn replicas(&self) -> impl Iterator<Item = &Replica> {
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = &ReplicaLoad> {
         self.disks.iter().flat_map(|disk| &disk.replicas)
     }
 
@@ -155,7 +155,7 @@ impl LoadReport {
     /// Decodes a report. Returns `None` if the bytes end early, or if a path is too long.
     pub fn decode(mut field: &[u8]) -> Option<Self> {
         let replica = |field: &mut &[u8]| {
-            Some(Replica {
+            Some(ReplicaLoad {
                 key: (Uuid::from_u128(field.try_get_u128().ok()?), field.try_get_i32().ok()?),
                 size_bytes: field.try_get_u64().ok()?,
                 write_rate: WriteRate {
@@ -165,7 +165,7 @@ impl LoadReport {
             })
         };
         let disk = |field: &mut &[u8]| {
-            Some(Disk {
+            Some(DiskLoad {
                 total_bytes: field.try_get_u64().ok()?,
                 other_bytes: field.try_get_u64().ok()?,
                 takes_replicas: field.try_get_u8().ok()? != 0,
@@ -186,21 +186,21 @@ impl LoadReport {
                 (path, field) = field.split_at_checked(len)?;
                 report
                     .strays
-                    .push(Stray::new(String::from_utf8_lossy(path).into_owned(), size_bytes));
+                    .push(StrayLog::new(String::from_utf8_lossy(path).into_owned(), size_bytes));
             }
         }
         Some(report)
     }
 }
 
-impl Stray {
+impl StrayLog {
     pub fn new(path: String, size_bytes: u64) -> Self {
         Self { path, size_bytes }
     }
 }
 
 /// Writes the end of a sentence that begins with "the broker keeps".
-impl fmt::Display for Stray {
+impl fmt::Display for StrayLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -211,7 +211,7 @@ impl fmt::Display for Stray {
     }
 }
 
-impl Disk {
+impl DiskLoad {
     pub fn used_bytes(&self) -> u64 {
         self.other_bytes + self.replicas.iter().map(|it| it.size_bytes).sum::<u64>()
     }
@@ -237,18 +237,18 @@ impl WriteRate {
 mod tests {
     use super::*;
 
-    fn disk(size_bytes: u64) -> Disk {
-        let replica = Replica {
+    fn disk(size_bytes: u64) -> DiskLoad {
+        let replica = ReplicaLoad {
             key: (Uuid::from_u128(7), 3),
             size_bytes,
             write_rate: WriteRate { bytes_per_second: 5, measured_ms: 6 },
         };
-        Disk { total_bytes: 100, other_bytes: 9, takes_replicas: true, replicas: vec![replica; 2] }
+        DiskLoad { total_bytes: 100, other_bytes: 9, takes_replicas: true, replicas: vec![replica; 2] }
     }
 
     #[test]
     fn a_report_survives_its_encoding_and_a_part_of_it_is_refused() {
-        let report = LoadReport::new(vec![disk(10), Disk::default()]);
+        let report = LoadReport::new(vec![disk(10), DiskLoad::default()]);
         let field = report.encode();
         assert_eq!(LoadReport::decode(&field), Some(report));
         for end in 0..field.len() {
@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn a_report_names_its_largest_strays_and_counts_the_rest() {
-        let strays = (1..=12).map(|it| Stray::new(format!("/bob's/t-{it}.0-stray"), it << 20));
+        let strays = (1..=12).map(|it| StrayLog::new(format!("/bob's/t-{it}.0-stray"), it << 20));
         let report = LoadReport::new(vec![disk(10)]).with_strays(strays.collect());
         let sentences: Vec<String> =
             LoadReport::decode(&report.encode()).unwrap().describe_strays(4).collect();
@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn impossible_sizes_are_cut() {
         let report = LoadReport::new(vec![disk(u64::MAX); 3]);
-        let used: u64 = report.disks().iter().map(Disk::used_bytes).sum();
+        let used: u64 = report.disks().iter().map(DiskLoad::used_bytes).sum();
         assert_eq!(used, SUM_MAX);
     }
 

@@ -10,51 +10,51 @@ use cluster::{PartitionInfo, PartitionKey};
 use uuid::Uuid;
 
 use crate::{
-    Move,
-    Reason,
-    Settings,
-    obstacles::{Cause, Goal, Obstacles},
-    status::{BrokerState, Load},
+    ReplicaMove,
+    MoveReason,
+    BalancerSettings,
+    obstacles::{BlockingCause, BalancerGoal, Obstacles},
+    status::{BrokerState, BrokerLoad},
 };
 
 /// The brokers, topics and partitions after all planned moves, with those moves and their obstacles.
 #[derive(Clone)]
-pub(crate) struct Model<'a> {
-    pub(crate) settings: &'a Settings,
+pub(crate) struct ClusterModel<'a> {
+    pub(crate) settings: &'a BalancerSettings,
     /// The brokers, in ascending order of their ids.
-    pub(crate) brokers: Vec<Broker<'a>>,
-    pub(crate) topics: Vec<Topic<'a>>,
-    pub(crate) partitions: Vec<Partition<'a>>,
+    pub(crate) brokers: Vec<ModelBroker<'a>>,
+    pub(crate) topics: Vec<ModelTopic<'a>>,
+    pub(crate) partitions: Vec<ModelPartition<'a>>,
     /// The id of a broker that has no rack while others have one. Dead and decommissioned brokers do not count.
     pub(crate) rackless_id: Option<i32>,
     /// Whether nearly all writes go to partitions whose rates have settled.
     pub(crate) knows_write_rates: bool,
-    pub(crate) moves: Vec<Move>,
+    pub(crate) moves: Vec<ReplicaMove>,
     pub(crate) obstacles: Obstacles,
 }
 
 #[derive(Clone)]
-pub(crate) struct Broker<'a> {
+pub(crate) struct ModelBroker<'a> {
     pub(crate) id: i32,
-    /// The position of the rack's first broker. Brokers without a rack share one, unless there is a [`Model::rackless_id`].
+    /// The position of the rack's first broker. Brokers without a rack share one, unless there is a [`ClusterModel::rackless_id`].
     pub(crate) rack: usize,
     pub(crate) rack_name: Option<&'a str>,
     pub(crate) state: BrokerState,
     pub(crate) is_decommissioned: bool,
-    pub(crate) space: Space,
+    pub(crate) space: BrokerSpace,
     /// The load after all moves. It counts preferred leaders as leaders.
-    pub(crate) load: Load,
-    /// The sum of its partitions' [peaks](Partition::peak_bytes). They come from many reports, so 64 bits could overflow.
+    pub(crate) load: BrokerLoad,
+    /// The sum of its partitions' [peaks](ModelPartition::peak_bytes). They come from many reports, so 64 bits could overflow.
     pub(crate) peak_bytes: u128,
     /// The most by which the size of one of its partitions has varied lately.
     pub(crate) swing_bytes: u64,
     /// The load according to the image, in which a moving replica is on both brokers. It counts the actual leaders.
-    pub(crate) present: Load,
+    pub(crate) present: BrokerLoad,
 }
 
 /// The space on all of a broker's disks together. All numbers are zero if the broker has not reported.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Space {
+pub(crate) struct BrokerSpace {
     pub(crate) size_bytes: u64,
     /// The part of the size that replicas may count on.
     pub(crate) total_bytes: u64,
@@ -64,7 +64,7 @@ pub(crate) struct Space {
 }
 
 #[derive(Clone)]
-pub(crate) struct Topic<'a> {
+pub(crate) struct ModelTopic<'a> {
     pub(crate) id: Uuid,
     pub(crate) name: &'a str,
     pub(crate) partitions: Range<usize>,
@@ -73,12 +73,12 @@ pub(crate) struct Topic<'a> {
     pub(crate) is_excluded: bool,
     /// The racks of `sordini.leader.racks`, without those that no broker has.
     pub(crate) leader_racks: Vec<usize>,
-    /// The number of the topic's partitions on each broker, for each [`Role`].
+    /// The number of the topic's partitions on each broker, for each [`PartitionRole`].
     counts: [BTreeMap<usize, u32>; 2],
 }
 
 #[derive(Clone)]
-pub(crate) struct Partition<'a> {
+pub(crate) struct ModelPartition<'a> {
     pub(crate) topic: usize,
     pub(crate) index: i32,
     pub(crate) info: &'a PartitionInfo,
@@ -101,12 +101,12 @@ pub(crate) struct Partition<'a> {
 
 /// The role of a broker in a partition.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum PartitionRole {
     Replica,
     PreferredLeader,
 }
 
-impl Model<'_> {
+impl ClusterModel<'_> {
     pub(crate) fn position_of(&self, id: i32) -> Option<usize> {
         self.brokers.binary_search_by_key(&id, |it| it.id).ok()
     }
@@ -115,7 +115,7 @@ impl Model<'_> {
         (self.topic_of(partition).id, self.partitions[partition].index)
     }
 
-    pub(crate) fn topic_of(&self, partition: usize) -> &Topic<'_> {
+    pub(crate) fn topic_of(&self, partition: usize) -> &ModelTopic<'_> {
         &self.topics[self.partitions[partition].topic]
     }
 
@@ -147,7 +147,7 @@ impl Model<'_> {
 
     /// The first replica that is in sync, or will be when it is copied.
     pub(crate) fn first_in_sync(&self, partition: usize) -> Option<usize> {
-        let Partition { replicas, info, .. } = &self.partitions[partition];
+        let ModelPartition { replicas, info, .. } = &self.partitions[partition];
         replicas.iter().copied().find(|it| {
             let id = &self.brokers[*it].id;
             info.isr.contains(id)
@@ -161,7 +161,7 @@ impl Model<'_> {
         &self,
         partition: usize,
         broker: usize,
-        used_bytes_max: fn(u64, &Settings) -> u64,
+        used_bytes_max: fn(u64, &BalancerSettings) -> u64,
     ) -> bool {
         let partition = &self.partitions[partition];
         let target = &self.brokers[broker];
@@ -178,7 +178,7 @@ impl Model<'_> {
         partition: usize,
         from: Option<usize>,
         to: usize,
-        reason: Reason,
+        reason: MoveReason,
     ) {
         let mut replicas = self.partitions[partition].replicas.clone();
         match replicas.iter_mut().find(|it| Some(**it) == from) {
@@ -189,20 +189,20 @@ impl Model<'_> {
     }
 
     /// Plans that the replica on `to` becomes the preferred leader.
-    pub(crate) fn prefer(&mut self, partition: usize, to: usize, reason: Reason) {
+    pub(crate) fn prefer(&mut self, partition: usize, to: usize, reason: MoveReason) {
         let mut replicas = self.partitions[partition].replicas.clone();
         replicas.sort_by_key(|it| *it != to);
         self.assign(partition, replicas, reason);
     }
 
     /// Plans a move to these replicas. They are sorted by `sordini.leader.racks`, so that elections follow it.
-    pub(crate) fn assign(&mut self, at: usize, mut replicas: Vec<usize>, reason: Reason) {
+    pub(crate) fn assign(&mut self, at: usize, mut replicas: Vec<usize>, reason: MoveReason) {
         replicas.sort_by_key(|it| self.rank(at, *it));
         let partition = &self.partitions[at];
         let topic = self.topic_of(at);
         let ids = |replicas: &[usize]| replicas.iter().map(|it| self.brokers[*it].id).collect();
         let is_copy = replicas.iter().any(|it| !partition.replicas.contains(it));
-        self.moves.push(Move {
+        self.moves.push(ReplicaMove {
             topic: topic.name.to_owned(),
             topic_id: topic.id,
             index: partition.index,
@@ -220,15 +220,15 @@ impl Model<'_> {
 
     /// Elects a leader as the controller would, if the present one is no longer a replica or if `must_yield` is set.
     fn replace_leader(&mut self, at: usize, must_yield: bool) {
-        let Partition { leader, replicas, .. } = &self.partitions[at];
+        let ModelPartition { leader, replicas, .. } = &self.partitions[at];
         if leader.is_some_and(|it| must_yield || !replicas.contains(&it)) {
             self.partitions[at].leader = self.first_in_sync(at);
         }
     }
 
     /// Notes that `cause` keeps the partition from reaching `goal`.
-    pub(crate) fn block(&mut self, goal: Goal, cause: Cause, partition: usize) {
-        let Partition { topic, index, .. } = self.partitions[partition];
+    pub(crate) fn block(&mut self, goal: BalancerGoal, cause: BlockingCause, partition: usize) {
+        let ModelPartition { topic, index, .. } = self.partitions[partition];
         self.obstacles.note_partition(goal, cause, self.topics[topic].name, index);
     }
 
@@ -255,7 +255,7 @@ impl Model<'_> {
     }
 }
 
-impl Broker<'_> {
+impl ModelBroker<'_> {
     /// Whether the broker may get replicas now.
     pub(crate) fn is_target(&self) -> bool {
         self.state == BrokerState::Active && !self.is_decommissioned
@@ -275,35 +275,35 @@ impl Broker<'_> {
     }
 }
 
-impl Topic<'_> {
-    pub(crate) fn count(&self, role: Role, broker: usize) -> u32 {
+impl ModelTopic<'_> {
+    pub(crate) fn count(&self, role: PartitionRole, broker: usize) -> u32 {
         self.counts[role as usize].get(&broker).copied().unwrap_or(0)
     }
 
-    pub(crate) fn count_max(&self, role: Role) -> u32 {
+    pub(crate) fn count_max(&self, role: PartitionRole) -> u32 {
         self.counts[role as usize].values().copied().max().unwrap_or(0)
     }
 }
 
-impl Partition<'_> {
+impl ModelPartition<'_> {
     /// The brokers that have this role.
-    pub(crate) fn holders(&self, role: Role) -> &[usize] {
+    pub(crate) fn holders(&self, role: PartitionRole) -> &[usize] {
         match role {
-            Role::Replica => &self.replicas,
-            Role::PreferredLeader => self.replicas.get(..1).unwrap_or_default(),
+            PartitionRole::Replica => &self.replicas,
+            PartitionRole::PreferredLeader => self.replicas.get(..1).unwrap_or_default(),
         }
     }
 }
 
-impl Load {
-    fn add(&mut self, partition: &Partition<'_>, is_leader: bool) {
+impl BrokerLoad {
+    fn add(&mut self, partition: &ModelPartition<'_>, is_leader: bool) {
         self.replicas += 1;
         self.leaders += u64::from(is_leader);
         self.size_bytes += partition.size_bytes;
         self.write_rate += partition.write_rate;
     }
 
-    fn remove(&mut self, partition: &Partition<'_>, is_leader: bool) {
+    fn remove(&mut self, partition: &ModelPartition<'_>, is_leader: bool) {
         self.replicas -= 1;
         self.leaders -= u64::from(is_leader);
         self.size_bytes -= partition.size_bytes;

@@ -9,7 +9,7 @@ use uuid::Uuid;
 /// A change of a partition's replicas that adds at most one. A move that adds none elects the first replica that is in sync. If `before`
 /// and `after` are equal, it does nothing else.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Move {
+pub struct ReplicaMove {
     pub topic: String,
     pub topic_id: Uuid,
     pub index: i32,
@@ -18,7 +18,7 @@ pub struct Move {
     pub before: Vec<i32>,
     /// The replicas after the move. The first is the preferred leader.
     pub after: Vec<i32>,
-    pub reason: Reason,
+    pub reason: MoveReason,
     /// The bytes that the added replica must copy, or 0 if the move adds none.
     pub size_bytes: u64,
 }
@@ -26,7 +26,7 @@ pub struct Move {
 /// The goal that a move serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Reason {
+pub enum MoveReason {
     ReplicationFactor,
     Decommission,
     DeadBroker,
@@ -43,20 +43,20 @@ pub enum Reason {
 }
 
 /// The names under which the metadata stores the reasons.
-const REASONS: [(Reason, &str); 10] = [
-    (Reason::ReplicationFactor, "replication-factor"),
-    (Reason::Decommission, "decommission"),
-    (Reason::DeadBroker, "dead-broker"),
-    (Reason::Racks, "racks"),
-    (Reason::DiskLimit, "disk-limit"),
-    (Reason::LeaderRacks, "leader-racks"),
-    (Reason::Bytes, "bytes"),
-    (Reason::WriteRate, "write-rate"),
-    (Reason::Replicas, "replicas"),
-    (Reason::Leaders, "leaders"),
+const REASONS: [(MoveReason, &str); 10] = [
+    (MoveReason::ReplicationFactor, "replication-factor"),
+    (MoveReason::Decommission, "decommission"),
+    (MoveReason::DeadBroker, "dead-broker"),
+    (MoveReason::Racks, "racks"),
+    (MoveReason::DiskLimit, "disk-limit"),
+    (MoveReason::LeaderRacks, "leader-racks"),
+    (MoveReason::Bytes, "bytes"),
+    (MoveReason::WriteRate, "write-rate"),
+    (MoveReason::Replicas, "replicas"),
+    (MoveReason::Leaders, "leaders"),
 ];
 
-impl Move {
+impl ReplicaMove {
     pub fn key(&self) -> PartitionKey {
         (self.topic_id, self.index)
     }
@@ -70,7 +70,7 @@ impl Move {
     }
 }
 
-impl Reason {
+impl MoveReason {
     /// Whether the move evens out the load, and repairs nothing.
     pub(crate) fn evens_out(self) -> bool {
         Self::Bytes <= self
@@ -82,7 +82,7 @@ impl Reason {
     }
 }
 
-impl fmt::Display for Reason {
+impl fmt::Display for MoveReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let known = REASONS.into_iter().find(|(it, _)| it == self);
         f.write_str(known.map_or("other", |(_, name)| name))

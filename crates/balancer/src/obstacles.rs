@@ -9,7 +9,7 @@ const NAMED_MAX: usize = 5;
 
 /// An aim of the balancer that an obstacle can block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Goal {
+pub(crate) enum BalancerGoal {
     Factor(usize),
     /// The decommission of the broker with this id.
     Decommission(i32),
@@ -24,7 +24,7 @@ pub(crate) enum Goal {
 
 /// The reason why a goal is blocked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Cause {
+pub(crate) enum BlockingCause {
     TooFewBrokers,
     FewerRacks,
     NoRoom,
@@ -42,21 +42,21 @@ pub(crate) enum Cause {
 
 /// The blocked goals of a plan, with their causes and the partitions that are affected.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Obstacles(BTreeMap<(Goal, Cause), Partitions>);
+pub(crate) struct Obstacles(BTreeMap<(BalancerGoal, BlockingCause), BlockedPartitions>);
 
 #[derive(Debug, Clone, Default)]
-struct Partitions {
+struct BlockedPartitions {
     named: Vec<String>,
     count: usize,
 }
 
 impl Obstacles {
     /// Notes an obstacle that concerns no single partition.
-    pub(crate) fn note(&mut self, goal: Goal, cause: Cause) {
+    pub(crate) fn note(&mut self, goal: BalancerGoal, cause: BlockingCause) {
         self.0.entry((goal, cause)).or_default();
     }
 
-    pub(crate) fn note_partition(&mut self, goal: Goal, cause: Cause, topic: &str, index: i32) {
+    pub(crate) fn note_partition(&mut self, goal: BalancerGoal, cause: BlockingCause, topic: &str, index: i32) {
         let partitions = self.0.entry((goal, cause)).or_default();
         partitions.count += 1;
         if partitions.named.len() < NAMED_MAX {
@@ -64,17 +64,17 @@ impl Obstacles {
         }
     }
 
-    pub(crate) fn blocks(&self, goal: Goal) -> bool {
+    pub(crate) fn blocks(&self, goal: BalancerGoal) -> bool {
         self.0.keys().any(|(it, _)| *it == goal)
     }
 
-    pub(crate) fn sentences(&self, is_meant: impl Fn(Goal, Cause) -> bool) -> Vec<String> {
+    pub(crate) fn sentences(&self, is_meant: impl Fn(BalancerGoal, BlockingCause) -> bool) -> Vec<String> {
         let meant = self.0.iter().filter(|((goal, cause), _)| is_meant(*goal, *cause));
         meant.map(|((goal, cause), partitions)| format!("{goal}: {cause}{partitions}.")).collect()
     }
 }
 
-impl fmt::Display for Goal {
+impl fmt::Display for BalancerGoal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Factor(factor) => write!(f, "The replication factor cannot become {factor}"),
@@ -95,7 +95,7 @@ impl fmt::Display for Goal {
     }
 }
 
-impl fmt::Display for Cause {
+impl fmt::Display for BlockingCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::TooFewBrokers => {
@@ -132,7 +132,7 @@ impl fmt::Display for Cause {
     }
 }
 
-impl fmt::Display for Partitions {
+impl fmt::Display for BlockedPartitions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let named = self.named.join(", ");
         match self.count - self.named.len() {

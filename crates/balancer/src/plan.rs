@@ -1,10 +1,10 @@
 //! The order of the goals.
 
 use crate::{
-    Mode,
-    even::{self, Kind, Scope},
-    model::Model,
-    obstacles::{Cause, Goal, Obstacles},
+    BalancerMode,
+    even::{self, LoadKind, BalanceScope},
+    model::ClusterModel,
+    obstacles::{BlockingCause, BalancerGoal, Obstacles},
     repair,
     status::BrokerState,
 };
@@ -15,34 +15,34 @@ const PASSES_MAX: usize = 100;
 
 /// Whether the load is evened out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Balancing {
+pub(crate) enum BalanceTrigger {
     No,
     /// The load is evened out only if a broker is nearly empty, or if a difference beyond the tolerance has lasted.
     IfDue,
     /// This kind of load is evened out, and so are the kinds that rank below it.
-    From(Kind),
+    From(LoadKind),
 }
 
 /// The findings of a plan about uneven load. Its moves are in the model.
 #[derive(Default)]
-pub(crate) struct Outcome {
+pub(crate) struct PlanOutcome {
     /// The first kind of load that is evened out, or will be when the brokers are back.
-    pub(crate) balanced: Option<Kind>,
-    /// The kinds of load that are uneven. They are only determined for [`Balancing::IfDue`].
-    pub(crate) uneven: Vec<Kind>,
+    pub(crate) balanced: Option<LoadKind>,
+    /// The kinds of load that are uneven. They are only determined for [`BalanceTrigger::IfDue`].
+    pub(crate) uneven: Vec<LoadKind>,
 }
 
 /// Plans all moves to the end. `has_lasted` says whether a kind of load has been uneven for long enough.
 pub(crate) fn plan(
-    model: &mut Model<'_>,
-    balancing: Balancing,
-    has_lasted: impl Fn(Kind) -> bool,
-) -> Outcome {
-    let mut outcome = Outcome::default();
-    if let Balancing::From(kind) = balancing {
+    model: &mut ClusterModel<'_>,
+    balancing: BalanceTrigger,
+    has_lasted: impl Fn(LoadKind) -> bool,
+) -> PlanOutcome {
+    let mut outcome = PlanOutcome::default();
+    if let BalanceTrigger::From(kind) = balancing {
         outcome.balanced = Some(kind);
     }
-    let heals = Mode::Heal <= model.settings.mode || outcome.balanced.is_some();
+    let heals = BalancerMode::Heal <= model.settings.mode || outcome.balanced.is_some();
     let has_factors = model.topics.iter().any(|it| it.factor.is_some());
     let awaited = awaited_broker(model);
     for pass in 0..PASSES_MAX {
@@ -59,18 +59,18 @@ pub(crate) fn plan(
             repair::relieve_disks(model);
         }
         repair::pin_leaders(model, heals);
-        if pass == 0 && balancing == Balancing::IfDue && awaited.is_none() {
+        if pass == 0 && balancing == BalanceTrigger::IfDue && awaited.is_none() {
             outcome.uneven = even::uneven(model);
             outcome.balanced = if even::has_broker_to_fill(model) {
-                Some(Kind::Bytes)
+                Some(LoadKind::Bytes)
             } else {
                 outcome.uneven.iter().copied().find(|it| has_lasted(*it))
             };
         }
         match (awaited, outcome.balanced) {
-            (None, Some(kind)) => even::plan(model, Scope::From(kind)),
-            (None, None) if has_factors => even::plan(model, Scope::NewReplicas),
-            (Some(cause), Some(_)) => model.obstacles.note(Goal::Even, cause),
+            (None, Some(kind)) => even::plan(model, BalanceScope::From(kind)),
+            (None, None) if has_factors => even::plan(model, BalanceScope::NewReplicas),
+            (Some(cause), Some(_)) => model.obstacles.note(BalancerGoal::Even, cause),
             _ => (),
         }
         if model.moves.len() == count {
@@ -82,11 +82,11 @@ pub(crate) fn plan(
 }
 
 /// Returns an obstacle if a broker is away that will probably return. No load is evened out then, so a rolling restart moves nothing.
-fn awaited_broker(model: &Model<'_>) -> Option<Cause> {
+fn awaited_broker(model: &ClusterModel<'_>) -> Option<BlockingCause> {
     let awaited = model.brokers.iter().find(|it| match it.state {
         BrokerState::Offline => !it.is_decommissioned && 0 < it.present.replicas,
         BrokerState::Unreported => !it.is_decommissioned,
         _ => false,
     })?;
-    Some(Cause::Unavailable(awaited.id, awaited.state))
+    Some(BlockingCause::Unavailable(awaited.id, awaited.state))
 }

@@ -3,15 +3,15 @@
 use std::cmp::Reverse;
 
 use crate::{
-    Reason, Settings,
+    MoveReason, BalancerSettings,
     directories::{limit_bytes, relief_order, target_bytes},
-    model::{Model, Role},
-    obstacles::{Cause, Goal},
+    model::{ClusterModel, PartitionRole},
+    obstacles::{BlockingCause, BalancerGoal},
     status::BrokerState,
 };
 
 /// Removes the surplus replicas of topics whose replication factor is lowered. The replicas that stay must be in sync.
-pub(crate) fn lower_factors(model: &mut Model<'_>) {
+pub(crate) fn lower_factors(model: &mut ClusterModel<'_>) {
     for at in 0..model.partitions.len() {
         let Some(factor) =
             model.topic_of(at).factor.filter(|it| *it < model.partitions[at].replicas.len())
@@ -28,30 +28,30 @@ pub(crate) fn lower_factors(model: &mut Model<'_>) {
                     .iter()
                     .filter(|other| model.brokers[**other].rack == broker.rack)
                     .count();
-                let counts = (model.topic_of(at).count(Role::Replica, it), broker.load.replicas);
+                let counts = (model.topic_of(at).count(PartitionRole::Replica, it), broker.load.replicas);
                 (!is_in_sync(it), broker.is_decommissioned, rack_mates, model.rank(at, it), counts)
             });
             staying.retain(|it| Some(*it) != surplus);
         }
         let are_in_sync = staying.iter().all(|it| is_in_sync(*it));
-        match check_idle(model, at).and(are_in_sync.ok_or(Cause::OutOfSync)) {
-            Ok(()) => model.assign(at, staying, Reason::ReplicationFactor),
-            Err(cause) => model.block(Goal::Factor(factor), cause, at),
+        match check_idle(model, at).and(are_in_sync.ok_or(BlockingCause::OutOfSync)) {
+            Ok(()) => model.assign(at, staying, MoveReason::ReplicationFactor),
+            Err(cause) => model.block(BalancerGoal::Factor(factor), cause, at),
         }
     }
 }
 
 /// Adds the missing replicas of topics whose replication factor is raised.
-pub(crate) fn raise_factors(model: &mut Model<'_>) {
-    let lacks = |model: &Model<'_>, at: usize| {
+pub(crate) fn raise_factors(model: &mut ClusterModel<'_>) {
+    let lacks = |model: &ClusterModel<'_>, at: usize| {
         model.topic_of(at).factor.filter(|it| model.partitions[at].replicas.len() < *it)
     };
     for at in largest_first(model, |at| lacks(model, at).is_some()) {
         while let Some(factor) = lacks(model, at) {
             match target_in_best_rack(model, at, None) {
-                Ok(to) => model.copy(at, None, to, Reason::ReplicationFactor),
+                Ok(to) => model.copy(at, None, to, MoveReason::ReplicationFactor),
                 Err(cause) => {
-                    model.block(Goal::Factor(factor), cause, at);
+                    model.block(BalancerGoal::Factor(factor), cause, at);
                     break;
                 }
             }
@@ -60,7 +60,7 @@ pub(crate) fn raise_factors(model: &mut Model<'_>) {
 }
 
 /// Moves all replicas off the decommissioned brokers.
-pub(crate) fn empty_decommissioned(model: &mut Model<'_>) {
+pub(crate) fn empty_decommissioned(model: &mut ClusterModel<'_>) {
     for from in 0..model.brokers.len() {
         if !model.brokers[from].is_decommissioned {
             continue;
@@ -71,19 +71,19 @@ pub(crate) fn empty_decommissioned(model: &mut Model<'_>) {
                 && model.partitions[at].info.removing_replicas.contains(&id)
         };
         for at in largest_first(model, is_leaving) {
-            model.block(Goal::Decommission(id), Cause::Reassigned, at);
+            model.block(BalancerGoal::Decommission(id), BlockingCause::Reassigned, at);
         }
         for at in replicas_on(model, from) {
             match target_in_best_rack(model, at, Some(from)) {
-                Ok(to) => model.copy(at, Some(from), to, Reason::Decommission),
-                Err(cause) => model.block(Goal::Decommission(id), cause, at),
+                Ok(to) => model.copy(at, Some(from), to, MoveReason::Decommission),
+                Err(cause) => model.block(BalancerGoal::Decommission(id), cause, at),
             }
         }
     }
 }
 
 /// Replaces the replicas on dead brokers. A missing replica is worse than a shared rack, so any target will do.
-pub(crate) fn replace_dead(model: &mut Model<'_>) {
+pub(crate) fn replace_dead(model: &mut ClusterModel<'_>) {
     let members = || model.brokers.iter().filter(|it| !it.is_down() || 0 < it.present.replicas);
     let are_too_many = members().count() < 3 * members().filter(|it| it.is_down()).count();
     for from in 0..model.brokers.len() {
@@ -91,10 +91,10 @@ pub(crate) fn replace_dead(model: &mut Model<'_>) {
         if broker.state != BrokerState::Dead || broker.is_decommissioned {
             continue;
         }
-        let goal = Goal::Replace(broker.id);
+        let goal = BalancerGoal::Replace(broker.id);
         for at in replicas_on(model, from) {
             let target = if are_too_many {
-                Err(Cause::TooManyDead)
+                Err(BlockingCause::TooManyDead)
             } else {
                 best_target(model, at, Some(from), limit_bytes, |_| true).map_or_else(
                     || target_in_best_rack(model, at, Some(from)),
@@ -102,7 +102,7 @@ pub(crate) fn replace_dead(model: &mut Model<'_>) {
                 )
             };
             match target {
-                Ok(to) => model.copy(at, Some(from), to, Reason::DeadBroker),
+                Ok(to) => model.copy(at, Some(from), to, MoveReason::DeadBroker),
                 Err(cause) => model.block(goal, cause, at),
             }
         }
@@ -110,9 +110,9 @@ pub(crate) fn replace_dead(model: &mut Model<'_>) {
 }
 
 /// Moves replicas that share a rack to racks with fewer replicas of their partition.
-pub(crate) fn spread_over_racks(model: &mut Model<'_>) {
+pub(crate) fn spread_over_racks(model: &mut ClusterModel<'_>) {
     if let Some(id) = model.rackless_id {
-        return model.obstacles.note(Goal::Racks, Cause::NoRack(id));
+        return model.obstacles.note(BalancerGoal::Racks, BlockingCause::NoRack(id));
     }
     let mut racks: Vec<usize> =
         (0..model.brokers.len()).filter(|it| model.brokers[*it].is_target()).collect();
@@ -124,7 +124,7 @@ pub(crate) fn spread_over_racks(model: &mut Model<'_>) {
             continue;
         }
         let crowding = |it: &usize| {
-            (model.rack_mates(at, *it, None), model.topic_of(at).count(Role::Replica, *it))
+            (model.rack_mates(at, *it, None), model.topic_of(at).count(PartitionRole::Replica, *it))
         };
         let Some(from) = partition.replicas.iter().copied().max_by_key(crowding) else {
             continue;
@@ -139,16 +139,16 @@ pub(crate) fn spread_over_racks(model: &mut Model<'_>) {
             continue;
         }
         match best_target(model, at, Some(from), limit_bytes, is_better) {
-            Some(to) => model.copy(at, Some(from), to, Reason::Racks),
-            None => model.block(Goal::Racks, Cause::NoRoom, at),
+            Some(to) => model.copy(at, Some(from), to, MoveReason::Racks),
+            None => model.block(BalancerGoal::Racks, BlockingCause::NoRoom, at),
         }
     }
 }
 
 /// Moves replicas off the brokers whose disks are above `sordini.balancer.disk.max.percent`.
-pub(crate) fn relieve_disks(model: &mut Model<'_>) {
+pub(crate) fn relieve_disks(model: &mut ClusterModel<'_>) {
     for from in 0..model.brokers.len() {
-        let excess = |model: &Model<'_>| {
+        let excess = |model: &ClusterModel<'_>| {
             let broker = &model.brokers[from];
             broker
                 .used_bytes()
@@ -178,21 +178,22 @@ pub(crate) fn relieve_disks(model: &mut Model<'_>) {
             let near = (border.saturating_sub(1)..=border).filter(|it| *it < candidates.len());
             let Some(best) = near.min_by_key(|it| relief_order(size(candidates[*it]), excess))
             else {
-                model.obstacles.note(Goal::DiskLimit(model.brokers[from].id), Cause::NoRoom);
+                model.obstacles.note(BalancerGoal::DiskLimit(model.brokers[from].id), BlockingCause::NoRoom);
                 break;
             };
             let at = candidates.remove(best);
             let keeps_racks =
                 |to| model.rack_mates(at, to, Some(from)) <= model.rack_mates(at, from, None);
             if let Some(to) = best_target(model, at, Some(from), target_bytes, keeps_racks) {
-                model.copy(at, Some(from), to, Reason::DiskLimit);
+                model.copy(at, Some(from), to, MoveReason::DiskLimit);
             }
         }
     }
 }
 
-/// Sorts the replicas of each partition by `sordini.leader.racks`. With `may_copy`, a partition without a replica in the first rack gets one.
-pub(crate) fn pin_leaders(model: &mut Model<'_>, may_copy: bool) {
+/// Sorts the replicas of each partition by `sordini.leader.racks`. With `may_copy`, a partition without a replica in the first rack gets
+/// one.
+pub(crate) fn pin_leaders(model: &mut ClusterModel<'_>, may_copy: bool) {
     for at in 0..model.partitions.len() {
         let partition = &model.partitions[at];
         let topic = model.topic_of(at);
@@ -206,19 +207,19 @@ pub(crate) fn pin_leaders(model: &mut Model<'_>, may_copy: bool) {
             if may_copy && !topic.is_excluded {
                 copy_to_leader_rack(model, at)
             } else {
-                model.block(Goal::LeaderRacks, Cause::NoReplicaInRack, at)
+                model.block(BalancerGoal::LeaderRacks, BlockingCause::NoReplicaInRack, at)
             }
         }
         let replicas = &model.partitions[at].replicas;
         if !replicas.is_sorted_by_key(|it| model.rank(at, *it)) {
-            model.assign(at, replicas.clone(), Reason::LeaderRacks);
+            model.assign(at, replicas.clone(), MoveReason::LeaderRacks);
         }
     }
 }
 
 /// Elects the first replica that is in sync, if its rack is better than the leader's. With `is_balancing`, it also elects the preferred
 /// leaders, by which the balancing has counted.
-pub(crate) fn return_leaders(model: &mut Model<'_>, is_balancing: bool) {
+pub(crate) fn return_leaders(model: &mut ClusterModel<'_>, is_balancing: bool) {
     for at in 0..model.partitions.len() {
         let partition = &model.partitions[at];
         let (Some(leader), Some(first)) = (partition.leader, model.first_in_sync(at)) else {
@@ -230,23 +231,23 @@ pub(crate) fn return_leaders(model: &mut Model<'_>, is_balancing: bool) {
         let is_preferred =
             partition.replicas.first() == Some(&first) && !model.brokers[first].is_decommissioned;
         if model.rank(at, first) < model.rank(at, leader) {
-            model.assign(at, partition.replicas.clone(), Reason::LeaderRacks);
+            model.assign(at, partition.replicas.clone(), MoveReason::LeaderRacks);
         } else if is_balancing && is_preferred {
-            model.assign(at, partition.replicas.clone(), Reason::Leaders);
+            model.assign(at, partition.replicas.clone(), MoveReason::Leaders);
         }
     }
 }
 
-fn copy_to_leader_rack(model: &mut Model<'_>, at: usize) {
+fn copy_to_leader_rack(model: &mut ClusterModel<'_>, at: usize) {
     if let Some(id) = model.rackless_id {
-        return model.block(Goal::LeaderRacks, Cause::NoRack(id), at);
+        return model.block(BalancerGoal::LeaderRacks, BlockingCause::NoRack(id), at);
     }
     let is_in_rack = |to: usize| model.rank(at, to) == 0;
     let crowding = |it: &usize| {
         (
             model.rack_mates(at, *it, None),
             model.rank(at, *it),
-            model.topic_of(at).count(Role::Replica, *it),
+            model.topic_of(at).count(PartitionRole::Replica, *it),
         )
     };
     let from = model.partitions[at].replicas.iter().copied().max_by_key(crowding);
@@ -254,42 +255,42 @@ fn copy_to_leader_rack(model: &mut Model<'_>, at: usize) {
         || (0..model.brokers.len()).filter(|it| is_in_rack(*it)).map(|it| &model.brokers[it]);
     let cause = match best_target(model, at, from, target_bytes, is_in_rack) {
         Some(to) if model.partitions[at].is_healthy => {
-            return model.copy(at, from, to, Reason::LeaderRacks);
+            return model.copy(at, from, to, MoveReason::LeaderRacks);
         }
-        Some(_) => Cause::OutOfSync,
-        None if in_rack().any(|it| it.is_target()) => Cause::NoRoom,
+        Some(_) => BlockingCause::OutOfSync,
+        None if in_rack().any(|it| it.is_target()) => BlockingCause::NoRoom,
         None => in_rack()
             .find(|it| it.may_be_target())
-            .map_or(Cause::TooFewBrokers, |it| Cause::Unavailable(it.id, it.state)),
+            .map_or(BlockingCause::TooFewBrokers, |it| BlockingCause::Unavailable(it.id, it.state)),
     };
-    model.block(Goal::LeaderRacks, cause, at);
+    model.block(BalancerGoal::LeaderRacks, cause, at);
 }
 
 /// Returns a target in a rack with as few other replicas as any broker could offer. The move waits for such a broker, and takes no worse
 /// rack.
-fn target_in_best_rack(model: &Model<'_>, at: usize, from: Option<usize>) -> Result<usize, Cause> {
+fn target_in_best_rack(model: &ClusterModel<'_>, at: usize, from: Option<usize>) -> Result<usize, BlockingCause> {
     let replicas = &model.partitions[at].replicas;
     let possible = || {
         (0..model.brokers.len())
             .filter(|it| model.brokers[*it].may_be_target() && !replicas.contains(it))
     };
     let mates_min =
-        possible().map(|to| model.rack_mates(at, to, from)).min().ok_or(Cause::TooFewBrokers)?;
+        possible().map(|to| model.rack_mates(at, to, from)).min().ok_or(BlockingCause::TooFewBrokers)?;
     check_idle(model, at)?;
     let is_in_best_rack = |to: usize| model.rack_mates(at, to, from) == mates_min;
     best_target(model, at, from, limit_bytes, is_in_best_rack).ok_or_else(|| {
         let mut best = possible().filter(|it| is_in_best_rack(*it)).map(|it| &model.brokers[it]);
         best.find(|it| !it.is_target())
-            .map_or(Cause::NoRoom, |it| Cause::Unavailable(it.id, it.state))
+            .map_or(BlockingCause::NoRoom, |it| BlockingCause::Unavailable(it.id, it.state))
     })
 }
 
 /// Returns the broker that serves the later goals best, among those that fit and are allowed.
 fn best_target(
-    model: &Model<'_>,
+    model: &ClusterModel<'_>,
     at: usize,
     from: Option<usize>,
-    used_bytes_max: fn(u64, &Settings) -> u64,
+    used_bytes_max: fn(u64, &BalancerSettings) -> u64,
     is_allowed: impl Fn(usize) -> bool,
 ) -> Option<usize> {
     let topic = model.topic_of(at);
@@ -304,25 +305,25 @@ fn best_target(
             (u128::from(broker.load.size_bytes) << 64) / u128::from(broker.space.total_bytes.max(1))
         });
         let racks = (model.rack_mates(at, to, from), model.rank(at, to).min(best_rank));
-        (racks, topic.count(Role::Replica, to), share, broker.load.replicas)
+        (racks, topic.count(PartitionRole::Replica, to), share, broker.load.replicas)
     })
 }
 
 /// Checks that the balancer can start a move of the partition, now or when its current move has ended.
-fn check_idle(model: &Model<'_>, at: usize) -> Result<(), Cause> {
+fn check_idle(model: &ClusterModel<'_>, at: usize) -> Result<(), BlockingCause> {
     match &model.partitions[at] {
-        partition if !partition.info.has_leader() => Err(Cause::NoLeader),
-        partition if partition.is_reassigned => Err(Cause::Reassigned),
+        partition if !partition.info.has_leader() => Err(BlockingCause::NoLeader),
+        partition if partition.is_reassigned => Err(BlockingCause::Reassigned),
         _ => Ok(()),
     }
 }
 
-fn replicas_on(model: &Model<'_>, broker: usize) -> Vec<usize> {
+fn replicas_on(model: &ClusterModel<'_>, broker: usize) -> Vec<usize> {
     largest_first(model, |at| model.partitions[at].replicas.contains(&broker))
 }
 
 /// Returns the partitions that `is_meant` accepts, largest first, so that large ones are placed while there is most room.
-fn largest_first(model: &Model<'_>, is_meant: impl Fn(usize) -> bool) -> Vec<usize> {
+fn largest_first(model: &ClusterModel<'_>, is_meant: impl Fn(usize) -> bool) -> Vec<usize> {
     let mut meant: Vec<usize> = (0..model.partitions.len()).filter(|at| is_meant(*at)).collect();
     meant.sort_by_key(|at| Reverse(model.partitions[*at].size_bytes));
     meant

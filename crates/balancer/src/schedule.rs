@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use cluster::{ClusterImage, PartitionKey};
 
 use crate::{
-    Move,
+    ReplicaMove,
     directories::limit_bytes,
-    model::Model,
-    tasks::{OwnMove, Update},
+    model::ClusterModel,
+    tasks::{OwnMove, TaskUpdate},
 };
 
 /// The most moves of one round that copy nothing. Each can change a leader, which its clients notice.
@@ -16,16 +16,16 @@ const INSTANT_MAX: usize = 100;
 
 /// The actions that the controller is to decide, all in one batch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Actions {
-    pub start: Vec<Move>,
+pub struct BalancerActions {
+    pub start: Vec<ReplicaMove>,
     /// The partitions whose moves are to be cancelled. The balancer cancels only its own.
     pub cancel: Vec<PartitionKey>,
-    pub updates: Vec<Update>,
+    pub updates: Vec<TaskUpdate>,
     /// The decommissioned brokers that have no replicas and whose process has exited.
     pub unregister: Vec<i32>,
 }
 
-impl Actions {
+impl BalancerActions {
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -33,7 +33,7 @@ impl Actions {
 
 /// The slots that the moves in progress occupy.
 #[derive(Default)]
-struct Slots<'a> {
+struct MoveSlots<'a> {
     /// The number of copies that each broker receives, or sends as the leader, by broker id.
     copies: BTreeMap<i32, usize>,
     /// The bytes that each broker receives for the copies that start in this round, by broker id.
@@ -48,11 +48,11 @@ struct Slots<'a> {
 /// A repair helps whenever it starts, so one that must wait is passed over. The other moves are only known to help in the plan's order, so
 /// the first that must wait ends the round.
 pub(crate) fn startable(
-    model: &Model<'_>,
+    model: &ClusterModel<'_>,
     image: &ClusterImage,
     copying: &[(PartitionKey, &OwnMove)],
-) -> Vec<Move> {
-    let mut slots = Slots::default();
+) -> Vec<ReplicaMove> {
+    let mut slots = MoveSlots::default();
     for ((topic_id, index), own) in copying {
         let Some(topic) = image.topic_by_id(*topic_id) else {
             continue;
@@ -80,8 +80,8 @@ pub(crate) fn startable(
     started
 }
 
-impl<'a> Slots<'a> {
-    fn take(&mut self, model: &Model<'_>, image: &ClusterImage, planned: &'a Move) -> Option<()> {
+impl<'a> MoveSlots<'a> {
+    fn take(&mut self, model: &ClusterModel<'_>, image: &ClusterImage, planned: &'a ReplicaMove) -> Option<()> {
         let info = image.topic_by_id(planned.topic_id)?.partitions.get(&planned.index)?;
         let changes_leader = match planned.added() {
             Some(_) => !planned.after.contains(&info.leader),
@@ -104,7 +104,7 @@ impl<'a> Slots<'a> {
     /// room that other moves have yet to make.
     fn take_copy(
         &mut self,
-        model: &Model<'_>,
+        model: &ClusterModel<'_>,
         leader: i32,
         target: i32,
         size_bytes: u64,

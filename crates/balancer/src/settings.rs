@@ -10,7 +10,7 @@ pub const LEADER_RACKS: &str = "sordini.leader.racks";
 
 /// The work that the balancer does without an operator's request. A mode includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Mode {
+pub enum BalancerMode {
     Off,
     /// The balancer replaces dead brokers, spreads replicas over racks and relieves full disks.
     Heal,
@@ -19,8 +19,8 @@ pub enum Mode {
 }
 
 #[derive(Debug, Clone)]
-pub struct Settings {
-    pub mode: Mode,
+pub struct BalancerSettings {
+    pub mode: BalancerMode,
     /// The time for which a broker is fenced before its replicas are replaced, or `None` if they never are.
     pub broker_failure_ms: Option<i64>,
     /// The share of a disk that may be used, from 1 to 100 percent.
@@ -58,7 +58,7 @@ impl TopicPattern {
     }
 }
 
-impl Settings {
+impl BalancerSettings {
     /// Returns the racks in which a topic's leaders belong, best first. The list is empty if any rack will do.
     pub(crate) fn leader_racks_of<'a>(
         &'a self,
@@ -92,7 +92,7 @@ impl Settings {
     }
 }
 
-impl fmt::Display for Mode {
+impl fmt::Display for BalancerMode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Off => "off",

@@ -10,17 +10,17 @@ use cluster::PartitionKey;
 const HALF_MS: i64 = 30 * 60 * 1000;
 
 #[derive(Debug, Default)]
-pub(crate) struct Sizes {
-    newer: HashMap<PartitionKey, Extremes>,
-    older: HashMap<PartitionKey, Extremes>,
+pub(crate) struct RecentSizes {
+    newer: HashMap<PartitionKey, SizeRange>,
+    older: HashMap<PartitionKey, SizeRange>,
     /// The time at which the newer half began, in ms.
     since: i64,
 }
 
 /// The least and the greatest size (bytes).
-type Extremes = (u64, u64);
+type SizeRange = (u64, u64);
 
-impl Sizes {
+impl RecentSizes {
     pub(crate) fn expire(&mut self, now: i64) {
         let age_ms = now.saturating_sub(self.since);
         if HALF_MS <= age_ms {
@@ -41,12 +41,12 @@ impl Sizes {
     }
 
     /// Returns the partition's least and greatest size within the window, including its present `size_bytes`.
-    pub(crate) fn extremes(&self, key: PartitionKey, size_bytes: u64) -> Extremes {
+    pub(crate) fn extremes(&self, key: PartitionKey, size_bytes: u64) -> SizeRange {
         let known = [&self.newer, &self.older].into_iter().filter_map(|it| it.get(&key));
         known.copied().fold((size_bytes, size_bytes), widen)
     }
 }
 
-fn widen(a: Extremes, b: Extremes) -> Extremes {
+fn widen(a: SizeRange, b: SizeRange) -> SizeRange {
     (a.0.min(b.0), a.1.max(b.1))
 }

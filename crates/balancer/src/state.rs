@@ -9,21 +9,21 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use cluster::{ClusterImage, PartitionKey};
 
 use crate::{
-    Actions,
-    Mode,
-    Move,
-    Reason,
-    Settings,
+    BalancerActions,
+    BalancerMode,
+    ReplicaMove,
+    MoveReason,
+    BalancerSettings,
     checks,
-    even::{self, Kind},
-    load::Reports,
-    model::{Broker, Model},
-    obstacles::{Cause, Goal},
-    plan::{Balancing, Outcome, plan},
+    even::{self, LoadKind},
+    load::LoadReports,
+    model::{ModelBroker, ClusterModel},
+    obstacles::{BlockingCause, BalancerGoal},
+    plan::{BalanceTrigger, PlanOutcome, plan},
     schedule,
-    sizes::Sizes,
-    status::{BrokerState, Call, Status},
-    tasks::{self, Decommission, OwnMove, Tasks, Update},
+    sizes::RecentSizes,
+    status::{BrokerState, BalancerCall, BalancerStatus},
+    tasks::{self, Decommission, OwnMove, BalancerTasks, TaskUpdate},
 };
 
 /// The time for which the balancer leaves a partition where an operator has put it. It also counts its own copies over this time.
@@ -42,7 +42,7 @@ const TARGET_TIMEOUT_MS: i64 = 60 * 1000;
 /// A move whose copy has not grown for so long is an obstacle. It is cancelled if the target has no such log, as after a disk has failed.
 const STALL_MS: i64 = 5 * 60 * 1000;
 
-/// The largest number of planned moves that [`Call::Describe`] lists.
+/// The largest number of planned moves that [`BalancerCall::Describe`] lists.
 const DESCRIBED_MAX: usize = 20;
 
 /// The balancer's memory between two rounds.
@@ -50,25 +50,25 @@ const DESCRIBED_MAX: usize = 20;
 pub struct Balancer {
     /// The time in ms at which each fenced broker was first seen fenced, by broker id.
     fenced_since: BTreeMap<i32, i64>,
-    copy_budgets: HashMap<PartitionKey, Rest>,
+    copy_budgets: HashMap<PartitionKey, CopyBudget>,
     /// The progress of the copies of the moves in progress.
-    copies: HashMap<PartitionKey, Progress>,
+    copies: HashMap<PartitionKey, CopyProgress>,
     /// The elections of this balancing, with the partition epochs that they were planned on.
     elections: HashMap<PartitionKey, i32>,
-    sizes: Sizes,
+    sizes: RecentSizes,
     /// The time in ms since which each kind of load has been uneven. Only the mode `continuous` tracks it.
-    uneven_since: BTreeMap<Kind, i64>,
+    uneven_since: BTreeMap<LoadKind, i64>,
     /// The first kind of load of a balancing that the mode `continuous` has begun. That balancing goes on below the tolerance.
-    begun: Option<Kind>,
+    begun: Option<LoadKind>,
 }
 
 /// The input of the balancer's decisions.
 #[derive(Debug, Clone, Copy)]
-pub struct Input<'a> {
+pub struct BalancerInput<'a> {
     pub image: &'a ClusterImage,
     /// The load reports of registered brokers. None is older than a minute.
-    pub reports: &'a Reports,
-    pub settings: &'a Settings,
+    pub reports: &'a LoadReports,
+    pub settings: &'a BalancerSettings,
     /// The fenced brokers whose process is known to have exited. Another fenced broker may be starting.
     pub ended: &'a BTreeSet<i32>,
     /// The time in ms, on a clock that never goes back.
@@ -77,15 +77,15 @@ pub struct Input<'a> {
 
 /// The result of a round or of a client's call.
 #[derive(Debug)]
-pub struct Round {
-    pub actions: Actions,
+pub struct BalancerRound {
+    pub actions: BalancerActions,
     /// The balancer's status. That of a round does not yet show the effect of the actions.
-    pub status: Status,
+    pub status: BalancerStatus,
 }
 
 /// A limit on the copies of one partition, which keeps a swinging load from moving it again and again.
 #[derive(Debug, Default)]
-struct Rest {
+struct CopyBudget {
     /// The number of times that the partition may still be copied before `until`, to even out the load.
     copies_left: usize,
     until: i64,
@@ -93,7 +93,7 @@ struct Rest {
 
 /// The progress of a new replica, according to its broker's reports.
 #[derive(Debug, Clone, Copy)]
-struct Progress {
+struct CopyProgress {
     target: i32,
     /// The replica's size, or `None` if the report lacks the replica.
     size_bytes: Option<u64>,
@@ -103,7 +103,7 @@ struct Progress {
 
 impl Balancer {
     /// Notes which brokers are fenced, and returns whether a [round](Self::round) could do anything. It needs no reports.
-    pub fn observe(&mut self, image: &ClusterImage, settings: &Settings, now: i64) -> bool {
+    pub fn observe(&mut self, image: &ClusterImage, settings: &BalancerSettings, now: i64) -> bool {
         let is_fenced = |id: &i32| image.brokers.get(id).is_some_and(|it| it.fenced);
         self.fenced_since.retain(|id, _| is_fenced(id));
         for id in image.brokers.keys().filter(|id| is_fenced(id)) {
@@ -111,10 +111,10 @@ impl Balancer {
         }
         self.copy_budgets.retain(|_, budget| now < budget.until);
         self.sizes.expire(now);
-        if settings.mode != Mode::Continuous {
+        if settings.mode != BalancerMode::Continuous {
             self.uneven_since.clear();
         }
-        let mut tasks = Tasks::of(image);
+        let mut tasks = BalancerTasks::of(image);
         tasks.decommissions.retain(|id, task| match image.brokers.get(id) {
             None => *task == Decommission::Draining,
             // An empty broker may run for ever, as a controller.
@@ -125,19 +125,19 @@ impl Balancer {
                     || partitions.any(|it| it.replicas.contains(id))
             }
         });
-        settings.mode != Mode::Off || tasks != Tasks::default() || settings.pins_leaders(image)
+        settings.mode != BalancerMode::Off || tasks != BalancerTasks::default() || settings.pins_leaders(image)
     }
 
     /// Notes that an operator has reassigned the partition, or has cancelled its move. For an hour the balancer moves it only for repairs.
     pub fn leave_alone(&mut self, key: PartitionKey, now: i64) {
         let until = now.saturating_add(REST_MS);
-        self.copy_budgets.insert(key, Rest { copies_left: 0, until });
+        self.copy_budgets.insert(key, CopyBudget { copies_left: 0, until });
     }
 
     /// Plans, and returns what is to be done now.
-    pub fn round(&mut self, input: Input<'_>) -> Round {
+    pub fn round(&mut self, input: BalancerInput<'_>) -> BalancerRound {
         self.observe(input.image, input.settings, input.now);
-        let tasks = Tasks::of(input.image);
+        let tasks = BalancerTasks::of(input.image);
         let copying = copying(input.image, &tasks);
         self.note_copies(input, &copying);
         let (mut model, outcome) = self.plan(input, &tasks, &self.sizes);
@@ -151,7 +151,7 @@ impl Balancer {
         let elections = start.iter().filter(|it| it.before == it.after);
         self.elections.extend(elections.map(|it| (it.key(), it.partition_epoch)));
         for started in start.iter().filter(|it| it.reason.evens_out() && it.added().is_some()) {
-            let budget = self.copy_budgets.entry(started.key()).or_insert(Rest {
+            let budget = self.copy_budgets.entry(started.key()).or_insert(CopyBudget {
                 copies_left: COPIES_PER_REPLICA * started.after.len(),
                 until: input.now.saturating_add(REST_MS),
             });
@@ -159,24 +159,24 @@ impl Balancer {
         }
         let is_idle = copying.is_empty()
             && model.moves.iter().all(|it| it.before == it.after && !is_election(it));
-        let is_balanced = is_idle && !model.obstacles.blocks(Goal::Even);
+        let is_balanced = is_idle && !model.obstacles.blocks(BalancerGoal::Even);
         if is_balanced || !is_balancing {
             self.elections.clear();
         }
         self.begun =
-            outcome.balanced.filter(|_| !is_balanced && input.settings.mode == Mode::Continuous);
+            outcome.balanced.filter(|_| !is_balanced && input.settings.mode == BalancerMode::Continuous);
 
         let mut updates = finished(&model, input.image, &tasks);
         updates
-            .extend((tasks.is_balance_requested && is_balanced).then_some(Update::Balance(false)));
-        let is_gone = |it: &&Broker<'_>| {
+            .extend((tasks.is_balance_requested && is_balanced).then_some(TaskUpdate::Balance(false)));
+        let is_gone = |it: &&ModelBroker<'_>| {
             it.is_decommissioned && it.present.replicas == 0 && input.ended.contains(&it.id)
         };
         let hopeless = copying.iter().filter(|(key, own)| {
             self.is_hopeless(&model, own, input.now)
                 || self.stalled(*key, input.now).is_some_and(|it| it.size_bytes.is_none())
         });
-        let actions = Actions {
+        let actions = BalancerActions {
             start,
             cancel: hopeless.map(|(key, _)| *key).collect(),
             updates,
@@ -189,27 +189,27 @@ impl Balancer {
             is_balancing && !is_balanced || tasks.is_balance_requested,
             DESCRIBED_MAX,
         );
-        Round { actions, status }
+        BalancerRound { actions, status }
     }
 
     /// Returns the changes of a client's call, and the status once they are decided. An error is a message for the client.
-    pub fn call(&mut self, input: Input<'_>, call: &Call) -> Result<Round, String> {
+    pub fn call(&mut self, input: BalancerInput<'_>, call: &BalancerCall) -> Result<BalancerRound, String> {
         self.observe(input.image, input.settings, input.now);
-        let mut tasks = Tasks::of(input.image);
+        let mut tasks = BalancerTasks::of(input.image);
         let actions = checks::apply(input, call, &mut tasks)?;
         // An operator who has just deleted records expects a balancing by the sizes that are left.
-        let no_sizes = Sizes::default();
+        let no_sizes = RecentSizes::default();
         let sizes = match call {
-            Call::Plan { .. } | Call::Execute => &no_sizes,
+            BalancerCall::Plan { .. } | BalancerCall::Execute => &no_sizes,
             _ => &self.sizes,
         };
         let (model, outcome) = self.plan(input, &tasks, sizes);
         checks::check_plan(input, call, &model)?;
-        if *call == Call::Execute {
+        if *call == BalancerCall::Execute {
             self.sizes = no_sizes;
         }
         let moves_max = match call {
-            Call::Plan { moves_max } => *moves_max,
+            BalancerCall::Plan { moves_max } => *moves_max,
             _ => DESCRIBED_MAX,
         };
         let has_moves = !model.moves.is_empty() || !copying(input.image, &tasks).is_empty();
@@ -221,7 +221,7 @@ impl Balancer {
             moves_max,
         );
         // The following sentences block no goal, so a round leaves them out of the log and the metric.
-        if matches!(call, Call::Plan { .. } | Call::Execute) && !model.obstacles.blocks(Goal::Even)
+        if matches!(call, BalancerCall::Plan { .. } | BalancerCall::Execute) && !model.obstacles.blocks(BalancerGoal::Even)
         {
             status.obstacles.extend(even::why_counts_differ(&model));
         }
@@ -230,27 +230,27 @@ impl Balancer {
         for key in &actions.cancel {
             self.leave_alone(*key, input.now);
         }
-        Ok(Round { actions, status })
+        Ok(BalancerRound { actions, status })
     }
 
-    fn plan<'a>(&self, input: Input<'a>, tasks: &Tasks, sizes: &Sizes) -> (Model<'a>, Outcome) {
+    fn plan<'a>(&self, input: BalancerInput<'a>, tasks: &BalancerTasks, sizes: &RecentSizes) -> (ClusterModel<'a>, PlanOutcome) {
         let is_dead = |id: i32| {
             let is_registered = input.image.brokers.contains_key(&id);
             let timeout_ms = input.settings.broker_failure_ms;
             timeout_ms.is_some_and(|it| !is_registered || self.has_been_fenced(id, it, input.now))
         };
         let is_resting = |key| self.copy_budgets.get(&key).is_some_and(|it| it.copies_left == 0);
-        let mut model = Model::new(input, tasks, sizes, is_dead, is_resting);
+        let mut model = ClusterModel::new(input, tasks, sizes, is_dead, is_resting);
         let balancing = match input.settings.mode {
-            _ if tasks.is_balance_requested => Balancing::From(Kind::Bytes),
-            Mode::Continuous => {
+            _ if tasks.is_balance_requested => BalanceTrigger::From(LoadKind::Bytes),
+            BalancerMode::Continuous => {
                 // The previous controller may have begun a balancing.
                 let is_inherited =
                     copying(input.image, tasks).iter().any(|(_, own)| own.reason.evens_out());
-                let begun = self.begun.or(is_inherited.then_some(Kind::Bytes));
-                begun.map_or(Balancing::IfDue, Balancing::From)
+                let begun = self.begun.or(is_inherited.then_some(LoadKind::Bytes));
+                begun.map_or(BalanceTrigger::IfDue, BalanceTrigger::From)
             }
-            Mode::Off | Mode::Heal => Balancing::No,
+            BalancerMode::Off | BalancerMode::Heal => BalanceTrigger::No,
         };
         let has_lasted = |kind| {
             let since = self.uneven_since.get(&kind);
@@ -262,17 +262,17 @@ impl Balancer {
                 continue;
             };
             let cause = match topic.partitions.get(&key.1).is_some_and(|it| it.has_leader()) {
-                false => Cause::NoLeader,
-                true if self.stalled(key, input.now).is_some() => Cause::NoProgress,
+                false => BlockingCause::NoLeader,
+                true if self.stalled(key, input.now).is_some() => BlockingCause::NoProgress,
                 true => continue,
             };
-            model.obstacles.note_partition(Goal::Moves, cause, &topic.name, key.1);
+            model.obstacles.note_partition(BalancerGoal::Moves, cause, &topic.name, key.1);
         }
         (model, outcome)
     }
 
-    fn note_load(&mut self, input: Input<'_>, model: &Model<'_>, outcome: &Outcome) {
-        if input.settings.mode == Mode::Continuous || outcome.balanced.is_some() {
+    fn note_load(&mut self, input: BalancerInput<'_>, model: &ClusterModel<'_>, outcome: &PlanOutcome) {
+        if input.settings.mode == BalancerMode::Continuous || outcome.balanced.is_some() {
             for (at, partition) in model.partitions.iter().enumerate() {
                 self.sizes.record(model.key_of(at), partition.size_bytes);
             }
@@ -283,7 +283,7 @@ impl Balancer {
         }
     }
 
-    fn note_copies(&mut self, input: Input<'_>, copying: &[(PartitionKey, &OwnMove)]) {
+    fn note_copies(&mut self, input: BalancerInput<'_>, copying: &[(PartitionKey, &OwnMove)]) {
         let copy = |(key, own): &(PartitionKey, &OwnMove)| {
             let mut reported =
                 input.reports.get(&own.target).into_iter().flat_map(|it| it.replicas());
@@ -294,7 +294,7 @@ impl Balancer {
                 .filter(|it| (it.target, it.size_bytes) == (own.target, size_bytes));
             (
                 *key,
-                unchanged.copied().unwrap_or(Progress {
+                unchanged.copied().unwrap_or(CopyProgress {
                     target: own.target,
                     size_bytes,
                     since: input.now,
@@ -304,12 +304,12 @@ impl Balancer {
         self.copies = copying.iter().map(copy).collect();
     }
 
-    fn stalled(&self, key: PartitionKey, now: i64) -> Option<&Progress> {
+    fn stalled(&self, key: PartitionKey, now: i64) -> Option<&CopyProgress> {
         self.copies.get(&key).filter(|it| STALL_MS <= now - it.since)
     }
 
     /// Whether the target of a move cannot finish it, or must not.
-    fn is_hopeless(&self, model: &Model<'_>, own: &OwnMove, now: i64) -> bool {
+    fn is_hopeless(&self, model: &ClusterModel<'_>, own: &OwnMove, now: i64) -> bool {
         model.position_of(own.target).map(|it| &model.brokers[it]).is_none_or(|target| {
             let is_full =
                 target.state == BrokerState::Active && target.space.replica_bytes_max.is_none();
@@ -326,19 +326,19 @@ impl Balancer {
 }
 
 /// Whether a move only elects the preferred leader, for an even load.
-fn is_election(planned: &Move) -> bool {
-    planned.reason == Reason::Leaders && planned.before == planned.after
+fn is_election(planned: &ReplicaMove) -> bool {
+    planned.reason == MoveReason::Leaders && planned.before == planned.after
 }
 
 /// Returns the balancer's reassignments that are in progress.
-pub(crate) fn in_progress<'a>(image: &ClusterImage, tasks: &'a Tasks) -> Vec<(PartitionKey, &'a OwnMove)> {
+pub(crate) fn in_progress<'a>(image: &ClusterImage, tasks: &'a BalancerTasks) -> Vec<(PartitionKey, &'a OwnMove)> {
     let moves = tasks.moves.iter().filter(|(key, _)| tasks::own_move(image, **key).is_some());
     moves.map(|(key, own)| (*key, own)).collect()
 }
 
 /// Returns the balancer's reassignments whose partitions have a leader. The others are suspended: they take no slot, and count as no
 /// progress. Only an operator cancels them, because the target's part of the log may be all that is left.
-fn copying<'a>(image: &ClusterImage, tasks: &'a Tasks) -> Vec<(PartitionKey, &'a OwnMove)> {
+fn copying<'a>(image: &ClusterImage, tasks: &'a BalancerTasks) -> Vec<(PartitionKey, &'a OwnMove)> {
     let mut moves = in_progress(image, tasks);
     moves.retain(|((topic_id, index), _)| {
         let partition = image.topic_by_id(*topic_id).and_then(|it| it.partitions.get(index));
@@ -348,12 +348,12 @@ fn copying<'a>(image: &ClusterImage, tasks: &'a Tasks) -> Vec<(PartitionKey, &'a
 }
 
 /// Returns the updates that remove the moves, factors and decommissions that are done, or whose topic or broker is gone.
-fn finished(model: &Model<'_>, image: &ClusterImage, tasks: &Tasks) -> Vec<Update> {
+fn finished(model: &ClusterModel<'_>, image: &ClusterImage, tasks: &BalancerTasks) -> Vec<TaskUpdate> {
     let moves = tasks.moves.keys().filter(|key| tasks::own_move(image, **key).is_none());
     let planned = model
         .moves
         .iter()
-        .filter(|it| it.reason == Reason::Leaders || it.reason == Reason::ReplicationFactor);
+        .filter(|it| it.reason == MoveReason::Leaders || it.reason == MoveReason::ReplicationFactor);
     let planned: BTreeSet<_> = planned.map(|it| it.topic_id).collect();
     let factors = tasks.factors.iter().filter(|(id, factor)| {
         let mut partitions =
@@ -366,10 +366,10 @@ fn finished(model: &Model<'_>, image: &ClusterImage, tasks: &Tasks) -> Vec<Updat
             Some(broker) => !task.holds_for(Some(broker)),
             None => **task == Decommission::Draining && model.position_of(**id).is_none(),
         });
-    let moves = moves.map(|key| Update::Move(*key, None));
-    let factors = factors.map(|(id, _)| Update::Factor(*id, None));
+    let moves = moves.map(|key| TaskUpdate::Move(*key, None));
+    let factors = factors.map(|(id, _)| TaskUpdate::Factor(*id, None));
     moves
         .chain(factors)
-        .chain(decommissions.map(|(id, _)| Update::Decommission(*id, None)))
+        .chain(decommissions.map(|(id, _)| TaskUpdate::Decommission(*id, None)))
         .collect()
 }

@@ -6,15 +6,15 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Move;
+use crate::ReplicaMove;
 
-/// A client's call to the balancer. The response is the [`Status`] after the call.
+/// A client's call to the balancer. The response is the [`BalancerStatus`] after the call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Call {
+pub enum BalancerCall {
     /// Changes nothing.
     Describe,
-    /// Changes nothing. The status is what it would be after [`Call::Execute`], with up to `moves_max` planned moves.
+    /// Changes nothing. The status is what it would be after [`BalancerCall::Execute`], with up to `moves_max` planned moves.
     Plan { moves_max: usize },
     /// Starts one balancing, whatever the mode.
     Execute,
@@ -30,7 +30,7 @@ pub enum Call {
 
 /// The balancer's report to a client: the brokers' load, the moves, and the obstacles.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Status {
+pub struct BalancerStatus {
     /// The balancer's settings with their values, the mode first.
     pub settings: Vec<(String, String)>,
     /// Whether the load is being evened out, on request or in the mode `continuous`.
@@ -42,7 +42,7 @@ pub struct Status {
     /// The balancer's reassignments in progress. One whose partition has no leader is among the obstacles instead.
     pub moving: Vec<MoveProgress>,
     /// The first of the moves that have not started, in their order.
-    pub planned: Vec<Move>,
+    pub planned: Vec<ReplicaMove>,
     pub planned_count: usize,
     /// The bytes that the moves in progress and all planned ones still have to copy.
     pub remaining_bytes: u64,
@@ -61,9 +61,9 @@ pub struct BrokerStatus {
     /// The bytes that the broker's disks hold besides replicas.
     pub other_bytes: u64,
     /// The present load. A moving replica counts on both brokers.
-    pub now: Load,
+    pub now: BrokerLoad,
     /// The load when all moves have ended.
-    pub after: Load,
+    pub after: BrokerLoad,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -84,7 +84,7 @@ pub enum BrokerState {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Load {
+pub struct BrokerLoad {
     pub replicas: u64,
     /// The partitions that the broker leads.
     pub leaders: u64,
@@ -96,19 +96,19 @@ pub struct Load {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveProgress {
     #[serde(flatten)]
-    pub started: Move,
+    pub started: ReplicaMove,
     /// The bytes that the target has copied, according to its last report.
     pub copied_bytes: u64,
 }
 
-impl Call {
+impl BalancerCall {
     /// Whether the call changes anything, and so needs ALTER on the cluster. The other calls need DESCRIBE.
     pub fn is_change(&self) -> bool {
         !matches!(self, Self::Describe | Self::Plan { .. })
     }
 }
 
-impl Status {
+impl BalancerStatus {
     /// Returns the value of `sordini.balancer.mode`.
     pub fn mode(&self) -> &str {
         self.settings.first().map_or("off", |(_, value)| value)
@@ -126,14 +126,14 @@ impl Status {
 
 impl BrokerStatus {
     /// Returns the share of the broker's disks that this load fills, which can exceed 1. Returns `None` if the broker has not reported.
-    pub fn disk_share(&self, load: &Load) -> Option<f64> {
+    pub fn disk_share(&self, load: &BrokerLoad) -> Option<f64> {
         let used = self.other_bytes.saturating_add(load.size_bytes);
         (0 < self.total_bytes).then(|| used as f64 / self.total_bytes as f64)
     }
 }
 
 /// Writes the call as an infinitive, such as "balance the cluster". It includes no name that a client has chosen.
-impl fmt::Display for Call {
+impl fmt::Display for BalancerCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Describe => f.write_str("describe the cluster"),

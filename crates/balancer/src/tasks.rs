@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use cluster::{Broker, ClusterImage, PartitionInfo, PartitionKey, ResourceKind};
+use cluster::{RegisteredBroker, ClusterImage, PartitionInfo, PartitionKey, ResourceKind};
 use protocol::records::metadata::ConfigRecord;
 use uuid::Uuid;
 
-use crate::{Move, Reason, settings::items};
+use crate::{ReplicaMove, MoveReason, settings::items};
 
 const BALANCE: &str = "sordini:balance";
 const DECOMMISSIONS: &str = "sordini:decommissions";
@@ -20,7 +20,7 @@ const REQUESTED: &str = "requested";
 
 /// All tasks that the metadata holds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Tasks {
+pub struct BalancerTasks {
     /// Whether an operator has requested a balancing, which runs in any mode.
     pub(crate) is_balance_requested: bool,
     /// The decommissions, by broker id.
@@ -43,22 +43,22 @@ pub enum Decommission {
 /// A reassignment that the balancer has started. It throttles and cancels no others.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OwnMove {
-    pub reason: Reason,
+    pub reason: MoveReason,
     pub target: i32,
     /// The replicas that a cancellation restores.
     pub before: Vec<i32>,
 }
 
-/// A change of [`Tasks`]. `None` and `false` remove a task.
+/// A change of [`BalancerTasks`]. `None` and `false` remove a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Update {
+pub enum TaskUpdate {
     Balance(bool),
     Decommission(i32, Option<Decommission>),
     Factor(Uuid, Option<usize>),
     Move(PartitionKey, Option<OwnMove>),
 }
 
-impl Tasks {
+impl BalancerTasks {
     /// Reads the tasks from an image, and skips any entry that it cannot parse.
     pub fn of(image: &ClusterImage) -> Self {
         let entries =
@@ -96,7 +96,7 @@ pub fn own_move(image: &ClusterImage, key: PartitionKey) -> Option<OwnMove> {
 
 impl Decommission {
     /// Whether the decommission applies to `broker`, which is the current registration of its id.
-    pub(crate) fn holds_for(&self, broker: Option<&Broker>) -> bool {
+    pub(crate) fn holds_for(&self, broker: Option<&RegisteredBroker>) -> bool {
         match self {
             Self::Draining => true,
             Self::Done(directories) => {
@@ -124,7 +124,7 @@ impl Decommission {
 
 impl OwnMove {
     /// Returns the task that tracks a move, or `None` if the move adds no replica and so ends at once.
-    pub fn of(started: &Move) -> Option<Self> {
+    pub fn of(started: &ReplicaMove) -> Option<Self> {
         Some(Self {
             reason: started.reason,
             target: started.added()?,
@@ -142,7 +142,7 @@ impl OwnMove {
     fn parse(value: &str) -> Option<Self> {
         let mut fields = value.split(':');
         Some(Self {
-            reason: Reason::parse(fields.next()?),
+            reason: MoveReason::parse(fields.next()?),
             target: fields.next()?.parse().ok()?,
             before: items(fields.next()?).map(|it| it.parse().ok()).collect::<Option<_>>()?,
         })
@@ -153,7 +153,7 @@ impl OwnMove {
     }
 }
 
-impl Update {
+impl TaskUpdate {
     pub fn record(&self) -> ConfigRecord {
         let (kind, name, value) = match self {
             Self::Balance(is_requested) => {

@@ -12,12 +12,12 @@ use uuid::Uuid;
 
 /// A broker as the metadata knows it: its last registration, with the changes since.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Broker {
+pub struct RegisteredBroker {
     pub id: i32,
     /// The offset of the record that registered this incarnation.
     pub epoch: i64,
     pub incarnation_id: Uuid,
-    pub endpoints: Vec<Endpoint>,
+    pub endpoints: Vec<ListenerEndpoint>,
     /// The supported range of levels, by feature name.
     pub features: BTreeMap<String, (i16, i16)>,
     pub rack: Option<String>,
@@ -31,23 +31,23 @@ pub struct Broker {
 
 /// The address that a broker advertises for one of its listeners.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Endpoint {
+pub struct ListenerEndpoint {
     pub name: String,
     pub host: String,
     pub port: u16,
     pub security_protocol: i16,
 }
 
-impl Endpoint {
+impl ListenerEndpoint {
     /// The address as `host:port`, with brackets around an IPv6 host.
     pub fn address(&self) -> String {
         host_and_port(&self.host, self.port.into())
     }
 }
 
-impl Broker {
+impl RegisteredBroker {
     /// Returns the endpoint at which clients of this listener reach the broker.
-    pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
+    pub fn endpoint(&self, listener: &str) -> Option<&ListenerEndpoint> {
         self.endpoints.iter().find(|endpoint| endpoint.name == listener)
     }
 
@@ -88,16 +88,16 @@ impl Broker {
     }
 }
 
-impl From<&RegisterBrokerRecord> for Broker {
-    fn from(record: &RegisterBrokerRecord) -> Broker {
-        Broker {
+impl From<&RegisterBrokerRecord> for RegisteredBroker {
+    fn from(record: &RegisterBrokerRecord) -> RegisteredBroker {
+        RegisteredBroker {
             id: record.broker_id,
             epoch: record.broker_epoch,
             incarnation_id: record.incarnation_id,
             endpoints: record
                 .end_points
                 .iter()
-                .map(|e| Endpoint {
+                .map(|e| ListenerEndpoint {
                     name: e.name.clone(),
                     host: e.host.clone(),
                     port: e.port,
@@ -121,8 +121,8 @@ impl From<&RegisterBrokerRecord> for Broker {
     }
 }
 
-impl From<&Endpoint> for BrokerEndpoint {
-    fn from(endpoint: &Endpoint) -> BrokerEndpoint {
+impl From<&ListenerEndpoint> for BrokerEndpoint {
+    fn from(endpoint: &ListenerEndpoint) -> BrokerEndpoint {
         BrokerEndpoint {
             name: endpoint.name.clone(),
             host: endpoint.host.clone(),
@@ -132,8 +132,8 @@ impl From<&Endpoint> for BrokerEndpoint {
     }
 }
 
-impl From<&Broker> for RegisterBrokerRecord {
-    fn from(broker: &Broker) -> RegisterBrokerRecord {
+impl From<&RegisteredBroker> for RegisterBrokerRecord {
+    fn from(broker: &RegisteredBroker) -> RegisterBrokerRecord {
         RegisterBrokerRecord {
             broker_id: broker.id,
             incarnation_id: broker.incarnation_id,

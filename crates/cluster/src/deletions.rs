@@ -11,7 +11,7 @@ use std::sync::Arc;
 use protocol::records::metadata::ConfigRecord;
 use uuid::Uuid;
 
-use crate::{ClusterImage, Configs, Map, ResourceKind, Topic};
+use crate::{ClusterImage, Configs, PersistentMap, ResourceKind, Topic};
 
 /// The name of the topic whose configs are the marks. It cannot exist, because no topic's name has a colon.
 const MARKS: &str = "sordini:undeleted";
@@ -53,8 +53,8 @@ pub struct EndedTransaction {
 
 /// The deletions that an image remembers.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Removals {
-    by_id: Map<Uuid, Arc<TopicRemoval>>,
+pub(crate) struct TopicRemovals {
+    by_id: PersistentMap<Uuid, Arc<TopicRemoval>>,
     /// The number of deletions that were left when old ones were last forgotten.
     left_count: usize,
 }
@@ -156,7 +156,7 @@ fn mark(name: String, value: Option<String>) -> ConfigRecord {
     }
 }
 
-impl Removals {
+impl TopicRemovals {
     pub(crate) fn remember(&mut self, removal: TopicRemoval) {
         if REMEMBERED_MIN.max(2 * self.left_count) <= self.by_id.len() {
             let oldest = removal.timestamp.saturating_sub(REMEMBERED_MS);

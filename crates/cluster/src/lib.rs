@@ -2,11 +2,11 @@
 //!
 //! - [`ClusterImage::replay`] is the only mutator: live, at startup, from a checkpoint and in tests.
 //! - A published image never changes. A clone is cheap, because it shares its contents. Replaying a record copies only the entry that it
-//!   names, and the path to that entry in a [`Map`].
+//!   names, and the path to that entry in a [`PersistentMap`].
 //! - A record that does not fit the image, for example one that names an unknown topic, means that the log differs from what the controller
 //!   wrote. Replay returns an error, and the controller stops there.
-//! - Applying an image costs what has changed. [`Map::changes_since`] skips the entries that two images share. Partitions, quota rules
-//!   and the group coordinator follow that difference. The unit is a topic: a change of one partition walks all partitions of its
+//! - Applying an image costs what has changed. [`PersistentMap::changes_since`] skips the entries that two images share. Partitions, quota
+//!   rules and the group coordinator follow that difference. The unit is a topic: a change of one partition walks all partitions of its
 //!   topic.
 //!
 //! The crate has no IO and no runtime. It also has the types that `config` and `coordinator` pass to `controller`: [`NewTopic`],
@@ -39,11 +39,11 @@ use security::acl::list::AclIndex;
 use uuid::Uuid;
 
 pub use self::{
-    broker::{Broker, Endpoint},
-    map::{Difference, Map},
+    broker::{RegisteredBroker, ListenerEndpoint},
+    map::{MapDifference, PersistentMap},
     min_isr::MinIsr,
     replay::ReplayError,
-    resource::{Resource, ResourceKind},
+    resource::{ConfigResource, ResourceKind},
     tables::PlainTables,
     tiering::is_tiered,
     topic::{
@@ -51,7 +51,7 @@ pub use self::{
         is_assigned, may_be_online,
     },
 };
-use self::{deletions::Removals, mirrors::MirrorTables, replay::Transaction, tables::Tables};
+use self::{deletions::TopicRemovals, mirrors::MirrorTables, replay::MetadataTransaction, tables::ImageTables};
 pub use self::{
     deletions::{EndedTransaction, TopicRemoval, TopicUndelete},
     tiering::{TieringEnd, enables_tiering},
@@ -74,36 +74,36 @@ pub struct ClusterImage {
     pub epoch: i32,
     /// The timestamp of the last replayed batch, by its leader's clock.
     pub timestamp: i64,
-    pub brokers: BTreeMap<i32, Arc<Broker>>,
+    pub brokers: BTreeMap<i32, Arc<RegisteredBroker>>,
     pub controllers: BTreeMap<i32, Arc<RegisterControllerRecord>>,
     /// The finalized feature levels. Features at level 0 are left out.
     pub features: BTreeMap<String, i16>,
     /// The newest allocation of a block of producer ids. Its `next_producer_id` is the first id of the next block.
     pub producer_ids: Option<ProducerIdsRecord>,
     pub acls: Arc<AclIndex>,
-    tables: Tables,
-    topics: Map<Uuid, Arc<Topic>>,
-    topic_ids: Map<Arc<str>, Uuid>,
+    tables: ImageTables,
+    topics: PersistentMap<Uuid, Arc<Topic>>,
+    topic_ids: PersistentMap<Arc<str>, Uuid>,
     /// The number of partitions in all topics. Clients can make the controller read it with each request, so it is not counted each time.
     partition_count: usize,
     /// The topic names that contain a period, by their [`metric_name`].
-    dotted_names: Map<Arc<str>, Vec<Arc<str>>>,
-    configs: Map<Resource, Arc<Configs>>,
+    dotted_names: PersistentMap<Arc<str>, Vec<Arc<str>>>,
+    configs: PersistentMap<ConfigResource, Arc<Configs>>,
     /// The open metadata transaction, whose records are not applied yet.
-    transaction: Option<Arc<Transaction>>,
+    transaction: Option<Arc<MetadataTransaction>>,
     /// The ids of the topics whose tiering has ended, with the reasons, oldest first.
     tiering_ends: Arc<VecDeque<(Uuid, TieringEnd)>>,
-    removals: Removals,
+    removals: TopicRemovals,
     mirror_tables: Arc<MirrorTables>,
     /// The state of a dynamic quorum (`kraft.version` 1), from control records.
-    pub quorum: Option<Arc<Quorum>>,
+    pub quorum: Option<Arc<QuorumRecords>>,
     /// The end offset of the snapshot that this image was loaded from; 0 if it has seen every record.
     pub snapshot_end: i64,
 }
 
 /// The `kraft.version` and the voters, as the newest control records name them.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Quorum {
+pub struct QuorumRecords {
     pub version: KRaftVersionRecord,
     pub voters: VotersRecord,
 }
@@ -126,15 +126,15 @@ impl ClusterImage {
             features: BTreeMap::new(),
             producer_ids: None,
             acls: Arc::default(),
-            tables: Tables::default(),
-            topics: Map::default(),
-            topic_ids: Map::default(),
+            tables: ImageTables::default(),
+            topics: PersistentMap::default(),
+            topic_ids: PersistentMap::default(),
             partition_count: 0,
-            dotted_names: Map::default(),
-            configs: Map::default(),
+            dotted_names: PersistentMap::default(),
+            configs: PersistentMap::default(),
             transaction: None,
             tiering_ends: Arc::default(),
-            removals: Removals::default(),
+            removals: TopicRemovals::default(),
             mirror_tables: Arc::default(),
             quorum: None,
             snapshot_end: 0,
@@ -205,10 +205,10 @@ impl ClusterImage {
     /// The config overrides of one resource, if it has any. Defaults are not included.
     pub fn config(&self, kind: ResourceKind, name: &str) -> Option<&Arc<Configs>> {
         let name = name.to_owned();
-        self.configs_of(&Resource { kind, name })
+        self.configs_of(&ConfigResource { kind, name })
     }
 
-    pub fn configs_of(&self, resource: &Resource) -> Option<&Arc<Configs>> {
+    pub fn configs_of(&self, resource: &ConfigResource) -> Option<&Arc<Configs>> {
         self.configs.get(resource)
     }
 
@@ -219,7 +219,7 @@ impl ClusterImage {
     }
 
     /// Returns every resource that has overrides, with those overrides.
-    pub fn configs(&self) -> impl Iterator<Item = (&Resource, &Arc<Configs>)> {
+    pub fn configs(&self) -> impl Iterator<Item = (&ConfigResource, &Arc<Configs>)> {
         self.configs.iter()
     }
 

@@ -10,14 +10,14 @@ const CHUNK: usize = 16;
 /// A persistent map. A clone takes constant time. A lookup, a change, and finding that change by comparing two copies take
 /// logarithmic time.
 #[derive(Clone)]
-pub struct Map<K: Ord + Clone, V: Clone> {
+pub struct PersistentMap<K: Ord + Clone, V: Clone> {
     tree: map::Map<K, V, CHUNK>,
 }
 
 /// A key, its value in the earlier map, and its value in the later one.
-pub type Difference<'a, K, V> = (&'a K, Option<&'a V>, Option<&'a V>);
+pub type MapDifference<'a, K, V> = (&'a K, Option<&'a V>, Option<&'a V>);
 
-impl<K: Ord + Clone, V: Clone> Map<K, V> {
+impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -59,9 +59,9 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         &'a self,
         before: &'a Self,
         is_same: impl Fn(&V, &V) -> bool,
-    ) -> impl Iterator<Item = Difference<'a, K, V>> {
-        let mut old = Cursor::new(before);
-        let mut new = Cursor::new(self);
+    ) -> impl Iterator<Item = MapDifference<'a, K, V>> {
+        let mut old = TreeCursor::new(before);
+        let mut new = TreeCursor::new(self);
         let unshared = std::iter::from_fn(move || next_unshared(&mut old, &mut new));
         unshared.filter(move |(_, old, new)| !old.zip(*new).is_some_and(|(a, b)| is_same(a, b)))
     }
@@ -92,71 +92,71 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
     }
 }
 
-impl<K: Ord + Clone, V: Clone> Default for Map<K, V> {
+impl<K: Ord + Clone, V: Clone> Default for PersistentMap<K, V> {
     fn default() -> Self {
         Self { tree: map::Map::new() }
     }
 }
 
-impl<K: Ord + Clone + fmt::Debug, V: Clone + fmt::Debug> fmt::Debug for Map<K, V> {
+impl<K: Ord + Clone + fmt::Debug, V: Clone + fmt::Debug> fmt::Debug for PersistentMap<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()
     }
 }
 
-impl<K: Ord + Clone, V: Clone> From<BTreeMap<K, V>> for Map<K, V> {
+impl<K: Ord + Clone, V: Clone> From<BTreeMap<K, V>> for PersistentMap<K, V> {
     fn from(entries: BTreeMap<K, V>) -> Self {
         Self { tree: entries.into_iter().collect() }
     }
 }
 
 /// The rest of a walk through a tree, as a stack: the lowest keys are on top.
-struct Cursor<'a, K: Ord + Clone, V: Clone>(Vec<Step<'a, K, V>>);
+struct TreeCursor<'a, K: Ord + Clone, V: Clone>(Vec<TreeStep<'a, K, V>>);
 
-enum Step<'a, K: Ord + Clone, V: Clone> {
+enum TreeStep<'a, K: Ord + Clone, V: Clone> {
     Subtree(NodeRef<'a, K, V, CHUNK>),
     Entry(&'a K, &'a V),
 }
 
-impl<'a, K: Ord + Clone, V: Clone> Cursor<'a, K, V> {
-    fn new(map: &'a Map<K, V>) -> Self {
-        Self(map.tree.root().map(Step::Subtree).into_iter().collect())
+impl<'a, K: Ord + Clone, V: Clone> TreeCursor<'a, K, V> {
+    fn new(map: &'a PersistentMap<K, V>) -> Self {
+        Self(map.tree.root().map(TreeStep::Subtree).into_iter().collect())
     }
 
     /// Returns the identity of the subtree on top of the stack, or `None` if the top is not a subtree.
     fn subtree(&self) -> Option<usize> {
         match self.0.last()? {
-            Step::Subtree(node) => Some(node.identity()),
-            Step::Entry(..) => None,
+            TreeStep::Subtree(node) => Some(node.identity()),
+            TreeStep::Entry(..) => None,
         }
     }
 
     /// Returns the entry on top of the stack, or `None` if the top is not an entry.
     fn entry(&self) -> Option<(&'a K, &'a V)> {
         match self.0.last()? {
-            Step::Subtree(_) => None,
-            Step::Entry(key, value) => Some((key, value)),
+            TreeStep::Subtree(_) => None,
+            TreeStep::Entry(key, value) => Some((key, value)),
         }
     }
 
     /// Replaces a subtree on top with its parts.
     fn descend(&mut self) {
-        let is_subtree = |step: &mut Step<'a, K, V>| matches!(step, Step::Subtree(_));
-        if let Some(Step::Subtree(node)) = self.0.pop_if(is_subtree) {
-            self.0.extend(node.right().map(Step::Subtree));
+        let is_subtree = |step: &mut TreeStep<'a, K, V>| matches!(step, TreeStep::Subtree(_));
+        if let Some(TreeStep::Subtree(node)) = self.0.pop_if(is_subtree) {
+            self.0.extend(node.right().map(TreeStep::Subtree));
             let start = self.0.len();
-            self.0.extend(node.pairs().map(|(k, v)| Step::Entry(k, v)));
+            self.0.extend(node.pairs().map(|(k, v)| TreeStep::Entry(k, v)));
             self.0[start..].reverse();
-            self.0.extend(node.left().map(Step::Subtree));
+            self.0.extend(node.left().map(TreeStep::Subtree));
         }
     }
 }
 
 /// Merges two walks, and skips each subtree that both are about to enter.
 fn next_unshared<'a, K: Ord + Clone, V: Clone>(
-    old: &mut Cursor<'a, K, V>,
-    new: &mut Cursor<'a, K, V>,
-) -> Option<Difference<'a, K, V>> {
+    old: &mut TreeCursor<'a, K, V>,
+    new: &mut TreeCursor<'a, K, V>,
+) -> Option<MapDifference<'a, K, V>> {
     while old.subtree().or(new.subtree()).is_some() {
         if old.subtree() == new.subtree() {
             old.0.pop();
@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn copies_and_their_changes_are_those_of_a_btree_map() {
         let mut rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
-        let mut map = Map::default();
+        let mut map = PersistentMap::default();
         let mut model = BTreeMap::new();
         for round in 0..200 {
             let before = map.clone();
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn finding_one_change_compares_few_values() {
         let mut rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
-        let mut map = Map::default();
+        let mut map = PersistentMap::default();
         for key in 0..20_000 {
             map.insert(2 * key, 0);
         }

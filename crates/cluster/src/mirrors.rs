@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 pub use self::{
-    entries::{Entry, is_secret},
-    pattern::{Pattern, Rule},
+    entries::{MirrorEntry, is_secret},
+    pattern::{MirrorPattern, MirrorRule},
 };
-use crate::{ClusterImage, Map};
+use crate::{ClusterImage, PersistentMap};
 
 /// Nodes that know mirrors register with this feature. Any other node would let clients write to a copy.
 pub const FEATURE: &str = "sordini.mirror";
@@ -26,16 +26,16 @@ pub const FEATURE: &str = "sordini.mirror";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Mirror {
     pub name: String,
-    pub connection: Connection,
+    pub connection: MirrorConnection,
     /// The operator's starts and stops, oldest first.
-    pub rules: Vec<Rule>,
+    pub rules: Vec<MirrorRule>,
     /// The last stored recovery point, in ms since the epoch.
     pub recovery_point_ms: Option<i64>,
 }
 
 /// The settings by which a mirror reaches its source. `Debug` shows only the keys.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Connection(pub BTreeMap<String, String>);
+pub struct MirrorConnection(pub BTreeMap<String, String>);
 
 /// A topic that is or was a copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub struct MirroredTopic {
     pub complete_at_ms: i64,
     pub state: MirrorState,
     /// The defects of the topic's partitions, by partition index.
-    pub marks: BTreeMap<i32, Mark>,
+    pub marks: BTreeMap<i32, CopyMark>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub enum MirrorState {
 /// A lasting defect of a partition's copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Mark {
+pub enum CopyMark {
     /// The copy cannot go on, for this reason.
     Failed(String),
     /// The copy goes on, but may lack tombstones and markers that the source has compacted away.
@@ -75,8 +75,8 @@ pub enum Mark {
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MirrorTables {
-    mirrors: Map<String, Arc<Mirror>>,
-    topics: Map<Uuid, Arc<MirroredTopic>>,
+    mirrors: PersistentMap<String, Arc<Mirror>>,
+    topics: PersistentMap<Uuid, Arc<MirroredTopic>>,
 }
 
 impl ClusterImage {
@@ -117,7 +117,7 @@ impl Mirror {
     /// Whether the mirror is to copy the source's topic of this name. The last rule that matches decides, so a stopped topic does not
     /// return after its deletion, until the operator starts it again.
     pub fn selects(&self, topic: &str) -> bool {
-        matches!(self.rules.iter().rfind(|it| it.pattern().matches(topic)), Some(Rule::Start(_)))
+        matches!(self.rules.iter().rfind(|it| it.pattern().matches(topic)), Some(MirrorRule::Start(_)))
     }
 
     /// Returns the time from before which the copy needs no tombstone and no marker. A recovery point from before the copy's start says
@@ -135,7 +135,7 @@ impl MirroredTopic {
     }
 }
 
-impl Deref for Connection {
+impl Deref for MirrorConnection {
     type Target = BTreeMap<String, String>;
 
     fn deref(&self) -> &Self::Target {
@@ -143,13 +143,13 @@ impl Deref for Connection {
     }
 }
 
-impl From<BTreeMap<String, String>> for Connection {
+impl From<BTreeMap<String, String>> for MirrorConnection {
     fn from(settings: BTreeMap<String, String>) -> Self {
         Self(settings)
     }
 }
 
-impl fmt::Debug for Connection {
+impl fmt::Debug for MirrorConnection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.keys()).finish()
     }

@@ -13,7 +13,7 @@ use protocol::records::{
 use uuid::Uuid;
 
 use crate::{
-    Broker, ClusterImage, METADATA_VERSION, PartitionInfo, QuotaEntity, Resource, ResourceKind,
+    RegisteredBroker, ClusterImage, METADATA_VERSION, PartitionInfo, QuotaEntity, ConfigResource, ResourceKind,
     TieringEnd, Topic, TopicRemoval, acls, metric_name, mirrors::MirrorTables, tiering,
 };
 
@@ -26,7 +26,7 @@ pub struct ReplayError {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Transaction {
+pub(crate) struct MetadataTransaction {
     pub(crate) records: Vec<(i64, MetadataRecord)>,
 }
 
@@ -36,7 +36,7 @@ impl ClusterImage {
         let error = |reason: &str| ReplayError { offset, reason: reason.to_owned() };
         match (&mut self.transaction, record) {
             (None, MetadataRecord::BeginTransaction(_)) => {
-                self.transaction = Some(Arc::new(Transaction { records: Vec::new() }));
+                self.transaction = Some(Arc::new(MetadataTransaction { records: Vec::new() }));
             }
             (Some(_), MetadataRecord::BeginTransaction(_)) => {
                 return Err(error("a metadata transaction within another"));
@@ -143,7 +143,7 @@ impl ClusterImage {
         use MetadataRecord as R;
         let refused = match record {
             R::RegisterBroker(r) => {
-                self.brokers.insert(r.broker_id, Arc::new(Broker::from(r)));
+                self.brokers.insert(r.broker_id, Arc::new(RegisteredBroker::from(r)));
                 None
             }
             R::UnregisterBroker(r) => match self.brokers.remove(&r.broker_id) {
@@ -257,7 +257,7 @@ impl ClusterImage {
         &mut self,
         id: i32,
         epoch: i64,
-        change: impl FnOnce(&mut Broker),
+        change: impl FnOnce(&mut RegisteredBroker),
     ) -> Option<String> {
         match self.brokers.get_mut(&id) {
             Some(broker) if broker.epoch == epoch => {
@@ -301,7 +301,7 @@ impl ClusterImage {
                 self.dotted_names.insert(spelled, names);
             }
         }
-        let configs = self.configs.remove(&Resource::topic(&topic.name));
+        let configs = self.configs.remove(&ConfigResource::topic(&topic.name));
         self.removals.remember(TopicRemoval {
             topic,
             configs: configs.unwrap_or_default(),
@@ -352,7 +352,7 @@ impl ClusterImage {
         let is_tiered = |image: &Self| image.enables_tiering(&record.resource_name) == Some(true);
         let was_tiered =
             kind == ResourceKind::Topic && record.name == tiering::ENABLE && is_tiered(self);
-        let resource = Resource { kind, name: record.resource_name.clone() };
+        let resource = ConfigResource { kind, name: record.resource_name.clone() };
         match &record.value {
             Some(value) => {
                 let configs = self.configs.or_default(resource);

@@ -4,7 +4,7 @@ use std::fmt;
 
 /// The owner of a set of configs. Resources are ordered by kind first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Resource {
+pub struct ConfigResource {
     pub kind: ResourceKind,
     /// The empty name of a broker resource stands for the cluster-wide default.
     pub name: String,
@@ -18,22 +18,22 @@ pub enum ResourceKind {
     Group = 32,
 }
 
-impl Resource {
-    pub fn topic(name: &str) -> Resource {
-        Resource { kind: ResourceKind::Topic, name: name.to_owned() }
+impl ConfigResource {
+    pub fn topic(name: &str) -> ConfigResource {
+        ConfigResource { kind: ResourceKind::Topic, name: name.to_owned() }
     }
 
-    pub fn broker(id: i32) -> Resource {
-        Resource { kind: ResourceKind::Broker, name: id.to_string() }
+    pub fn broker(id: i32) -> ConfigResource {
+        ConfigResource { kind: ResourceKind::Broker, name: id.to_string() }
     }
 
     /// The cluster-wide default, which applies to each broker without an override.
-    pub fn all_brokers() -> Resource {
-        Resource { kind: ResourceKind::Broker, name: String::new() }
+    pub fn all_brokers() -> ConfigResource {
+        ConfigResource { kind: ResourceKind::Broker, name: String::new() }
     }
 }
 
-impl fmt::Display for Resource {
+impl fmt::Display for ConfigResource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?} {:?}", self.kind, self.name)
     }

@@ -7,7 +7,7 @@ pub const MIN_REPLICATION_FACTOR: &str = "sordini.min.replication.factor";
 
 /// The settings of replica fetchers that can change while the broker runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Limits {
+pub struct FetcherLimits {
     /// The number of fetchers for each leader (`num.replica.fetchers`).
     pub per_broker: usize,
     /// The limit in bytes a second (`follower.replication.throttled.rate`), or `None` if there is none.
@@ -16,7 +16,7 @@ pub struct Limits {
 
 /// The lifetimes of delegation tokens, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Lifetimes {
+pub struct TokenLifetimes {
     /// The longest life of a token, however often it is renewed (`delegation.token.max.lifetime.ms`).
     pub max: i64,
     /// The time after which a token expires unless it is renewed (`delegation.token.expiry.time.ms`).

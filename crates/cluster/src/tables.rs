@@ -11,7 +11,7 @@ use std::{
 
 use protocol::records::metadata::{DelegationTokenRecord, UserScramCredentialRecord};
 
-use crate::{ClusterImage, Map, QuotaEntity};
+use crate::{ClusterImage, PersistentMap, QuotaEntity};
 
 /// The fields of a [`ClusterImage`] that are copied, with all their entries, at their first use after a change.
 /// [`ClusterImage::quotas`], [`ClusterImage::credentials`] and [`ClusterImage::tokens`] copy nothing.
@@ -26,14 +26,14 @@ pub struct PlainTables {
 /// The tables as persistent maps, whose entries an image shares with its clones.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SharedTables {
-    pub(crate) quotas: Map<QuotaEntity, BTreeMap<String, f64>>,
-    pub(crate) credentials: Map<(String, i8), UserScramCredentialRecord>,
-    pub(crate) tokens: Map<String, DelegationTokenRecord>,
+    pub(crate) quotas: PersistentMap<QuotaEntity, BTreeMap<String, f64>>,
+    pub(crate) credentials: PersistentMap<(String, i8), UserScramCredentialRecord>,
+    pub(crate) tokens: PersistentMap<String, DelegationTokenRecord>,
 }
 
 /// The tables in both forms. They are empty if neither form is set.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Tables {
+pub(crate) struct ImageTables {
     shared: OnceLock<SharedTables>,
     /// The plain form. Images with the same tables share one copy.
     plain: Arc<OnceLock<PlainTables>>,
@@ -41,17 +41,17 @@ pub(crate) struct Tables {
 
 impl ClusterImage {
     /// Returns the client quotas of each entity, by the name of the quota.
-    pub fn quotas(&self) -> &Map<QuotaEntity, BTreeMap<String, f64>> {
+    pub fn quotas(&self) -> &PersistentMap<QuotaEntity, BTreeMap<String, f64>> {
         &self.tables.shared().quotas
     }
 
     /// Returns the SCRAM credentials, by user name and mechanism.
-    pub fn credentials(&self) -> &Map<(String, i8), UserScramCredentialRecord> {
+    pub fn credentials(&self) -> &PersistentMap<(String, i8), UserScramCredentialRecord> {
         &self.tables.shared().credentials
     }
 
     /// Returns the delegation tokens, by id.
-    pub fn tokens(&self) -> &Map<String, DelegationTokenRecord> {
+    pub fn tokens(&self) -> &PersistentMap<String, DelegationTokenRecord> {
         &self.tables.shared().tokens
     }
 }
@@ -73,7 +73,7 @@ impl DerefMut for ClusterImage {
     }
 }
 
-impl Tables {
+impl ImageTables {
     pub(crate) fn shared_mut(&mut self) -> &mut SharedTables {
         self.shared();
         self.plain = Arc::default();

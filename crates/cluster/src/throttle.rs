@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 /// A meter of the bytes that were fetched for throttled partitions in the last few spans of time.
 #[derive(Debug)]
-pub struct Throttle {
+pub struct ReplicationQuota {
     span_ms: i64,
     /// The number of spans that count, with the current one.
     spans_max: usize,
@@ -15,7 +15,7 @@ pub struct Throttle {
     spans: VecDeque<(i64, u64)>,
 }
 
-impl Throttle {
+impl ReplicationQuota {
     /// Creates a throttle that remembers `spans_max` spans of `span_ms` each.
     pub fn new(span_ms: i64, spans_max: usize) -> Self {
         Self { span_ms, spans_max, spans: VecDeque::new() }
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn the_rate_stays_near_the_limit() {
-        let mut throttle = Throttle::new(1000, 11);
+        let mut throttle = ReplicationQuota::new(1000, 11);
         let mut now = 0;
         let mut sum = 0;
         while now < 60_000 {
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn nothing_waits_below_the_limit() {
-        let mut throttle = Throttle::new(1000, 11);
+        let mut throttle = ReplicationQuota::new(1000, 11);
         for now in (0..60_000).step_by(100) {
             assert_eq!(throttle.record(80, 1000, now), None, "{now}");
         }
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn a_burst_is_forgotten_in_time() {
-        let mut throttle = Throttle::new(1000, 11);
+        let mut throttle = ReplicationQuota::new(1000, 11);
         assert_eq!(throttle.record(1 << 40, 1, 5), Some(11_005));
         assert_eq!(throttle.record(0, 1, 11_005), None);
     }

@@ -1,6 +1,6 @@
 //! The keys of the balancer.
 
-use balancer::{LEADER_RACKS, Mode, Settings, TopicPattern};
+use balancer::{LEADER_RACKS, BalancerMode, BalancerSettings, TopicPattern};
 
 use crate::{internal_topics, settings::Reader};
 
@@ -10,13 +10,13 @@ const THROTTLED_RATE: &str = "sordini.balancer.throttled.rate";
 /// Each plan matches every topic against every pattern.
 const PATTERNS_MAX: usize = 100;
 
-pub(super) fn read(read: &mut Reader<'_>) -> Settings {
-    Settings {
+pub(super) fn read(read: &mut Reader<'_>) -> BalancerSettings {
+    BalancerSettings {
         internal_topics: internal_topics::names(read).into(),
         mode: match &*read.text("sordini.balancer.mode") {
-            "heal" => Mode::Heal,
-            "continuous" => Mode::Continuous,
-            _ => Mode::Off,
+            "heal" => BalancerMode::Heal,
+            "continuous" => BalancerMode::Continuous,
+            _ => BalancerMode::Off,
         },
         broker_failure_ms: Some(read.long("sordini.balancer.broker.failure.ms"))
             .filter(|it| 0 <= *it),

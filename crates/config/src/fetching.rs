@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use cluster::{settings::Limits, throttle::Throttle};
+use cluster::{settings::FetcherLimits, throttle::ReplicationQuota};
 
 use crate::settings::Reader;
 
 #[derive(Debug, Clone)]
 pub struct ReplicaFetchConfig {
     /// `num.replica.fetchers` and `follower.replication.throttled.rate`
-    pub limits: Limits,
+    pub limits: FetcherLimits,
     /// `leader.replication.throttled.rate`, in bytes a second; `None` if there is no limit.
     pub leader_throttled_rate: Option<u64>,
     /// `replica.alter.log.dirs.io.max.bytes.per.second`: how fast replicas move between the log directories of this broker.
@@ -44,7 +44,7 @@ impl ReplicaFetchConfig {
         let relocation_rate = rate("replica.alter.log.dirs.io.max.bytes.per.second");
         let span = read.size("replication.quota.window.size.seconds") as u64;
         Self {
-            limits: Limits { per_broker: read.size("num.replica.fetchers"), throttled_rate },
+            limits: FetcherLimits { per_broker: read.size("num.replica.fetchers"), throttled_rate },
             leader_throttled_rate,
             relocation_rate,
             wait_max: read.duration("replica.fetch.wait.max.ms"),
@@ -61,10 +61,10 @@ impl ReplicaFetchConfig {
 
 impl ReplicaFetchConfig {
     /// A throttle that measures a rate of replication.
-    pub fn throttle(&self) -> Throttle {
+    pub fn throttle(&self) -> ReplicationQuota {
         let (span, spans_max) = self.quota_window;
         let span_ms = i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
-        Throttle::new(span_ms, spans_max)
+        ReplicationQuota::new(span_ms, spans_max)
     }
 }
 

@@ -243,7 +243,7 @@ pub struct Config {
     settings: Settings,
     warnings: Vec<String>,
     idle: Vec<String>,
-    balancer: balancer::Settings,
+    balancer: balancer::BalancerSettings,
     topic_limits: TopicLimits,
     deleted_topic_retention_ms: Option<i64>,
     scrub_bytes_per_second: i64,
@@ -337,7 +337,7 @@ impl Config {
     }
 
     /// `sordini.balancer.*` and `sordini.leader.racks`
-    pub fn balancer(&self) -> &balancer::Settings {
+    pub fn balancer(&self) -> &balancer::BalancerSettings {
         &self.balancer
     }
 

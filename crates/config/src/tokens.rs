@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cluster::settings::Lifetimes;
+use cluster::settings::TokenLifetimes;
 use security::{sasl::Secret, token::DelegationTokenKey};
 
 use crate::settings::Reader;
@@ -10,7 +10,7 @@ use crate::settings::Reader;
 #[derive(Debug)]
 pub struct DelegationTokens {
     pub key: DelegationTokenKey,
-    pub lifetimes: Lifetimes,
+    pub lifetimes: TokenLifetimes,
     /// How often tokens that have expired are removed.
     pub check_interval: Duration,
 }
@@ -19,7 +19,7 @@ pub struct DelegationTokens {
 pub(super) fn read(read: &mut Reader<'_>) -> Option<Arc<DelegationTokens>> {
     let secret = read.optional_text("delegation.token.secret.key");
     let tokens = DelegationTokens {
-        lifetimes: Lifetimes {
+        lifetimes: TokenLifetimes {
             max: read.long("delegation.token.max.lifetime.ms"),
             until_renewed: read.long("delegation.token.expiry.time.ms"),
         },

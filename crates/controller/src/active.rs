@@ -20,92 +20,92 @@ mod voter_records;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use cluster::{ClusterImage, Endpoint, METADATA_VERSION};
+use cluster::{ClusterImage, ListenerEndpoint, METADATA_VERSION};
 use network::task;
 use parking_lot::Mutex;
 use protocol::{program::Part, records::metadata::UserScramCredentialRecord};
 use storage::{directory::Directory, disk::Disk};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
-use self::proposer::{Message, Proposal};
+use self::proposer::{ProposerMessage, Proposal};
 pub use self::{
     fetch::MetadataFetchResult,
     membership::{NewVoter, VoterState},
 };
 use crate::{
     decisions::{
-        Context, Decision, configs::ConfigRules, disks, features::Supported, recovery,
-        topics::Defaults,
+        DecisionContext, Decision, configs::ConfigRules, disks, features::SupportedLevels, recovery,
+        topics::TopicDefaults,
     },
     error::Error,
     metadata::{
-        ActiveController, Images, Location,
-        log::{History, MetadataLog},
+        ControllerLocator, ImageChannel, ControllerLocation,
+        log::{MetadataRetention, MetadataLog},
         snapshot::SnapshotId,
     },
-    quorum::{node::Leader, opening, raft::QuorumFailure, voters::Voters},
+    quorum::{node::QuorumLeader, opening, raft::QuorumFailure, voters::QuorumHandle},
 };
 
 /// The settings and resources that a controller starts with.
 pub struct ControllerConfig {
     pub node_id: i32,
     /// The quorum, with this node in it.
-    pub voters: Voters,
+    pub voters: QuorumHandle,
     pub cluster_id: String,
     /// The directory of the metadata log: `metadata.log.dir`, or the first of `log.dirs`.
     pub directory: Arc<Directory>,
     /// The disk of `directory`.
     pub disk: Arc<dyn Disk>,
     pub log: storage::config::LogSettings,
-    pub history: History,
+    pub history: MetadataRetention,
     /// The growth of the metadata log after which a snapshot is written (`metadata.log.max.record.bytes.between.snapshots`).
     pub snapshot_bytes: u64,
     /// The longest time that a record waits for a snapshot (`metadata.log.max.snapshot.interval.ms`).
     pub snapshot_interval_ms: u64,
     /// The endpoints that this controller registers.
-    pub endpoints: Vec<Endpoint>,
+    pub endpoints: Vec<ListenerEndpoint>,
     /// Whether the node is a broker too.
     pub is_broker: bool,
     /// The feature levels that this release supports.
-    pub supported_features: Supported,
+    pub supported_features: SupportedLevels,
     /// The feature levels of a new cluster.
     pub features: BTreeMap<String, i16>,
     /// The SCRAM credentials of a new cluster, unless its directory has bootstrap records.
     pub accounts: Vec<UserScramCredentialRecord>,
     /// The defaults for new topics (`num.partitions` and `default.replication.factor`).
-    pub defaults: Defaults,
+    pub defaults: TopicDefaults,
     pub rules: Arc<dyn ConfigRules>,
 }
 
 /// A handle on the controller. Clones share it.
 #[derive(Clone)]
 pub struct Controller {
-    shared: Arc<Shared>,
+    shared: Arc<ControllerState>,
 }
 
-struct Shared {
+struct ControllerState {
     node_id: i32,
-    defaults: Defaults,
-    supported_features: Supported,
-    images: Arc<Images>,
-    proposals: mpsc::Sender<Message>,
+    defaults: TopicDefaults,
+    supported_features: SupportedLevels,
+    images: Arc<ImageChannel>,
+    proposals: mpsc::Sender<ProposerMessage>,
     log: Arc<MetadataLog>,
     directory: Arc<Directory>,
     failed: watch::Receiver<Option<QuorumFailure>>,
     /// Its one permit is held while the voter set changes.
     changing: Arc<Semaphore>,
     /// The brokers' reports of their logs, for partitions without a leader.
-    reports: Arc<Mutex<recovery::Reports>>,
+    reports: Arc<Mutex<recovery::LogReports>>,
     /// The brokers' disk reports. Each heartbeat replaces the report of its broker.
-    disks: Arc<Mutex<disks::Reports>>,
+    disks: Arc<Mutex<disks::DiskReports>>,
     handovers: handovers::Handovers,
-    voters: Voters,
+    voters: QuorumHandle,
     active: watch::Receiver<Option<i32>>,
 }
 
 /// The state of the quorum, as this node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Quorum {
+pub struct QuorumSummary {
     /// The id of the leader, or -1 if none is known.
     pub leader: i32,
     pub epoch: i32,
@@ -113,9 +113,9 @@ pub struct Quorum {
 }
 
 impl ControllerConfig {
-    fn setup(&self) -> opening::Setup {
+    fn setup(&self) -> opening::QuorumSetup {
         let versions = self.supported_features.get(METADATA_VERSION);
-        opening::Setup {
+        opening::QuorumSetup {
             node_id: self.node_id,
             cluster_id: self.cluster_id.clone(),
             voters: self.voters.clone(),
@@ -135,7 +135,7 @@ impl Controller {
     }
 
     /// Returns the channel in which each new image is published.
-    pub fn images(&self) -> Arc<Images> {
+    pub fn images(&self) -> Arc<ImageChannel> {
         self.shared.images.clone()
     }
 
@@ -187,7 +187,7 @@ impl Controller {
     }
 
     /// The leader that this node knows of.
-    pub fn leader(&self) -> watch::Receiver<Leader> {
+    pub fn leader(&self) -> watch::Receiver<QuorumLeader> {
         self.shared.voters.watch_leader()
     }
 
@@ -203,7 +203,7 @@ impl Controller {
     }
 
     /// Returns the time since a majority of the voters last acknowledged this controller as leader, or `None` if no majority ever has.
-    pub fn confirmed(&self) -> Option<Duration> {
+    pub fn since_confirmed(&self) -> Option<Duration> {
         let voters = &self.shared.voters;
         let age = |id| {
             if id == self.shared.node_id {
@@ -230,7 +230,7 @@ impl Controller {
     }
 
     /// The quorum that this controller belongs to.
-    pub fn voters(&self) -> &Voters {
+    pub fn voters(&self) -> &QuorumHandle {
         &self.shared.voters
     }
 
@@ -240,7 +240,7 @@ impl Controller {
     }
 
     /// Tracks the location of the active controller.
-    pub fn active_controller(&self) -> ActiveController {
+    pub fn active_controller(&self) -> ControllerLocator {
         let mut leader = self.leader();
         let mut active = self.active();
         let voters = self.shared.voters.clone();
@@ -253,9 +253,9 @@ impl Controller {
                 let leader_id = leader.borrow_and_update().id;
                 let fetched_from = observed.borrow_and_update().clone().map(|it| it.address);
                 let location = match leader_id {
-                    Some(id) if id == voters.node.id => is_active.then_some(Location::Here),
+                    Some(id) if id == voters.node.id => is_active.then_some(ControllerLocation::Here),
                     id => {
-                        fetched_from.or_else(|| voters.membership.address_of(id?)).map(Location::To)
+                        fetched_from.or_else(|| voters.membership.address_of(id?)).map(ControllerLocation::At)
                     }
                 };
                 locations.send_if_modified(|known| {
@@ -275,7 +275,7 @@ impl Controller {
                 }
             }
         });
-        ActiveController::new(known)
+        ControllerLocator::new(known)
     }
 
     /// Watches the epoch in which this node is the active controller, which is `None` while it is not. An active controller's image has all
@@ -284,17 +284,17 @@ impl Controller {
         self.shared.active.clone()
     }
 
-    pub fn quorum(&self) -> Quorum {
+    pub fn quorum(&self) -> QuorumSummary {
         let image = self.image();
         let leader = *self.shared.voters.watch_leader().borrow();
         let observed = self.shared.voters.observer.leader();
         let leader = match observed {
-            Some(it) if leader.epoch <= it.epoch => Leader { id: Some(it.id), epoch: it.epoch },
+            Some(it) if leader.epoch <= it.epoch => QuorumLeader { id: Some(it.id), epoch: it.epoch },
             _ => leader,
         };
         // A leader that is not active yet may still have committed entries to apply.
         let is_ready = leader.id != Some(self.shared.node_id) || self.is_active();
-        Quorum {
+        QuorumSummary {
             // Apache Kafka exits if it hears of two leaders of one epoch.
             leader: leader.id.filter(|_| is_ready && image.epoch <= leader.epoch).unwrap_or(-1),
             epoch: leader.epoch.max(image.epoch),
@@ -305,7 +305,7 @@ impl Controller {
     /// Finishes the queued proposals, and closes the Raft log and the metadata log. Later calls are refused.
     pub async fn shutdown(&self) {
         let (stop, stopped) = oneshot::channel();
-        if self.enqueue(Message::Stop(stop)).await.is_ok() {
+        if self.enqueue(ProposerMessage::Stop(stop)).await.is_ok() {
             // An error means that the controller has stopped by itself.
             let _ = stopped.await;
         }
@@ -314,16 +314,16 @@ impl Controller {
     /// Runs `decide`, and returns its response when everything that it has read and written is committed.
     pub(crate) async fn propose<T: Send + 'static>(
         &self,
-        decide: impl FnOnce(&mut Context<'_>) -> Decision<T> + Send + 'static,
+        decide: impl FnOnce(&mut DecisionContext<'_>) -> Decision<T> + Send + 'static,
     ) -> Result<T, Error> {
         let (responder, response) = oneshot::channel();
         let proposal = Proposal::new(decide, responder);
-        self.enqueue(Message::Propose(proposal)).await?;
+        self.enqueue(ProposerMessage::Propose(proposal)).await?;
         response.await.unwrap_or(Err(Error::Stopped))
     }
 
     /// Queues a message for the proposer.
-    async fn enqueue(&self, message: Message) -> Result<(), Error> {
+    async fn enqueue(&self, message: ProposerMessage) -> Result<(), Error> {
         let sent = self.shared.proposals.send(message).await;
         sent.map_err(|_| Error::Stopped)
     }

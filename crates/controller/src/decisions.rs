@@ -38,14 +38,14 @@ use rand::{RngExt, rngs::SmallRng};
 use uuid::Uuid;
 
 use self::configs::ConfigRules;
-use crate::error::{Reason, Refusal};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// The inputs of a decision, apart from the request.
-pub struct Context<'a> {
+pub struct DecisionContext<'a> {
     pub image: &'a ClusterImage,
     pub rules: &'a dyn ConfigRules,
     pub node_id: i32,
-    pub(crate) dice: &'a mut SmallRng,
+    pub(crate) rng: &'a mut SmallRng,
     /// The partitions that their leaders have drained. It is set once the wait for handovers has timed out: see [`handovers::allows`].
     pub(crate) drained: Option<&'a handovers::ByLeader>,
 }
@@ -57,10 +57,10 @@ pub struct Decision<T> {
     pub response: T,
 }
 
-impl<T> Decision<Result<T, Refusal>> {
+impl<T> Decision<Result<T, ChangeRefusal>> {
     /// Runs `decide`, which adds the records and returns the response. A refusal drops the records added so far.
     pub(crate) fn all_or_nothing(
-        decide: impl FnOnce(&mut Vec<MetadataRecord>) -> Result<T, Refusal>,
+        decide: impl FnOnce(&mut Vec<MetadataRecord>) -> Result<T, ChangeRefusal>,
     ) -> Self {
         let mut records = Vec::new();
         match decide(&mut records) {
@@ -73,8 +73,8 @@ impl<T> Decision<Result<T, Refusal>> {
         Self::new(records, Ok(response))
     }
 
-    pub(crate) fn refused_for(reason: Reason, message: impl Into<String>) -> Self {
-        Decision::refused(Err(Refusal::new(reason, message)))
+    pub(crate) fn refused_for(reason: RefusalCause, message: impl Into<String>) -> Self {
+        Decision::refused(Err(ChangeRefusal::new(reason, message)))
     }
 }
 
@@ -100,7 +100,7 @@ impl<T> Decision<T> {
     }
 }
 
-impl Context<'_> {
+impl DecisionContext<'_> {
     /// The offset that the first record of this decision will have.
     pub(crate) fn next_offset(&self) -> i64 {
         self.image.offset + 1

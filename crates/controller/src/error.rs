@@ -1,6 +1,6 @@
 //! The controller's errors. They have no Kafka error codes: `crates/host/src/request/error.rs` maps them to codes.
 //!
-//! A [`Refusal`] is part of a response: the controller understood the request, and rejects this part of it. An [`Error`] means that
+//! A [`ChangeRefusal`] is part of a response: the controller understood the request, and rejects this part of it. An [`Error`] means that
 //! the controller could not do its work.
 
 use std::{
@@ -40,15 +40,15 @@ pub enum Error {
 
 /// The controller's refusal of one part of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
-    pub reason: Reason,
+pub struct ChangeRefusal {
+    pub reason: RefusalCause,
     /// The error message, in Apache Kafka's wording. It is `None` where Apache Kafka sends none either.
     pub message: Option<String>,
 }
 
 /// The reason for a refusal. Each variant is named after the Kafka error code that it maps to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reason {
+pub enum RefusalCause {
     BrokerIdNotRegistered,
     ControllerIdNotRegistered,
     DelegationTokenExpired,
@@ -97,21 +97,21 @@ impl Error {
     }
 }
 
-impl Refusal {
-    pub fn new(reason: Reason, message: impl Into<String>) -> Refusal {
-        Refusal { reason, message: Some(message.into()) }
+impl ChangeRefusal {
+    pub fn new(reason: RefusalCause, message: impl Into<String>) -> ChangeRefusal {
+        ChangeRefusal { reason, message: Some(message.into()) }
     }
 
-    pub fn invalid_request(message: impl Into<String>) -> Refusal {
-        Refusal::new(Reason::InvalidRequest, message)
+    pub fn invalid_request(message: impl Into<String>) -> ChangeRefusal {
+        ChangeRefusal::new(RefusalCause::InvalidRequest, message)
     }
 
-    pub fn bare(reason: Reason) -> Refusal {
-        Refusal { reason, message: None }
+    pub fn bare(reason: RefusalCause) -> ChangeRefusal {
+        ChangeRefusal { reason, message: None }
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for ChangeRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.message {
             Some(message) => write!(f, "{:?}: {message}", self.reason),

@@ -15,10 +15,10 @@ pub mod snapshot;
 mod status;
 pub(crate) mod tail;
 
-pub use active::{ActiveController, Location};
-pub use controllers::Address;
+pub use active::{ControllerLocator, ControllerLocation};
+pub use controllers::ControllerAddress;
 pub(crate) use controllers::split_address;
-pub use follower::{FollowedMetadata, Setup, Task, cluster_at, cluster_id, follow};
+pub use follower::{FollowedMetadata, FollowerSetup, FollowerTask, cluster_at, cluster_id, follow};
 pub(crate) use follower::{MetadataFetcher, ObservedLeader};
-pub use images::Images;
-pub use status::{Monitor, Role, Status};
+pub use images::ImageChannel;
+pub use status::{QuorumMonitor, RaftRole, QuorumStatus};

@@ -16,7 +16,7 @@ use replication::lease::Lease;
 const NEVER: i64 = -1;
 
 #[derive(Debug)]
-pub struct Contact {
+pub struct ControllerContact {
     session_ms: i64,
     /// The time at which the last successful heartbeat was sent, in milliseconds of the steady clock.
     last_heartbeat: AtomicI64,
@@ -25,7 +25,7 @@ pub struct Contact {
     lease_end: AtomicI64,
 }
 
-impl Contact {
+impl ControllerContact {
     pub fn new(session: Duration) -> Self {
         let session_ms = clock::millis(session);
         Self {
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn contact_is_lost_when_the_session_is_over() {
-        let contact = Contact::new(Duration::from_millis(100));
+        let contact = ControllerContact::new(Duration::from_millis(100));
         assert!(!contact.is_lost(1000), "a node alone sends no heartbeats");
         contact.note(1000);
         assert!(!contact.is_lost(1100));

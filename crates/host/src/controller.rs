@@ -25,17 +25,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster::{Broker, ClusterImage, Endpoint};
+use cluster::{RegisteredBroker, ClusterImage, ListenerEndpoint};
 use config::Config;
 use controller::{
     active::Controller,
     decisions::{
-        brokers::{self, Registration},
+        brokers::{self, BrokerRegistration},
         disks,
-        recovery::Intact,
-        sessions::{Heartbeat, Sessions, Step, Succession},
+        recovery::IntactLogs,
+        sessions::{BrokerHeartbeat, BrokerSessions, HeartbeatStep, IdSuccession},
     },
-    error::{Reason, Refusal},
+    error::{RefusalCause, ChangeRefusal},
 };
 use network::{clock, stream::ConnectionSecurity};
 use parking_lot::{Mutex, MutexGuard};
@@ -43,14 +43,14 @@ use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use self::{
-    addresses::Addresses,
-    balancing::Balancing,
-    fencings::{Cause, Fencings},
-    firewalls::Searches,
-    loads::Loads,
-    observers::Observers,
-    probe::Connection,
-    silence::Reports,
+    addresses::QuorumAddresses,
+    balancing::BalancerHandle,
+    fencings::{FencingCause, FencingHistory},
+    firewalls::AddressSearches,
+    loads::BrokerLoads,
+    observers::MetadataObservers,
+    probe::ProbeOutcome,
+    silence::WitnessReports,
 };
 use crate::{
     process::log_throttle::LogThrottle,
@@ -75,15 +75,15 @@ pub struct ActiveController {
     session_timeout: Duration,
     /// The inter-broker listener in this node's config file, with its TLS and SASL settings. The brokers' files may name another listener.
     brokers: (String, ConnectionSecurity),
-    addresses: Addresses,
-    sessions: Mutex<Sessions>,
+    addresses: QuorumAddresses,
+    sessions: Mutex<BrokerSessions>,
     /// The witnesses' reports. It is `None` if the operator has set the session timeout, which then decides alone.
-    reports: Option<Reports>,
-    fencings: Mutex<Fencings>,
-    searches: Mutex<Searches>,
-    observers: Mutex<Observers>,
-    pub loads: Loads,
-    balancing: Balancing,
+    reports: Option<WitnessReports>,
+    fencings: Mutex<FencingHistory>,
+    searches: Mutex<AddressSearches>,
+    observers: Mutex<MetadataObservers>,
+    pub loads: BrokerLoads,
+    balancing: BalancerHandle,
     pub audit_log: Arc<AuditLog>,
     /// The throttle for warnings that would repeat, such as the refusal of a broker that retries.
     log_throttle: LogThrottle,
@@ -107,14 +107,14 @@ impl ActiveController {
             controller,
             session_timeout,
             brokers: (config.inter_broker_listener_name.clone(), security),
-            reports: config.uses_witnesses.then(Reports::default),
-            addresses: Addresses::new(config),
+            reports: config.uses_witnesses.then(WitnessReports::default),
+            addresses: QuorumAddresses::new(config),
             fencings: Mutex::default(),
-            sessions: Mutex::new(Sessions::new(clock::millis(session_timeout))),
+            sessions: Mutex::new(BrokerSessions::new(clock::millis(session_timeout))),
             searches: Mutex::default(),
             observers: Mutex::default(),
-            loads: Loads::default(),
-            balancing: Balancing::default(),
+            loads: BrokerLoads::default(),
+            balancing: BalancerHandle::default(),
             audit_log: Arc::default(),
             log_throttle: LogThrottle::default(),
         }
@@ -129,19 +129,19 @@ impl ActiveController {
         self.controller.image()
     }
 
-    pub fn observers(&self) -> MutexGuard<'_, Observers> {
+    pub fn observers(&self) -> MutexGuard<'_, MetadataObservers> {
         self.observers.lock()
     }
 
-    pub fn fencings(&self) -> Fencings {
+    pub fn fencings(&self) -> FencingHistory {
         self.fencings.lock().clone()
     }
 
     /// Registers a broker and returns its epoch.
     pub async fn register(
         &self,
-        registration: Registration,
-        intact: Option<Intact>,
+        registration: BrokerRegistration,
+        intact: Option<IntactLogs>,
     ) -> Result<i64, Error> {
         let id = registration.broker_id;
         let known = self.image().brokers.get(&id).cloned();
@@ -159,7 +159,7 @@ impl ActiveController {
         }
         info!(broker = id, epoch, "a broker has registered");
         if let Some(topics) = internal_topics::unreplicated(&self.fixed_config, &image) {
-            self.complain(format!(
+            self.warn_throttled(format!(
                 "the cluster has several brokers, but only one replica of {topics}: the cluster's own state depends on a single \
                  disk. `sordini topics --alter --topic '.*' --replication-factor 3` adds replicas to all topics"
             ));
@@ -168,24 +168,24 @@ impl ActiveController {
     }
 
     /// Whether the process `next` may take over the id of the broker `known`.
-    async fn may_take_id(&self, known: &Broker, next: &Registration) -> Result<bool, Error> {
-        let succession = || -> Result<Succession, Error> {
+    async fn may_take_id(&self, known: &RegisteredBroker, next: &BrokerRegistration) -> Result<bool, Error> {
+        let succession = || -> Result<IdSuccession, Error> {
             Ok(self.sessions()?.succession(known, next, clock::steady_now()))
         };
         let is_gone = match succession()? {
-            Succession::Allowed => return Ok(true),
-            Succession::Refused => return Ok(false),
-            Succession::IfEnded => self.has_ended(known).await,
-            Succession::UnlessResponding => !self.responds(known).await,
+            IdSuccession::Allowed => return Ok(true),
+            IdSuccession::Refused => return Ok(false),
+            IdSuccession::IfEnded => self.has_ended(known).await,
+            IdSuccession::UnlessResponding => !self.responds(known).await,
         };
         // A heartbeat may have arrived during the probe.
-        Ok(is_gone && succession()? != Succession::Refused)
+        Ok(is_gone && succession()? != IdSuccession::Refused)
     }
 
-    fn warn_of_duplicate(&self, known: &Broker, refused: &Registration) {
+    fn warn_of_duplicate(&self, known: &RegisteredBroker, refused: &BrokerRegistration) {
         let known_at = addresses(&known.endpoints).join(", ");
         let refused_at = addresses(&refused.endpoints).join(", ");
-        self.complain(format!(
+        self.warn_throttled(format!(
             "the broker at {refused_at} is refused: its node.id is {}, and so is that of the broker at {known_at}, which is alive",
             known.id
         ));
@@ -197,12 +197,12 @@ impl ActiveController {
         const SHOWN_MAX: usize = 64;
         let theirs: String = cluster_id.chars().take(SHOWN_MAX).collect();
         let ours = self.image().cluster_id.clone();
-        self.complain(format!(
+        self.warn_throttled(format!(
             "node {id} is refused: it belongs to the cluster {theirs:?}, and this controller to {ours}"
         ));
     }
 
-    fn complain(&self, message: String) {
+    fn warn_throttled(&self, message: String) {
         if self.log_throttle.should_log(&message) {
             warn!("{message}");
         }
@@ -211,12 +211,12 @@ impl ActiveController {
     /// Applies a heartbeat, and returns the broker's resulting state. A broker that `redirects` its clients stays unfenced.
     pub async fn heartbeat(
         &self,
-        heartbeat: Heartbeat,
+        heartbeat: BrokerHeartbeat,
         epoch: i64,
         redirects: bool,
     ) -> Result<BrokerStatus, Error> {
         let id = heartbeat.broker_id;
-        let stale = || Error::from(Refusal::bare(Reason::StaleBrokerEpoch));
+        let stale = || Error::from(ChangeRefusal::bare(RefusalCause::StaleBrokerEpoch));
         // A controller that is not active must refuse first, because it may not know the broker yet.
         drop(self.sessions()?);
         let image = self.image();
@@ -226,23 +226,23 @@ impl ActiveController {
             let mut sessions = self.sessions()?;
             sessions.note_heartbeat(&heartbeat, clock::steady_now());
             match sessions.step(&image, broker, &heartbeat) {
-                Step::Stop if redirects && broker.is_active() => Step::BeginShutdown,
-                Step::Stop if redirects && !broker.fenced => Step::Stay,
+                HeartbeatStep::Stop if redirects && broker.is_active() => HeartbeatStep::BeginShutdown,
+                HeartbeatStep::Stop if redirects && !broker.fenced => HeartbeatStep::Stay,
                 step => step,
             }
         };
         match step {
-            Step::Stay => (),
-            Step::Stop => {
+            HeartbeatStep::Stay => (),
+            HeartbeatStep::Stop => {
                 self.controller.fence_broker(id, epoch).await??;
                 self.sessions()?.end(id, epoch);
             }
-            Step::Fence => self.controller.fence_broker(id, epoch).await??,
-            Step::Unfence => {
+            HeartbeatStep::Fence => self.controller.fence_broker(id, epoch).await??,
+            HeartbeatStep::Unfence => {
                 self.controller.unfence_broker(id, epoch).await??;
                 info!(broker = id, epoch, "a broker has caught up and may serve clients");
             }
-            Step::BeginShutdown => {
+            HeartbeatStep::BeginShutdown => {
                 let controller = &self.controller;
                 let left_at = controller.begin_controlled_shutdown(id, epoch).await??;
                 info!(
@@ -257,7 +257,7 @@ impl ActiveController {
         Ok(BrokerStatus {
             is_caught_up: self.sessions()?.has_caught_up(id),
             is_fenced: broker.fenced,
-            should_shut_down: step == Step::Stop,
+            should_shut_down: step == HeartbeatStep::Stop,
         })
     }
 
@@ -322,7 +322,7 @@ impl ActiveController {
     }
 
     /// Ends the session of a broker whose process is gone and fences it, unless a heartbeat has arrived meanwhile.
-    async fn fence_exited(&self, broker: &Broker) {
+    async fn fence_exited(&self, broker: &RegisteredBroker) {
         let id = broker.id;
         let epoch = broker.epoch;
         match self.sessions() {
@@ -337,7 +337,7 @@ impl ActiveController {
                 epoch, "a broker's process has exited; other brokers lead its partitions"
             );
         }
-        if let Err(err) = self.fence_for(Cause::ProcessEnded, id, epoch).await {
+        if let Err(err) = self.fence_for(FencingCause::ProcessEnded, id, epoch).await {
             warn!(broker = id, %err, "cannot fence a broker whose process has exited");
         }
     }
@@ -345,14 +345,14 @@ impl ActiveController {
     /// Fences a broker that has not requested it, and notes the cause unless the broker was fenced already.
     async fn fence_for(
         &self,
-        cause: Cause,
+        cause: FencingCause,
         id: i32,
         epoch: i64,
-    ) -> Result<Result<(), Refusal>, controller::error::Error> {
+    ) -> Result<Result<(), ChangeRefusal>, controller::error::Error> {
         let served = self.image().brokers.get(&id).is_some_and(|it| !it.fenced);
         let fenced = match cause {
-            Cause::Witnessed(_) => self.controller.fence_witnessed(id, epoch).await?,
-            Cause::ProcessEnded | Cause::SessionExpired => {
+            FencingCause::Witnessed(_) => self.controller.fence_witnessed(id, epoch).await?,
+            FencingCause::ProcessEnded | FencingCause::SessionExpired => {
                 self.controller.fence_broker(id, epoch).await?
             }
         };
@@ -377,7 +377,7 @@ impl ActiveController {
             }
             self.stop_balancer();
             self.sessions.lock().step_down(epoch);
-            self.reports.iter().for_each(Reports::forget);
+            self.reports.iter().for_each(WitnessReports::forget);
         }
     }
 
@@ -410,7 +410,7 @@ impl ActiveController {
         loop {
             let image = self.image();
             let disconnected = image.brokers.values().filter(|it| self.is_disconnected(it));
-            let probe = |broker: &Arc<Broker>| {
+            let probe = |broker: &Arc<RegisteredBroker>| {
                 let has_ended = self.has_ended(broker);
                 let broker = Arc::clone(broker);
                 async move { has_ended.await.then_some(broker) }
@@ -428,7 +428,7 @@ impl ActiveController {
         }
     }
 
-    fn is_disconnected(&self, broker: &Broker) -> bool {
+    fn is_disconnected(&self, broker: &RegisteredBroker) -> bool {
         self.sessions()
             .is_ok_and(|it| it.is_disconnected(broker.id, broker.epoch, clock::steady_now()))
     }
@@ -436,22 +436,22 @@ impl ActiveController {
     /// Whether connections are refused at an address where the broker is known to have accepted them.
     ///
     /// A voter's address needs no earlier probe, because a quorum begins only when its voters have reached each other.
-    fn has_ended(&self, broker: &Broker) -> impl Future<Output = bool> + Send + use<> {
+    fn has_ended(&self, broker: &RegisteredBroker) -> impl Future<Output = bool> + Send + use<> {
         let address = self.accepted_address(broker);
         let address = address.or_else(|| self.controller.voter_address(broker.id));
         async move {
             match address {
-                Some(address) => probe::connect(&address).await == Connection::Refused,
+                Some(address) => probe::connect(&address).await == ProbeOutcome::Refused,
                 None => false,
             }
         }
     }
 
     /// Whether the registered process responds at one of its addresses. A process that has not registered yet does not respond.
-    fn responds(&self, broker: &Broker) -> impl Future<Output = bool> + Send + use<> {
+    fn responds(&self, broker: &RegisteredBroker) -> impl Future<Output = bool> + Send + use<> {
         let (listener, security) = &self.brokers;
         let client_id = format!("sordini-controller-{}", self.node_id);
-        let probe = |endpoint: Endpoint| {
+        let probe = |endpoint: ListenerEndpoint| {
             // This node's credentials are meant for one listener only.
             let caller = if endpoint.name == *listener {
                 security.caller(&client_id)
@@ -484,7 +484,7 @@ impl ActiveController {
                 "a broker was silent for {} ms (broker.session.timeout.ms); other brokers lead its partitions where they are in sync",
                 self.session_timeout.as_millis()
             );
-            if let Err(err) = self.fence_for(Cause::SessionExpired, id, epoch).await {
+            if let Err(err) = self.fence_for(FencingCause::SessionExpired, id, epoch).await {
                 warn!(broker = id, %err, "cannot fence a silent broker");
                 break;
             }
@@ -497,7 +497,7 @@ impl ActiveController {
     }
 
     /// Locks the sessions of the epoch in which this controller is active. Fails if it is not active.
-    fn sessions(&self) -> Result<MutexGuard<'_, Sessions>, controller::error::Error> {
+    fn sessions(&self) -> Result<MutexGuard<'_, BrokerSessions>, controller::error::Error> {
         let mut sessions = self.sessions.lock();
         // Read under the lock, so that sessions do not begin again after this controller has stepped down.
         let epoch = *self.controller.active().borrow();
@@ -510,6 +510,6 @@ impl ActiveController {
     }
 }
 
-fn addresses(endpoints: &[Endpoint]) -> Vec<String> {
-    endpoints.iter().map(Endpoint::address).collect()
+fn addresses(endpoints: &[ListenerEndpoint]) -> Vec<String> {
+    endpoints.iter().map(ListenerEndpoint::address).collect()
 }

@@ -53,7 +53,7 @@ pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// The leader of a partition, as the cluster image had it at one time.
 #[derive(Clone)]
-pub struct Leader<'a> {
+pub struct LeaderClient<'a> {
     host: &'a Host,
     pub topic: Arc<str>,
     pub topic_id: Uuid,
@@ -67,14 +67,14 @@ impl Host {
     ///
     /// # Errors
     /// Fails with UNKNOWN_TOPIC_OR_PARTITION or LEADER_NOT_AVAILABLE.
-    pub fn leader(&self, topic: &str, index: i32) -> Result<Leader<'_>, ErrorCode> {
+    pub fn leader(&self, topic: &str, index: i32) -> Result<LeaderClient<'_>, ErrorCode> {
         let image = self.image();
         let found = image.topic(topic).zip(image.partition(topic, index));
         let (topic, info) = found.ok_or(ErrorCode::UnknownTopicOrPartition)?;
         if info.leader < 0 {
             return Err(ErrorCode::LeaderNotAvailable);
         }
-        Ok(Leader {
+        Ok(LeaderClient {
             host: self,
             topic: Arc::clone(&topic.name),
             topic_id: topic.id,
@@ -85,7 +85,7 @@ impl Host {
     }
 }
 
-impl Leader<'_> {
+impl LeaderClient<'_> {
     pub fn is_local(&self) -> bool {
         self.id == self.host.node_id()
     }
@@ -332,7 +332,7 @@ impl Leader<'_> {
     }
 }
 
-/// Reads committed batches of a local replica, as [`Leader::fetch`] returns them.
+/// Reads committed batches of a local replica, as [`LeaderClient::fetch`] returns them.
 pub async fn read(
     partition: &Arc<Partition>,
     offset: i64,

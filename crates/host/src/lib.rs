@@ -41,10 +41,10 @@ use security::{
 use tokio::sync::watch;
 
 pub use self::{
-    contact::Contact,
+    contact::ControllerContact,
     disk_reads::DiskReads,
-    link::{BACKOFF, CONTROLLER_TIMEOUT, ChangeMirror, Forwarded, Link},
-    stop_signal::Failure,
+    link::{BACKOFF, CONTROLLER_TIMEOUT, ChangeMirror, ForwardOutcome, ControllerLink},
+    stop_signal::FatalFailure,
 };
 use self::{producer_ids::ProducerIds, router::Router};
 use crate::{metrics::Metrics, process::log_throttle::LogThrottle, request::audit::AuditLog};
@@ -55,8 +55,8 @@ pub struct Host {
     fixed_config: Config,
     config: Arc<ArcSwap<Config>>,
     authorization: Option<Arc<NodeAuthorizer>>,
-    link: Link,
-    contact: Arc<Contact>,
+    link: ControllerLink,
+    contact: Arc<ControllerContact>,
     partitions: Arc<Partitions>,
     disk_reads: DiskReads,
     producer_ids: ProducerIds,
@@ -67,7 +67,7 @@ pub struct Host {
     creation_log_throttle: LogThrottle,
     audit_log: Arc<AuditLog>,
     stopping: watch::Sender<bool>,
-    failure: watch::Sender<Option<Failure>>,
+    failure: watch::Sender<Option<FatalFailure>>,
 }
 
 impl Host {
@@ -75,7 +75,7 @@ impl Host {
     pub fn new(
         config: Arc<ArcSwap<Config>>,
         epoch: Arc<AtomicI64>,
-        link: Link,
+        link: ControllerLink,
         partitions: Partitions,
         metrics: Arc<Metrics>,
         stopping: watch::Sender<bool>,
@@ -92,7 +92,7 @@ impl Host {
             // A node has one audit log, and its controller starts first.
             audit_log: link.own().map_or_else(Arc::default, |own| Arc::clone(&own.audit_log)),
             link,
-            contact: Arc::new(Contact::new(session)),
+            contact: Arc::new(ControllerContact::new(session)),
             disk_reads: DiskReads::new(partitions.directories()),
             partitions: Arc::new(partitions),
             producer_ids: ProducerIds::default(),
@@ -166,7 +166,7 @@ impl Host {
         self.applied_image()
     }
 
-    pub fn link(&self) -> &Link {
+    pub fn link(&self) -> &ControllerLink {
         &self.link
     }
 
@@ -174,7 +174,7 @@ impl Host {
         self.link.router()
     }
 
-    pub fn contact(&self) -> &Arc<Contact> {
+    pub fn contact(&self) -> &Arc<ControllerContact> {
         &self.contact
     }
 

@@ -15,11 +15,11 @@ use bytes::{BufMut, Bytes, BytesMut};
 use controller::{
     active::Controller,
     decisions::{
-        directories::Assignment, leader_epochs::Raise, producer_ids::Block, topics::NewTopic,
+        directories::DirectoryAssignment, leader_epochs::EpochRaise, producer_ids::ProducerIdBlock, topics::NewTopic,
     },
-    error::{Error, Reason, Refusal},
-    metadata::Location,
-    quorum::voters::Voters,
+    error::{Error, RefusalCause, ChangeRefusal},
+    metadata::ControllerLocation,
+    quorum::voters::QuorumHandle,
 };
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerId,
@@ -47,7 +47,7 @@ const VOTER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result of forwarding a client's request once.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Forwarded {
+pub enum ForwardOutcome {
     /// The controller has responded. `frame` is for the client. `audited` is the envelope's [`tag::AUDITED`].
     Response { frame: Bytes, audited: Option<Bytes> },
     /// The controller does not take the envelope, for this reason.
@@ -59,13 +59,13 @@ pub enum Forwarded {
 }
 
 /// A broker's way to the active controller, wherever that runs.
-pub struct Link {
+pub struct ControllerLink {
     /// The controller of this node.
     own: Option<ActiveController>,
     router: Router,
 }
 
-impl Link {
+impl ControllerLink {
     pub fn new(own: Option<ActiveController>, router: Router) -> Self {
         Self { own, router }
     }
@@ -86,7 +86,7 @@ impl Link {
     }
 
     /// The other controllers of this node's quorum, if there are any.
-    pub fn voters(&self) -> Option<&Voters> {
+    pub fn voters(&self) -> Option<&QuorumHandle> {
         let voters = self.own.as_ref()?.decisions().voters();
         voters.are_several().then_some(voters)
     }
@@ -121,7 +121,7 @@ impl Link {
                 continue;
             }
             let response = match (self.locate(deadline).await?, &self.own) {
-                (Location::Here, Some(own)) => {
+                (ControllerLocation::Here, Some(own)) => {
                     let response = request.clone().hand_over(own).await;
                     (!is_not_controller::<R>(&response)).then_some(response)
                 }
@@ -155,9 +155,9 @@ impl Link {
     }
 
     /// Returns the location of the active controller. Waits for one until `deadline`.
-    pub async fn locate(&self, deadline: Instant) -> Result<Location, Error> {
+    pub async fn locate(&self, deadline: Instant) -> Result<ControllerLocation, Error> {
         if self.is_alone() {
-            return Ok(Location::Here);
+            return Ok(ControllerLocation::Here);
         }
         before(deadline, self.router.active_controller()).await
     }
@@ -165,7 +165,7 @@ impl Link {
     /// Calls the controller at `location`. Returns `None` if it is no longer active, or does not respond.
     async fn call_remote<R: ControllerRequest>(
         &self,
-        location: &Location,
+        location: &ControllerLocation,
         request: &R,
     ) -> Option<R::Response> {
         match self.router.call(Route::Controller(location), request).await {
@@ -183,19 +183,19 @@ impl Link {
         &self,
         id: i32,
         epoch: i64,
-    ) -> Result<Result<Block, Refusal>, Error> {
+    ) -> Result<Result<ProducerIdBlock, ChangeRefusal>, Error> {
         let request = AllocateProducerIdsRequest::default()
             .with_broker_id(BrokerId(id))
             .with_broker_epoch(epoch);
         let response = self.call(request).await?;
-        Ok(refused(response.error_code).map(|()| Block {
+        Ok(refused(response.error_code).map(|()| ProducerIdBlock {
             first: response.producer_id_start.0,
             count: response.producer_id_len.into(),
         }))
     }
 
     /// Gives a partition that this broker leads a later leader epoch.
-    pub async fn raise_leader_epoch(&self, raise: Raise) -> Result<Result<(), Refusal>, Error> {
+    pub async fn raise_leader_epoch(&self, raise: EpochRaise) -> Result<Result<(), ChangeRefusal>, Error> {
         let partition = alter_partition_request::PartitionData::default()
             .with_partition_index(raise.index)
             .with_unknown_tagged_field(
@@ -219,8 +219,8 @@ impl Link {
         &self,
         id: i32,
         epoch: i64,
-        places: Vec<Assignment>,
-    ) -> Result<Result<(), Refusal>, Error> {
+        places: Vec<DirectoryAssignment>,
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         // Apache Kafka's brokers send no more at a time, because its controllers limit the records of one decision.
         const PLACES_MAX: usize = 2250;
         for places in places.chunks(PLACES_MAX) {
@@ -235,8 +235,8 @@ impl Link {
         &self,
         id: i32,
         epoch: i64,
-        places: &[Assignment],
-    ) -> Result<Result<(), Refusal>, Error> {
+        places: &[DirectoryAssignment],
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         let directories = places.iter().map(|place| {
             let partition = PartitionData::default().with_partition_index(place.index);
             let topic =
@@ -255,7 +255,7 @@ impl Link {
     pub(super) async fn create_topics(
         &self,
         topics: Vec<NewTopic>,
-    ) -> Result<Vec<Result<(), Refusal>>, Error> {
+    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
         if self.is_alone() {
             let created = self.decisions()?.create_topics(topics, false).await?;
             return Ok(created.into_iter().map(|it| it.map(|_| ())).collect());
@@ -278,7 +278,7 @@ impl Link {
             .with_unknown_tagged_field(tag::AUDITED, Bytes::new());
         let response = self.call(request).await?;
         let refusal = |topic: CreatableTopicResult| {
-            refused(topic.error_code).map_err(|refusal| Refusal {
+            refused(topic.error_code).map_err(|refusal| ChangeRefusal {
                 message: topic.error_message.map(|text| text.to_string()),
                 ..refusal
             })
@@ -287,7 +287,7 @@ impl Link {
     }
 
     /// Forwards a client's request unchanged.
-    pub async fn forward(&self, location: &Location, request: Bytes, ctx: &Context) -> Forwarded {
+    pub async fn forward(&self, location: &ControllerLocation, request: Bytes, ctx: &Context) -> ForwardOutcome {
         let principal = principal::encode(ctx.principal.kind(), ctx.principal.name());
         let address = match ctx.peer {
             IpAddr::V4(it) => Bytes::copy_from_slice(&it.octets()),
@@ -301,7 +301,7 @@ impl Link {
             Ok(response) => unwrapped(response),
             Err(err) => {
                 debug!(%err, "the active controller does not respond");
-                if err.was_sent { Forwarded::Lost } else { Forwarded::NotServed }
+                if err.was_sent { ForwardOutcome::Lost } else { ForwardOutcome::NotServed }
             }
         }
     }
@@ -316,16 +316,16 @@ async fn before<T>(deadline: Instant, future: impl Future<Output = T>) -> Result
 }
 
 /// Returns the client's response from an envelope, or the reason why there is none.
-fn unwrapped(mut response: EnvelopeResponse) -> Forwarded {
+fn unwrapped(mut response: EnvelopeResponse) -> ForwardOutcome {
     if is_not_controller::<EnvelopeRequest>(&response) {
-        return Forwarded::NotServed;
+        return ForwardOutcome::NotServed;
     }
     if response.error_code != 0 {
         let code = match ErrorCode::try_from_code(response.error_code) {
             Some(code) => format!("{code:?}"),
             None => response.error_code.to_string(),
         };
-        return Forwarded::Rejected(format!(
+        return ForwardOutcome::Rejected(format!(
             "the active controller does not take the request: {code}"
         ));
     }
@@ -335,7 +335,7 @@ fn unwrapped(mut response: EnvelopeResponse) -> Forwarded {
     frame.put_i32(size);
     frame.put(data);
     let audited = response.unknown_tagged_fields.remove(&tag::AUDITED);
-    Forwarded::Response { frame: frame.freeze(), audited }
+    ForwardOutcome::Response { frame: frame.freeze(), audited }
 }
 
 fn is_not_controller<R: ControllerRequest>(response: &R::Response) -> bool {
@@ -343,17 +343,17 @@ fn is_not_controller<R: ControllerRequest>(response: &R::Response) -> bool {
 }
 
 /// Converts an error code into a result. The refusal has no message, because the response has none.
-fn refused(code: i16) -> Result<(), Refusal> {
+fn refused(code: i16) -> Result<(), ChangeRefusal> {
     let reason = match ErrorCode::try_from_code(code) {
         None if code == 0 => return Ok(()),
-        Some(ErrorCode::StaleBrokerEpoch) => Reason::StaleBrokerEpoch,
-        Some(ErrorCode::TopicAlreadyExists) => Reason::TopicAlreadyExists,
-        Some(ErrorCode::InvalidReplicationFactor) => Reason::InvalidReplicationFactor,
-        Some(ErrorCode::InvalidTopicException) => Reason::InvalidTopic,
-        Some(ErrorCode::PolicyViolation) => Reason::PolicyViolation,
-        _ => Reason::UnknownServerError,
+        Some(ErrorCode::StaleBrokerEpoch) => RefusalCause::StaleBrokerEpoch,
+        Some(ErrorCode::TopicAlreadyExists) => RefusalCause::TopicAlreadyExists,
+        Some(ErrorCode::InvalidReplicationFactor) => RefusalCause::InvalidReplicationFactor,
+        Some(ErrorCode::InvalidTopicException) => RefusalCause::InvalidTopic,
+        Some(ErrorCode::PolicyViolation) => RefusalCause::PolicyViolation,
+        _ => RefusalCause::UnknownServerError,
     };
-    Err(Refusal::bare(reason))
+    Err(ChangeRefusal::bare(reason))
 }
 
 #[cfg(test)]
@@ -372,10 +372,10 @@ mod tests {
     fn a_refused_envelope_is_no_response() {
         let response = EnvelopeResponse::default().with_response_data(Some("response".into()));
         let frame = Bytes::from_static(b"\0\0\0\x08response");
-        assert_eq!(unwrapped(response), Forwarded::Response { frame, audited: None });
+        assert_eq!(unwrapped(response), ForwardOutcome::Response { frame, audited: None });
         let refused = EnvelopeResponse::default().with_error_code(ErrorCode::InvalidRequest.code());
         assert!(
-            matches!(unwrapped(refused), Forwarded::Rejected(why) if why.contains("InvalidRequest"))
+            matches!(unwrapped(refused), ForwardOutcome::Rejected(why) if why.contains("InvalidRequest"))
         );
     }
 }

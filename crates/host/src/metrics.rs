@@ -25,35 +25,35 @@ use std::{
     time::{Duration, Instant},
 };
 
-pub use histogram::{Histogram, Window};
+pub use histogram::{Histogram, QuantileWindow};
 pub use list::Metric;
-pub use listeners::{Listener, SoftwareToken};
-pub use process::Usage;
+pub use listeners::{ListenerMetrics, SoftwareToken};
+pub use process::ProcessUsage;
 use parking_lot::Mutex;
 use protocol::api::ApiKey;
-pub use rate::Rate;
-pub use requests::{Api, Served, Stages};
+pub use rate::RecentRate;
+pub use requests::{ApiMetrics, ServedRequest, RequestStages};
 pub use scrape::Scrape;
-pub use topics::{Counts, Traffic};
+pub use topics::{TopicCounters, TrafficTotals};
 
-use self::{requests::Requests, scrape::Windows, topics::Topics};
+use self::{requests::RequestMetrics, scrape::Windows, topics::TopicMetrics};
 
 /// The interval at which the windows of quantiles move on. A quantile covers the last one to two intervals.
 const TURN: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub struct Metrics {
-    requests: Requests,
-    topics: Topics,
-    listeners: Mutex<BTreeMap<String, Arc<Listener>>>,
+    requests: RequestMetrics,
+    topics: TopicMetrics,
+    listeners: Mutex<BTreeMap<String, Arc<ListenerMetrics>>>,
     collectors: Mutex<Vec<Collector>>,
-    scraper: Mutex<Scraper>,
+    scraper: Mutex<ScraperState>,
 }
 
 /// A node's counts since its start.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Totals {
-    pub traffic: Traffic,
+pub struct NodeTotals {
+    pub traffic: TrafficTotals,
     pub requests: u64,
     pub refused_connections: u64,
 }
@@ -61,31 +61,31 @@ pub struct Totals {
 type Collector = Box<dyn Fn(&mut Scrape<'_>) + Send + Sync>;
 
 /// The state that is left from one scrape for the next.
-struct Scraper {
+struct ScraperState {
     windows: Windows,
     turned: Instant,
 }
 
-impl Default for Scraper {
-    fn default() -> Scraper {
-        Scraper { windows: Windows::new(), turned: Instant::now() }
+impl Default for ScraperState {
+    fn default() -> ScraperState {
+        ScraperState { windows: Windows::new(), turned: Instant::now() }
     }
 }
 
 impl Metrics {
     /// The counters of an API, or `None` for Console and SchemaRegistry. Those of Fetch are for consumers.
-    pub fn for_api(&self, key: ApiKey) -> Option<&Api> {
+    pub fn for_api(&self, key: ApiKey) -> Option<&ApiMetrics> {
         self.requests.api(key)
     }
 
     /// The counters of Fetch requests from other nodes.
-    pub fn follower_fetches(&self) -> &Api {
+    pub fn follower_fetches(&self) -> &ApiMetrics {
         self.requests.follower_fetches()
     }
 
     /// Calls `count` with the counters of an existing topic. They are looked up by name, because the layer that has an object for each
     /// topic knows no metrics.
-    pub fn count(&self, topic: &str, count: impl FnOnce(&Counts)) {
+    pub fn count(&self, topic: &str, count: impl FnOnce(&TopicCounters)) {
         self.topics.count(topic, count);
     }
 
@@ -105,25 +105,25 @@ impl Metrics {
     }
 
     /// The counters of a listener, by its name.
-    pub fn listener(&self, name: &str) -> Arc<Listener> {
+    pub fn listener(&self, name: &str) -> Arc<ListenerMetrics> {
         Arc::clone(self.listeners.lock().entry(name.to_owned()).or_default())
     }
 
-    pub fn totals(&self) -> Totals {
+    pub fn totals(&self) -> NodeTotals {
         let listeners = self.listeners.lock();
-        Totals {
+        NodeTotals {
             traffic: self.topics.total_traffic(),
             requests: self.requests.count(),
             refused_connections: listeners.values().map(|it| it.refused.load(Relaxed)).sum(),
         }
     }
 
-    pub fn traffic(&self, topic: &str) -> Traffic {
+    pub fn traffic(&self, topic: &str) -> TrafficTotals {
         self.topics.traffic(topic)
     }
 
     /// Returns the 99th percentile of the Produce requests since the second last call with this window. Returns `None` if there were none.
-    pub fn produce_p99(&self, window: &mut Window) -> Option<Duration> {
+    pub fn produce_p99(&self, window: &mut QuantileWindow) -> Option<Duration> {
         self.requests.p99(ApiKey::Produce, window)
     }
 
@@ -190,7 +190,7 @@ mod tests {
     fn requests_are_counted_by_api_version_and_error_and_timed() {
         let metrics = Metrics::default();
         let api = metrics.for_api(ApiKey::Fetch).expect("an API of Kafka");
-        api.served(Served {
+        api.served(ServedRequest {
             version: 17,
             total: Duration::from_millis(500),
             waited: Duration::from_millis(499),
@@ -226,7 +226,7 @@ mod tests {
     fn times_of_long_ago_do_not_show_in_quantiles() {
         let metrics = Metrics::default();
         let api = metrics.for_api(ApiKey::Metadata).expect("an API of Kafka");
-        api.served(Served {
+        api.served(ServedRequest {
             version: 13,
             total: Duration::from_micros(4),
             waited: Duration::ZERO,
@@ -375,7 +375,7 @@ mod tests {
             );
             let ends = ["_total", "timetotal", "_count", "persec", "_read_bytes", "_write_bytes"];
             let is_total = ends.iter().any(|end| metric.name.ends_with(end));
-            assert!(metric.kind != list::Kind::Counter || is_total, "{}", metric.name);
+            assert!(metric.kind != list::MetricKind::Counter || is_total, "{}", metric.name);
             assert!(!metric.name.starts_with(scrape::CLIENT_PREFIX), "{}", metric.name);
             // It is written as it is.
             assert!(!metric.meaning.contains(['\\', '\n']), "{}", metric.name);

@@ -16,10 +16,10 @@ use crate::request::Error;
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(super) struct ProducerIds(watch::Sender<Block>);
+pub(super) struct ProducerIds(watch::Sender<RemainingIds>);
 
 #[derive(Debug, Default)]
-struct Block {
+struct RemainingIds {
     left: Range<i64>,
     /// Whether a producer has found no id left.
     is_wanted: bool,
@@ -62,7 +62,7 @@ impl Host {
             // The sender outlives this call, so this does not fail.
             let _ = blocks.subscribe().wait_for(|block| block.is_wanted).await;
             match self.allocate_producer_ids().await {
-                Ok(left) => blocks.send_modify(|block| *block = Block { left, is_wanted: false }),
+                Ok(left) => blocks.send_modify(|block| *block = RemainingIds { left, is_wanted: false }),
                 Err(err) => {
                     if self.should_log_fault("no producer ids") {
                         warn!(%err, "the controller gives no producer ids: new idempotent and transactional producers wait");

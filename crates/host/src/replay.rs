@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 use protocol::{batch::Batch, error::ErrorCode};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::leader::{Leader, code_of};
+use super::leader::{LeaderClient, code_of};
 
 /// State that is made from the records of one partition.
-pub trait Replica {
+pub trait ReplayedState {
     type Error: From<ErrorCode>;
 
     const FETCH_MAX_BYTES: i32;
@@ -19,51 +19,51 @@ pub trait Replica {
     /// The first offset of the leader's log that is not applied.
     fn next_offset(
         &self,
-        leader: &Leader<'_>,
+        leader: &LeaderClient<'_>,
     ) -> impl Future<Output = Result<i64, Self::Error>> + Send;
 
     /// Applies batches, and returns the next offset. The first batch may begin below the offset that was next so far.
     fn apply(
         &self,
-        leader: &Leader<'_>,
+        leader: &LeaderClient<'_>,
         batches: Vec<Batch>,
     ) -> impl Future<Output = Result<i64, Self::Error>> + Send;
 
     /// Notes that the records below `start` were deleted before they were applied.
-    fn skip_to(&self, leader: &Leader<'_>, start: i64);
+    fn skip_to(&self, leader: &LeaderClient<'_>, start: i64);
 
     /// Starts the state over, because the log now ends at `end` and has lost records that were applied.
-    fn reset(&self, leader: &Leader<'_>, next: i64, end: i64) -> impl Future<Output = ()> + Send;
+    fn reset(&self, leader: &LeaderClient<'_>, next: i64, end: i64) -> impl Future<Output = ()> + Send;
 }
 
 /// A reader of one partition, at which concurrent callers take turns and share their reads.
-pub struct Reader {
+pub struct ReplayReader {
     turn: Semaphore,
-    progress: Mutex<Progress>,
+    progress: Mutex<ReplayProgress>,
 }
 
 #[derive(Default)]
-struct Progress {
+struct ReplayProgress {
     is_loaded: bool,
     /// The time at which the last complete read from a confirmed leader began.
     current_at: Option<Instant>,
 }
 
 /// A caller's turn to change the state.
-pub struct Turn<'a> {
-    reader: &'a Reader,
+pub struct ReplayTurn<'a> {
+    reader: &'a ReplayReader,
     _permit: SemaphorePermit<'a>,
 }
 
-impl Default for Reader {
+impl Default for ReplayReader {
     fn default() -> Self {
         Self { turn: Semaphore::new(1), progress: Mutex::default() }
     }
 }
 
-impl Reader {
-    pub async fn turn(&self) -> Turn<'_> {
-        Turn { reader: self, _permit: self.turn.acquire().await.expect("it is never closed") }
+impl ReplayReader {
+    pub async fn turn(&self) -> ReplayTurn<'_> {
+        ReplayTurn { reader: self, _permit: self.turn.acquire().await.expect("it is never closed") }
     }
 
     /// Whether the state has reached the end of the log at some time.
@@ -78,15 +78,15 @@ impl Reader {
 
     /// Notes that the state has started over.
     pub fn forget(&self) {
-        *self.progress.lock() = Progress::default();
+        *self.progress.lock() = ReplayProgress::default();
     }
 }
 
-impl Turn<'_> {
+impl ReplayTurn<'_> {
     /// Returns when `replica` has all that was committed before `since`, under any leader. A read that has begun later serves as well.
-    pub async fn catch_up<R: Replica>(
+    pub async fn catch_up<R: ReplayedState>(
         &self,
-        leader: &Leader<'_>,
+        leader: &LeaderClient<'_>,
         replica: &R,
         since: Instant,
     ) -> Result<(), R::Error> {
@@ -100,9 +100,9 @@ impl Turn<'_> {
     }
 
     /// Reads up to the high watermark of `leader`, which may have been replaced without knowing it.
-    pub async fn read_to_end<R: Replica>(
+    pub async fn read_to_end<R: ReplayedState>(
         &self,
-        leader: &Leader<'_>,
+        leader: &LeaderClient<'_>,
         replica: &R,
     ) -> Result<(), R::Error> {
         let try_again = || Err(ErrorCode::OffsetNotAvailable.into());

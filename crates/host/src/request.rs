@@ -7,7 +7,7 @@ mod node_client;
 pub mod quotas;
 
 pub use self::{
-    context::{Context, Role, Software},
+    context::{Context, ListenerRole, ClientSoftware},
     error::Error,
     node_client::NodeClient,
 };

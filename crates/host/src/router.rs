@@ -21,7 +21,7 @@ use std::{
 use bytes::Bytes;
 use cluster::ClusterImage;
 use config::Config;
-use controller::metadata::{ActiveController, Images, Location};
+use controller::metadata::{ControllerLocator, ImageChannel, ControllerLocation};
 use network::{
     backoff,
     peer::{self, Peer},
@@ -35,8 +35,8 @@ use protocol::{
 use tokio::{sync::watch, time::sleep};
 
 pub use self::requests::Outbound;
-use self::{multiplexers::Multiplexers, pool::Pool};
-use super::leader::Leader;
+use self::{multiplexers::Multiplexers, pool::ConnectionPool};
+use super::leader::LeaderClient;
 use crate::request::NodeClient;
 
 /// The first pause between two attempts, and the longest.
@@ -44,13 +44,13 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 pub struct Router {
-    images: Arc<Images>,
-    active: ActiveController,
+    images: Arc<ImageChannel>,
+    active: ControllerLocator,
     /// The listener at which other brokers are reached (`inter.broker.listener.name`).
     listener: String,
     multiplexers: Multiplexers,
-    brokers: Pool,
-    controllers: Pool,
+    brokers: ConnectionPool,
+    controllers: ConnectionPool,
     stopping: watch::Receiver<bool>,
 }
 
@@ -58,11 +58,11 @@ pub struct Router {
 #[derive(Clone, Copy)]
 pub enum Route<'a> {
     /// A partition's leader. The route is lost when another broker leads the partition, or none does.
-    Leader(&'a Leader<'a>),
+    Leader(&'a LeaderClient<'a>),
     /// A broker. The route is lost when it is fenced or registers again.
     Broker(i32),
     /// The active controller. The route is lost when another controller is active, or none is.
-    Controller(&'a Location),
+    Controller(&'a ControllerLocation),
     /// A controller at this `host:port`, active or not. The route is never lost.
     Voter(&'a str),
 }
@@ -73,11 +73,11 @@ pub enum Route<'a> {
 pub struct Error {
     /// Whether the node may have received the request. Only a request that is safe to repeat may then be sent again.
     pub was_sent: bool,
-    cause: Cause,
+    cause: CallFailure,
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Cause {
+enum CallFailure {
     #[error("it is not a registered broker")]
     NoAddress,
     #[error("it was fenced or replaced")]
@@ -95,8 +95,8 @@ enum Cause {
 impl Router {
     pub fn new(
         config: &Config,
-        images: Arc<Images>,
-        active: ActiveController,
+        images: Arc<ImageChannel>,
+        active: ControllerLocator,
         [brokers, controllers]: [&ConnectionSecurity; 2],
         stopping: watch::Receiver<bool>,
     ) -> Self {
@@ -108,8 +108,8 @@ impl Router {
             active,
             listener: config.inter_broker_listener_name.clone(),
             multiplexers: Multiplexers::new(caller(brokers, NodeClient::Multiplexer)),
-            brokers: Pool::new(caller(brokers, NodeClient::Broker)),
-            controllers: Pool::new(caller(controllers, NodeClient::Broker)),
+            brokers: ConnectionPool::new(caller(brokers, NodeClient::Broker)),
+            controllers: ConnectionPool::new(caller(controllers, NodeClient::Broker)),
             stopping,
         }
     }
@@ -128,7 +128,7 @@ impl Router {
     }
 
     /// Waits until a controller is active.
-    pub(super) async fn active_controller(&self) -> Location {
+    pub(super) async fn active_controller(&self) -> ControllerLocation {
         self.active.location().await
     }
 
@@ -192,26 +192,26 @@ impl Router {
     }
 
     /// The pool and the `host:port` of a route.
-    fn destination(&self, route: Route<'_>) -> Result<(&Pool, String), Cause> {
+    fn destination(&self, route: Route<'_>) -> Result<(&ConnectionPool, String), CallFailure> {
         let (pool, address) = match route {
             Route::Leader(leader) => (&self.brokers, self.address_of(leader.id)),
             Route::Broker(id) => (&self.brokers, self.address_of(id)),
-            Route::Controller(Location::To(address)) => (&self.controllers, Some(address.clone())),
+            Route::Controller(ControllerLocation::At(address)) => (&self.controllers, Some(address.clone())),
             Route::Voter(address) => (&self.controllers, Some(address.to_owned())),
-            Route::Controller(Location::Here) => (&self.controllers, None),
+            Route::Controller(ControllerLocation::Here) => (&self.controllers, None),
         };
-        Ok((pool, address.ok_or(Cause::NoAddress)?))
+        Ok((pool, address.ok_or(CallFailure::NoAddress)?))
     }
 
     async fn unless_lost<T>(
         &self,
         route: Route<'_>,
-        call: impl Future<Output = Result<T, Cause>>,
-    ) -> Result<T, Cause> {
+        call: impl Future<Output = Result<T, CallFailure>>,
+    ) -> Result<T, CallFailure> {
         tokio::select! {
             biased;
             response = call => response,
-            () = self.lost(route) => Err(Cause::RouteLost),
+            () = self.lost(route) => Err(CallFailure::RouteLost),
         }
     }
 
@@ -269,11 +269,11 @@ impl Router {
 }
 
 /// The newest version of `R` that both sides know.
-fn version_for<R: Outbound>(peer: &Peer) -> Result<i16, Cause> {
+fn version_for<R: Outbound>(peer: &Peer) -> Result<i16, CallFailure> {
     match R::key() {
         // ApiVersions does not list these requests, which only sordini has. Apache Kafka would log an error for each.
         ApiKey::Console | ApiKey::SchemaRegistry => match Program::of(peer.versions()) {
-            Program::Kafka => Err(Cause::Kafka),
+            Program::Kafka => Err(CallFailure::Kafka),
             Program::Sordini { .. } => Ok(R::NEWEST),
         },
         key => Ok(peer.common_version(key, *R::versions().start()..=R::NEWEST)?),
@@ -309,7 +309,7 @@ impl fmt::Display for Route<'_> {
 impl Error {
     /// Whether the request was not sent because only sordini serves it, and the node runs Apache Kafka.
     pub fn is_kafka(&self) -> bool {
-        matches!(self.cause, Cause::Kafka)
+        matches!(self.cause, CallFailure::Kafka)
     }
 }
 

@@ -7,7 +7,7 @@ use super::Host;
 
 /// The reason why a broker cannot go on.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Failure {
+pub enum FatalFailure {
     /// A directory has failed that the broker cannot run without. A restart needs it too.
     #[error("{0}")]
     Directory(String),
@@ -55,7 +55,7 @@ impl Host {
     }
 
     /// Notes that the broker cannot go on. Only the first reason is kept.
-    pub fn fail(&self, why: Failure) {
+    pub fn fail(&self, why: FatalFailure) {
         self.failure.send_if_modified(|failed| {
             let first = failed.is_none();
             failed.get_or_insert(why);
@@ -64,7 +64,7 @@ impl Host {
     }
 
     /// Returns when the broker cannot go on, with the reason.
-    pub async fn failure(&self) -> Failure {
+    pub async fn failure(&self) -> FatalFailure {
         let mut failed = self.failure.subscribe();
         let why = match failed.wait_for(Option::is_some).await {
             Ok(why) => why.clone(),

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use cluster::{ClusterImage, ResourceKind};
 use controller::{
     decisions::{mirrors, topics::NewTopic},
-    error::{Error, Reason, Refusal},
+    error::{Error, RefusalCause, ChangeRefusal},
 };
 use futures_util::FutureExt;
 use network::task;
@@ -17,7 +17,7 @@ use crate::{
     controller::{internal_topics, warnings},
     request::{
         self,
-        audit::{self, AuditCaller, Change, AuditOutcome},
+        audit::{self, AuditCaller, ResourceChange, AuditOutcome},
     },
 };
 
@@ -30,12 +30,12 @@ impl Host {
         &self,
         topics: Vec<NewTopic>,
         caller: &AuditCaller,
-    ) -> Result<Vec<Result<(), Refusal>>, Error> {
+    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
         let created = Box::pin(self.create_unless_mirrored(&topics)).await;
         for (at, topic) in topics.iter().enumerate() {
             let outcome = match created.as_ref().map(|outcomes| outcomes.get(at)) {
                 Ok(Some(Ok(()))) => AuditOutcome::Succeeded,
-                Ok(Some(Err(refusal))) if refusal.reason != Reason::TopicAlreadyExists => {
+                Ok(Some(Err(refusal))) if refusal.reason != RefusalCause::TopicAlreadyExists => {
                     audit::outcome_of(request::Error::from(refusal.clone()).code().code())
                 }
                 Ok(_) => continue,
@@ -45,7 +45,7 @@ impl Host {
             if outcome == AuditOutcome::Succeeded
                 || self.creation_log_throttle.should_log(&format!("{}: {outcome:?}", topic.name))
             {
-                let change = Change {
+                let change = ResourceChange {
                     operation: "AutoCreateTopics",
                     resource_type: "topic",
                     resource: &topic.name,
@@ -61,7 +61,7 @@ impl Host {
     async fn create_unless_mirrored(
         &self,
         topics: &[NewTopic],
-    ) -> Result<Vec<Result<(), Refusal>>, Error> {
+    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
         let image = self.image();
         let check = |it: &NewTopic| mirrors::check_not_selected(&image, &it.name);
         let checks = Vec::from_iter(topics.iter().map(check));
@@ -82,16 +82,16 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the controller refuses the topic for another reason than that it exists.
-    pub async fn create_topic(&self, topic: NewTopic) -> Result<(), Refusal> {
+    pub async fn create_topic(&self, topic: NewTopic) -> Result<(), ChangeRefusal> {
         let outcomes = self.create_topics(vec![topic], &audit::component("broker")).await;
         match outcomes.into_iter().flatten().next() {
-            Some(Err(refusal)) if refusal.reason != Reason::TopicAlreadyExists => Err(refusal),
+            Some(Err(refusal)) if refusal.reason != RefusalCause::TopicAlreadyExists => Err(refusal),
             _ => Ok(()),
         }
     }
 
     /// Works like [`Self::create_topic`], for an internal topic that the image lacks.
-    pub async fn create_internal_topic(&self, name: &str) -> Result<(), Refusal> {
+    pub async fn create_internal_topic(&self, name: &str) -> Result<(), ChangeRefusal> {
         if self.image().topic(name).is_some() {
             return Ok(());
         }
@@ -158,7 +158,7 @@ impl Host {
             match outcome {
                 Ok(()) => self.explain(&topic),
                 // Two clients may request the same topic.
-                Err(refusal) if refusal.reason == Reason::TopicAlreadyExists => (),
+                Err(refusal) if refusal.reason == RefusalCause::TopicAlreadyExists => (),
                 Err(refusal) => {
                     self.warn_of_refusal(&topic.name, &refusal);
                     continue;
@@ -181,12 +181,12 @@ impl Host {
     }
 
     /// Logs why a topic cannot be created that a client waits for. A Metadata response only says that the topic is not there.
-    pub fn warn_of_refusal(&self, name: &str, refusal: &Refusal) {
+    pub fn warn_of_refusal(&self, name: &str, refusal: &ChangeRefusal) {
         if !self.creation_log_throttle.should_log(&format!("{name}: {refusal}")) {
             return;
         }
         let why = warnings::of_factor(&self.config(), &self.image(), name)
-            .filter(|_| refusal.reason == Reason::InvalidReplicationFactor)
+            .filter(|_| refusal.reason == RefusalCause::InvalidReplicationFactor)
             .unwrap_or_else(|| refusal.to_string());
         warn!(topic = name, "clients wait for a topic that cannot be created: {why}");
     }

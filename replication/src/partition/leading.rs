@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Instant};
 
 use cluster::EndedTransaction;
-use controller::decisions::isr::Member;
+use controller::decisions::isr::IsrMember;
 use network::clock;
 use storage::{error::Error as StorageError, log::LogState};
 use tracing::error;
@@ -26,7 +26,7 @@ use crate::{
 pub struct IsrProposal {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
-    pub isr: Vec<Member>,
+    pub isr: Vec<IsrMember>,
     /// The current ISR.
     pub isr_before: Vec<i32>,
 }

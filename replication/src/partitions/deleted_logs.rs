@@ -12,7 +12,7 @@ use std::{
 };
 
 use cluster::TopicRemoval;
-use controller::decisions::undelete::plan::{DeletedCopiesReport, Deletion, Holder};
+use controller::decisions::undelete::plan::{DeletedCopiesReport, TopicDeletion, CopyHolder};
 use network::clock;
 use storage::{
     directory::{Directory, FolderState},
@@ -191,7 +191,7 @@ impl DeletedLogs {
                 copy.remains = None;
             }
             DeletedCopiesReport {
-                holder: Holder { broker_id, broker_epoch, directory: directory.id() },
+                holder: CopyHolder { broker_id, broker_epoch, directory: directory.id() },
                 deletion: note.deletion.clone(),
                 kept_until: note.retained_until(state.retention_ms),
                 keeps_remote: note.keeps_remote,
@@ -280,7 +280,7 @@ impl DeletedLogs {
                 oldest.note.take_folders("was removed early, because the disk was nearly full");
             let oldest = oldest.clone();
             drop(state);
-            let Deletion { topic, topic_id, .. } = &oldest.note.deletion;
+            let TopicDeletion { topic, topic_id, .. } = &oldest.note.deletion;
             warn!(topic, topic_id = encode_uuid(*topic_id), %dir, "the disk is nearly full, so a deleted topic is removed early");
             remove_folders(directory, &folders);
             oldest.write_note();
@@ -307,7 +307,7 @@ pub(super) struct NoteStatus {
 
 impl DeletedState {
     fn insert(&mut self, topic: DeletedTopic) {
-        let Deletion { topic_id, offset, .. } = topic.note.deletion;
+        let TopicDeletion { topic_id, offset, .. } = topic.note.deletion;
         self.topics.insert((topic_id, offset, topic.directory.id()), topic);
     }
 }

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use controller::decisions::undelete::plan::{Deletion, LogCopy};
+use controller::decisions::undelete::plan::{TopicDeletion, LogCopy};
 use serde::{Deserialize, Serialize};
 use storage::{
     directory::Directory,
@@ -31,7 +31,7 @@ pub(super) struct DeletedTopic {
 /// The description of a deleted topic's logs, which is stored as JSON in their directory. A new field needs a default.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct DeletionNote {
-    pub(super) deletion: Deletion,
+    pub(super) deletion: TopicDeletion,
     /// The time of the deletion by this broker's clock (ms).
     pub(super) deleted_at: i64,
     /// The topic's `file.delete.delay.ms`.

@@ -11,7 +11,7 @@ use std::{
     thread,
 };
 
-use cluster::{Broker, ClusterImage, Topic};
+use cluster::{RegisteredBroker, ClusterImage, Topic};
 use storage::{
     directory::Directory,
     lock_order::{RankedMutex, ranks},
@@ -293,7 +293,7 @@ impl<'a> ImageApplication<'a> {
 
     /// Stops high watermarks from waiting for brokers that can no longer follow, or that have restarted.
     fn mark_inactive_brokers(&self) {
-        let stays = |before: &Broker| {
+        let stays = |before: &RegisteredBroker| {
             let broker = self.image.brokers.get(&before.id);
             broker.is_some_and(|broker| broker.is_active() && broker.epoch == before.epoch)
         };

@@ -9,7 +9,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use cluster::{ClusterImage, TopicRemoval};
-use controller::decisions::undelete::plan::{Deletion, LogCopy};
+use controller::decisions::undelete::plan::{TopicDeletion, LogCopy};
 use storage::{directory::FolderState, log::ShutdownKind};
 use tracing::{error, warn};
 use uuid::Uuid;
@@ -141,7 +141,7 @@ impl LogRetirement<'_> {
                 self.deleted.take_topic(removal, directory).unwrap_or_else(|| DeletedTopic {
                     directory: Arc::clone(directory),
                     note: DeletionNote {
-                        deletion: Deletion::of(removal),
+                        deletion: TopicDeletion::of(removal),
                         deleted_at,
                         delay_ms: match local_logs.first() {
                             Some(first) => first.location.log.settings().file_delete_delay_ms,

@@ -3,7 +3,7 @@
 use std::{collections::HashSet, sync::Arc};
 
 use cluster::{ClusterImage, LOST_DIRECTORY, PartitionInfo};
-use controller::decisions::directories::{Assignment, has_directory_ids};
+use controller::decisions::directories::{DirectoryAssignment, has_directory_ids};
 use storage::lock_order::{RankedMutex, ranks};
 use uuid::Uuid;
 
@@ -33,7 +33,7 @@ impl PendingAssignments {
         &self,
         image: &ClusterImage,
         table: &ReplicaTable,
-    ) -> Vec<Assignment> {
+    ) -> Vec<DirectoryAssignment> {
         if !has_directory_ids(image) {
             return Vec::new();
         }
@@ -53,7 +53,7 @@ impl PendingAssignments {
                 if let Some(state) = local.state(index)
                     && let Some(directory) = self.unreported_directory(state, info)
                 {
-                    assignments.push(Assignment { topic_id, index, directory });
+                    assignments.push(DirectoryAssignment { topic_id, index, directory });
                 }
             }
             count_before < assignments.len() || !Arc::ptr_eq(topic, local.metadata())

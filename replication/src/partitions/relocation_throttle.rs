@@ -7,7 +7,7 @@ use std::{
 
 use storage::lock_order::{RankedMutex, ranks};
 
-use crate::replica::throttle::Throttle;
+use crate::replica::throttle::ReplicationQuota;
 
 /// A throttled move sleeps at most this long at a time, because it may be cancelled, or the limit may change.
 const SLEEP_MAX: Duration = Duration::from_millis(50);
@@ -21,14 +21,14 @@ const WINDOW_COUNT: usize = 11;
 #[derive(Debug)]
 pub(super) struct RelocationThrottle {
     bytes_per_second: AtomicU64,
-    copied: RankedMutex<Throttle, { ranks::RELOCATION_THROTTLE }>,
+    copied: RankedMutex<ReplicationQuota, { ranks::RELOCATION_THROTTLE }>,
 }
 
 impl Default for RelocationThrottle {
     fn default() -> Self {
         Self {
             bytes_per_second: AtomicU64::new(UNLIMITED),
-            copied: RankedMutex::new(Throttle::new(WINDOW_MS, WINDOW_COUNT)),
+            copied: RankedMutex::new(ReplicationQuota::new(WINDOW_MS, WINDOW_COUNT)),
         }
     }
 }

@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::{ArcSwap, Guard};
-use cluster::{Map, Topic};
+use cluster::{PersistentMap, Topic};
 use storage::directory::Directory;
 use uuid::Uuid;
 
@@ -19,8 +19,8 @@ pub(super) struct ReplicaTable {
 /// This broker's replicas at one moment, by topic.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ReplicaMap {
-    by_name: Map<Arc<str>, Arc<TopicPartitions>>,
-    by_id: Map<Uuid, Arc<TopicPartitions>>,
+    by_name: PersistentMap<Arc<str>, Arc<TopicPartitions>>,
+    by_id: PersistentMap<Uuid, Arc<TopicPartitions>>,
 }
 
 /// The partitions of one topic that have a replica on this broker.

@@ -19,7 +19,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use cluster::{NO_LEADER, PartitionKey};
-pub use cluster::settings::Limits;
+pub use cluster::settings::FetcherLimits;
 use network::{clock, stream::ConnectionSecurity};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
@@ -30,7 +30,7 @@ use super::{
     fetcher,
     follower::PartitionRequest,
     move_budget::MoveBudget,
-    throttle::Throttle,
+    throttle::ReplicationQuota,
 };
 use crate::partition::{Error as PartitionError, Partition, PartitionName};
 
@@ -76,8 +76,8 @@ pub type MoveRateCallback = dyn Fn(&PartitionName) -> Option<u64> + Send + Sync;
 /// The settings, rate limits and counters that all fetchers share.
 pub(super) struct FetcherContext {
     pub(super) settings: FetcherSettings,
-    limits: ArcSwap<Limits>,
-    throttle: Mutex<Throttle>,
+    limits: ArcSwap<FetcherLimits>,
+    throttle: Mutex<ReplicationQuota>,
     received_bytes: AtomicU64,
     /// The leaders that a fetcher cannot reach, each with the time at which it lost the connection.
     lost_connections: Mutex<HashMap<i32, Instant>>,
@@ -295,12 +295,12 @@ impl Fetchers {
         let _ = self.context.move_rate.set(rate);
     }
 
-    pub fn new(settings: FetcherSettings, limits: Limits) -> Self {
+    pub fn new(settings: FetcherSettings, limits: FetcherLimits) -> Self {
         let (window, window_count) = settings.quota_window;
         let context = FetcherContext {
             settings,
             limits: ArcSwap::from_pointee(limits),
-            throttle: Mutex::new(Throttle::new(clock::millis(window), window_count)),
+            throttle: Mutex::new(ReplicationQuota::new(clock::millis(window), window_count)),
             received_bytes: AtomicU64::new(0),
             lost_connections: Mutex::default(),
             clock_start: Instant::now(),
@@ -385,7 +385,7 @@ impl Fetchers {
     }
 
     /// Changes the limits, and reassigns the partitions if the number of fetchers has changed. It must be called within a tokio runtime.
-    pub fn set_limits(&self, limits: Limits) {
+    pub fn set_limits(&self, limits: FetcherLimits) {
         let before = self.context.limits.swap(Arc::new(limits));
         if before.per_broker == limits.per_broker {
             return;
@@ -623,7 +623,7 @@ mod tests {
             quota_window: (Duration::from_secs(1), 11),
             cached_bytes: None,
         };
-        let limits = Limits { per_broker: 1, throttled_rate: None };
+        let limits = FetcherLimits { per_broker: 1, throttled_rate: None };
         Fetchers::new(settings, limits)
     }
 }

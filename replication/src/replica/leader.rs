@@ -13,7 +13,7 @@
 
 use std::fmt;
 
-use controller::decisions::isr::Member;
+use controller::decisions::isr::IsrMember;
 
 /// A follower's offsets as its Fetch reports them, together with its state in the cluster image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -297,14 +297,14 @@ impl FollowerTracker {
     }
 
     /// Returns the ISR that the leader proposes, or `None` if it proposes no change.
-    pub(crate) fn proposed_isr(&self) -> Option<Vec<Member>> {
+    pub(crate) fn proposed_isr(&self) -> Option<Vec<IsrMember>> {
         self.has_proposal().then(|| {
-            let leader = Member { broker_id: self.node_id, broker_epoch: -1 };
+            let leader = IsrMember { broker_id: self.node_id, broker_epoch: -1 };
             let members = self
                 .followers
                 .iter()
                 .filter(|follower| matches!(follower.state, IsrState::InSync | IsrState::Joining))
-                .map(|follower| Member {
+                .map(|follower| IsrMember {
                     broker_id: follower.id,
                     broker_epoch: follower.broker_epoch,
                 });

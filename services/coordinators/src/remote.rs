@@ -7,7 +7,7 @@ use std::{collections::HashMap, sync::Arc};
 use coordinator::transaction::{request::TxnResponse, state::TxnPartitions};
 use host::{
     Host,
-    leader::Leader,
+    leader::LeaderClient,
     router::{Route, check},
 };
 use kafka_protocol::messages::{
@@ -69,7 +69,7 @@ fn marker_request(marker: &TxnMarker, partitions: &[(Arc<str>, i32)]) -> WriteTx
 /// Calls the remote coordinator of a transactional id to add partitions to its transaction, or only to verify that they are part of
 /// it.
 pub(super) async fn add_partitions(
-    coordinator: &Leader<'_>,
+    coordinator: &LeaderClient<'_>,
     verification: &TxnVerification,
 ) -> Result<TxnResponse, ErrorCode> {
     let transactional_id = verification.transactional_id.to_string();

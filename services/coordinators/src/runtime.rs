@@ -28,7 +28,7 @@ use coordinator::{
     Effects, Env, StateMachine, RecordOrigin, RequestResult, ProducerIdAndEpoch, Ticket,
     batches::{DECOMPRESSED_MAX, batch_of},
 };
-use host::{Host, leader::Leader, process::log_throttle::LogThrottle, request::Error as ApiError};
+use host::{Host, leader::LeaderClient, process::log_throttle::LogThrottle, request::Error as ApiError};
 use network::{
     clock,
     disk_lock::{DiskLock, MutexGuard},
@@ -160,7 +160,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
     }
 
     /// Returns the leader of the partition that owns `key`.
-    pub fn leader_of(&self, key: &str) -> Option<Leader<'_>> {
+    pub fn leader_of(&self, key: &str) -> Option<LeaderClient<'_>> {
         self.host.leader(self.topic, self.partition_of(key)?).ok()
     }
 
@@ -169,7 +169,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         // The lease comes first, because it resumes only with an image that names the current leader.
         let may_be_replaced = self.host.may_be_replaced();
         let leader =
-            self.leader_of(key).filter(Leader::is_local).ok_or(ErrorCode::NotCoordinator)?;
+            self.leader_of(key).filter(LeaderClient::is_local).ok_or(ErrorCode::NotCoordinator)?;
         if may_be_replaced {
             leader.confirm().await.or(Err(ErrorCode::NotCoordinator))?;
         }

@@ -23,7 +23,7 @@ use client::mirrors::PartitionProgress;
 use cluster::{
     ClusterImage,
     PartitionKey,
-    mirrors::{Connection, Mark, Mirror, MirrorState, MirroredTopic},
+    mirrors::{MirrorConnection, CopyMark, Mirror, MirrorState, MirroredTopic},
 };
 use host::Host;
 use network::clock;
@@ -50,7 +50,7 @@ pub(super) struct Copying {
 
 /// The task of a copier. It is aborted when this is dropped.
 struct Running {
-    connection: Connection,
+    connection: MirrorConnection,
     targets: watch::Sender<Targets>,
     _task: JoinSet<()>,
 }
@@ -123,7 +123,7 @@ impl Copying {
                     Arc::new(Mutex::new(Status { complete_at_ms, ..Status::default() }))
                 });
                 statuses.insert(key, Arc::clone(&status));
-                if !matches!(topic.marks.get(&index), Some(Mark::Failed(_))) {
+                if !matches!(topic.marks.get(&index), Some(CopyMark::Failed(_))) {
                     let target = Target {
                         topic: Arc::clone(topic),
                         index,
@@ -173,7 +173,7 @@ impl Copying {
         let status = self.statuses.lock().get(&(topic.topic_id, index, leader_epoch)).cloned();
         let status = status.map(|it| it.lock().clone()).unwrap_or_default();
         let error = match topic.marks.get(&index) {
-            Some(Mark::Failed(why)) if topic.is_mirroring() => Some(why.clone()),
+            Some(CopyMark::Failed(why)) if topic.is_mirroring() => Some(why.clone()),
             _ => status.error.as_deref().map(str::to_owned),
         };
         (partition.leadership().leader_epoch == leader_epoch).then_some(PartitionProgress {

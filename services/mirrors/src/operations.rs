@@ -18,7 +18,7 @@ use client::{
 };
 use cluster::{
     ClusterImage,
-    mirrors::{Mirror, Pattern, Rule},
+    mirrors::{Mirror, MirrorPattern, MirrorRule},
 };
 use controller::decisions::mirrors::MirrorChange;
 use host::request::{Context, error::refusal};
@@ -61,7 +61,7 @@ impl Operations<'_> {
         let invalid = |why: String| BrokerError::new(ErrorCode::InvalidConfig, why);
         source_settings(&connection).map_err(|err| invalid(err.to_string()))?;
         for key in [GROUPS_INCLUDE, GROUPS_EXCLUDE] {
-            let checked = connection.get(key).map(|it| Pattern::new(it, None)).transpose();
+            let checked = connection.get(key).map(|it| MirrorPattern::new(it, None)).transpose();
             checked.map_err(|why| invalid(format!("{key}: {why}")))?;
         }
         let was_replaced = self.current_image().await?.mirror(&name).is_some();
@@ -111,7 +111,7 @@ impl Operations<'_> {
         let image = self.current_image().await?;
         let mirror = find(&image, name)?;
         let matching = || image.mirrored_topics(name).filter(|it| pattern.matches(&it.name));
-        let ends_start = |rule: &Rule| matches!(rule, Rule::Start(it) if pattern.covers(it));
+        let ends_start = |rule: &MirrorRule| matches!(rule, MirrorRule::Start(it) if pattern.covers(it));
         if matching().next().is_none() && !mirror.rules.iter().any(ends_start) {
             let why = format!("Mirror '{name}' has no topic that matches {pattern}.");
             return Err(BrokerError::new(ErrorCode::InvalidRequest, why));
@@ -169,7 +169,7 @@ impl Operations<'_> {
     }
 
     /// Returns the last state of the matching topics, also if the time is up.
-    async fn wait_for_seals(&self, mirror: &Mirror, pattern: &Pattern) -> MirrorDescription {
+    async fn wait_for_seals(&self, mirror: &Mirror, pattern: &MirrorPattern) -> MirrorDescription {
         let describe = |progress: &_| {
             let image = self.mirrors.host.image();
             description::describe(&image, mirror, progress, |name| pattern.matches(name))
@@ -225,6 +225,6 @@ fn find<'a>(image: &'a ClusterImage, name: &str) -> Result<&'a Mirror, BrokerErr
     image.mirror(name).map(|it| &**it).ok_or_else(missing)
 }
 
-fn pattern(include: &str, exclude: Option<&str>) -> Result<Pattern, BrokerError> {
-    Pattern::new(include, exclude).map_err(|why| BrokerError::new(ErrorCode::InvalidRequest, why))
+fn pattern(include: &str, exclude: Option<&str>) -> Result<MirrorPattern, BrokerError> {
+    MirrorPattern::new(include, exclude).map_err(|why| BrokerError::new(ErrorCode::InvalidRequest, why))
 }

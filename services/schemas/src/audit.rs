@@ -2,7 +2,7 @@
 
 use host::request::{
     audit,
-    audit::{AuditLog, AuditCaller, Change, AuditOutcome, pair, word},
+    audit::{AuditLog, AuditCaller, ResourceChange, AuditOutcome, pair, word},
 };
 use hyper::http::{StatusCode, header};
 use registry::state::RegistryState;
@@ -68,7 +68,7 @@ impl<'a> AuditedChange<'a> {
 
 impl Drop for AuditedChange<'_> {
     fn drop(&mut self) {
-        let change = Change {
+        let change = ResourceChange {
             operation: self.operation,
             resource_type: "subject",
             resource: &self.subject,

@@ -1,6 +1,6 @@
 //! The forwarding of a request to the leader, over the listener between brokers.
 
-use host::{Host, leader::Leader, router::check};
+use host::{Host, leader::LeaderClient, router::check};
 use hyper::http::{self, header};
 use protocol::{between_brokers::SchemaRegistryRequest, error::ErrorCode};
 use registry::rest;
@@ -10,7 +10,7 @@ use super::{RegistryCall, FORWARDING_FAILED, Response, unavailable, writer::Regi
 /// The error code of a leader without `sordini.registry.listener`.
 pub(super) const REGISTRY_IS_OFF: ErrorCode = ErrorCode::InvalidConfig;
 
-pub(super) async fn forward(leader: &Leader<'_>, call: &RegistryCall) -> Result<Response, RegistryWriteError> {
+pub(super) async fn forward(leader: &LeaderClient<'_>, call: &RegistryCall) -> Result<Response, RegistryWriteError> {
     let response = match leader.call(&request(call)).await {
         Ok(response) => response,
         Err(err) if err.was_sent => return Err(uncertain(leader, &err)),
@@ -49,7 +49,7 @@ fn request(call: &RegistryCall) -> SchemaRegistryRequest {
     }
 }
 
-fn uncertain(leader: &Leader<'_>, why: &dyn std::fmt::Display) -> RegistryWriteError {
+fn uncertain(leader: &LeaderClient<'_>, why: &dyn std::fmt::Display) -> RegistryWriteError {
     let why = format!("Broker {} has not responded to the forwarded request: {why}", leader.id);
     RegistryWriteError::Uncertain(rest::Error::new(FORWARDING_FAILED, why))
 }

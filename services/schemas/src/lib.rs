@@ -36,7 +36,7 @@ use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
 use cluster::{ClusterImage, ResourceKind};
 use config::Config;
-use host::{Host, process::version::Build, replay::Reader};
+use host::{Host, process::version::BuildInfo, replay::ReplayReader};
 use hyper::http;
 use network::task;
 use protocol::{api::ApiKey, error::ErrorCode, schema_validation::Validation};
@@ -76,7 +76,7 @@ type Response = http::Response<Bytes>;
 pub struct SchemaRegistry {
     host: Arc<Host>,
     snapshot: ArcSwap<RegistrySnapshot>,
-    reader: Reader,
+    reader: ReplayReader,
     /// Starts the task that follows the topic.
     needed: Notify,
     writing: Semaphore,
@@ -115,7 +115,7 @@ impl SchemaRegistry {
         Self {
             host: Arc::clone(host),
             snapshot: ArcSwap::default(),
-            reader: Reader::default(),
+            reader: ReplayReader::default(),
             needed: Notify::new(),
             writing: Semaphore::new(1),
             getting: Arc::new(Semaphore::new(1)),
@@ -316,8 +316,8 @@ fn server(host: &Host) -> ServerInfo {
     let batch_size_max = replica.map_or(usize::MAX, |it| it.max_message_bytes());
     ServerInfo {
         cluster_id: host.image().cluster_id.to_string(),
-        version: Build::current().version.to_owned(),
-        commit_id: Build::current().commit.to_owned(),
+        version: BuildInfo::current().version.to_owned(),
+        commit_id: BuildInfo::current().commit.to_owned(),
         compatibility: (config.compatibility_level.parse()).expect("the config checks the level"),
         records_size_max: batch_size_max.saturating_sub(BATCH_OVERHEAD),
     }

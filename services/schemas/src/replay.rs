@@ -6,7 +6,7 @@ use std::{
 };
 
 use coordinator::batches::DECOMPRESSED_MAX;
-use host::{leader, leader::Leader, replay::Replica};
+use host::{leader, leader::LeaderClient, replay::ReplayedState};
 use network::task;
 use protocol::{batch::Batch, error::ErrorCode, records::control::ProducerReset};
 use registry::state::ReplayOutcome;
@@ -74,7 +74,7 @@ impl SchemaRegistry {
     }
 
     /// Returns a state with all records that `leader` has committed by now.
-    pub(super) async fn read_from(&self, leader: &Leader<'_>) -> Result<Arc<RegistrySnapshot>, ErrorCode> {
+    pub(super) async fn read_from(&self, leader: &LeaderClient<'_>) -> Result<Arc<RegistrySnapshot>, ErrorCode> {
         let turn = self.reader.turn().await;
         turn.read_to_end(leader, self).await?;
         Ok(self.snapshot.load_full())
@@ -163,13 +163,13 @@ impl SchemaRegistry {
     }
 }
 
-impl Replica for SchemaRegistry {
+impl ReplayedState for SchemaRegistry {
     type Error = ErrorCode;
 
     /// Each read makes a new snapshot, which copies the parts of the state that it changes. Large reads share those copies.
     const FETCH_MAX_BYTES: i32 = 8 << 20;
 
-    async fn next_offset(&self, leader: &Leader<'_>) -> Result<i64, ErrorCode> {
+    async fn next_offset(&self, leader: &LeaderClient<'_>) -> Result<i64, ErrorCode> {
         let snapshot = self.snapshot.load_full();
         let is_replaced = snapshot.topic_id != leader.topic_id;
         if is_replaced && 0 < snapshot.next_offset {
@@ -180,15 +180,15 @@ impl Replica for SchemaRegistry {
         Ok(self.state().next_offset)
     }
 
-    async fn apply(&self, _: &Leader<'_>, batches: Vec<Batch>) -> Result<i64, ErrorCode> {
+    async fn apply(&self, _: &LeaderClient<'_>, batches: Vec<Batch>) -> Result<i64, ErrorCode> {
         self.replay(batches).await
     }
 
-    fn skip_to(&self, _: &Leader<'_>, next_offset: i64) {
+    fn skip_to(&self, _: &LeaderClient<'_>, next_offset: i64) {
         self.publish(RegistrySnapshot { next_offset, ..RegistrySnapshot::clone(&self.state()) });
     }
 
-    async fn reset(&self, leader: &Leader<'_>, read: i64, end: i64) {
+    async fn reset(&self, leader: &LeaderClient<'_>, read: i64, end: i64) {
         error!(
             topic = &*leader.topic,
             read,

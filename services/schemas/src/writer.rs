@@ -7,7 +7,7 @@ use std::{
 
 use host::{
     Host,
-    leader::{Leader, code_of},
+    leader::{LeaderClient, code_of},
 };
 use hyper::Method;
 use network::clock;
@@ -107,7 +107,7 @@ impl SchemaRegistry {
 
     async fn lead(
         &self,
-        leader: &Leader<'_>,
+        leader: &LeaderClient<'_>,
         call: &Arc<RegistryCall>,
         decided: Option<SnapshotDecision>,
     ) -> Result<Response, RegistryWriteError> {

@@ -5,7 +5,7 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
-use host::leader::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, Leader};
+use host::leader::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LeaderClient};
 use network::clock;
 use protocol::error::ErrorCode;
 use replication::{partition::Partition, replica::follower::PartitionRequest};
@@ -84,7 +84,7 @@ impl Tiering {
     async fn leaders_segment(
         &self,
         partition: &Partition,
-        leader: &Leader<'_>,
+        leader: &LeaderClient<'_>,
         offset: i64,
     ) -> Result<RemoteLogSegment, Error> {
         let id = id_of(partition);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use config::{RemoteQuota, TieringConfig};
 use network::clock;
 use parking_lot::Mutex;
-use replication::replica::throttle::Throttle;
+use replication::replica::throttle::ReplicationQuota;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 pub(super) struct TieringLimits {
@@ -65,12 +65,12 @@ impl PermitPool {
     }
 }
 
-pub(super) struct ByteRateQuota(Mutex<Throttle>);
+pub(super) struct ByteRateQuota(Mutex<ReplicationQuota>);
 
 impl ByteRateQuota {
     fn new(quota: RemoteQuota) -> Self {
         let window_ms = clock::millis(quota.window);
-        Self(Mutex::new(Throttle::new(window_ms, quota.window_count)))
+        Self(Mutex::new(ReplicationQuota::new(window_ms, quota.window_count)))
     }
 
     /// Waits until the quota allows these bytes. They are charged one second's worth at a time, because a segment can exceed the total of

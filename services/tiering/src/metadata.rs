@@ -7,8 +7,8 @@ use std::{collections::HashMap, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use host::{
-    leader::Leader,
-    replay::{Reader, Replica},
+    leader::LeaderClient,
+    replay::{ReplayReader, ReplayedState},
 };
 use network::clock;
 use parking_lot::Mutex;
@@ -29,7 +29,7 @@ use super::{Error, Tiering, segment_deletion::BATCH_MAX};
 pub(super) struct ReplayedIndex {
     pub(super) index: Arc<RemoteIndex>,
     /// The reader of each metadata partition.
-    readers: Mutex<HashMap<i32, Arc<Reader>>>,
+    readers: Mutex<HashMap<i32, Arc<ReplayReader>>>,
 }
 
 impl From<RemoteIndex> for ReplayedIndex {
@@ -237,16 +237,16 @@ impl Tiering {
     }
 }
 
-impl Replica for IndexReplica<'_> {
+impl ReplayedState for IndexReplica<'_> {
     type Error = MetadataFailure;
 
     const FETCH_MAX_BYTES: i32 = 1 << 20;
 
-    async fn next_offset(&self, leader: &Leader<'_>) -> Result<i64, MetadataFailure> {
+    async fn next_offset(&self, leader: &LeaderClient<'_>) -> Result<i64, MetadataFailure> {
         self.apply(leader, Vec::new()).await
     }
 
-    async fn apply(&self, leader: &Leader<'_>, batches: Vec<Batch>) -> Result<i64, MetadataFailure> {
+    async fn apply(&self, leader: &LeaderClient<'_>, batches: Vec<Batch>) -> Result<i64, MetadataFailure> {
         let index = Arc::clone(&self.index);
         let topic_id = leader.topic_id;
         let partition = leader.index;
@@ -259,7 +259,7 @@ impl Replica for IndexReplica<'_> {
         applied.await.map_err(MetadataFailure::Index)
     }
 
-    fn skip_to(&self, leader: &Leader<'_>, start: i64) {
+    fn skip_to(&self, leader: &LeaderClient<'_>, start: i64) {
         let throttle = &self.tiering.remote.log_throttle;
         if throttle.should_log(&format!("{TOPIC} start")) {
             warn!(
@@ -270,7 +270,7 @@ impl Replica for IndexReplica<'_> {
         }
     }
 
-    async fn reset(&self, leader: &Leader<'_>, read: i64, end: i64) {
+    async fn reset(&self, leader: &LeaderClient<'_>, read: i64, end: i64) {
         warn!(
             partition = leader.index,
             end,

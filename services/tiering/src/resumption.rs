@@ -19,7 +19,7 @@ use std::{
 };
 
 use cluster::ClusterImage;
-use controller::decisions::leader_epochs::Raise;
+use controller::decisions::leader_epochs::EpochRaise;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use network::clock;
 use replication::partition::{LeaderEnd, Partition};
@@ -342,7 +342,7 @@ impl BucketComparison<'_> {
     async fn raise_leader_epoch(&self, above: i32) -> Result<(), Error> {
         let host = &self.tiering.host;
         let name = self.partition.name();
-        let raise = Raise {
+        let raise = EpochRaise {
             broker_id: host.node_id(),
             broker_epoch: host.epoch(),
             topic_id: name.topic_id,

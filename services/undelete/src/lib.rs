@@ -15,7 +15,7 @@ use client::{
 use cluster::ClusterImage;
 use controller::decisions::undelete::{
     check, is_outdated,
-    plan::{Choice, DeletedCopiesReport, Deletion, HOLD_MS, Plan, TransactionEnding, choose},
+    plan::{CopyChoice, DeletedCopiesReport, TopicDeletion, HOLD_MS, UndeletePlan, TransactionEnding, choose},
 };
 use host::{
     Host,
@@ -57,7 +57,7 @@ impl UndeleteService {
         let image = host.image();
         let visible =
             deletions(&image, &survey).into_iter().filter(|it| ctx.access.sees_topic(&it.topic));
-        let describe = |deletion: &Deletion| {
+        let describe = |deletion: &TopicDeletion| {
             let reports = survey.reports_of(deletion.topic_id);
             let choices = complete(choose(deletion, reports, &survey.responding)).ok();
             let kept_until = choices.iter().flatten().map(|it| it.kept_until).min();
@@ -117,7 +117,7 @@ impl UndeleteService {
             // A broker that has missed the hold may delete remote segments from then on.
             deadline = choices.iter().map(|it| it.kept_until).fold(deadline, i64::min);
         }
-        let plan = Plan {
+        let plan = UndeletePlan {
             deletion: deletion.clone(),
             isrs: choices.iter().map(|it| (it.index, it.isr.clone())).collect(),
             deadline,
@@ -162,10 +162,10 @@ impl UndeleteService {
 }
 
 /// Returns the last deletion of each topic id, sorted by name and then by age.
-fn deletions<'a>(image: &ClusterImage, survey: &'a DeletedCopiesSurvey) -> Vec<&'a Deletion> {
+fn deletions<'a>(image: &ClusterImage, survey: &'a DeletedCopiesSurvey) -> Vec<&'a TopicDeletion> {
     let all = survey.reports.iter().map(|it| &it.deletion);
-    let last: BTreeMap<Uuid, &Deletion> = all.map(|it| (it.topic_id, it)).collect();
-    let mut deletions: Vec<&Deletion> =
+    let last: BTreeMap<Uuid, &TopicDeletion> = all.map(|it| (it.topic_id, it)).collect();
+    let mut deletions: Vec<&TopicDeletion> =
         last.into_values().filter(|it| !is_outdated(image, it)).collect();
     deletions.sort_by_key(|it| (&it.topic, it.offset));
     deletions
@@ -178,7 +178,7 @@ fn pick<'a>(
     survey: &'a DeletedCopiesSurvey,
     name: &str,
     topic_id: Option<Uuid>,
-) -> Result<&'a Deletion, BrokerError> {
+) -> Result<&'a TopicDeletion, BrokerError> {
     let mut found = deletions(image, survey);
     found.retain(|it| topic_id.is_none_or(|id| id == it.topic_id));
     let why = match (&found[..], &survey.unsupported) {
@@ -212,9 +212,9 @@ fn pick<'a>(
 fn assess(
     host: &Host,
     image: &ClusterImage,
-    deletion: &Deletion,
+    deletion: &TopicDeletion,
     survey: &DeletedCopiesSurvey,
-) -> Result<Vec<Choice>, BrokerError> {
+) -> Result<Vec<CopyChoice>, BrokerError> {
     let invalid = |why: &str| BrokerError::new(ErrorCode::InvalidRequest, why);
     let reports = survey.reports_of(deletion.topic_id);
     if host.fixed_config().internal_topic(&deletion.topic).is_some() {
@@ -234,7 +234,7 @@ fn assess(
 }
 
 /// Fails if a partition lacks committed records.
-fn complete(choices: Vec<Choice>) -> Result<Vec<Choice>, BrokerError> {
+fn complete(choices: Vec<CopyChoice>) -> Result<Vec<CopyChoice>, BrokerError> {
     let losses: Vec<&String> = choices.iter().filter_map(|it| it.loss.as_ref()).collect();
     let why = match losses[..] {
         [] => return Ok(choices),
@@ -248,14 +248,14 @@ fn complete(choices: Vec<Choice>) -> Result<Vec<Choice>, BrokerError> {
 /// Notes a loss where remote storage lacks records that are not on the disks.
 async fn check_remote(
     tiering: Option<&Tiering>,
-    deletion: &Deletion,
-    choices: &mut [Choice],
+    deletion: &TopicDeletion,
+    choices: &mut [CopyChoice],
 ) -> Result<(), BrokerError> {
     let invalid = |why: String| BrokerError::new(ErrorCode::InvalidRequest, why);
     let tiering = tiering.ok_or_else(|| {
         invalid("The topic was tiered, and this broker has no tiered storage.".to_owned())
     })?;
-    for Choice { index, copy, local_start_offset, loss, .. } in choices {
+    for CopyChoice { index, copy, local_start_offset, loss, .. } in choices {
         let id = PartitionId { topic_id: deletion.topic_id, index: *index };
         let end = tiering.kept_end(id, copy.start_offset).await;
         let end = end.map_err(|err| {
@@ -272,11 +272,11 @@ async fn check_remote(
 
 fn warnings(
     image: &ClusterImage,
-    deletion: &Deletion,
-    choices: &[Choice],
+    deletion: &TopicDeletion,
+    choices: &[CopyChoice],
     endings: &[TransactionEnding],
 ) -> Vec<String> {
-    let warning = |is_meant: &dyn Fn(&Choice) -> bool, text: &str| {
+    let warning = |is_meant: &dyn Fn(&CopyChoice) -> bool, text: &str| {
         let meant: Vec<String> =
             choices.iter().filter(|it| is_meant(it)).map(|it| it.index.to_string()).collect();
         let more = if NAMED_MAX < meant.len() {
@@ -311,7 +311,7 @@ fn warnings(
     losses.chain([empty, leader, replica]).chain(ended).flatten().collect()
 }
 
-fn record_count(choices: &[Choice]) -> i64 {
+fn record_count(choices: &[CopyChoice]) -> i64 {
     let counts = choices.iter().map(|it| it.copy.end_offset.saturating_sub(it.copy.start_offset));
     counts.fold(0, i64::saturating_add)
 }

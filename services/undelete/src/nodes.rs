@@ -8,8 +8,8 @@ use std::{
 use client::{BrokerError, own_call::OwnRequest, own_calls};
 use cluster::ClusterImage;
 use controller::{
-    decisions::undelete::plan::{DeletedCopiesReport, Deletion, Plan},
-    metadata::Location,
+    decisions::undelete::plan::{DeletedCopiesReport, TopicDeletion, UndeletePlan},
+    metadata::ControllerLocation,
 };
 use futures_util::future::join_all;
 use host::{BACKOFF, Host, request::error::refusal, router::Route};
@@ -38,7 +38,7 @@ own_calls! {
     } -> Vec<DeletedCopiesReport>;
 
     /// Has the active controller bring a topic back.
-    pub struct DecideUndelete { plan: Plan } -> ();
+    pub struct DecideUndelete { plan: UndeletePlan } -> ();
 }
 
 /// The copies that the brokers have of deleted topics.
@@ -73,7 +73,7 @@ pub(super) async fn survey(host: &Arc<Host>, image: &ClusterImage, topic: Option
 pub(super) async fn hold(
     host: &Arc<Host>,
     survey: &DeletedCopiesSurvey,
-    deletion: &Deletion,
+    deletion: &TopicDeletion,
 ) -> Result<DeletedCopiesSurvey, BrokerError> {
     let query = ReportDeletedCopies {
         offset: deletion.offset,
@@ -92,13 +92,13 @@ pub(super) async fn hold(
 }
 
 /// Sends the plan to the active controller, and again if another one becomes active.
-pub(super) async fn decide(host: &Host, plan: Plan) -> Result<(), BrokerError> {
+pub(super) async fn decide(host: &Host, plan: UndeletePlan) -> Result<(), BrokerError> {
     let deadline = Instant::now() + DECIDE_TIMEOUT;
     let request = OwnRequest::from(DecideUndelete { plan });
     let attempts = async {
         while let Ok(location) = host.link().locate(deadline).await {
             let decided = match location {
-                Location::Here => Some(decide_here(host, request.call.clone()).await),
+                ControllerLocation::Here => Some(decide_here(host, request.call.clone()).await),
                 location => host.router().call(Route::Controller(&location), &request).await.ok(),
             };
             match decided {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use client::{BrokerError, undelete::UndeleteDecisions};
-use controller::decisions::undelete::plan::{Choice, Deletion, OpenTransaction, TransactionEnding};
+use controller::decisions::undelete::plan::{CopyChoice, TopicDeletion, OpenTransaction, TransactionEnding};
 use coordinator::{
     ProducerIdAndEpoch,
     transaction::outcomes::{TxnOutcome, TxnOutcomeSearch},
@@ -18,12 +18,12 @@ use protocol::error::ErrorCode;
 /// Returns the outcome of each open transaction. The operator's `decisions` count only where the coordinators' log does not show it.
 pub(super) async fn endings(
     host: &Host,
-    deletion: &Deletion,
-    choices: &[Choice],
+    deletion: &TopicDeletion,
+    choices: &[CopyChoice],
     decisions: &UndeleteDecisions,
 ) -> Result<Vec<TransactionEnding>, BrokerError> {
     let invalid = |why: String| BrokerError::new(ErrorCode::InvalidRequest, why);
-    let open: Vec<(&Choice, OpenTransaction)> = choices
+    let open: Vec<(&CopyChoice, OpenTransaction)> = choices
         .iter()
         .flat_map(|choice| choice.copy.open_transactions.iter().map(move |it| (choice, *it)))
         .collect();
@@ -39,7 +39,7 @@ pub(super) async fn endings(
 
     let mut endings = Vec::new();
     let mut unknown = BTreeSet::new();
-    for (Choice { index, .. }, transaction) in open {
+    for (CopyChoice { index, .. }, transaction) in open {
         let id = transaction.producer_id;
         let is_committed = match search.outcome(*index, id).filter(|_| unreadable.is_none()) {
             Some(TxnOutcome::Ongoing(name)) => {

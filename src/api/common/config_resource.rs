@@ -8,16 +8,16 @@ use std::{
     collections::{HashMap, HashSet},
 };
 
-use cluster::{Resource, ResourceKind};
+use cluster::{ConfigResource, ResourceKind};
 use config::{CORDONED_LOG_DIRS, ConfigRefusal};
 use controller::{
     active::Controller,
     decisions::configs::{OperationKind, changed_list},
-    error::{Error as ControllerError, Refusal},
+    error::{Error as ControllerError, ChangeRefusal},
 };
 use host::{
     process::workers::block_in_place,
-    request::{Context, Error, Role},
+    request::{Context, Error, ListenerRole},
 };
 use kafka_protocol::protocol::StrBytes;
 use security::acl::{Operation, access::NotAuthorized};
@@ -42,7 +42,7 @@ pub(crate) struct Change<'a, T> {
     /// Each config that is named, with its value.
     pub(crate) configs: Vec<(&'a str, Value<'a>)>,
     /// The change to propose to the controller, or the reason why the item is invalid.
-    pub(crate) wanted: Result<T, Refusal>,
+    pub(crate) wanted: Result<T, ChangeRefusal>,
 }
 
 /// The operation of a request on one config.
@@ -62,11 +62,11 @@ pub(crate) async fn alter<'a, T, F>(
     broker: &'a Broker,
     ctx: &Context,
     changes: Vec<Change<'a, T>>,
-    alter_loggers: impl Fn(usize) -> Result<(), Refusal>,
-    propose: impl FnOnce(&'a Controller, Vec<(Resource, T)>) -> F,
+    alter_loggers: impl Fn(usize) -> Result<(), ChangeRefusal>,
+    propose: impl FnOnce(&'a Controller, Vec<(ConfigResource, T)>) -> F,
 ) -> ChangeOutcomes
 where
-    F: Future<Output = Result<Vec<Result<(), Refusal>>, ControllerError>>,
+    F: Future<Output = Result<Vec<Result<(), ChangeRefusal>>, ControllerError>>,
 {
     let started = NewPayloadChecks::by_changes(broker, &changes);
     let mut uncheckable = started.refusals(broker, ctx).await;
@@ -164,7 +164,7 @@ impl<'a, T> Change<'a, T> {
     }
 
     /// Refuses a change that is invalid for any type of resource.
-    fn check(&self, repeated: bool) -> Result<(), Refusal> {
+    fn check(&self, repeated: bool) -> Result<(), ChangeRefusal> {
         if repeated {
             return invalid("Each resource must appear at most once.");
         }
@@ -191,8 +191,8 @@ impl<'a, T> Change<'a, T> {
     }
 
     /// A broker accepts changes of only its own configs. Controllers decide for all brokers, and do not have their files.
-    fn judge(&self, broker: &Broker, ctx: &Context) -> Result<Resource, Refusal> {
-        let node_id = (ctx.role == Role::Broker).then(|| broker.node_id());
+    fn judge(&self, broker: &Broker, ctx: &Context) -> Result<ConfigResource, ChangeRefusal> {
+        let node_id = (ctx.role == ListenerRole::Broker).then(|| broker.node_id());
         let resource = self.resource(node_id)?;
         if node_id.is_some() && resource.kind == ResourceKind::Broker {
             self.check_local_configs(broker)?;
@@ -201,7 +201,7 @@ impl<'a, T> Change<'a, T> {
     }
 
     /// Refuses listeners, stores of certificates and cordoned directories that this broker cannot have.
-    fn check_local_configs(&self, broker: &Broker) -> Result<(), Refusal> {
+    fn check_local_configs(&self, broker: &Broker) -> Result<(), ChangeRefusal> {
         let is_local = |(name, _): &(&str, Value<'_>)| {
             name.starts_with("listener") || name.starts_with("ssl.") || *name == CORDONED_LOG_DIRS
         };
@@ -229,7 +229,7 @@ impl<'a, T> Change<'a, T> {
 
     /// Returns the resource that the controller is to alter, unless the broker refuses the change itself. With `node_id`, the request may
     /// name no other broker.
-    fn resource(&self, node_id: Option<i32>) -> Result<Resource, Refusal> {
+    fn resource(&self, node_id: Option<i32>) -> Result<ConfigResource, ChangeRefusal> {
         let kind = match self.kind {
             TOPIC => ResourceKind::Topic,
             BROKER => ResourceKind::Broker,
@@ -259,13 +259,13 @@ impl<'a, T> Change<'a, T> {
             }
             _ => (),
         }
-        Ok(Resource { kind, name: self.name.to_owned() })
+        Ok(ConfigResource { kind, name: self.name.to_owned() })
     }
 }
 
 /// The list of this broker that the controller would append to. The controller of another node has not read this broker's file,
 /// and would begin with its own listeners. A list of cordoned directories always begins empty.
-fn own_list(broker: &Broker, name: &str) -> Result<String, Refusal> {
+fn own_list(broker: &Broker, name: &str) -> Result<String, ChangeRefusal> {
     let image = broker.image();
     let own = image.config(ResourceKind::Broker, &broker.node_id().to_string());
     match own.and_then(|own| own.get(name)) {
@@ -283,13 +283,13 @@ fn own_list(broker: &Broker, name: &str) -> Result<String, Refusal> {
 }
 
 /// The id of the broker that a request names.
-pub(crate) fn node(name: &str) -> Result<i32, Refusal> {
+pub(crate) fn node(name: &str) -> Result<i32, ChangeRefusal> {
     name.parse().map_err(|_| {
         let why = format!("Node id must be an integer, but it is: {name}");
-        Refusal::invalid_request(why)
+        ChangeRefusal::invalid_request(why)
     })
 }
 
-pub(crate) fn invalid<T>(why: &str) -> Result<T, Refusal> {
-    Err(Refusal::invalid_request(why))
+pub(crate) fn invalid<T>(why: &str) -> Result<T, ChangeRefusal> {
+    Err(ChangeRefusal::invalid_request(why))
 }

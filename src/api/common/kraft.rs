@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use controller::error::{Reason, Refusal};
+use controller::error::{RefusalCause, ChangeRefusal};
 use host::{
     controller::ActiveController,
     request::{Context, Error},
@@ -75,7 +75,7 @@ pub(crate) fn check_cluster_id(
     match given.map(|it| &**it) {
         Some(given) if given != own => {
             let why = format!("The given id \"{given}\" doesn't match the cluster id \"{own}\"");
-            Err(Refusal::new(Reason::InconsistentClusterId, why).into())
+            Err(ChangeRefusal::new(RefusalCause::InconsistentClusterId, why).into())
         }
         _ => Ok(()),
     }
@@ -139,7 +139,7 @@ pub(crate) fn not_active() -> Error {
 }
 
 fn invalid(why: impl Into<String>) -> Error {
-    Refusal::invalid_request(why).into()
+    ChangeRefusal::invalid_request(why).into()
 }
 
 pub(crate) fn topic_name() -> TopicName {

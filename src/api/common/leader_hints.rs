@@ -1,6 +1,6 @@
 //! The addresses of the current leaders that an error response names (KIP-951). The client goes there without a Metadata request.
 
-use cluster::{self, Endpoint};
+use cluster::{self, ListenerEndpoint};
 
 use crate::broker::Broker;
 
@@ -9,7 +9,7 @@ pub(crate) fn endpoints<T>(
     broker: &Broker,
     listener: &str,
     leaders: impl Iterator<Item = i32>,
-    endpoint: impl Fn(&cluster::Broker, &Endpoint) -> T,
+    endpoint: impl Fn(&cluster::RegisteredBroker, &ListenerEndpoint) -> T,
 ) -> Vec<T> {
     let mut leaders: Vec<i32> = leaders.filter(|leader| 0 <= *leader).collect();
     // If the broker advertises localhost, the right host depends on the client, which gets it with its next Metadata request.

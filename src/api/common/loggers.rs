@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use controller::error::{Reason, Refusal};
+use controller::error::{RefusalCause, ChangeRefusal};
 use host::{
     process::{
         logging,
-        logging::levels::{Level, ROOT},
+        logging::levels::{LogLevel, ROOT},
     },
     request::Context,
 };
@@ -48,14 +48,14 @@ pub(crate) fn alter(
     name: &str,
     configs: &[AlterableConfig],
     validate_only: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), ChangeRefusal> {
     let id = node(name)?;
     if id != node_id {
         return invalid(&format!("Unexpected node id. Expected {node_id}, but received {id}"));
     }
     let known = logging::levels().all();
     let changes = configs.iter().map(|config| change(&known, config));
-    let changes: Vec<(&str, Option<Level>)> = changes.collect::<Result<_, Refusal>>()?;
+    let changes: Vec<(&str, Option<LogLevel>)> = changes.collect::<Result<_, ChangeRefusal>>()?;
     if validate_only {
         return Ok(());
     }
@@ -90,23 +90,23 @@ pub(crate) fn alter(
 
 /// Returns a logger and its new level. With `None` it inherits the level of its parent module.
 fn change<'a>(
-    known: &BTreeMap<String, Level>,
+    known: &BTreeMap<String, LogLevel>,
     config: &'a AlterableConfig,
-) -> Result<(&'a str, Option<Level>), Refusal> {
+) -> Result<(&'a str, Option<LogLevel>), ChangeRefusal> {
     let logger = &*config.name;
     let operation = match config.config_operation {
         SET | DELETE if !known.contains_key(logger) => {
             let why = format!("Logger {logger} does not exist!");
-            return Err(Refusal::new(Reason::InvalidConfig, why));
+            return Err(ChangeRefusal::new(RefusalCause::InvalidConfig, why));
         }
         SET => {
             let value = config.value.as_deref().unwrap_or_default();
-            let level = Level::parse(value).ok_or_else(|| {
+            let level = LogLevel::parse(value).ok_or_else(|| {
                 let why = format!(
                     "Cannot set the log level of {logger} to {value} as it is not a supported log level. Valid log levels are \
                      DEBUG, ERROR, FATAL, INFO, TRACE, WARN"
                 );
-                Refusal::new(Reason::InvalidConfig, why)
+                ChangeRefusal::new(RefusalCause::InvalidConfig, why)
             })?;
             return Ok((logger, Some(level)));
         }

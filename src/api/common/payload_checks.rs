@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use cluster::ResourceKind;
-use controller::error::{Reason, Refusal};
-use host::request::{Context, Role};
+use controller::error::{RefusalCause, ChangeRefusal};
+use host::request::{Context, ListenerRole};
 use kafka_protocol::messages::{RequestKind, create_topics_request::CreatableTopic};
 use protocol::schema_validation::{Check, Validation};
 
@@ -60,14 +60,14 @@ impl NewPayloadChecks {
     }
 
     /// Returns the refusals by the name of their topic.
-    pub(crate) async fn refusals(self, broker: &Broker, ctx: &Context) -> HashMap<String, Refusal> {
-        if self.0.is_empty() || ctx.role != Role::Broker {
+    pub(crate) async fn refusals(self, broker: &Broker, ctx: &Context) -> HashMap<String, ChangeRefusal> {
+        if self.0.is_empty() || ctx.role != ListenerRole::Broker {
             return HashMap::new();
         }
         let faults = Box::pin(broker.services.registry.uncheckable(self.0)).await;
         let refusal = |(topic, reason)| {
             let why = format!("The topic {topic} cannot check payloads: {reason}");
-            (topic, Refusal::new(Reason::InvalidConfig, why))
+            (topic, ChangeRefusal::new(RefusalCause::InvalidConfig, why))
         };
         faults.into_iter().map(refusal).collect()
     }

@@ -9,7 +9,7 @@ use console::reports::{
         HungDirectoriesQuery, NodeStatus, ReportedSpace, ScrubsQuery, StatusQuery,
     },
 };
-use host::{process::version::Build, request::Context};
+use host::{process::version::BuildInfo, request::Context};
 use network::clock;
 use replication::partition::{Partition, PartitionName};
 use security::acl::access::RequestAccess;
@@ -86,7 +86,7 @@ fn status(broker: &Broker, access: &RequestAccess) -> NodeStatus {
         (listener, seconds.saturating_mul(1000))
     };
     let mut status = NodeStatus {
-        version: Build::current().to_string(),
+        version: BuildInfo::current().to_string(),
         directories: directories(broker, &partitions),
         certificates: broker.certificates.ends().into_iter().map(in_ms).collect(),
         fenced_at: broker.services.history.fenced_at(),

@@ -4,7 +4,7 @@
 //! that can still be undeleted.
 
 use bytes::Bytes;
-use host::request::{Context, Role};
+use host::request::{Context, ListenerRole};
 use kafka_protocol::messages::{
     CreateTopicsRequest, CreateTopicsResponse, create_topics_response::CreatableTopicResult,
 };
@@ -27,7 +27,7 @@ pub(super) fn refuse(ctx: &Context) -> CreateTopicsResponse {
     let outcome = Bytes::from(json!({ "Err": [code, MESSAGE] }).to_string());
     // A broker reads the outcome of a mirror's change from a nameless topic.
     let topic = CreatableTopicResult::default().with_error_code(code);
-    let topic = (ctx.role == Role::Controller).then(|| topic.with_error_message(Some(MESSAGE.into())));
+    let topic = (ctx.role == ListenerRole::Controller).then(|| topic.with_error_message(Some(MESSAGE.into())));
     CreateTopicsResponse::default()
         .with_topics(Vec::from_iter(topic))
         .with_unknown_tagged_fields(OUTCOME_TAGS.map(|tag| (tag, outcome.clone())).into())

@@ -9,7 +9,7 @@
 use std::{sync::Arc, time::Duration};
 
 use cluster::ClusterImage;
-use controller::active::{MetadataFetchResult, Quorum};
+use controller::active::{MetadataFetchResult, QuorumSummary};
 use host::{
     controller::ActiveController,
     request::{Context, Error},
@@ -178,7 +178,7 @@ fn read(
     controller: &ActiveController,
     requested: &FetchPartition,
     size_max: usize,
-    quorum: &Quorum,
+    quorum: &QuorumSummary,
 ) -> Result<MetadataRead, Error> {
     if requested.current_leader_epoch < quorum.epoch {
         return Err(PartitionError::FencedLeaderEpoch.into());

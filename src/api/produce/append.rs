@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use activity::connection::ConnectionActivity;
 use host::{
-    metrics::Counts,
-    request::{Error, Software},
+    metrics::TopicCounters,
+    request::{Error, ClientSoftware},
 };
 use protocol::{error::ErrorCode, topic_name};
 use replication::{partition::group_commit::GroupCommit, partitions::TopicPartitions};
@@ -21,7 +21,7 @@ struct Appender<'a> {
     broker: &'a Broker,
     activity: Option<&'a ConnectionActivity>,
     client_id: Option<&'a str>,
-    software: Software,
+    software: ClientSoftware,
     acks: Acks,
     now_ms: i64,
     /// The first error of a request with `acks=0`, for which the connection is closed.
@@ -183,7 +183,7 @@ fn has_handover(topics: &[TopicWrites]) -> bool {
 }
 
 /// Adds the appends of one topic to its metrics.
-fn add_to_topic_metrics(counts: &Counts, writes: &[PartitionWrite]) {
+fn add_to_topic_metrics(counts: &TopicCounters, writes: &[PartitionWrite]) {
     for write in writes {
         counts.produce_requests.fetch_add(1, Relaxed);
         match &write.outcome {

@@ -15,7 +15,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use activity::connection::ConnectionActivity;
-use host::request::{Error, Software};
+use host::request::{Error, ClientSoftware};
 use network::clock;
 use protocol::{batch::BatchHeader, error::ErrorCode};
 use replication::{
@@ -51,7 +51,7 @@ const NEW_LEADER_MS: i64 = 600_000;
 pub(super) struct ProducerOrder<'a> {
     broker: &'a Broker,
     activity: Option<&'a ConnectionActivity>,
-    software: Software,
+    software: ClientSoftware,
     /// The value of [`RefusedBatch::retries`] if this batch is refused too. It is 0 unless [`Self::take_refused`] finds an earlier refusal.
     retries: u8,
 }
@@ -60,7 +60,7 @@ impl<'a> ProducerOrder<'a> {
     pub(super) fn new(
         broker: &'a Broker,
         activity: Option<&'a ConnectionActivity>,
-        software: Software,
+        software: ClientSoftware,
     ) -> Self {
         Self { broker, activity, software, retries: 0 }
     }
@@ -114,7 +114,7 @@ impl<'a> ProducerOrder<'a> {
         };
         let retries_max = if is_known_producer {
             KNOWN_PRODUCER_RETRIES
-        } else if self.software == Software::Librdkafka && has_new_leader(partition) {
+        } else if self.software == ClientSoftware::Librdkafka && has_new_leader(partition) {
             LIBRDKAFKA_RETRIES
         } else {
             UNKNOWN_PRODUCER_RETRIES

@@ -16,7 +16,7 @@ use std::{
 };
 
 use cluster::{self, ClusterImage};
-use host::request::Software;
+use host::request::ClientSoftware;
 use parking_lot::Mutex;
 
 use crate::broker::Broker;
@@ -80,13 +80,13 @@ impl Broker {
     }
 
     /// Whether Metadata responses list the broker for a client with this software.
-    pub(crate) fn is_listed(&self, broker: &cluster::Broker, software: Software) -> bool {
+    pub(crate) fn is_listed(&self, broker: &cluster::RegisteredBroker, software: ClientSoftware) -> bool {
         if !broker.fenced {
             return true;
         }
         let departure = self.membership.departures.0.lock().get(&broker.id).copied();
         departure.is_some_and(|it| {
-            (!it.is_controlled_shutdown || software == Software::Librdkafka)
+            (!it.is_controlled_shutdown || software == ClientSoftware::Librdkafka)
                 && it.fenced_at.elapsed() < self.fixed_config().broker_session_timeout
         })
     }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use controller::decisions::brokers::{Registration, SupportedFeature};
-use host::Failure;
+use controller::decisions::brokers::{BrokerRegistration, SupportedFeature};
+use host::FatalFailure;
 use storage::directory::Directory;
 use tracing::{error, warn};
 use uuid::Uuid;
@@ -50,7 +50,7 @@ impl Broker {
             max: *max,
         });
         // The incarnation id is unchanged, so the broker keeps its epoch.
-        let registration = Registration {
+        let registration = BrokerRegistration {
             broker_id: self.node_id(),
             cluster_id: image.cluster_id.to_string(),
             incarnation_id: own.incarnation_id,
@@ -119,9 +119,9 @@ impl Broker {
         let why = if online.is_empty() {
             let paths = directories.iter().map(|one| one.path().display().to_string());
             let paths: Vec<String> = paths.collect();
-            Failure::Directory(format!("all log dirs in {} have failed", paths.join(", ")))
+            FatalFailure::Directory(format!("all log dirs in {} have failed", paths.join(", ")))
         } else if directories.iter().any(|one| has_metadata(&one) && one.is_offline()) {
-            Failure::Directory(format!("the metadata log dir {} has failed", metadata.display()))
+            FatalFailure::Directory(format!("the metadata log dir {} has failed", metadata.display()))
         } else {
             let id = self.node_id();
             let epoch = self.epoch();
@@ -131,10 +131,10 @@ impl Broker {
             };
             match controller.fail_directories(id, epoch, online).await {
                 Ok(Ok(())) => return,
-                Ok(Err(refusal)) => Failure::Process(format!(
+                Ok(Err(refusal)) => FatalFailure::Process(format!(
                     "the controller refused the report of a failed log dir: {refusal}"
                 )),
-                Err(err) => Failure::Process(format!(
+                Err(err) => FatalFailure::Process(format!(
                     "cannot report a failed log dir to the controller: {err}"
                 )),
             }

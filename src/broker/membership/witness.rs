@@ -8,9 +8,9 @@ use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use controller::decisions::witnesses::{
-    LOOK_INTERVAL_MS, OVERDUE_MS, PROBE_INTERVAL_MS, SILENCE_MS, Wait, WitnessReport, neighbours,
+    TIMER_POLL_MS, OVERDUE_MS, PROBE_INTERVAL_MS, SILENCE_MS, ResponseTimer, WitnessReport, neighbours,
 };
-use host::{Contact, request::NodeClient};
+use host::{ControllerContact, request::NodeClient};
 use kafka_protocol::messages::ApiVersionsRequest;
 use network::{
     backoff,
@@ -40,7 +40,7 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(PROBE_INTERVAL_MS);
 pub(super) struct Witness {
     caller: Caller,
     /// The neighbours are this broker's witnesses too, so their responses extend its lease.
-    contact: Arc<Contact>,
+    contact: Arc<ControllerContact>,
     /// Whether the active controller accepts reports. If not, the witness sends no probes.
     is_wanted: watch::Sender<bool>,
     /// The current reports, by the id of the neighbour.
@@ -120,7 +120,7 @@ impl Broker {
 
 impl Witness {
     /// Returns a witness that probes no neighbour yet. `security` has the settings for connections to other brokers.
-    pub(super) fn new(node_id: i32, security: &ConnectionSecurity, contact: Arc<Contact>) -> Self {
+    pub(super) fn new(node_id: i32, security: &ConnectionSecurity, contact: Arc<ControllerContact>) -> Self {
         Self {
             contact,
             caller: security.caller(&NodeClient::Witness.client_id(node_id)),
@@ -201,15 +201,15 @@ impl Witness {
         let request = ApiVersionsRequest::default();
         let mut response = pin!(peer.call(PROBE_VERSION, &request, TIMEOUT));
         let reporting = ReportGuard(self, neighbour);
-        let mut wait = Wait::begin(clock::steady_now());
+        let mut wait = ResponseTimer::begin(clock::steady_now());
         let mut has_warned = false;
         loop {
             tokio::select! {
                 biased;
                 response = &mut response => return response.map(|it| it.throttle_time_ms),
-                () = sleep(Duration::from_millis(LOOK_INTERVAL_MS)) => (),
+                () = sleep(Duration::from_millis(TIMER_POLL_MS)) => (),
             }
-            let silent_ms = wait.look(clock::steady_now());
+            let silent_ms = wait.poll(clock::steady_now());
             reporting.set(silent_ms);
             if SILENCE_MS <= silent_ms && !std::mem::replace(&mut has_warned, true) {
                 warn!(

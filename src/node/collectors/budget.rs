@@ -2,12 +2,12 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use host::metrics::{Rate, Scrape, list};
+use host::metrics::{RecentRate, Scrape, list};
 
 use crate::broker::budget::MemoryBudget;
 
 /// `depletion` is the rate of the seconds in which requests have waited.
-pub(super) fn scrape(budget: &MemoryBudget, depletion: &Rate, to: &mut Scrape<'_>) {
+pub(super) fn scrape(budget: &MemoryBudget, depletion: &RecentRate, to: &mut Scrape<'_>) {
     let usage = budget.usage();
     let depleted_s = usage.depleted_for.as_secs_f64();
     let depleted_share = depletion.per_second(to.now(), depleted_s).min(1.0);

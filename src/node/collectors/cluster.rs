@@ -1,8 +1,8 @@
 //! The cluster as this node knows it, under the names of Apache Kafka's controller.
 
-use balancer::status::Status;
+use balancer::status::BalancerStatus;
 use host::{
-    controller::fencings::{Cause, Fencings},
+    controller::fencings::{FencingCause, FencingHistory},
     metrics::{Scrape, list},
 };
 
@@ -39,7 +39,7 @@ pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     }
 }
 
-fn scrape_balancer(status: &Status, to: &mut Scrape<'_>) {
+fn scrape_balancer(status: &BalancerStatus, to: &mut Scrape<'_>) {
     for (state, count) in [("moving", status.moving.len()), ("planned", status.planned_count)] {
         to.gauge(&list::BALANCER_MOVES, &[("state", state)], count as f64);
     }
@@ -47,9 +47,9 @@ fn scrape_balancer(status: &Status, to: &mut Scrape<'_>) {
     to.gauge(&list::BALANCER_OBSTACLES, &[], status.obstacles.len() as f64);
 }
 
-fn scrape_fencings(fencings: &Fencings, to: &mut Scrape<'_>) {
+fn scrape_fencings(fencings: &FencingHistory, to: &mut Scrape<'_>) {
     // A series that begins at 0 shows its first increase.
-    for reason in Cause::ALL.map(|cause| cause.label()) {
+    for reason in FencingCause::ALL.map(|cause| cause.label()) {
         let count = fencings.counts.get(reason).copied().unwrap_or(0);
         to.counter(&list::BROKER_FENCINGS, &[("reason", reason)], count as f64);
     }

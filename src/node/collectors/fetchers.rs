@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use host::metrics::{Rate, Scrape, list};
+use host::metrics::{RecentRate, Scrape, list};
 use parking_lot::Mutex;
 use replication::replica::fetchers::Fetchers;
 
@@ -16,7 +16,7 @@ const ALL_IN_BOTH_SPELLINGS: [(&str, &str); 2] = [ALL[0], ("clientid", "Replica"
 
 /// How often each fetcher has fetched lately, by its name.
 #[derive(Default)]
-pub(super) struct FetchRates(Mutex<HashMap<String, Rate>>);
+pub(super) struct FetchRates(Mutex<HashMap<String, RecentRate>>);
 
 impl FetchRates {
     /// The rate of the slowest fetcher; 0 if there is none.
@@ -25,7 +25,7 @@ impl FetchRates {
         let mut before = std::mem::take(&mut *known);
         let rates = fetchers.activity().into_iter().map(|fetcher| {
             let rate = before.remove(&fetcher.name);
-            let rate = rate.unwrap_or_else(|| Rate::starting(fetcher.started, 0.0));
+            let rate = rate.unwrap_or_else(|| RecentRate::starting(fetcher.started, 0.0));
             let per_second = rate.per_second(to.now(), fetcher.fetches as f64);
             known.insert(fetcher.name, rate);
             per_second

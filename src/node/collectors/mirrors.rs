@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster::mirrors::Mark;
+use cluster::mirrors::CopyMark;
 use host::metrics::{Scrape, list};
 use network::clock;
 
@@ -23,8 +23,8 @@ pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
             }
             to.counter(&list::MIRROR_MISSED_OFFSETS, &labels, progress.missed_offsets as f64);
             let state = match topic.marks.get(&progress.index) {
-                Some(Mark::Failed(_)) => "failed",
-                Some(Mark::Incomplete) => "incomplete",
+                Some(CopyMark::Failed(_)) => "failed",
+                Some(CopyMark::Incomplete) => "incomplete",
                 None if progress.error.is_some() => "retrying",
                 None => continue,
             };

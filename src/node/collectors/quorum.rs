@@ -2,32 +2,32 @@
 
 use std::time::Instant;
 
-use controller::metadata::{Role, Status};
-use host::metrics::{Rate, Scrape, list};
+use controller::metadata::{RaftRole, QuorumStatus};
+use host::metrics::{RecentRate, Scrape, list};
 
 pub(super) struct Quorum {
-    appended: Rate,
-    fetched: Rate,
-    commits: Rate,
-    commit_time: Rate,
+    appended: RecentRate,
+    fetched: RecentRate,
+    commits: RecentRate,
+    commit_time: RecentRate,
 }
 
 impl Quorum {
     /// Rates begin at `status`: what a start has replayed is no traffic.
-    pub(super) fn since(status: &Status) -> Quorum {
+    pub(super) fn since(status: &QuorumStatus) -> Quorum {
         let now = Instant::now();
         let [appended, fetched, commits, commit_time] =
-            totals(status).map(|total| Rate::starting(now, total));
+            totals(status).map(|total| RecentRate::starting(now, total));
         Quorum { appended, fetched, commits, commit_time }
     }
 
-    pub(super) fn scrape(&self, status: &Status, to: &mut Scrape<'_>) {
+    pub(super) fn scrape(&self, status: &QuorumStatus, to: &mut Scrape<'_>) {
         let state = match status.role {
-            Role::Leader => "leader",
-            Role::Follower => "follower",
-            Role::Candidate => "candidate",
-            Role::Unattached => "unattached",
-            Role::Observer => "observer",
+            RaftRole::Leader => "leader",
+            RaftRole::Follower => "follower",
+            RaftRole::Candidate => "candidate",
+            RaftRole::Unattached => "unattached",
+            RaftRole::Observer => "observer",
         };
         to.gauge(&list::RAFT_STATE, &[("current_state", state)], 1.0);
         let now = to.now();
@@ -60,7 +60,7 @@ impl Quorum {
 }
 
 /// In the order of the fields of [`Quorum`]. Every record that this node has not appended has come from a leader.
-fn totals(status: &Status) -> [f64; 4] {
+fn totals(status: &QuorumStatus) -> [f64; 4] {
     let appended = status.appended_records as f64;
     [
         appended,

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use host::{
     metrics::{Scrape, list},
-    process::{peak::Peak, workers},
+    process::{peak::PeakDuration, workers},
 };
 use parking_lot::Mutex;
 
@@ -12,13 +12,13 @@ use crate::broker::Broker;
 
 pub(super) struct Stalls {
     /// In the order of the broker's log directories.
-    appends: Mutex<Vec<Peak>>,
+    appends: Mutex<Vec<PeakDuration>>,
 }
 
 impl Stalls {
     pub(super) fn of(broker: &Broker) -> Self {
         let count = broker.partitions().directories().len();
-        Self { appends: Mutex::new(vec![Peak::new(Instant::now()); count]) }
+        Self { appends: Mutex::new(vec![PeakDuration::new(Instant::now()); count]) }
     }
 
     pub(super) fn scrape(&self, broker: &Broker, to: &mut Scrape<'_>) {

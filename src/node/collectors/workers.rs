@@ -2,18 +2,18 @@
 
 use std::time::Instant;
 
-use host::metrics::{Rate, Scrape, list};
+use host::metrics::{RecentRate, Scrape, list};
 use tokio::runtime::{Handle, RuntimeMetrics};
 
 pub(super) struct Workers {
     runtime: RuntimeMetrics,
-    busy: Rate,
+    busy: RecentRate,
 }
 
 impl Workers {
     pub(super) fn of(runtime: &Handle) -> Workers {
         let runtime = runtime.metrics();
-        let busy = Rate::starting(Instant::now(), mean_busy_seconds(&runtime));
+        let busy = RecentRate::starting(Instant::now(), mean_busy_seconds(&runtime));
         Workers { runtime, busy }
     }
 

@@ -2,8 +2,8 @@
 
 use std::{fmt, io, net::SocketAddr};
 
-use controller::error::Refusal;
-use host::Failure;
+use controller::error::ChangeRefusal;
+use host::FatalFailure;
 use security::sasl::gssapi;
 
 use super::METRICS_LISTENER;
@@ -52,9 +52,9 @@ pub enum StartError {
     /// The cluster's metadata cannot be fetched from the remote controllers.
     Metadata(controller::error::Error),
     /// The controller does not want this broker.
-    Refused(Refusal),
+    Refused(ChangeRefusal),
     /// A part of the node has failed while the broker waited for its cluster.
-    Failed(Failure),
+    Failed(FatalFailure),
 }
 
 impl fmt::Display for StartError {
@@ -118,8 +118,8 @@ impl From<CertificateError> for StartError {
     }
 }
 
-impl From<Refusal> for StartError {
-    fn from(refusal: Refusal) -> Self {
+impl From<ChangeRefusal> for StartError {
+    fn from(refusal: ChangeRefusal) -> Self {
         Self::Refused(refusal)
     }
 }

@@ -9,7 +9,7 @@ use std::{
 use config::Config;
 use controller::{
     error::Error,
-    quorum::opening::{Opening, opening},
+    quorum::opening::{FoundMetadata, opening},
 };
 use storage::{
     directory::{self, Directory},
@@ -30,9 +30,9 @@ pub(super) fn stay_in_log_dirs(disk: &dyn Disk, config: &mut Config) {
     }
     let is_unused = matches!(has_metadata(disk, &config.metadata_log_dir), Ok(false));
     let is_home = |dir: &&PathBuf| match opening(disk, dir) {
-        Ok(Opening::Ours) => true,
+        Ok(FoundMetadata::Ours) => true,
         // The operator has moved a damaged journal away, or restored a backup.
-        Ok(Opening::Kafkas) => is_unused,
+        Ok(FoundMetadata::Kafkas) => is_unused,
         _ => false,
     };
     if let Some(home) = config.log_dirs.iter().find(is_home) {
@@ -48,7 +48,7 @@ pub(crate) fn has_metadata(disk: &dyn Disk, dir: &Path) -> Result<bool, Error> {
     if disk.size(dir).is_err_and(|err| err.kind() == io::ErrorKind::NotFound) {
         return Ok(false);
     }
-    Ok(matches!(opening(disk, dir)?, Opening::Ours | Opening::Kafkas))
+    Ok(matches!(opening(disk, dir)?, FoundMetadata::Ours | FoundMetadata::Kafkas))
 }
 
 /// Returns the metadata's directory from the open log `directories`, or opens it.

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use axum::Router;
 use config::{Config, HttpListener, Origin};
-use host::{metrics::Metrics, request::Role};
+use host::{metrics::Metrics, request::ListenerRole};
 use network::task;
 use tokio::{
     sync::{mpsc::UnboundedReceiver, watch},
@@ -32,9 +32,9 @@ pub(super) async fn bind(
         );
     }
     let mut listeners = Vec::new();
-    let brokers = config.listeners.iter().map(|it| (it, Role::Broker));
+    let brokers = config.listeners.iter().map(|it| (it, ListenerRole::Broker));
     let controllers = config.controller_listeners.iter();
-    let controllers = controllers.map(|it| (it, Role::Controller));
+    let controllers = controllers.map(|it| (it, ListenerRole::Controller));
     for (listener, role) in brokers.chain(controllers) {
         let tls = certificates.server(&listener.name);
         let bound = Listener::bind(listener, role, tls, config).await;
@@ -217,7 +217,7 @@ pub(super) fn metrics_access(
     let has_credentials = !credentials.admits(&[]) || authenticates(config, config::METRICS);
     let is_default = !has_credentials && !config.is_set(METRICS_LISTENER);
     let open = listeners.iter().filter(|it| {
-        it.role == Role::Broker && config.authorizer.is_none() && !authenticates(config, &it.name)
+        it.role == ListenerRole::Broker && config.authorizer.is_none() && !authenticates(config, &it.name)
     });
     let open_at = is_default.then(|| open.map(|it| it.address().ip()).collect());
     http::Access {

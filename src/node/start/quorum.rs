@@ -21,8 +21,8 @@ use controller::{
     metadata,
     quorum::{
         formatted::{formatted_voters, has_had_other_voters, initial_controllers},
-        node::{Settings, Timeouts},
-        voters::Voters,
+        node::{QuorumSettings, RaftTimeouts},
+        voters::QuorumHandle,
     },
 };
 use network::stream::ConnectionSecurity;
@@ -49,7 +49,7 @@ pub(super) async fn voters(
     cluster_id: Option<String>,
     bound: &[SocketAddr],
     security: &ConnectionSecurity,
-) -> Result<Voters, StartError> {
+) -> Result<QuorumHandle, StartError> {
     let home = &config.metadata_log_dir;
     let node_id = config.node_id;
     let mut initial = initial_controllers(disk, home)?;
@@ -86,7 +86,7 @@ pub(super) async fn voters(
         initial.push(VoterNode { voter_id: node_id, ..VoterNode::default() });
     }
     let voters = config.controller_quorum_voters.iter();
-    let settings = Settings {
+    let settings = QuorumSettings {
         node_id,
         cluster_id,
         voters: voters.map(|it| (it.id, format!("{}:{}", it.host, it.port))).collect(),
@@ -94,13 +94,13 @@ pub(super) async fn voters(
         bootstrap_servers: config.controller_quorum_bootstrap_servers.clone(),
         listener: config.controller_listener_name.clone(),
         auto_join: config.controller_quorum_auto_join,
-        timeouts: Timeouts {
+        timeouts: RaftTimeouts {
             election: config.controller_quorum_election_timeout,
             fetch: config.controller_quorum_fetch_timeout,
             backoff_max: config.controller_quorum_election_backoff_max,
         },
     };
-    let voters = Voters::with(settings, security)?;
+    let voters = QuorumHandle::with(settings, security)?;
     if config.probes_active_controller {
         voters.probe_overdue_leaders();
     }
@@ -108,7 +108,7 @@ pub(super) async fn voters(
 }
 
 /// The cluster id of an observer that was given none: that of the first controller that responds. Waits without a limit.
-pub(super) async fn cluster_id(setup: &metadata::Setup) -> String {
+pub(super) async fn cluster_id(setup: &metadata::FollowerSetup) -> String {
     let addresses = Vec::from_iter(setup.controllers.iter().map(|it| &it.address));
     let requests = async {
         loop {
@@ -145,7 +145,7 @@ async fn begins_alone(
     let refuse = |why: String| Err(StartError::Metadata(Error::Setup(why)));
     let setup = following(config, String::new(), &[], security);
     let mut silent = Vec::new();
-    for metadata::Address { address, .. } in &setup.controllers {
+    for metadata::ControllerAddress { address, .. } in &setup.controllers {
         if is_this_node(address, config, bound).await {
             continue;
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use controller::{metadata, quorum::raft::QuorumFailure};
-use host::{Failure, controller::ActiveController};
+use host::{FatalFailure, controller::ActiveController};
 use tokio::task::JoinHandle;
 
 use crate::broker::Broker;
@@ -16,18 +16,18 @@ pub(super) fn fail_with_controller(
     let failed = controller.decisions().failed();
     broker.spawn_until_stop(|broker| async move {
         broker.fail(match failed.await {
-            QuorumFailure::Storage(why) => Failure::Directory(why),
-            QuorumFailure::Raft(why) => Failure::Process(why),
+            QuorumFailure::Storage(why) => FatalFailure::Directory(why),
+            QuorumFailure::Raft(why) => FatalFailure::Process(why),
         });
     })
 }
 
 /// Fails the broker if it cannot follow the metadata log: it would go on with stale leaders.
-pub(super) fn fail_with_metadata(broker: &Arc<Broker>, followed: metadata::Task) -> JoinHandle<()> {
+pub(super) fn fail_with_metadata(broker: &Arc<Broker>, followed: metadata::FollowerTask) -> JoinHandle<()> {
     broker.spawn_until_stop(|broker| async move {
         let why = followed.failed().await;
         let why = format!("the controllers' metadata cannot be followed: {why}");
-        broker.fail(Failure::Process(why));
+        broker.fail(FatalFailure::Process(why));
     })
 }
 

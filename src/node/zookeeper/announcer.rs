@@ -11,7 +11,7 @@ use std::{
 };
 
 use config::zookeeper::ZooKeeper;
-use controller::quorum::voters::Voters;
+use controller::quorum::voters::QuorumHandle;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, error, info, warn};
@@ -34,7 +34,7 @@ const LATE_START_MAX: Duration = Duration::from_secs(600);
 struct Announcer {
     node_id: i32,
     own: Entry,
-    voters: Voters,
+    voters: QuorumHandle,
     health: Arc<Health>,
     /// The controllers of other clusters that may run. One with this node's id is in the list only at times.
     strangers: BTreeSet<String>,
@@ -57,7 +57,7 @@ pub(super) async fn run(
     zookeeper: ZooKeeper,
     node_id: i32,
     own: Entry,
-    voters: Voters,
+    voters: QuorumHandle,
     health: Arc<Health>,
 ) -> ! {
     let mut announcer = Announcer {

@@ -11,9 +11,9 @@ use activity::connection::ConnectionActivity;
 use cluster::ResourceKind;
 use controller::decisions::recovery::description::{DRY_RUN, NAMED_REPLICA};
 use host::{
-    process::logging::levels::Level,
+    process::logging::levels::LogLevel,
     request::{
-        Context, Role, audit,
+        Context, ListenerRole, audit,
         audit::{pair, word},
     },
 };
@@ -202,7 +202,7 @@ fn of_codec(broker: &Broker, ctx: &Context, req: &Req) -> Option<Vec<RequestedCh
     Some(match req {
         // Topics.
         Req::CreateTopics(req) => {
-            if ctx.node.is_some() && ctx.role == Role::Controller && req.unknown_tagged_fields.contains_key(&tag::AUDITED) {
+            if ctx.node.is_some() && ctx.role == ListenerRole::Controller && req.unknown_tagged_fields.contains_key(&tag::AUDITED) {
                 return None;
             }
             each(&req.topics, |it| {
@@ -343,7 +343,7 @@ fn setting(kind: i8, name: &str, operator: &str, value: Option<&str>) -> String 
             return format!(
                 "{}={}",
                 word(name),
-                value.and_then(Level::parse).map_or("[hidden]", Level::name)
+                value.and_then(LogLevel::parse).map_or("[hidden]", LogLevel::name)
             );
         }
         config_resource::BROKER => ResourceKind::Broker,

@@ -22,7 +22,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use host::request::{NodeClient, Role};
+use host::request::{NodeClient, ListenerRole};
 use kafka_protocol::messages::RequestKind;
 use protocol::{
     api::{ApiKey, versions},
@@ -323,7 +323,7 @@ impl Connection {
 
     /// Classifies the sender of a request for the budget. A peer without CLUSTER_ACTION is a client, whatever it claims to be.
     fn classify_sender(&self, api_key: ApiKey, client_id: &[u8]) -> RequestSender {
-        let is_controller_listener = self.role == Role::Controller;
+        let is_controller_listener = self.role == ListenerRole::Controller;
         let claims_to_be_node = NodeClient::claimed_by(client_id).is_some();
         let claimed = match api_key {
             ApiKey::Fetch | ApiKey::OffsetForLeaderEpoch

@@ -30,7 +30,7 @@ fn a_new_broker_says_what_to_do_and_then_shows_the_topic() {
         ("/topic/producers?name=orders", "User:ANONYMOUS"),
         ("/topic/tiered?name=orders", "not tiered"),
         ("/nodes", "1 active controller"),
-        ("/nodes", &host::process::version::Build::UNKNOWN.to_string()),
+        ("/nodes", &host::process::version::BuildInfo::UNKNOWN.to_string()),
         ("/node/settings?id=1", "ssl.key.password hidden"),
     ] {
         until_shown(&console, page, part);

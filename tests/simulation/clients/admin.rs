@@ -2,7 +2,7 @@
 
 use std::{mem, time::Duration};
 
-use balancer::status::Call;
+use balancer::status::BalancerCall;
 use client::{
     balancing::CallBalancer,
     own_call::{OwnCall, OwnRequest},
@@ -156,7 +156,7 @@ impl Client {
         self.call(broker, VERSION, &OwnRequest::from(call.clone())).await?.ok()
     }
 
-    pub(crate) async fn call_balancer(&mut self, call: &Call) -> Option<()> {
+    pub(crate) async fn call_balancer(&mut self, call: &BalancerCall) -> Option<()> {
         let request = OwnRequest { call: CallBalancer { call: call.clone() }, timeout_ms: 60_000 };
         self.call_any(VERSION, &request).await?.ok().map(drop)
     }

@@ -5,8 +5,8 @@
 
 use super::samples;
 use crate::{
-    Reason,
-    model::{Broker, Model, Partition, Role},
+    MoveReason,
+    model::{ModelBroker, ClusterModel, ModelPartition, PartitionRole},
 };
 
 const MIB: f64 = (1 << 20) as f64;
@@ -20,7 +20,7 @@ const STEP_MAX: f64 = 0.75;
 
 /// A kind of load. The variants are in the order of their ranks, the most important first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub(crate) enum LoadKind {
     /// The size of a broker's replicas. Its fair share is in proportion to the size of its disks.
     Bytes,
     WriteRate,
@@ -29,8 +29,8 @@ pub(crate) enum Kind {
 }
 
 /// The distribution of one kind of load over the brokers.
-pub(super) struct Measure {
-    pub(super) kind: Kind,
+pub(super) struct LoadMeasure {
+    pub(super) kind: LoadKind,
     /// The factor that turns each broker's load into its level. All brokers with their fair share have the same level.
     scales: Vec<f64>,
     average: f64,
@@ -40,10 +40,10 @@ pub(super) struct Measure {
     pub(super) has_margin: bool,
 }
 
-impl Measure {
-    pub(super) fn new(model: &Model<'_>, members: &[usize], kind: Kind) -> Self {
+impl LoadMeasure {
+    pub(super) fn new(model: &ClusterModel<'_>, members: &[usize], kind: LoadKind) -> Self {
         let capacity = |broker: usize| match kind {
-            Kind::Bytes => model.brokers[broker].space.total_bytes.max(1) as f64,
+            LoadKind::Bytes => model.brokers[broker].space.total_bytes.max(1) as f64,
             _ => 1.0,
         };
         let count = members.len().max(1) as f64;
@@ -61,41 +61,41 @@ impl Measure {
     /// The difference between two levels that starts a balancing by itself.
     pub(super) fn gap_to_begin(&self) -> f64 {
         match self.kind {
-            Kind::Bytes => self.tolerance.max(1024.0 * MIB),
-            Kind::WriteRate => self.tolerance.max(2.0 * MIB),
-            Kind::Replicas | Kind::Leaders => self.tolerance.max(1.0),
+            LoadKind::Bytes => self.tolerance.max(1024.0 * MIB),
+            LoadKind::WriteRate => self.tolerance.max(2.0 * MIB),
+            LoadKind::Replicas | LoadKind::Leaders => self.tolerance.max(1.0),
         }
     }
 
     /// The difference that a balancing leaves. It is smaller, so that the next writes do not start another.
     pub(super) fn gap_to_end(&self) -> f64 {
         match self.kind {
-            Kind::Bytes | Kind::WriteRate => (self.tolerance / 2.0).max(MIB),
-            Kind::Replicas | Kind::Leaders => (self.tolerance / 2.0).max(1.0),
+            LoadKind::Bytes | LoadKind::WriteRate => (self.tolerance / 2.0).max(MIB),
+            LoadKind::Replicas | LoadKind::Leaders => (self.tolerance / 2.0).max(1.0),
         }
     }
 
-    pub(super) fn level(&self, model: &Model<'_>, broker: usize) -> f64 {
+    pub(super) fn level(&self, model: &ClusterModel<'_>, broker: usize) -> f64 {
         self.kind.of(&model.brokers[broker]) * self.scales[broker]
     }
 
     /// Whether a broker has half of its share at most.
-    pub(super) fn is_far_below(&self, model: &Model<'_>, broker: usize) -> bool {
+    pub(super) fn is_far_below(&self, model: &ClusterModel<'_>, broker: usize) -> bool {
         2.0 * self.level(model, broker) <= self.average
     }
 
     /// Returns how far a broker's level is above the corridor. The result is negative below the corridor, and zero within.
-    pub(super) fn excess(&self, model: &Model<'_>, broker: usize) -> f64 {
+    pub(super) fn excess(&self, model: &ClusterModel<'_>, broker: usize) -> f64 {
         self.beyond_corridor(self.level(model, broker))
     }
 
     /// Whether a move of the partition makes this measure no worse.
-    pub(super) fn tolerates(&self, model: &Model<'_>, at: usize, from: usize, to: usize) -> bool {
+    pub(super) fn tolerates(&self, model: &ClusterModel<'_>, at: usize, from: usize, to: usize) -> bool {
         self.cost(model, self.shifted(model, at, from, to), from, to)
             <= self.cost(model, 0.0, from, to)
     }
 
-    pub(super) fn is_improved(&self, model: &Model<'_>, at: usize, from: usize, to: usize) -> bool {
+    pub(super) fn is_improved(&self, model: &ClusterModel<'_>, at: usize, from: usize, to: usize) -> bool {
         self.cost(model, self.shifted(model, at, from, to), from, to)
             < self.cost(model, 0.0, from, to)
     }
@@ -104,7 +104,7 @@ impl Measure {
     /// partition that takes neither broker beyond its share. Among equal weights the smallest comes first, because it copies least.
     pub(super) fn order_of_trial(
         &self,
-        model: &Model<'_>,
+        model: &ClusterModel<'_>,
         candidates: &[usize],
         from: usize,
         to: usize,
@@ -118,7 +118,7 @@ impl Measure {
         // Racks can keep a group of brokers from their shares.
         let is_across = low < self.average && self.average < high;
         let ideal = match self.kind {
-            Kind::Replicas | Kind::Leaders => 0.0,
+            LoadKind::Replicas | LoadKind::Leaders => 0.0,
             _ if is_across => to_share.min(closing / 2.0),
             _ => closing / 2.0,
         };
@@ -135,7 +135,7 @@ impl Measure {
     }
 
     /// The weight that a move of the partition is taken to shift.
-    fn shifted(&self, model: &Model<'_>, at: usize, from: usize, to: usize) -> f64 {
+    fn shifted(&self, model: &ClusterModel<'_>, at: usize, from: usize, to: usize) -> f64 {
         let weight = self.kind.weight(&model.partitions[at]);
         if self.has_margin && 0 < weight {
             (weight + model.brokers[from].swing_bytes + model.brokers[to].swing_bytes) as f64
@@ -151,7 +151,7 @@ impl Measure {
     }
 
     /// The cost of two brokers after `weight` has moved.
-    fn cost(&self, model: &Model<'_>, weight: f64, from: usize, to: usize) -> f64 {
+    fn cost(&self, model: &ClusterModel<'_>, weight: f64, from: usize, to: usize) -> f64 {
         let of = |broker: usize, load: f64| {
             let scale = self.scales[broker];
             self.beyond_corridor(load * scale).powi(2) / scale
@@ -161,24 +161,24 @@ impl Measure {
     }
 }
 
-impl Kind {
-    pub(super) fn role(self) -> Role {
+impl LoadKind {
+    pub(super) fn role(self) -> PartitionRole {
         match self {
-            Self::Leaders => Role::PreferredLeader,
-            _ => Role::Replica,
+            Self::Leaders => PartitionRole::PreferredLeader,
+            _ => PartitionRole::Replica,
         }
     }
 
-    pub(super) fn reason(self) -> Reason {
+    pub(super) fn reason(self) -> MoveReason {
         match self {
-            Self::Bytes => Reason::Bytes,
-            Self::WriteRate => Reason::WriteRate,
-            Self::Replicas => Reason::Replicas,
-            Self::Leaders => Reason::Leaders,
+            Self::Bytes => MoveReason::Bytes,
+            Self::WriteRate => MoveReason::WriteRate,
+            Self::Replicas => MoveReason::Replicas,
+            Self::Leaders => MoveReason::Leaders,
         }
     }
 
-    pub(super) fn weight(self, partition: &Partition<'_>) -> u64 {
+    pub(super) fn weight(self, partition: &ModelPartition<'_>) -> u64 {
         match self {
             Self::Bytes => partition.peak_bytes,
             Self::WriteRate => partition.write_rate,
@@ -186,7 +186,7 @@ impl Kind {
         }
     }
 
-    fn of(self, broker: &Broker<'_>) -> f64 {
+    fn of(self, broker: &ModelBroker<'_>) -> f64 {
         match self {
             Self::Bytes => broker.peak_bytes as f64,
             Self::WriteRate => broker.load.write_rate as f64,

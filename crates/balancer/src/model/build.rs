@@ -4,25 +4,25 @@ use std::collections::{BTreeSet, HashMap};
 
 use cluster::{ClusterImage, PartitionKey};
 
-use super::{Broker, Model, Partition, Space, Topic};
+use super::{ModelBroker, ClusterModel, ModelPartition, BrokerSpace, ModelTopic};
 use crate::{
-    Input,
+    BalancerInput,
     directories::limit_bytes,
-    load::{self, Disk, Reports, WriteRate},
+    load::{self, DiskLoad, LoadReports, WriteRate},
     obstacles::Obstacles,
-    sizes::Sizes,
-    status::{BrokerState, Load},
-    tasks::Tasks,
+    sizes::RecentSizes,
+    status::{BrokerState, BrokerLoad},
+    tasks::BalancerTasks,
 };
 
 /// Write rates count as known if at most one in this many bytes goes to a partition whose rate has not settled.
 const UNSETTLED_ONE_IN: u64 = 20;
 
-impl<'a> Model<'a> {
+impl<'a> ClusterModel<'a> {
     pub(crate) fn new(
-        input: Input<'a>,
-        tasks: &Tasks,
-        sizes: &Sizes,
+        input: BalancerInput<'a>,
+        tasks: &BalancerTasks,
+        sizes: &RecentSizes,
         is_dead: impl Fn(i32) -> bool,
         is_resting: impl Fn(PartitionKey) -> bool,
     ) -> Self {
@@ -83,7 +83,7 @@ impl<'a> Model<'a> {
         &mut self,
         image: &'a ClusterImage,
         topic: &'a cluster::Topic,
-        tasks: &Tasks,
+        tasks: &BalancerTasks,
         is_resting: impl Fn(PartitionKey) -> bool,
     ) {
         let first = self.partitions.len();
@@ -91,7 +91,7 @@ impl<'a> Model<'a> {
             let staying = info.replicas.iter().filter(|id| !info.removing_replicas.contains(id));
             let is_own =
                 || tasks.moves.get(&(topic.id, index)).is_some_and(|it| it.is_in_progress(info));
-            self.partitions.push(Partition {
+            self.partitions.push(ModelPartition {
                 topic: self.topics.len(),
                 index,
                 info,
@@ -114,7 +114,7 @@ impl<'a> Model<'a> {
         {
             leader_racks.extend((!leader_racks.contains(&known)).then_some(known));
         }
-        self.topics.push(Topic {
+        self.topics.push(ModelTopic {
             id: topic.id,
             name: &topic.name,
             partitions: first..self.partitions.len(),
@@ -126,7 +126,7 @@ impl<'a> Model<'a> {
     }
 
     /// Gives each partition the size of its largest replica, and the write rate that was measured for longest.
-    fn weigh(&mut self, reports: &Reports) {
+    fn weigh(&mut self, reports: &LoadReports) {
         let topics: HashMap<_, _> = self.topics.iter().map(|it| (it.id, &it.partitions)).collect();
         let mut rates = vec![WriteRate::default(); self.partitions.len()];
         for replica in reports.values().flat_map(|it| it.replicas()) {
@@ -151,7 +151,7 @@ impl<'a> Model<'a> {
 }
 
 /// The registered brokers, and those that only partitions name.
-fn brokers<'a>(input: Input<'a>, tasks: &Tasks, is_dead: impl Fn(i32) -> bool) -> Vec<Broker<'a>> {
+fn brokers<'a>(input: BalancerInput<'a>, tasks: &BalancerTasks, is_dead: impl Fn(i32) -> bool) -> Vec<ModelBroker<'a>> {
     let image = input.image;
     let partitions = image.topics().flat_map(|topic| topic.partitions.values());
     let unregistered =
@@ -172,7 +172,7 @@ fn brokers<'a>(input: Input<'a>, tasks: &Tasks, is_dead: impl Fn(i32) -> bool) -
         let disks = report.map_or(&[][..], |it| it.disks());
         let open = disks.iter().filter(|it| it.takes_replicas);
         // The free room on a disk that takes no replicas does not count, or new replicas would overfill the other disks.
-        let usable = |it: &Disk| {
+        let usable = |it: &DiskLoad| {
             if it.takes_replicas || open.clone().next().is_none() {
                 it.total_bytes
             } else {
@@ -180,7 +180,7 @@ fn brokers<'a>(input: Input<'a>, tasks: &Tasks, is_dead: impl Fn(i32) -> bool) -
                     .min((it.used_bytes() * 100).div_ceil(input.settings.disk_max_percent))
             }
         };
-        Broker {
+        ModelBroker {
             id,
             rack: 0,
             rack_name: registered.and_then(|it| it.rack.as_deref()),
@@ -189,7 +189,7 @@ fn brokers<'a>(input: Input<'a>, tasks: &Tasks, is_dead: impl Fn(i32) -> bool) -
                 .decommissions
                 .get(&id)
                 .is_some_and(|it| it.holds_for(registered)),
-            space: Space {
+            space: BrokerSpace {
                 size_bytes: disks.iter().map(|it| it.total_bytes).sum(),
                 total_bytes: disks.iter().map(usable).sum(),
                 other_bytes: disks.iter().map(|it| it.other_bytes).sum(),
@@ -199,10 +199,10 @@ fn brokers<'a>(input: Input<'a>, tasks: &Tasks, is_dead: impl Fn(i32) -> bool) -
                     })
                     .max(),
             },
-            load: Load::default(),
+            load: BrokerLoad::default(),
             peak_bytes: 0,
             swing_bytes: 0,
-            present: Load::default(),
+            present: BrokerLoad::default(),
         }
     };
     ids.into_iter().map(broker).collect()

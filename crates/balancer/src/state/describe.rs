@@ -1,4 +1,4 @@
-//! The [`Status`] of a plan.
+//! The [`BalancerStatus`] of a plan.
 
 use std::collections::HashMap;
 
@@ -6,23 +6,23 @@ use cluster::PartitionKey;
 
 use super::copying;
 use crate::{
-    Input,
+    BalancerInput,
     LEADER_RACKS,
-    Move,
-    Settings,
-    model::Model,
-    status::{BrokerStatus, Load, MoveProgress, Status},
-    tasks::Tasks,
+    ReplicaMove,
+    BalancerSettings,
+    model::ClusterModel,
+    status::{BrokerStatus, BrokerLoad, MoveProgress, BalancerStatus},
+    tasks::BalancerTasks,
 };
 
 /// Describes a plan. The status lists its first `moves_max` moves.
 pub(super) fn status(
-    model: &Model<'_>,
-    input: Input<'_>,
-    tasks: &Tasks,
+    model: &ClusterModel<'_>,
+    input: BalancerInput<'_>,
+    tasks: &BalancerTasks,
     is_balancing: bool,
     moves_max: usize,
-) -> Status {
+) -> BalancerStatus {
     let moving = moving(model, input, tasks);
     let uncopied = moving.iter().map(|it| it.started.size_bytes - it.copied_bytes);
     let remaining_bytes =
@@ -39,12 +39,12 @@ pub(super) fn status(
         total_bytes: it.space.size_bytes,
         other_bytes: it.space.other_bytes,
         now: it.present,
-        after: Load { leaders, ..it.load },
+        after: BrokerLoad { leaders, ..it.load },
     });
     let mut factors: Vec<_> =
         model.topics.iter().filter_map(|it| Some((it.name.to_owned(), it.factor?))).collect();
     factors.sort();
-    Status {
+    BalancerStatus {
         settings: settings(input.settings),
         is_balancing,
         factors,
@@ -57,7 +57,7 @@ pub(super) fn status(
     }
 }
 
-fn moving(model: &Model<'_>, input: Input<'_>, tasks: &Tasks) -> Vec<MoveProgress> {
+fn moving(model: &ClusterModel<'_>, input: BalancerInput<'_>, tasks: &BalancerTasks) -> Vec<MoveProgress> {
     let own: HashMap<PartitionKey, _> = copying(input.image, tasks).into_iter().collect();
     let partitions = model.partitions.iter().filter(|it| it.info.is_reassigning());
     let moving = partitions.filter_map(|partition| {
@@ -67,7 +67,7 @@ fn moving(model: &Model<'_>, input: Input<'_>, tasks: &Tasks) -> Vec<MoveProgres
         let own = own.get(&key)?;
         let mut reported = input.reports.get(&own.target).into_iter().flat_map(|it| it.replicas());
         Some(MoveProgress {
-            started: Move {
+            started: ReplicaMove {
                 topic: topic.name.to_owned(),
                 topic_id: topic.id,
                 index: partition.index,
@@ -91,7 +91,7 @@ fn moving(model: &Model<'_>, input: Input<'_>, tasks: &Tasks) -> Vec<MoveProgres
 }
 
 /// Returns the balancer's settings with their values. DescribeConfigs leaves them out unless they are set for the whole cluster.
-fn settings(settings: &Settings) -> Vec<(String, String)> {
+fn settings(settings: &BalancerSettings) -> Vec<(String, String)> {
     let patterns = settings.exclude_topics.iter().map(|it| it.pattern.as_str());
     let own = [
         ("mode", settings.mode.to_string()),

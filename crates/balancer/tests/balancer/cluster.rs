@@ -6,17 +6,17 @@ use std::{
 };
 
 use balancer::{
-    Actions,
+    BalancerActions,
     Balancer,
-    Input,
-    Mode,
-    Move,
-    Reason,
-    Round,
-    Settings,
-    load::{Disk, FEATURE, LoadReport, Replica, Reports, WriteRate},
-    status::{Call, Status},
-    tasks::{self, OwnMove, Update},
+    BalancerInput,
+    BalancerMode,
+    ReplicaMove,
+    MoveReason,
+    BalancerRound,
+    BalancerSettings,
+    load::{DiskLoad, FEATURE, LoadReport, ReplicaLoad, LoadReports, WriteRate},
+    status::{BalancerCall, BalancerStatus},
+    tasks::{self, OwnMove, TaskUpdate},
 };
 use cluster::{ClusterImage, PartitionInfo, PartitionKey, ResourceKind};
 use protocol::records::metadata::{
@@ -32,7 +32,7 @@ pub(crate) const MINUTE_MS: i64 = 60_000;
 
 pub(crate) struct Cluster {
     pub(crate) image: ClusterImage,
-    pub(crate) settings: Settings,
+    pub(crate) settings: BalancerSettings,
     pub(crate) balancer: Balancer,
     pub(crate) now: i64,
     /// The size of each broker's disk. A broker without one sends no reports.
@@ -47,8 +47,8 @@ impl Cluster {
     pub(crate) fn new(racks: &[&str]) -> Self {
         let mut cluster = Self {
             image: ClusterImage::empty("cluster"),
-            settings: Settings {
-                mode: Mode::Off,
+            settings: BalancerSettings {
+                mode: BalancerMode::Off,
                 broker_failure_ms: Some(30 * MINUTE_MS),
                 disk_max_percent: 80,
                 tolerance_percent: 10,
@@ -207,17 +207,17 @@ impl Cluster {
         held.map(|(key, _)| self.loads[&key].0).sum()
     }
 
-    pub(crate) fn reports(&self) -> Reports {
+    pub(crate) fn reports(&self) -> LoadReports {
         let disks = self.disks.iter().filter(|(id, _)| self.image.is_active(**id));
-        let disk = |total_bytes| Disk { total_bytes, takes_replicas: true, ..Disk::default() };
-        let mut disks: BTreeMap<i32, Disk> = disks.map(|(id, total)| (*id, disk(*total))).collect();
+        let disk = |total_bytes| DiskLoad { total_bytes, takes_replicas: true, ..Disk::default() };
+        let mut disks: BTreeMap<i32, DiskLoad> = disks.map(|(id, total)| (*id, disk(*total))).collect();
         for (key, partition) in self.partitions() {
             let (size_bytes, bytes_per_second) = self.loads[&key];
             let write_rate = WriteRate { bytes_per_second, measured_ms: u32::MAX };
             for id in &partition.isr {
                 disks
                     .entry(*id)
-                    .and_modify(|it| it.replicas.push(Replica { key, size_bytes, write_rate }));
+                    .and_modify(|it| it.replicas.push(ReplicaLoad { key, size_bytes, write_rate }));
             }
         }
         disks.into_iter().map(|(id, disk)| (id, Arc::new(LoadReport::new(vec![disk])))).collect()
@@ -225,35 +225,35 @@ impl Cluster {
 
     pub(crate) fn with<T>(
         &mut self,
-        reports: &Reports,
-        work: impl FnOnce(&mut Balancer, Input<'_>) -> T,
+        reports: &LoadReports,
+        work: impl FnOnce(&mut Balancer, BalancerInput<'_>) -> T,
     ) -> T {
         let (image, settings, ended) = (&self.image, &self.settings, &self.ended);
-        work(&mut self.balancer, Input { image, reports, settings, ended, now: self.now })
+        work(&mut self.balancer, BalancerInput { image, reports, settings, ended, now: self.now })
     }
 
-    pub(crate) fn call(&mut self, call: Call) -> Result<Status, String> {
-        let Round { actions, status } =
+    pub(crate) fn call(&mut self, call: BalancerCall) -> Result<BalancerStatus, String> {
+        let BalancerRound { actions, status } =
             self.with(&self.reports(), |balancer, input| balancer.call(input, &call))?;
         self.apply(&actions);
         Ok(status)
     }
 
-    pub(crate) fn plan(&mut self) -> Status {
-        self.call(Call::Plan { moves_max: usize::MAX }).unwrap()
+    pub(crate) fn plan(&mut self) -> BalancerStatus {
+        self.call(BalancerCall::Plan { moves_max: usize::MAX }).unwrap()
     }
 
-    pub(crate) fn round(&mut self) -> Round {
+    pub(crate) fn round(&mut self) -> BalancerRound {
         let round = self.with(&self.reports(), Balancer::round);
         self.apply(&round.actions);
         round
     }
 
     /// Lets rounds and copies take turns until nothing is left, and returns the moves.
-    pub(crate) fn settle(&mut self) -> Vec<Move> {
+    pub(crate) fn settle(&mut self) -> Vec<ReplicaMove> {
         let mut moves = Vec::new();
         for _ in 0..10_000 {
-            let Round { actions, status } = self.round();
+            let BalancerRound { actions, status } = self.round();
             if actions.is_empty() && status.moving.is_empty() {
                 return moves;
             }
@@ -278,12 +278,12 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn balance(&mut self) -> Vec<Move> {
-        self.call(Call::Execute).unwrap();
+    pub(crate) fn balance(&mut self) -> Vec<ReplicaMove> {
+        self.call(BalancerCall::Execute).unwrap();
         self.settle()
     }
 
-    fn apply(&mut self, actions: &Actions) {
+    fn apply(&mut self, actions: &BalancerActions) {
         actions.updates.iter().for_each(|it| self.replay(it.record().into()));
         for key in &actions.cancel {
             let own = tasks::own_move(&self.image, *key).unwrap();
@@ -303,7 +303,7 @@ impl Cluster {
                         removing,
                         self.partition(key).leader,
                     );
-                    self.replay(Update::Move(key, OwnMove::of(started)).record().into());
+                    self.replay(TaskUpdate::Move(key, OwnMove::of(started)).record().into());
                 }
             }
         }
@@ -317,8 +317,8 @@ impl Cluster {
         }
     }
 
-    fn check(&self, started: &Move) {
-        use Reason::{DeadBroker, Decommission, ReplicationFactor};
+    fn check(&self, started: &ReplicaMove) {
+        use MoveReason::{DeadBroker, Decommission, ReplicationFactor};
         let (partition, reason) = (self.partition(started.key()), started.reason);
         let holds = |rule: bool, name: &str| assert!(rule, "{name}: {started:?} of {partition:?}");
         holds(

@@ -1,6 +1,6 @@
 //! The mode `continuous` over hours, under a load that swings but does not shift.
 
-use balancer::{Balancer, Mode, Move, Reason};
+use balancer::{Balancer, BalancerMode, ReplicaMove, MoveReason};
 use cluster::PartitionKey;
 
 use crate::{
@@ -34,7 +34,7 @@ impl Hot {
 }
 
 /// Lets time pass, with one round in each step, and returns the moves. A copy takes a step.
-fn run(cluster: &mut Cluster, hot: &[Hot], random: &mut Random, duration_ms: i64) -> Vec<Move> {
+fn run(cluster: &mut Cluster, hot: &[Hot], random: &mut Random, duration_ms: i64) -> Vec<ReplicaMove> {
     let mut moves = Vec::new();
     for _ in 0..duration_ms / STEP_MS {
         cluster.now += STEP_MS;
@@ -52,7 +52,7 @@ fn a_day_with_saw_toothed_sizes_hot_partitions_and_restarts_moves_nothing_after_
     for_seeds(&[], 8, |random| {
         let brokers = random.between(3, 5);
         let mut cluster = Cluster::new(&vec![""; usize::try_from(brokers).unwrap()]);
-        cluster.settings.mode = Mode::Continuous;
+        cluster.settings.mode = BalancerMode::Continuous;
         // The last broker may be new.
         let (used, factor) = (random.between(brokers - 1, brokers), random.between(1, 2));
         let idle_bytes = MIB << random.below(12);
@@ -97,7 +97,7 @@ fn a_day_with_saw_toothed_sizes_hot_partitions_and_restarts_moves_nothing_after_
 fn a_balancing_ends_although_a_partition_swings_and_idle_ones_do_not_make_way_for_its_writes() {
     for_seeds(&[], 4, |random| {
         let mut cluster = Cluster::new(&[""; 4]);
-        cluster.settings.mode = Mode::Continuous;
+        cluster.settings.mode = BalancerMode::Continuous;
         cluster.stripe("idle", 24, 2, 3, 10 * MIB);
         cluster.loads.values_mut().for_each(|(_, rate)| *rate = 100);
         cluster.stripe("hot", 1, 2, 3, 0);
@@ -109,7 +109,7 @@ fn a_balancing_ends_although_a_partition_swings_and_idle_ones_do_not_make_way_fo
             phase_s: random.below(40),
         }];
         let first = run(&mut cluster, &hot, random, 10 * MINUTE_MS);
-        assert!(first.iter().all(|it| it.reason != Reason::WriteRate), "{first:?}");
+        assert!(first.iter().all(|it| it.reason != MoveReason::WriteRate), "{first:?}");
         assert!(50 * MIB < cluster.used_bytes(4) && !cluster.round().status.is_balancing);
         assert_eq!(run(&mut cluster, &hot, random, 3 * HOUR_MS), []);
     });
@@ -118,7 +118,7 @@ fn a_balancing_ends_although_a_partition_swings_and_idle_ones_do_not_make_way_fo
 #[test]
 fn a_difference_is_evened_out_once_it_has_lasted_and_a_burst_is_not() {
     let mut cluster = Cluster::new(&["", ""]);
-    cluster.settings.mode = Mode::Continuous;
+    cluster.settings.mode = BalancerMode::Continuous;
     cluster.stripe("t", 40, 1, 2, 1000);
     let mut after_minutes = |minutes: i64, load: (u64, u64)| {
         cluster.loads.values_mut().step_by(2).for_each(|it| *it = load);

@@ -2,7 +2,7 @@
 
 use std::{panic, time::Instant};
 
-use balancer::{Balancer, Mode, TopicPattern, status::Call};
+use balancer::{Balancer, BalancerMode, TopicPattern, status::BalancerCall};
 
 use crate::cluster::{Cluster, GIB, MIB, MINUTE_MS, spread_percent};
 
@@ -102,11 +102,11 @@ fn a_balancing_ends_and_breaks_no_rule_and_leaves_nothing_for_a_second() {
         }
         let id = random.between(1, brokers);
         let leaves = random.one_in(4)
-            && cluster.call(Call::Decommission { id, ignores_racks: true }).is_ok();
+            && cluster.call(BalancerCall::Decommission { id, ignores_racks: true }).is_ok();
         let factor = usize::try_from(random.between(1, 3)).unwrap();
         let changes = !leaves
             && random.one_in(4)
-            && cluster.call(Call::SetFactor { topics: vec!["t0".to_owned()], factor }).is_ok();
+            && cluster.call(BalancerCall::SetFactor { topics: vec!["t0".to_owned()], factor }).is_ok();
         cluster.balance();
 
         let second = cluster.plan();
@@ -125,7 +125,7 @@ fn a_balancing_ends_and_breaks_no_rule_and_leaves_nothing_for_a_second() {
         );
         // A new controller does not know which partitions have moved lately.
         if cluster.image.brokers.values().all(|it| it.is_active()) {
-            (cluster.balancer, cluster.settings.mode) = (Balancer::default(), Mode::Continuous);
+            (cluster.balancer, cluster.settings.mode) = (Balancer::default(), BalancerMode::Continuous);
             assert_eq!(cluster.settle(), []);
             cluster.now += 15 * MINUTE_MS;
             assert_eq!(cluster.settle(), []);
@@ -188,17 +188,17 @@ fn a_plan_for_100_brokers_and_200_000_partitions_evens_them_out() {
         cluster.add_topic(&format!("t{topic}"), partitions);
     }
     let reports = cluster.reports();
-    let mut time = |name: &str, call: Call| {
+    let mut time = |name: &str, call: BalancerCall| {
         let started = Instant::now();
         let status =
             cluster.with(&reports, |balancer, input| balancer.call(input, &call)).unwrap().status;
         eprintln!("{name}: {} moves in {:?}", status.planned_count, started.elapsed());
         status
     };
-    assert_eq!(time("no work", Call::Describe).planned_count, 0);
-    let emptied = time("a decommission", Call::Decommission { id: 1, ignores_racks: false });
+    assert_eq!(time("no work", BalancerCall::Describe).planned_count, 0);
+    let emptied = time("a decommission", BalancerCall::Decommission { id: 1, ignores_racks: false });
     assert_eq!(emptied.broker(1).unwrap().after.replicas, 0);
-    let brokers = time("ten empty brokers", Call::Plan { moves_max: 0 }).brokers;
+    let brokers = time("ten empty brokers", BalancerCall::Plan { moves_max: 0 }).brokers;
     assert!(spread_percent(brokers.iter().map(|it| it.after.size_bytes)) <= 10.0);
     assert!(spread_percent(brokers.iter().map(|it| it.after.leaders)) <= 10.0);
 }

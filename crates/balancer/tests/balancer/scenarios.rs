@@ -1,21 +1,21 @@
 //! One goal or one trap in each test.
 
 use balancer::{
-    Balancer, Mode, Move, Reason, TopicPattern, check_leader_racks, directories,
-    load::{Disk, FEATURE, LoadReport, Replica, WriteRate},
-    status::{Call, Status},
-    tasks::{Tasks, Update},
+    Balancer, BalancerMode, ReplicaMove, MoveReason, TopicPattern, check_leader_racks, directories,
+    load::{DiskLoad, FEATURE, LoadReport, ReplicaLoad, WriteRate},
+    status::{BalancerCall, BalancerStatus},
+    tasks::{BalancerTasks, TaskUpdate},
 };
 use uuid::Uuid;
 
 use crate::cluster::{Cluster, GIB, MIB, MINUTE_MS, spread_percent};
 
-fn decommission(id: i32) -> Call {
-    Call::Decommission { id, ignores_racks: false }
+fn decommission(id: i32) -> BalancerCall {
+    BalancerCall::Decommission { id, ignores_racks: false }
 }
 
-fn set_factor(topic: &str, factor: usize) -> Call {
-    Call::SetFactor { topics: vec![topic.to_owned()], factor }
+fn set_factor(topic: &str, factor: usize) -> BalancerCall {
+    BalancerCall::SetFactor { topics: vec![topic.to_owned()], factor }
 }
 
 /// `brokers` without racks, of which the first three have 12 partitions of 1 GiB with two replicas.
@@ -29,12 +29,12 @@ fn replica_counts(cluster: &mut Cluster) -> Vec<u64> {
     cluster.plan().brokers.iter().map(|it| it.now.replicas).collect()
 }
 
-fn are_all(moves: &[Move], reason: Reason) -> bool {
+fn are_all(moves: &[ReplicaMove], reason: MoveReason) -> bool {
     !moves.is_empty() && moves.iter().all(|it| it.reason == reason)
 }
 
 #[track_caller]
-fn check_refusal(cluster: &mut Cluster, call: Call, parts: &[&str]) {
+fn check_refusal(cluster: &mut Cluster, call: BalancerCall, parts: &[&str]) {
     let offset = cluster.image.offset;
     let message = cluster.call(call).unwrap_err();
     assert!(parts.iter().all(|it| message.contains(it)), "{message}");
@@ -44,7 +44,7 @@ fn check_refusal(cluster: &mut Cluster, call: Call, parts: &[&str]) {
 #[test]
 fn only_the_mode_continuous_or_a_request_fills_a_new_broker() {
     let mut cluster = loaded(4);
-    for mode in [Mode::Off, Mode::Heal] {
+    for mode in [BalancerMode::Off, BalancerMode::Heal] {
         cluster.settings.mode = mode;
         assert_eq!(cluster.settle(), []);
     }
@@ -54,16 +54,16 @@ fn only_the_mode_continuous_or_a_request_fills_a_new_broker() {
         "{planned:?}"
     );
     assert_eq!(replica_counts(&mut cluster), [8, 8, 8, 0]);
-    cluster.settings.mode = Mode::Continuous;
+    cluster.settings.mode = BalancerMode::Continuous;
     cluster.settle();
     assert_eq!(replica_counts(&mut cluster), [6, 6, 6, 6]);
-    assert_eq!(Tasks::of(&cluster.image), Tasks::default());
+    assert_eq!(BalancerTasks::of(&cluster.image), BalancerTasks::default());
 }
 
 #[test]
 fn a_rolling_restart_and_a_load_that_wavers_move_nothing() {
     let mut cluster = loaded(4);
-    cluster.settings.mode = Mode::Continuous;
+    cluster.settings.mode = BalancerMode::Continuous;
     cluster.settle();
     for id in 1..=4 {
         cluster.set_fenced(id, true);
@@ -97,7 +97,7 @@ fn an_old_report_does_not_repeat_moves() {
     let old = cluster.reports();
     cluster.balance();
     let plan =
-        cluster.with(&old, |balancer, input| balancer.call(input, &Call::Plan { moves_max: 9 }));
+        cluster.with(&old, |balancer, input| balancer.call(input, &BalancerCall::Plan { moves_max: 9 }));
     assert_eq!(plan.unwrap().status.planned, []);
 }
 
@@ -122,7 +122,7 @@ fn a_decommission_empties_a_broker_which_is_unregistered_once_it_has_ended() {
     let mut cluster = loaded(4);
     cluster.settings.exclude_topics.extend(TopicPattern::new("t"));
     cluster.call(decommission(3)).unwrap();
-    assert!(are_all(&cluster.settle(), Reason::Decommission));
+    assert!(are_all(&cluster.settle(), MoveReason::Decommission));
     assert_eq!(replica_counts(&mut cluster), [8, 8, 0, 8]);
     cluster.settings.exclude_topics.clear();
     assert!(cluster.balance().iter().all(|it| it.added().is_none()));
@@ -154,9 +154,9 @@ fn a_decommission_is_refused_with_names_if_it_cannot_end() {
 #[test]
 fn a_cancellation_restores_the_replicas_and_leaves_no_task() {
     for (start, end) in [
-        (decommission(3), Call::Recommission { id: 3 }),
-        (Call::Execute, Call::Cancel),
-        (set_factor("t", 3), Call::Cancel),
+        (decommission(3), BalancerCall::Recommission { id: 3 }),
+        (BalancerCall::Execute, BalancerCall::Cancel),
+        (set_factor("t", 3), BalancerCall::Cancel),
     ] {
         let mut cluster = loaded(4);
         let replicas = |cluster: &Cluster| {
@@ -167,14 +167,14 @@ fn a_cancellation_restores_the_replicas_and_leaves_no_task() {
         assert_ne!(cluster.round().actions.start, []);
         cluster.call(end).unwrap();
         assert_eq!(cluster.settle(), []);
-        assert_eq!((replicas(&cluster), Tasks::of(&cluster.image)), (before, Tasks::default()));
+        assert_eq!((replicas(&cluster), BalancerTasks::of(&cluster.image)), (before, BalancerTasks::default()));
     }
 }
 
 #[test]
 fn a_dead_broker_is_replaced_after_its_time_which_a_new_controller_counts_anew() {
     let mut cluster = loaded(4);
-    cluster.settings.mode = Mode::Heal;
+    cluster.settings.mode = BalancerMode::Heal;
     cluster.set_fenced(3, true);
     cluster.now += 29 * MINUTE_MS;
     cluster.balancer = Balancer::default();
@@ -183,7 +183,7 @@ fn a_dead_broker_is_replaced_after_its_time_which_a_new_controller_counts_anew()
     assert_eq!(cluster.settle(), []);
     cluster.now += MINUTE_MS;
     cluster.ended.insert(3);
-    assert!(are_all(&cluster.settle(), Reason::DeadBroker));
+    assert!(are_all(&cluster.settle(), MoveReason::DeadBroker));
     assert_eq!(replica_counts(&mut cluster), [8, 8, 0, 8]);
 }
 
@@ -191,7 +191,7 @@ fn a_dead_broker_is_replaced_after_its_time_which_a_new_controller_counts_anew()
 fn nothing_heals_while_more_than_a_third_of_the_brokers_are_offline() {
     let mut cluster = Cluster::new(&[""; 5]);
     cluster.stripe("t", 10, 3, 5, GIB);
-    cluster.settings.mode = Mode::Heal;
+    cluster.settings.mode = BalancerMode::Heal;
     [4, 5].into_iter().for_each(|id| cluster.set_fenced(id, true));
     cluster.now += 60 * MINUTE_MS;
     assert_eq!(cluster.settle(), []);
@@ -201,15 +201,15 @@ fn nothing_heals_while_more_than_a_third_of_the_brokers_are_offline() {
 #[test]
 fn healing_spreads_replicas_over_racks_and_relieves_a_disk_by_no_more_than_it_must() {
     let mut cluster = Cluster::new(&["a", "a", "b"]);
-    cluster.settings.mode = Mode::Heal;
+    cluster.settings.mode = BalancerMode::Heal;
     cluster.stripe("t", 4, 2, 2, GIB);
-    assert!(are_all(&cluster.settle(), Reason::Racks));
+    assert!(are_all(&cluster.settle(), MoveReason::Racks));
     assert!(cluster.partitions().iter().all(|(_, it)| cluster.rack_count(&it.replicas) == 2));
 
     let mut cluster = Cluster::new(&["", ""]);
-    cluster.settings.mode = Mode::Heal;
+    cluster.settings.mode = BalancerMode::Heal;
     cluster.stripe("t", 9, 1, 1, 100 * GIB);
-    assert!(are_all(&cluster.settle(), Reason::DiskLimit));
+    assert!(are_all(&cluster.settle(), MoveReason::DiskLimit));
     assert_eq!(replica_counts(&mut cluster), [8, 1]);
 }
 
@@ -243,13 +243,13 @@ fn a_deleted_topic_and_an_operators_reassignment_hold_up_nothing_else() {
         status.obstacles[0].ends_with("an operator's reassignment is in progress (t-1)."),
         "{status:?}"
     );
-    assert!(Tasks::of(&cluster.image).moves.is_empty());
+    assert!(BalancerTasks::of(&cluster.image).moves.is_empty());
 }
 
 #[test]
 fn a_partition_that_an_operator_has_moved_rests_for_an_hour() {
     let mut cluster = loaded(4);
-    cluster.settings.mode = Mode::Continuous;
+    cluster.settings.mode = BalancerMode::Continuous;
     cluster.partitions().iter().for_each(|(key, _)| cluster.balancer.leave_alone(*key, 0));
     assert_eq!(cluster.settle(), []);
     cluster.now += 60 * MINUTE_MS;
@@ -293,7 +293,7 @@ fn leaders_are_evened_out_between_brokers_that_share_no_partition() {
     // Broker 1 leads three, and broker 3 leads one.
     let ring = [[1, 2], [1, 2], [1, 4], [2, 3], [2, 3], [3, 4], [4, 3], [4, 1]];
     cluster.add_topic("t", ring.map(|it| (it.to_vec(), GIB)));
-    assert!(are_all(&cluster.balance(), Reason::Leaders));
+    assert!(are_all(&cluster.balance(), MoveReason::Leaders));
     let brokers = cluster.plan().brokers;
     assert!(brokers.iter().all(|it| it.now.leaders == 2), "{brokers:?}");
 }
@@ -302,7 +302,7 @@ fn leaders_are_evened_out_between_brokers_that_share_no_partition() {
 fn the_leaders_of_an_internal_topic_change_one_at_a_time() {
     let mut cluster = Cluster::new(&["", ""]);
     cluster.add_topic("__consumer_offsets", vec![(vec![1, 2], 0); 10]);
-    cluster.call(Call::Execute).unwrap();
+    cluster.call(BalancerCall::Execute).unwrap();
     assert_eq!(cluster.round().actions.start.len(), 1);
 }
 
@@ -314,7 +314,7 @@ fn leaders_go_to_their_racks_in_any_mode_and_return_after_a_failover() {
     let are_led = |cluster: &Cluster, leader| {
         cluster.partitions().iter().all(|(_, it)| it.leader == leader && it.replicas == [3, 1, 2])
     };
-    assert!(are_all(&cluster.settle(), Reason::LeaderRacks) && are_led(&cluster, 3));
+    assert!(are_all(&cluster.settle(), MoveReason::LeaderRacks) && are_led(&cluster, 3));
     assert_eq!(cluster.balance(), []);
     cluster.set_fenced(3, true);
     assert!(cluster.settle().is_empty() && are_led(&cluster, 1));
@@ -330,12 +330,12 @@ fn leaders_go_to_their_racks_in_any_mode_and_return_after_a_failover() {
 
 #[test]
 fn a_broker_relieves_a_disk_by_the_smallest_replica_that_suffices_and_fits() {
-    let replica = |size_bytes: u64| Replica {
+    let replica = |size_bytes: u64| ReplicaLoad {
         key: (Uuid::nil(), size_bytes.try_into().unwrap()),
         size_bytes,
         write_rate: WriteRate::default(),
     };
-    let disk = |sizes: &[u64]| Disk {
+    let disk = |sizes: &[u64]| DiskLoad {
         total_bytes: 1000,
         other_bytes: 0,
         takes_replicas: true,
@@ -383,7 +383,7 @@ fn a_move_that_cannot_end_is_named_or_cancelled() {
 fn the_room_on_a_cordoned_disk_does_not_count() {
     let mut cluster = Cluster::new(&["", ""]);
     cluster.stripe("t", 6, 1, 1, 100 * GIB);
-    let disk = |takes_replicas| Disk { total_bytes: 500 * GIB, takes_replicas, ..Disk::default() };
+    let disk = |takes_replicas| DiskLoad { total_bytes: 500 * GIB, takes_replicas, ..Disk::default() };
     let mut reports = cluster.reports();
     reports.insert(2, LoadReport::new(vec![disk(true), disk(false)]).into());
     let refused = cluster.with(&reports, |balancer, input| balancer.call(input, &decommission(1)));
@@ -419,14 +419,14 @@ fn moves_without_a_leader_hold_no_slot_and_count_as_no_progress() {
         round.status.obstacles.last().unwrap(),
         "Moves that have begun cannot go on: partitions have no leader, so nothing can be copied (single-0)."
     );
-    cluster.call(Call::Recommission { id: 3 }).unwrap();
+    cluster.call(BalancerCall::Recommission { id: 3 }).unwrap();
     assert_eq!(cluster.partition(suspended.key()).replicas, [3]);
 }
 
 #[test]
 fn racks_that_a_rolling_restart_adds_count_once_all_brokers_have_one() {
     let mut cluster = Cluster::new(&[""; 4]);
-    cluster.settings.mode = Mode::Heal;
+    cluster.settings.mode = BalancerMode::Heal;
     cluster.stripe("t", 8, 2, 4, GIB);
     for (id, rack) in [(1, "a"), (2, "a"), (3, "b")] {
         cluster.register(id, rack, &[FEATURE]);
@@ -460,10 +460,10 @@ fn after_a_rolling_restart_the_real_leaders_are_shown_and_a_balancing_elects() {
         cluster.set_fenced(id, true);
         cluster.set_fenced(id, false);
     }
-    let leaders = |status: Status| {
+    let leaders = |status: BalancerStatus| {
         Vec::from_iter(status.brokers.iter().map(|it| (it.now.leaders, it.after.leaders)))
     };
-    assert_eq!(leaders(cluster.call(Call::Describe).unwrap()), [(200, 200), (100, 100), (0, 0)]);
+    assert_eq!(leaders(cluster.call(BalancerCall::Describe).unwrap()), [(200, 200), (100, 100), (0, 0)]);
     assert_eq!(leaders(cluster.plan()), [(200, 100), (100, 100), (0, 100)]);
     assert!(cluster.balance().iter().all(|it| it.before == it.after));
     assert_eq!(leaders(cluster.plan()), [(100, 100); 3]);
@@ -474,9 +474,9 @@ fn an_election_that_the_controller_drops_does_not_keep_a_balancing_from_ending()
     let mut cluster = Cluster::new(&["", ""]);
     cluster.stripe("t", 2, 2, 2, MIB);
     cluster.set(cluster.key("t", 0), vec![1, 2], Vec::new(), Vec::new(), 2);
-    cluster.call(Call::Execute).unwrap();
+    cluster.call(BalancerCall::Execute).unwrap();
     assert_eq!(cluster.with(&cluster.reports(), Balancer::round).actions.start.len(), 1);
-    assert_eq!(cluster.round().actions.updates, [Update::Balance(false)]);
+    assert_eq!(cluster.round().actions.updates, [TaskUpdate::Balance(false)]);
 }
 
 #[test]
@@ -487,7 +487,7 @@ fn another_replica_in_the_leaders_rack_stands_in_for_the_first() {
     cluster.set_fenced(1, true);
     cluster.set_fenced(2, true);
     cluster.set_fenced(2, false);
-    assert!(are_all(&cluster.settle(), Reason::LeaderRacks));
+    assert!(are_all(&cluster.settle(), MoveReason::LeaderRacks));
     let partition = cluster.partition(cluster.key("t", 0));
     assert_eq!((partition.leader, &partition.replicas[..]), (2, &[1, 2, 3][..]));
 }

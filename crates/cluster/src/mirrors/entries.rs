@@ -17,7 +17,7 @@ use protocol::records::metadata::{ConfigRecord, MetadataRecord};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
-use super::{Mark, Mirror, MirrorState, MirrorTables, MirroredTopic, Rule};
+use super::{CopyMark, Mirror, MirrorState, MirrorTables, MirroredTopic, MirrorRule};
 use crate::ResourceKind;
 
 const RESOURCE: &str = "sordini:mirrors";
@@ -33,11 +33,11 @@ struct TopicValue {
 
 /// The content of one record. `None` removes the entry.
 #[derive(Clone, Copy)]
-pub enum Entry<'a> {
+pub enum MirrorEntry<'a> {
     /// Creates the mirror if it is new. Its parts must be removed before it is.
     Mirror {
         name: &'a str,
-        rules: Option<&'a [Rule]>,
+        rules: Option<&'a [MirrorRule]>,
     },
     Setting {
         mirror: &'a str,
@@ -57,7 +57,7 @@ pub enum Entry<'a> {
     Mark {
         topic_id: Uuid,
         index: i32,
-        mark: Option<&'a Mark>,
+        mark: Option<&'a CopyMark>,
     },
 }
 
@@ -66,7 +66,7 @@ pub fn is_secret(record: &ConfigRecord) -> bool {
     MirrorTables::is_for(record) && record.name.split(':').nth(2) == Some("connection")
 }
 
-impl Entry<'_> {
+impl MirrorEntry<'_> {
     pub fn record(self) -> ConfigRecord {
         let (name, value) = match self {
             Self::Mirror { name, rules } => (format!("mirror:{name}"), rules.map(to_json)),
@@ -95,8 +95,8 @@ impl Entry<'_> {
     }
 }
 
-impl From<Entry<'_>> for MetadataRecord {
-    fn from(entry: Entry<'_>) -> Self {
+impl From<MirrorEntry<'_>> for MetadataRecord {
+    fn from(entry: MirrorEntry<'_>) -> Self {
         Self::Config(entry.record())
     }
 }
@@ -145,21 +145,21 @@ impl MirrorTables {
         let mut entries = Vec::new();
         for it in self.mirrors.values() {
             let mirror = &*it.name;
-            entries.push(Entry::Mirror { name: mirror, rules: Some(&it.rules) });
+            entries.push(MirrorEntry::Mirror { name: mirror, rules: Some(&it.rules) });
             for (key, value) in &*it.connection {
-                entries.push(Entry::Setting { mirror, key, value: Some(value) });
+                entries.push(MirrorEntry::Setting { mirror, key, value: Some(value) });
             }
             if let at_ms @ Some(_) = it.recovery_point_ms {
-                entries.push(Entry::RecoveryPoint { mirror, at_ms });
+                entries.push(MirrorEntry::RecoveryPoint { mirror, at_ms });
             }
         }
         for it in self.topics.values() {
-            entries.push(Entry::Topic(it));
+            entries.push(MirrorEntry::Topic(it));
             if !it.is_mirroring() {
-                entries.push(Entry::State { topic_id: it.topic_id, state: it.state });
+                entries.push(MirrorEntry::State { topic_id: it.topic_id, state: it.state });
             }
             for (&index, mark) in &it.marks {
-                entries.push(Entry::Mark { topic_id: it.topic_id, index, mark: Some(mark) });
+                entries.push(MirrorEntry::Mark { topic_id: it.topic_id, index, mark: Some(mark) });
             }
         }
         entries.into_iter().map(MetadataRecord::from).collect()
@@ -234,7 +234,7 @@ mod tests {
     }
 
     fn record(name: &str, value: &str) -> MetadataRecord {
-        let any = Entry::Mirror { name: "", rules: None }.record();
+        let any = MirrorEntry::Mirror { name: "", rules: None }.record();
         ConfigRecord { name: name.to_owned(), value: Some(value.to_owned()), ..any }.into()
     }
 

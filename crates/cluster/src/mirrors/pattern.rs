@@ -11,7 +11,7 @@ const COMPILED_SIZE_MAX: usize = 1 << 20;
 /// The topics whose whole name matches one regular expression, and does not match another. Names that begin with `__` never match.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(try_from = "PatternSource", into = "PatternSource")]
-pub struct Pattern {
+pub struct MirrorPattern {
     expressions: PatternSource,
     included: Regex,
     excluded: Option<Regex>,
@@ -27,12 +27,12 @@ struct PatternSource {
 /// An operator's start or stop. It also holds for the topics that the source gets later.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Rule {
-    Start(Pattern),
-    Stop(Pattern),
+pub enum MirrorRule {
+    Start(MirrorPattern),
+    Stop(MirrorPattern),
 }
 
-impl Pattern {
+impl MirrorPattern {
     /// Compiles a pattern. An error is a sentence that says which expression is invalid, and why.
     pub fn new(include: &str, exclude: Option<&str>) -> Result<Self, String> {
         PatternSource { include: include.to_owned(), exclude: exclude.map(str::to_owned) }.try_into()
@@ -59,14 +59,14 @@ impl Pattern {
     }
 }
 
-impl Rule {
-    pub fn pattern(&self) -> &Pattern {
+impl MirrorRule {
+    pub fn pattern(&self) -> &MirrorPattern {
         let (Self::Start(pattern) | Self::Stop(pattern)) = self;
         pattern
     }
 }
 
-impl TryFrom<PatternSource> for Pattern {
+impl TryFrom<PatternSource> for MirrorPattern {
     type Error = String;
 
     fn try_from(expressions: PatternSource) -> Result<Self, String> {
@@ -76,21 +76,21 @@ impl TryFrom<PatternSource> for Pattern {
     }
 }
 
-impl From<Pattern> for PatternSource {
-    fn from(pattern: Pattern) -> Self {
+impl From<MirrorPattern> for PatternSource {
+    fn from(pattern: MirrorPattern) -> Self {
         pattern.expressions
     }
 }
 
-impl PartialEq for Pattern {
+impl PartialEq for MirrorPattern {
     fn eq(&self, other: &Self) -> bool {
         self.expressions == other.expressions
     }
 }
 
-impl Eq for Pattern {}
+impl Eq for MirrorPattern {}
 
-impl fmt::Display for Pattern {
+impl fmt::Display for MirrorPattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "'{}'", self.include())?;
         self.exclude().map_or(Ok(()), |exclude| write!(f, " except '{exclude}'"))
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn a_pattern_matches_whole_names_and_no_internal_ones() {
-        let pattern = Pattern::new("orders|_.*", Some("_tmp")).unwrap();
+        let pattern = MirrorPattern::new("orders|_.*", Some("_tmp")).unwrap();
         let names = ["orders", "orders2", "my-orders", "_schemas", "_tmp", "_tmp2", "__x"];
         let matched = Vec::from_iter(names.into_iter().filter(|it| pattern.matches(it)));
         assert_eq!(matched, ["orders", "_schemas", "_tmp2"]);
@@ -119,8 +119,8 @@ mod tests {
     #[test]
     fn an_invalid_or_huge_expression_is_refused() {
         for expression in ["(", "a)|(b", "(a{1000}){1000}"] {
-            assert!(Pattern::new(expression, None).is_err(), "{expression}");
-            assert!(Pattern::new(".*", Some(expression)).is_err(), "{expression}");
+            assert!(MirrorPattern::new(expression, None).is_err(), "{expression}");
+            assert!(MirrorPattern::new(".*", Some(expression)).is_err(), "{expression}");
         }
     }
 }

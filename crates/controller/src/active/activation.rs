@@ -10,7 +10,7 @@ use protocol::records::metadata::{
 use storage::disk::Disk;
 use uuid::Uuid;
 
-use super::{ControllerConfig, proposer::Draft};
+use super::{ControllerConfig, proposer::EntryDraft};
 use crate::{
     active::voter_records,
     decisions::{
@@ -26,7 +26,7 @@ pub(super) fn decide(
     config: &ControllerConfig,
     disk: &dyn Disk,
     dir: &Path,
-    draft: &mut Draft,
+    draft: &mut EntryDraft,
 ) -> Result<(), Error> {
     if draft.image.epoch < draft.epoch {
         let voters: Vec<i32> = config.voters.ids().collect();

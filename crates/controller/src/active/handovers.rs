@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use super::Controller;
 use crate::{
     decisions::{
-        Context, Decision,
+        DecisionContext, Decision,
         handovers::{self, ByLeader, PartitionIds, TIMEOUT},
     },
     error::Error,
@@ -42,7 +42,7 @@ impl Controller {
     /// times. After the timeout it must leave out the changes that [`handovers::allows`] rejects, unless they are forced.
     pub(super) async fn propose_with_handovers<T: Send + 'static>(
         &self,
-        decide: impl Fn(&mut Context<'_>) -> Decision<T> + Send + Sync + 'static,
+        decide: impl Fn(&mut DecisionContext<'_>) -> Decision<T> + Send + Sync + 'static,
     ) -> Result<T, Error> {
         let controller = self.clone();
         // A decision is made even if its caller stops waiting.
@@ -52,7 +52,7 @@ impl Controller {
 
     async fn hand_over_and_propose<T: Send + 'static>(
         &self,
-        decide: impl Fn(&mut Context<'_>) -> Decision<T> + Send + Sync + 'static,
+        decide: impl Fn(&mut DecisionContext<'_>) -> Decision<T> + Send + Sync + 'static,
     ) -> Result<T, Error> {
         let decide = Arc::new(decide);
         let deadline = Instant::now() + TIMEOUT;
@@ -64,7 +64,7 @@ impl Controller {
             let is_late = !guards.is_empty() && deadline <= Instant::now();
             let attempt = self.propose(move |ctx| {
                 let mut ctx =
-                    Context { dice: &mut *ctx.dice, drained: is_late.then_some(&drained), ..*ctx };
+                    DecisionContext { rng: &mut *ctx.rng, drained: is_late.then_some(&drained), ..*ctx };
                 let (records, response) = decide(&mut ctx).into_parts();
                 let needed = handovers::needed_by(ctx.image, &records, &drained);
                 if needed.is_empty() || is_late {

@@ -22,17 +22,17 @@ use uuid::Uuid;
 
 use super::{
     Controller,
-    proposer::{Change, Message},
+    proposer::{VoterChange, ProposerMessage},
 };
 use crate::{
     active::voter_records::{SINCE, SUPPORTED},
     blocking::blocking,
-    decisions::features::{Direction, KRAFT_VERSION, Update},
-    error::{Error, Reason, Refusal},
+    decisions::features::{UpgradeType, KRAFT_VERSION, FeatureUpdate},
+    error::{Error, RefusalCause, ChangeRefusal},
     metadata::split_address,
     quorum::{
         membership::voter_set::address_of,
-        network::message::{Description, ReportedState, VOTERS_MAX},
+        network::message::{NodeDescription, ReportedState, VOTERS_MAX},
     },
 };
 
@@ -68,19 +68,19 @@ pub struct VoterState {
 impl Eq for VoterState {}
 
 /// The reason why a change of the voter set is not made.
-enum Failure {
-    Refused(Refusal),
+enum VoterChangeError {
+    Refused(ChangeRefusal),
     Failed(Error),
 }
 
 impl Controller {
-    /// Adds a voter. The node must be running as an observer. It is refused with [`Reason::RequestTimedOut`] unless it catches up within
-    /// `timeout`.
+    /// Adds a voter. The node must be running as an observer. It is refused with [`RefusalCause::RequestTimedOut`] unless it catches up
+    /// within `timeout`.
     pub async fn add_voter(
         &self,
         voter: NewVoter,
         timeout: Duration,
-    ) -> Result<Result<(), Refusal>, Error> {
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         let this = self.clone();
         let deadline = Instant::now() + timeout;
         run_to_completion(async move { this.add(voter.into(), deadline).await }).await
@@ -92,13 +92,13 @@ impl Controller {
         &self,
         id: i32,
         directory: Uuid,
-    ) -> Result<Result<(), Refusal>, Error> {
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         let this = self.clone();
         run_to_completion(async move { this.remove(id, directory).await }).await
     }
 
     /// Records a voter's endpoints. Its directory id may change only if the voter has rejoined with that directory by itself.
-    pub async fn update_voter(&self, voter: NewVoter) -> Result<Result<(), Refusal>, Error> {
+    pub async fn update_voter(&self, voter: NewVoter) -> Result<Result<(), ChangeRefusal>, Error> {
         let this = self.clone();
         run_to_completion(async move { this.update(voter.into()).await }).await
     }
@@ -106,9 +106,9 @@ impl Controller {
     /// Sets `kraft.version`, which is a control record and not a FeatureLevelRecord.
     pub(super) async fn update_kraft_version(
         &self,
-        update: Update,
+        update: FeatureUpdate,
         validate_only: bool,
-    ) -> Result<Result<(), Refusal>, Error> {
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         let this = self.clone();
         run_to_completion(async move { this.upgrade(&update, validate_only).await }).await
     }
@@ -154,7 +154,7 @@ impl Controller {
         Ok(state)
     }
 
-    async fn add(&self, node: VoterNode, deadline: Instant) -> Result<(), Failure> {
+    async fn add(&self, node: VoterNode, deadline: Instant) -> Result<(), VoterChangeError> {
         let _changing = self.begin_change()?;
         let voters = self.voters();
         let id = node.voter_id;
@@ -165,11 +165,11 @@ impl Controller {
             let why = format!(
                 "The voter id {id} is already part of the set of voters {ids:?}. For a new disk, remove that voter first."
             );
-            return refuse(Reason::DuplicateVoter, why);
+            return refuse(RefusalCause::DuplicateVoter, why);
         }
         if VOTERS_MAX <= ids.len() {
             return refuse(
-                Reason::InvalidRequest,
+                RefusalCause::InvalidRequest,
                 format!("A quorum has at most {VOTERS_MAX} voters."),
             );
         }
@@ -183,10 +183,10 @@ impl Controller {
         added
     }
 
-    async fn add_and_promote(&self, node: VoterNode, deadline: Instant) -> Result<(), Failure> {
+    async fn add_and_promote(&self, node: VoterNode, deadline: Instant) -> Result<(), VoterChangeError> {
         let id = node.voter_id;
         let directory = node.voter_directory_id;
-        self.change(Change::AddLearner(node.clone())).await?;
+        self.change(VoterChange::AddLearner(node.clone())).await?;
         loop {
             let has_caught_up = self.voters().peers.progress(id).caught_up_at.is_some();
             // The node may have restarted on another disk meanwhile. The entries that promote it tell the other voters the identity of
@@ -198,15 +198,15 @@ impl Controller {
                 break;
             }
             if !self.is_active() || deadline <= Instant::now() {
-                self.change(Change::RemoveLearners).await?;
+                self.change(VoterChange::RemoveLearners).await?;
                 let why = format!(
                     "Node {id} has not caught up with the metadata log in time. The voters are unchanged: try again."
                 );
-                return refuse(Reason::RequestTimedOut, why);
+                return refuse(RefusalCause::RequestTimedOut, why);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        self.change(Change::Promote(node)).await?;
+        self.change(VoterChange::Promote(node)).await?;
         info!(directory = encode_uuid(directory), "node {id} is added to the voters");
         Ok(())
     }
@@ -219,7 +219,7 @@ impl Controller {
         })
     }
 
-    async fn remove(&self, id: i32, directory: Uuid) -> Result<(), Failure> {
+    async fn remove(&self, id: i32, directory: Uuid) -> Result<(), VoterChangeError> {
         let _changing = self.begin_change()?;
         self.check_kraft_version("remove")?;
         let image = self.image();
@@ -237,7 +237,7 @@ impl Controller {
                 "Cannot remove node {id} with directory id {} from the voters: {why}.",
                 encode_uuid(directory)
             );
-            return refuse(Reason::VoterNotFound, why);
+            return refuse(RefusalCause::VoterNotFound, why);
         }
         let responding = self.responding_voters().await;
         let down: Vec<i32> = remaining
@@ -250,7 +250,7 @@ impl Controller {
                 "Without node {id}, no majority of the voters {remaining:?} would run, because {down:?} do not respond. Start them, or \
                  remove them first. Nothing has been changed."
             );
-            return refuse(Reason::InvalidRequest, why);
+            return refuse(RefusalCause::InvalidRequest, why);
         }
         if id == self.shared.node_id {
             info!("this controller resigns, so that its successor can remove it from the voters");
@@ -263,7 +263,7 @@ impl Controller {
             .await;
             return Err(Error::NotController { leader: None }.into());
         }
-        self.change(Change::Remove(id)).await?;
+        self.change(VoterChange::Remove(id)).await?;
         info!("node {id} is removed from the voters");
         if responding.iter().any(|it| it.voter_id == id) {
             // Let the node receive its removal. Otherwise it and its broker would wait for a silent leader before it starts to fetch.
@@ -272,7 +272,7 @@ impl Controller {
                     .await;
         }
         // If this fails, the next leader removes the learner.
-        let _ = self.change(Change::RemoveLearners).await;
+        let _ = self.change(VoterChange::RemoveLearners).await;
         Ok(())
     }
 
@@ -284,7 +284,7 @@ impl Controller {
         }
     }
 
-    async fn update(&self, node: VoterNode) -> Result<(), Failure> {
+    async fn update(&self, node: VoterNode) -> Result<(), VoterChangeError> {
         let _changing = self.begin_change()?;
         let image = self.image();
         let id = node.voter_id;
@@ -293,7 +293,7 @@ impl Controller {
         let level = image.kraft_version();
         if !(range.min_supported_version..=range.max_supported_version).contains(&level) {
             return refuse(
-                Reason::InvalidRequest,
+                RefusalCause::InvalidRequest,
                 format!("Node {id} does not support kraft.version {level}."),
             );
         }
@@ -304,24 +304,24 @@ impl Controller {
                 || self.has_raft_log_in(id, node.voter_directory_id).await);
         if !is_voter {
             return refuse(
-                Reason::VoterNotFound,
+                RefusalCause::VoterNotFound,
                 format!("Node {id} with this directory id is not a voter."),
             );
         }
         if level == 0 || image.voter(id) == Some(&node) {
             Ok(())
         } else {
-            Ok(self.change(Change::Update(node)).await?)
+            Ok(self.change(VoterChange::Update(node)).await?)
         }
     }
 
-    async fn upgrade(&self, update: &Update, validate_only: bool) -> Result<(), Failure> {
+    async fn upgrade(&self, update: &FeatureUpdate, validate_only: bool) -> Result<(), VoterChangeError> {
         let _changing = self.begin_change()?;
         let image = self.image();
         let level = update.level;
         let invalid = |why: &str| {
             refuse(
-                Reason::InvalidUpdateVersion,
+                RefusalCause::InvalidUpdateVersion,
                 format!("Invalid update version {level} for feature {KRAFT_VERSION}. {why}"),
             )
         };
@@ -332,7 +332,7 @@ impl Controller {
             return invalid("This controller only supports versions 0-1");
         } else if level == image.kraft_version() {
             return Ok(());
-        } else if level < image.kraft_version() || update.direction != Direction::Upgrade {
+        } else if level < image.kraft_version() || update.direction != UpgradeType::Upgrade {
             return invalid("Can't downgrade the version of this feature.");
         } else if image.feature(METADATA_VERSION) < SINCE {
             return invalid("It depends on metadata.version=21 (3.9-IV0).");
@@ -354,27 +354,27 @@ impl Controller {
             ));
         }
         if !validate_only {
-            self.change(Change::Upgrade(responding)).await?;
+            self.change(VoterChange::Upgrade(responding)).await?;
             info!("kraft.version is 1: voters can be added and removed");
         }
         Ok(())
     }
 
-    fn begin_change(&self) -> Result<OwnedSemaphorePermit, Failure> {
+    fn begin_change(&self) -> Result<OwnedSemaphorePermit, VoterChangeError> {
         if !self.is_active() {
             return Err(Error::NotController { leader: self.leader().borrow().id }.into());
         }
         match self.shared.changing.clone().try_acquire_owned() {
             Ok(changing) => Ok(changing),
             Err(_) => refuse(
-                Reason::RequestTimedOut,
+                RefusalCause::RequestTimedOut,
                 "Request timed out waiting for leader to handle previous voter change request"
                     .to_owned(),
             ),
         }
     }
 
-    fn check_kraft_version(&self, verb: &str) -> Result<(), Failure> {
+    fn check_kraft_version(&self, verb: &str) -> Result<(), VoterChangeError> {
         if 0 < self.image().kraft_version() {
             return Ok(());
         }
@@ -382,17 +382,17 @@ impl Controller {
             "Cluster doesn't support {verb} voter because the kraft.version feature is 0. Raise it first: features upgrade --feature \
              kraft.version=1"
         );
-        refuse(Reason::UnsupportedVersion, why)
+        refuse(RefusalCause::UnsupportedVersion, why)
     }
 
-    fn address_of(&self, node: &VoterNode) -> Result<String, Failure> {
+    fn address_of(&self, node: &VoterNode) -> Result<String, VoterChangeError> {
         let settings = &self.voters().node.settings;
         match address_of(node, settings) {
             Some(address) if 0 <= node.voter_id && !node.voter_directory_id.is_nil() => Ok(address),
             _ => {
                 let listener = settings.listener.as_deref().unwrap_or_default();
                 refuse(
-                    Reason::InvalidRequest,
+                    RefusalCause::InvalidRequest,
                     format!(
                         "A voter needs an id, a directory id, and an endpoint of the listener {listener}."
                     ),
@@ -417,16 +417,16 @@ impl Controller {
             self.voters().membership.others().into_iter().map(describe).collect();
         let mut responding = vec![node(self.shared.node_id, self.voters().node.directory_id())];
         for (id, described) in described.join_all().await {
-            if let Ok(Description { directory, state: ReportedState::Member { .. } }) = described {
+            if let Ok(NodeDescription { directory, state: ReportedState::Member { .. } }) = described {
                 responding.push(node(id, directory));
             }
         }
         responding
     }
 
-    async fn change(&self, change: Change) -> Result<(), Error> {
+    async fn change(&self, change: VoterChange) -> Result<(), Error> {
         let (sender, changed) = oneshot::channel();
-        self.enqueue(Message::Change(change, sender)).await?;
+        self.enqueue(ProposerMessage::Change(change, sender)).await?;
         changed.await.unwrap_or(Err(Error::Stopped))
     }
 }
@@ -435,12 +435,12 @@ impl Controller {
 fn check_observer(
     node: &VoterNode,
     address: &str,
-    described: io::Result<Description>,
-) -> Result<(), Failure> {
+    described: io::Result<NodeDescription>,
+) -> Result<(), VoterChangeError> {
     let id = node.voter_id;
     let (reason, why) = match described {
         Err(err) => (
-            Reason::RequestTimedOut,
+            RefusalCause::RequestTimedOut,
             format!(
                 "Node {id} cannot be reached at {address}: {err}. Start it as an observer first"
             ),
@@ -449,7 +449,7 @@ fn check_observer(
             if matches!(it.state, ReportedState::Unavailable | ReportedState::Waiting { .. }) =>
         {
             (
-                Reason::RequestTimedOut,
+                RefusalCause::RequestTimedOut,
                 format!(
                     "Node {id} at {address} is not an observer yet. It needs controller.quorum.bootstrap.servers, and no \
                      controller.quorum.voters"
@@ -457,7 +457,7 @@ fn check_observer(
             )
         }
         Ok(it) if it.directory != node.voter_directory_id => (
-            Reason::InvalidRequest,
+            RefusalCause::InvalidRequest,
             format!(
                 "Node {id} at {address} has the directory id {}, and not {}",
                 encode_uuid(it.directory),
@@ -471,22 +471,22 @@ fn check_observer(
 
 /// Runs a change to completion, even if the caller gives up.
 async fn run_to_completion(
-    change: impl Future<Output = Result<(), Failure>> + Send + 'static,
-) -> Result<Result<(), Refusal>, Error> {
+    change: impl Future<Output = Result<(), VoterChangeError>> + Send + 'static,
+) -> Result<Result<(), ChangeRefusal>, Error> {
     match task::spawn(change).await.map_err(|_| Error::Stopped)? {
         Ok(()) => Ok(Ok(())),
-        Err(Failure::Refused(refusal)) => Ok(Err(refusal)),
-        Err(Failure::Failed(err)) => Err(err),
+        Err(VoterChangeError::Refused(refusal)) => Ok(Err(refusal)),
+        Err(VoterChangeError::Failed(err)) => Err(err),
     }
 }
 
-fn refuse<T>(reason: Reason, why: String) -> Result<T, Failure> {
-    Err(Failure::Refused(Refusal::new(reason, why)))
+fn refuse<T>(reason: RefusalCause, why: String) -> Result<T, VoterChangeError> {
+    Err(VoterChangeError::Refused(ChangeRefusal::new(reason, why)))
 }
 
-impl From<Error> for Failure {
-    fn from(err: Error) -> Failure {
-        Failure::Failed(err)
+impl From<Error> for VoterChangeError {
+    fn from(err: Error) -> VoterChangeError {
+        VoterChangeError::Failed(err)
     }
 }
 

@@ -24,13 +24,13 @@ use tokio::{
 };
 use uuid::Uuid;
 
-pub(super) use self::changes::Change;
+pub(super) use self::changes::VoterChange;
 use super::{ControllerConfig, activation};
 use crate::{
-    decisions::{Context, Decision, recovery::unclean_elections},
+    decisions::{DecisionContext, Decision, recovery::unclean_elections},
     error::Error,
-    metadata::{Images, batches::{record_batch, replay}, log::MetadataLog},
-    quorum::{log::CloseSignal, node::Leader, raft::fatal, types::{ApplyResult, Batches, Raft, TypeConfig}},
+    metadata::{ImageChannel, batches::{record_batch, replay}, log::MetadataLog},
+    quorum::{log::CloseSignal, node::QuorumLeader, raft::fatal, types::{ApplyResult, EntryBatches, Raft, TypeConfig}},
 };
 
 /// An entry of this size takes no further proposals.
@@ -45,19 +45,19 @@ type PendingWrite =
     Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
 
 /// A request to the proposer.
-pub(super) enum Message {
+pub(super) enum ProposerMessage {
     Propose(Proposal),
-    Change(Change, oneshot::Sender<Result<(), Error>>),
+    Change(VoterChange, oneshot::Sender<Result<(), Error>>),
     Stop(oneshot::Sender<()>),
 }
 
-impl Message {
+impl ProposerMessage {
     /// Fails the request with `err`.
     pub(super) fn refuse(self, err: Error) {
         match self {
-            Message::Propose(proposal) => drop((proposal.0)(Err(err))),
-            Message::Change(_, caller) => drop(caller.send(Err(err))),
-            Message::Stop(_) => (),
+            ProposerMessage::Propose(proposal) => drop((proposal.0)(Err(err))),
+            ProposerMessage::Change(_, caller) => drop(caller.send(Err(err))),
+            ProposerMessage::Stop(_) => (),
         }
     }
 }
@@ -68,7 +68,7 @@ pub(super) struct Proposal(
 );
 
 /// The context to decide in, or the error that prevents the decision.
-type ContextOrError<'a, 'b> = Result<&'a mut Context<'b>, Error>;
+type ContextOrError<'a, 'b> = Result<&'a mut DecisionContext<'b>, Error>;
 
 struct DecidedProposal {
     records: Vec<MetadataRecord>,
@@ -80,7 +80,7 @@ type Responder = Box<dyn FnOnce(Result<(), Error>) + Send>;
 
 impl Proposal {
     pub(super) fn new<T: Send + 'static>(
-        decide: impl FnOnce(&mut Context<'_>) -> Decision<T> + Send + 'static,
+        decide: impl FnOnce(&mut DecisionContext<'_>) -> Decision<T> + Send + 'static,
         caller: oneshot::Sender<Result<T, Error>>,
     ) -> Proposal {
         // The decision stands even if the caller has gone.
@@ -104,13 +104,13 @@ impl Proposal {
 pub(super) struct Proposer {
     config: ControllerConfig,
     raft: Raft,
-    images: Arc<Images>,
+    images: Arc<ImageChannel>,
     log: Arc<MetadataLog>,
     journal_closed: CloseSignal,
-    queue: mpsc::Receiver<Message>,
+    queue: mpsc::Receiver<ProposerMessage>,
     rng: SmallRng,
     snapshots: SnapshotPolicy,
-    leaders: watch::Receiver<Leader>,
+    leaders: watch::Receiver<QuorumLeader>,
     /// The epoch in which this node is the active controller, or `None`.
     active: watch::Sender<Option<i32>>,
     /// The last epoch in which this node has proposed anything.
@@ -123,10 +123,10 @@ impl Proposer {
     pub(super) fn new(
         config: ControllerConfig,
         raft: Raft,
-        images: Arc<Images>,
+        images: Arc<ImageChannel>,
         log: Arc<MetadataLog>,
         journal_closed: CloseSignal,
-        queue: mpsc::Receiver<Message>,
+        queue: mpsc::Receiver<ProposerMessage>,
         active: watch::Sender<Option<i32>>,
     ) -> Proposer {
         let (high, low) = Uuid::new_v4().as_u64_pair();
@@ -158,11 +158,11 @@ impl Proposer {
         let epoch = self.leaders.borrow().epoch;
         if self.proposed_in == epoch {
             // This node has led before in this epoch, and its earlier proposals may still be in flight.
-            self.write(Batches(Bytes::new())).await?;
+            self.write(EntryBatches(Bytes::new())).await?;
         }
         self.proposed_in = epoch;
         self.finish_membership_change().await?;
-        let mut draft = Draft::new(&self.images.current(), epoch, now());
+        let mut draft = EntryDraft::new(&self.images.current(), epoch, now());
         activation::decide(&self.config, self.log.disk(), self.log.dir(), &mut draft)?;
         self.commit_draft(draft).await?;
         self.active.send_replace(Some(epoch));
@@ -205,9 +205,9 @@ impl Proposer {
             match first {
                 // Every handle is gone.
                 None => break,
-                Some(Message::Stop(stopped)) => self.stopping = Some(stopped),
-                Some(Message::Propose(first)) if is_active => next = self.propose(first).await,
-                Some(Message::Change(change, caller)) if is_active => {
+                Some(ProposerMessage::Stop(stopped)) => self.stopping = Some(stopped),
+                Some(ProposerMessage::Propose(first)) if is_active => next = self.propose(first).await,
+                Some(ProposerMessage::Change(change, caller)) if is_active => {
                     drop(caller.send(self.change(change).await))
                 }
                 Some(message) => message.refuse(self.not_controller()),
@@ -262,9 +262,9 @@ impl Proposer {
     }
 
     /// Proposes `first` and the proposals queued after it in one entry. Returns the first other message, if one was dequeued.
-    async fn propose(&mut self, first: Proposal) -> Option<Message> {
+    async fn propose(&mut self, first: Proposal) -> Option<ProposerMessage> {
         let image = self.images.current();
-        let mut draft = Draft::new(&image, image.epoch, now());
+        let mut draft = EntryDraft::new(&image, image.epoch, now());
         let mut responders = Vec::new();
         let mut next = Some(first);
         let mut leftover = None;
@@ -272,7 +272,7 @@ impl Proposer {
             responders.extend(self.decide(&mut draft, proposal));
             if draft.bytes.len() < ENTRY_SIZE {
                 match self.queue.try_recv() {
-                    Ok(Message::Propose(proposal)) => next = Some(proposal),
+                    Ok(ProposerMessage::Propose(proposal)) => next = Some(proposal),
                     other => leftover = other.ok(),
                 }
             }
@@ -291,12 +291,12 @@ impl Proposer {
     }
 
     /// Adds the decision's records to the draft. Returns `None` if the caller has already received an error.
-    fn decide(&mut self, draft: &mut Draft, proposal: Proposal) -> Option<Responder> {
-        let mut ctx = Context {
+    fn decide(&mut self, draft: &mut EntryDraft, proposal: Proposal) -> Option<Responder> {
+        let mut ctx = DecisionContext {
             image: &draft.image,
             rules: &*self.config.rules,
             node_id: self.config.node_id,
-            dice: &mut self.rng,
+            rng: &mut self.rng,
             drained: None,
         };
         let DecidedProposal { records, responder } = (proposal.0)(Ok(&mut ctx))?;
@@ -311,7 +311,7 @@ impl Proposer {
     }
 
     /// Returns when the draft is committed and in the image.
-    async fn commit_draft(&mut self, draft: Draft) -> Result<(), Error> {
+    async fn commit_draft(&mut self, draft: EntryDraft) -> Result<(), Error> {
         if draft.bytes.is_empty() {
             // The image that the decisions have read is stale if the other voters have elected a new leader.
             return if self.config.voters.are_several() {
@@ -322,7 +322,7 @@ impl Proposer {
         }
         let records = (draft.image.offset - self.images.current().offset).unsigned_abs();
         let proposed = Instant::now();
-        self.write(Batches(draft.bytes.freeze())).await?;
+        self.write(EntryBatches(draft.bytes.freeze())).await?;
         self.config.voters.node.monitor.update(|status| {
             status.appended_records += records;
             status.commits += 1;
@@ -343,7 +343,7 @@ impl Proposer {
         }
     }
 
-    async fn write(&self, batches: Batches) -> Result<(), Error> {
+    async fn write(&self, batches: EntryBatches) -> Result<(), Error> {
         self.commit(self.raft.client_write(batches)).await
     }
 
@@ -417,7 +417,7 @@ impl Proposer {
 }
 
 /// Batches that are about to be proposed, and the image that results from them.
-pub(super) struct Draft {
+pub(super) struct EntryDraft {
     pub(super) image: ClusterImage,
     pub(super) epoch: i32,
     pub(super) now: i64,
@@ -425,9 +425,9 @@ pub(super) struct Draft {
     unclean_elections: u64,
 }
 
-impl Draft {
-    fn new(image: &ClusterImage, epoch: i32, now: i64) -> Draft {
-        Draft { image: image.clone(), epoch, now, bytes: BytesMut::new(), unclean_elections: 0 }
+impl EntryDraft {
+    fn new(image: &ClusterImage, epoch: i32, now: i64) -> EntryDraft {
+        EntryDraft { image: image.clone(), epoch, now, bytes: BytesMut::new(), unclean_elections: 0 }
     }
 
     /// Adds records as one batch: all of them or, if they cannot be replayed, none.
@@ -491,7 +491,7 @@ impl SnapshotPolicy {
 mod tests {
     use super::*;
     use crate::{
-        decisions::{script::Rules, topics::Defaults},
+        decisions::{script::Rules, topics::TopicDefaults},
         quorum::{fixture::Fixture, raft},
     };
 
@@ -522,11 +522,11 @@ mod tests {
             features: Default::default(),
             accounts: Vec::new(),
             is_broker: false,
-            defaults: Defaults { partition_count: 1, replication_factor: Some(1) },
+            defaults: TopicDefaults { partition_count: 1, replication_factor: Some(1) },
             rules: Arc::new(Rules),
         };
         let mut proposer = Proposer::new(config, raft, images, log, fixture.closed, queue, active);
-        let (_leader, leaders) = watch::channel(Leader { id: Some(1), epoch: 1 });
+        let (_leader, leaders) = watch::channel(QuorumLeader { id: Some(1), epoch: 1 });
         proposer.leaders = leaders;
         proposer.follow_leader().await;
         assert_eq!(*is_active.borrow(), None, "no majority has elected it");

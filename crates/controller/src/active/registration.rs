@@ -31,8 +31,8 @@ use super::{ControllerConfig, activation};
 use crate::{
     active::voter_records,
     decisions::controllers::REGISTRATION_SINCE,
-    metadata::{ActiveController, Images, Location},
-    quorum::voters::Voters,
+    metadata::{ControllerLocator, ImageChannel, ControllerLocation},
+    quorum::voters::QuorumHandle,
 };
 
 /// The request timeout. AddRaftVoter includes the time that the new voter takes to catch up.
@@ -44,16 +44,16 @@ const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 /// The task that keeps this controller's registration and its voter entry up to date.
 pub(super) struct Registrar {
-    voters: Voters,
-    images: Arc<Images>,
-    active: ActiveController,
+    voters: QuorumHandle,
+    images: Arc<ImageChannel>,
+    active: ControllerLocator,
     own: VoterNode,
     registration: RegisterControllerRecord,
 }
 
 /// The next request that the registrar must send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Step {
+enum RegistrationStep {
     Register,
     Update,
     /// Removes the voter that has this node's id but this other directory id.
@@ -64,8 +64,8 @@ enum Step {
 impl Registrar {
     pub(super) fn new(
         config: &ControllerConfig,
-        images: Arc<Images>,
-        active: ActiveController,
+        images: Arc<ImageChannel>,
+        active: ControllerLocator,
     ) -> Registrar {
         Registrar {
             voters: config.voters.clone(),
@@ -86,7 +86,7 @@ impl Registrar {
             voter_sets.mark_unchanged();
             let image = images.borrow_and_update().clone();
             has_warned = has_warned || self.warn_of_other_directory(&image);
-            let (Location::To(address), Some(step)) = (&location, self.next_step(&image)) else {
+            let (ControllerLocation::At(address), Some(step)) = (&location, self.next_step(&image)) else {
                 tokio::select! {
                     Ok(()) = images.changed() => (),
                     Ok(()) = voter_sets.changed() => (),
@@ -99,7 +99,7 @@ impl Registrar {
             let backoff = backoff::delay(BACKOFF, BACKOFF_MAX, failures);
             match sent {
                 Ok(()) => (),
-                Err(why) if backoff == BACKOFF_MAX && matches!(step, Step::Remove(_) | Step::Add) => warn!(
+                Err(why) if backoff == BACKOFF_MAX && matches!(step, RegistrationStep::Remove(_) | RegistrationStep::Add) => warn!(
                     why,
                     "this controller cannot join the voters (controller.quorum.auto.join.enable)"
                 ),
@@ -112,7 +112,7 @@ impl Registrar {
         }
     }
 
-    fn next_step(&self, image: &ClusterImage) -> Option<Step> {
+    fn next_step(&self, image: &ClusterImage) -> Option<RegistrationStep> {
         let part = self.voters.part();
         let settings = &self.voters.node.settings;
         if matches!(part, Part::Waiting | Part::Superseded)
@@ -121,7 +121,7 @@ impl Registrar {
             return None;
         }
         if !activation::is_registered(image, &self.registration) {
-            return Some(Step::Register);
+            return Some(RegistrationStep::Register);
         }
         if self.voters.identities.is_replaced() {
             return None;
@@ -132,12 +132,12 @@ impl Registrar {
             Some(known) if part == Part::Voter => {
                 // An address in `controller.quorum.voters` overrides the one that this node advertises.
                 let has_moved = settings.voters.is_empty() && known.endpoints != self.own.endpoints;
-                (has_moved || !is_own(known)).then_some(Step::Update)
+                (has_moved || !is_own(known)).then_some(RegistrationStep::Update)
             }
             _ if !settings.auto_join || image.kraft_version() == 0 => None,
             Some(known) if is_own(known) && self.voters.node.member().is_some() => None,
-            Some(known) => Some(Step::Remove(known.voter_directory_id)),
-            None => Some(Step::Add),
+            Some(known) => Some(RegistrationStep::Remove(known.voter_directory_id)),
+            None => Some(RegistrationStep::Add),
         }
     }
 
@@ -161,7 +161,7 @@ impl Registrar {
     }
 
     /// Sends the request for `step`. The error is the reason for a failure.
-    async fn send(&self, address: &str, step: Step, image: &ClusterImage) -> Result<(), String> {
+    async fn send(&self, address: &str, step: RegistrationStep, image: &ClusterImage) -> Result<(), String> {
         let caller =
             self.voters.node.security.caller(&format!("sordini-controller-{}", self.own.voter_id));
         let mut peer =
@@ -173,7 +173,7 @@ impl Registrar {
             self.request(&mut peer, step, image).await.map_err(|err| err.to_string())?;
         match (ErrorCode::try_from_code(code), step) {
             (Some(code), _) => return Err(format!("{code:?} {}", message.unwrap_or_default())),
-            (None, Step::Add) => info!("this controller has joined the voters"),
+            (None, RegistrationStep::Add) => info!("this controller has joined the voters"),
             (None, _) => (),
         }
         Ok(())
@@ -183,7 +183,7 @@ impl Registrar {
     async fn request(
         &self,
         peer: &mut Peer,
-        step: Step,
+        step: RegistrationStep,
         image: &ClusterImage,
     ) -> Result<(i16, Option<String>), peer::Error> {
         let own = &self.own;
@@ -199,11 +199,11 @@ impl Registrar {
             };
         }
         let (code, message) = match step {
-            Step::Register => {
+            RegistrationStep::Register => {
                 let response = call(peer, &self.registration_request()).await?;
                 (response.error_code, response.error_message)
             }
-            Step::Update => {
+            RegistrationStep::Update => {
                 let levels = update::KRaftVersionFeature::default()
                     .with_min_supported_version(own.k_raft_version_feature.min_supported_version)
                     .with_max_supported_version(own.k_raft_version_feature.max_supported_version);
@@ -216,7 +216,7 @@ impl Registrar {
                     .with_k_raft_version_feature(levels);
                 (call(peer, &request).await?.error_code, None)
             }
-            Step::Remove(directory) => {
+            RegistrationStep::Remove(directory) => {
                 let request = RemoveRaftVoterRequest::default()
                     .with_cluster_id(cluster_id)
                     .with_voter_id(own.voter_id)
@@ -224,7 +224,7 @@ impl Registrar {
                 let response = call(peer, &request).await?;
                 (response.error_code, response.error_message)
             }
-            Step::Add => {
+            RegistrationStep::Add => {
                 let request = AddRaftVoterRequest::default()
                     .with_cluster_id(cluster_id)
                     .with_timeout_ms(i32::try_from(TIMEOUT.as_millis()).unwrap_or(i32::MAX))

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ::balancer::Actions;
-use cluster::{ClusterImage, Resource};
+use ::balancer::BalancerActions;
+use cluster::{ClusterImage, ConfigResource};
 use network::clock;
 use protocol::records::metadata::{
     DelegationTokenRecord, PartitionChangeRecord, RegisterControllerRecord,
@@ -15,27 +15,27 @@ use super::Controller;
 use crate::{
     decisions::{
         acls, balancer,
-        brokers::{self, Registration},
-        configs::{self, Operation, Replacement},
+        brokers::{self, BrokerRegistration},
+        configs::{self, ConfigOperation, ConfigReplacement},
         controllers,
-        directories::{self, Assignment},
+        directories::{self, DirectoryAssignment},
         disks,
-        features::{self, KRAFT_VERSION, Update},
+        features::{self, KRAFT_VERSION, FeatureUpdate},
         isr::{self, IsrProposal, LeaderAndIsr},
         leader_epochs,
-        leaders::{self, Election, Targets, TopicElectionResult},
+        leaders::{self, ElectionType, ElectionTargets, TopicElectionResult},
         mirrors::{self, MirrorChange},
         preferred_leaders,
-        producer_ids::{self, Block},
+        producer_ids::{self, ProducerIdBlock},
         quotas,
         reassignments::{self, Reassignment},
-        recovery::{self, BrokerReport, Intact, Reports},
+        recovery::{self, BrokerReport, IntactLogs, LogReports},
         scram,
-        tokens::{self, Lifetimes, NewToken},
+        tokens::{self, TokenLifetimes, NewToken},
         topics::{self, CreatedTopic, DeletedTopic, MorePartitions, NewTopic, TopicRef},
-        undelete::{self, plan::Plan},
+        undelete::{self, plan::UndeletePlan},
     },
-    error::{Error, Reason, Refusal},
+    error::{Error, RefusalCause, ChangeRefusal},
 };
 
 impl Controller {
@@ -43,7 +43,7 @@ impl Controller {
         &self,
         topics: Vec<NewTopic>,
         validate_only: bool,
-    ) -> Result<Vec<Result<CreatedTopic, Refusal>>, Error> {
+    ) -> Result<Vec<Result<CreatedTopic, ChangeRefusal>>, Error> {
         if let Some(refusal) = self.refuse_if_full(topics.iter().map(|it| &*it.name)) {
             return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
         }
@@ -55,18 +55,18 @@ impl Controller {
     pub async fn delete_topics(
         &self,
         topics: Vec<TopicRef>,
-    ) -> Result<Vec<Result<DeletedTopic, Refusal>>, Error> {
+    ) -> Result<Vec<Result<DeletedTopic, ChangeRefusal>>, Error> {
         self.propose(move |ctx| topics::delete(ctx.image, &topics)).await
     }
 
-    pub async fn undelete_topic(&self, plan: Plan) -> Result<Result<(), Refusal>, Error> {
+    pub async fn undelete_topic(&self, plan: UndeletePlan) -> Result<Result<(), ChangeRefusal>, Error> {
         self.propose(move |ctx| {
             undelete::decide(ctx.image, ctx.rules.static_topic_limits(), &plan, clock::now())
         })
         .await
     }
 
-    pub async fn change_mirror(&self, change: MirrorChange) -> Result<Result<(), Refusal>, Error> {
+    pub async fn change_mirror(&self, change: MirrorChange) -> Result<Result<(), ChangeRefusal>, Error> {
         let image = self.image();
         let growing = match &change {
             MirrorChange::AddTopic { name, .. } => Some(name.as_str()),
@@ -87,7 +87,7 @@ impl Controller {
         id: i32,
         epoch: i64,
         report: disks::DiskHealthReport,
-    ) -> Result<Result<usize, Refusal>, Error> {
+    ) -> Result<Result<usize, ChangeRefusal>, Error> {
         let has_unhealthy = report.has_unhealthy();
         let reports = {
             let (mut reports, image) = (self.shared.disks.lock(), self.image());
@@ -105,7 +105,7 @@ impl Controller {
         &self,
         topics: Vec<MorePartitions>,
         validate_only: bool,
-    ) -> Result<Vec<Result<(), Refusal>>, Error> {
+    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
         if let Some(refusal) = self.refuse_if_full(topics.iter().map(|it| &*it.topic)) {
             return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
         }
@@ -114,16 +114,16 @@ impl Controller {
 
     /// Refuses new partitions when most of the reserve of the metadata's disk is used, so that topics can still be deleted. Internal topics
     /// are exempt.
-    fn refuse_if_full<'a>(&self, mut topics: impl Iterator<Item = &'a str>) -> Option<Refusal> {
+    fn refuse_if_full<'a>(&self, mut topics: impl Iterator<Item = &'a str>) -> Option<ChangeRefusal> {
         let disk = self.shared.log.disk();
         topics.find(|name| disk.class_of(&format!("{name}-0")) == LogClass::Records)?;
         let file_system = disk.file_system(self.shared.log.dir())?;
         let message = "The disk of the active controller is full. No partition can be created until space is freed.";
         (!file_system.fits(WritePurpose::Create, 0))
-            .then(|| Refusal::new(Reason::PolicyViolation, message))
+            .then(|| ChangeRefusal::new(RefusalCause::PolicyViolation, message))
     }
 
-    pub async fn create_acls(&self, wanted: Vec<Acl>) -> Result<Vec<Result<(), Refusal>>, Error> {
+    pub async fn create_acls(&self, wanted: Vec<Acl>) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
         self.propose(move |ctx| acls::create(ctx, &wanted)).await
     }
 
@@ -131,25 +131,25 @@ impl Controller {
     pub async fn delete_acls(
         &self,
         filters: Vec<AclFilter>,
-    ) -> Result<Result<Vec<Vec<Arc<Acl>>>, Refusal>, Error> {
+    ) -> Result<Result<Vec<Vec<Arc<Acl>>>, ChangeRefusal>, Error> {
         self.propose(move |ctx| acls::delete(ctx, &filters)).await
     }
 
     /// Changes single configs (IncrementalAlterConfigs).
     pub async fn alter_configs(
         &self,
-        changes: Vec<(Resource, Vec<Operation>)>,
+        changes: Vec<(ConfigResource, Vec<ConfigOperation>)>,
         validate_only: bool,
-    ) -> Result<Vec<Result<(), Refusal>>, Error> {
+    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
         self.propose(move |ctx| configs::alter(ctx.image, ctx.rules, &changes, validate_only)).await
     }
 
     /// Replaces all configs of each resource (AlterConfigs).
     pub async fn replace_configs(
         &self,
-        changes: Vec<(Resource, Replacement)>,
+        changes: Vec<(ConfigResource, ConfigReplacement)>,
         validate_only: bool,
-    ) -> Result<Vec<Result<(), Refusal>>, Error> {
+    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
         self.propose(move |ctx| configs::replace(ctx.image, ctx.rules, &changes, validate_only))
             .await
     }
@@ -157,9 +157,9 @@ impl Controller {
     /// Sets and removes client quotas.
     pub async fn alter_client_quotas(
         &self,
-        alterations: Vec<quotas::Alteration>,
+        alterations: Vec<quotas::QuotaAlteration>,
         validate_only: bool,
-    ) -> Result<Vec<Result<(), Refusal>>, Error> {
+    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
         self.propose(move |ctx| quotas::alter(ctx.image, &alterations, validate_only)).await
     }
 
@@ -167,15 +167,15 @@ impl Controller {
     pub async fn admit_broker(
         &self,
         replaced: Option<i64>,
-        registration: Registration,
-        intact: Option<Intact>,
-    ) -> Result<Result<i64, Refusal>, Error> {
+        registration: BrokerRegistration,
+        intact: Option<IntactLogs>,
+    ) -> Result<Result<i64, ChangeRefusal>, Error> {
         self.propose(move |ctx| brokers::register(ctx, replaced, &registration, intact.as_ref()))
             .await
     }
 
     /// Replaces a broker's log reports, and makes the changes that have waited for them. Returns the start offsets to which the broker must
-    /// advance its logs before they lead ([`Reports::deletions`]).
+    /// advance its logs before they lead ([`LogReports::deletions`]).
     pub async fn report_logs(
         &self,
         id: i32,
@@ -211,7 +211,7 @@ impl Controller {
         Ok(deletions)
     }
 
-    pub async fn unregister_broker(&self, id: i32) -> Result<Result<(), Refusal>, Error> {
+    pub async fn unregister_broker(&self, id: i32) -> Result<Result<(), ChangeRefusal>, Error> {
         self.propose(move |ctx| brokers::unregister(ctx, id)).await
     }
 
@@ -219,24 +219,24 @@ impl Controller {
     pub async fn register_controller(
         &self,
         registration: RegisterControllerRecord,
-    ) -> Result<Result<(), Refusal>, Error> {
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         self.propose(move |ctx| controllers::register(ctx.image, registration)).await
     }
 
     /// Removes the registration of a controller other than the active one. Its vote is not affected.
-    pub async fn unregister_controller(&self, id: i32) -> Result<Result<(), Refusal>, Error> {
+    pub async fn unregister_controller(&self, id: i32) -> Result<Result<(), ChangeRefusal>, Error> {
         self.propose(move |ctx| controllers::unregister(ctx.image, ctx.node_id, id)).await
     }
 
-    pub async fn unfence_broker(&self, id: i32, epoch: i64) -> Result<Result<(), Refusal>, Error> {
+    pub async fn unfence_broker(&self, id: i32, epoch: i64) -> Result<Result<(), ChangeRefusal>, Error> {
         self.propose(move |ctx| brokers::unfence(ctx, id, epoch)).await
     }
 
-    pub async fn fence_broker(&self, id: i32, epoch: i64) -> Result<Result<(), Refusal>, Error> {
+    pub async fn fence_broker(&self, id: i32, epoch: i64) -> Result<Result<(), ChangeRefusal>, Error> {
         self.propose(move |ctx| brokers::fence(ctx, id, epoch)).await
     }
 
-    pub async fn fence_witnessed(&self, id: i32, epoch: i64) -> Result<Result<(), Refusal>, Error> {
+    pub async fn fence_witnessed(&self, id: i32, epoch: i64) -> Result<Result<(), ChangeRefusal>, Error> {
         self.propose(move |ctx| brokers::fence_witnessed(ctx, id, epoch)).await
     }
 
@@ -245,8 +245,8 @@ impl Controller {
         &self,
         broker_id: i32,
         broker_epoch: i64,
-        assignments: Vec<Assignment>,
-    ) -> Result<Result<(), Refusal>, Error> {
+        assignments: Vec<DirectoryAssignment>,
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         self.propose(move |ctx| directories::assign(ctx, broker_id, broker_epoch, &assignments))
             .await
     }
@@ -257,7 +257,7 @@ impl Controller {
         broker_id: i32,
         broker_epoch: i64,
         online: Vec<uuid::Uuid>,
-    ) -> Result<Result<(), Refusal>, Error> {
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         self.propose(move |ctx| directories::fail(ctx, broker_id, broker_epoch, &online)).await
     }
 
@@ -267,7 +267,7 @@ impl Controller {
         broker_id: i32,
         broker_epoch: i64,
         cordoned: Vec<uuid::Uuid>,
-    ) -> Result<Result<(), Refusal>, Error> {
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         self.propose(move |ctx| directories::cordon(ctx, broker_id, broker_epoch, &cordoned)).await
     }
 
@@ -276,7 +276,7 @@ impl Controller {
         &self,
         id: i32,
         epoch: i64,
-    ) -> Result<Result<i64, Refusal>, Error> {
+    ) -> Result<Result<i64, ChangeRefusal>, Error> {
         self.propose_with_handovers(move |ctx| brokers::begin_controlled_shutdown(ctx, id, epoch))
             .await
     }
@@ -285,7 +285,7 @@ impl Controller {
         &self,
         broker_id: i32,
         broker_epoch: i64,
-    ) -> Result<Result<Block, Refusal>, Error> {
+    ) -> Result<Result<ProducerIdBlock, ChangeRefusal>, Error> {
         self.propose(move |ctx| producer_ids::allocate(ctx.image, broker_id, broker_epoch)).await
     }
 
@@ -295,7 +295,7 @@ impl Controller {
         broker_id: i32,
         broker_epoch: i64,
         proposals: Vec<IsrProposal>,
-    ) -> Result<Result<Vec<Result<LeaderAndIsr, Refusal>>, Refusal>, Error> {
+    ) -> Result<Result<Vec<Result<LeaderAndIsr, ChangeRefusal>>, ChangeRefusal>, Error> {
         let reports = Arc::clone(&self.shared.disks);
         self.propose_with_handovers(move |ctx| {
             isr::alter(ctx, broker_id, broker_epoch, &proposals, &reports.lock())
@@ -305,8 +305,8 @@ impl Controller {
 
     pub async fn raise_leader_epoch(
         &self,
-        raise: leader_epochs::Raise,
-    ) -> Result<Result<(), Refusal>, Error> {
+        raise: leader_epochs::EpochRaise,
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         self.propose(move |ctx| leader_epochs::raise(ctx.image, raise)).await
     }
 
@@ -314,10 +314,10 @@ impl Controller {
     /// Returns the changes, and whether there may be more.
     pub async fn elect_due_leaders(
         &self,
-        election: Election,
+        election: ElectionType,
     ) -> Result<(Vec<PartitionChangeRecord>, bool), Error> {
         use preferred_leaders::{find_leaders, prefer, with_elected};
-        if !matches!(election, Election::Preferred) {
+        if !matches!(election, ElectionType::Preferred) {
             return self.propose(|ctx| with_elected(find_leaders(ctx))).await;
         }
         let reports = Arc::clone(&self.shared.disks);
@@ -329,7 +329,7 @@ impl Controller {
         &self,
         reassignments: Vec<Reassignment>,
         may_change_factor: bool,
-    ) -> Result<Vec<Result<(), Refusal>>, Error> {
+    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
         self.propose_with_handovers(move |ctx| {
             reassignments::alter(ctx, &reassignments, may_change_factor)
         })
@@ -339,8 +339,8 @@ impl Controller {
     /// Carries out the balancer's actions, and returns those that were still valid.
     pub async fn apply_balancing(
         &self,
-        actions: Actions,
-    ) -> Result<Result<Actions, Refusal>, Error> {
+        actions: BalancerActions,
+    ) -> Result<Result<BalancerActions, ChangeRefusal>, Error> {
         let reports = Arc::clone(&self.shared.disks);
         self.propose_with_handovers(move |ctx| {
             balancer::decide(ctx, actions.clone(), &reports.lock())
@@ -350,9 +350,9 @@ impl Controller {
 
     pub async fn update_features(
         &self,
-        mut updates: Vec<Update>,
+        mut updates: Vec<FeatureUpdate>,
         validate_only: bool,
-    ) -> Result<Result<(), Refusal>, Error> {
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         let Some(kraft) = updates.extract_if(.., |it| it.feature == KRAFT_VERSION).last() else {
             return self.finalize(updates, validate_only).await;
         };
@@ -368,9 +368,9 @@ impl Controller {
 
     async fn finalize(
         &self,
-        updates: Vec<Update>,
+        updates: Vec<FeatureUpdate>,
         validate_only: bool,
-    ) -> Result<Result<(), Refusal>, Error> {
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         let supported = self.shared.supported_features.clone();
         self.propose(move |ctx| features::finalize(ctx, &supported, &updates, validate_only)).await
     }
@@ -378,7 +378,7 @@ impl Controller {
     /// Changes the SCRAM credentials of users.
     pub async fn alter_scram_credentials(
         &self,
-        changes: Vec<scram::Change>,
+        changes: Vec<scram::CredentialChange>,
     ) -> Result<scram::AlterationResults, Error> {
         self.propose(move |ctx| scram::alter(ctx.image, &changes)).await
     }
@@ -386,9 +386,9 @@ impl Controller {
     pub async fn create_token(
         &self,
         new: NewToken,
-        lifetimes: Lifetimes,
+        lifetimes: TokenLifetimes,
         now: i64,
-    ) -> Result<Result<DelegationTokenRecord, Refusal>, Error> {
+    ) -> Result<Result<DelegationTokenRecord, ChangeRefusal>, Error> {
         self.propose(move |ctx| tokens::create(ctx.image, &new, lifetimes, now)).await
     }
 
@@ -398,9 +398,9 @@ impl Controller {
         id: String,
         principal: String,
         period_ms: i64,
-        lifetimes: Lifetimes,
+        lifetimes: TokenLifetimes,
         now: i64,
-    ) -> Result<Result<i64, Refusal>, Error> {
+    ) -> Result<Result<i64, ChangeRefusal>, Error> {
         self.propose(move |ctx| {
             tokens::renew(ctx.image, &id, &principal, period_ms, lifetimes, now)
         })
@@ -414,7 +414,7 @@ impl Controller {
         principal: String,
         period_ms: i64,
         now: i64,
-    ) -> Result<Result<i64, Refusal>, Error> {
+    ) -> Result<Result<i64, ChangeRefusal>, Error> {
         self.propose(move |ctx| tokens::expire(ctx.image, &id, &principal, period_ms, now)).await
     }
 
@@ -426,8 +426,8 @@ impl Controller {
     /// Elects leaders. An unclean election takes the `replica` that the operator has named, if there is one.
     pub async fn run_elections(
         &self,
-        election: Election,
-        targets: Targets,
+        election: ElectionType,
+        targets: ElectionTargets,
         replica: Option<i32>,
     ) -> Result<Vec<TopicElectionResult>, Error> {
         let reports = Arc::clone(&self.shared.reports);
@@ -440,7 +440,7 @@ impl Controller {
     /// Calls `read` with the image and the brokers' log reports. Only the active controller has reports.
     pub fn with_reports<T>(
         &self,
-        read: impl FnOnce(&ClusterImage, &Reports) -> T,
+        read: impl FnOnce(&ClusterImage, &LogReports) -> T,
     ) -> Result<T, Error> {
         if self.active().borrow().is_none() {
             return Err(Error::NotController { leader: None });

@@ -11,14 +11,14 @@ use storage::directory::Directory;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::{
-    Controller, ControllerConfig, Shared,
-    proposer::{Message, Proposer},
+    Controller, ControllerConfig, ControllerState,
+    proposer::{ProposerMessage, Proposer},
     registration::Registrar,
 };
 use crate::{
     blocking::blocking,
     error::Error,
-    metadata::{Images, log::MetadataLog},
+    metadata::{ImageChannel, log::MetadataLog},
     quorum::{
         handle::{self, RaftHandle},
         opening::{self, StartMode},
@@ -33,8 +33,8 @@ const QUEUE_CAPACITY: usize = 1024;
 struct PendingController {
     config: ControllerConfig,
     log: Arc<MetadataLog>,
-    images: Arc<Images>,
-    queue: mpsc::Receiver<Message>,
+    images: Arc<ImageChannel>,
+    queue: mpsc::Receiver<ProposerMessage>,
     active: watch::Sender<Option<i32>>,
     failed: watch::Sender<Option<QuorumFailure>>,
 }
@@ -47,7 +47,7 @@ impl Controller {
     /// - An observer has the active controller's image.
     ///
     /// One of several voters that has no Raft log waits here for the others, which send it requests meanwhile. So the listener must already
-    /// serve [`Voters::handle`](crate::quorum::voters::Voters::handle).
+    /// serve [`QuorumHandle::handle`](crate::quorum::voters::QuorumHandle::handle).
     pub async fn start(config: ControllerConfig) -> Result<Controller, Error> {
         let directories = [Arc::clone(&config.directory)];
         Controller::start_beside(config, &directories).await
@@ -65,7 +65,7 @@ impl Controller {
         let (log, mode) = opening::open(&setup, directories).await?;
         let (proposals, queue) = mpsc::channel(QUEUE_CAPACITY);
         let pending = PendingController {
-            images: Arc::new(Images::new(Arc::new(ClusterImage::empty(&config.cluster_id)))),
+            images: Arc::new(ImageChannel::new(Arc::new(ClusterImage::empty(&config.cluster_id)))),
             config,
             log,
             queue,
@@ -109,8 +109,8 @@ impl Controller {
 }
 
 impl PendingController {
-    fn handle(&self, proposals: mpsc::Sender<Message>) -> Controller {
-        let shared = Arc::new(Shared {
+    fn handle(&self, proposals: mpsc::Sender<ProposerMessage>) -> Controller {
+        let shared = Arc::new(ControllerState {
             node_id: self.config.node_id,
             defaults: self.config.defaults,
             supported_features: self.config.supported_features.clone(),
@@ -182,7 +182,7 @@ impl PendingController {
         let refusing = async {
             loop {
                 match self.queue.recv().await? {
-                    Message::Stop(stopped) => return Some(stopped),
+                    ProposerMessage::Stop(stopped) => return Some(stopped),
                     message => message.refuse(Error::NotController { leader: None }),
                 }
             }

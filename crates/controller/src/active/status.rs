@@ -3,23 +3,23 @@
 use protocol::program::Part;
 
 use super::Controller;
-use crate::metadata::{Role, Status};
+use crate::metadata::{RaftRole, QuorumStatus};
 
 impl Controller {
     /// This node's state in the quorum.
-    pub fn status(&self) -> Status {
+    pub fn status(&self) -> QuorumStatus {
         let quorum = self.quorum();
         let observed = self.shared.voters.observer.leader();
         let leader = observed.map(|it| it.id).or(self.leader().borrow().id);
         let voted_for = self.shared.voters.node.voted_for();
         let own = Some(self.shared.node_id);
-        Status {
+        QuorumStatus {
             role: match leader {
-                _ if self.part() != Part::Voter => Role::Observer,
-                Some(_) if leader == own => Role::Leader,
-                Some(_) => Role::Follower,
-                None if voted_for == own => Role::Candidate,
-                None => Role::Unattached,
+                _ if self.part() != Part::Voter => RaftRole::Observer,
+                Some(_) if leader == own => RaftRole::Leader,
+                Some(_) => RaftRole::Follower,
+                None if voted_for == own => RaftRole::Candidate,
+                None => RaftRole::Unattached,
             },
             leader,
             voted_for,

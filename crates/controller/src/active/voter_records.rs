@@ -3,7 +3,7 @@
 //! Raft's membership decides which nodes vote. A leader writes a record whenever the metadata log differs from it. Brokers find the
 //! controllers by that record, tools show it, and Apache Kafka's controllers rely on it. Only the record has the voters' directory ids.
 
-use cluster::{ClusterImage, Endpoint};
+use cluster::{ClusterImage, ListenerEndpoint};
 use protocol::{
     batch::{Batch, BatchBuilder},
     records::control::{
@@ -18,7 +18,7 @@ use crate::{
     metadata::split_address,
     quorum::{
         membership::voter_set::{VoterSet, address_of},
-        node::Settings,
+        node::QuorumSettings,
     },
 };
 
@@ -95,7 +95,7 @@ pub(crate) fn batch(
 
 /// This node's entry in a VotersRecord.
 pub(crate) fn own_node(config: &ControllerConfig) -> VoterNode {
-    let endpoint = |it: &Endpoint| VoterEndpoint {
+    let endpoint = |it: &ListenerEndpoint| VoterEndpoint {
         name: it.name.clone(),
         host: it.host.clone(),
         port: it.port,
@@ -109,7 +109,7 @@ pub(crate) fn own_node(config: &ControllerConfig) -> VoterNode {
 }
 
 /// Whether the voters' addresses come from `controller.quorum.voters`. A single voter uses its advertised address instead.
-fn has_configured_addresses(voter_set: &VoterSet, settings: &Settings) -> bool {
+fn has_configured_addresses(voter_set: &VoterSet, settings: &QuorumSettings) -> bool {
     !voter_set.is_dynamic && 1 < settings.voters.len()
 }
 
@@ -118,7 +118,7 @@ fn voter(
     id: i32,
     known: Option<&VoterNode>,
     voter_set: &VoterSet,
-    settings: &Settings,
+    settings: &QuorumSettings,
     listener: &str,
 ) -> VoterNode {
     let mut voter = known.cloned().unwrap_or(VoterNode {

@@ -9,8 +9,8 @@ use protocol::records::metadata::{MetadataRecord, RemoveAccessControlEntryRecord
 use security::acl::{Acl, CLUSTER_NAME, PatternType, Permission, ResourceType, filter::AclFilter};
 use uuid::Uuid;
 
-use super::{Context, Decision, random_uuid};
-use crate::error::{Reason, Refusal};
+use super::{DecisionContext, Decision, random_uuid};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// The largest number of ACLs that one request may create or delete.
 const CHANGES_MAX: usize = 10_000;
@@ -19,9 +19,9 @@ const CHANGES_MAX: usize = 10_000;
 const METADATA_VERSION_FOR_CIDR: i16 = 32;
 
 pub(crate) fn create(
-    ctx: &mut Context<'_>,
+    ctx: &mut DecisionContext<'_>,
     requested: &[Acl],
-) -> Decision<Vec<Result<(), Refusal>>> {
+) -> Decision<Vec<Result<(), ChangeRefusal>>> {
     let supports_cidr = METADATA_VERSION_FOR_CIDR <= ctx.image.feature(METADATA_VERSION);
     let mut known = (*ctx.image.acls).clone();
     let mut records = Vec::new();
@@ -29,7 +29,7 @@ pub(crate) fn create(
     for acl in requested {
         let checked = check(acl, supports_cidr);
         if checked.is_ok() && !known.contains(acl) {
-            let id = random_uuid(ctx.dice);
+            let id = random_uuid(ctx.rng);
             let record = acls::record(id, acl);
             known.insert(id.as_u128(), acl.clone());
             records.push(MetadataRecord::AccessControlEntry(record));
@@ -38,7 +38,7 @@ pub(crate) fn create(
     }
     if CHANGES_MAX < records.len() {
         let why = format!("Cannot create more than {CHANGES_MAX} acls in a single operation.");
-        let refusal = Refusal::invalid_request(why);
+        let refusal = ChangeRefusal::invalid_request(why);
         return Decision::refused(vec![Err(refusal); requested.len()]);
     }
     Decision::new(records, response)
@@ -46,9 +46,9 @@ pub(crate) fn create(
 
 /// Deletes the ACLs that match a filter. The response lists the matches of each filter.
 pub(crate) fn delete(
-    ctx: &Context<'_>,
+    ctx: &DecisionContext<'_>,
     filters: &[AclFilter],
-) -> Decision<Result<Vec<Vec<Arc<Acl>>>, Refusal>> {
+) -> Decision<Result<Vec<Vec<Arc<Acl>>>, ChangeRefusal>> {
     for filter in filters {
         let unknown = if filter.pattern_type.name() == "UNKNOWN"
             || filter.resource_type.name() == "UNKNOWN"
@@ -59,7 +59,7 @@ pub(crate) fn delete(
         } else {
             continue;
         };
-        return Decision::refused_for(Reason::InvalidRequest, unknown);
+        return Decision::refused_for(RefusalCause::InvalidRequest, unknown);
     }
     let mut removed = BTreeSet::new();
     let mut response = Vec::with_capacity(filters.len());
@@ -70,7 +70,7 @@ pub(crate) fn delete(
         if CHANGES_MAX < found_count {
             let why =
                 format!("Cannot remove more than {CHANGES_MAX} acls in a single delete operation.");
-            return Decision::refused_for(Reason::InvalidRequest, why);
+            return Decision::refused_for(RefusalCause::InvalidRequest, why);
         }
         removed.extend(found.iter().map(|(id, _)| *id));
         response.push(found.into_iter().map(|(_, acl)| Arc::clone(acl)).collect());
@@ -82,8 +82,8 @@ pub(crate) fn delete(
     Decision::accepted(removed.into_iter().map(record).collect(), response)
 }
 
-fn check(acl: &Acl, supports_cidr: bool) -> Result<(), Refusal> {
-    let invalid = |why: String| Err(Refusal::invalid_request(why));
+fn check(acl: &Acl, supports_cidr: bool) -> Result<(), ChangeRefusal> {
+    let invalid = |why: String| Err(ChangeRefusal::invalid_request(why));
     if acl.resource_type == ResourceType::CLUSTER && &*acl.name != CLUSTER_NAME {
         return invalid(format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}"));
     }
@@ -117,7 +117,7 @@ fn check(acl: &Acl, supports_cidr: bool) -> Result<(), Refusal> {
         }
         if !supports_cidr {
             let why = "Ranges of hosts need metadata.version 4.4-IV1 or later.";
-            return Err(Refusal::new(Reason::UnsupportedVersion, why));
+            return Err(ChangeRefusal::new(RefusalCause::UnsupportedVersion, why));
         }
     }
     Ok(())

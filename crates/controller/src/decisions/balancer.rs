@@ -7,27 +7,27 @@
 //! replication factor is lowered.
 
 use balancer::{
-    Actions,
-    Move,
-    tasks::{self, Decommission, OwnMove, Update},
+    BalancerActions,
+    ReplicaMove,
+    tasks::{self, Decommission, OwnMove, TaskUpdate},
 };
 use cluster::PartitionKey;
 use protocol::records::metadata::MetadataRecord;
 
 use super::{
-    Context, Decision, brokers, disks, handovers, partition_change::Change,
+    DecisionContext, Decision, brokers, disks, handovers, partition_change::PartitionChange,
     topic_policy::TopicPolicy,
 };
-use crate::error::Refusal;
+use crate::error::ChangeRefusal;
 
 /// Decides the records for the balancer's actions, and returns the actions that are carried out. `reports` are the brokers' disk reports.
 ///
 /// Only an operator's new replication factor can be refused. The moves toward a factor that was accepted go on under any later limit.
 pub(crate) fn decide(
-    ctx: &Context<'_>,
-    mut actions: Actions,
-    reports: &disks::Reports,
-) -> Decision<Result<Actions, Refusal>> {
+    ctx: &DecisionContext<'_>,
+    mut actions: BalancerActions,
+    reports: &disks::DiskReports,
+) -> Decision<Result<BalancerActions, ChangeRefusal>> {
     if let Err(refusal) = check_factors(ctx, &actions.updates) {
         return Decision::refused(Err(refusal));
     }
@@ -41,10 +41,10 @@ pub(crate) fn decide(
     Decision::accepted(records, actions)
 }
 
-fn check_factors(ctx: &Context<'_>, updates: &[Update]) -> Result<(), Refusal> {
+fn check_factors(ctx: &DecisionContext<'_>, updates: &[TaskUpdate]) -> Result<(), ChangeRefusal> {
     let policy = TopicPolicy::of(ctx);
     for update in updates {
-        if let Update::Factor(id, Some(factor)) = update
+        if let TaskUpdate::Factor(id, Some(factor)) = update
             && let Some(topic) = ctx.image.topic_by_id(*id)
         {
             let mut partitions = topic.partitions.values();
@@ -55,9 +55,9 @@ fn check_factors(ctx: &Context<'_>, updates: &[Update]) -> Result<(), Refusal> {
 }
 
 fn start(
-    ctx: &Context<'_>,
-    planned: &Move,
-    reports: &disks::Reports,
+    ctx: &DecisionContext<'_>,
+    planned: &ReplicaMove,
+    reports: &disks::DiskReports,
 ) -> Option<Vec<MetadataRecord>> {
     let change = change_of(ctx, planned.key()).filter(|it| it.partition.has_leader())?;
     let partition = change.partition;
@@ -85,21 +85,21 @@ fn start(
         // The replicas are sorted by `sordini.leader.racks`, so the first one that may lead is in the best available rack.
         None => planned.after.iter().copied().find(may_lead),
     };
-    let change = Change {
+    let change = PartitionChange {
         replicas: [&planned.after[..], &removing].concat(),
         adding: planned.added().into_iter().collect(),
         removing,
         chosen,
         ..change
     };
-    let marker = OwnMove::of(planned).map(|own| record_of(&Update::Move(planned.key(), Some(own))));
+    let marker = OwnMove::of(planned).map(|own| record_of(&TaskUpdate::Move(planned.key(), Some(own))));
     let record = change.record().filter(|it| handovers::allows(ctx, it))?;
     Some([record.into()].into_iter().chain(marker).collect())
 }
 
 /// Cancels a move that the balancer started, and restores the old replica order. A partition without a leader stays so. A target that has
 /// all committed records is never removed.
-fn cancel(ctx: &Context<'_>, key: PartitionKey) -> Option<Vec<MetadataRecord>> {
+fn cancel(ctx: &DecisionContext<'_>, key: PartitionKey) -> Option<Vec<MetadataRecord>> {
     let own = tasks::own_move(ctx.image, key)?;
     let change = change_of(ctx, key)?;
     if [&change.isr, &change.eligible, &change.last_known].iter().any(|it| it.contains(&own.target))
@@ -107,12 +107,12 @@ fn cancel(ctx: &Context<'_>, key: PartitionKey) -> Option<Vec<MetadataRecord>> {
         return None;
     }
     let change =
-        Change { replicas: own.before, adding: Vec::new(), removing: Vec::new(), ..change };
+        PartitionChange { replicas: own.before, adding: Vec::new(), removing: Vec::new(), ..change };
     let record = change.record().filter(|it| handovers::allows(ctx, it))?;
-    Some(vec![record.into(), record_of(&Update::Move(key, None))])
+    Some(vec![record.into(), record_of(&TaskUpdate::Move(key, None))])
 }
 
-fn unregister(ctx: &Context<'_>, id: i32) -> Option<Vec<MetadataRecord>> {
+fn unregister(ctx: &DecisionContext<'_>, id: i32) -> Option<Vec<MetadataRecord>> {
     let image = ctx.image;
     let broker = image.brokers.get(&id).filter(|it| it.fenced)?;
     let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
@@ -120,7 +120,7 @@ fn unregister(ctx: &Context<'_>, id: i32) -> Option<Vec<MetadataRecord>> {
         return None;
     }
     let (mut records, response) = brokers::unregister(ctx, id).into_parts();
-    records.push(record_of(&Update::Decommission(
+    records.push(record_of(&TaskUpdate::Decommission(
         id,
         Some(Decommission::Done(broker.log_dirs.clone())),
     )));
@@ -128,19 +128,19 @@ fn unregister(ctx: &Context<'_>, id: i32) -> Option<Vec<MetadataRecord>> {
 }
 
 /// Begins a change of the partition, or returns `None` if the partition is gone.
-fn change_of<'a>(ctx: &'a Context<'a>, (topic_id, index): PartitionKey) -> Option<Change<'a>> {
+fn change_of<'a>(ctx: &'a DecisionContext<'a>, (topic_id, index): PartitionKey) -> Option<PartitionChange<'a>> {
     let topic = ctx.image.topic_by_id(topic_id)?;
     let partition = topic.partitions.get(&index)?;
-    Some(Change::of(ctx, topic, index, partition))
+    Some(PartitionChange::of(ctx, topic, index, partition))
 }
 
-fn is_target(ctx: &Context<'_>, id: i32) -> bool {
+fn is_target(ctx: &DecisionContext<'_>, id: i32) -> bool {
     let broker = ctx.image.brokers.get(&id);
     broker.is_some_and(|it| it.is_active() && !it.is_cordoned())
         && !tasks::is_decommissioned(ctx.image, id)
 }
 
-fn record_of(update: &Update) -> MetadataRecord {
+fn record_of(update: &TaskUpdate) -> MetadataRecord {
     update.record().into()
 }
 

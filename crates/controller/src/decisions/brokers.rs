@@ -3,7 +3,7 @@
 //! A broker registers at every start, with a new incarnation id. Its broker epoch is the offset of the first record of that decision. A
 //! newly registered broker is fenced, and serves no clients, until it reports that it has caught up with the metadata log.
 
-use cluster::{Broker, ClusterImage, Endpoint, METADATA_VERSION};
+use cluster::{RegisteredBroker, ClusterImage, ListenerEndpoint, METADATA_VERSION};
 use protocol::records::metadata::{
     BrokerFeature, BrokerRegistrationChangeRecord, MetadataRecord, RegisterBrokerRecord,
     UnregisterBrokerRecord,
@@ -12,11 +12,11 @@ use storage::properties::encode_uuid;
 use uuid::Uuid;
 
 use super::{
-    Context, Decision,
-    leaders::{self, Restart},
-    recovery::{self, Intact},
+    DecisionContext, Decision,
+    leaders::{self, BrokerRestart},
+    recovery::{self, IntactLogs},
 };
-use crate::error::{Reason, Refusal};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// Directory ids below this value are reserved.
 const RESERVED_DIRECTORIES: u128 = 100;
@@ -31,12 +31,12 @@ pub struct SupportedFeature {
 
 /// A broker's registration request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Registration {
+pub struct BrokerRegistration {
     pub broker_id: i32,
     pub cluster_id: String,
     /// The id that the broker generates at every start of its process.
     pub incarnation_id: Uuid,
-    pub endpoints: Vec<Endpoint>,
+    pub endpoints: Vec<ListenerEndpoint>,
     pub features: Vec<SupportedFeature>,
     pub rack: Option<String>,
     pub log_dirs: Vec<Uuid>,
@@ -46,7 +46,7 @@ pub struct Registration {
     pub ready: bool,
 }
 
-impl Registration {
+impl BrokerRegistration {
     fn feature(&self, name: &str) -> Option<&SupportedFeature> {
         self.features.iter().find(|feature| feature.name == name)
     }
@@ -57,13 +57,13 @@ impl Registration {
 /// `replaced` is the epoch of the registration that the caller knows to be dead, or `None` if the id was free. Of two processes that
 /// register at the same time, the second is refused. `intact` names the logs that lost nothing in an unclean shutdown.
 pub fn register(
-    ctx: &mut Context<'_>,
+    ctx: &mut DecisionContext<'_>,
     replaced: Option<i64>,
-    registration: &Registration,
-    intact: Option<&Intact>,
-) -> Decision<Result<i64, Refusal>> {
+    registration: &BrokerRegistration,
+    intact: Option<&IntactLogs>,
+) -> Decision<Result<i64, ChangeRefusal>> {
     let known = ctx.image.brokers.get(&registration.broker_id);
-    let is_rival = |known: &Broker| {
+    let is_rival = |known: &RegisteredBroker| {
         Some(known.epoch) != replaced && known.incarnation_id != registration.incarnation_id
     };
     if known.is_some_and(|known| is_rival(known)) {
@@ -76,19 +76,19 @@ pub fn register(
 }
 
 /// The refusal of a process whose id belongs to a live broker, in Apache Kafka's words.
-pub fn duplicate() -> Refusal {
-    Refusal::new(
-        Reason::DuplicateBrokerRegistration,
+pub fn duplicate() -> ChangeRefusal {
+    ChangeRefusal::new(
+        RefusalCause::DuplicateBrokerRegistration,
         "Another broker is registered with that broker id. If the broker was recently restarted this should self-resolve once the \
          heartbeat manager expires the broker's session.",
     )
 }
 
-fn check(image: &ClusterImage, registration: &Registration) -> Result<(), Refusal> {
-    let invalid = |message: String| Refusal::new(Reason::InvalidRegistration, message);
+fn check(image: &ClusterImage, registration: &BrokerRegistration) -> Result<(), ChangeRefusal> {
+    let invalid = |message: String| ChangeRefusal::new(RefusalCause::InvalidRegistration, message);
     if *registration.cluster_id != *image.cluster_id {
-        return Err(Refusal::new(
-            Reason::InconsistentClusterId,
+        return Err(ChangeRefusal::new(
+            RefusalCause::InconsistentClusterId,
             format!(
                 "Expected cluster ID {}, but got cluster ID {}",
                 image.cluster_id, registration.cluster_id
@@ -125,15 +125,15 @@ fn check(image: &ClusterImage, registration: &Registration) -> Result<(), Refusa
         let why = format!(
             "Unable to register because the broker would let clients write to the copies of mirror '{mirror}'. Stop its topics first."
         );
-        return Err(Refusal::new(Reason::UnsupportedVersion, why));
+        return Err(ChangeRefusal::new(RefusalCause::UnsupportedVersion, why));
     }
     for (name, finalized) in &image.features {
         // A broker that does not list a feature supports only level 0.
         let (min, max) =
             registration.feature(name).map_or((0, 0), |feature| (feature.min, feature.max));
         if !(min..=max).contains(finalized) {
-            return Err(Refusal::new(
-                Reason::UnsupportedVersion,
+            return Err(ChangeRefusal::new(
+                RefusalCause::UnsupportedVersion,
                 format!(
                     "Unable to register because the broker does not support finalized version \
                      {finalized} of {name}. The broker wants a version between {min} and {max}, \
@@ -146,10 +146,10 @@ fn check(image: &ClusterImage, registration: &Registration) -> Result<(), Refusa
 }
 
 fn accept(
-    ctx: &mut Context<'_>,
-    registration: &Registration,
-    intact: Option<&Intact>,
-) -> Decision<Result<i64, Refusal>> {
+    ctx: &mut DecisionContext<'_>,
+    registration: &BrokerRegistration,
+    intact: Option<&IntactLogs>,
+) -> Decision<Result<i64, ChangeRefusal>> {
     let id = registration.broker_id;
     let before = ctx.image.brokers.get(&id);
     let amended = before.filter(|broker| broker.incarnation_id == registration.incarnation_id);
@@ -157,7 +157,7 @@ fn accept(
 
     let mut records = Vec::new();
     if amended.is_none() {
-        let restart = Restart {
+        let restart = BrokerRestart {
             broker: id,
             was_killed: before.is_none_or(|broker| broker.epoch != registration.previous_epoch),
             intact,
@@ -208,12 +208,12 @@ fn replay(image: &mut ClusterImage, records: &[MetadataRecord]) {
 }
 
 /// Returns a context that differs from `ctx` only in its image.
-fn with_image<'a>(image: &'a ClusterImage, ctx: &'a mut Context<'_>) -> Context<'a> {
-    Context { image, dice: &mut *ctx.dice, ..*ctx }
+fn with_image<'a>(image: &'a ClusterImage, ctx: &'a mut DecisionContext<'_>) -> DecisionContext<'a> {
+    DecisionContext { image, rng: &mut *ctx.rng, ..*ctx }
 }
 
 /// Unfences a broker, and elects leaders for the partitions that were waiting for it.
-pub(crate) fn unfence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
+pub(crate) fn unfence(ctx: &DecisionContext<'_>, id: i32, epoch: i64) -> Decision<Result<(), ChangeRefusal>> {
     Decision::all_or_nothing(|records| {
         if check_epoch(ctx.image, id, epoch)?.fenced {
             records.push(fencing(id, epoch, UNFENCE));
@@ -225,7 +225,7 @@ pub(crate) fn unfence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result
 
 /// Fences a broker, and moves its leaderships to other replicas. A broker that is already fenced leaves the ISRs in which it has stayed
 /// since its restart.
-pub(crate) fn fence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
+pub(crate) fn fence(ctx: &DecisionContext<'_>, id: i32, epoch: i64) -> Decision<Result<(), ChangeRefusal>> {
     Decision::all_or_nothing(|records| {
         let broker = check_epoch(ctx.image, id, epoch)?;
         records.extend(leaders::after_fencing_or_shutdown(ctx, id));
@@ -238,28 +238,28 @@ pub(crate) fn fence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(
 
 /// Fences a broker that its [witnesses](super::witnesses) find silent, before its session expires. The broker may only be paused.
 ///
-/// The request is refused with [`Reason::EligibleLeadersNotAvailable`] if that would expose a partition to an unclean election. The broker
-/// then stays unfenced, so no later election skips it either, whichever controller is active.
+/// The request is refused with [`RefusalCause::EligibleLeadersNotAvailable`] if that would expose a partition to an unclean election. The
+/// broker then stays unfenced, so no later election skips it either, whichever controller is active.
 pub(crate) fn fence_witnessed(
-    ctx: &Context<'_>,
+    ctx: &DecisionContext<'_>,
     id: i32,
     epoch: i64,
-) -> Decision<Result<(), Refusal>> {
+) -> Decision<Result<(), ChangeRefusal>> {
     let Some((topic, index)) = leaders::needed_by(ctx, id) else {
         return fence(ctx, id, epoch);
     };
     Decision::refused_for(
-        Reason::EligibleLeadersNotAvailable,
+        RefusalCause::EligibleLeadersNotAvailable,
         format!("{topic}-{index} allows unclean elections, and has too few other in-sync replicas"),
     )
 }
 
 /// Starts a controlled shutdown: the broker's leaderships move to other replicas. Returns the offset at which the move is complete.
 pub(crate) fn begin_controlled_shutdown(
-    ctx: &Context<'_>,
+    ctx: &DecisionContext<'_>,
     id: i32,
     epoch: i64,
-) -> Decision<Result<i64, Refusal>> {
+) -> Decision<Result<i64, ChangeRefusal>> {
     Decision::all_or_nothing(|records| {
         if !check_epoch(ctx.image, id, epoch)?.in_controlled_shutdown {
             let change = BrokerRegistrationChangeRecord {
@@ -277,10 +277,10 @@ pub(crate) fn begin_controlled_shutdown(
 }
 
 /// Unregisters a broker that will not return.
-pub(crate) fn unregister(ctx: &Context<'_>, id: i32) -> Decision<Result<(), Refusal>> {
+pub(crate) fn unregister(ctx: &DecisionContext<'_>, id: i32) -> Decision<Result<(), ChangeRefusal>> {
     let Some(broker) = ctx.image.brokers.get(&id) else {
         return Decision::refused_for(
-            Reason::BrokerIdNotRegistered,
+            RefusalCause::BrokerIdNotRegistered,
             format!("Broker ID {id} is not currently registered"),
         );
     };
@@ -288,7 +288,7 @@ pub(crate) fn unregister(ctx: &Context<'_>, id: i32) -> Decision<Result<(), Refu
     // notice. Apache Kafka's controller accepts the request, because its broker runs separately and reports the error.
     if id == ctx.node_id && !broker.fenced {
         return Decision::refused_for(
-            Reason::InvalidRequest,
+            RefusalCause::InvalidRequest,
             format!("Broker {id} is running. Only a stopped broker can be unregistered"),
         );
     }
@@ -301,8 +301,8 @@ pub(crate) fn unregister(ctx: &Context<'_>, id: i32) -> Decision<Result<(), Refu
 }
 
 /// Checks that a broker's request comes from its registered incarnation, and returns that registration.
-pub(super) fn check_epoch(image: &ClusterImage, id: i32, epoch: i64) -> Result<&Broker, Refusal> {
-    let stale = |message: String| Err(Refusal::new(Reason::StaleBrokerEpoch, message));
+pub(super) fn check_epoch(image: &ClusterImage, id: i32, epoch: i64) -> Result<&RegisteredBroker, ChangeRefusal> {
+    let stale = |message: String| Err(ChangeRefusal::new(RefusalCause::StaleBrokerEpoch, message));
     match image.brokers.get(&id) {
         None => stale(format!("No broker registration found for broker id {id}")),
         Some(broker) if broker.epoch != epoch => {

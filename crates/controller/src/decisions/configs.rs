@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use balancer::LEADER_RACKS;
 use cluster::{
-    ClusterImage, Resource, ResourceKind, Topic,
+    ClusterImage, ConfigResource, ResourceKind, Topic,
     min_isr::{self, KEY as MIN_INSYNC_REPLICAS},
     settings::TopicLimits,
 };
 use protocol::records::metadata::{ClearElrRecord, ConfigRecord, MetadataRecord};
 
 use super::{Decision, features::ELIGIBLE_LEADER_REPLICAS, partition_change::unchanged, recovery};
-use crate::error::{Reason, Refusal};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// The longest value that fits a record, in bytes.
 pub(super) const VALUE_MAX: usize = 32_767;
@@ -27,10 +27,10 @@ pub trait ConfigRules: Send + Sync {
     /// Validates the `proposed` overrides of a resource, which would replace the `existing` ones.
     fn validate(
         &self,
-        resource: &Resource,
+        resource: &ConfigResource,
         proposed: &BTreeMap<String, String>,
         existing: &BTreeMap<String, String>,
-    ) -> Result<(), Refusal>;
+    ) -> Result<(), ChangeRefusal>;
 
     /// Whether the config holds a list, to which values can be added.
     fn is_list(&self, kind: ResourceKind, name: &str) -> bool;
@@ -63,7 +63,7 @@ pub trait ConfigRules: Send + Sync {
 
 /// A change of one config in an IncrementalAlterConfigs request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Operation {
+pub struct ConfigOperation {
     pub name: String,
     pub kind: OperationKind,
     pub value: Option<String>,
@@ -78,15 +78,15 @@ pub enum OperationKind {
 }
 
 /// The complete new set of a resource's overrides.
-pub type Replacement = Vec<(String, Option<String>)>;
+pub type ConfigReplacement = Vec<(String, Option<String>)>;
 
 /// Handles IncrementalAlterConfigs: applies operations to the existing overrides.
 pub fn alter(
     image: &ClusterImage,
     rules: &dyn ConfigRules,
-    changes: &[(Resource, Vec<Operation>)],
+    changes: &[(ConfigResource, Vec<ConfigOperation>)],
     validate_only: bool,
-) -> Decision<Vec<Result<(), Refusal>>> {
+) -> Decision<Vec<Result<(), ChangeRefusal>>> {
     decide(image, changes, validate_only, |resource, operations| {
         let mut records = apply_operations(image, rules, resource, operations)?;
         check(image, rules, resource, &records)?;
@@ -100,9 +100,9 @@ pub fn alter(
 pub(crate) fn replace(
     image: &ClusterImage,
     rules: &dyn ConfigRules,
-    changes: &[(Resource, Replacement)],
+    changes: &[(ConfigResource, ConfigReplacement)],
     validate_only: bool,
-) -> Decision<Vec<Result<(), Refusal>>> {
+) -> Decision<Vec<Result<(), ChangeRefusal>>> {
     decide(image, changes, validate_only, |resource, configs| {
         let current = overrides(image, resource);
         let mut records: Vec<ConfigRecord> = configs
@@ -124,18 +124,18 @@ pub(crate) fn replace(
 }
 
 /// Returns the record that marks the `min.insync.replicas` of all brokers as the operator's choice, if `records` change that value.
-fn min_isr_mark(resource: &Resource, records: &[ConfigRecord]) -> Option<ConfigRecord> {
+fn min_isr_mark(resource: &ConfigResource, records: &[ConfigRecord]) -> Option<ConfigRecord> {
     let record = records.iter().rfind(|it| it.name == MIN_INSYNC_REPLICAS)?;
-    (*resource == Resource::all_brokers()).then(|| min_isr::mark(record.value.clone()))
+    (*resource == ConfigResource::all_brokers()).then(|| min_isr::mark(record.value.clone()))
 }
 
 /// The config records for a resource that the same decision creates.
 pub(super) fn records_for_new(
     image: &ClusterImage,
     rules: &dyn ConfigRules,
-    resource: &Resource,
-    operations: &[Operation],
-) -> Result<Vec<MetadataRecord>, Refusal> {
+    resource: &ConfigResource,
+    operations: &[ConfigOperation],
+) -> Result<Vec<MetadataRecord>, ChangeRefusal> {
     let records = apply_operations(image, rules, resource, operations)?;
     check(image, rules, resource, &records)?;
     Ok(with_elr_clearing(image, records))
@@ -143,7 +143,7 @@ pub(super) fn records_for_new(
 
 /// The `min.insync.replicas` that this controller assumes for a topic without its own.
 pub(crate) fn cluster_min_isr(image: &ClusterImage, rules: &dyn ConfigRules) -> i32 {
-    let dynamic = image.configs_of(&Resource::all_brokers());
+    let dynamic = image.configs_of(&ConfigResource::all_brokers());
     let dynamic = dynamic.and_then(|it| it.get(MIN_INSYNC_REPLICAS).cloned());
     let value = dynamic.or_else(|| rules.static_value(MIN_INSYNC_REPLICAS));
     value.and_then(|it| it.trim().parse().ok()).unwrap_or(1)
@@ -153,7 +153,7 @@ pub(crate) fn cluster_min_isr(image: &ClusterImage, rules: &dyn ConfigRules) -> 
 /// file. There are none if nothing needs to change.
 pub(crate) fn unify_min_isr(image: &ClusterImage, rules: &dyn ConfigRules) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
-    let cluster_wide = Resource::all_brokers();
+    let cluster_wide = ConfigResource::all_brokers();
     if !overrides(image, &cluster_wide).contains_key(MIN_INSYNC_REPLICAS) {
         let value = rules.static_value(MIN_INSYNC_REPLICAS);
         let value = value.unwrap_or_else(|| "1".to_owned());
@@ -242,7 +242,7 @@ pub(super) fn effective(
     topic: &str,
     name: &str,
 ) -> Option<String> {
-    [Resource::topic(topic), Resource::broker(node_id), Resource::all_brokers()]
+    [ConfigResource::topic(topic), ConfigResource::broker(node_id), ConfigResource::all_brokers()]
         .iter()
         .find_map(|resource| image.configs_of(resource)?.get(name).cloned())
         .or_else(|| rules.static_value(name))
@@ -250,10 +250,10 @@ pub(super) fn effective(
 
 fn decide<T>(
     image: &ClusterImage,
-    changes: &[(Resource, Vec<T>)],
+    changes: &[(ConfigResource, Vec<T>)],
     validate_only: bool,
-    alter: impl Fn(&Resource, &[T]) -> Result<Vec<ConfigRecord>, Refusal>,
-) -> Decision<Vec<Result<(), Refusal>>> {
+    alter: impl Fn(&ConfigResource, &[T]) -> Result<Vec<ConfigRecord>, ChangeRefusal>,
+) -> Decision<Vec<Result<(), ChangeRefusal>>> {
     let mut configs = Vec::new();
     let response = changes
         .iter()
@@ -269,12 +269,12 @@ fn decide<T>(
 fn apply_operations(
     image: &ClusterImage,
     rules: &dyn ConfigRules,
-    resource: &Resource,
-    operations: &[Operation],
-) -> Result<Vec<ConfigRecord>, Refusal> {
+    resource: &ConfigResource,
+    operations: &[ConfigOperation],
+) -> Result<Vec<ConfigRecord>, ChangeRefusal> {
     let current = overrides(image, resource);
     let mut records = Vec::new();
-    for Operation { name, kind, value } in operations {
+    for ConfigOperation { name, kind, value } in operations {
         let old = current.get(name);
         let new = match kind {
             OperationKind::Set => value.clone(),
@@ -285,8 +285,8 @@ fn apply_operations(
                         OperationKind::Append => "APPEND",
                         _ => "SUBTRACT",
                     };
-                    return Err(Refusal::new(
-                        Reason::InvalidConfig,
+                    return Err(ChangeRefusal::new(
+                        RefusalCause::InvalidConfig,
                         format!("Can't {verb} to key {name} because its type is not LIST."),
                     ));
                 }
@@ -330,9 +330,9 @@ pub fn changed_list(base: &str, kind: OperationKind, values: &str) -> String {
 fn check(
     image: &ClusterImage,
     rules: &dyn ConfigRules,
-    resource: &Resource,
+    resource: &ConfigResource,
     records: &[ConfigRecord],
-) -> Result<(), Refusal> {
+) -> Result<(), ChangeRefusal> {
     let existing = overrides(image, resource);
     let mut proposed = existing.clone();
     for record in records {
@@ -347,10 +347,10 @@ fn check(
 
 fn check_record(
     image: &ClusterImage,
-    resource: &Resource,
+    resource: &ConfigResource,
     record: &ConfigRecord,
-) -> Result<(), Refusal> {
-    let invalid = |message: &str| Err(Refusal::new(Reason::InvalidConfig, message));
+) -> Result<(), ChangeRefusal> {
+    let invalid = |message: &str| Err(ChangeRefusal::new(RefusalCause::InvalidConfig, message));
     if resource.kind == ResourceKind::Broker
         && record.name == MIN_INSYNC_REPLICAS
         && is_elr_enabled(image)
@@ -384,30 +384,30 @@ fn check_record(
 
 /// Checks that the resource exists. This check comes last, as in Apache Kafka: an invalid value for an unknown topic is reported as an
 /// invalid value.
-fn check_exists(image: &ClusterImage, resource: &Resource) -> Result<(), Refusal> {
+fn check_exists(image: &ClusterImage, resource: &ConfigResource) -> Result<(), ChangeRefusal> {
     match resource.kind {
-        ResourceKind::Topic if image.topic(&resource.name).is_none() => Err(Refusal::new(
-            Reason::UnknownTopicOrPartition,
+        ResourceKind::Topic if image.topic(&resource.name).is_none() => Err(ChangeRefusal::new(
+            RefusalCause::UnknownTopicOrPartition,
             format!("The topic '{}' does not exist.", resource.name),
         )),
         ResourceKind::Broker if !resource.name.is_empty() => {
             let id: i32 = resource.name.parse().map_err(|_| {
-                Refusal::invalid_request(format!("Invalid broker name {}", resource.name))
+                ChangeRefusal::invalid_request(format!("Invalid broker name {}", resource.name))
             })?;
             if image.brokers.contains_key(&id) || image.controllers.contains_key(&id) {
                 return Ok(());
             }
-            Err(Refusal::new(Reason::BrokerIdNotRegistered, format!("No node with id {id} found.")))
+            Err(ChangeRefusal::new(RefusalCause::BrokerIdNotRegistered, format!("No node with id {id} found.")))
         }
         _ => Ok(()),
     }
 }
 
-fn overrides(image: &ClusterImage, resource: &Resource) -> BTreeMap<String, String> {
+fn overrides(image: &ClusterImage, resource: &ConfigResource) -> BTreeMap<String, String> {
     image.configs_of(resource).map(|configs| BTreeMap::clone(configs)).unwrap_or_default()
 }
 
-fn record(resource: &Resource, name: &str, value: Option<String>) -> ConfigRecord {
+fn record(resource: &ConfigResource, name: &str, value: Option<String>) -> ConfigRecord {
     ConfigRecord {
         resource_type: resource.kind.id(),
         resource_name: resource.name.clone(),

@@ -11,7 +11,7 @@ use protocol::records::metadata::{
 };
 
 use super::Decision;
-use crate::error::{Reason, Refusal};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// The first metadata.version with registrations, 3.7-IV0.
 pub(crate) const REGISTRATION_SINCE: i16 = 15;
@@ -25,22 +25,22 @@ const SECURITY_PROTOCOLS: RangeInclusive<i16> = 0..=3;
 pub(crate) fn register(
     image: &ClusterImage,
     registration: RegisterControllerRecord,
-) -> Decision<Result<(), Refusal>> {
+) -> Decision<Result<(), ChangeRefusal>> {
     let id = registration.controller_id;
     if image.feature(METADATA_VERSION) < REGISTRATION_SINCE {
         let why = "The current MetadataVersion is too old to support controller registrations.";
-        return Decision::refused_for(Reason::UnsupportedVersion, why);
+        return Decision::refused_for(RefusalCause::UnsupportedVersion, why);
     }
     if id < 0 {
         return Decision::refused_for(
-            Reason::InvalidRequest,
+            RefusalCause::InvalidRequest,
             format!("Controller ID {id} is negative."),
         );
     }
     let mut protocols = registration.end_points.iter().map(|it| it.security_protocol);
     if let Some(unknown) = protocols.find(|it| !SECURITY_PROTOCOLS.contains(it)) {
         return Decision::refused_for(
-            Reason::InvalidRequest,
+            RefusalCause::InvalidRequest,
             format!("Unknown security protocol {unknown}."),
         );
     }
@@ -53,18 +53,18 @@ pub(crate) fn unregister(
     image: &ClusterImage,
     active_id: i32,
     id: i32,
-) -> Decision<Result<(), Refusal>> {
+) -> Decision<Result<(), ChangeRefusal>> {
     if id == active_id {
         let why = "Controller cannot unregister itself while it is active.";
-        return Decision::refused_for(Reason::InvalidRequest, why);
+        return Decision::refused_for(RefusalCause::InvalidRequest, why);
     }
     if image.feature(METADATA_VERSION) < UNREGISTRATION_SINCE {
         let why = "The current MetadataVersion is too old to support controller unregistration.";
-        return Decision::refused_for(Reason::UnsupportedVersion, why);
+        return Decision::refused_for(RefusalCause::UnsupportedVersion, why);
     }
     if !image.controllers.contains_key(&id) {
         let why = format!("Controller ID {id} is not currently registered.");
-        return Decision::refused_for(Reason::ControllerIdNotRegistered, why);
+        return Decision::refused_for(RefusalCause::ControllerIdNotRegistered, why);
     }
     let record = UnregisterControllerRecord { controller_id: id };
     Decision::accepted(vec![MetadataRecord::UnregisterController(record)], ())
@@ -92,7 +92,7 @@ mod tests {
             ] {
                 let expected = match record.encode_for(level).expect("it encodes") {
                     Some(_) => (Ok(()), vec![record]),
-                    None => (Err(Reason::UnsupportedVersion), Vec::new()),
+                    None => (Err(RefusalCause::UnsupportedVersion), Vec::new()),
                 };
                 let outcome = decision.response.clone().map_err(|it| it.reason);
                 assert_eq!((outcome, decision.records), expected, "level {level}");

@@ -9,8 +9,8 @@ use cluster::{ClusterImage, METADATA_VERSION, UNASSIGNED_DIRECTORY};
 use protocol::records::metadata::{BrokerRegistrationChangeRecord, MetadataRecord};
 use uuid::Uuid;
 
-use super::{Context, Decision, brokers, leaders};
-use crate::error::Refusal;
+use super::{DecisionContext, Decision, brokers, leaders};
+use crate::error::ChangeRefusal;
 
 /// The first metadata.version with directory ids, 3.7-IV2.
 const METADATA_VERSION_FOR_DIRECTORIES: i16 = 17;
@@ -20,7 +20,7 @@ const METADATA_VERSION_FOR_CORDONS: i16 = 30;
 
 /// The directory that holds a broker's replica of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Assignment {
+pub struct DirectoryAssignment {
     pub topic_id: Uuid,
     pub index: i32,
     pub directory: Uuid,
@@ -36,11 +36,11 @@ pub(super) fn default_directory(image: &ClusterImage, broker: i32) -> Uuid {
 
 /// Records the directories of a broker's replicas. An assignment that is already recorded, or whose partition is gone, is ignored.
 pub fn assign(
-    ctx: &Context<'_>,
+    ctx: &DecisionContext<'_>,
     broker: i32,
     epoch: i64,
-    assignments: &[Assignment],
-) -> Decision<Result<(), Refusal>> {
+    assignments: &[DirectoryAssignment],
+) -> Decision<Result<(), ChangeRefusal>> {
     Decision::all_or_nothing(|records| {
         brokers::check_epoch(ctx.image, broker, epoch)?;
         let mut by_topic: HashMap<Uuid, BTreeMap<i32, Uuid>> = HashMap::new();
@@ -57,11 +57,11 @@ pub fn assign(
 
 /// Records a directory failure. `online` lists the broker's remaining directories.
 pub fn fail(
-    ctx: &Context<'_>,
+    ctx: &DecisionContext<'_>,
     broker: i32,
     epoch: i64,
     online: &[Uuid],
-) -> Decision<Result<(), Refusal>> {
+) -> Decision<Result<(), ChangeRefusal>> {
     Decision::all_or_nothing(|records| {
         let known = brokers::check_epoch(ctx.image, broker, epoch)?;
         if known.log_dirs != online && has_directory_ids(ctx.image) {
@@ -80,11 +80,11 @@ pub fn fail(
 
 /// Replaces the broker's cordoned directories, which take no new partitions (KIP-1066).
 pub(crate) fn cordon(
-    ctx: &Context<'_>,
+    ctx: &DecisionContext<'_>,
     broker: i32,
     epoch: i64,
     cordoned: &[Uuid],
-) -> Decision<Result<(), Refusal>> {
+) -> Decision<Result<(), ChangeRefusal>> {
     Decision::all_or_nothing(|records| {
         let known = brokers::check_epoch(ctx.image, broker, epoch)?;
         let is_supported = METADATA_VERSION_FOR_CORDONS <= ctx.image.feature(METADATA_VERSION);

@@ -16,15 +16,15 @@ use cluster::{PartitionInfo, PartitionKey, Topic};
 use protocol::records::metadata::PartitionChangeRecord;
 use uuid::Uuid;
 
-use super::{Context, Decision, brokers, leaders, partition_change::Change};
-use crate::error::Refusal;
+use super::{DecisionContext, Decision, brokers, leaders, partition_change::PartitionChange};
+use crate::error::ChangeRefusal;
 
 /// A report names at most this many directories, and as many damaged logs.
 const ENTRIES_MAX: usize = 1024;
 
 /// The health of a log directory. Later variants are worse.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum State {
+pub enum DiskState {
     #[default]
     Healthy,
     /// The directory is nearly full.
@@ -42,19 +42,19 @@ pub enum State {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DiskHealthReport {
     /// The states of all log directories, by their ids. The map is empty if all are healthy.
-    states: BTreeMap<Uuid, State>,
+    states: BTreeMap<Uuid, DiskState>,
     /// The partitions whose logs on this broker are damaged.
     damaged: BTreeSet<PartitionKey>,
 }
 
 /// The latest report of each broker, by broker id.
-pub type Reports = BTreeMap<i32, DiskHealthReport>;
+pub type DiskReports = BTreeMap<i32, DiskHealthReport>;
 
 impl DiskHealthReport {
-    pub fn new(states: impl IntoIterator<Item = (Uuid, State)>) -> Self {
+    pub fn new(states: impl IntoIterator<Item = (Uuid, DiskState)>) -> Self {
         let report = Self { states: states.into_iter().collect(), damaged: BTreeSet::new() };
         match report.worst() {
-            State::Healthy => Self::default(),
+            DiskState::Healthy => Self::default(),
             _ => report,
         }
     }
@@ -76,7 +76,7 @@ impl DiskHealthReport {
         }))
     }
 
-    pub fn worst(&self) -> State {
+    pub fn worst(&self) -> DiskState {
         self.states.values().copied().max().unwrap_or_default()
     }
 
@@ -84,7 +84,7 @@ impl DiskHealthReport {
     pub(crate) fn has_unhealthy(&self) -> bool {
         let mut states = self.states.values();
         !self.damaged.is_empty()
-            || states.any(|it| matches!(it, State::Full | State::CannotLead | State::Hung))
+            || states.any(|it| matches!(it, DiskState::Full | DiskState::CannotLead | DiskState::Hung))
     }
 
     /// Encodes the value of `tag::DISK_REPORT`, which has each directory's id and a byte for its state.
@@ -102,12 +102,12 @@ impl DiskHealthReport {
         let next = || {
             let id = Uuid::from_u128(field.try_get_u128().ok()?);
             let state = match field.try_get_u8().ok()? {
-                0 => State::Healthy,
-                1 => State::Low,
-                2 => State::Full,
-                4 => State::CannotLead,
-                5 => State::Hung,
-                _ => State::Slow,
+                0 => DiskState::Healthy,
+                1 => DiskState::Low,
+                2 => DiskState::Full,
+                4 => DiskState::CannotLead,
+                5 => DiskState::Hung,
+                _ => DiskState::Slow,
             };
             Some((id, state))
         };
@@ -115,7 +115,7 @@ impl DiskHealthReport {
     }
 
     /// Returns the state of a replica's directory. If that is not known, the replica gets the best state among the broker's directories.
-    fn state_of(&self, directory: Option<Uuid>) -> State {
+    fn state_of(&self, directory: Option<Uuid>) -> DiskState {
         let known = directory.and_then(|id| self.states.get(&id));
         let state = known.or_else(|| self.states.values().min());
         state.copied().unwrap_or_default()
@@ -124,11 +124,11 @@ impl DiskHealthReport {
 
 /// Moves leadership and ISR membership away from the unhealthy directories of `broker`. Returns the number of changed partitions.
 pub(crate) fn relieve(
-    ctx: &Context<'_>,
+    ctx: &DecisionContext<'_>,
     broker: i32,
     epoch: i64,
-    reports: &Reports,
-) -> Decision<Result<usize, Refusal>> {
+    reports: &DiskReports,
+) -> Decision<Result<usize, ChangeRefusal>> {
     Decision::all_or_nothing(|records| {
         brokers::check_epoch(ctx.image, broker, epoch)?;
         records.extend(leaders::changes(ctx, |topic, index, partition| {
@@ -139,46 +139,46 @@ pub(crate) fn relieve(
 }
 
 /// Returns the state of the directory that holds the replica on broker `id`.
-pub(super) fn state_of(reports: &Reports, partition: &PartitionInfo, id: i32) -> State {
+pub(super) fn state_of(reports: &DiskReports, partition: &PartitionInfo, id: i32) -> DiskState {
     let report = reports.get(&id);
-    report.map_or(State::Healthy, |it| it.state_of(partition.directory_of(id)))
+    report.map_or(DiskState::Healthy, |it| it.state_of(partition.directory_of(id)))
 }
 
 /// Whether the disk of broker `id` is good enough to take the lead from a healthy one.
-pub(super) fn may_take_lead(reports: &Reports, change: &Change<'_>, id: i32) -> bool {
-    state_of(reports, change.partition, id) < State::Full && !is_damaged(reports, change, id)
+pub(super) fn may_take_lead(reports: &DiskReports, change: &PartitionChange<'_>, id: i32) -> bool {
+    state_of(reports, change.partition, id) < DiskState::Full && !is_damaged(reports, change, id)
 }
 
-fn is_damaged(reports: &Reports, change: &Change<'_>, id: i32) -> bool {
+fn is_damaged(reports: &DiskReports, change: &PartitionChange<'_>, id: i32) -> bool {
     reports.get(&id).is_some_and(|it| it.damaged.contains(&(change.topic.id, change.index)))
 }
 
 /// Whether the full disk of follower `id` would block writes that its leader accepts.
-pub(super) fn blocks_writes(reports: &Reports, partition: &PartitionInfo, id: i32) -> bool {
+pub(super) fn blocks_writes(reports: &DiskReports, partition: &PartitionInfo, id: i32) -> bool {
     let state_of = |id| state_of(reports, partition, id);
-    state_of(id) == State::Full && state_of(partition.leader) < State::Full
+    state_of(id) == DiskState::Full && state_of(partition.leader) < DiskState::Full
 }
 
 fn change(
-    ctx: &Context<'_>,
+    ctx: &DecisionContext<'_>,
     (topic, index, partition): (&Topic, i32, &PartitionInfo),
     broker: i32,
-    reports: &Reports,
+    reports: &DiskReports,
 ) -> Option<PartitionChangeRecord> {
     let state_of = |id| state_of(reports, partition, id);
     if !partition.has_leader() || !partition.isr.contains(&broker) {
         return None;
     }
-    let mut change = Change::of(ctx, topic, index, partition);
+    let mut change = PartitionChange::of(ctx, topic, index, partition);
     let worst_successor = match (state_of(broker), partition.leader == broker) {
         // A full disk still serves reads.
-        (State::Hung, _) | (State::CannotLead, true) => State::Full,
-        (State::Full, true) if change.min_isr() < partition.isr.len() => State::Healthy,
-        (State::Full, false)
+        (DiskState::Hung, _) | (DiskState::CannotLead, true) => DiskState::Full,
+        (DiskState::Full, true) if change.min_isr() < partition.isr.len() => DiskState::Healthy,
+        (DiskState::Full, false)
             if blocks_writes(reports, partition, broker)
                 && change.min_isr() < partition.isr.len() =>
         {
-            State::Low
+            DiskState::Low
         }
         (_, true) if is_damaged(reports, &change, broker) => {
             let mut replicas = partition.replicas.iter().copied();
@@ -212,13 +212,13 @@ pub(super) mod tests {
         }))
     }
 
-    const STATES: [(State, &str); 6] = [
-        (State::Healthy, "healthy"),
-        (State::Low, "low"),
-        (State::Full, "full"),
-        (State::Slow, "slow"),
-        (State::CannotLead, "cannot-lead"),
-        (State::Hung, "hung"),
+    const STATES: [(DiskState, &str); 6] = [
+        (DiskState::Healthy, "healthy"),
+        (DiskState::Low, "low"),
+        (DiskState::Full, "full"),
+        (DiskState::Slow, "slow"),
+        (DiskState::CannotLead, "cannot-lead"),
+        (DiskState::Hung, "hung"),
     ];
 
     const CLUSTER: &str = "
@@ -310,6 +310,6 @@ pub(super) mod tests {
         let report = DiskHealthReport::new((100..).map(Uuid::from_u128).zip(states));
         assert_eq!(DiskHealthReport::decode(&report.encode()), report);
         assert_eq!(DiskHealthReport::decode(&[9; 16]), DiskHealthReport::default());
-        assert_eq!(DiskHealthReport::decode(&[9; 20]).worst(), State::Slow);
+        assert_eq!(DiskHealthReport::decode(&[9; 20]).worst(), DiskState::Slow);
     }
 }

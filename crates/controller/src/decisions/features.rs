@@ -8,11 +8,11 @@ pub(crate) use cluster::ELIGIBLE_LEADER_REPLICAS;
 use cluster::{ClusterImage, METADATA_VERSION};
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
-use super::{Context, Decision, configs};
-use crate::error::{Reason, Refusal};
+use super::{DecisionContext, Decision, configs};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// The minimum and maximum level that this node supports, by feature name.
-pub type Supported = BTreeMap<String, (i16, i16)>;
+pub type SupportedLevels = BTreeMap<String, (i16, i16)>;
 
 /// The metadata versions that changed the records' contents. A downgrade below one of them could lose metadata.
 const METADATA_CHANGED: &[i16] = &[7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
@@ -23,14 +23,14 @@ const METADATA_VERSION_FOR_ELIGIBLE_LEADER_REPLICAS: i16 = 23;
 
 /// A request to set one feature to a level.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Update {
+pub struct FeatureUpdate {
     pub feature: String,
     pub level: i16,
-    pub direction: Direction,
+    pub direction: UpgradeType,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Direction {
+pub enum UpgradeType {
     Upgrade,
     SafeDowngrade,
     UnsafeDowngrade,
@@ -38,11 +38,11 @@ pub enum Direction {
 
 /// Applies all updates or none, together with the changes that the new levels need. The first refusal is the response.
 pub(crate) fn finalize(
-    ctx: &Context<'_>,
-    supported: &Supported,
-    updates: &[Update],
+    ctx: &DecisionContext<'_>,
+    supported: &SupportedLevels,
+    updates: &[FeatureUpdate],
     validate_only: bool,
-) -> Decision<Result<(), Refusal>> {
+) -> Decision<Result<(), ChangeRefusal>> {
     let mut decision = update(ctx.image, supported, ctx.node_id, updates, validate_only);
     let eligible = updates.iter().rfind(|it| it.feature == ELIGIBLE_LEADER_REPLICAS);
     if let Some(update) = eligible.filter(|_| !decision.records.is_empty()) {
@@ -59,11 +59,11 @@ pub(crate) fn finalize(
 /// Checks and records the levels. Unlike [`finalize`], it omits the records that enabling or disabling eligible leader replicas needs.
 pub(crate) fn update(
     image: &ClusterImage,
-    supported: &Supported,
+    supported: &SupportedLevels,
     node_id: i32,
-    updates: &[Update],
+    updates: &[FeatureUpdate],
     validate_only: bool,
-) -> Decision<Result<(), Refusal>> {
+) -> Decision<Result<(), ChangeRefusal>> {
     let mut proposed = image.features.clone();
     for update in updates {
         proposed.insert(update.feature.clone(), update.level);
@@ -83,16 +83,16 @@ pub(crate) fn update(
 
 fn check(
     image: &ClusterImage,
-    supported: &Supported,
+    supported: &SupportedLevels,
     node_id: i32,
-    update: &Update,
+    update: &FeatureUpdate,
     proposed: &BTreeMap<String, i16>,
-) -> Result<(), Refusal> {
-    let Update { feature, level, direction } = update;
+) -> Result<(), ChangeRefusal> {
+    let FeatureUpdate { feature, level, direction } = update;
     let current = image.feature(feature);
     let invalid = |why: &str| {
         let message = format!("Invalid update version {level} for feature {feature}. {why}");
-        Err(Refusal::new(Reason::InvalidUpdateVersion, message))
+        Err(ChangeRefusal::new(RefusalCause::InvalidUpdateVersion, message))
     };
     if *level < 0 {
         return invalid("A feature version cannot be less than 0.");
@@ -100,13 +100,13 @@ fn check(
     if let Some(why) = why_unsupported(image, supported, node_id, feature, *level) {
         return invalid(&why);
     }
-    if *level < current && *direction == Direction::Upgrade {
+    if *level < current && *direction == UpgradeType::Upgrade {
         return invalid(
             "Can't downgrade the version of this feature without setting the upgrade type to \
              either safe or unsafe downgrade.",
         );
     }
-    if current < *level && *direction != Direction::Upgrade {
+    if current < *level && *direction != UpgradeType::Upgrade {
         return invalid("Can't downgrade to a newer version.");
     }
     if feature == METADATA_VERSION {
@@ -124,11 +124,11 @@ fn check(
     Ok(())
 }
 
-fn check_metadata_version(current: i16, level: i16, direction: Direction) -> Result<(), Refusal> {
+fn check_metadata_version(current: i16, level: i16, direction: UpgradeType) -> Result<(), ChangeRefusal> {
     let between = |version: &i16| level < *version && *version <= current;
     if METADATA_CHANGED.iter().any(between) {
         let why = match direction {
-            Direction::UnsafeDowngrade => {
+            UpgradeType::UnsafeDowngrade => {
                 "Unsafe metadata downgrade is not supported in this version."
             }
             _ => {
@@ -136,8 +136,8 @@ fn check_metadata_version(current: i16, level: i16, direction: Direction) -> Res
                  information."
             }
         };
-        return Err(Refusal::new(
-            Reason::InvalidUpdateVersion,
+        return Err(ChangeRefusal::new(
+            RefusalCause::InvalidUpdateVersion,
             format!("Unsupported metadata.version downgrade from {current} to {level}. {why}"),
         ));
     }
@@ -146,7 +146,7 @@ fn check_metadata_version(current: i16, level: i16, direction: Direction) -> Res
 
 fn why_unsupported(
     image: &ClusterImage,
-    supported: &Supported,
+    supported: &SupportedLevels,
     node_id: i32,
     feature: &str,
     level: i16,

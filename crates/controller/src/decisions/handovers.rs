@@ -23,8 +23,8 @@ use protocol::records::metadata::{
 };
 use uuid::Uuid;
 
-use super::Context;
-use crate::error::{Reason, Refusal};
+use super::DecisionContext;
+use crate::error::{RefusalCause, ChangeRefusal};
 
 pub const FEATURE: &str = "sordini.handover";
 
@@ -55,13 +55,13 @@ pub(crate) fn needed_by(
 }
 
 /// Whether an optional decision may make this change. Such a decision must not replace a leader that has failed to drain the partition.
-pub(crate) fn allows(ctx: &Context<'_>, change: &PartitionChangeRecord) -> bool {
+pub(crate) fn allows(ctx: &DecisionContext<'_>, change: &PartitionChangeRecord) -> bool {
     ctx.drained.is_none_or(|drained| undrained_leader(ctx.image, change, drained).is_none())
 }
 
 /// The refusal of an operator's change that is not [allowed](allows).
-pub(super) fn refusal(reason: Reason) -> Refusal {
-    Refusal::new(
+pub(super) fn refusal(reason: RefusalCause) -> ChangeRefusal {
+    ChangeRefusal::new(
         reason,
         "The leader has not confirmed that all in-sync replicas have the records that it has acknowledged with acks=1. Try again later.",
     )

@@ -8,12 +8,12 @@ use protocol::records::metadata::MetadataRecord;
 use uuid::Uuid;
 
 use super::{
-    Context, Decision, brokers,
-    disks::{Reports, State, blocks_writes, state_of},
+    DecisionContext, Decision, brokers,
+    disks::{DiskReports, DiskState, blocks_writes, state_of},
     handovers,
-    partition_change::Change,
+    partition_change::PartitionChange,
 };
-use crate::error::{Reason, Refusal};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// The ISR that the leader of a partition proposes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,14 +22,14 @@ pub struct IsrProposal {
     pub index: i32,
     pub leader_epoch: i32,
     pub partition_epoch: i32,
-    pub isr: Vec<Member>,
+    pub isr: Vec<IsrMember>,
     /// Whether the leader is still recovering from an unclean election.
     pub recovering: bool,
 }
 
 /// A member of a proposed ISR.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Member {
+pub struct IsrMember {
     pub broker_id: i32,
     /// The broker epoch in the follower's fetch requests, or -1 if the leader does not know it.
     pub broker_epoch: i64,
@@ -51,12 +51,12 @@ pub struct LeaderAndIsr {
 /// not join the ISR if the disk `reports` would remove it again. A replica on a hung disk can look caught up, because its last fetch may
 /// have been waiting at the leader.
 pub fn alter(
-    ctx: &Context<'_>,
+    ctx: &DecisionContext<'_>,
     broker_id: i32,
     broker_epoch: i64,
     proposals: &[IsrProposal],
-    reports: &Reports,
-) -> Decision<Result<Vec<Result<LeaderAndIsr, Refusal>>, Refusal>> {
+    reports: &DiskReports,
+) -> Decision<Result<Vec<Result<LeaderAndIsr, ChangeRefusal>>, ChangeRefusal>> {
     if let Err(refusal) = brokers::check_epoch(ctx.image, broker_id, broker_epoch) {
         return Decision::refused(Err(refusal));
     }
@@ -66,14 +66,14 @@ pub fn alter(
         let mut joining =
             proposal.isr.iter().map(|it| it.broker_id).filter(|id| !partition.isr.contains(id));
         let has_enough =
-            || Change::of(ctx, topic, proposal.index, partition).min_isr() < proposal.isr.len();
+            || PartitionChange::of(ctx, topic, proposal.index, partition).min_isr() < proposal.isr.len();
         if joining.any(|id| {
-            state_of(reports, partition, id) == State::Hung
+            state_of(reports, partition, id) == DiskState::Hung
                 || blocks_writes(reports, partition, id) && has_enough()
         }) {
-            return Err(Refusal::bare(Reason::IneligibleReplica));
+            return Err(ChangeRefusal::bare(RefusalCause::IneligibleReplica));
         }
-        let change = Change {
+        let change = PartitionChange {
             isr: proposal.isr.iter().map(|member| member.broker_id).collect(),
             recovered: !proposal.recovering,
             ..Change::of(ctx, topic, proposal.index, partition)
@@ -82,13 +82,13 @@ pub fn alter(
         if let Some(change) = change.unclean_if_configured().record() {
             if !handovers::allows(ctx, &change) {
                 // The leader proposes the new replica again at its next fetch.
-                return Err(Refusal::bare(Reason::IneligibleReplica));
+                return Err(ChangeRefusal::bare(RefusalCause::IneligibleReplica));
             }
             updated.change(&change);
             records.push(MetadataRecord::PartitionChange(change));
         }
         if updated.leader != broker_id {
-            return Err(Refusal::bare(Reason::NewLeaderElected));
+            return Err(ChangeRefusal::bare(RefusalCause::NewLeaderElected));
         }
         Ok(LeaderAndIsr {
             leader: updated.leader,
@@ -106,46 +106,46 @@ fn check<'a>(
     image: &'a ClusterImage,
     broker_id: i32,
     proposal: &IsrProposal,
-) -> Result<(&'a Topic, &'a PartitionInfo), Refusal> {
+) -> Result<(&'a Topic, &'a PartitionInfo), ChangeRefusal> {
     let topic = image
         .topic_by_id(proposal.topic_id)
-        .ok_or_else(|| Refusal::bare(Reason::UnknownTopicId))?;
+        .ok_or_else(|| ChangeRefusal::bare(RefusalCause::UnknownTopicId))?;
     let partition = topic
         .partitions
         .get(&proposal.index)
-        .ok_or_else(|| Refusal::bare(Reason::UnknownTopicOrPartition))?;
-    let refused = |reason| Err(Refusal::bare(reason));
+        .ok_or_else(|| ChangeRefusal::bare(RefusalCause::UnknownTopicOrPartition))?;
+    let refused = |reason| Err(ChangeRefusal::bare(reason));
     // The leader has seen metadata that this controller has not: another one is active.
     if partition.leader_epoch < proposal.leader_epoch
         || partition.partition_epoch < proposal.partition_epoch
     {
-        return refused(Reason::NotController);
+        return refused(RefusalCause::NotController);
     }
     if proposal.leader_epoch < partition.leader_epoch {
-        return refused(Reason::FencedLeaderEpoch);
+        return refused(RefusalCause::FencedLeaderEpoch);
     }
     if partition.leader != broker_id {
-        return refused(Reason::InvalidRequest);
+        return refused(RefusalCause::InvalidRequest);
     }
     if proposal.partition_epoch < partition.partition_epoch {
-        return refused(Reason::InvalidUpdateVersion);
+        return refused(RefusalCause::InvalidUpdateVersion);
     }
     let ids: Vec<i32> = proposal.isr.iter().map(|member| member.broker_id).collect();
     let is_valid =
         |(at, id): (usize, &i32)| partition.replicas.contains(id) && !ids[..at].contains(id);
     if !ids.iter().enumerate().all(is_valid) || !ids.contains(&partition.leader) {
-        return refused(Reason::InvalidRequest);
+        return refused(RefusalCause::InvalidRequest);
     }
     if proposal.recovering && (1 < ids.len() || !partition.leader_recovering) {
-        return refused(Reason::InvalidRequest);
+        return refused(RefusalCause::InvalidRequest);
     }
-    let is_eligible = |member: &Member| {
+    let is_eligible = |member: &IsrMember| {
         image.brokers.get(&member.broker_id).is_some_and(|broker| {
             broker.is_active() && [-1, broker.epoch].contains(&member.broker_epoch)
         })
     };
     if !proposal.isr.iter().all(is_eligible) {
-        return refused(Reason::IneligibleReplica);
+        return refused(RefusalCause::IneligibleReplica);
     }
     Ok((topic, partition))
 }

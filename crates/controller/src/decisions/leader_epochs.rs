@@ -8,14 +8,14 @@ use protocol::records::metadata::{MetadataRecord, PartitionRecord};
 use uuid::Uuid;
 
 use super::{Decision, brokers};
-use crate::error::{Reason, Refusal};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// The highest epoch that a request may name. It leaves room for the elections of a cluster's lifetime.
 const EPOCH_MAX: i32 = 1 << 30;
 
 /// A leader's request to raise the leader epoch of its partition.
 #[derive(Debug, Clone, Copy)]
-pub struct Raise {
+pub struct EpochRaise {
     pub broker_id: i32,
     pub broker_epoch: i64,
     pub topic_id: Uuid,
@@ -25,17 +25,17 @@ pub struct Raise {
 }
 
 /// Raises the partition's leader epoch above `raise.above`. A repeated request succeeds, and writes nothing.
-pub fn raise(image: &ClusterImage, raise: Raise) -> Decision<Result<(), Refusal>> {
+pub fn raise(image: &ClusterImage, raise: EpochRaise) -> Decision<Result<(), ChangeRefusal>> {
     Decision::all_or_nothing(|records| {
         brokers::check_epoch(image, raise.broker_id, raise.broker_epoch)?;
         let topic = image.topic_by_id(raise.topic_id);
         let partition = topic.and_then(|it| it.partitions.get(&raise.index));
-        let partition = partition.ok_or_else(|| Refusal::bare(Reason::UnknownTopicOrPartition))?;
+        let partition = partition.ok_or_else(|| ChangeRefusal::bare(RefusalCause::UnknownTopicOrPartition))?;
         if partition.leader != raise.broker_id {
-            return Err(Refusal::bare(Reason::FencedLeaderEpoch));
+            return Err(ChangeRefusal::bare(RefusalCause::FencedLeaderEpoch));
         }
         if EPOCH_MAX < raise.above {
-            return Err(Refusal::bare(Reason::InvalidRequest));
+            return Err(ChangeRefusal::bare(RefusalCause::InvalidRequest));
         }
         if partition.leader_epoch <= raise.above {
             records.push(MetadataRecord::Partition(PartitionRecord {

@@ -1,6 +1,7 @@
 //! Partition leader elections (pure).
 //!
-//! An election follows a change of a broker's state, an ElectLeaders request or an ISR change. [`Change`] picks the leader in every case.
+//! An election follows a change of a broker's state, an ElectLeaders request or an ISR change. [`PartitionChange`] picks the leader in
+//! every case.
 //!
 //! - A fenced broker never leads. A broker that registers again gives up its leaderships.
 //! - A replica that may have lost records is not eligible: after a power loss, on another disk, or on a new broker with an old id. A
@@ -15,32 +16,32 @@ use cluster::{
 use protocol::records::metadata::{MetadataRecord, PartitionChangeRecord};
 use uuid::Uuid;
 
-pub use super::partition_change::Election;
+pub use super::partition_change::ElectionType;
 use super::{
-    Context, Decision, handovers,
-    partition_change::{Change, allows_unclean, unchanged},
-    recovery::{Intact, Loss, Reports, compares_logs, is_in_isr_or_elr, last_resort},
+    DecisionContext, Decision, handovers,
+    partition_change::{PartitionChange, allows_unclean, unchanged},
+    recovery::{IntactLogs, RecordLoss, LogReports, compares_logs, is_in_isr_or_elr, last_resort},
 };
-use crate::error::{Reason, Refusal};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// The partitions to elect leaders for, by topic name. `None` stands for all partitions.
-pub type Targets = Option<Vec<(String, Vec<i32>)>>;
+pub type ElectionTargets = Option<Vec<(String, Vec<i32>)>>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicElectionResult {
     pub topic: String,
-    pub partitions: Vec<(i32, Result<(), Refusal>)>,
+    pub partitions: Vec<(i32, Result<(), ChangeRefusal>)>,
 }
 
 /// Elects leaders for ElectLeaders. Without `targets`, the response omits the partitions that need no election.
 ///
 /// An unclean election takes the `replica` that the operator has named, or else the best of the logs in `reports`.
 pub(crate) fn elect(
-    ctx: &Context<'_>,
-    election: Election,
-    targets: &Targets,
+    ctx: &DecisionContext<'_>,
+    election: ElectionType,
+    targets: &ElectionTargets,
     replica: Option<i32>,
-    reports: &Reports,
+    reports: &LogReports,
 ) -> Decision<Vec<TopicElectionResult>> {
     let mut records = Vec::new();
     let mut elect = |topic: &str, index: i32| {
@@ -66,7 +67,7 @@ pub(crate) fn elect(
                     .keys()
                     .map(|index| (*index, elect(&topic.name, *index)))
                     .filter(|(_, elected)| {
-                        !matches!(elected, Err(refusal) if refusal.reason == Reason::ElectionNotNeeded)
+                        !matches!(elected, Err(refusal) if refusal.reason == RefusalCause::ElectionNotNeeded)
                     })
                     .collect(),
             })
@@ -76,58 +77,58 @@ pub(crate) fn elect(
 }
 
 fn elect_one(
-    ctx: &Context<'_>,
-    election: Election,
-    targets: &Targets,
+    ctx: &DecisionContext<'_>,
+    election: ElectionType,
+    targets: &ElectionTargets,
     replica: Option<i32>,
-    reports: &Reports,
+    reports: &LogReports,
     (name, index): (&str, i32),
-) -> Result<PartitionChangeRecord, Refusal> {
-    let unknown = |message| Refusal::new(Reason::UnknownTopicOrPartition, message);
+) -> Result<PartitionChangeRecord, ChangeRefusal> {
+    let unknown = |message| ChangeRefusal::new(RefusalCause::UnknownTopicOrPartition, message);
     let topic = ctx.image.topic(name).ok_or_else(|| unknown(format!("No such topic as {name}")))?;
     let partition = topic
         .partitions
         .get(&index)
         .ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
     let is_not_needed = match election {
-        Election::Preferred => partition.leader == partition.preferred_leader(),
-        Election::Unclean | Election::Online => partition.has_leader(),
+        ElectionType::Preferred => partition.leader == partition.preferred_leader(),
+        ElectionType::Unclean | ElectionType::Online => partition.has_leader(),
     };
     if is_not_needed {
-        return Err(Refusal::bare(Reason::ElectionNotNeeded));
+        return Err(ChangeRefusal::bare(RefusalCause::ElectionNotNeeded));
     }
-    let change = Change { election, ..Change::of(ctx, topic, index, partition) };
+    let change = PartitionChange { election, ..Change::of(ctx, topic, index, partition) };
     // No topic forbids the election of a named replica, because the operator has seen which records it loses.
     if let Some(id) = replica.filter(|id| !change.is_alive(*id)) {
         let why = format!("Broker {id} is not active, or has no online replica of this partition.");
-        return Err(Refusal::new(Reason::EligibleLeadersNotAvailable, why));
+        return Err(ChangeRefusal::new(RefusalCause::EligibleLeadersNotAvailable, why));
     }
     let mut chosen = replica;
-    if election == Election::Unclean && replica.is_none() {
+    if election == ElectionType::Unclean && replica.is_none() {
         if let Some(why) = why_not_unclean(ctx, targets, name, partition) {
-            return Err(Refusal::new(Reason::EligibleLeadersNotAvailable, why));
+            return Err(ChangeRefusal::new(RefusalCause::EligibleLeadersNotAvailable, why));
         }
         let logs = reports.compare(ctx.image, topic, index, partition);
         let best = logs.best(|id| change.is_alive(id)).map(|(id, _)| id);
         chosen =
             best.or_else(|| partition.replicas.iter().copied().find(|id| change.is_alive(*id)));
     }
-    let record = Change { chosen, ..change }.record();
+    let record = PartitionChange { chosen, ..change }.record();
     if record.as_ref().is_some_and(|it| !handovers::allows(ctx, it)) {
-        return Err(handovers::refusal(Reason::PreferredLeaderNotAvailable));
+        return Err(handovers::refusal(RefusalCause::PreferredLeaderNotAvailable));
     }
     record.ok_or_else(|| {
-        Refusal::bare(match election {
-            Election::Preferred => Reason::PreferredLeaderNotAvailable,
-            Election::Unclean | Election::Online => Reason::EligibleLeadersNotAvailable,
+        ChangeRefusal::bare(match election {
+            ElectionType::Preferred => RefusalCause::PreferredLeaderNotAvailable,
+            ElectionType::Unclean | ElectionType::Online => RefusalCause::EligibleLeadersNotAvailable,
         })
     })
 }
 
 /// Returns why an operator may not force an election of this partition of the topic `name`, or `None` if that is allowed.
 fn why_not_unclean(
-    ctx: &Context<'_>,
-    targets: &Targets,
+    ctx: &DecisionContext<'_>,
+    targets: &ElectionTargets,
     name: &str,
     partition: &PartitionInfo,
 ) -> Option<String> {
@@ -158,49 +159,49 @@ fn why_not_unclean(
 }
 
 /// Elects leaders for the leaderless partitions when `broker` is unfenced.
-pub(super) fn after_unfencing(ctx: &Context<'_>, broker: i32) -> Vec<MetadataRecord> {
+pub(super) fn after_unfencing(ctx: &DecisionContext<'_>, broker: i32) -> Vec<MetadataRecord> {
     changes(ctx, |topic, index, partition| {
         if partition.has_leader() {
             return None;
         }
-        Change { unfencing: Some(broker), ..Change::of(ctx, topic, index, partition) }
+        PartitionChange { unfencing: Some(broker), ..Change::of(ctx, topic, index, partition) }
             .unclean_if_configured()
             .record()
     })
 }
 
 /// Removes `broker` from every ISR, and moves its leaderships, when it is fenced or starts a controlled shutdown.
-pub(super) fn after_fencing_or_shutdown(ctx: &Context<'_>, broker: i32) -> Vec<MetadataRecord> {
+pub(super) fn after_fencing_or_shutdown(ctx: &DecisionContext<'_>, broker: i32) -> Vec<MetadataRecord> {
     changes(ctx, |topic, index, partition| {
         if !partition.isr.contains(&broker) {
             return None;
         }
-        leave_isr(Change::of(ctx, topic, index, partition), broker)
+        leave_isr(PartitionChange::of(ctx, topic, index, partition), broker)
     })
 }
 
-/// The first partition that allows unclean elections and [needs](Change::needs) `broker`.
+/// The first partition that allows unclean elections and [needs](PartitionChange::needs) `broker`.
 ///
 /// A single replica is no exception, because a reassignment can add an empty one.
-pub(super) fn needed_by<'a>(ctx: &Context<'a>, broker: i32) -> Option<(&'a str, i32)> {
+pub(super) fn needed_by<'a>(ctx: &DecisionContext<'a>, broker: i32) -> Option<(&'a str, i32)> {
     let topics = ctx.image.topics();
     let mut topics = topics.filter(|topic| allows_unclean(ctx, topic));
     topics.find_map(|topic| {
         let mut partitions = topic.partitions.iter();
         let (index, _) =
-            partitions.find(|(index, it)| Change::of(ctx, topic, **index, it).needs(broker))?;
+            partitions.find(|(index, it)| PartitionChange::of(ctx, topic, **index, it).needs(broker))?;
         Some((&*topic.name, *index))
     })
 }
 
 /// The registration of a broker's new process, as far as it affects the broker's partitions.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Restart<'a> {
+pub(super) struct BrokerRestart<'a> {
     pub(super) broker: i32,
     /// Whether the previous process failed to shut down cleanly, so that unflushed records may be lost.
     pub(super) was_killed: bool,
     /// The logs that have lost nothing in the unclean shutdown, according to the broker.
-    pub(super) intact: Option<&'a Intact>,
+    pub(super) intact: Option<&'a IntactLogs>,
     /// Whether the new process takes part in [unclean recovery](super::recovery).
     pub(super) reports_logs: bool,
     /// Whether the broker stays fenced after the registration. It may take long to open its logs, or never finish.
@@ -214,26 +215,26 @@ pub(super) struct Restart<'a> {
 /// lets consumers detect the truncation.
 ///
 /// A broker that stays fenced gives up its leaderships. It still has them if no controller noticed that its previous process had exited.
-pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<MetadataRecord> {
+pub(super) fn after_restart(ctx: &DecisionContext<'_>, restart: BrokerRestart<'_>) -> Vec<MetadataRecord> {
     let broker = restart.broker;
     let last = ctx.image.brokers.get(&broker).map(|it| (it.epoch, it.incarnation_id));
     changes(ctx, |topic, index, partition| {
         let is_last = partition.isr == [broker] && partition.eligible_leader_replicas.is_empty();
         let loss = if restart.was_killed {
-            restart.intact.map_or(Loss::Tail, |it| it.loss(last, topic.id))
+            restart.intact.map_or(RecordLoss::Tail, |it| it.loss(last, topic.id))
         } else {
-            Loss::None
+            RecordLoss::None
         };
-        let mut change = Change::of(ctx, topic, index, partition);
+        let mut change = PartitionChange::of(ctx, topic, index, partition);
         let has_compared = change.compares_logs;
         change.compares_logs =
             restart.reports_logs && compares_logs(ctx.image, partition, Some(broker));
         change.leaving = Some(broker);
-        let has_lost = !matches!(loss, Loss::None | Loss::Unverified);
+        let has_lost = !matches!(loss, RecordLoss::None | RecordLoss::Unverified);
         if has_lost && (change.compares_logs || !is_last) && is_candidate(&change, broker) {
             return disqualify(change, broker, loss);
         }
-        if loss == Loss::Unverified && change.compares_logs && is_in_isr_or_elr(partition, broker) {
+        if loss == RecordLoss::Unverified && change.compares_logs && is_in_isr_or_elr(partition, broker) {
             change.last_known.push(broker);
             return change.record();
         }
@@ -256,34 +257,34 @@ pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<Meta
 }
 
 /// Removes an unregistered `broker` from every ISR and ELR. The next broker with this id has none of its records.
-pub(super) fn after_unregistration(ctx: &Context<'_>, broker: i32) -> Vec<MetadataRecord> {
+pub(super) fn after_unregistration(ctx: &DecisionContext<'_>, broker: i32) -> Vec<MetadataRecord> {
     changes(ctx, |topic, index, partition| {
-        let change = Change::of(ctx, topic, index, partition);
-        is_candidate(&change, broker).then(|| disqualify(change, broker, Loss::Tail))?
+        let change = PartitionChange::of(ctx, topic, index, partition);
+        is_candidate(&change, broker).then(|| disqualify(change, broker, RecordLoss::Tail))?
     })
 }
 
-fn is_candidate(change: &Change<'_>, broker: i32) -> bool {
+fn is_candidate(change: &PartitionChange<'_>, broker: i32) -> bool {
     is_in_isr_or_elr(change.partition, broker)
         || change.compares_logs && change.last_known.contains(&broker)
 }
 
 /// Removes `broker`, which may have lost records, from the ISR and the ELR.
-fn disqualify(change: Change<'_>, broker: i32, loss: Loss) -> Option<PartitionChangeRecord> {
+fn disqualify(change: PartitionChange<'_>, broker: i32, loss: RecordLoss) -> Option<PartitionChangeRecord> {
     let lost = Some((broker, loss));
-    leave_isr(Change { lost, ..change }, broker)
+    leave_isr(PartitionChange { lost, ..change }, broker)
 }
 
 /// Removes `broker` from the ISR, and elects another leader if it leads.
-fn leave_isr(change: Change<'_>, broker: i32) -> Option<PartitionChangeRecord> {
-    Change { leaving: Some(broker), isr: without(&change.isr, broker), ..change }
+fn leave_isr(change: PartitionChange<'_>, broker: i32) -> Option<PartitionChangeRecord> {
+    PartitionChange { leaving: Some(broker), isr: without(&change.isr, broker), ..change }
         .unclean_if_configured()
         .record()
 }
 
 /// Removes `broker` from the ISR of every partition whose replica is in a directory that is not `online`.
 pub(super) fn after_directory_failure(
-    ctx: &Context<'_>,
+    ctx: &DecisionContext<'_>,
     broker: i32,
     online: &[Uuid],
 ) -> Vec<MetadataRecord> {
@@ -292,14 +293,14 @@ pub(super) fn after_directory_failure(
         if !partition.isr.contains(&broker) || !partition.directory_of(broker).is_some_and(lost) {
             return None;
         }
-        leave_isr(Change::of(ctx, topic, index, partition), broker)
+        leave_isr(PartitionChange::of(ctx, topic, index, partition), broker)
     })
 }
 
 /// Records the directories of the replicas on `broker`, keyed by topic id and partition index. A partition that had no leader because its
 /// replica was recorded in an offline directory may get one.
 pub(super) fn after_assignment(
-    ctx: &Context<'_>,
+    ctx: &DecisionContext<'_>,
     broker: i32,
     assignments: &HashMap<Uuid, BTreeMap<i32, Uuid>>,
 ) -> Vec<MetadataRecord> {
@@ -319,7 +320,7 @@ pub(super) fn after_assignment(
             let mut directories = partition.directories.clone();
             directories.resize(partition.replicas.len(), UNASSIGNED_DIRECTORY);
             directories[at] = *directory;
-            let change = Change {
+            let change = PartitionChange {
                 directories: Some(directories),
                 ..Change::of(ctx, topic, *index, partition)
             };
@@ -331,13 +332,13 @@ pub(super) fn after_assignment(
 }
 
 /// The change to a partition whose replica on `broker` is now in `directory`.
-fn assigned(mut change: Change<'_>, broker: i32, directory: Uuid) -> Option<PartitionChangeRecord> {
+fn assigned(mut change: PartitionChange<'_>, broker: i32, directory: Uuid) -> Option<PartitionChangeRecord> {
     let online = &change.ctx.image.brokers.get(&broker)?.log_dirs;
     if !may_be_online(directory, online) {
         change.isr = without(&change.isr, broker);
         if directory == LOST_DIRECTORY && 1 < change.replicas.len() {
             // Remove the replica from the ELR. Otherwise the partition would wait for it, and not for its last leader.
-            change.lost = Some((broker, Loss::Tail));
+            change.lost = Some((broker, RecordLoss::Tail));
         }
         return change.unclean_if_configured().record();
     }
@@ -345,14 +346,14 @@ fn assigned(mut change: Change<'_>, broker: i32, directory: Uuid) -> Option<Part
     if before.is_some_and(|it| !may_be_online(it, online)) && 1 < change.replicas.len() {
         // The broker may have created an empty log. If that replica led, all others would truncate their records.
         let is_kept = last_resort(change.partition) == Some(broker);
-        change.lost = Some((broker, if is_kept { Loss::Tail } else { Loss::Log }));
+        change.lost = Some((broker, if is_kept { RecordLoss::Tail } else { RecordLoss::Log }));
     }
     change.record()
 }
 
 /// The records that `change` returns for the partitions of all topics.
 pub(super) fn changes(
-    ctx: &Context<'_>,
+    ctx: &DecisionContext<'_>,
     change: impl Fn(&Topic, i32, &PartitionInfo) -> Option<PartitionChangeRecord>,
 ) -> Vec<MetadataRecord> {
     let mut records = Vec::new();

@@ -12,9 +12,9 @@ mod tests;
 use std::collections::BTreeMap;
 
 use cluster::{
-    ClusterImage, Configs, Resource, Topic,
+    ClusterImage, Configs, ConfigResource, Topic,
     mirrors::{
-        Connection, Entry, FEATURE, Mark, Mirror, MirrorState, MirroredTopic, Pattern, Rule,
+        MirrorConnection, MirrorEntry, FEATURE, CopyMark, Mirror, MirrorState, MirroredTopic, MirrorPattern, MirrorRule,
     },
 };
 use protocol::records::metadata::{MetadataRecord, PartitionRecord};
@@ -22,17 +22,17 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{
-    Context, Decision,
-    configs::{self, Operation, OperationKind, VALUE_MAX},
+    DecisionContext, Decision,
+    configs::{self, ConfigOperation, OperationKind, VALUE_MAX},
     topic_policy::TopicPolicy,
-    topics::{self, Defaults, MorePartitions, NewTopic},
+    topics::{self, TopicDefaults, MorePartitions, NewTopic},
 };
-use crate::error::{Reason, Refusal};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// The largest number of partitions that one mirror may copy at a time, so that one batch can stop them all.
 pub const PARTITIONS_MAX: usize = 20_000;
 
-/// The number of characters that are kept of the reason for a [`Mark::Failed`].
+/// The number of characters that are kept of the reason for a [`CopyMark::Failed`].
 const REASON_MAX: usize = 500;
 
 /// A request to the controller to change a mirror, or one of its topics.
@@ -42,18 +42,18 @@ pub enum MirrorChange {
     /// Creates a mirror, or replaces its connection. The caller has validated the settings.
     Create {
         mirror: String,
-        connection: Connection,
+        connection: MirrorConnection,
     },
     /// Selects the topics that match, now and later. Rounds create them.
     Start {
         mirror: String,
-        pattern: Pattern,
-        takeovers: Vec<Takeover>,
+        pattern: MirrorPattern,
+        takeovers: Vec<TopicTakeover>,
     },
     /// Makes the copies that match writable, and selects such topics no longer.
     Stop {
         mirror: String,
-        pattern: Pattern,
+        pattern: MirrorPattern,
     },
     Delete {
         mirror: String,
@@ -77,12 +77,12 @@ pub enum MirrorChange {
         topic_id: Uuid,
         configs: Configs,
     },
-    /// Stores the finding of the partition's leader in `leader_epoch`. No mark replaces a [`Mark::Failed`].
+    /// Stores the finding of the partition's leader in `leader_epoch`. No mark replaces a [`CopyMark::Failed`].
     Mark {
         topic_id: Uuid,
         index: i32,
         leader_epoch: i32,
-        mark: Mark,
+        mark: CopyMark,
     },
     /// Advances the recovery point. It never goes back.
     RecoveryPoint {
@@ -93,7 +93,7 @@ pub enum MirrorChange {
 
 /// An existing topic that becomes a copy. The caller has compared its logs with the source's.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Takeover {
+pub struct TopicTakeover {
     pub topic_id: Uuid,
     pub source_topic_id: Uuid,
     /// The leader epoch in which each partition was compared, by index.
@@ -102,15 +102,15 @@ pub struct Takeover {
     pub complete_at_ms: i64,
 }
 
-type Records = Result<Vec<MetadataRecord>, Refusal>;
+type Records = Result<Vec<MetadataRecord>, ChangeRefusal>;
 
 pub fn decide(
-    ctx: &mut Context<'_>,
-    defaults: Defaults,
+    ctx: &mut DecisionContext<'_>,
+    defaults: TopicDefaults,
     voters: &[i32],
     change: MirrorChange,
     now: i64,
-) -> Decision<Result<(), Refusal>> {
+) -> Decision<Result<(), ChangeRefusal>> {
     match records(ctx, defaults, voters, change, now) {
         Ok(records) => Decision::accepted(records, ()),
         Err(refusal) => Decision::refused(Err(refusal)),
@@ -122,9 +122,9 @@ pub(super) fn check_not_mirroring(
     image: &ClusterImage,
     topic: &str,
     action: &str,
-) -> Result<(), Refusal> {
+) -> Result<(), ChangeRefusal> {
     image.mirroring_topic(topic).map_or(Ok(()), |it| {
-        Err(Refusal::invalid_request(format!(
+        Err(ChangeRefusal::invalid_request(format!(
             "Topic '{topic}' is a copy that mirror '{}' writes. It cannot {action} until `sordini cluster-mirrors --stop` has stopped it.",
             it.mirror
         )))
@@ -132,14 +132,14 @@ pub(super) fn check_not_mirroring(
 }
 
 /// Refuses to create a topic on demand if a mirror selects its name. A client that starts early would otherwise take the copy's name.
-pub fn check_not_selected(image: &ClusterImage, topic: &str) -> Result<(), Refusal> {
+pub fn check_not_selected(image: &ClusterImage, topic: &str) -> Result<(), ChangeRefusal> {
     let mirror = image.mirrors().find(|it| it.selects(topic) && image.topic(topic).is_none());
     mirror.map_or(Ok(()), |it| {
         let why = format!(
             "Topic '{topic}' is not created automatically, because mirror '{}' copies the source's topic of that name.",
             it.name
         );
-        Err(Refusal::new(Reason::PolicyViolation, why))
+        Err(ChangeRefusal::new(RefusalCause::PolicyViolation, why))
     })
 }
 
@@ -149,8 +149,8 @@ pub(super) fn any_copying(image: &ClusterImage) -> Option<&str> {
 }
 
 fn records(
-    ctx: &mut Context<'_>,
-    defaults: Defaults,
+    ctx: &mut DecisionContext<'_>,
+    defaults: TopicDefaults,
     voters: &[i32],
     change: MirrorChange,
     now: i64,
@@ -183,35 +183,35 @@ fn records(
         }
         MirrorChange::RecoveryPoint { mirror, at_ms } => {
             let is_later = find(image, &mirror)?.recovery_point_ms < Some(at_ms);
-            let entry = Entry::RecoveryPoint { mirror: &mirror, at_ms: Some(at_ms) };
+            let entry = MirrorEntry::RecoveryPoint { mirror: &mirror, at_ms: Some(at_ms) };
             Ok(Vec::from_iter(is_later.then(|| entry.into())))
         }
     }
 }
 
-fn create(image: &ClusterImage, name: &str, connection: &Connection) -> Records {
+fn create(image: &ClusterImage, name: &str, connection: &MirrorConnection) -> Records {
     if let Some(why) = topics::why_invalid(name) {
-        return Err(Refusal::invalid_request(format!("The mirror's name is invalid: {why}")));
+        return Err(ChangeRefusal::invalid_request(format!("The mirror's name is invalid: {why}")));
     }
     if let Some((key, _)) = connection.iter().find(|(_, value)| VALUE_MAX < value.len()) {
         let why = format!("The value of {key} is longer than {VALUE_MAX} bytes.");
-        return Err(Refusal::new(Reason::InvalidConfig, why));
+        return Err(ChangeRefusal::new(RefusalCause::InvalidConfig, why));
     }
     check_nodes(image)?;
     Ok(match image.mirror(name) {
         Some(old) => setting_changes(name, &old.connection, connection),
         None => {
-            let mut records = vec![Entry::Mirror { name, rules: Some(&[]) }.into()];
-            records.extend(setting_changes(name, &Connection::default(), connection));
+            let mut records = vec![MirrorEntry::Mirror { name, rules: Some(&[]) }.into()];
+            records.extend(setting_changes(name, &MirrorConnection::default(), connection));
             records
         }
     })
 }
 
-fn setting_changes(mirror: &str, old: &Connection, new: &Connection) -> Vec<MetadataRecord> {
+fn setting_changes(mirror: &str, old: &MirrorConnection, new: &MirrorConnection) -> Vec<MetadataRecord> {
     let removed = old.keys().filter(|key| !new.contains_key(*key));
     let changed = new.keys().filter(|key| old.get(*key) != new.get(*key));
-    let entries = removed.chain(changed).map(|key| Entry::Setting {
+    let entries = removed.chain(changed).map(|key| MirrorEntry::Setting {
         mirror,
         key,
         value: new.get(key).map(String::as_str),
@@ -222,15 +222,15 @@ fn setting_changes(mirror: &str, old: &Connection, new: &Connection) -> Vec<Meta
 fn start(
     image: &ClusterImage,
     mirror: &Mirror,
-    pattern: Pattern,
-    takeovers: &[Takeover],
+    pattern: MirrorPattern,
+    takeovers: &[TopicTakeover],
     now: i64,
 ) -> Records {
     check_nodes(image)?;
     let (mut records, mut added) = (Vec::new(), 0);
     for takeover in takeovers {
         let topic = image.topic_by_id(takeover.topic_id).ok_or_else(|| {
-            Refusal::new(Reason::UnknownTopicId, "A topic was deleted while it was compared.")
+            ChangeRefusal::new(RefusalCause::UnknownTopicId, "A topic was deleted while it was compared.")
         })?;
         if !is_copy(image, &topic.name, mirror, takeover.source_topic_id) {
             check_takeover(image, topic, &pattern, takeover)?;
@@ -239,17 +239,17 @@ fn start(
                 complete_at_ms: takeover.complete_at_ms.min(now),
                 ..new_entry(topic.id, &topic.name, mirror, takeover.source_topic_id, now)
             };
-            records.push(Entry::Topic(&entry).into());
-            records.push(Entry::State { topic_id: topic.id, state: entry.state }.into());
+            records.push(MirrorEntry::Topic(&entry).into());
+            records.push(MirrorEntry::State { topic_id: topic.id, state: entry.state }.into());
             records.extend(mark_removals(image, topic.id));
             records.extend(epoch_records(topic, next_epoch(topic)));
         }
     }
     check_size(image, &mirror.name, added)?;
-    records.extend(add_rule(mirror, Rule::Start(pattern))?);
+    records.extend(add_rule(mirror, MirrorRule::Start(pattern))?);
     // The recovery point of an earlier failover promises nothing about the new copies.
     if mirror.recovery_point_ms.is_some() && copies(image, &mirror.name).next().is_none() {
-        records.push(Entry::RecoveryPoint { mirror: &mirror.name, at_ms: None }.into());
+        records.push(MirrorEntry::RecoveryPoint { mirror: &mirror.name, at_ms: None }.into());
     }
     Ok(records)
 }
@@ -257,59 +257,59 @@ fn start(
 fn check_takeover(
     image: &ClusterImage,
     topic: &Topic,
-    pattern: &Pattern,
-    takeover: &Takeover,
-) -> Result<(), Refusal> {
+    pattern: &MirrorPattern,
+    takeover: &TopicTakeover,
+) -> Result<(), ChangeRefusal> {
     let name = &topic.name;
     check_not_mirroring(image, name, "get another source")?;
     if !pattern.matches(name) {
-        return Err(Refusal::invalid_request(format!("Topic '{name}' does not match {pattern}.")));
+        return Err(ChangeRefusal::invalid_request(format!("Topic '{name}' does not match {pattern}.")));
     }
     if !topic.partitions.values().map(|it| &it.leader_epoch).eq(&takeover.leader_epochs) {
         let why = format!(
             "A leader of topic '{name}' changed while it was compared with the source. Nothing was changed: try again."
         );
-        return Err(Refusal::new(Reason::FencedLeaderEpoch, why));
+        return Err(ChangeRefusal::new(RefusalCause::FencedLeaderEpoch, why));
     }
     Ok(())
 }
 
 fn mark_removals(image: &ClusterImage, topic_id: Uuid) -> impl Iterator<Item = MetadataRecord> {
     let indexes = image.mirrored_topic(topic_id).into_iter().flat_map(|it| it.marks.keys());
-    indexes.map(move |&index| Entry::Mark { topic_id, index, mark: None }.into())
+    indexes.map(move |&index| MirrorEntry::Mark { topic_id, index, mark: None }.into())
 }
 
 /// Stops the copies that match `pattern`. This needs neither the source nor any particular broker.
-fn stop(image: &ClusterImage, mirror: &Mirror, pattern: Pattern, now: i64) -> Records {
+fn stop(image: &ClusterImage, mirror: &Mirror, pattern: MirrorPattern, now: i64) -> Records {
     let mut records = Vec::new();
     for (_, topic) in copies(image, &mirror.name).filter(|(it, _)| pattern.matches(&it.name)) {
         let leader_epoch = next_epoch(topic);
         let partition_count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
         let state = MirrorState::Stopped { leader_epoch, partition_count, at_ms: now };
-        records.push(Entry::State { topic_id: topic.id, state }.into());
+        records.push(MirrorEntry::State { topic_id: topic.id, state }.into());
         records.extend(epoch_records(topic, leader_epoch));
     }
-    records.extend(add_rule(mirror, Rule::Stop(pattern))?);
+    records.extend(add_rule(mirror, MirrorRule::Stop(pattern))?);
     Ok(records)
 }
 
 /// Appends a rule, and drops the rules that no longer decide anything. A stop of `.*` leaves none, so it is never refused.
 ///
 /// A start replaces an earlier start of the same expression, or the earlier one would still select the topics that are excluded now.
-fn add_rule(mirror: &Mirror, rule: Rule) -> Result<Option<MetadataRecord>, Refusal> {
+fn add_rule(mirror: &Mirror, rule: MirrorRule) -> Result<Option<MetadataRecord>, ChangeRefusal> {
     let mut rules = mirror.rules.clone();
     let include = rule.pattern().include();
-    rules.retain(|it| !matches!(it, Rule::Start(earlier) if earlier.include() == include));
+    rules.retain(|it| !matches!(it, MirrorRule::Start(earlier) if earlier.include() == include));
     rules.retain(|it| !rule.pattern().covers(it.pattern()));
     rules.push(rule);
-    let rules = Vec::from_iter(rules.into_iter().skip_while(|it| matches!(it, Rule::Stop(_))));
-    let record = Entry::Mirror { name: &mirror.name, rules: Some(&rules) }.record();
+    let rules = Vec::from_iter(rules.into_iter().skip_while(|it| matches!(it, MirrorRule::Stop(_))));
+    let record = MirrorEntry::Mirror { name: &mirror.name, rules: Some(&rules) }.record();
     if record.value.as_ref().is_some_and(|it| VALUE_MAX < it.len()) {
         let why = format!(
             "The patterns of mirror '{}' would be longer than {VALUE_MAX} bytes. A start or a stop of '.*' replaces all of them.",
             mirror.name
         );
-        return Err(Refusal::new(Reason::PolicyViolation, why));
+        return Err(ChangeRefusal::new(RefusalCause::PolicyViolation, why));
     }
     Ok((rules != mirror.rules).then(|| record.into()))
 }
@@ -317,21 +317,21 @@ fn add_rule(mirror: &Mirror, rule: Rule) -> Result<Option<MetadataRecord>, Refus
 fn delete(image: &ClusterImage, mirror: &Mirror) -> Records {
     let name = &mirror.name;
     if let Some((entry, _)) = copies(image, name).next() {
-        return Err(Refusal::invalid_request(format!(
+        return Err(ChangeRefusal::invalid_request(format!(
             "Mirror '{name}' still copies {} topic(s), such as '{}'. Stop them first.",
             copies(image, name).count(),
             entry.name
         )));
     }
-    let mut records = setting_changes(name, &mirror.connection, &Connection::default());
-    records.push(Entry::RecoveryPoint { mirror: name, at_ms: None }.into());
-    records.push(Entry::Mirror { name, rules: None }.into());
+    let mut records = setting_changes(name, &mirror.connection, &MirrorConnection::default());
+    records.push(MirrorEntry::RecoveryPoint { mirror: name, at_ms: None }.into());
+    records.push(MirrorEntry::Mirror { name, rules: None }.into());
     Ok(records)
 }
 
 fn add_topic(
-    ctx: &mut Context<'_>,
-    defaults: Defaults,
+    ctx: &mut DecisionContext<'_>,
+    defaults: TopicDefaults,
     voters: &[i32],
     mirror: &Mirror,
     new: NewTopic,
@@ -344,11 +344,11 @@ fn add_topic(
     }
     if !mirror.selects(name) {
         let why = format!("Mirror '{}' does not copy topic '{name}'.", mirror.name);
-        return Err(Refusal::invalid_request(why));
+        return Err(ChangeRefusal::invalid_request(why));
     }
     // CreateTopics would take -1 for the default.
     let Ok(count) = usize::try_from(new.partition_count) else {
-        return Err(Refusal::new(Reason::InvalidPartitions, "The partition count is negative."));
+        return Err(ChangeRefusal::new(RefusalCause::InvalidPartitions, "The partition count is negative."));
     };
     check_nodes(ctx.image)?;
     check_size(ctx.image, &mirror.name, count)?;
@@ -357,13 +357,13 @@ fn add_topic(
     let mut records = Vec::new();
     for created in outcomes {
         let entry = new_entry(created?.id, name, mirror, source_topic_id, now);
-        records.push(Entry::Topic(&entry).into());
+        records.push(MirrorEntry::Topic(&entry).into());
     }
     records.extend(written);
     Ok(records)
 }
 
-fn grow(ctx: &mut Context<'_>, topic_id: Uuid, count: i32) -> Records {
+fn grow(ctx: &mut DecisionContext<'_>, topic_id: Uuid, count: i32) -> Records {
     let (entry, topic) = find_copy(ctx.image, topic_id)?;
     let added = usize::try_from(count).unwrap_or(0).saturating_sub(topic.partitions.len());
     if added == 0 {
@@ -376,10 +376,10 @@ fn grow(ctx: &mut Context<'_>, topic_id: Uuid, count: i32) -> Records {
     Ok(records)
 }
 
-fn configure(ctx: &Context<'_>, topic_id: Uuid, configs: Configs) -> Records {
+fn configure(ctx: &DecisionContext<'_>, topic_id: Uuid, configs: Configs) -> Records {
     let (entry, _) = find_copy(ctx.image, topic_id)?;
-    let set = |(name, value)| Operation { name, kind: OperationKind::Set, value: Some(value) };
-    let change = (Resource::topic(&entry.name), configs.into_iter().map(set).collect());
+    let set = |(name, value)| ConfigOperation { name, kind: OperationKind::Set, value: Some(value) };
+    let change = (ConfigResource::topic(&entry.name), configs.into_iter().map(set).collect());
     let (records, outcomes) = configs::alter(ctx.image, ctx.rules, &[change], false).into_parts();
     outcomes.into_iter().collect::<Result<(), _>>().map(|()| records)
 }
@@ -389,30 +389,30 @@ fn set_mark(
     topic_id: Uuid,
     index: i32,
     leader_epoch: i32,
-    mark: Mark,
+    mark: CopyMark,
 ) -> Records {
     let (entry, topic) = find_copy(image, topic_id)?;
     if topic.partitions.get(&index).is_none_or(|it| it.leader_epoch != leader_epoch) {
-        return Err(Refusal::new(Reason::FencedLeaderEpoch, "The partition has a new leader."));
+        return Err(ChangeRefusal::new(RefusalCause::FencedLeaderEpoch, "The partition has a new leader."));
     }
     let mark = match (entry.marks.get(&index), mark) {
-        (Some(Mark::Failed(_)), _) | (Some(_), Mark::Incomplete) => return Ok(Vec::new()),
-        (_, Mark::Failed(why)) => Mark::Failed(why.chars().take(REASON_MAX).collect()),
-        (None, Mark::Incomplete) => Mark::Incomplete,
+        (Some(CopyMark::Failed(_)), _) | (Some(_), CopyMark::Incomplete) => return Ok(Vec::new()),
+        (_, CopyMark::Failed(why)) => CopyMark::Failed(why.chars().take(REASON_MAX).collect()),
+        (None, CopyMark::Incomplete) => CopyMark::Incomplete,
     };
-    Ok(vec![Entry::Mark { topic_id, index, mark: Some(&mark) }.into()])
+    Ok(vec![MirrorEntry::Mark { topic_id, index, mark: Some(&mark) }.into()])
 }
 
-fn find<'a>(image: &'a ClusterImage, name: &str) -> Result<&'a Mirror, Refusal> {
+fn find<'a>(image: &'a ClusterImage, name: &str) -> Result<&'a Mirror, ChangeRefusal> {
     let missing =
-        || Refusal::new(Reason::ResourceNotFound, format!("There is no mirror '{name}'."));
+        || ChangeRefusal::new(RefusalCause::ResourceNotFound, format!("There is no mirror '{name}'."));
     image.mirror(name).map(|it| &**it).ok_or_else(missing)
 }
 
-fn find_copy(image: &ClusterImage, topic_id: Uuid) -> Result<(&MirroredTopic, &Topic), Refusal> {
+fn find_copy(image: &ClusterImage, topic_id: Uuid) -> Result<(&MirroredTopic, &Topic), ChangeRefusal> {
     let entry = image.mirrored_topic(topic_id).filter(|it| it.is_mirroring());
     let found = entry.zip(image.topic_by_id(topic_id)).map(|(entry, topic)| (&**entry, &**topic));
-    found.ok_or_else(|| Refusal::invalid_request("No mirror copies the topic now."))
+    found.ok_or_else(|| ChangeRefusal::invalid_request("No mirror copies the topic now."))
 }
 
 /// The topics that a mirror copies now.
@@ -463,20 +463,20 @@ fn epoch_records(topic: &Topic, leader_epoch: i32) -> impl Iterator<Item = Metad
     })
 }
 
-fn check_size(image: &ClusterImage, mirror: &str, added: usize) -> Result<(), Refusal> {
+fn check_size(image: &ClusterImage, mirror: &str, added: usize) -> Result<(), ChangeRefusal> {
     let count: usize = copies(image, mirror).map(|(_, topic)| topic.partitions.len()).sum();
     if PARTITIONS_MAX < count + added {
         let why = format!(
             "Mirror '{mirror}' cannot get {added} more partition(s): it copies {count}, and the limit is {PARTITIONS_MAX}. Use a second \
              mirror."
         );
-        return Err(Refusal::new(Reason::PolicyViolation, why));
+        return Err(ChangeRefusal::new(RefusalCause::PolicyViolation, why));
     }
     Ok(())
 }
 
 /// Refuses while a node does not know mirrors. A fenced broker counts too, because it can return without registering again.
-fn check_nodes(image: &ClusterImage) -> Result<(), Refusal> {
+fn check_nodes(image: &ClusterImage) -> Result<(), ChangeRefusal> {
     let brokers = image.brokers.values().filter(|it| !it.features.contains_key(FEATURE));
     // A controller's registration outlives its membership in a dynamic quorum.
     let votes = |id| image.voter_nodes().is_empty() || image.voter(id).is_some();
@@ -487,6 +487,6 @@ fn check_nodes(image: &ClusterImage) -> Result<(), Refusal> {
         let why = format!(
             "Node {id} cannot mirror: it is Apache Kafka, or an older sordini. Upgrade it, or unregister it if it is gone for good."
         );
-        Err(Refusal::new(Reason::UnsupportedVersion, why))
+        Err(ChangeRefusal::new(RefusalCause::UnsupportedVersion, why))
     })
 }

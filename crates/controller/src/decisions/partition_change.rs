@@ -20,13 +20,13 @@ use protocol::records::metadata::PartitionChangeRecord;
 use uuid::Uuid;
 
 use super::{
-    Context, configs, directories,
-    recovery::{Loss, compares_logs, last_synced_isr},
+    DecisionContext, configs, directories,
+    recovery::{RecordLoss, compares_logs, last_synced_isr},
 };
 
 /// The kind of a leader election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Election {
+pub enum ElectionType {
     /// Elect the first replica, if it may lead.
     Preferred,
     /// Keep the current leader, if it may lead.
@@ -35,19 +35,19 @@ pub enum Election {
     Unclean,
 }
 
-/// The target state of one partition. [`Change::record`] builds the record for it.
-pub(super) struct Change<'a> {
-    pub(super) ctx: &'a Context<'a>,
+/// The target state of one partition. [`PartitionChange::record`] builds the record for it.
+pub(super) struct PartitionChange<'a> {
+    pub(super) ctx: &'a DecisionContext<'a>,
     pub(super) topic: &'a Topic,
     pub(super) index: i32,
     pub(super) partition: &'a PartitionInfo,
-    pub(super) election: Election,
+    pub(super) election: ElectionType,
     /// A broker that counts as alive although it is still fenced in the image.
     pub(super) unfencing: Option<i32>,
     /// A broker that counts as dead although it may still be active in the image.
     pub(super) leaving: Option<i32>,
     /// A replica that may have lost records, and so is not eligible.
-    pub(super) lost: Option<(i32, Loss)>,
+    pub(super) lost: Option<(i32, RecordLoss)>,
     /// Whether a partition with an empty ISR and ELR waits for [unclean recovery](super::recovery), and not for its last known leader.
     pub(super) compares_logs: bool,
     /// The leader that unclean recovery or an operator has chosen.
@@ -72,19 +72,19 @@ pub(super) struct Change<'a> {
     pub(super) directories: Option<Vec<Uuid>>,
 }
 
-impl<'a> Change<'a> {
+impl<'a> PartitionChange<'a> {
     pub(super) fn of(
-        ctx: &'a Context<'a>,
+        ctx: &'a DecisionContext<'a>,
         topic: &'a Topic,
         index: i32,
         partition: &'a PartitionInfo,
-    ) -> Change<'a> {
-        Change {
+    ) -> PartitionChange<'a> {
+        PartitionChange {
             ctx,
             topic,
             index,
             partition,
-            election: Election::Online,
+            election: ElectionType::Online,
             unfencing: None,
             leaving: None,
             lost: None,
@@ -107,9 +107,9 @@ impl<'a> Change<'a> {
         }
     }
 
-    pub(super) fn unclean_if_configured(mut self) -> Change<'a> {
+    pub(super) fn unclean_if_configured(mut self) -> PartitionChange<'a> {
         if allows_unclean(self.ctx, self.topic) {
-            self.election = Election::Unclean;
+            self.election = ElectionType::Unclean;
         }
         self
     }
@@ -284,10 +284,10 @@ impl<'a> Change<'a> {
     fn elected(&self, tracks_eligible: bool) -> (i32, bool) {
         let partition = self.partition;
         if let Some(chosen) = self.chosen {
-            return (chosen, self.election == Election::Unclean);
+            return (chosen, self.election == ElectionType::Unclean);
         }
         let preferred = self.replicas.first().copied().unwrap_or(NO_LEADER);
-        if self.election == Election::Preferred && self.may_lead(preferred) {
+        if self.election == ElectionType::Preferred && self.may_lead(preferred) {
             return (preferred, false);
         }
         if self.may_lead(partition.leader) {
@@ -310,7 +310,7 @@ impl<'a> Change<'a> {
         // An unverified member has probably lost nothing. A replica that is being added has only a part of the log, and is skipped.
         let members = replicas().filter(|id| self.isr.contains(id) || self.eligible.contains(id));
         let mut candidates = members.chain(difference(&self.replicas, &self.adding));
-        if self.election == Election::Unclean
+        if self.election == ElectionType::Unclean
             && let Some(leader) = candidates.find(|id| self.is_alive(*id))
         {
             return (leader, true);
@@ -387,12 +387,12 @@ impl<'a> Change<'a> {
         let mut known = last_synced_isr(self.partition);
         match self.lost {
             // Replicas have left the list because of syncs that this disk may lack, and no other member may be left to vouch for them.
-            Some((id, Loss::Disk))
+            Some((id, RecordLoss::Disk))
                 if known.first() == Some(&id) && isr.is_empty() && self.eligible.is_empty() =>
             {
                 known.extend(Vec::from_iter(difference(&self.replicas, &known)));
             }
-            Some((id, Loss::Log)) => known.retain(|it| *it != id),
+            Some((id, RecordLoss::Log)) => known.retain(|it| *it != id),
             _ => (),
         }
         known.retain(|id| {
@@ -429,13 +429,13 @@ impl<'a> Change<'a> {
     }
 }
 
-pub(super) fn allows_unclean(ctx: &Context<'_>, topic: &Topic) -> bool {
+pub(super) fn allows_unclean(ctx: &DecisionContext<'_>, topic: &Topic) -> bool {
     let allowed = topic_config(ctx, topic, "unclean.leader.election.enable");
     allowed.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
         && !ctx.rules.forbids_unclean_elections(&topic.name)
 }
 
-fn topic_config(ctx: &Context<'_>, topic: &Topic, name: &str) -> Option<String> {
+fn topic_config(ctx: &DecisionContext<'_>, topic: &Topic, name: &str) -> Option<String> {
     configs::effective(ctx.image, ctx.rules, ctx.node_id, &topic.name, name)
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use balancer::tasks::is_decommissioned;
-use cluster::{Broker, ClusterImage};
+use cluster::{RegisteredBroker, ClusterImage};
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::SliceRandom};
 
 /// The replication factor of a topic without one, if the cluster has that many brokers.
@@ -32,7 +32,7 @@ pub(super) fn awaited_brokers(image: &ClusterImage, voters: &[i32], active: i32)
     voters.iter().copied().filter(|id| is_missing(id) && is_broker(id)).collect()
 }
 
-fn usable(image: &ClusterImage) -> impl Iterator<Item = &Broker> {
+fn usable(image: &ClusterImage) -> impl Iterator<Item = &RegisteredBroker> {
     let brokers = image.brokers.values().map(|broker| &**broker);
     brokers.filter(|broker| !broker.is_cordoned() && !is_decommissioned(image, broker.id))
 }
@@ -79,7 +79,7 @@ fn place_on<'a>(
     count: i32,
     factor: i16,
 ) -> Result<Vec<Vec<i32>>, String> {
-    let mut racks = Racks::new(candidates, rng);
+    let mut racks = StripedPlacer::new(candidates, rng);
     let Some(factor) = usize::try_from(factor).ok().filter(|factor| *factor != 0) else {
         return Err(format!(
             "Invalid replication factor {factor}: the replication factor must be positive."
@@ -102,7 +102,7 @@ fn place_on<'a>(
 }
 
 /// The state of the round robin over the racks, from one partition to the next.
-struct Racks {
+struct StripedPlacer {
     racks: Vec<Rack>,
     /// The rack the next partition starts at.
     offset: usize,
@@ -114,23 +114,23 @@ struct Racks {
 
 #[derive(Default)]
 struct Rack {
-    unfenced: Ring,
-    fenced: Ring,
+    unfenced: BrokerRing,
+    fenced: BrokerRing,
 }
 
 /// Brokers in round-robin order. Each partition takes a broker at most once, and starts one broker later than the previous partition.
 #[derive(Default)]
-struct Ring {
+struct BrokerRing {
     ids: Vec<i32>,
     offset: usize,
     used: usize,
 }
 
-impl Racks {
+impl StripedPlacer {
     fn new<'a>(
         candidates: impl Iterator<Item = (i32, Option<&'a str>, bool)>,
         rng: &mut SmallRng,
-    ) -> Racks {
+    ) -> StripedPlacer {
         let mut by_name: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         let mut unfenced = 0;
         let mut brokers = 0;
@@ -150,7 +150,7 @@ impl Racks {
             rack.unfenced.offset = rng.random_range(0..rack.unfenced.ids.len().max(1));
         }
         let offset = rng.random_range(0..racks.len().max(1));
-        Racks { racks, offset, brokers, unfenced, placed: 0 }
+        StripedPlacer { racks, offset, brokers, unfenced, placed: 0 }
     }
 
     /// Returns the replicas of the next partition. The caller has checked that there are `factor` brokers, one of them unfenced.
@@ -201,7 +201,7 @@ impl Rack {
     }
 }
 
-impl Ring {
+impl BrokerRing {
     fn next(&mut self) -> Option<i32> {
         if self.used == self.ids.len() {
             return None;

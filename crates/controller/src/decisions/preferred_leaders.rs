@@ -6,28 +6,29 @@
 use protocol::records::metadata::{MetadataRecord, PartitionChangeRecord};
 
 use super::{
-    Context, Decision,
-    disks::{Reports, may_take_lead},
+    DecisionContext, Decision,
+    disks::{DiskReports, may_take_lead},
     handovers,
-    leaders::Election,
-    partition_change::Change,
+    leaders::ElectionType,
+    partition_change::PartitionChange,
 };
 
 /// The largest number of elections in one decision, so that other decisions are not delayed.
 const ELECTIONS_MAX: usize = 1000;
 
-/// Elects the preferred leaders, except those whose disk is full, slow, hung or damaged in `reports`. Returns whether more elections may be due.
-pub(crate) fn prefer(ctx: &Context<'_>, reports: &Reports) -> Decision<bool> {
+/// Elects the preferred leaders, except those whose disk is full, slow, hung or damaged in `reports`. Returns whether more elections may be
+/// due.
+pub(crate) fn prefer(ctx: &DecisionContext<'_>, reports: &DiskReports) -> Decision<bool> {
     elect(ctx, |change| {
         let partition = change.partition;
         let preferred = partition.preferred_leader();
         let is_due = partition.leader != preferred && may_take_lead(reports, &change, preferred);
-        is_due.then_some(Change { election: Election::Preferred, ..change })
+        is_due.then_some(PartitionChange { election: ElectionType::Preferred, ..change })
     })
 }
 
 /// Elects leaders for leaderless partitions. Returns whether more elections may be due.
-pub(crate) fn find_leaders(ctx: &Context<'_>) -> Decision<bool> {
+pub(crate) fn find_leaders(ctx: &DecisionContext<'_>) -> Decision<bool> {
     elect(ctx, |change| {
         let is_due = !change.partition.has_leader();
         is_due.then(|| change.unclean_if_configured())
@@ -48,13 +49,13 @@ pub(crate) fn with_elected(
 }
 
 fn elect(
-    ctx: &Context<'_>,
-    due: impl for<'a> Fn(Change<'a>) -> Option<Change<'a>>,
+    ctx: &DecisionContext<'_>,
+    due: impl for<'a> Fn(PartitionChange<'a>) -> Option<PartitionChange<'a>>,
 ) -> Decision<bool> {
     let topics = ctx.image.topics();
     let partitions = topics.flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
     let changes = partitions.filter_map(|(topic, (index, partition))| {
-        due(Change::of(ctx, topic, *index, partition))?.record()
+        due(PartitionChange::of(ctx, topic, *index, partition))?.record()
     });
     let changes = Vec::from_iter(changes.take(ELECTIONS_MAX));
     let is_full = changes.len() == ELECTIONS_MAX;

@@ -4,13 +4,13 @@ use cluster::ClusterImage;
 use protocol::records::metadata::{MetadataRecord, ProducerIdsRecord};
 
 use super::{Decision, brokers};
-use crate::error::{Reason, Refusal};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 pub(crate) const BLOCK_SIZE: i64 = 1000;
 
 /// The ids `first .. first + count`, for one broker to hand out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Block {
+pub struct ProducerIdBlock {
     pub first: i64,
     pub count: i64,
 }
@@ -19,13 +19,13 @@ pub(crate) fn allocate(
     image: &ClusterImage,
     broker_id: i32,
     broker_epoch: i64,
-) -> Decision<Result<Block, Refusal>> {
+) -> Decision<Result<ProducerIdBlock, ChangeRefusal>> {
     Decision::all_or_nothing(|records| {
         brokers::check_epoch(image, broker_id, broker_epoch)?;
         let first = image.next_producer_id();
         let next_producer_id = first.checked_add(BLOCK_SIZE).ok_or_else(|| {
-            Refusal::new(
-                Reason::UnknownServerError,
+            ChangeRefusal::new(
+                RefusalCause::UnknownServerError,
                 "Exhausted all producerIds as the next block's end producerId has exceeded the \
                  int64 type limit",
             )
@@ -35,6 +35,6 @@ pub(crate) fn allocate(
             broker_epoch,
             next_producer_id,
         }));
-        Ok(Block { first, count: BLOCK_SIZE })
+        Ok(ProducerIdBlock { first, count: BLOCK_SIZE })
     })
 }

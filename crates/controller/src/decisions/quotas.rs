@@ -9,7 +9,7 @@ use protocol::records::metadata::{ClientQuotaRecord, EntityData, MetadataRecord}
 use security::quotas::key::{CLIENT_ID, IP, QuotaKey, USER};
 
 use super::Decision;
-use crate::error::Refusal;
+use crate::error::ChangeRefusal;
 
 /// The largest distance between the value of an integer quota and an integer.
 const TOLERANCE: f64 = 1e-6;
@@ -19,7 +19,7 @@ const LONG_MAX: f64 = 9_223_372_036_854_775_807.0;
 
 /// A change to an entity's quotas. `limits` has the new value of each key, or `None` to remove the key.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Alteration {
+pub struct QuotaAlteration {
     /// The entity's types with their names. `None` is the default entity of its type.
     pub entity: Vec<(String, Option<String>)>,
     pub limits: Vec<(String, Option<f64>)>,
@@ -27,12 +27,12 @@ pub struct Alteration {
 
 pub fn alter(
     image: &ClusterImage,
-    alterations: &[Alteration],
+    alterations: &[QuotaAlteration],
     validate_only: bool,
-) -> Decision<Vec<Result<(), Refusal>>> {
+) -> Decision<Vec<Result<(), ChangeRefusal>>> {
     let mut records = Vec::new();
     let mut seen = BTreeSet::new();
-    let response = alterations.iter().map(|Alteration { entity, limits }| {
+    let response = alterations.iter().map(|QuotaAlteration { entity, limits }| {
         let parts = entity.len();
         let entity: QuotaEntity = entity.iter().cloned().collect();
         if entity.len() < parts {
@@ -73,7 +73,7 @@ fn changes(
     })
 }
 
-fn check(entity: &QuotaEntity, limits: &[(String, Option<f64>)]) -> Result<(), Refusal> {
+fn check(entity: &QuotaEntity, limits: &[(String, Option<f64>)]) -> Result<(), ChangeRefusal> {
     check_entity(entity)?;
     let is_address = entity.contains_key(IP);
     let mut keys = BTreeSet::new();
@@ -90,7 +90,7 @@ fn check(entity: &QuotaEntity, limits: &[(String, Option<f64>)]) -> Result<(), R
     Ok(())
 }
 
-fn check_entity(entity: &QuotaEntity) -> Result<(), Refusal> {
+fn check_entity(entity: &QuotaEntity) -> Result<(), ChangeRefusal> {
     if entity.is_empty() {
         return Err(invalid("Invalid empty client quota entity"));
     }
@@ -113,7 +113,7 @@ fn check_entity(entity: &QuotaEntity) -> Result<(), Refusal> {
     }
 }
 
-fn check_limit(key: QuotaKey, limit: f64) -> Result<(), Refusal> {
+fn check_limit(key: QuotaKey, limit: f64) -> Result<(), ChangeRefusal> {
     let name = key.name();
     let refuse = |why: String| Err(invalid(why));
     if !limit.is_finite() {
@@ -133,27 +133,27 @@ fn check_limit(key: QuotaKey, limit: f64) -> Result<(), Refusal> {
     }
 }
 
-fn invalid(why: impl Into<String>) -> Refusal {
-    Refusal::invalid_request(why)
+fn invalid(why: impl Into<String>) -> ChangeRefusal {
+    ChangeRefusal::invalid_request(why)
 }
 
 /// The entity filter of DescribeClientQuotas.
 #[derive(Debug, Default)]
-pub struct Filter {
-    pub parts: BTreeMap<String, Match>,
+pub struct QuotaFilter {
+    pub parts: BTreeMap<String, EntityMatch>,
     /// Whether to match only entities that have no other components than `parts`.
     pub strict: bool,
 }
 
 /// The way in which a filter matches one component of an entity.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Match {
+pub enum EntityMatch {
     Name(String),
     Default,
     Any,
 }
 
-impl Filter {
+impl QuotaFilter {
     pub fn fits(&self, entity: &QuotaEntity) -> bool {
         if self.strict && (self.parts.is_empty() || entity.len() != self.parts.len()) {
             return false;
@@ -161,9 +161,9 @@ impl Filter {
         let mut parts = self.parts.iter();
         parts.all(|(kind, wanted)| match (entity.get(kind), wanted) {
             (None, _) => false,
-            (Some(_), Match::Any) => true,
-            (Some(name), Match::Default) => name.is_none(),
-            (Some(name), Match::Name(wanted)) => name.as_ref() == Some(wanted),
+            (Some(_), EntityMatch::Any) => true,
+            (Some(name), EntityMatch::Default) => name.is_none(),
+            (Some(name), EntityMatch::Name(wanted)) => name.as_ref() == Some(wanted),
         })
     }
 }
@@ -288,13 +288,13 @@ mod tests {
         ] {
             let parts = parts(filter).map(|(kind, name)| {
                 let wanted = match name {
-                    "*" => Match::Default,
-                    "?" => Match::Any,
-                    name => Match::Name(name.to_owned()),
+                    "*" => EntityMatch::Default,
+                    "?" => EntityMatch::Any,
+                    name => EntityMatch::Name(name.to_owned()),
                 };
                 (kind.to_owned(), wanted)
             });
-            let filter = Filter { parts: parts.collect(), strict };
+            let filter = QuotaFilter { parts: parts.collect(), strict };
             let found = all.into_iter();
             let found: Vec<&str> = found
                 .filter(|entity| filter.fits(&alteration(entity, "").entity.into_iter().collect()))
@@ -304,11 +304,11 @@ mod tests {
     }
 
     /// `entity` is `type=name ...`, where the name `*` is the default. `limits` is `key=limit ...`, where an empty limit removes the key.
-    fn alteration(entity: &str, limits: &str) -> Alteration {
+    fn alteration(entity: &str, limits: &str) -> QuotaAlteration {
         let entity = parts(entity)
             .map(|(kind, name)| (kind.to_owned(), (name != "*").then(|| name.to_owned())));
         let limits = parts(limits).map(|(key, limit)| (key.to_owned(), limit.parse().ok()));
-        Alteration { entity: entity.collect(), limits: limits.collect() }
+        QuotaAlteration { entity: entity.collect(), limits: limits.collect() }
     }
 
     fn parts(text: &str) -> impl Iterator<Item = (&str, &str)> {

@@ -1,15 +1,15 @@
 //! Partition reassignment (pure).
 //!
 //! A partition keeps its old replicas until the new ones are in the ISR. The change that finds them there completes the reassignment: see
-//! [`Change`]. Checks and messages are those of Apache Kafka's `ReplicationControlManager.alterPartitionReassignments`.
+//! [`PartitionChange`]. Checks and messages are those of Apache Kafka's `ReplicationControlManager.alterPartitionReassignments`.
 
 use cluster::{PartitionInfo, Topic};
 
 use super::{
-    Context, Decision, handovers, leaders::Election, partition_change::Change,
+    DecisionContext, Decision, handovers, leaders::ElectionType, partition_change::PartitionChange,
     topic_policy::TopicPolicy, topics,
 };
-use crate::error::{Reason, Refusal};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// The target replicas of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,22 +22,22 @@ pub struct Reassignment {
 
 /// Starts or cancels each reassignment independently. Without `may_change_factor`, a change of the replication factor is refused.
 pub fn alter(
-    ctx: &Context<'_>,
+    ctx: &DecisionContext<'_>,
     reassignments: &[Reassignment],
     may_change_factor: bool,
-) -> Decision<Vec<Result<(), Refusal>>> {
+) -> Decision<Vec<Result<(), ChangeRefusal>>> {
     let policy = TopicPolicy::of(ctx);
     let mut records = Vec::new();
     let mut alter = |reassignment: &Reassignment| {
         let (topic, partition) = find(ctx, reassignment)?;
-        let change = Change::of(ctx, topic, reassignment.index, partition).unclean_if_configured();
+        let change = PartitionChange::of(ctx, topic, reassignment.index, partition).unclean_if_configured();
         let change = match &reassignment.replicas {
             Some(replicas) => start(change, replicas, may_change_factor, &policy)?,
             None => cancel(change)?,
         };
         let record = change.record();
         if record.as_ref().is_some_and(|it| !handovers::allows(ctx, it)) {
-            return Err(handovers::refusal(Reason::EligibleLeadersNotAvailable));
+            return Err(handovers::refusal(RefusalCause::EligibleLeadersNotAvailable));
         }
         records.extend(record.map(Into::into));
         Ok(())
@@ -47,10 +47,10 @@ pub fn alter(
 }
 
 fn find<'a>(
-    ctx: &Context<'a>,
+    ctx: &DecisionContext<'a>,
     reassignment: &Reassignment,
-) -> Result<(&'a Topic, &'a PartitionInfo), Refusal> {
-    let unknown = |message| Refusal::new(Reason::UnknownTopicOrPartition, message);
+) -> Result<(&'a Topic, &'a PartitionInfo), ChangeRefusal> {
+    let unknown = |message| ChangeRefusal::new(RefusalCause::UnknownTopicOrPartition, message);
     let Reassignment { topic: name, index, .. } = reassignment;
     let topic = ctx
         .image
@@ -64,17 +64,17 @@ fn find<'a>(
 }
 
 fn start<'a>(
-    change: Change<'a>,
+    change: PartitionChange<'a>,
     target: &[i32],
     may_change_factor: bool,
     policy: &TopicPolicy,
-) -> Result<Change<'a>, Refusal> {
+) -> Result<PartitionChange<'a>, ChangeRefusal> {
     let partition = change.partition;
     topics::check_replicas(change.ctx.image, target)?;
     let factor = partition.factor_after_reassignment();
     if !may_change_factor && factor != target.len() {
-        return Err(Refusal::new(
-            Reason::InvalidReplicationFactor,
+        return Err(ChangeRefusal::new(
+            RefusalCause::InvalidReplicationFactor,
             format!("The replication factor is changed from {factor} to {}", target.len()),
         ));
     }
@@ -90,13 +90,13 @@ fn start<'a>(
         adding = change.adding;
         adding.retain(|id| target.contains(id));
     }
-    Ok(Change { replicas: [target, &removing].concat(), adding, removing, ..change })
+    Ok(PartitionChange { replicas: [target, &removing].concat(), adding, removing, ..change })
 }
 
-fn cancel(change: Change<'_>) -> Result<Change<'_>, Refusal> {
+fn cancel(change: PartitionChange<'_>) -> Result<PartitionChange<'_>, ChangeRefusal> {
     let partition = change.partition;
     if !partition.is_reassigning() {
-        return Err(Refusal::bare(Reason::NoReassignmentInProgress));
+        return Err(ChangeRefusal::bare(RefusalCause::NoReassignmentInProgress));
     }
     let replicas = difference(&partition.replicas, &partition.adding_replicas);
     let isr = difference(&partition.isr, &partition.adding_replicas);
@@ -106,13 +106,13 @@ fn cancel(change: Change<'_>) -> Result<Change<'_>, Refusal> {
         ));
     }
     // Apache Kafka puts the first replica into the ISR. An election prefers an eligible one, and is counted if it is unclean.
-    if isr.is_empty() && change.election != Election::Unclean {
+    if isr.is_empty() && change.election != ElectionType::Unclean {
         return Err(topics::invalid_assignment(format!(
             "Unable to revert partition assignment for {}:{} because it would require an unclean leader election.",
             change.topic.name, change.index
         )));
     }
-    Ok(Change { isr, replicas, adding: Vec::new(), removing: Vec::new(), ..change })
+    Ok(PartitionChange { isr, replicas, adding: Vec::new(), removing: Vec::new(), ..change })
 }
 
 /// Returns the `ids` that are not in `others`.

@@ -29,11 +29,11 @@ use uuid::Uuid;
 
 pub use self::{
     log_end::LogEnd,
-    reports::{BrokerReport, ReplicaLogReport, Reports},
+    reports::{BrokerReport, ReplicaLogReport, LogReports},
 };
 use super::{
-    Context, Decision,
-    partition_change::{Change, Election, unchanged},
+    DecisionContext, Decision,
+    partition_change::{PartitionChange, ElectionType, unchanged},
 };
 
 /// A broker that registers this feature reports its logs. No controller finalizes it.
@@ -41,7 +41,7 @@ pub const FEATURE: &str = "sordini.unclean.recovery";
 
 /// The logs in which a broker claims to have every record that it has acknowledged, or reported to a leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Intact {
+pub struct IntactLogs {
     /// The registration that the claim is about. If the broker has had a later one, its disk is an old copy.
     pub broker_epoch: i64,
     /// The processes that have run on these disks. A later registration by one of them does not make the disks an old copy.
@@ -52,7 +52,7 @@ pub struct Intact {
 
 /// The data that a replica may have lost while its broker was down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Loss {
+pub(super) enum RecordLoss {
     None,
     /// The replica has lost nothing if this was a power cut, but it has lost the newest records if its disk is a snapshot.
     Unverified,
@@ -74,7 +74,7 @@ pub struct ElectedLeader {
 }
 
 /// Shrinks the last synced ISR of the partitions that have synced, and elects a leader wherever enough replicas have reported.
-pub fn decide(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<ElectedLeader>> {
+pub fn decide(ctx: &DecisionContext<'_>, reports: &LogReports) -> Decision<Vec<ElectedLeader>> {
     let mut records = Vec::new();
     let mut response = Vec::new();
     for (topic, index, partition) in reports.synced(ctx.image) {
@@ -84,7 +84,7 @@ pub fn decide(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<ElectedLeade
         }));
     }
     for (index, logs) in reports.comparisons(ctx.image) {
-        let mut change = Change::of(ctx, logs.topic, index, logs.partition);
+        let mut change = PartitionChange::of(ctx, logs.topic, index, logs.partition);
         let Some(leader) = logs.leader().ok().filter(|id| change.is_alive(*id)) else {
             continue;
         };
@@ -94,7 +94,7 @@ pub fn decide(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<ElectedLeade
         change.is_best = true;
         change.isr = vec![leader];
         if !is_clean {
-            change.election = Election::Unclean;
+            change.election = ElectionType::Unclean;
         }
         records.extend(change.record().map(MetadataRecord::PartitionChange));
         response.push(ElectedLeader { partition, leader, is_clean });
@@ -133,7 +133,7 @@ pub(super) fn is_in_isr_or_elr(partition: &PartitionInfo, id: i32) -> bool {
     partition.isr.contains(&id) || partition.eligible_leader_replicas.contains(&id)
 }
 
-/// The replicas with [`Loss::Unverified`]. Metadata that 0.3.0 has stored may list the leader too.
+/// The replicas with [`RecordLoss::Unverified`]. Metadata that 0.3.0 has stored may list the leader too.
 fn unverified(partition: &PartitionInfo) -> impl Iterator<Item = i32> {
     let listed = partition.last_known_eligible_leader_replicas.iter().copied();
     listed.filter(|id| *id != partition.leader && is_in_isr_or_elr(partition, *id))
@@ -156,13 +156,13 @@ pub(super) fn compares_logs(
     1 < partition.replicas.len() && registered.all(|reports| reports)
 }
 
-impl Intact {
+impl IntactLogs {
     /// Returns what a broker with these log directories can claim. Call it before the broker registers.
-    pub fn of<'a>(directories: impl IntoIterator<Item = &'a Directory>) -> Option<Intact> {
+    pub fn of<'a>(directories: impl IntoIterator<Item = &'a Directory>) -> Option<IntactLogs> {
         let claims = directories.into_iter().map(|directory| {
             let note = directory.registration()?;
             let has_lost_power = directory.shutdown() == ShutdownKind::PowerLost;
-            Some(Intact {
+            Some(IntactLogs {
                 broker_epoch: note.broker_epoch,
                 incarnation_ids: BTreeSet::from_iter(note.incarnation_ids),
                 topics: has_lost_power.then_some(note.synced_topics),
@@ -171,12 +171,12 @@ impl Intact {
         claims.reduce(|one, other| Some(one?.and(other?)))?
     }
 
-    fn and(self, other: Intact) -> Intact {
+    fn and(self, other: IntactLogs) -> IntactLogs {
         let topics = match (self.topics, other.topics) {
             (Some(one), Some(other)) => Some(&one & &other),
             (one, other) => one.or(other),
         };
-        Intact {
+        IntactLogs {
             // If the epochs differ, the directory with the lower one is an old copy.
             broker_epoch: self.broker_epoch.min(other.broker_epoch),
             incarnation_ids: &self.incarnation_ids & &other.incarnation_ids,
@@ -185,14 +185,14 @@ impl Intact {
     }
 
     /// Returns what a replica of the topic may have lost, if the broker's last registration has this epoch and incarnation id.
-    pub(super) fn loss(&self, last: Option<(i64, Uuid)>, topic_id: Uuid) -> Loss {
+    pub(super) fn loss(&self, last: Option<(i64, Uuid)>, topic_id: Uuid) -> RecordLoss {
         let is_current =
             |(epoch, id)| epoch == self.broker_epoch || self.incarnation_ids.contains(&id);
         match &self.topics {
-            _ if !last.is_some_and(is_current) => Loss::Disk,
-            None => Loss::None,
-            Some(topics) if topics.contains(&topic_id) => Loss::Unverified,
-            Some(_) => Loss::Tail,
+            _ if !last.is_some_and(is_current) => RecordLoss::Disk,
+            None => RecordLoss::None,
+            Some(topics) if topics.contains(&topic_id) => RecordLoss::Unverified,
+            Some(_) => RecordLoss::Tail,
         }
     }
 
@@ -209,12 +209,12 @@ impl Intact {
     }
 
     /// Decodes the field, or returns `None` if it is too short.
-    pub fn decode(mut field: &[u8]) -> Option<Intact> {
+    pub fn decode(mut field: &[u8]) -> Option<IntactLogs> {
         let broker_epoch = field.try_get_i64().ok()?;
         let are_all = field.try_get_u8().ok()? == 1;
         let mut ids = std::iter::from_fn(|| field.try_get_u128().ok().map(Uuid::from_u128));
         let topics = ids.by_ref().take_while(|it| !it.is_nil()).collect();
-        Some(Intact {
+        Some(IntactLogs {
             broker_epoch,
             incarnation_ids: ids.collect(),
             topics: (!are_all).then_some(topics),

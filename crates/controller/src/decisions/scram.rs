@@ -18,14 +18,14 @@ use security::{
 };
 
 use super::{Decision, tokens};
-use crate::error::{Reason, Refusal};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// The first metadata version with SCRAM records.
 const METADATA_VERSION_FOR_SCRAM: i16 = 11;
 
 /// A request to set or delete one credential of a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Change {
+pub struct CredentialChange {
     pub user: String,
     /// Kafka's code for the mechanism. A client may send an unknown one.
     pub mechanism: i8,
@@ -47,10 +47,10 @@ impl std::fmt::Debug for NewCredential {
 }
 
 /// The result for each user.
-pub type AlterationResults = Vec<(String, Result<(), Refusal>)>;
+pub type AlterationResults = Vec<(String, Result<(), ChangeRefusal>)>;
 
-pub(crate) fn alter(image: &ClusterImage, changes: &[Change]) -> Decision<AlterationResults> {
-    let mut decided: Vec<(&str, Result<MetadataRecord, Refusal>)> = Vec::new();
+pub(crate) fn alter(image: &ClusterImage, changes: &[CredentialChange]) -> Decision<AlterationResults> {
+    let mut decided: Vec<(&str, Result<MetadataRecord, ChangeRefusal>)> = Vec::new();
     let mut indexes: BTreeMap<&str, usize> = BTreeMap::new();
     let (deletions, others): (Vec<_>, Vec<_>) = changes.iter().partition(|it| it.new.is_none());
     for change in deletions.into_iter().chain(others) {
@@ -62,7 +62,7 @@ pub(crate) fn alter(image: &ClusterImage, changes: &[Change]) -> Decision<Altera
             }
             Some(first @ Ok(_)) => {
                 let why = "A user credential cannot be altered twice in the same request";
-                *first = Err(Refusal::new(Reason::DuplicateResource, why));
+                *first = Err(ChangeRefusal::new(RefusalCause::DuplicateResource, why));
             }
             Some(Err(_)) => (),
         }
@@ -104,23 +104,23 @@ fn token_removals(image: &ClusterImage, records: &[MetadataRecord]) -> Vec<Metad
     owned.map(tokens::removal).collect()
 }
 
-fn record(image: &ClusterImage, change: &Change) -> Result<MetadataRecord, Refusal> {
-    let unacceptable = |why: &str| Err(Refusal::new(Reason::UnacceptableCredential, why));
+fn record(image: &ClusterImage, change: &CredentialChange) -> Result<MetadataRecord, ChangeRefusal> {
+    let unacceptable = |why: &str| Err(ChangeRefusal::new(RefusalCause::UnacceptableCredential, why));
     if image.feature(METADATA_VERSION) < METADATA_VERSION_FOR_SCRAM {
         let why = "The current metadata.version does not support SCRAM";
-        return Err(Refusal::new(Reason::UnsupportedVersion, why));
+        return Err(ChangeRefusal::new(RefusalCause::UnsupportedVersion, why));
     }
     if change.user.is_empty() {
         return unacceptable("Username must not be empty");
     }
     let hash = ScramHash::from_code(change.mechanism);
-    let unknown = || Refusal::new(Reason::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
+    let unknown = || ChangeRefusal::new(RefusalCause::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
     let hash = hash.ok_or_else(unknown)?;
     let Some(new) = &change.new else {
         let key = (change.user.clone(), change.mechanism);
         if !image.credentials().contains_key(&key) {
             let why = "Attempt to delete a user credential that does not exist";
-            return Err(Refusal::new(Reason::ResourceNotFound, why));
+            return Err(ChangeRefusal::new(RefusalCause::ResourceNotFound, why));
         }
         return Ok(MetadataRecord::RemoveUserScramCredential(RemoveUserScramCredentialRecord {
             name: change.user.clone(),
@@ -171,9 +171,9 @@ mod tests {
         image
     }
 
-    fn set(user: &str, mechanism: i8, iterations: i32) -> Change {
+    fn set(user: &str, mechanism: i8, iterations: i32) -> CredentialChange {
         let salted = ScramHash::Sha256.salted_password(&Secret::new("geheim"), b"salt", 4096);
-        Change {
+        CredentialChange {
             user: user.to_owned(),
             mechanism,
             new: Some(NewCredential {
@@ -184,12 +184,12 @@ mod tests {
         }
     }
 
-    fn delete(user: &str, mechanism: i8) -> Change {
-        Change { new: None, ..set(user, mechanism, 0) }
+    fn delete(user: &str, mechanism: i8) -> CredentialChange {
+        CredentialChange { new: None, ..set(user, mechanism, 0) }
     }
 
-    fn reasons(altered: &AlterationResults) -> Vec<(&str, Option<Reason>)> {
-        let reason = |result: &Result<(), Refusal>| result.as_ref().err().map(|err| err.reason);
+    fn reasons(altered: &AlterationResults) -> Vec<(&str, Option<RefusalCause>)> {
+        let reason = |result: &Result<(), ChangeRefusal>| result.as_ref().err().map(|err| err.reason);
         altered.iter().map(|(user, result)| (user.as_str(), reason(result))).collect()
     }
 
@@ -238,13 +238,13 @@ mod tests {
             [
                 ("old", None),
                 ("a", None),
-                ("old2", Some(Reason::ResourceNotFound)),
-                ("missing", Some(Reason::ResourceNotFound)),
-                ("b", Some(Reason::UnacceptableCredential)),
-                ("c", Some(Reason::UnacceptableCredential)),
-                ("", Some(Reason::UnacceptableCredential)),
-                ("d", Some(Reason::UnsupportedSaslMechanism)),
-                ("e", Some(Reason::DuplicateResource)),
+                ("old2", Some(RefusalCause::ResourceNotFound)),
+                ("missing", Some(RefusalCause::ResourceNotFound)),
+                ("b", Some(RefusalCause::UnacceptableCredential)),
+                ("c", Some(RefusalCause::UnacceptableCredential)),
+                ("", Some(RefusalCause::UnacceptableCredential)),
+                ("d", Some(RefusalCause::UnsupportedSaslMechanism)),
+                ("e", Some(RefusalCause::DuplicateResource)),
             ]
         );
         assert_eq!(records.len(), 2);

@@ -43,30 +43,30 @@
 
 use std::collections::BTreeMap;
 
-use ::balancer::{Actions, Move, tasks};
-use cluster::{ClusterImage, PartitionKey, Resource, ResourceKind, settings::TopicLimits};
+use ::balancer::{BalancerActions, ReplicaMove, tasks};
+use cluster::{ClusterImage, PartitionKey, ConfigResource, ResourceKind, settings::TopicLimits};
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 use rand::{SeedableRng, rngs::SmallRng};
 use uuid::Uuid;
 
 use super::{
-    Context,
+    DecisionContext,
     Decision,
     balancer,
-    brokers::{self, Registration, SupportedFeature},
-    configs::{self, ConfigRules, Operation, OperationKind},
-    directories::{self, Assignment},
+    brokers::{self, BrokerRegistration, SupportedFeature},
+    configs::{self, ConfigRules, ConfigOperation, OperationKind},
+    directories::{self, DirectoryAssignment},
     disks,
-    features::{self, Direction, Supported, Update},
-    isr::{self, IsrProposal, Member},
-    leaders::{self, Election},
+    features::{self, UpgradeType, SupportedLevels, FeatureUpdate},
+    isr::{self, IsrProposal, IsrMember},
+    leaders::{self, ElectionType},
     preferred_leaders,
     producer_ids,
     reassignments::{self, Reassignment},
-    recovery::{self, BrokerReport, Intact, LogEnd, ReplicaLogReport, Reports, description::{self, Description}, unclean_elections},
-    topics::{self, Defaults, MorePartitions, NewTopic, TopicRef},
+    recovery::{self, BrokerReport, IntactLogs, LogEnd, ReplicaLogReport, LogReports, description::{self, LeaderlessPartition}, unclean_elections},
+    topics::{self, TopicDefaults, MorePartitions, NewTopic, TopicRef},
 };
-use crate::error::{Reason, Refusal};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 const CLUSTER: &str = "cluster";
 
@@ -97,8 +97,8 @@ struct Cluster {
     rng: SmallRng,
     incarnations: u128,
     /// `None` while the brokers run Apache Kafka, which does not report its logs.
-    reports: Option<Reports>,
-    disks: disks::Reports,
+    reports: Option<LogReports>,
+    disks: disks::DiskReports,
     unclean_elections: u64,
 }
 
@@ -117,7 +117,7 @@ impl Cluster {
             rng: SmallRng::seed_from_u64(7),
             incarnations: 0,
             reports: None,
-            disks: disks::Reports::new(),
+            disks: disks::DiskReports::new(),
             unclean_elections: 0,
         }
     }
@@ -154,19 +154,19 @@ impl Cluster {
                     "old" => Some((-1, None)),
                     _ => None,
                 };
-                let intact = intact.map(|(broker_epoch, topics)| Intact {
+                let intact = intact.map(|(broker_epoch, topics)| IntactLogs {
                     broker_epoch,
                     incarnation_ids: [].into(),
                     topics,
                 });
                 let registration =
-                    Registration { ready: false, ..self.registration(id, epoch, None) };
+                    BrokerRegistration { ready: false, ..self.registration(id, epoch, None) };
                 self.decide(|ctx| {
                     shown(brokers::register(ctx, known, &registration, intact.as_ref()), |_| ok())
                 })
             }
             ["brokers-report"] => {
-                self.reports = self.reports.is_none().then(Reports::default);
+                self.reports = self.reports.is_none().then(LogReports::default);
                 ok()
             }
             ["report", id, target, end, ref epochs @ ..] => {
@@ -196,7 +196,7 @@ impl Cluster {
                         brokers::register(ctx, None, &registration, None).into_parts();
                     (
                         records,
-                        response.map_or_else(|it| refused(Refusal::bare(it.reason)), |_| ok()),
+                        response.map_or_else(|it| refused(ChangeRefusal::bare(it.reason)), |_| ok()),
                     )
                 })
             }
@@ -211,7 +211,7 @@ impl Cluster {
             }
             ["place", id, target, directory] => {
                 let (topic, index) = partition(target);
-                let assignment = Assignment {
+                let assignment = DirectoryAssignment {
                     topic_id: self.image.topic(&topic).unwrap().id,
                     index,
                     directory: Uuid::from_u128(number(directory)),
@@ -273,7 +273,7 @@ impl Cluster {
                     _ => OperationKind::Delete,
                 };
                 let name = name.to_owned();
-                let changes = [(resource(on), vec![Operation { name, kind, value }])];
+                let changes = [(resource(on), vec![ConfigOperation { name, kind, value }])];
                 self.decide(|ctx| {
                     first(configs::alter(ctx.image, ctx.rules, &changes, false), |()| ok())
                 })
@@ -287,8 +287,8 @@ impl Cluster {
             ["elect", kind, target] => {
                 let (topic, index) = partition(target);
                 let election = match kind {
-                    "preferred" => Election::Preferred,
-                    _ => Election::Unclean,
+                    "preferred" => ElectionType::Preferred,
+                    _ => ElectionType::Unclean,
                 };
                 let targets = Some(vec![(topic, vec![index])]);
                 let reports = self.reports.clone().unwrap_or_default();
@@ -302,7 +302,7 @@ impl Cluster {
             ["balance"] => {
                 let more = |has_more: bool| if has_more { "more".to_owned() } else { ok() };
                 let reports = self.disks.clone();
-                let mut balance = |decide: &dyn Fn(&Context<'_>) -> Decision<bool>| {
+                let mut balance = |decide: &dyn Fn(&DecisionContext<'_>) -> Decision<bool>| {
                     self.decide(|ctx| {
                         let decided = decide(ctx);
                         let (records, has_more) = decided.into_parts();
@@ -329,10 +329,10 @@ impl Cluster {
                 let (topic, index) = partition(target);
                 let topic_id = self.image.topic(&topic).unwrap().id;
                 let info = self.image.partition(&topic, index).unwrap();
-                let mut actions = Actions::default();
+                let mut actions = BalancerActions::default();
                 match to {
                     "cancel" => actions.cancel.push((topic_id, index)),
-                    _ => actions.start.push(Move {
+                    _ => actions.start.push(ReplicaMove {
                         topic: topic.clone(),
                         topic_id,
                         index,
@@ -347,21 +347,21 @@ impl Cluster {
             }
             ["factor", topic, factor] => {
                 let id = self.image.topic(topic).unwrap().id;
-                let updates = vec![tasks::Update::Factor(id, Some(number(factor)))];
-                self.carry_out(Actions { updates, ..Actions::default() })
+                let updates = vec![tasks::TaskUpdate::Factor(id, Some(number(factor)))];
+                self.carry_out(BalancerActions { updates, ..Actions::default() })
             }
             ["replicas", target] => {
                 let (topic, index) = partition(target);
                 format!("{:?}", self.image.partition(&topic, index).unwrap().replicas)
             }
             ["feature", name, level, direction, ref more @ ..] => {
-                let update = Update {
+                let update = FeatureUpdate {
                     feature: name.to_owned(),
                     level: number(level),
                     direction: match direction {
-                        "upgrade" => Direction::Upgrade,
-                        "safe" => Direction::SafeDowngrade,
-                        _ => Direction::UnsafeDowngrade,
+                        "upgrade" => UpgradeType::Upgrade,
+                        "safe" => UpgradeType::SafeDowngrade,
+                        _ => UpgradeType::UnsafeDowngrade,
                     },
                 };
                 let supported = supported();
@@ -414,7 +414,7 @@ impl Cluster {
             }
             _ => {}
         }
-        let defaults = Defaults { partition_count: 1, replication_factor: Some(1) };
+        let defaults = TopicDefaults { partition_count: 1, replication_factor: Some(1) };
         self.decide(|ctx| {
             first(topics::create(ctx, defaults, &[], &[topic], false), |created| {
                 format!("{}x{}", created.partition_count, created.replication_factor)
@@ -422,9 +422,9 @@ impl Cluster {
         })
     }
 
-    fn carry_out(&mut self, actions: Actions) -> String {
+    fn carry_out(&mut self, actions: BalancerActions) -> String {
         let reports = self.disks.clone();
-        let show = |done: Actions| if done.is_empty() { "dropped".to_owned() } else { ok() };
+        let show = |done: BalancerActions| if done.is_empty() { "dropped".to_owned() } else { ok() };
         self.decide(|ctx| shown(balancer::decide(ctx, actions, &reports), show))
     }
 
@@ -461,7 +461,7 @@ impl Cluster {
         let (topic, index) = partition(target);
         let topic = self.image.topic(&topic).unwrap();
         let reports = self.reports.as_ref().unwrap();
-        let replicas = Description::of(&self.image, reports, topic, index).unwrap().replicas;
+        let replicas = LeaderlessPartition::of(&self.image, reports, topic, index).unwrap().replicas;
         let shown = replicas.iter().filter_map(|it| Some((it, it.log?)));
         let shown = shown.map(|(it, log)| {
             format!("{} {} {} -{}", it.broker_id, it.state, log.end_offset, log.given_up)
@@ -484,7 +484,7 @@ impl Cluster {
             partition_epoch: known.map_or(0, |it| it.partition_epoch) + delta("partition="),
             isr: ids
                 .iter()
-                .map(|&broker_id| Member {
+                .map(|&broker_id| IsrMember {
                     broker_id,
                     broker_epoch: self.image.brokers[&broker_id].epoch,
                 })
@@ -503,14 +503,14 @@ impl Cluster {
     fn broker(
         &mut self,
         id: &str,
-        change: impl FnOnce(&Context<'_>, i32, i64) -> Decision<Result<(), Refusal>>,
+        change: impl FnOnce(&DecisionContext<'_>, i32, i64) -> Decision<Result<(), ChangeRefusal>>,
     ) -> String {
         let id = number(id);
         self.decide(|ctx| shown(change(ctx, id, epoch(ctx, id)), |()| ok()))
     }
 
     /// `more` is the broker's rack, or its directories as `dirs=1,2`.
-    fn registration(&mut self, id: i32, previous_epoch: i64, more: Option<&str>) -> Registration {
+    fn registration(&mut self, id: i32, previous_epoch: i64, more: Option<&str>) -> BrokerRegistration {
         self.incarnations += 1;
         let dirs = more.and_then(|more| more.strip_prefix("dirs="));
         let rack = more.filter(|_| dirs.is_none());
@@ -518,7 +518,7 @@ impl Cluster {
             Some(dirs) => uuids(dirs),
             None => vec![Uuid::from_u128(1000 + u128::try_from(id).unwrap())],
         };
-        Registration {
+        BrokerRegistration {
             broker_id: id,
             cluster_id: CLUSTER.to_owned(),
             incarnation_id: Uuid::from_u128(self.incarnations),
@@ -537,13 +537,13 @@ impl Cluster {
 
     fn decide(
         &mut self,
-        decide: impl FnOnce(&mut Context<'_>) -> (Vec<MetadataRecord>, String),
+        decide: impl FnOnce(&mut DecisionContext<'_>) -> (Vec<MetadataRecord>, String),
     ) -> String {
-        let mut ctx = Context {
+        let mut ctx = DecisionContext {
             image: &self.image,
             rules: &Rules,
             node_id: 1,
-            dice: &mut self.rng,
+            rng: &mut self.rng,
             drained: None,
         };
         let (records, response) = decide(&mut ctx);
@@ -591,7 +591,7 @@ impl Cluster {
         shown
     }
 
-    fn show_configs(&self, resource: &Resource) -> String {
+    fn show_configs(&self, resource: &ConfigResource) -> String {
         let configs = self.image.configs_of(resource).into_iter();
         let pairs = configs.flat_map(|configs| configs.iter());
         let pairs: Vec<String> = pairs.map(|(name, value)| format!("{name}={value}")).collect();
@@ -605,13 +605,13 @@ pub(crate) struct Rules;
 impl ConfigRules for Rules {
     fn validate(
         &self,
-        _: &Resource,
+        _: &ConfigResource,
         proposed: &BTreeMap<String, String>,
         _: &BTreeMap<String, String>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ChangeRefusal> {
         match proposed.get("retention.ms") {
             Some(value) if value.parse::<i64>().is_err() => {
-                Err(Refusal::new(Reason::InvalidConfig, "not a number"))
+                Err(ChangeRefusal::new(RefusalCause::InvalidConfig, "not a number"))
             }
             _ => Ok(()),
         }
@@ -637,7 +637,7 @@ impl ConfigRules for Rules {
     }
 }
 
-fn supported() -> Supported {
+fn supported() -> SupportedLevels {
     [
         ("metadata.version", (7, 33)),
         ("eligible.leader.replicas.version", (0, 1)),
@@ -648,13 +648,13 @@ fn supported() -> Supported {
 }
 
 /// Registers a broker, and replaces any existing registration of its id.
-fn register(ctx: &mut Context<'_>, registration: &Registration) -> Decision<Result<i64, Refusal>> {
+fn register(ctx: &mut DecisionContext<'_>, registration: &BrokerRegistration) -> Decision<Result<i64, ChangeRefusal>> {
     let known = ctx.image.brokers.get(&registration.broker_id);
     brokers::register(ctx, known.map(|it| it.epoch), registration, None)
 }
 
 fn shown<T>(
-    decided: Decision<Result<T, Refusal>>,
+    decided: Decision<Result<T, ChangeRefusal>>,
     show: impl FnOnce(T) -> String,
 ) -> (Vec<MetadataRecord>, String) {
     let (records, response) = decided.into_parts();
@@ -662,7 +662,7 @@ fn shown<T>(
 }
 
 fn first<T>(
-    decided: Decision<Vec<Result<T, Refusal>>>,
+    decided: Decision<Vec<Result<T, ChangeRefusal>>>,
     show: impl FnOnce(T) -> String,
 ) -> (Vec<MetadataRecord>, String) {
     let (records, responses) = decided.into_parts();
@@ -675,15 +675,15 @@ fn ok() -> String {
     "ok".to_owned()
 }
 
-fn refused(refusal: Refusal) -> String {
+fn refused(refusal: ChangeRefusal) -> String {
     refusal.to_string()
 }
 
-fn epoch(ctx: &Context<'_>, id: i32) -> i64 {
+fn epoch(ctx: &DecisionContext<'_>, id: i32) -> i64 {
     ctx.image.brokers.get(&id).map_or(-1, |broker| broker.epoch)
 }
 
-fn resource(text: &str) -> Resource {
+fn resource(text: &str) -> ConfigResource {
     let (kind, name) = text.split_once(':').expect("kind:name");
     let kind = match kind {
         "topic" => ResourceKind::Topic,
@@ -691,7 +691,7 @@ fn resource(text: &str) -> Resource {
         _ => ResourceKind::Group,
     };
     let name = name.to_owned();
-    Resource { kind, name }
+    ConfigResource { kind, name }
 }
 
 fn pairs(configs: &[&str]) -> Vec<(String, Option<String>)> {

@@ -3,7 +3,7 @@
 //! - Sessions are kept in memory. A controller that becomes active gives every registered broker a full session, so that it also detects a
 //!   broker that died during the failover.
 //! - A new process gets a broker's id when the session has expired, or on evidence that the registered process is gone. A broken connection
-//!   or a controller failover is not evidence: see [`Succession`].
+//!   or a controller failover is not evidence: see [`IdSuccession`].
 //! - Evidence is a refused connection, at an address where the process has accepted one before or at the controller address of its node.
 //!   Without evidence, a new process gets the id only after a clean shutdown, or if it has the broker's log directory and the broker does
 //!   not respond.
@@ -12,25 +12,25 @@
 
 use std::collections::BTreeMap;
 
-use cluster::{Broker, ClusterImage, PartitionInfo};
+use cluster::{RegisteredBroker, ClusterImage, PartitionInfo};
 
-use super::brokers::Registration;
+use super::brokers::BrokerRegistration;
 
 /// The sessions of the registered brokers at the active controller.
 #[derive(Debug)]
-pub struct Sessions {
+pub struct BrokerSessions {
     /// The time after which a session without a heartbeat expires (`broker.session.timeout.ms`).
     timeout_ms: i64,
     /// The leader epoch in which this controller is active.
     epoch: i32,
-    brokers: BTreeMap<i32, Session>,
+    brokers: BTreeMap<i32, BrokerSession>,
 }
 
 #[derive(Debug)]
-struct Session {
+struct BrokerSession {
     epoch: i64,
     last_contact_at: i64,
-    process: Process,
+    process: BrokerProcess,
     /// Whether the broker has requested a shutdown. A delayed earlier heartbeat does not reset this.
     wants_shutdown: bool,
     /// The highest metadata offset that the broker has applied.
@@ -43,7 +43,7 @@ struct Session {
 
 /// The state of a broker's process, as far as this controller knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Process {
+enum BrokerProcess {
     /// The process has registered or sent a heartbeat, and that connection is open.
     Connected,
     /// The process has not contacted this controller yet, or its connection has closed.
@@ -54,7 +54,7 @@ enum Process {
 
 /// Whether a process may register with the id of a registered broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Succession {
+pub enum IdSuccession {
     Allowed,
     Refused,
     /// The process may register if an address that the registered process has accepted connections on refuses them now.
@@ -66,7 +66,7 @@ pub enum Succession {
 
 /// A broker's periodic heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Heartbeat {
+pub struct BrokerHeartbeat {
     pub broker_id: i32,
     /// The highest metadata offset that the broker has applied.
     pub offset: i64,
@@ -76,7 +76,7 @@ pub struct Heartbeat {
 
 /// The state change that a heartbeat causes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Step {
+pub enum HeartbeatStep {
     Stay,
     Fence,
     Unfence,
@@ -86,9 +86,9 @@ pub enum Step {
     Stop,
 }
 
-impl Sessions {
-    pub fn new(timeout_ms: i64) -> Sessions {
-        Sessions { timeout_ms, epoch: -1, brokers: BTreeMap::new() }
+impl BrokerSessions {
+    pub fn new(timeout_ms: i64) -> BrokerSessions {
+        BrokerSessions { timeout_ms, epoch: -1, brokers: BTreeMap::new() }
     }
 
     /// Notes that this controller is active in `epoch`, and drops the sessions of any other epoch. Each of `brokers` that has no session
@@ -96,7 +96,7 @@ impl Sessions {
     pub fn take_over<'a>(
         &mut self,
         epoch: i32,
-        brokers: impl IntoIterator<Item = &'a Broker>,
+        brokers: impl IntoIterator<Item = &'a RegisteredBroker>,
         offset: i64,
         now: i64,
     ) {
@@ -116,16 +116,16 @@ impl Sessions {
     /// heartbeats until then, so the old sessions would have expired.
     pub fn step_down(&mut self, epoch: i32) {
         if self.epoch == epoch {
-            *self = Sessions::new(self.timeout_ms);
+            *self = BrokerSessions::new(self.timeout_ms);
         }
     }
 
     /// Starts the session of a broker that has registered.
-    pub fn begin(&mut self, broker: &Broker, registration_offset: i64, now: i64) {
-        let session = Session {
+    pub fn begin(&mut self, broker: &RegisteredBroker, registration_offset: i64, now: i64) {
+        let session = BrokerSession {
             epoch: broker.epoch,
             last_contact_at: now,
-            process: Process::Connected,
+            process: BrokerProcess::Connected,
             wants_shutdown: false,
             offset: -1,
             registration_offset,
@@ -136,48 +136,48 @@ impl Sessions {
 
     /// Whether the broker with this broker epoch has a live session.
     pub fn is_alive(&self, id: i32, epoch: i64, now: i64) -> bool {
-        self.process(id, epoch, now).is_some_and(|it| it != Process::Ended)
+        self.process(id, epoch, now).is_some_and(|it| it != BrokerProcess::Ended)
     }
 
     /// Whether the session is alive although the broker has no connection to this controller.
     pub fn is_disconnected(&self, id: i32, epoch: i64, now: i64) -> bool {
-        self.process(id, epoch, now) == Some(Process::Disconnected)
+        self.process(id, epoch, now) == Some(BrokerProcess::Disconnected)
     }
 
     /// Decides whether `next` may replace `known`. A broker without a session, such as the controller's own, keeps its id.
-    pub fn succession(&self, known: &Broker, next: &Registration, now: i64) -> Succession {
+    pub fn succession(&self, known: &RegisteredBroker, next: &BrokerRegistration, now: i64) -> IdSuccession {
         let Some(process) = self.process(known.id, known.epoch, now) else {
-            return Succession::Refused;
+            return IdSuccession::Refused;
         };
         // A process writes its epoch into its directories as the last step of a clean shutdown.
         if next.incarnation_id == known.incarnation_id || next.previous_epoch == known.epoch {
-            return Succession::Allowed;
+            return IdSuccession::Allowed;
         }
         let shares_directory = next.log_dirs.iter().any(|it| known.log_dirs.contains(it));
         match process {
-            Process::Connected => Succession::Refused,
-            Process::Disconnected if shares_directory => Succession::UnlessResponding,
-            Process::Disconnected => Succession::IfEnded,
-            Process::Ended => Succession::Allowed,
+            BrokerProcess::Connected => IdSuccession::Refused,
+            BrokerProcess::Disconnected if shares_directory => IdSuccession::UnlessResponding,
+            BrokerProcess::Disconnected => IdSuccession::IfEnded,
+            BrokerProcess::Ended => IdSuccession::Allowed,
         }
     }
 
     /// Returns the state of the broker's process, or `None` if it has no session. A process whose session has expired counts as ended.
-    fn process(&self, id: i32, epoch: i64, now: i64) -> Option<Process> {
+    fn process(&self, id: i32, epoch: i64, now: i64) -> Option<BrokerProcess> {
         let session = self.session(id, epoch)?;
         let has_expired = self.timeout_ms <= now - session.last_contact_at;
-        Some(if has_expired { Process::Ended } else { session.process })
+        Some(if has_expired { BrokerProcess::Ended } else { session.process })
     }
 
-    fn session(&self, id: i32, epoch: i64) -> Option<&Session> {
+    fn session(&self, id: i32, epoch: i64) -> Option<&BrokerSession> {
         self.brokers.get(&id).filter(|it| it.epoch == epoch)
     }
 
     /// Notes a heartbeat. The caller has checked its broker epoch.
-    pub fn note_heartbeat(&mut self, heartbeat: &Heartbeat, now: i64) {
+    pub fn note_heartbeat(&mut self, heartbeat: &BrokerHeartbeat, now: i64) {
         if let Some(session) = self.brokers.get_mut(&heartbeat.broker_id) {
             session.last_contact_at = now;
-            session.process = Process::Connected;
+            session.process = BrokerProcess::Connected;
             session.wants_shutdown |= heartbeat.wants_shutdown;
             session.offset = session.offset.max(heartbeat.offset);
         }
@@ -186,9 +186,9 @@ impl Sessions {
     /// Notes that the broker's heartbeat connection has closed. The session continues.
     pub fn disconnect(&mut self, id: i32, epoch: i64) {
         if let Some(session) = self.brokers.get_mut(&id)
-            && (session.epoch, session.process) == (epoch, Process::Connected)
+            && (session.epoch, session.process) == (epoch, BrokerProcess::Connected)
         {
-            session.process = Process::Disconnected;
+            session.process = BrokerProcess::Disconnected;
         }
     }
 
@@ -197,7 +197,7 @@ impl Sessions {
         if let Some(session) = self.brokers.get_mut(&id)
             && session.epoch == epoch
         {
-            session.process = Process::Ended;
+            session.process = BrokerProcess::Ended;
         }
     }
 
@@ -207,7 +207,7 @@ impl Sessions {
     }
 
     /// The state change for `heartbeat`. `broker` is the sender's registration.
-    pub fn step(&self, image: &ClusterImage, broker: &Broker, heartbeat: &Heartbeat) -> Step {
+    pub fn step(&self, image: &ClusterImage, broker: &RegisteredBroker, heartbeat: &BrokerHeartbeat) -> HeartbeatStep {
         let leads = || {
             let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
             partitions.any(|partition| partition.leader == broker.id)
@@ -215,16 +215,16 @@ impl Sessions {
         let session = self.brokers.get(&broker.id);
         let has_requested_shutdown = session.is_some_and(|it| it.wants_shutdown);
         match (broker.fenced, broker.in_controlled_shutdown) {
-            (true, _) if heartbeat.wants_shutdown || has_requested_shutdown => Step::Stop,
-            (true, _) if !heartbeat.wants_fence && self.has_caught_up(broker.id) => Step::Unfence,
-            (true, _) => Step::Stay,
-            (false, true) if leads() || !self.others_applied(image, broker.id) => Step::Stay,
-            (false, true) => Step::Stop,
-            (false, false) if heartbeat.wants_fence && heartbeat.wants_shutdown => Step::Stop,
-            (false, false) if heartbeat.wants_fence => Step::Fence,
-            (false, false) if !heartbeat.wants_shutdown => Step::Stay,
-            (false, false) if leads() => Step::BeginShutdown,
-            (false, false) => Step::Stop,
+            (true, _) if heartbeat.wants_shutdown || has_requested_shutdown => HeartbeatStep::Stop,
+            (true, _) if !heartbeat.wants_fence && self.has_caught_up(broker.id) => HeartbeatStep::Unfence,
+            (true, _) => HeartbeatStep::Stay,
+            (false, true) if leads() || !self.others_applied(image, broker.id) => HeartbeatStep::Stay,
+            (false, true) => HeartbeatStep::Stop,
+            (false, false) if heartbeat.wants_fence && heartbeat.wants_shutdown => HeartbeatStep::Stop,
+            (false, false) if heartbeat.wants_fence => HeartbeatStep::Fence,
+            (false, false) if !heartbeat.wants_shutdown => HeartbeatStep::Stay,
+            (false, false) if leads() => HeartbeatStep::BeginShutdown,
+            (false, false) => HeartbeatStep::Stop,
         }
     }
 
@@ -248,13 +248,13 @@ impl Sessions {
     pub fn all_know(&self, image: &ClusterImage, offset: i64) -> bool {
         let mut sessions = self.brokers.iter();
         sessions.all(|(id, it)| {
-            it.process != Process::Connected || !image.is_active(*id) || offset <= it.offset
+            it.process != BrokerProcess::Connected || !image.is_active(*id) || offset <= it.offset
         })
     }
 
     /// The id and epoch of the next broker to fence: its session has expired, and it is unfenced or keeps other replicas waiting.
     pub fn expired(&self, image: &ClusterImage, now: i64) -> Option<(i32, i64)> {
-        let is_due = |id: i32, session: &Session| {
+        let is_due = |id: i32, session: &BrokerSession| {
             let broker = image.brokers.get(&id);
             let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
             self.timeout_ms <= now - session.last_contact_at
@@ -320,19 +320,19 @@ mod tests {
         image
     }
 
-    fn sessions(image: &ClusterImage) -> Sessions {
-        let mut sessions = Sessions::new(TIMEOUT);
-        let brokers: Vec<&Arc<Broker>> = image.brokers.values().collect();
+    fn sessions(image: &ClusterImage) -> BrokerSessions {
+        let mut sessions = BrokerSessions::new(TIMEOUT);
+        let brokers: Vec<&Arc<RegisteredBroker>> = image.brokers.values().collect();
         brokers.iter().for_each(|broker| sessions.begin(broker, 10, 0));
         sessions
     }
 
-    fn beat(offset: i64, wants_fence: bool, wants_shutdown: bool) -> Heartbeat {
-        Heartbeat { broker_id: 1, offset, wants_fence, wants_shutdown }
+    fn beat(offset: i64, wants_fence: bool, wants_shutdown: bool) -> BrokerHeartbeat {
+        BrokerHeartbeat { broker_id: 1, offset, wants_fence, wants_shutdown }
     }
 
     #[track_caller]
-    fn check(image: &ClusterImage, sessions: &mut Sessions, heartbeat: Heartbeat, want: Step) {
+    fn check(image: &ClusterImage, sessions: &mut BrokerSessions, heartbeat: BrokerHeartbeat, want: HeartbeatStep) {
         sessions.note_heartbeat(&heartbeat, 0);
         let broker = &image.brokers[&1];
         assert_eq!(sessions.step(image, broker, &heartbeat), want, "{heartbeat:?}");
@@ -342,44 +342,44 @@ mod tests {
     fn a_broker_is_unfenced_once_it_has_applied_its_own_registration() {
         let image = cluster(2, |broker| broker.fenced = true);
         let mut sessions = sessions(&image);
-        check(&image, &mut sessions, beat(9, false, false), Step::Stay);
-        check(&image, &mut sessions, beat(10, true, false), Step::Stay);
-        check(&image, &mut sessions, beat(10, false, false), Step::Unfence);
-        check(&image, &mut sessions, beat(10, false, true), Step::Stop);
+        check(&image, &mut sessions, beat(9, false, false), HeartbeatStep::Stay);
+        check(&image, &mut sessions, beat(10, true, false), HeartbeatStep::Stay);
+        check(&image, &mut sessions, beat(10, false, false), HeartbeatStep::Unfence);
+        check(&image, &mut sessions, beat(10, false, true), HeartbeatStep::Stop);
     }
 
     #[test]
     fn a_controlled_shutdown_moves_the_leaderships_first() {
         let image = cluster(1, |_| ());
         let mut before = sessions(&image);
-        check(&image, &mut before, beat(10, false, false), Step::Stay);
-        check(&image, &mut before, beat(10, true, false), Step::Fence);
-        check(&image, &mut before, beat(10, false, true), Step::BeginShutdown);
+        check(&image, &mut before, beat(10, false, false), HeartbeatStep::Stay);
+        check(&image, &mut before, beat(10, true, false), HeartbeatStep::Fence);
+        check(&image, &mut before, beat(10, false, true), HeartbeatStep::BeginShutdown);
         let idle = cluster(2, |_| ());
-        check(&idle, &mut sessions(&idle), beat(10, false, true), Step::Stop);
+        check(&idle, &mut sessions(&idle), beat(10, false, true), HeartbeatStep::Stop);
 
         let leaving = |broker: &mut RegisterBrokerRecord| broker.in_controlled_shutdown = true;
         let image = cluster(1, leaving);
         let mut sessions = sessions(&image);
-        check(&image, &mut sessions, beat(20, false, true), Step::Stay);
+        check(&image, &mut sessions, beat(20, false, true), HeartbeatStep::Stay);
         // Broker 2 leads now, and does not know it yet.
         let image = cluster(2, leaving);
         sessions.leave(1, 20);
-        check(&image, &mut sessions, beat(20, false, true), Step::Stay);
-        let other = Heartbeat { broker_id: 2, ..beat(20, false, false) };
+        check(&image, &mut sessions, beat(20, false, true), HeartbeatStep::Stay);
+        let other = BrokerHeartbeat { broker_id: 2, ..beat(20, false, false) };
         sessions.note_heartbeat(&other, 0);
-        check(&image, &mut sessions, beat(20, false, true), Step::Stop);
+        check(&image, &mut sessions, beat(20, false, true), HeartbeatStep::Stop);
     }
 
     #[test]
     fn a_late_heartbeat_does_not_unfence_a_broker_that_has_requested_shutdown() {
         let image = cluster(2, |broker| broker.fenced = true);
         let mut sessions = sessions(&image);
-        check(&image, &mut sessions, beat(10, false, true), Step::Stop);
-        check(&image, &mut sessions, beat(10, false, false), Step::Stop);
+        check(&image, &mut sessions, beat(10, false, true), HeartbeatStep::Stop);
+        check(&image, &mut sessions, beat(10, false, false), HeartbeatStep::Stop);
         // The broker's next process is unfenced as usual.
         sessions.begin(&image.brokers[&1], 10, 0);
-        check(&image, &mut sessions, beat(10, false, false), Step::Unfence);
+        check(&image, &mut sessions, beat(10, false, false), HeartbeatStep::Unfence);
     }
 
     #[test]
@@ -405,7 +405,7 @@ mod tests {
     fn a_controller_that_becomes_active_starts_new_sessions() {
         let image = cluster(1, |_| ());
         let brokers = || image.brokers.values().map(|broker| &**broker);
-        let mut sessions = Sessions::new(TIMEOUT);
+        let mut sessions = BrokerSessions::new(TIMEOUT);
         sessions.take_over(3, brokers(), 10, 0);
         assert!(sessions.is_alive(1, 5, 0) && sessions.is_disconnected(1, 5, 0));
         sessions.note_heartbeat(&beat(10, false, false), 1_000);
@@ -421,7 +421,7 @@ mod tests {
     fn a_controller_that_is_active_again_in_its_epoch_gives_full_sessions() {
         let image = cluster(1, |_| ());
         let brokers = || image.brokers.values().map(|broker| &**broker);
-        let mut sessions = Sessions::new(TIMEOUT);
+        let mut sessions = BrokerSessions::new(TIMEOUT);
         sessions.take_over(3, brokers(), 10, 0);
         sessions.step_down(3);
         sessions.take_over(3, brokers(), 10, 60_000);
@@ -442,10 +442,10 @@ mod tests {
 
     #[test]
     fn another_process_needs_evidence_that_the_registered_one_is_gone() {
-        use Succession::{Allowed, IfEnded, Refused, UnlessResponding};
+        use IdSuccession::{Allowed, IfEnded, Refused, UnlessResponding};
         let directory = Uuid::from_u128(1 << 80);
         let image = cluster(1, |broker| broker.log_dirs = vec![directory]);
-        let process = |directory, previous_epoch| Registration {
+        let process = |directory, previous_epoch| BrokerRegistration {
             broker_id: 1,
             cluster_id: "cluster".to_owned(),
             incarnation_id: Uuid::from_u128(7),
@@ -458,7 +458,7 @@ mod tests {
         };
         // With an empty disk, after a kill, and after a clean shutdown.
         let next = [process(Uuid::max(), -1), process(directory, -1), process(directory, 5)];
-        let verdicts = |sessions: &Sessions, now| {
+        let verdicts = |sessions: &BrokerSessions, now| {
             next.each_ref().map(|it| sessions.succession(&image.brokers[&1], it, now))
         };
         let mut sessions = sessions(&image);

@@ -1,13 +1,13 @@
 //! Delegation tokens: their creation, renewal and expiry (pure).
 
-pub use cluster::settings::Lifetimes;
+pub use cluster::settings::TokenLifetimes;
 use cluster::{ClusterImage, METADATA_VERSION};
 use protocol::records::metadata::{
     DelegationTokenRecord, MetadataRecord, RemoveDelegationTokenRecord,
 };
 
 use super::Decision;
-use crate::error::{Reason, Refusal};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// The first metadata version with delegation token records.
 const METADATA_VERSION_FOR_TOKENS: i16 = 14;
@@ -29,11 +29,11 @@ pub struct NewToken {
 pub(crate) fn create(
     image: &ClusterImage,
     new: &NewToken,
-    lifetimes: Lifetimes,
+    lifetimes: TokenLifetimes,
     now: i64,
-) -> Decision<Result<DelegationTokenRecord, Refusal>> {
+) -> Decision<Result<DelegationTokenRecord, ChangeRefusal>> {
     if image.feature(METADATA_VERSION) < METADATA_VERSION_FOR_TOKENS {
-        return Decision::refused(Err(Refusal::bare(Reason::UnsupportedVersion)));
+        return Decision::refused(Err(ChangeRefusal::bare(RefusalCause::UnsupportedVersion)));
     }
     let max_timestamp = now.saturating_add(capped(new.max_lifetime_ms, lifetimes.max));
     let record = DelegationTokenRecord {
@@ -55,11 +55,11 @@ pub(crate) fn renew(
     id: &str,
     principal: &str,
     period_ms: i64,
-    lifetimes: Lifetimes,
+    lifetimes: TokenLifetimes,
     now: i64,
-) -> Decision<Result<i64, Refusal>> {
+) -> Decision<Result<i64, ChangeRefusal>> {
     let token = match find_token(image, id) {
-        Ok(token) if has_expired(token, now) => Err(Refusal::bare(Reason::DelegationTokenExpired)),
+        Ok(token) if has_expired(token, now) => Err(ChangeRefusal::bare(RefusalCause::DelegationTokenExpired)),
         found => found.and_then(|token| check_owner_or_renewer(token, principal)),
     };
     let period = capped(period_ms, lifetimes.until_renewed);
@@ -76,13 +76,13 @@ pub(crate) fn expire(
     principal: &str,
     period_ms: i64,
     now: i64,
-) -> Decision<Result<i64, Refusal>> {
+) -> Decision<Result<i64, ChangeRefusal>> {
     let token = find_token(image, id).and_then(|token| check_owner_or_renewer(token, principal));
     match token {
         Err(refusal) => Decision::refused(Err(refusal)),
         Ok(token) if period_ms < 0 => Decision::accepted(vec![removal(token)], now),
         Ok(token) if has_expired(token, now) => {
-            Decision::refused(Err(Refusal::bare(Reason::DelegationTokenExpired)))
+            Decision::refused(Err(ChangeRefusal::bare(RefusalCause::DelegationTokenExpired)))
         }
         Ok(token) => expire_at(token, now.saturating_add(period_ms)),
     }
@@ -105,23 +105,23 @@ pub fn is_owner_or_renewer(token: &DelegationTokenRecord, principal: &str) -> bo
     token.owner == principal || token.renewers.iter().any(|renewer| renewer == principal)
 }
 
-fn find_token<'a>(image: &'a ClusterImage, id: &str) -> Result<&'a DelegationTokenRecord, Refusal> {
+fn find_token<'a>(image: &'a ClusterImage, id: &str) -> Result<&'a DelegationTokenRecord, ChangeRefusal> {
     let token = image.tokens().get(id);
-    token.ok_or_else(|| Refusal::bare(Reason::DelegationTokenNotFound))
+    token.ok_or_else(|| ChangeRefusal::bare(RefusalCause::DelegationTokenNotFound))
 }
 
 fn check_owner_or_renewer<'a>(
     token: &'a DelegationTokenRecord,
     principal: &str,
-) -> Result<&'a DelegationTokenRecord, Refusal> {
+) -> Result<&'a DelegationTokenRecord, ChangeRefusal> {
     if is_owner_or_renewer(token, principal) {
         Ok(token)
     } else {
-        Err(Refusal::bare(Reason::DelegationTokenOwnerMismatch))
+        Err(ChangeRefusal::bare(RefusalCause::DelegationTokenOwnerMismatch))
     }
 }
 
-fn expire_at(token: &DelegationTokenRecord, at: i64) -> Decision<Result<i64, Refusal>> {
+fn expire_at(token: &DelegationTokenRecord, at: i64) -> Decision<Result<i64, ChangeRefusal>> {
     let expiration_timestamp = at.min(token.max_timestamp);
     let record = MetadataRecord::DelegationToken(DelegationTokenRecord {
         expiration_timestamp,
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     const NOW: i64 = 1_700_000_000_000;
-    const LIFETIMES: Lifetimes = Lifetimes { max: 1000, until_renewed: 100 };
+    const LIFETIMES: TokenLifetimes = TokenLifetimes { max: 1000, until_renewed: 100 };
 
     fn image() -> ClusterImage {
         let mut image = ClusterImage::empty("");
@@ -173,7 +173,7 @@ mod tests {
         decision.into_parts().1
     }
 
-    fn reason(result: Result<i64, Refusal>) -> Result<i64, Reason> {
+    fn reason(result: Result<i64, ChangeRefusal>) -> Result<i64, RefusalCause> {
         result.map_err(|refusal| refusal.reason)
     }
 
@@ -197,18 +197,18 @@ mod tests {
     fn only_owner_and_renewers_change_a_token() {
         let mut image = image();
         let stranger = "User:admin";
-        let refused = |decision: Decision<Result<i64, Refusal>>| {
+        let refused = |decision: Decision<Result<i64, ChangeRefusal>>| {
             reason(decision.response.clone()).unwrap_err()
         };
-        let mismatch = Reason::DelegationTokenOwnerMismatch;
+        let mismatch = RefusalCause::DelegationTokenOwnerMismatch;
         assert_eq!(refused(renew(&image, "t", stranger, 0, LIFETIMES, NOW)), mismatch);
         assert_eq!(refused(expire(&image, "t", stranger, -1, NOW)), mismatch);
         assert_eq!(
             refused(expire(&image, "x", stranger, -1, NOW)),
-            Reason::DelegationTokenNotFound
+            RefusalCause::DelegationTokenNotFound
         );
         let late = NOW + 101;
-        let expired = Reason::DelegationTokenExpired;
+        let expired = RefusalCause::DelegationTokenExpired;
         assert_eq!(refused(renew(&image, "t", "User:bob", 0, LIFETIMES, late)), expired);
         assert_eq!(refused(expire(&image, "t", "User:bob", 5, late)), expired);
         let shortened = expire(&image, "t", "User:bob", 5, NOW);

@@ -6,13 +6,13 @@
 //! - The limits are checked last, like Apache Kafka's `CreateTopicPolicy`: an invalid request gets its own error.
 
 use cluster::{
-    ClusterImage, PartitionInfo, Resource,
+    ClusterImage, PartitionInfo, ConfigResource,
     settings::{MAX_PARTITIONS, MIN_REPLICATION_FACTOR, TopicLimits},
 };
 use protocol::records::metadata::MetadataRecord;
 
-use super::Context;
-use crate::error::{Reason, Refusal};
+use super::DecisionContext;
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// The limits that are in force during one decision.
 pub(super) struct TopicPolicy {
@@ -22,14 +22,14 @@ pub(super) struct TopicPolicy {
 }
 
 impl TopicPolicy {
-    pub(super) fn of(ctx: &Context<'_>) -> Self {
+    pub(super) fn of(ctx: &DecisionContext<'_>) -> Self {
         Self::new(ctx.image, ctx.rules.static_topic_limits())
     }
 
     /// Determines the limits. `file` has those of the node's config file. A dynamic value overrides them, and is read from the image, which
     /// is newer than the node's configuration.
     pub(super) fn new(image: &ClusterImage, file: TopicLimits) -> Self {
-        let dynamic = |name| parse(image.configs_of(&Resource::all_brokers())?.get(name)?);
+        let dynamic = |name| parse(image.configs_of(&ConfigResource::all_brokers())?.get(name)?);
         let exempt =
             |(name, max): (&String, &usize)| Some(image.topic(name)?.partitions.len().min(*max));
         let internal_count: usize = file.internal_topics.iter().filter_map(exempt).sum();
@@ -43,7 +43,7 @@ impl TopicPolicy {
     }
 
     /// Checks the partitions that `records` give `topic`, and counts them if they are allowed.
-    pub(super) fn admit(&mut self, topic: &str, records: &[MetadataRecord]) -> Result<(), Refusal> {
+    pub(super) fn admit(&mut self, topic: &str, records: &[MetadataRecord]) -> Result<(), ChangeRefusal> {
         let exempt = self.limits.internal_topics.get(topic).copied().unwrap_or(0);
         let TopicLimits { max_partitions: max, min_replication_factor: min, .. } = self.limits;
         let factors = records.iter().filter_map(|record| match record {
@@ -73,7 +73,7 @@ impl TopicPolicy {
         topic: &str,
         partition: &PartitionInfo,
         factor: usize,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ChangeRefusal> {
         // A reassignment in progress may be replaced by one that keeps its target's factor, or by one that ends like its cancellation.
         let original = partition.replicas.len().saturating_sub(partition.adding_replicas.len());
         let current = original.min(partition.factor_after_reassignment());
@@ -93,8 +93,8 @@ fn parse(text: &str) -> Option<usize> {
     usize::try_from(number).ok().filter(|number| 0 < *number)
 }
 
-fn violation(message: String) -> Refusal {
-    Refusal::new(Reason::PolicyViolation, message)
+fn violation(message: String) -> ChangeRefusal {
+    ChangeRefusal::new(RefusalCause::PolicyViolation, message)
 }
 
 #[cfg(test)]

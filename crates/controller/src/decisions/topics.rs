@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use cluster::NewTopic;
-use cluster::{ClusterImage, Resource, Topic};
+use cluster::{ClusterImage, ConfigResource, Topic};
 use protocol::records::metadata::{
     MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
@@ -14,16 +14,16 @@ use rand::rngs::SmallRng;
 use uuid::Uuid;
 
 use super::{
-    Context,
+    DecisionContext,
     Decision,
-    configs::{self, Operation},
+    configs::{self, ConfigOperation},
     directories,
     mirrors,
     placement,
     random_uuid,
     topic_policy::TopicPolicy,
 };
-use crate::error::{Reason, Refusal};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// The longest topic name that still fits into a directory name `NAME-PARTITION`.
 const NAME_MAX: usize = 249;
@@ -46,7 +46,7 @@ pub struct CreatedTopic {
 
 /// The values for a topic whose request says -1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Defaults {
+pub struct TopicDefaults {
     pub partition_count: i32,
     /// The default replication factor. With `None`, a topic gets three replicas, or one on each broker of a smaller cluster.
     pub replication_factor: Option<i16>,
@@ -75,20 +75,20 @@ pub struct MorePartitions {
 
 /// Handles CreateTopics. With `validate_only`, the response is the same and there are no records.
 pub fn create(
-    ctx: &mut Context<'_>,
-    defaults: Defaults,
+    ctx: &mut DecisionContext<'_>,
+    defaults: TopicDefaults,
     voters: &[i32],
     topics: &[NewTopic],
     validate_only: bool,
-) -> Decision<Vec<Result<CreatedTopic, Refusal>>> {
+) -> Decision<Vec<Result<CreatedTopic, ChangeRefusal>>> {
     let requested = topics.iter().map(|topic| match topic.partition_count {
         _ if !topic.assignments.is_empty() => size(topic.assignments.len()),
         -1 => i64::from(defaults.partition_count),
         count => i64::from(count.max(0)),
     });
     if PARTITIONS_MAX < requested.sum() {
-        let refusal = Refusal::new(
-            Reason::PolicyViolation,
+        let refusal = ChangeRefusal::new(
+            RefusalCause::PolicyViolation,
             "Excessively large number of partitions per request.",
         );
         return Decision::refused(vec![Err(refusal); topics.len()]);
@@ -111,18 +111,18 @@ pub fn create(
 }
 
 fn create_one(
-    ctx: &mut Context<'_>,
-    defaults: Defaults,
+    ctx: &mut DecisionContext<'_>,
+    defaults: TopicDefaults,
     voters: &[i32],
     topic: &NewTopic,
-) -> Result<(CreatedTopic, Vec<MetadataRecord>), Refusal> {
+) -> Result<(CreatedTopic, Vec<MetadataRecord>), ChangeRefusal> {
     let configs = creation_configs(ctx, topic)?;
     let partitions = if topic.assignments.is_empty() {
         automatic_placements(ctx, defaults, voters, topic)?
     } else {
         manual_placements(ctx.image, topic)?
     };
-    let id = random_topic_id(ctx.dice);
+    let id = random_topic_id(ctx.rng);
     let created = CreatedTopic {
         name: topic.name.clone(),
         id,
@@ -142,7 +142,7 @@ fn create_one(
     Ok((created, records))
 }
 
-fn creation_configs(ctx: &Context<'_>, topic: &NewTopic) -> Result<Vec<MetadataRecord>, Refusal> {
+fn creation_configs(ctx: &DecisionContext<'_>, topic: &NewTopic) -> Result<Vec<MetadataRecord>, ChangeRefusal> {
     let nulls: Vec<&str> = topic
         .configs
         .iter()
@@ -150,15 +150,15 @@ fn creation_configs(ctx: &Context<'_>, topic: &NewTopic) -> Result<Vec<MetadataR
         .map(|(name, _)| name.as_str())
         .collect();
     if !nulls.is_empty() {
-        return Err(Refusal::new(
-            Reason::InvalidConfig,
+        return Err(ChangeRefusal::new(
+            RefusalCause::InvalidConfig,
             format!("Null value not supported for topic configs: {}", nulls.join(",")),
         ));
     }
-    let operations: Vec<Operation> = topic
+    let operations: Vec<ConfigOperation> = topic
         .configs
         .iter()
-        .map(|(name, value)| Operation {
+        .map(|(name, value)| ConfigOperation {
             name: name.clone(),
             kind: configs::OperationKind::Set,
             value: value.clone(),
@@ -167,26 +167,26 @@ fn creation_configs(ctx: &Context<'_>, topic: &NewTopic) -> Result<Vec<MetadataR
     if operations.is_empty() {
         return Ok(Vec::new());
     }
-    configs::records_for_new(ctx.image, ctx.rules, &Resource::topic(&topic.name), &operations)
+    configs::records_for_new(ctx.image, ctx.rules, &ConfigResource::topic(&topic.name), &operations)
 }
 
 /// A new partition's replicas, in order, and its initial ISR.
-struct Placement {
+struct ReplicaPlacement {
     replicas: Vec<i32>,
     isr: Vec<i32>,
 }
 
 fn automatic_placements(
-    ctx: &mut Context<'_>,
-    defaults: Defaults,
+    ctx: &mut DecisionContext<'_>,
+    defaults: TopicDefaults,
     voters: &[i32],
     topic: &NewTopic,
-) -> Result<Vec<Placement>, Refusal> {
+) -> Result<Vec<ReplicaPlacement>, ChangeRefusal> {
     let chosen_factor = match topic.replication_factor {
         -1 => defaults.replication_factor,
         i16::MIN..=0 => {
-            return Err(Refusal::new(
-                Reason::InvalidReplicationFactor,
+            return Err(ChangeRefusal::new(
+                RefusalCause::InvalidReplicationFactor,
                 "Replication factor must be larger than 0, or -1 to use the default value.",
             ));
         }
@@ -195,22 +195,22 @@ fn automatic_placements(
     let count = match topic.partition_count {
         -1 => defaults.partition_count,
         i32::MIN..=0 => {
-            return Err(Refusal::new(
-                Reason::InvalidPartitions,
+            return Err(ChangeRefusal::new(
+                RefusalCause::InvalidPartitions,
                 "Number of partitions was set to an invalid non-positive value.",
             ));
         }
         count => count,
     };
     let factor = chosen_factor.unwrap_or_else(|| placement::automatic_factor(ctx.image));
-    let mut placements = place(ctx.image, ctx.dice, count, factor).map_err(|refusal| {
+    let mut placements = place(ctx.image, ctx.rng, count, factor).map_err(|refusal| {
         let why = refusal.message.unwrap_or_default();
         let text = format!("Unable to replicate the partition {factor} time(s): {why}");
-        Refusal::new(refusal.reason, text)
+        ChangeRefusal::new(refusal.reason, text)
     })?;
     if chosen_factor.is_none() {
         let mut awaited = placement::awaited_brokers(ctx.image, voters, ctx.node_id);
-        for Placement { replicas, .. } in &mut placements {
+        for ReplicaPlacement { replicas, .. } in &mut placements {
             replicas.extend(awaited.iter().take(placement::AUTOMATIC_FACTOR - replicas.len()));
             if !awaited.is_empty() {
                 awaited.rotate_left(1);
@@ -225,8 +225,8 @@ fn place(
     rng: &mut SmallRng,
     count: i32,
     factor: i16,
-) -> Result<Vec<Placement>, Refusal> {
-    let unable = |why: String| Refusal::new(Reason::InvalidReplicationFactor, why);
+) -> Result<Vec<ReplicaPlacement>, ChangeRefusal> {
+    let unable = |why: String| ChangeRefusal::new(RefusalCause::InvalidReplicationFactor, why);
     let assignments = placement::place(image, rng, count, factor).map_err(unable)?;
     assignments
         .into_iter()
@@ -237,23 +237,23 @@ fn place(
                     "All brokers are currently fenced or in controlled shutdown.".to_owned(),
                 ));
             }
-            Ok(Placement { replicas, isr })
+            Ok(ReplicaPlacement { replicas, isr })
         })
         .collect()
 }
 
-fn manual_placements(image: &ClusterImage, topic: &NewTopic) -> Result<Vec<Placement>, Refusal> {
+fn manual_placements(image: &ClusterImage, topic: &NewTopic) -> Result<Vec<ReplicaPlacement>, ChangeRefusal> {
     if topic.replication_factor != -1 {
-        return Err(Refusal::invalid_request(
+        return Err(ChangeRefusal::invalid_request(
             "A manual partition assignment was specified, but replication factor was not set to -1.",
         ));
     }
     if topic.partition_count != -1 {
-        return Err(Refusal::invalid_request(
+        return Err(ChangeRefusal::invalid_request(
             "A manual partition assignment was specified, but numPartitions was not set to -1.",
         ));
     }
-    let mut placements: BTreeMap<i32, Placement> = BTreeMap::new();
+    let mut placements: BTreeMap<i32, ReplicaPlacement> = BTreeMap::new();
     let mut factor = None;
     for (index, replicas) in &topic.assignments {
         if placements.contains_key(index) {
@@ -274,7 +274,7 @@ fn manual_placements(image: &ClusterImage, topic: &NewTopic) -> Result<Vec<Place
 }
 
 /// Checks a manual assignment of one partition. The result does not depend on which brokers are fenced.
-pub(super) fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(), Refusal> {
+pub(super) fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(), ChangeRefusal> {
     if replicas.is_empty() {
         return Err(invalid_assignment(
             "The manual partition assignment includes an empty replica list.",
@@ -310,7 +310,7 @@ pub(super) fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(
 pub(super) fn check_not_decommissioned(
     image: &ClusterImage,
     new_replicas: &[i32],
-) -> Result<(), Refusal> {
+) -> Result<(), ChangeRefusal> {
     match new_replicas.iter().find(|id| balancer::tasks::is_decommissioned(image, **id)) {
         None => Ok(()),
         Some(id) => Err(invalid_assignment(format!(
@@ -324,7 +324,7 @@ fn assign(
     index: i32,
     replicas: &[i32],
     factor: Option<usize>,
-) -> Result<Placement, Refusal> {
+) -> Result<ReplicaPlacement, ChangeRefusal> {
     check_replicas(image, replicas)?;
     check_not_decommissioned(image, replicas)?;
     if let Some(factor) = factor
@@ -343,11 +343,11 @@ fn assign(
              fenced or in controlled shutdown."
         )));
     }
-    Ok(Placement { replicas: replicas.to_vec(), isr })
+    Ok(ReplicaPlacement { replicas: replicas.to_vec(), isr })
 }
 
-pub(super) fn invalid_assignment(why: impl Into<String>) -> Refusal {
-    Refusal::new(Reason::InvalidReplicaAssignment, why)
+pub(super) fn invalid_assignment(why: impl Into<String>) -> ChangeRefusal {
+    ChangeRefusal::new(RefusalCause::InvalidReplicaAssignment, why)
 }
 
 fn active_replicas(image: &ClusterImage, replicas: &[i32]) -> Vec<i32> {
@@ -359,11 +359,11 @@ fn partition_records(
     image: &ClusterImage,
     topic_id: Uuid,
     first: i32,
-    placements: Vec<Placement>,
+    placements: Vec<ReplicaPlacement>,
 ) -> Vec<MetadataRecord> {
     let directory = |id: &i32| directories::default_directory(image, *id);
     let mut records = Vec::new();
-    for (partition_id, Placement { replicas, isr }) in (first..).zip(placements) {
+    for (partition_id, ReplicaPlacement { replicas, isr }) in (first..).zip(placements) {
         records.push(MetadataRecord::Partition(PartitionRecord {
             partition_id,
             topic_id,
@@ -379,7 +379,7 @@ fn partition_records(
     records
 }
 
-fn replication_factor(placement: Option<&Placement>) -> i16 {
+fn replication_factor(placement: Option<&ReplicaPlacement>) -> i16 {
     placement.map_or(0, |p| i16::try_from(p.replicas.len()).unwrap_or(i16::MAX))
 }
 
@@ -387,19 +387,19 @@ fn replication_factor(placement: Option<&Placement>) -> i16 {
 pub fn delete(
     image: &ClusterImage,
     topics: &[TopicRef],
-) -> Decision<Vec<Result<DeletedTopic, Refusal>>> {
+) -> Decision<Vec<Result<DeletedTopic, ChangeRefusal>>> {
     let mut records = Vec::new();
     let mut removed = BTreeSet::new();
     let response = topics
         .iter()
         .map(|topic| {
             let (found, reason) = match topic {
-                TopicRef::Name(name) => (image.topic(name), Reason::UnknownTopicOrPartition),
-                TopicRef::Id(id) => (image.topic_by_id(*id), Reason::UnknownTopicId),
+                TopicRef::Name(name) => (image.topic(name), RefusalCause::UnknownTopicOrPartition),
+                TopicRef::Id(id) => (image.topic_by_id(*id), RefusalCause::UnknownTopicId),
             };
             let topic = found
                 .filter(|topic| removed.insert(topic.id))
-                .ok_or_else(|| Refusal::bare(reason))?;
+                .ok_or_else(|| ChangeRefusal::bare(reason))?;
             mirrors::check_not_mirroring(image, &topic.name, "be deleted")?;
             records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: topic.id }));
             Ok(DeletedTopic { name: topic.name.to_string(), id: topic.id })
@@ -409,18 +409,18 @@ pub fn delete(
 }
 
 pub(crate) fn create_partitions(
-    ctx: &mut Context<'_>,
+    ctx: &mut DecisionContext<'_>,
     topics: &[MorePartitions],
     validate_only: bool,
-) -> Decision<Vec<Result<(), Refusal>>> {
+) -> Decision<Vec<Result<(), ChangeRefusal>>> {
     let requested = topics.iter().map(|more| {
         let have = ctx.image.topic(&more.topic);
         let have = have.map_or(i64::MAX, |topic| size(topic.partitions.len()));
         i64::from(more.count).saturating_sub(have).max(0)
     });
     if PARTITIONS_MAX < requested.sum() {
-        let refusal = Refusal::new(
-            Reason::PolicyViolation,
+        let refusal = ChangeRefusal::new(
+            RefusalCause::PolicyViolation,
             "Excessively large number of additional partitions per request.",
         );
         return Decision::refused(vec![Err(refusal); topics.len()]);
@@ -441,22 +441,22 @@ pub(crate) fn create_partitions(
 }
 
 pub(super) fn grow(
-    ctx: &mut Context<'_>,
+    ctx: &mut DecisionContext<'_>,
     more: &MorePartitions,
-) -> Result<Vec<MetadataRecord>, Refusal> {
+) -> Result<Vec<MetadataRecord>, ChangeRefusal> {
     let image = ctx.image;
     let topic: &Topic =
-        image.topic(&more.topic).ok_or_else(|| Refusal::bare(Reason::UnknownTopicOrPartition))?;
+        image.topic(&more.topic).ok_or_else(|| ChangeRefusal::bare(RefusalCause::UnknownTopicOrPartition))?;
     let have = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     if more.count == have {
-        return Err(Refusal::new(
-            Reason::InvalidPartitions,
+        return Err(ChangeRefusal::new(
+            RefusalCause::InvalidPartitions,
             format!("Topic already has {have} partition(s)."),
         ));
     }
     if more.count < have {
-        return Err(Refusal::new(
-            Reason::InvalidPartitions,
+        return Err(ChangeRefusal::new(
+            RefusalCause::InvalidPartitions,
             format!(
                 "The topic {} currently has {have} partition(s); {} would not be an increase.",
                 more.topic, more.count
@@ -481,7 +481,7 @@ pub(super) fn grow(
             .collect::<Result<Vec<_>, _>>()?,
         None => {
             let factor = i16::try_from(factor).unwrap_or(i16::MAX);
-            place(image, ctx.dice, additional, factor)?
+            place(image, ctx.rng, additional, factor)?
         }
     };
     Ok(partition_records(image, topic.id, have, placements))
@@ -496,17 +496,17 @@ fn check_name(
     image: &ClusterImage,
     taken: &mut BTreeSet<String>,
     name: &str,
-) -> Result<(), Refusal> {
+) -> Result<(), ChangeRefusal> {
     if !taken.insert(name.to_owned()) {
-        return Err(Refusal::invalid_request("Duplicate topic name."));
+        return Err(ChangeRefusal::invalid_request("Duplicate topic name."));
     }
-    let invalid = |message: String| Refusal::new(Reason::InvalidTopic, message);
+    let invalid = |message: String| ChangeRefusal::new(RefusalCause::InvalidTopic, message);
     if let Some(why) = why_invalid(name) {
         return Err(invalid(format!("Topic name is invalid: {why}")));
     }
     if image.topic(name).is_some() {
-        return Err(Refusal::new(
-            Reason::TopicAlreadyExists,
+        return Err(ChangeRefusal::new(
+            RefusalCause::TopicAlreadyExists,
             format!("Topic '{name}' already exists."),
         ));
     }

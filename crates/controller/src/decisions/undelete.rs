@@ -7,21 +7,21 @@ pub mod plan;
 
 use balancer::tasks::is_decommissioned;
 use cluster::{
-    Broker, ClusterImage, EndedTransaction, ResourceKind, TopicUndelete, settings::TopicLimits,
+    RegisteredBroker, ClusterImage, EndedTransaction, ResourceKind, TopicUndelete, settings::TopicLimits,
 };
 use protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord};
 
-use self::plan::{Deletion, Holder, LastState, Plan};
+use self::plan::{TopicDeletion, CopyHolder, LastState, UndeletePlan};
 use super::{Decision, directories, topic_policy::TopicPolicy, topics};
-use crate::error::{Reason, Refusal};
+use crate::error::{RefusalCause, ChangeRefusal};
 
 /// Creates the deleted topic again. A plan that was already applied succeeds again, and writes nothing.
 pub fn decide(
     image: &ClusterImage,
     static_limits: TopicLimits,
-    plan: &Plan,
+    plan: &UndeletePlan,
     now: i64,
-) -> Decision<Result<(), Refusal>> {
+) -> Decision<Result<(), ChangeRefusal>> {
     let deletion = &plan.deletion;
     let is_undeleted =
         image.undeleted(deletion.topic_id).is_some_and(|it| it.offset == deletion.offset);
@@ -37,50 +37,50 @@ pub fn decide(
 }
 
 /// Checks that the current metadata allows the topic to be undeleted.
-pub fn check(image: &ClusterImage, deletion: &Deletion) -> Result<(), Refusal> {
+pub fn check(image: &ClusterImage, deletion: &TopicDeletion) -> Result<(), ChangeRefusal> {
     let name = &deletion.topic;
     if let Some(why) = topics::why_invalid(name) {
-        return Err(Refusal::new(Reason::InvalidTopic, format!("Topic name is invalid: {why}")));
+        return Err(ChangeRefusal::new(RefusalCause::InvalidTopic, format!("Topic name is invalid: {why}")));
     }
     if is_outdated(image, deletion) {
         let why = format!("Topic '{name}' has been undeleted since this deletion.");
-        return Err(Refusal::new(Reason::UnknownTopicId, why));
+        return Err(ChangeRefusal::new(RefusalCause::UnknownTopicId, why));
     }
     if image.topic(name).is_some() {
         let why = format!(
             "The name is taken: a new topic '{name}' exists, which a client may have created automatically. Stop its clients, save the \
              records that you need from it, and delete it first."
         );
-        return Err(Refusal::new(Reason::TopicAlreadyExists, why));
+        return Err(ChangeRefusal::new(RefusalCause::TopicAlreadyExists, why));
     }
     if let Some(why) = topics::why_directories_collide(image, [], name) {
-        return Err(Refusal::new(Reason::TopicAlreadyExists, why));
+        return Err(ChangeRefusal::new(RefusalCause::TopicAlreadyExists, why));
     }
     if image.colliding_topic(name).is_some() {
         let why = "The name is taken: it differs from that of another topic only by '.' and '_'.";
-        return Err(Refusal::new(Reason::TopicAlreadyExists, why));
+        return Err(ChangeRefusal::new(RefusalCause::TopicAlreadyExists, why));
     }
     Ok(())
 }
 
 /// Whether the topic has been undeleted since this deletion. If so, the copies from this deletion may lack records.
-pub fn is_outdated(image: &ClusterImage, deletion: &Deletion) -> bool {
+pub fn is_outdated(image: &ClusterImage, deletion: &TopicDeletion) -> bool {
     let id = deletion.topic_id;
     image.topic_by_id(id).is_some()
         || image.undeleted(id).is_some_and(|it| deletion.offset <= it.offset)
         || image.removal(id).is_some_and(|it| deletion.offset < it.offset)
 }
 
-fn records(image: &ClusterImage, plan: &Plan, now: i64) -> Result<Vec<MetadataRecord>, Refusal> {
+fn records(image: &ClusterImage, plan: &UndeletePlan, now: i64) -> Result<Vec<MetadataRecord>, ChangeRefusal> {
     let retriable = |why: String| {
-        Refusal::new(Reason::RequestTimedOut, format!("{why} Nothing was changed: try again."))
+        ChangeRefusal::new(RefusalCause::RequestTimedOut, format!("{why} Nothing was changed: try again."))
     };
     if plan.deadline < now {
         return Err(retriable(
             "The undelete took too long, and the brokers may have removed their copies.".to_owned(),
         ));
     }
-    let Deletion { topic, topic_id, .. } = &plan.deletion;
+    let TopicDeletion { topic, topic_id, .. } = &plan.deletion;
     let mark = TopicUndelete {
         offset: plan.deletion.offset,
         partition_count: i32::try_from(plan.deletion.partitions.len()).unwrap_or(i32::MAX),
@@ -111,13 +111,13 @@ fn records(image: &ClusterImage, plan: &Plan, now: i64) -> Result<Vec<MetadataRe
         if (isr.is_empty() && !plan.partial.contains(index))
             || isr.iter().any(|it| !state.replicas.contains(&it.broker_id))
         {
-            return Err(Refusal::invalid_request(format!("Partition {index} has no valid ISR.")));
+            return Err(ChangeRefusal::invalid_request(format!("Partition {index} has no valid ISR.")));
         }
-        let has_left = |holder: &&Holder| {
+        let has_left = |holder: &&CopyHolder| {
             let broker = image.brokers.get(&holder.broker_id);
             !broker.is_some_and(|it| it.is_active() && it.epoch == holder.broker_epoch)
         };
-        if let Some(Holder { broker_id, .. }) = isr.iter().find(has_left) {
+        if let Some(CopyHolder { broker_id, .. }) = isr.iter().find(has_left) {
             return Err(retriable(format!(
                 "Broker {broker_id} has stopped or restarted meanwhile."
             )));
@@ -136,8 +136,8 @@ fn partition(
     image: &ClusterImage,
     index: i32,
     state: &LastState,
-    isr: &[Holder],
-) -> Result<PartitionRecord, Refusal> {
+    isr: &[CopyHolder],
+) -> Result<PartitionRecord, ChangeRefusal> {
     let holder = |id: i32| isr.iter().find(|it| it.broker_id == id);
     let mut replicas = state.replicas.clone();
     replicas.retain(|id| !state.adding_replicas.contains(id) || holder(*id).is_some());
@@ -153,7 +153,7 @@ fn partition(
         ids.extend(replicas.iter().find(|id| image.is_active(**id)));
     }
     let leader = *ids.first().ok_or_else(|| {
-        Refusal::invalid_request(format!(
+        ChangeRefusal::invalid_request(format!(
             "No broker of partition {index} is running. Start one of {replicas:?}, or unregister them if they are gone for good."
         ))
     })?;
@@ -175,10 +175,10 @@ fn partition(
 /// Chooses a broker for one more replica. It prefers an active broker, and then one in another rack. The partition index breaks ties
 /// round-robin.
 fn replacement(image: &ClusterImage, index: i32, replicas: &[i32]) -> Option<i32> {
-    let is_usable = |it: &&Broker| {
+    let is_usable = |it: &&RegisteredBroker| {
         !it.is_cordoned() && !is_decommissioned(image, it.id) && !replicas.contains(&it.id)
     };
-    let rank = |it: &Broker| {
+    let rank = |it: &RegisteredBroker| {
         let shares_rack =
             replicas.iter().any(|id| it.rack.is_some() && image.brokers[id].rack == it.rack);
         (!it.is_active(), shares_rack)

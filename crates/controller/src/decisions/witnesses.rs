@@ -4,7 +4,7 @@
 //! the witness sends a [`WitnessReport`] in frequent heartbeats. `docs/internals/fencing.md` explains which reports convince the active
 //! controller, and why.
 //!
-//! - A node that was paused has no evidence. A witness therefore measures with a [`Wait`], and only repeated reports count.
+//! - A node that was paused has no evidence. A witness therefore measures with a [`ResponseTimer`], and only repeated reports count.
 //! - If fencing could lose records, the controller still waits for the session to expire: see
 //!   [`fence_witnessed`](super::brokers::fence_witnessed).
 //! - Fencing by witnesses does not end the broker's session, so the broker keeps its id.
@@ -17,9 +17,9 @@ mod tests;
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes};
-use cluster::{Broker, ClusterImage};
+use cluster::{RegisteredBroker, ClusterImage};
 
-pub use crate::wait::{LOOK_INTERVAL_MS, Wait};
+pub use crate::wait::{TIMER_POLL_MS, ResponseTimer};
 
 /// A broker that registers this feature has witnesses, and is a witness. No controller finalizes it.
 pub const FEATURE: &str = "sordini.witness";
@@ -57,7 +57,7 @@ pub struct WitnessReport {
 
 /// The reports and signs of life that a controller has received since it became active.
 #[derive(Debug, Default)]
-pub struct Evidence {
+pub struct WitnessEvidence {
     last_contact_at: BTreeMap<i32, i64>,
     /// The reports, by the ids of the suspect and of the witness. A witness has at most two entries.
     by_pair: BTreeMap<(i32, i32), RepeatedReport>,
@@ -73,7 +73,7 @@ struct RepeatedReport {
 
 /// The decision to fence a broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Verdict {
+pub struct WitnessVerdict {
     pub broker_id: i32,
     pub broker_epoch: i64,
     /// The ids of the witnesses that find it silent, in ascending order.
@@ -86,7 +86,7 @@ pub struct Verdict {
 ///
 /// Racks alternate in the ring, so that the brokers of a failed rack have witnesses outside it. Fenced brokers still count for the order.
 /// Otherwise a fencing would move the rest of the rack to new witnesses, which cannot connect to them and so have no evidence.
-pub fn neighbours(image: &ClusterImage, id: i32) -> Vec<&Broker> {
+pub fn neighbours(image: &ClusterImage, id: i32) -> Vec<&RegisteredBroker> {
     let brokers = image.brokers.values().map(|broker| &**broker);
     let members = brokers.filter(|it| it.features.contains_key(FEATURE));
     let mut counts = BTreeMap::new();
@@ -96,7 +96,7 @@ pub fn neighbours(image: &ClusterImage, id: i32) -> Vec<&Broker> {
         *turn += 1;
         ring.insert((*turn, &broker.rack), broker);
     }
-    let ring: Vec<&Broker> = ring.into_values().filter(|it| !it.fenced).collect();
+    let ring: Vec<&RegisteredBroker> = ring.into_values().filter(|it| !it.fenced).collect();
     let Some(at) = ring.iter().position(|it| it.id == id) else {
         return Vec::new();
     };
@@ -132,7 +132,7 @@ impl WitnessReport {
     }
 }
 
-impl Evidence {
+impl WitnessEvidence {
     /// Notes a sign of life of a registered broker.
     pub fn note_heartbeat(&mut self, id: i32, now: i64) {
         self.last_contact_at.insert(id, now);
@@ -147,7 +147,7 @@ impl Evidence {
         witness: i32,
         reports: &[WitnessReport],
         now: i64,
-    ) -> Vec<&'a Broker> {
+    ) -> Vec<&'a RegisteredBroker> {
         self.note_heartbeat(witness, now);
         self.by_pair.retain(|(suspect, by), it| {
             let is_withdrawn = *by == witness && reports.iter().all(|it| it.broker_id != *suspect);
@@ -174,7 +174,7 @@ impl Evidence {
     }
 
     /// The brokers that the active controller, on node `controller_id`, should fence now.
-    pub fn verdicts(&self, image: &ClusterImage, controller_id: i32, now: i64) -> Vec<Verdict> {
+    pub fn verdicts(&self, image: &ClusterImage, controller_id: i32, now: i64) -> Vec<WitnessVerdict> {
         let mut suspects: Vec<i32> = self.by_pair.keys().map(|(id, _)| *id).collect();
         suspects.dedup();
         let verdict_on = |id| self.verdict_on(image, id, controller_id, now);
@@ -187,7 +187,7 @@ impl Evidence {
         id: i32,
         controller_id: i32,
         now: i64,
-    ) -> Option<Verdict> {
+    ) -> Option<WitnessVerdict> {
         let (found, others) = self.split_witnesses(image, id, now);
         let is_witness = |id| found.contains_key(&id);
         // A witness that does not report the broker is excused if a third broker finds that witness silent. A broker that reports both of
@@ -206,7 +206,7 @@ impl Evidence {
         let is_proven = found.keys().any(|by| *by != controller_id)
             && others.iter().all(is_excused)
             && (found.values()).all(|it| it.has_lasted(confirm_ms));
-        let verdict = Verdict {
+        let verdict = WitnessVerdict {
             broker_id: id,
             broker_epoch: image.brokers.get(&id)?.epoch,
             witnesses: found.keys().copied().collect(),

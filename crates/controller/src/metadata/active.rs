@@ -3,24 +3,24 @@
 use tokio::sync::watch;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Location {
+pub enum ControllerLocation {
     /// The active controller runs in this process.
     Here,
     /// The active controller listens at this `host:port`.
-    To(String),
+    At(String),
 }
 
 /// A handle that tracks the location of the active controller. Clones share the tracking.
 #[derive(Clone)]
-pub struct ActiveController(watch::Receiver<Option<Location>>);
+pub struct ControllerLocator(watch::Receiver<Option<ControllerLocation>>);
 
-impl ActiveController {
-    pub(crate) fn new(locations: watch::Receiver<Option<Location>>) -> ActiveController {
-        ActiveController(locations)
+impl ControllerLocator {
+    pub(crate) fn new(locations: watch::Receiver<Option<ControllerLocation>>) -> ControllerLocator {
+        ControllerLocator(locations)
     }
 
     /// Waits until an active controller is known.
-    pub async fn location(&self) -> Location {
+    pub async fn location(&self) -> ControllerLocation {
         let mut active = self.0.clone();
         let known = active.wait_for(Option::is_some).await;
         match known.ok().and_then(|location| location.clone()) {
@@ -31,7 +31,7 @@ impl ActiveController {
     }
 
     /// Completes when the active controller is no longer known to be at `location`.
-    pub async fn moved_from(&self, location: &Location) {
+    pub async fn moved_from(&self, location: &ControllerLocation) {
         let mut active = self.0.clone();
         let other = active.wait_for(|known| known.as_ref() != Some(location));
         if other.await.is_err() {

@@ -8,8 +8,8 @@ use kafka_protocol::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
 use protocol::address::host_and_port;
 
 /// The known addresses of controllers, and the state of the search for the active one.
-pub(super) struct Controllers {
-    configured: Vec<Address>,
+pub(super) struct KnownControllers {
+    configured: Vec<ControllerAddress>,
     /// The listener by which brokers reach controllers.
     listener: Option<String>,
     /// The `host:port` of the active controller, according to the last response.
@@ -24,16 +24,16 @@ pub(super) struct Controllers {
 
 /// The address of a controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Address {
+pub struct ControllerAddress {
     /// The controller's node id. `controller.quorum.bootstrap.servers` does not give it.
     pub id: Option<i32>,
     /// The address as `host:port`.
     pub address: String,
 }
 
-impl Controllers {
-    pub(super) fn new(configured: Vec<Address>, listener: Option<String>) -> Controllers {
-        Controllers { configured, listener, leader: None, last: None, unresponsive: None, turn: 0 }
+impl KnownControllers {
+    pub(super) fn new(configured: Vec<ControllerAddress>, listener: Option<String>) -> KnownControllers {
+        KnownControllers { configured, listener, leader: None, last: None, unresponsive: None, turn: 0 }
     }
 
     /// Records the leader that a response names.
@@ -87,7 +87,7 @@ impl Controllers {
     }
 
     /// All known addresses: the configured ones first, then those in the metadata.
-    fn known(&self, image: &ClusterImage) -> Vec<Address> {
+    fn known(&self, image: &ClusterImage) -> Vec<ControllerAddress> {
         let mut known = self.configured.clone();
         let is_listener = |name: &str| self.listener.as_ref().is_none_or(|it| it == name);
         let registered = image.controllers.values().filter_map(|controller| {
@@ -100,7 +100,7 @@ impl Controllers {
             Some((voter.voter_id, &endpoint.host, endpoint.port))
         });
         for (id, host, port) in registered.chain(voters) {
-            let found = Address { id: Some(id), address: host_and_port(host, port.into()) };
+            let found = ControllerAddress { id: Some(id), address: host_and_port(host, port.into()) };
             match known.iter_mut().find(|it| it.address == found.address) {
                 Some(configured) => *configured = found,
                 None => known.push(found),
@@ -120,7 +120,7 @@ pub(crate) fn split_address(address: &str) -> Option<(&str, u16)> {
 mod tests {
     use std::sync::Arc;
 
-    use cluster::Quorum;
+    use cluster::QuorumRecords;
     use kafka_protocol::{messages::BrokerId, protocol::StrBytes};
     use protocol::records::{
         control::{VoterEndpoint, VoterNode},
@@ -190,7 +190,7 @@ mod tests {
             }],
             ..VoterNode::default()
         };
-        let mut quorum = Quorum::default();
+        let mut quorum = QuorumRecords::default();
         quorum.voters.voters = vec![voter(1, "a"), voter(2, "b")];
         image.quorum = Some(Arc::new(quorum));
         let mut controllers = controllers(&["a:1"]);
@@ -199,13 +199,13 @@ mod tests {
         assert!(controllers.is_leader_at("b:1"));
     }
 
-    fn controllers(configured: &[&str]) -> Controllers {
-        let address = |address: &&str| Address { id: None, address: (*address).to_owned() };
+    fn controllers(configured: &[&str]) -> KnownControllers {
+        let address = |address: &&str| ControllerAddress { id: None, address: (*address).to_owned() };
         let configured = configured.iter().map(address).collect();
-        Controllers::new(configured, Some("CONTROLLER".to_owned()))
+        KnownControllers::new(configured, Some("CONTROLLER".to_owned()))
     }
 
-    fn tried(controllers: &mut Controllers, image: &ClusterImage, times: usize) -> Vec<String> {
+    fn tried(controllers: &mut KnownControllers, image: &ClusterImage, times: usize) -> Vec<String> {
         let next = (0..times).filter_map(|_| controllers.next(image));
         next.collect()
     }

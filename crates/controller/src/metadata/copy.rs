@@ -14,19 +14,19 @@ use super::{batches::replay, images::gone_backwards, snapshot::SnapshotId};
 use crate::error::Error;
 
 /// The image that a follower has built, and the fetched batches that wait for their commit.
-pub(super) struct LogCopy {
+pub(super) struct MetadataCopy {
     image: Arc<ClusterImage>,
     /// Batches that are fetched, but not yet known to be committed.
     pending: VecDeque<Batch>,
     high_watermark: i64,
-    leader: Leader,
+    leader: KnownLeader,
     /// This node's directory id, which each Fetch carries.
     directory: Uuid,
 }
 
 /// The active controller, as far as this node knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Leader {
+pub(super) struct KnownLeader {
     /// The leader's id, or -1 until a response names it.
     pub(super) id: i32,
     pub(super) epoch: i32,
@@ -34,7 +34,7 @@ pub(super) struct Leader {
 
 /// The follower's next step after a Fetch response.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum FetchStep {
     /// Fetch from the same controller again.
     Fetch,
     /// The controller's log does not reach back far enough. Load this snapshot, and fetch the records after it.
@@ -43,20 +43,20 @@ pub(super) enum Next {
     FindLeader,
 }
 
-impl LogCopy {
-    pub(super) fn new(cluster_id: &str, directory: Uuid) -> LogCopy {
-        LogCopy {
+impl MetadataCopy {
+    pub(super) fn new(cluster_id: &str, directory: Uuid) -> MetadataCopy {
+        MetadataCopy {
             image: Arc::new(ClusterImage::empty(cluster_id)),
             pending: VecDeque::new(),
             high_watermark: -1,
-            leader: Leader { id: -1, epoch: 0 },
+            leader: KnownLeader { id: -1, epoch: 0 },
             directory,
         }
     }
 
     /// A copy that continues after `image`, which has only committed records.
-    pub(super) fn after(image: Arc<ClusterImage>, directory: Uuid) -> LogCopy {
-        let mut copy = LogCopy::new(&image.cluster_id, directory);
+    pub(super) fn after(image: Arc<ClusterImage>, directory: Uuid) -> MetadataCopy {
+        let mut copy = MetadataCopy::new(&image.cluster_id, directory);
         copy.leader.epoch = image.epoch.max(0);
         copy.image = image;
         copy
@@ -66,7 +66,7 @@ impl LogCopy {
         &self.image
     }
 
-    pub(super) fn leader(&self) -> Leader {
+    pub(super) fn leader(&self) -> KnownLeader {
         self.leader
     }
 
@@ -89,8 +89,8 @@ impl LogCopy {
     }
 
     /// Applies a Fetch response, and returns the next step.
-    pub(super) fn apply_response(&mut self, response: &PartitionData) -> Result<Next, Error> {
-        let reported = Leader {
+    pub(super) fn apply_response(&mut self, response: &PartitionData) -> Result<FetchStep, Error> {
+        let reported = KnownLeader {
             id: response.current_leader.leader_id.0,
             epoch: response.current_leader.leader_epoch,
         };
@@ -101,7 +101,7 @@ impl LogCopy {
         }
         if response.error_code != 0 {
             // With FENCED_LEADER_EPOCH, the leader may be the controller that has responded.
-            return Ok(Next::FindLeader);
+            return Ok(FetchStep::FindLeader);
         }
         if 0 <= response.diverging_epoch.epoch {
             self.pending.clear();
@@ -110,7 +110,7 @@ impl LogCopy {
             if end_offset <= self.image.offset || epoch < self.image.epoch {
                 return Err(gone_backwards(&self.image, epoch, end_offset));
             }
-            return Ok(Next::Fetch);
+            return Ok(FetchStep::Fetch);
         }
         if 0 <= response.snapshot_id.end_offset {
             let epoch = response.snapshot_id.epoch;
@@ -118,14 +118,14 @@ impl LogCopy {
             if end_offset <= self.image.offset && self.image.epoch < epoch {
                 return Err(gone_backwards(&self.image, epoch, end_offset));
             }
-            return Ok(Next::Load(SnapshotId { end_offset, epoch }));
+            return Ok(FetchStep::Load(SnapshotId { end_offset, epoch }));
         }
         self.high_watermark = self.high_watermark.max(response.high_watermark);
         let records = response.records.clone().unwrap_or_default();
         let batches = Batch::split(records).map_err(|err| Error::Corrupt(err.to_string()))?;
         self.pending.extend(batches);
         self.commit()?;
-        Ok(Next::Fetch)
+        Ok(FetchStep::Fetch)
     }
 
     /// Replaces the image with that of a snapshot.
@@ -159,7 +159,7 @@ mod tests {
             let mut image = ClusterImage::empty("cluster");
             image.epoch = 3;
             image.offset = 59;
-            LogCopy::after(Arc::new(image), Uuid::nil()).apply_response(response)
+            MetadataCopy::after(Arc::new(image), Uuid::nil()).apply_response(response)
         };
         for (epoch, end_offset, is_valid) in [(3, 60, true), (3, 59, false), (2, 70, false)] {
             let mut response = PartitionData::default();

@@ -20,13 +20,13 @@ pub(crate) const READ_SIZE: usize = 4 << 20;
 
 /// A signal that requests a new snapshot when a file that brokers need is damaged.
 #[derive(Default)]
-pub(crate) struct Damage {
+pub(crate) struct DamageSignal {
     /// Whether the damage has been logged. Brokers retry until the snapshot exists, and only their first attempt is logged.
     is_logged: AtomicBool,
     reported: Notify,
 }
 
-impl Damage {
+impl DamageSignal {
     pub(crate) fn report(&self, reason: &dyn Display) {
         if !self.is_logged.swap(true, Relaxed) {
             tracing::error!(%reason, "a file of the metadata is damaged: writing a new snapshot. Check the disk");

@@ -31,13 +31,13 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{
-    active::{ActiveController, Location},
-    controllers::{Address, Controllers},
-    copy::{LogCopy, Next},
-    images::Images,
+    active::{ControllerLocator, ControllerLocation},
+    controllers::{ControllerAddress, KnownControllers},
+    copy::{MetadataCopy, FetchStep},
+    images::ImageChannel,
     log::{TOPIC, TOPIC_ID},
     snapshot::{SnapshotId, snapshot_damage, snapshot_image},
-    status::Monitor,
+    status::QuorumMonitor,
 };
 use crate::error::Error;
 
@@ -69,20 +69,20 @@ const FETCH_NEWEST: i16 = 18;
 const SIZE_MAX: i32 = 1 << 20;
 
 /// The settings of a node that follows the metadata log.
-pub struct Setup {
+pub struct FollowerSetup {
     pub node_id: i32,
     pub cluster_id: String,
     /// The id of this node's metadata directory, once it is known.
     pub directory: Uuid,
     /// The bootstrap addresses, from which the active controller is found.
-    pub controllers: Vec<Address>,
+    pub controllers: Vec<ControllerAddress>,
     /// The name of the controllers' listener. If `None`, each controller's first listener is used.
     pub listener: Option<String>,
     /// The TLS and SASL settings for connections to controllers.
     pub security: ConnectionSecurity,
 }
 
-impl Setup {
+impl FollowerSetup {
     fn caller(&self) -> Caller {
         let client_id = format!("sordini-broker-{}", self.node_id);
         self.security.caller(&client_id)
@@ -97,13 +97,13 @@ impl Setup {
 }
 
 /// Returns the cluster id, from the first controller that responds. Fails if a controller has this node's `node.id`.
-pub async fn cluster_id(setup: &Setup, timeout: Duration) -> Result<String, Error> {
+pub async fn cluster_id(setup: &FollowerSetup, timeout: Duration) -> Result<String, Error> {
     let mut refusals = BTreeMap::new();
     let mut search = LeaderSearch::default();
     let polling = async {
         loop {
             let mut pause = BACKOFF;
-            for Address { address, .. } in &setup.controllers {
+            for ControllerAddress { address, .. } in &setup.controllers {
                 let refusal = match describe(address, &setup.caller()).await {
                     // The cluster has just been created.
                     Ok(response) if response.error_code == 0 && response.brokers.is_empty() => {
@@ -140,7 +140,7 @@ pub async fn cluster_id(setup: &Setup, timeout: Duration) -> Result<String, Erro
 }
 
 /// Returns the cluster id of the controller at `address` (`host:port`), or `None` if no controller responds there within a few seconds.
-pub async fn cluster_at(address: &str, setup: &Setup) -> Option<String> {
+pub async fn cluster_at(address: &str, setup: &FollowerSetup) -> Option<String> {
     let described = describe(address, &setup.caller()).await.ok()?;
     (described.error_code == 0).then(|| described.cluster_id.to_string())
 }
@@ -194,9 +194,9 @@ fn explain(code: i16) -> String {
 
 /// Starts to follow the metadata log, and returns when the image has caught up with the high watermark. Network failures are retried.
 /// Fails if the controllers belong to another cluster, if one of them has this node's id, or if their log cannot be replayed.
-pub async fn follow(setup: Setup) -> Result<FollowedMetadata, Error> {
-    let images = Arc::new(Images::new(Arc::new(ClusterImage::empty(&setup.cluster_id))));
-    let monitor = Monitor::default();
+pub async fn follow(setup: FollowerSetup) -> Result<FollowedMetadata, Error> {
+    let images = Arc::new(ImageChannel::new(Arc::new(ClusterImage::empty(&setup.cluster_id))));
+    let monitor = QuorumMonitor::default();
     let mut following = MetadataFetcher::new(setup, images.clone(), monitor.clone());
     let is_active = following.active.subscribe();
     while !following.copy.is_current() {
@@ -216,24 +216,24 @@ pub async fn follow(setup: Setup) -> Result<FollowedMetadata, Error> {
     });
     Ok(FollowedMetadata {
         images,
-        active: ActiveController::new(is_active),
-        task: Task(task, monitor),
+        active: ControllerLocator::new(is_active),
+        task: FollowerTask(task, monitor),
     })
 }
 
 /// The followed metadata. The task stops when `active` and all its clones are dropped.
 pub struct FollowedMetadata {
-    pub images: Arc<Images>,
-    pub active: ActiveController,
-    pub task: Task,
+    pub images: Arc<ImageChannel>,
+    pub active: ControllerLocator,
+    pub task: FollowerTask,
 }
 
 /// The task that follows the metadata log.
-pub struct Task(JoinHandle<Option<Error>>, Monitor);
+pub struct FollowerTask(JoinHandle<Option<Error>>, QuorumMonitor);
 
-impl Task {
+impl FollowerTask {
     /// Returns the monitor that has this node's offsets, and the leader that it follows.
-    pub fn monitor(&self) -> Monitor {
+    pub fn monitor(&self) -> QuorumMonitor {
         self.1.clone()
     }
 
@@ -262,14 +262,14 @@ pub(crate) struct MetadataFetcher {
     /// Whether fetches from Apache Kafka omit this node's id, as those of a controller must. Apache Kafka takes a Fetch with a voter's id
     /// as an acknowledgment that the records are on that voter's disk.
     hides_id_from_kafka: bool,
-    setup: Setup,
-    controllers: Controllers,
-    copy: LogCopy,
-    images: Arc<Images>,
-    active: watch::Sender<Option<Location>>,
+    setup: FollowerSetup,
+    controllers: KnownControllers,
+    copy: MetadataCopy,
+    images: Arc<ImageChannel>,
+    active: watch::Sender<Option<ControllerLocation>>,
     /// The connection that the last request was sent on.
     connection: Option<Peer>,
-    monitor: Monitor,
+    monitor: QuorumMonitor,
     search: LeaderSearch,
 }
 
@@ -298,11 +298,11 @@ impl LeaderSearch {
 
 impl MetadataFetcher {
     /// Continues after the newest image in `images`, and publishes new images there.
-    fn new(setup: Setup, images: Arc<Images>, monitor: Monitor) -> MetadataFetcher {
+    fn new(setup: FollowerSetup, images: Arc<ImageChannel>, monitor: QuorumMonitor) -> MetadataFetcher {
         MetadataFetcher {
             hides_id_from_kafka: false,
-            controllers: Controllers::new(setup.controllers.clone(), setup.listener.clone()),
-            copy: LogCopy::after(images.current(), setup.directory),
+            controllers: KnownControllers::new(setup.controllers.clone(), setup.listener.clone()),
+            copy: MetadataCopy::after(images.current(), setup.directory),
             active: watch::Sender::default(),
             connection: None,
             search: LeaderSearch::default(),
@@ -314,9 +314,9 @@ impl MetadataFetcher {
 
     /// Works like [`Self::new`], for a node that is a controller itself.
     pub(crate) fn of_controller(
-        setup: Setup,
-        images: Arc<Images>,
-        monitor: Monitor,
+        setup: FollowerSetup,
+        images: Arc<ImageChannel>,
+        monitor: QuorumMonitor,
     ) -> MetadataFetcher {
         MetadataFetcher {
             hides_id_from_kafka: true,
@@ -327,7 +327,7 @@ impl MetadataFetcher {
     /// The controller that has served the last Fetch, if this node has caught up with it.
     pub(crate) fn observed(&self) -> Option<ObservedLeader> {
         let peer = self.connection.as_ref()?;
-        let is_active = *self.active.borrow() == Some(Location::To(peer.address().to_owned()));
+        let is_active = *self.active.borrow() == Some(ControllerLocation::At(peer.address().to_owned()));
         let leader = self.copy.leader();
         (is_active && self.copy.is_current()).then(|| ObservedLeader {
             id: leader.id,
@@ -406,9 +406,9 @@ impl MetadataFetcher {
         let next = self.apply_response(&response)?;
         let is_new_leader = self.copy.leader() != known;
         match next {
-            Next::Fetch => {
+            FetchStep::Fetch => {
                 self.search = LeaderSearch::default();
-                let location = Some(Location::To(address));
+                let location = Some(ControllerLocation::At(address));
                 self.active.send_if_modified(|known| {
                     let is_other = *known != location;
                     *known = location;
@@ -416,8 +416,8 @@ impl MetadataFetcher {
                 });
             }
             // This controller is the leader, and has named its epoch. Keep the connection.
-            Next::FindLeader if is_new_leader && self.controllers.is_leader_at(&address) => (),
-            Next::FindLeader => {
+            FetchStep::FindLeader if is_new_leader && self.controllers.is_leader_at(&address) => (),
+            FetchStep::FindLeader => {
                 self.search.note(&refusal(&address, &response));
                 self.connection = None;
                 let is_forbidden =
@@ -428,13 +428,13 @@ impl MetadataFetcher {
                     tokio::time::sleep(BACKOFF).await;
                 }
             }
-            Next::Load(id) => self.load(id).await?,
+            FetchStep::Load(id) => self.load(id).await?,
         }
         self.images.publish(self.copy.image().clone())?;
         Ok(())
     }
 
-    fn apply_response(&mut self, response: &FetchResponse) -> Result<Next, FetchError> {
+    fn apply_response(&mut self, response: &FetchResponse) -> Result<FetchStep, FetchError> {
         let partition = response.responses.first().and_then(|it| it.partitions.first());
         let Some(partition) = partition else {
             if response.error_code == ErrorCode::InconsistentClusterId.code() {
@@ -443,7 +443,7 @@ impl MetadataFetcher {
                     self.setup.cluster_id
                 ))));
             }
-            return Ok(Next::FindLeader);
+            return Ok(FetchStep::FindLeader);
         };
         let next = self.copy.apply_response(partition)?;
         let leader = &partition.current_leader;
@@ -535,7 +535,7 @@ async fn call<R: Request>(
     version: i16,
     request: &R,
     timeout: Duration,
-    monitor: &Monitor,
+    monitor: &QuorumMonitor,
 ) -> Result<R::Response, peer::Error> {
     monitor.sent_request(request.compute_size(version).unwrap_or(0));
     let response = peer.call(version, request, timeout).await?;

@@ -1,7 +1,7 @@
 //! The newest cluster image, which can be read without a lock, or watched.
 //!
 //! Metadata never goes backwards. A controller gets the same log from Raft and by Fetch, and the newer image is published.
-//! `Images::publish` refuses an image from a diverging log, and the node then stops.
+//! `ImageChannel::publish` refuses an image from a diverging log, and the node then stops.
 
 use std::sync::Arc;
 
@@ -13,14 +13,14 @@ use crate::error::Error;
 
 /// The channel in which a node publishes its cluster images.
 #[derive(Debug)]
-pub struct Images {
+pub struct ImageChannel {
     current: ArcSwap<ClusterImage>,
     changes: watch::Sender<Arc<ClusterImage>>,
 }
 
-impl Images {
-    pub(crate) fn new(image: Arc<ClusterImage>) -> Images {
-        Images { current: ArcSwap::new(image.clone()), changes: watch::Sender::new(image) }
+impl ImageChannel {
+    pub(crate) fn new(image: Arc<ClusterImage>) -> ImageChannel {
+        ImageChannel { current: ArcSwap::new(image.clone()), changes: watch::Sender::new(image) }
     }
 
     /// Returns the newest image. An image never changes, so call again for a newer one.
@@ -81,7 +81,7 @@ mod tests {
             image.offset = offset;
             Arc::new(image)
         };
-        let images = Images::new(at(3, 60));
+        let images = ImageChannel::new(at(3, 60));
         for (epoch, offset) in [(-1, -1), (2, 10), (3, 59)] {
             images.publish(at(epoch, offset)).unwrap();
         }

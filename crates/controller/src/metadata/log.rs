@@ -18,7 +18,7 @@ use storage::{config::LogSettings, disk::Disk, log::Log};
 
 use super::{
     batches::replay,
-    damage::{self, Damage, READ_SIZE},
+    damage::{self, DamageSignal, READ_SIZE},
     snapshot::{SnapshotFile, SnapshotId},
     tail,
 };
@@ -34,7 +34,7 @@ pub const TOPIC_ID: uuid::Uuid = uuid::Uuid::from_u128(1);
 
 /// The retention of the metadata log. The newest snapshot and the log after it are always kept.
 #[derive(Debug, Clone, Copy)]
-pub struct History {
+pub struct MetadataRetention {
     /// The largest size of the log and its snapshots together (`metadata.max.retention.bytes`).
     pub bytes: u64,
     /// The greatest age of a snapshot (`metadata.max.retention.ms`). A negative value means no limit.
@@ -46,10 +46,10 @@ pub(crate) struct MetadataLog {
     log: Arc<Log>,
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    history: History,
+    history: MetadataRetention,
     /// The size of the batches that no snapshot covers.
     growth: AtomicU64,
-    damage: Damage,
+    damage: DamageSignal,
 }
 
 impl MetadataLog {
@@ -57,7 +57,7 @@ impl MetadataLog {
         log: Arc<Log>,
         disk: Arc<dyn Disk>,
         dir: &Path,
-        history: History,
+        history: MetadataRetention,
     ) -> Result<MetadataLog, Error> {
         SnapshotFile::remove_unfinished(&*disk, dir)?;
         Ok(MetadataLog {
@@ -66,7 +66,7 @@ impl MetadataLog {
             dir: dir.to_owned(),
             history,
             growth: AtomicU64::new(0),
-            damage: Damage::default(),
+            damage: DamageSignal::default(),
         })
     }
 
@@ -79,7 +79,7 @@ impl MetadataLog {
         self.growth.store(0, Relaxed);
     }
 
-    pub(crate) fn damage(&self) -> &Damage {
+    pub(crate) fn damage(&self) -> &DamageSignal {
         &self.damage
     }
 

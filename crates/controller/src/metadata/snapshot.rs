@@ -278,7 +278,7 @@ impl SnapshotFile {
 }
 
 /// Writes `records` to `bootstrap.checkpoint` in `log_dir`, as `kafka-storage format` does.
-pub fn write_beginning(
+pub fn write_bootstrap_file(
     disk: &dyn Disk,
     log_dir: &Path,
     records: &[MetadataRecord],

@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 
 /// The state of a node in the quorum, and its counters since it started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Status {
-    pub role: Role,
+pub struct QuorumStatus {
+    pub role: RaftRole,
     pub leader: Option<i32>,
     /// The candidate that has this node's vote in the current epoch. A follower's vote is for its leader.
     pub voted_for: Option<i32>,
@@ -31,7 +31,7 @@ pub struct Status {
 
 /// Apache Kafka's states of a node in the quorum.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Role {
+pub enum RaftRole {
     Leader,
     Follower,
     Candidate,
@@ -42,16 +42,16 @@ pub enum Role {
     Observer,
 }
 
-/// A handle on the current [`Status`]. Clones share it.
+/// A handle on the current [`QuorumStatus`]. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub struct Monitor(Arc<Mutex<Status>>);
+pub struct QuorumMonitor(Arc<Mutex<QuorumStatus>>);
 
-impl Monitor {
-    pub fn status(&self) -> Status {
+impl QuorumMonitor {
+    pub fn status(&self) -> QuorumStatus {
         *self.0.lock()
     }
 
-    pub(crate) fn update(&self, change: impl FnOnce(&mut Status)) {
+    pub(crate) fn update(&self, change: impl FnOnce(&mut QuorumStatus)) {
         change(&mut self.0.lock());
     }
 

@@ -96,7 +96,7 @@ mod tests {
         faulty::{Fault, FaultyDisk},
         metadata::{
             batches::leader_change,
-            log::{History, LOG_NAME, MetadataLog},
+            log::{MetadataRetention, LOG_NAME, MetadataLog},
             snapshot::SnapshotFile,
         },
     };
@@ -178,7 +178,7 @@ mod tests {
         let directory = Directory::open(disk.disk(), Path::new(ROOT), &identity, 100, 0).unwrap();
         let log = directory.load_log(LOG_NAME, LogSettings::default(), 0).unwrap();
         let dir = log.dir();
-        let history = History { bytes: 0, ms: -1 };
+        let history = MetadataRetention { bytes: 0, ms: -1 };
         let log = MetadataLog::new(log, disk.disk(), &dir, history).unwrap();
         for epoch in epochs {
             log.append(&leader_change(1, &[1], 0), *epoch).unwrap();

@@ -15,13 +15,13 @@ use tracing::{error, info, warn};
 
 use self::rules::{InitialState, RECOVERY_ADVICE, initial_state, lost_majority_text};
 use super::{
-    identity::{Identities, store::IdentityStore},
-    log::{RaftLog, Start},
+    identity::{KnownIdentities, store::IdentityStore},
+    log::{RaftLog, RaftLogStart},
     membership::MembershipState,
     network::{
-        client::Client,
-        message::{ReportedState, RequestBody, Response, VoterStatus},
-        peers::Peers,
+        client::QuorumClient,
+        message::{ReportedState, RequestBody, QuorumResponse, VoterStatus},
+        peers::QuorumPeers,
     },
     node::{LocalNode, NodeState},
     types::{NodeId, Vote, membership_of},
@@ -41,12 +41,12 @@ const OPENING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The component that polls the other voters before this node has a Raft log or a cluster id.
 #[derive(Clone)]
-pub(super) struct Bootstrap {
+pub(super) struct VoterBootstrap {
     pub(super) node: Arc<LocalNode>,
-    pub(super) peers: Arc<Peers>,
+    pub(super) peers: Arc<QuorumPeers>,
     pub(super) membership: Arc<MembershipState>,
     pub(super) identities: Arc<IdentityStore>,
-    pub(super) client: Arc<Client>,
+    pub(super) client: Arc<QuorumClient>,
 }
 
 /// The response of another voter.
@@ -54,7 +54,7 @@ struct VoterReport {
     id: NodeId,
     cluster_id: String,
     status: VoterStatus,
-    identities: Arc<Identities>,
+    identities: Arc<KnownIdentities>,
 }
 
 /// The cluster has other voters than this node's configuration names.
@@ -63,7 +63,7 @@ struct VotersChanged {
     voters: Vec<NodeId>,
 }
 
-impl Bootstrap {
+impl VoterBootstrap {
     /// Returns the voters' cluster id. If none of them has one, the voter with the lowest node id chooses its `new`.
     pub(super) async fn agree_on_cluster_id(&self, new: &str) -> Result<String, Error> {
         let is_first = self.membership.voter_set().ids().first() == Some(&self.node.id);
@@ -107,7 +107,7 @@ impl Bootstrap {
     }
 
     /// Returns the vote and the start of this voter's first Raft log. Returns `None` if the voters are no longer the configured ones.
-    pub(super) async fn join(&self) -> Result<Option<(Option<Vote>, Start)>, Error> {
+    pub(super) async fn join(&self) -> Result<Option<(Option<Vote>, RaftLogStart)>, Error> {
         self.node.set_state(NodeState::Bootstrapping);
         let Some(reports) = self.register_identity().await? else {
             return Ok(None);
@@ -118,10 +118,10 @@ impl Bootstrap {
         let membership = membership_of(self.membership.voter_set().ids());
         let Some(lost_end) = lost_end else {
             info!("no voter has any metadata: a new cluster begins");
-            return Ok(Some((vote, Start::NewCluster(membership))));
+            return Ok(Some((vote, RaftLogStart::NewCluster(membership))));
         };
         info!(epoch = term, "other voters have metadata: this one gets it from their leader");
-        Ok(Some((vote, Start::Rejoin(lost_end, membership))))
+        Ok(Some((vote, RaftLogStart::Rejoin(lost_end, membership))))
     }
 
     /// Chooses a new identity, and returns the reports of a round in which all voters knew it. Before that, an earlier Raft log of this
@@ -208,7 +208,7 @@ impl Bootstrap {
     async fn poll_new_voter(&self, id: NodeId) -> (String, VoterStatus) {
         let mut logged_at = Instant::now();
         loop {
-            if let Ok(Response { header, body }) = self.request_status(id).await {
+            if let Ok(QuorumResponse { header, body }) = self.request_status(id).await {
                 let status = body.into_status().filter(|it| it.has_opened_log);
                 if status.is_some() || self.is_foreign(&header.cluster_id) {
                     return (header.cluster_id, status.unwrap_or_default());
@@ -260,7 +260,7 @@ impl Bootstrap {
     ) -> Result<VoterReport, VotersChanged> {
         let mut first_response_at = None;
         loop {
-            if let Ok(Response { header, body }) = self.request_status(id).await
+            if let Ok(QuorumResponse { header, body }) = self.request_status(id).await
                 && let Some(status) = body.into_status().filter(is_ready)
             {
                 let cluster_id = header.cluster_id;
@@ -310,7 +310,7 @@ impl Bootstrap {
         }
     }
 
-    async fn request_status(&self, id: NodeId) -> io::Result<Response> {
+    async fn request_status(&self, id: NodeId) -> io::Result<QuorumResponse> {
         self.client.send(id, RequestBody::Status, self.node.timeouts().election).await
     }
 

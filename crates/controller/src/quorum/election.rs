@@ -37,11 +37,11 @@ use super::{
     identity::store::IdentityStore,
     membership::MembershipState,
     network::{
-        client::Client,
+        client::QuorumClient,
         message::{PreVoteRequest, RequestBody, VoterStatus},
-        peers::Peers,
+        peers::QuorumPeers,
     },
-    node::{LocalNode, Member},
+    node::{LocalNode, RaftMember},
     types::{NodeId, TypeConfig, Vote},
 };
 
@@ -49,28 +49,28 @@ use super::{
 pub(super) const DISK_STALL_FACTOR: u32 = 5;
 
 /// This node's part in elections, which its tasks and the handlers of other voters' requests share.
-pub(crate) struct Election {
+pub(crate) struct RaftElection {
     node: Arc<LocalNode>,
-    peers: Arc<Peers>,
+    peers: Arc<QuorumPeers>,
     membership: Arc<MembershipState>,
     identities: Arc<IdentityStore>,
-    client: Arc<Client>,
+    client: Arc<QuorumClient>,
     state: Mutex<ElectionState>,
     /// The instant from which the times in `state` are counted.
     started_at: Instant,
-    rejections: watch::Sender<Rejections>,
+    rejections: watch::Sender<VoteRejections>,
     are_probes_enabled: AtomicBool,
 }
 
 /// The voters that have rejected this node's vote request in a term, or have not responded to it.
 #[derive(Debug, Default)]
-struct Rejections {
+struct VoteRejections {
     term: u64,
     ids: BTreeSet<NodeId>,
 }
 
-impl Election {
-    pub(super) fn new(client: &Arc<Client>) -> Self {
+impl RaftElection {
+    pub(super) fn new(client: &Arc<QuorumClient>) -> Self {
         Self {
             node: client.node.clone(),
             peers: client.peers.clone(),
@@ -89,7 +89,7 @@ impl Election {
     }
 
     /// Returns the leader, if it is another node that counts as alive, or if it is this node and has a majority.
-    pub(super) fn leader(&self, member: &Member) -> Option<NodeId> {
+    pub(super) fn leader(&self, member: &RaftMember) -> Option<NodeId> {
         let vote = member.vote();
         let leader = vote.committed.then_some(vote.leader_id.voted_for)?;
         let is_alive = if leader == self.node.id {
@@ -103,7 +103,7 @@ impl Election {
     /// The response to a status request, or to a pre-vote. A pre-vote changes nothing on this node.
     pub(super) async fn status(
         &self,
-        member: &Member,
+        member: &RaftMember,
         pre_vote: Option<PreVoteRequest>,
     ) -> VoterStatus {
         let last_log_id = member.log.last();
@@ -127,7 +127,7 @@ impl Election {
     /// Handles RequestVote. An error is the reason for a refusal.
     pub(super) async fn vote(
         &self,
-        member: &Member,
+        member: &RaftMember,
         mut request: VoteRequest<TypeConfig>,
     ) -> Result<VoteResponse<TypeConfig>, String> {
         if request.last_log_id < member.log.lost_end() {
@@ -152,7 +152,7 @@ impl Election {
         }
     }
 
-    pub(super) fn note_resignation(&self, member: &Member, sender: NodeId, term: u64) {
+    pub(super) fn note_resignation(&self, member: &RaftMember, sender: NodeId, term: u64) {
         if member.vote() == Vote::new_committed(term, sender) {
             self.state().note_leader_resigned(term);
             self.node.wake_leader_watchers();
@@ -189,7 +189,7 @@ impl Election {
 
     /// Whether this leader may contact node `id` now. Without a majority it contacts only the nodes that do not respond. Its remaining
     /// followers then hear from it so seldom that they vote for another node.
-    pub(super) fn may_send_as_leader(&self, member: &Member, id: NodeId) -> bool {
+    pub(super) fn may_send_as_leader(&self, member: &RaftMember, id: NodeId) -> bool {
         !self.is_disk_stalled(member) && (self.has_quorum() || !self.has_acknowledged(id))
     }
 
@@ -202,7 +202,7 @@ impl Election {
     }
 
     /// Moves Raft to `next_term` as a follower, and tells the other nodes.
-    async fn step_down(&self, member: &Member, next_term: u64) {
+    async fn step_down(&self, member: &RaftMember, next_term: u64) {
         let term = member.term();
         let timeout = self.node.timeouts().election;
         self.state().step_down(next_term);
@@ -220,7 +220,7 @@ impl Election {
     }
 
     /// Begins the next term with a vote for this node. Returns whether Raft has done so in time.
-    async fn vote_for_self(&self, member: &Member) -> bool {
+    async fn vote_for_self(&self, member: &RaftMember) -> bool {
         let before = member.term();
         if member.raft.trigger().elect(false).await.is_err() {
             return false;
@@ -230,11 +230,11 @@ impl Election {
     }
 
     /// Whether the local Raft takes this node for the leader. The other nodes may not.
-    fn is_elected(&self, member: &Member) -> bool {
+    fn is_elected(&self, member: &RaftMember) -> bool {
         member.elected() == Some(self.node.id)
     }
 
-    fn may_vote(&self, member: &Member) -> bool {
+    fn may_vote(&self, member: &RaftMember) -> bool {
         self.leader(member).is_none()
             && !self.is_elected(member)
             && !self.state().awaits_candidate(self.now())
@@ -252,7 +252,7 @@ impl Election {
         acknowledged_at.is_some_and(|at| at.elapsed() < self.node.timeouts().fetch.mul_f32(1.5))
     }
 
-    fn is_disk_stalled(&self, member: &Member) -> bool {
+    fn is_disk_stalled(&self, member: &RaftMember) -> bool {
         self.node.is_disk_hung()
             || self.node.timeouts().fetch * DISK_STALL_FACTOR <= member.log.sync_wait()
     }

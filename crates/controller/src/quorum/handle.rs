@@ -3,33 +3,33 @@
 use std::sync::Arc;
 
 use super::{
-    log::{CloseSignal, Failure, OpenedLog, RaftLog, Start, owner},
+    log::{CloseSignal, FailureWatch, OpenedLog, RaftLog, RaftLogStart, owner},
     membership::voter_set::VoterSet,
     migration::{quorum_state, takeover},
-    opening::{Setup, StartMode},
+    opening::{QuorumSetup, StartMode},
     raft,
-    state_machine::State,
+    state_machine::MetadataStateMachine,
     types::{Raft, Vote},
 };
 use crate::{
     blocking::blocking,
     error::Error,
-    metadata::{Images, batches::check_version, log::MetadataLog},
+    metadata::{ImageChannel, batches::check_version, log::MetadataLog},
 };
 
 /// A running Raft.
 pub(crate) struct RaftHandle {
     pub(crate) raft: Raft,
-    pub(crate) failure: Failure,
+    pub(crate) failure: FailureWatch,
     pub(crate) journal_closed: CloseSignal,
 }
 
 /// Starts Raft, which publishes to `images`. A node without a Raft log first waits for a takeover, or until the leader adds it.
 pub(crate) async fn start(
-    setup: &Setup,
+    setup: &QuorumSetup,
     mode: StartMode,
     log: Arc<MetadataLog>,
-    images: Arc<Images>,
+    images: Arc<ImageChannel>,
 ) -> Result<RaftHandle, Error> {
     let voters = &setup.voters;
     let (journal, journal_closed) = wait_for_raft_log(setup, mode, &log, &images).await?;
@@ -45,7 +45,7 @@ pub(crate) async fn start(
             } else {
                 quorum_state::unseal(log.disk(), log.dir())?
             }
-            State::open(images, log, journal, are_several)
+            MetadataStateMachine::open(images, log, journal, are_several)
         }
     })
     .await?;
@@ -60,15 +60,15 @@ pub(crate) async fn start(
 }
 
 /// Returns the Raft log's failure if there is one, and otherwise `err`. openraft reports only that it has stopped.
-pub(crate) fn cause(failure: &Failure, err: Error) -> Error {
+pub(crate) fn cause(failure: &FailureWatch, err: Error) -> Error {
     failure.borrow().clone().map_or(err, Error::Setup)
 }
 
 async fn wait_for_raft_log(
-    setup: &Setup,
+    setup: &QuorumSetup,
     mode: StartMode,
     log: &Arc<MetadataLog>,
-    images: &Arc<Images>,
+    images: &Arc<ImageChannel>,
 ) -> Result<OpenedLog, Error> {
     match mode {
         StartMode::Journal(opened) => Ok(opened),
@@ -92,7 +92,7 @@ async fn wait_for_raft_log(
                         log.dir(),
                         &owner,
                         vote,
-                        Start::Learner(committed),
+                        RaftLogStart::Learner(committed),
                     )
                 }
             })
@@ -102,7 +102,7 @@ async fn wait_for_raft_log(
 }
 
 /// Checks that every other node has an address. In a static quorum, only the configuration has them.
-fn check_addresses(setup: &Setup, journal: &RaftLog, state: &State) -> Result<(), Error> {
+fn check_addresses(setup: &QuorumSetup, journal: &RaftLog, state: &MetadataStateMachine) -> Result<(), Error> {
     let voters = &setup.voters;
     let voter_set =
         VoterSet::new(&voters.node.settings, &journal.membership(), state.image().voter_nodes());

@@ -1,7 +1,8 @@
 //! The identities that say which disk, or more exactly which Raft log, votes for a node id.
 //!
 //! Raft relies on a voter to remember its votes and entries. A disk that was replaced lacks those of its successor, so it must never vote
-//! again. Each Raft log therefore has an [`Identity`], and each node keeps a [`Table`] with the newest identity of every node id.
+//! again. Each Raft log therefore has a [`LogIdentity`], and each node keeps an [`IdentityTable`] with the newest identity of every node
+//! id.
 //!
 //! Both are in the file `raft.identities` beside `raft.journal`. A Raft log without that file has generation 0.
 
@@ -27,32 +28,32 @@ pub(crate) const TABLE_MAX: usize = 256;
 
 /// The identity of a Raft log. It never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Identity {
+pub(crate) struct LogIdentity {
     /// The generation is higher than that of every earlier Raft log of the node id. A new log can have the directory id of an earlier one.
     pub(crate) generation: u64,
     pub(crate) directory: Uuid,
 }
 
-pub(crate) type Table = BTreeMap<NodeId, Identity>;
+pub(crate) type IdentityTable = BTreeMap<NodeId, LogIdentity>;
 
 /// The identities that a node knows. This is the content of the file, and a part of every message.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Identities {
+pub(crate) struct KnownIdentities {
     /// The identity of the node's own Raft log, or `None` while it has none.
-    pub(crate) own: Option<Identity>,
-    pub(crate) table: Table,
+    pub(crate) own: Option<LogIdentity>,
+    pub(crate) table: IdentityTable,
 }
 
-impl Identity {
+impl LogIdentity {
     /// Whether `other` has replaced this identity.
-    fn is_replaced_by(self, other: Identity) -> bool {
+    fn is_replaced_by(self, other: LogIdentity) -> bool {
         self != other && self.generation <= other.generation
     }
 }
 
-impl Identities {
+impl KnownIdentities {
     /// Reads the file in the metadata folder `dir`. The result is empty if there is no file.
-    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Identities, Error> {
+    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<KnownIdentities, Error> {
         let path = path(dir);
         let mut found = None;
         let damaged = || {
@@ -62,10 +63,10 @@ impl Identities {
             ))
         };
         let opened = Journal::open(disk, &path, |_, bytes| {
-            found = Identities::decode(&mut Bytes::copy_from_slice(&bytes));
+            found = KnownIdentities::decode(&mut Bytes::copy_from_slice(&bytes));
         });
         match opened {
-            Ok(None) => Ok(Identities::default()),
+            Ok(None) => Ok(KnownIdentities::default()),
             Ok(Some(_)) => found.ok_or_else(damaged),
             Err(storage::error::Error::Corrupt { .. }) => Err(damaged()),
             Err(err) => Err(err.into()),
@@ -89,7 +90,7 @@ impl Identities {
     }
 
     pub(crate) fn encode(&self, out: &mut impl BufMut) {
-        fn put(out: &mut impl BufMut, identity: &Identity) {
+        fn put(out: &mut impl BufMut, identity: &LogIdentity) {
             out.put_u64(identity.generation);
             out.put_u128(identity.directory.as_u128());
         }
@@ -102,9 +103,9 @@ impl Identities {
         }
     }
 
-    pub(crate) fn decode(body: &mut Bytes) -> Option<Identities> {
+    pub(crate) fn decode(body: &mut Bytes) -> Option<KnownIdentities> {
         let identity = |body: &mut Bytes| {
-            Some(Identity {
+            Some(LogIdentity {
                 generation: body.try_get_u64().ok()?,
                 directory: Uuid::from_u128(body.try_get_u128().ok()?),
             })
@@ -119,25 +120,25 @@ impl Identities {
             return None;
         }
         let entries = (0..count).map(|_| Some((body.try_get_i32().ok()?, identity(body)?)));
-        let table = entries.collect::<Option<Table>>()?;
-        Some(Identities { own, table })
+        let table = entries.collect::<Option<IdentityTable>>()?;
+        Some(KnownIdentities { own, table })
     }
 
     /// The identity for a new Raft log of node `id`. Its generation is at least `min_generation`.
-    pub(crate) fn next(&self, id: NodeId, directory: Uuid, min_generation: u64) -> Identity {
+    pub(crate) fn next(&self, id: NodeId, directory: Uuid, min_generation: u64) -> LogIdentity {
         let known = self.table.get(&id).map_or(0, |it| it.generation);
-        Identity { generation: known.saturating_add(1).max(min_generation), directory }
+        LogIdentity { generation: known.saturating_add(1).max(min_generation), directory }
     }
 
     /// The identity that has replaced this node's own, if any. `id` is this node's id.
-    pub(crate) fn successor(&self, id: NodeId) -> Option<Identity> {
+    pub(crate) fn successor(&self, id: NodeId) -> Option<LogIdentity> {
         let own = self.own?;
         let known = *self.table.get(&id)?;
         own.is_replaced_by(known).then_some(known)
     }
 
     /// Whether messages from node `id` with this identity are accepted. One that is newer than the table's may be a learner, but no voter.
-    pub(crate) fn admits(&self, id: NodeId, journal: Option<Identity>, is_voter: bool) -> bool {
+    pub(crate) fn admits(&self, id: NodeId, journal: Option<LogIdentity>, is_voter: bool) -> bool {
         match (journal, self.table.get(&id)) {
             (Some(journal), Some(known)) => {
                 journal == *known || !is_voter && known.generation < journal.generation
@@ -150,7 +151,7 @@ impl Identities {
     pub(crate) fn register(
         &mut self,
         id: NodeId,
-        journal: Identity,
+        journal: LogIdentity,
         is_needed: impl Fn(NodeId) -> bool,
     ) {
         match self.table.get(&id) {
@@ -171,7 +172,7 @@ impl Identities {
     pub(crate) fn merge(
         &mut self,
         id: NodeId,
-        (sender, theirs): (NodeId, &Identities),
+        (sender, theirs): (NodeId, &KnownIdentities),
         is_needed: impl Fn(NodeId) -> bool,
     ) {
         for (id, journal) in &theirs.table {
@@ -202,12 +203,12 @@ fn path(dir: &Path) -> PathBuf {
 mod tests {
     use super::*;
 
-    fn journal(generation: u64, directory: u128) -> Identity {
-        Identity { generation, directory: Uuid::from_u128(directory) }
+    fn journal(generation: u64, directory: u128) -> LogIdentity {
+        LogIdentity { generation, directory: Uuid::from_u128(directory) }
     }
 
-    fn node(own: Identity, table: &[(NodeId, Identity)]) -> Identities {
-        Identities { own: Some(own), table: table.iter().copied().collect() }
+    fn node(own: LogIdentity, table: &[(NodeId, LogIdentity)]) -> KnownIdentities {
+        KnownIdentities { own: Some(own), table: table.iter().copied().collect() }
     }
 
     #[test]
@@ -233,7 +234,7 @@ mod tests {
 
     #[test]
     fn a_full_table_makes_room_only_for_nodes_of_the_quorum() {
-        let mut known = Identities::default();
+        let mut known = KnownIdentities::default();
         for id in 0..1000 {
             known.register(id, journal(1, 1), |id| [0, 700].contains(&id));
         }
@@ -247,13 +248,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let known = node(journal(1, 1), &[(3, journal(2, 3))]);
         known.write(&*disk, dir.path()).unwrap();
-        assert_eq!(Identities::read(&*disk, dir.path()).unwrap(), known);
+        assert_eq!(KnownIdentities::read(&*disk, dir.path()).unwrap(), known);
         let whole = std::fs::read(path(dir.path())).unwrap();
         for at in 0..whole.len() {
             let mut bytes = whole.clone();
             bytes[at] ^= 1;
             std::fs::write(path(dir.path()), bytes).unwrap();
-            let read = Identities::read(&*disk, dir.path());
+            let read = KnownIdentities::read(&*disk, dir.path());
             assert!(read.is_err() || read.unwrap() == known, "byte {at}");
         }
     }

@@ -3,7 +3,7 @@
 //! ```text
 //! i  node, cluster          the owner of the file
 //! v  term, node, committed  the vote
-//! b  Base                   the position of the metadata log at a snapshot
+//! b  LogBase                the position of the metadata log at a snapshot
 //! e  INDEX, entry           one entry
 //! t  INDEX                  truncate: entries from here on conflicted with a leader's
 //! p  term, index            purge: entries up to here are no longer needed
@@ -41,11 +41,11 @@ use tokio::{
     time::Instant,
 };
 
-use self::{record::Record, state::State};
+use self::{record::JournalRecord, state::JournalState};
 use super::{
-    identity::Identities,
+    identity::KnownIdentities,
     types::{
-        Entry, LogId, Membership, NodeId, Position, StoredMembership, TypeConfig, Vote, log_id,
+        Entry, LogId, Membership, NodeId, MetadataPosition, StoredMembership, TypeConfig, Vote, log_id,
     },
 };
 use crate::{blocking::blocking, error::Error};
@@ -60,14 +60,14 @@ const OBSOLETE_SIZE_MAX: u64 = 1 << 20;
 
 /// The position of the metadata log after the entry `applied`. The log is synced up to a stored base, and the entries give the rest.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Base {
+pub(crate) struct LogBase {
     pub(crate) applied: Option<LogId>,
     pub(crate) membership: StoredMembership,
     pub(crate) end_offset: i64,
 }
 
 /// The initial content of a Raft log.
-pub(crate) enum Start {
+pub(crate) enum RaftLogStart {
     /// The cluster is new. Every voter writes the same first entry itself.
     NewCluster(Membership),
     /// The cluster exists, and this node has lost its Raft log or never had one. That log had no committed entry after this one.
@@ -79,7 +79,7 @@ pub(crate) enum Start {
 /// A handle on the Raft log. Clones share it.
 #[derive(Clone)]
 pub(crate) struct RaftLog {
-    shared: Arc<Shared>,
+    shared: Arc<SharedJournal>,
 }
 
 /// An open Raft log.
@@ -89,12 +89,12 @@ pub(crate) type OpenedLog = (RaftLog, CloseSignal);
 pub(crate) type CloseSignal = oneshot::Receiver<()>;
 
 /// A watch on the cause of the Raft log's first failure, which is `None` until then.
-pub(crate) type Failure = watch::Receiver<Option<String>>;
+pub(crate) type FailureWatch = watch::Receiver<Option<String>>;
 
-struct Shared {
+struct SharedJournal {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    state: DiskLock<State>,
+    state: DiskLock<JournalState>,
     failed: watch::Sender<Option<String>>,
     /// The start time of each fsync in progress.
     syncing: Mutex<Vec<Instant>>,
@@ -106,7 +106,7 @@ impl RaftLog {
     /// Opens the Raft log in `dir`, and converts one of format version 1. Returns `None` if there is neither.
     pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Option<OpenedLog>, Error> {
         let path = dir.join(JOURNAL);
-        let state = match State::open(&*disk, &path)? {
+        let state = match JournalState::open(&*disk, &path)? {
             Some(state) => Some(state),
             None => match format_1::read(&*disk, dir)? {
                 Some(records) => {
@@ -114,7 +114,7 @@ impl RaftLog {
                         dir = %dir.display(),
                         "converting the controller's database of format version 1 to {JOURNAL}"
                     );
-                    Some(State::create(&*disk, &path, &records)?)
+                    Some(JournalState::create(&*disk, &path, &records)?)
                 }
                 None => None,
             },
@@ -131,20 +131,20 @@ impl RaftLog {
         dir: &Path,
         owner: &str,
         vote: Option<Vote>,
-        start: Start,
+        start: RaftLogStart,
     ) -> Result<OpenedLog, Error> {
-        let mut records = vec![Record::Owner(owner.to_owned())];
-        records.extend(vote.map(Record::Vote));
+        let mut records = vec![JournalRecord::Owner(owner.to_owned())];
+        records.extend(vote.map(JournalRecord::Vote));
         match start {
-            Start::NewCluster(membership) => records.push(Record::Entry(Entry {
+            RaftLogStart::NewCluster(membership) => records.push(JournalRecord::Entry(Entry {
                 log_id: log_id(0, 0),
                 payload: EntryPayload::Membership(membership),
             })),
-            Start::Learner(committed) => records.push(Record::LostEnd(committed)),
-            Start::Rejoin(lost, membership) => records.extend([
-                Record::LostEnd(lost),
+            RaftLogStart::Learner(committed) => records.push(JournalRecord::LostEnd(committed)),
+            RaftLogStart::Rejoin(lost, membership) => records.extend([
+                JournalRecord::LostEnd(lost),
                 // openraft takes part in elections only if its membership lists this node as a voter.
-                Record::Base(Base {
+                JournalRecord::Base(LogBase {
                     applied: None,
                     membership: StoredMembership::new(None, membership),
                     end_offset: 0,
@@ -159,43 +159,43 @@ impl RaftLog {
         disk: Arc<dyn Disk>,
         dir: &Path,
         owner: &str,
-        base: &Base,
+        base: &LogBase,
         vote: &Vote,
     ) -> Result<OpenedLog, Error> {
         let mut records =
-            vec![Record::Owner(owner.to_owned()), Record::Vote(*vote), Record::Base(base.clone())];
-        records.extend(base.applied.map(Record::Purge));
+            vec![JournalRecord::Owner(owner.to_owned()), JournalRecord::Vote(*vote), JournalRecord::Base(base.clone())];
+        records.extend(base.applied.map(JournalRecord::Purge));
         RaftLog::create(disk, dir, &records)
     }
 
     /// Rewrites the log to start after `base`, as if all earlier entries had been purged. Other voters get those as a snapshot.
-    pub(crate) fn restart_after(&self, base: &Base) -> Result<(), Error> {
+    pub(crate) fn restart_after(&self, base: &LogBase) -> Result<(), Error> {
         let mut state = self.state();
-        let mut records = vec![Record::Owner(state.content.owner.clone())];
-        records.extend(state.content.vote.map(Record::Vote));
-        records.push(Record::Base(base.clone()));
-        records.extend(base.applied.map(Record::Purge));
+        let mut records = vec![JournalRecord::Owner(state.content.owner.clone())];
+        records.extend(state.content.vote.map(JournalRecord::Vote));
+        records.push(JournalRecord::Base(base.clone()));
+        records.extend(base.applied.map(JournalRecord::Purge));
         let first = base.applied.next_index();
         for index in first..state.content.end() {
             let entry = state.entry(index)?.ok_or_else(|| damaged("entry sequence"))?;
-            records.push(Record::Entry(entry));
+            records.push(JournalRecord::Entry(entry));
         }
-        let records: Vec<Vec<u8>> = records.iter().map(Record::encode).collect();
-        *state = State::create(&*self.shared.disk, &self.shared.path, &records)?;
+        let records: Vec<Vec<u8>> = records.iter().map(JournalRecord::encode).collect();
+        *state = JournalState::create(&*self.shared.disk, &self.shared.path, &records)?;
         Ok(())
     }
 
-    fn create(disk: Arc<dyn Disk>, dir: &Path, records: &[Record]) -> Result<OpenedLog, Error> {
+    fn create(disk: Arc<dyn Disk>, dir: &Path, records: &[JournalRecord]) -> Result<OpenedLog, Error> {
         let path = dir.join(JOURNAL);
-        let records: Vec<Vec<u8>> = records.iter().map(Record::encode).collect();
-        let state = State::create(&*disk, &path, &records)?;
+        let records: Vec<Vec<u8>> = records.iter().map(JournalRecord::encode).collect();
+        let state = JournalState::create(&*disk, &path, &records)?;
         format_1::remove(&*disk, dir)?;
         Ok(RaftLog::new(disk, path, state))
     }
 
-    fn new(disk: Arc<dyn Disk>, path: PathBuf, state: State) -> OpenedLog {
+    fn new(disk: Arc<dyn Disk>, path: PathBuf, state: JournalState) -> OpenedLog {
         let (sender, closed) = oneshot::channel();
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SharedJournal {
             disk,
             path,
             state: DiskLock::new(state),
@@ -206,7 +206,7 @@ impl RaftLog {
         (RaftLog { shared }, closed)
     }
 
-    pub(crate) fn failure(&self) -> Failure {
+    pub(crate) fn failure(&self) -> FailureWatch {
         self.shared.failed.subscribe()
     }
 
@@ -265,9 +265,9 @@ impl RaftLog {
     }
 
     /// Returns where the metadata log would end if all entries were applied. Reads every entry after the base.
-    pub(crate) fn position(&self) -> Result<Position, Error> {
+    pub(crate) fn position(&self) -> Result<MetadataPosition, Error> {
         let end = self.end(&self.base(), i64::MAX)?;
-        Ok(Position {
+        Ok(MetadataPosition {
             epoch: end.applied.map_or(0, |id| id.leader_id.term),
             end_offset: end.end_offset,
         })
@@ -288,7 +288,7 @@ impl RaftLog {
         // Remove the journal first. Without `raft.identities` it would be taken for generation 0.
         let finish = |dir| {
             disk.sync_dir(dir)?;
-            Identities::remove(&**disk, dir)?;
+            KnownIdentities::remove(&**disk, dir)?;
             disk.sync_dir(dir)
         };
         let synced = |()| path.parent().map_or(Ok(()), finish);
@@ -304,22 +304,22 @@ impl RaftLog {
     }
 
     /// The stored base, or the start of the metadata log if there is none.
-    pub(crate) fn base(&self) -> Base {
+    pub(crate) fn base(&self) -> LogBase {
         self.state().content.base.clone().unwrap_or_default()
     }
 
     /// The position after the last entry that is completely in a metadata log that ends at offset `limit`.
-    pub(crate) fn end(&self, base: &Base, limit: i64) -> Result<Base, Error> {
+    pub(crate) fn end(&self, base: &LogBase, limit: i64) -> Result<LogBase, Error> {
         Ok(self.ends(base, limit)?.0)
     }
 
     /// Works like [`Self::end`], but without trailing entries that have no records. With several voters, the metadata log does not prove
     /// that those are committed.
-    pub(crate) fn end_of_records(&self, base: &Base, limit: i64) -> Result<Base, Error> {
+    pub(crate) fn end_of_records(&self, base: &LogBase, limit: i64) -> Result<LogBase, Error> {
         Ok(self.ends(base, limit)?.1)
     }
 
-    fn ends(&self, base: &Base, limit: i64) -> Result<(Base, Base), Error> {
+    fn ends(&self, base: &LogBase, limit: i64) -> Result<(LogBase, LogBase), Error> {
         let mut end = base.clone();
         let mut with_records = base.clone();
         let state = self.state();
@@ -365,20 +365,20 @@ impl RaftLog {
 
     /// Records that the metadata log is synced up to `base`, so that entries up to there may be purged. Does nothing if a snapshot from the
     /// leader has moved the base further already.
-    pub(crate) fn set_base(&self, base: &Base) -> Result<(), Error> {
+    pub(crate) fn set_base(&self, base: &LogBase) -> Result<(), Error> {
         let appended = {
             let mut state = self.state();
             if base.applied < state.content.base.as_ref().and_then(|it| it.applied) {
                 return Ok(());
             }
-            self.fail_on_error(state.append(vec![Record::Base(base.clone())]))?;
+            self.fail_on_error(state.append(vec![JournalRecord::Base(base.clone())]))?;
             state.journal.pending_sync()
         };
         self.sync(&appended)
     }
 
     /// Appends and waits until the records are on disk.
-    fn write(&self, records: Vec<Record>) -> Result<(), Error> {
+    fn write(&self, records: Vec<JournalRecord>) -> Result<(), Error> {
         let appended = self.fail_on_error({
             let mut state = self.state();
             let result = state.append(records);
@@ -427,7 +427,7 @@ impl RaftLog {
         });
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, JournalState> {
         // The state stays consistent: a record is completely written before it is replayed, and the replay does no I/O.
         self.shared.state.lock()
     }
@@ -486,7 +486,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let log = self.clone();
-        let records = vec![Record::Vote(*vote)];
+        let records = vec![JournalRecord::Vote(*vote)];
         // A start forgets who has won an election, so that fact alone needs no fsync.
         let is_cast = self.vote().is_some_and(|known| known.leader_id == vote.leader_id);
         let saved = blocking(move || match is_cast {
@@ -504,7 +504,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         I::IntoIter: OptionalSend,
     {
         let log = self.clone();
-        let records = entries.into_iter().map(Record::Entry).collect();
+        let records = entries.into_iter().map(JournalRecord::Entry).collect();
         blocking(move || log.write(records)).await.map_err(io::Error::other)?;
         callback.io_completed(Ok(()));
         Ok(())
@@ -512,7 +512,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let log = self.clone();
-        let records = vec![Record::Truncate(last.next_index())];
+        let records = vec![JournalRecord::Truncate(last.next_index())];
         blocking(move || log.write(records)).await.map_err(io::Error::other)
     }
 
@@ -525,7 +525,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         let purged = move || {
             let mut state = log.state();
             // A purge needs no fsync, because its loss in a crash does no harm.
-            log.fail_on_error(state.append(vec![Record::Purge(log_id)]))?;
+            log.fail_on_error(state.append(vec![JournalRecord::Purge(log_id)]))?;
             let obsolete_size = state.obsolete_size();
             if OBSOLETE_SIZE_MAX < obsolete_size && state.journal.size() / 2 < obsolete_size {
                 *state = log.fail_on_error(state.rewritten(&*log.shared.disk, &log.shared.path))?;

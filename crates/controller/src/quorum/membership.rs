@@ -11,8 +11,8 @@ use tokio::sync::watch;
 
 use self::voter_set::VoterSet;
 use super::{
-    network::{message::VOTERS_MAX, peers::Peers},
-    node::{LocalNode, Member},
+    network::{message::VOTERS_MAX, peers::QuorumPeers},
+    node::{LocalNode, RaftMember},
     types::{Membership, NodeId, TypeConfig},
 };
 use crate::error::Error;
@@ -20,7 +20,7 @@ use crate::error::Error;
 /// The current voter set, with channels that announce its changes.
 pub(crate) struct MembershipState {
     node: Arc<LocalNode>,
-    peers: Arc<Peers>,
+    peers: Arc<QuorumPeers>,
     voter_set: watch::Sender<Arc<VoterSet>>,
     /// Whether the quorum has other nodes, or has had some since this process started.
     has_peers: watch::Sender<bool>,
@@ -30,7 +30,7 @@ pub(crate) struct MembershipState {
 
 impl MembershipState {
     /// Starts with the configured voters. Fails if this node is not among them, or if they are too many.
-    pub(super) fn new(node: &Arc<LocalNode>, peers: &Arc<Peers>) -> Result<Self, Error> {
+    pub(super) fn new(node: &Arc<LocalNode>, peers: &Arc<QuorumPeers>) -> Result<Self, Error> {
         let voter_set = VoterSet::configured(&node.settings);
         let ids = voter_set.ids();
         if !ids.is_empty() && !ids.contains(&node.id) {
@@ -130,7 +130,7 @@ impl MembershipState {
     }
 
     /// Refreshes the voter set whenever it may have changed, for as long as Raft runs.
-    pub(super) async fn follow(&self, member: &Member) {
+    pub(super) async fn follow(&self, member: &RaftMember) {
         let mut metrics = member.raft.server_metrics();
         let mut images = member.images.watch();
         let mut known = None;

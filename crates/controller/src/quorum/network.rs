@@ -1,7 +1,7 @@
 //! The RPCs between controllers.
 //!
-//! They are sordini's own, and share the controller listener with Kafka's requests. The listener passes each frame with one of the
-//! [`KEYS`] to [`Voters::handle`](super::voters::Voters::handle).
+//! They are sordini's own, and share the controller listener with Kafka's requests. The listener passes each frame with one of the [`KEYS`]
+//! to [`QuorumHandle::handle`](super::voters::QuorumHandle::handle).
 //!
 //! ```text
 //! message       requests and responses, and their encoding            (pure)

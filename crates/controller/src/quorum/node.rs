@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    metadata::{Images, Monitor},
+    metadata::{ImageChannel, QuorumMonitor},
 };
 
 /// The largest number of different warnings that are logged. Peers choose the text of some, so there must be a limit.
@@ -30,7 +30,7 @@ const WARNINGS_MAX: usize = 100;
 
 /// The settings by which a controller finds its quorum.
 #[derive(Debug, Clone, Default)]
-pub struct Settings {
+pub struct QuorumSettings {
     pub node_id: i32,
     /// The cluster id, or `None` until the node has learned it from the other controllers.
     pub cluster_id: Option<String>,
@@ -44,11 +44,11 @@ pub struct Settings {
     pub listener: Option<String>,
     /// Whether an observer adds itself to the voters (`controller.quorum.auto.join.enable`).
     pub auto_join: bool,
-    pub timeouts: Timeouts,
+    pub timeouts: RaftTimeouts,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Timeouts {
+pub struct RaftTimeouts {
     /// The time that an election may take before the next one starts (`controller.quorum.election.timeout.ms`).
     pub election: Duration,
     /// The time for which a leader may be silent before an election starts (`controller.quorum.fetch.timeout.ms`).
@@ -59,7 +59,7 @@ pub struct Timeouts {
 
 /// The leader of the quorum. Its epoch is Raft's term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Leader {
+pub struct QuorumLeader {
     pub id: Option<i32>,
     pub epoch: i32,
 }
@@ -67,16 +67,16 @@ pub struct Leader {
 /// The state of this node that all components of the quorum share.
 pub(crate) struct LocalNode {
     pub(crate) id: NodeId,
-    pub(crate) settings: Settings,
+    pub(crate) settings: QuorumSettings,
     /// The TLS and SASL settings for connections to other controllers.
     pub(crate) security: ConnectionSecurity,
-    pub(crate) monitor: Monitor,
+    pub(crate) monitor: QuorumMonitor,
     cluster_id: OnceLock<String>,
     directory_id: OnceLock<Uuid>,
     /// Whether the metadata directory hangs. A thread may then be stuck with the lock of the Raft log.
     is_disk_hung: AtomicBool,
     state: Mutex<NodeState>,
-    leader: watch::Sender<Leader>,
+    leader: watch::Sender<QuorumLeader>,
     has_stopped: watch::Sender<bool>,
     warnings: Mutex<BTreeSet<String>>,
 }
@@ -93,37 +93,37 @@ pub(super) enum NodeState {
     /// It was the only voter, and waits for the newly configured ones.
     Expanding(VoterStatus),
     /// It has Apache Kafka's log, and waits for a takeover.
-    Waiting(Waiting),
+    Waiting(WaitingVoter),
     /// Raft runs, as a voter or a learner.
-    Member(Member),
+    Member(RaftMember),
     Stopped,
 }
 
 /// The resources of a node that waits for the takeover from Apache Kafka.
 #[derive(Clone)]
-pub(super) struct Waiting {
+pub(super) struct WaitingVoter {
     pub(super) inherited: Arc<InheritedQuorum>,
     pub(super) snapshots: Arc<SnapshotTransfer>,
 }
 
 /// The resources of a node on which Raft runs.
 #[derive(Clone)]
-pub(crate) struct Member {
+pub(crate) struct RaftMember {
     pub(super) raft: Raft,
-    pub(super) images: Arc<Images>,
+    pub(super) images: Arc<ImageChannel>,
     pub(super) snapshots: Arc<SnapshotTransfer>,
     /// The Raft log. It is the last field, because a shutdown waits until it is dropped.
     pub(crate) log: RaftLog,
 }
 
 impl LocalNode {
-    pub(super) fn new(settings: Settings, security: ConnectionSecurity) -> Self {
+    pub(super) fn new(settings: QuorumSettings, security: ConnectionSecurity) -> Self {
         Self {
             id: settings.node_id,
             cluster_id: (settings.cluster_id.clone()).map_or_else(OnceLock::new, OnceLock::from),
             settings,
             security,
-            monitor: Monitor::default(),
+            monitor: QuorumMonitor::default(),
             directory_id: OnceLock::new(),
             is_disk_hung: AtomicBool::new(false),
             state: Mutex::new(NodeState::Starting),
@@ -133,7 +133,7 @@ impl LocalNode {
         }
     }
 
-    pub(crate) fn timeouts(&self) -> Timeouts {
+    pub(crate) fn timeouts(&self) -> RaftTimeouts {
         self.settings.timeouts
     }
 
@@ -180,7 +180,7 @@ impl LocalNode {
     }
 
     /// Returns the running Raft with its log, or `None` if Raft does not run.
-    pub(crate) fn member(&self) -> Option<Member> {
+    pub(crate) fn member(&self) -> Option<RaftMember> {
         match &*self.state.lock() {
             NodeState::Member(member) => Some(member.clone()),
             _ => None,
@@ -193,14 +193,14 @@ impl LocalNode {
         Some(vote?.leader_id.voted_for)
     }
 
-    pub(super) fn watch_leader(&self) -> watch::Receiver<Leader> {
+    pub(super) fn watch_leader(&self) -> watch::Receiver<QuorumLeader> {
         self.leader.subscribe()
     }
 
     /// Publishes the leader, and returns whether the leader or the term has changed.
     pub(super) fn set_leader(&self, id: Option<NodeId>, term: u64) -> bool {
         let epoch = i32::try_from(term).unwrap_or(i32::MAX);
-        let new = Leader { id, epoch };
+        let new = QuorumLeader { id, epoch };
         (self.leader).send_if_modified(|leader| std::mem::replace(leader, new) != new)
     }
 
@@ -239,7 +239,7 @@ impl LocalNode {
     }
 }
 
-impl Member {
+impl RaftMember {
     pub(super) fn vote(&self) -> Vote {
         self.log.vote().unwrap_or(NO_VOTE)
     }
@@ -271,7 +271,7 @@ impl Member {
     }
 }
 
-impl Default for Timeouts {
+impl Default for RaftTimeouts {
     fn default() -> Self {
         Self {
             election: Duration::from_secs(1),

@@ -8,16 +8,16 @@ use std::{collections::BTreeMap, mem::replace, sync::Arc};
 use tokio::sync::watch;
 use tracing::warn;
 
-use super::{election::Election, membership::MembershipState, node::LocalNode, types::LogId};
+use super::{election::RaftElection, membership::MembershipState, node::LocalNode, types::LogId};
 use crate::{
     error::Error,
-    metadata::{Address, Images, MetadataFetcher, ObservedLeader, Setup},
+    metadata::{ControllerAddress, ImageChannel, MetadataFetcher, ObservedLeader, FollowerSetup},
 };
 
-pub(crate) struct Observer {
+pub(crate) struct QuorumObserver {
     node: Arc<LocalNode>,
     membership: Arc<MembershipState>,
-    election: Arc<Election>,
+    election: Arc<RaftElection>,
     is_enabled: watch::Sender<bool>,
     /// The controller from which the metadata is fetched.
     leader: watch::Sender<Option<ObservedLeader>>,
@@ -25,11 +25,11 @@ pub(crate) struct Observer {
     added_as_learner: watch::Sender<Option<(u64, LogId)>>,
 }
 
-impl Observer {
+impl QuorumObserver {
     pub(super) fn new(
         node: &Arc<LocalNode>,
         membership: &Arc<MembershipState>,
-        election: &Arc<Election>,
+        election: &Arc<RaftElection>,
     ) -> Self {
         Self {
             node: node.clone(),
@@ -42,7 +42,7 @@ impl Observer {
     }
 
     /// Fetches whenever it is enabled. Returns only if the controllers' metadata is not this node's.
-    pub(crate) async fn run(&self, images: &Arc<Images>) -> Error {
+    pub(crate) async fn run(&self, images: &Arc<ImageChannel>) -> Error {
         let mut is_enabled = self.is_enabled.subscribe();
         loop {
             // The wait cannot fail, because `self` owns the sender.
@@ -115,7 +115,7 @@ impl Observer {
         }
     }
 
-    fn setup(&self, images: &Images) -> Setup {
+    fn setup(&self, images: &ImageChannel) -> FollowerSetup {
         let node = &self.node;
         let settings = &self.node.settings;
         let others = self.membership.others().into_iter();
@@ -124,8 +124,8 @@ impl Observer {
         let known = known.map(|(id, address)| (address, Some(id)));
         let bootstrap = settings.bootstrap_servers.iter().map(|it| (it.clone(), None));
         let addresses: BTreeMap<String, Option<i32>> = bootstrap.chain(known).collect();
-        let controllers = addresses.into_iter().map(|(address, id)| Address { id, address });
-        Setup {
+        let controllers = addresses.into_iter().map(|(address, id)| ControllerAddress { id, address });
+        FollowerSetup {
             node_id: node.id,
             cluster_id: images.current().cluster_id.to_string(),
             directory: node.directory_id(),

@@ -25,7 +25,7 @@ use uuid::Uuid;
 use super::{
     existing_logs::ExistingLogs,
     formatted::{formatted_voters, has_had_other_voters},
-    log::{self, Base, OpenedLog, RaftLog, Start},
+    log::{self, LogBase, OpenedLog, RaftLog, RaftLogStart},
     membership::voter_set::address_of,
     migration::{
         committed::CommittedMetadata,
@@ -36,14 +36,14 @@ use super::{
         Membership, NodeId, StoredMembership, Vote, dynamic_membership, is_dynamic, log_id,
         membership_of,
     },
-    voters::Voters,
+    voters::QuorumHandle,
 };
 use crate::{
     blocking::blocking,
     error::Error,
     metadata::{
         batches::{abort_transaction, replay},
-        log::{History, LOG_NAME, MetadataLog, TOPIC_ID, log_settings},
+        log::{MetadataRetention, LOG_NAME, MetadataLog, TOPIC_ID, log_settings},
         snapshot::{BOOTSTRAP, SnapshotFile},
     },
 };
@@ -56,7 +56,7 @@ pub(super) const RECOVERING: &str = ".sordini_recovering";
 
 /// The state that a controller finds in its directory at startup. `Display` gives the log message for the operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Opening {
+pub enum FoundMetadata {
     /// The directory has no metadata, so a new cluster starts.
     New,
     /// `kafka-storage format` has prepared the directory: the cluster starts as formatted.
@@ -67,13 +67,13 @@ pub enum Opening {
     Kafkas,
 }
 
-impl fmt::Display for Opening {
+impl fmt::Display for FoundMetadata {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Opening::New => "found no metadata: starting a new cluster",
-            Opening::Formatted => "found a formatted directory: starting the cluster as formatted",
-            Opening::Ours => "found the metadata of this node",
-            Opening::Kafkas => {
+            FoundMetadata::New => "found no metadata: starting a new cluster",
+            FoundMetadata::Formatted => "found a formatted directory: starting the cluster as formatted",
+            FoundMetadata::Ours => "found the metadata of this node",
+            FoundMetadata::Kafkas => {
                 "found the metadata of an Apache Kafka node: taking it over. A journal (raft.journal) is \
                  added beside its log in one step, and the log continues where it ends. No file of \
                  Apache Kafka's is removed, and it can open the directory again"
@@ -83,10 +83,10 @@ impl fmt::Display for Opening {
 }
 
 /// Inspects `log_dir` without changing it.
-pub fn opening(disk: &dyn Disk, log_dir: &Path) -> Result<Opening, Error> {
+pub fn opening(disk: &dyn Disk, log_dir: &Path) -> Result<FoundMetadata, Error> {
     let root = list(disk, log_dir)?;
     let if_empty =
-        if root.iter().any(|name| name == BOOTSTRAP) { Opening::Formatted } else { Opening::New };
+        if root.iter().any(|name| name == BOOTSTRAP) { FoundMetadata::Formatted } else { FoundMetadata::New };
     if root.iter().all(|name| name != LOG_NAME) {
         return Ok(if_empty);
     }
@@ -94,7 +94,7 @@ pub fn opening(disk: &dyn Disk, log_dir: &Path) -> Result<Opening, Error> {
     let names = list(disk, &dir)?;
     let own_files = [log::JOURNAL, log::FORMAT_1_DIR, REVERTING];
     if names.iter().any(|name| own_files.contains(&&**name)) {
-        return Ok(Opening::Ours);
+        return Ok(FoundMetadata::Ours);
     }
     let mut has_records = false;
     for name in names.iter().filter(|name| name.ends_with(".log")) {
@@ -104,9 +104,9 @@ pub fn opening(disk: &dyn Disk, log_dir: &Path) -> Result<Opening, Error> {
     }
     let snapshots = SnapshotFile::list(disk, &dir)?;
     Ok(match snapshots.last() {
-        _ if has_records => Opening::Kafkas,
-        Some(snapshot) if 0 < snapshot.end_offset => Opening::Kafkas,
-        Some(_) => Opening::Formatted,
+        _ if has_records => FoundMetadata::Kafkas,
+        Some(snapshot) if 0 < snapshot.end_offset => FoundMetadata::Kafkas,
+        Some(_) => FoundMetadata::Formatted,
         None => if_empty,
     })
 }
@@ -121,15 +121,15 @@ pub fn cluster_of_journal(disk: Arc<dyn Disk>, log_dir: &Path, node_id: NodeId) 
 
 /// Everything that a node needs to take part in the quorum.
 #[derive(Clone)]
-pub(crate) struct Setup {
+pub(crate) struct QuorumSetup {
     pub(crate) node_id: i32,
     pub(crate) cluster_id: String,
-    pub(crate) voters: Voters,
+    pub(crate) voters: QuorumHandle,
     /// The log directory with the metadata log, and the disk that it is on.
     pub(crate) directory: Arc<Directory>,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) log: storage::config::LogSettings,
-    pub(crate) history: History,
+    pub(crate) history: MetadataRetention,
     /// The lowest and the highest `metadata.version` that can be read and written.
     pub(crate) metadata_versions: Option<(i16, i16)>,
 }
@@ -146,7 +146,7 @@ pub(crate) enum StartMode {
 
 /// Opens the metadata log and the Raft log, concurrently where they do not depend on each other.
 pub(crate) async fn open(
-    setup: &Setup,
+    setup: &QuorumSetup,
     directories: &[Arc<Directory>],
 ) -> Result<(Arc<MetadataLog>, StartMode), Error> {
     let log_dir = setup.directory.path();
@@ -154,11 +154,11 @@ pub(crate) async fn open(
     let dir = log_dir.join(LOG_NAME);
     check_not_recovering(&*setup.disk, log_dir)?;
     let found = opening(&*setup.disk, log_dir)?;
-    if matches!(found, Opening::New | Opening::Formatted) {
+    if matches!(found, FoundMetadata::New | FoundMetadata::Formatted) {
         check_empty_start(setup, directories).await?;
         // One of several voters cannot tell yet whether the cluster is new.
         if voters.membership.voter_set().is_voter(setup.node_id)
-            && (found == Opening::Formatted || !voters.are_several())
+            && (found == FoundMetadata::Formatted || !voters.are_several())
         {
             info!(dir = %log_dir.display(), "{found}");
         }
@@ -176,7 +176,7 @@ pub(crate) async fn open(
             "`sordini migrate revert` has not finished with {}: run it again before you start sordini or Apache Kafka",
             dir.display()
         )));
-    } else if found == Opening::Ours {
+    } else if found == FoundMetadata::Ours {
         info!(dir = %log_dir.display(), "{found}");
     }
     let log = {
@@ -194,7 +194,7 @@ pub(crate) async fn open(
     };
     let (log, journal) = tokio::try_join!(blocking(log), blocking(journal))?;
     let journal = match journal {
-        None if found != Opening::Kafkas => match create_raft_log(setup, &log).await? {
+        None if found != FoundMetadata::Kafkas => match create_raft_log(setup, &log).await? {
             None => {
                 voters.become_observer();
                 info!(
@@ -242,7 +242,7 @@ pub(super) fn open_log(
     directory: &Directory,
     disk: Arc<dyn Disk>,
     config: &storage::config::LogSettings,
-    history: History,
+    history: MetadataRetention,
 ) -> Result<Arc<MetadataLog>, Error> {
     let log = directory.load_log(LOG_NAME, log_settings(config), now())?;
     if directory.topic_id(LOG_NAME)?.is_none() {
@@ -252,7 +252,7 @@ pub(super) fn open_log(
 }
 
 /// Returns when a controller without metadata may proceed, either to start a new cluster or to get the metadata from the other voters.
-async fn check_empty_start(setup: &Setup, directories: &[Arc<Directory>]) -> Result<(), Error> {
+async fn check_empty_start(setup: &QuorumSetup, directories: &[Arc<Directory>]) -> Result<(), Error> {
     if !setup.voters.membership.voter_set().is_voter(setup.node_id) {
         return Ok(());
     }
@@ -289,14 +289,14 @@ async fn check_empty_start(setup: &Setup, directories: &[Arc<Directory>]) -> Res
 
 /// Creates the Raft log of a node without metadata, for a new cluster or from the other voters' status. Returns `None` if the node is not a
 /// voter.
-async fn create_raft_log(setup: &Setup, log: &MetadataLog) -> Result<Option<OpenedLog>, Error> {
+async fn create_raft_log(setup: &QuorumSetup, log: &MetadataLog) -> Result<Option<OpenedLog>, Error> {
     let voters = &setup.voters;
     let node_id = setup.node_id;
     let disk = setup.disk.clone();
     let dir = log.dir().to_owned();
     let owner = setup.owner();
     if !voters.are_several() {
-        let start = Start::NewCluster(membership_of([node_id]));
+        let start = RaftLogStart::NewCluster(membership_of([node_id]));
         return blocking(move || RaftLog::join(disk, &dir, &owner, None, start).map(Some)).await;
     }
     if !voters.membership.voter_set().is_voter(node_id) {
@@ -311,7 +311,7 @@ async fn create_raft_log(setup: &Setup, log: &MetadataLog) -> Result<Option<Open
 
 /// Initializes the membership from the Raft log. `controller.quorum.voters` applies only to a quorum whose voters have never changed.
 async fn init_membership(
-    setup: &Setup,
+    setup: &QuorumSetup,
     log: &Arc<MetadataLog>,
     journal: &RaftLog,
 ) -> Result<(), Error> {
@@ -354,29 +354,29 @@ fn expand(log: &MetadataLog, journal: &RaftLog, membership: Membership) -> Resul
     log.truncate(end.end_offset)?;
     log.flush()?;
     journal
-        .restart_after(&Base { membership: StoredMembership::new(end.applied, membership), ..end })
+        .restart_after(&LogBase { membership: StoredMembership::new(end.applied, membership), ..end })
 }
 
 /// Resumes with the Raft log, unless Apache Kafka has written to the metadata log since sordini last ran.
 fn resume_or_inherit(
-    setup: &Setup,
+    setup: &QuorumSetup,
     log: &Arc<MetadataLog>,
     opened: OpenedLog,
 ) -> Result<StartMode, Error> {
     let journal = &opened.0;
     check_owner(journal, log, &setup.owner())?;
     match compare(log, journal)? {
-        Writer::Journal => return Ok(StartMode::Journal(opened)),
+        LastWriter::Journal => return Ok(StartMode::Journal(opened)),
         // Each record in the log of the only voter is committed, so the log can stand in for the journal.
-        Writer::LaterJournal if journal.membership().voter_ids().eq([setup.node_id]) => {
+        LastWriter::LaterJournal if journal.membership().voter_ids().eq([setup.node_id]) => {
             warn!(
                 dir = %log.dir().display(),
                 "raft.journal is older than the metadata log, as in a copy of a running node: making a new one from the log"
             );
             return inherit(setup, log);
         }
-        Writer::LaterJournal => return Err(outdated_journal(log)),
-        Writer::Kafka => (),
+        LastWriter::LaterJournal => return Err(outdated_journal(log)),
+        LastWriter::Kafka => (),
     }
     // Apache Kafka's records start where sordini's last epoch ends in the log.
     let term = journal.vote().map_or(0, |vote| vote.leader_id.term);
@@ -412,7 +412,7 @@ pub(super) fn check_owner(journal: &RaftLog, log: &MetadataLog, owner: &str) -> 
 }
 
 /// The origin of the last records in the metadata log.
-enum Writer {
+enum LastWriter {
     Journal,
     /// The Raft log has been replaced by an earlier copy of itself.
     LaterJournal,
@@ -422,16 +422,16 @@ enum Writer {
 /// Whether Apache Kafka has written to the metadata log since the last write to the Raft log.
 pub(super) fn is_foreign(log: &MetadataLog, journal: &RaftLog) -> Result<bool, Error> {
     match compare(log, journal)? {
-        Writer::Journal => Ok(false),
-        Writer::LaterJournal => Err(outdated_journal(log)),
-        Writer::Kafka => Ok(true),
+        LastWriter::Journal => Ok(false),
+        LastWriter::LaterJournal => Err(outdated_journal(log)),
+        LastWriter::Kafka => Ok(true),
     }
 }
 
 /// Finds out where the last records of the metadata log come from. sordini persists a vote before any record of its term, and an entry
 /// before its records, so its metadata log is never ahead of the Raft log. A shorter metadata log proves nothing: its tail is not synced,
 /// and a power failure can lose it.
-fn compare(log: &MetadataLog, journal: &RaftLog) -> Result<Writer, Error> {
+fn compare(log: &MetadataLog, journal: &RaftLog) -> Result<LastWriter, Error> {
     let term = journal.vote().map_or(0, |vote| vote.leader_id.term);
     if let Ok(epoch) = u64::try_from(log.latest_epoch())
         && term < epoch
@@ -439,20 +439,20 @@ fn compare(log: &MetadataLog, journal: &RaftLog) -> Result<Writer, Error> {
         // The only voter begins an epoch at each start. Apache Kafka would have written it into `quorum-state`.
         let is_own = journal.membership().voter_ids().count() == 1
             && QuorumState::read(log.disk(), log.dir())?.is_none_or(|it| it.epoch < epoch);
-        return Ok(if is_own { Writer::LaterJournal } else { Writer::Kafka });
+        return Ok(if is_own { LastWriter::LaterJournal } else { LastWriter::Kafka });
     }
     if log.end_offset() <= journal.position()?.end_offset {
-        return Ok(Writer::Journal);
+        return Ok(LastWriter::Journal);
     }
     let state = QuorumState::read(log.disk(), log.dir())?;
     if journal.last().is_none() && state.is_some() {
         // The node crashed while it was discarding Apache Kafka's log.
-        return log.clear().map(|()| Writer::Journal);
+        return log.clear().map(|()| LastWriter::Journal);
     }
     Ok(match state.is_some_and(|it| term <= it.epoch) {
         // Apache Kafka ran here as the follower of a sordini leader.
-        true => Writer::Kafka,
-        false => Writer::LaterJournal,
+        true => LastWriter::Kafka,
+        false => LastWriter::LaterJournal,
     })
 }
 
@@ -466,7 +466,7 @@ fn outdated_journal(log: &MetadataLog) -> Error {
 }
 
 /// Decides how the node enters the quorum with a log that Apache Kafka has written.
-fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<StartMode, Error> {
+fn inherit(setup: &QuorumSetup, log: &Arc<MetadataLog>) -> Result<StartMode, Error> {
     let voters = &setup.voters;
     let node_id = setup.node_id;
     log.reset_to_newer_snapshot()?;
@@ -476,7 +476,7 @@ fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<StartMode, Error> {
     let membership = inherited_membership(setup, log, &image, state.as_ref())?;
     let term = state.map(|it| it.epoch);
     if membership.voter_ids().eq([node_id]) {
-        info!(dir = %setup.directory.path().display(), "{}", Opening::Kafkas);
+        info!(dir = %setup.directory.path().display(), "{}", FoundMetadata::Kafkas);
         return take_over_alone(setup, log, image, membership, term).map(StartMode::Journal);
     }
     // Apache Kafka writes `quorum-state` before any record of an epoch.
@@ -522,7 +522,7 @@ fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<StartMode, Error> {
 
 /// The voters of Apache Kafka's quorum: those recorded in the log, or the configured ones at `kraft.version` 0.
 fn inherited_membership(
-    setup: &Setup,
+    setup: &QuorumSetup,
     log: &MetadataLog,
     image: &ClusterImage,
     state: Option<&QuorumState>,
@@ -568,7 +568,7 @@ fn inherited_membership(
 
 /// Takes over the log of a single voter, all of which is committed. `term` is the epoch in `quorum-state`.
 fn take_over_alone(
-    setup: &Setup,
+    setup: &QuorumSetup,
     log: &MetadataLog,
     mut image: ClusterImage,
     membership: Membership,
@@ -584,7 +584,7 @@ fn take_over_alone(
         .map_err(|_| Error::Setup("the metadata log to take over is empty".to_owned()))?;
     let epoch = |epoch: i32| u64::try_from(epoch).unwrap_or(0);
     let applied = Some(log_id(epoch(image.epoch), index));
-    let base = Base { applied, membership: StoredMembership::new(applied, membership), end_offset };
+    let base = LogBase { applied, membership: StoredMembership::new(applied, membership), end_offset };
     // The vote is not marked as committed, so sordini first leads in the next term.
     let last_term = epoch(image.epoch.max(log.latest_epoch())).max(term.unwrap_or(0));
     let vote = Vote::new(last_term, setup.node_id);
@@ -596,7 +596,7 @@ fn take_over_alone(
 
 /// Refuses a `metadata.version` outside the supported range, as Apache Kafka 4.4 does.
 fn check_metadata_version(
-    setup: &Setup,
+    setup: &QuorumSetup,
     log: &MetadataLog,
     image: &ClusterImage,
 ) -> Result<(), Error> {
@@ -619,7 +619,7 @@ fn check_metadata_version(
     )))
 }
 
-impl Setup {
+impl QuorumSetup {
     fn owner(&self) -> String {
         log::owner(self.node_id, &self.cluster_id)
     }

@@ -11,10 +11,10 @@ use openraft::{
 
 use super::{
     log::RaftLog,
-    network::{message::ENTRIES_MAX, replication::Network},
-    state_machine::State,
+    network::{message::ENTRIES_MAX, replication::QuorumNetwork},
+    state_machine::MetadataStateMachine,
     types::{Raft, TypeConfig},
-    voters::Voters,
+    voters::QuorumHandle,
 };
 use crate::error::Error;
 
@@ -31,11 +31,11 @@ pub enum QuorumFailure {
 }
 
 /// Starts Raft. A node that is the only voter leads when this returns.
-pub(crate) async fn start(voters: &Voters, log: RaftLog, state: State) -> Result<Raft, Error> {
+pub(crate) async fn start(voters: &QuorumHandle, log: RaftLog, state: MetadataStateMachine) -> Result<Raft, Error> {
     let config = config(voters);
     log.forget_leader();
     let node_id = voters.node.id;
-    let network = Network {
+    let network = QuorumNetwork {
         node: voters.node.clone(),
         peers: voters.peers.clone(),
         client: voters.client.clone(),
@@ -55,7 +55,7 @@ pub(crate) async fn start(voters: &Voters, log: RaftLog, state: State) -> Result
     Ok(raft)
 }
 
-fn config(voters: &Voters) -> Config {
+fn config(voters: &QuorumHandle) -> Config {
     Config {
         cluster_name: "sordini".to_owned(),
         // The controller triggers snapshots itself, by size and by age.

@@ -1,7 +1,7 @@
 //! Recovery from the loss of a majority: builds a new quorum from the surviving metadata, on stopped nodes.
 //!
-//! Each chosen voter computes the same [`Plan`] from the same [`Source`], and installs it as a snapshot with an empty Raft log after it.
-//! The source may be stale, so every number that must never repeat jumps far ahead, and no replica counts as in sync.
+//! Each chosen voter computes the same [`RecoveryPlan`] from the same [`RecoverySource`], and installs it as a snapshot with an empty Raft
+//! log after it. The source may be stale, so every number that must never repeat jumps far ahead, and no replica counts as in sync.
 
 mod source;
 
@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use cluster::{ClusterImage, NO_LEADER, Resource, ResourceKind};
+use cluster::{ClusterImage, NO_LEADER, ConfigResource, ResourceKind};
 use network::clock::now;
 use protocol::{
     address::host_and_port,
@@ -26,11 +26,11 @@ use storage::{
     properties::NodeIdentity,
 };
 
-pub use self::source::Source;
+pub use self::source::RecoverySource;
 use super::{
     formatted::mark_several_voters,
-    identity::{self, Identities, TABLE_MAX},
-    log::{Base, RaftLog, owner},
+    identity::{self, KnownIdentities, TABLE_MAX},
+    log::{LogBase, RaftLog, owner},
     migration::{
         quorum_state::{read_file, seal},
         revert::{FILES_MAX, HISTORY},
@@ -64,13 +64,13 @@ const REMOTE_METADATA_TOPIC: &str = "__remote_log_metadata";
 
 /// Whether [`KEEP_REMOTE_SEGMENTS`] is set.
 pub fn keeps_remote_segments(image: &ClusterImage) -> bool {
-    let configs = image.configs_of(&Resource::all_brokers());
+    let configs = image.configs_of(&ConfigResource::all_brokers());
     configs.and_then(|it| it.get(KEEP_REMOTE_SEGMENTS)).is_some_and(|it| it == "true")
 }
 
 /// The state that every chosen voter starts with.
 #[derive(Debug)]
-pub struct Plan {
+pub struct RecoveryPlan {
     image: ClusterImage,
     membership: Membership,
     /// The nodes that may have voted before.
@@ -78,7 +78,7 @@ pub struct Plan {
     token: String,
 }
 
-impl Plan {
+impl RecoveryPlan {
     /// Plans a recovery from `source`. A static quorum finds its `voters` by the configuration, and a dynamic one at their first endpoints.
     /// `round` counts the recoveries from this source, from 1: each must jump further than the one before.
     ///
@@ -86,11 +86,11 @@ impl Plan {
     ///
     /// Fails if an epoch or an offset of the source is too high to jump ahead.
     pub fn new(
-        source: &Source,
+        source: &RecoverySource,
         voters: &[VoterNode],
         is_static: bool,
         round: u8,
-    ) -> Result<Plan, Error> {
+    ) -> Result<RecoveryPlan, Error> {
         let mut image = jump_ahead(&source.image, round)?;
         if let Some(quorum) = &source.image.quorum {
             image.replay_control(&ControlRecord::KRaftVersion(quorum.version.clone()));
@@ -116,7 +116,7 @@ impl Plan {
         let hash = bytes
             .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
         let (epoch, end_offset) = source.position();
-        Ok(Plan {
+        Ok(RecoveryPlan {
             image,
             membership,
             former: source
@@ -131,7 +131,7 @@ impl Plan {
     }
 
     /// Whether the new quorum is ahead of `source`. It is not if `source` comes from an earlier recovery with the same `round`.
-    pub fn is_ahead_of(&self, source: &Source) -> bool {
+    pub fn is_ahead_of(&self, source: &RecoverySource) -> bool {
         source.image.epoch < self.image.epoch && source.image.offset < self.image.offset
     }
 
@@ -203,7 +203,7 @@ impl Plan {
         let term = u64::from(self.image.epoch.unsigned_abs());
         // This index is above every index of an earlier Raft log, as in a takeover.
         let applied = Some(log_id(term, (term << 32) + self.image.offset.unsigned_abs()));
-        let base = Base {
+        let base = LogBase {
             applied,
             membership: StoredMembership::new(applied, self.membership.clone()),
             end_offset: snapshot.end_offset,
@@ -211,12 +211,12 @@ impl Plan {
         // Every earlier Raft log counts as replaced. A chosen voter's own identity is one generation higher, and wins at its first message.
         let generation = identity::generation_in(term);
         let unknown =
-            identity::Identity { generation: generation - 1, directory: uuid::Uuid::nil() };
-        let own = identity::Identity { generation, directory: directory.id() };
+            identity::LogIdentity { generation: generation - 1, directory: uuid::Uuid::nil() };
+        let own = identity::LogIdentity { generation, directory: directory.id() };
         let ids = self.membership.voter_ids().chain(self.former.iter().copied());
-        let mut table: identity::Table = ids.take(TABLE_MAX - 1).map(|id| (id, unknown)).collect();
+        let mut table: identity::IdentityTable = ids.take(TABLE_MAX - 1).map(|id| (id, unknown)).collect();
         table.insert(identity.node_id, own);
-        Identities { own: Some(own), table }.write(&**disk, &dir)?;
+        KnownIdentities { own: Some(own), table }.write(&**disk, &dir)?;
         let owner = owner(identity.node_id, &identity.cluster_id);
         RaftLog::seed(disk.clone(), &dir, &owner, &base, &Vote::new(term, identity.node_id))?;
         log.close()?;
@@ -237,12 +237,12 @@ pub fn own_folder(disk: &dyn Disk, log_dir: &Path) -> Result<PathBuf, Error> {
 }
 
 /// The voters that `source` names. There are none at `kraft.version` 0.
-pub fn recorded_voters(source: &Source) -> &[VoterNode] {
+pub fn recorded_voters(source: &RecoverySource) -> &[VoterNode] {
     source.image.voter_nodes()
 }
 
 /// The registered brokers of `source` that cannot report their logs: those of Apache Kafka, and of earlier releases.
-pub fn brokers_without_reports(source: &Source) -> Vec<i32> {
+pub fn brokers_without_reports(source: &RecoverySource) -> Vec<i32> {
     let brokers = source.image.brokers.values();
     let without = brokers.filter(|it| !it.features.contains_key(recovery::FEATURE));
     without.map(|it| it.id).collect()

@@ -4,8 +4,9 @@
 //!   clock or decides anything.
 //! - So an append needs no fsync. After a crash the metadata log is truncated to its last complete entry, and Raft applies the later
 //!   entries again.
-//! - The Raft log is purged only up to a [`Base`], a position up to which the metadata log is synced. Each snapshot advances it.
-//! - A voter that lags too far gets the leader's snapshot, and its metadata log restarts with that snapshot's [tail](crate::metadata::tail).
+//! - The Raft log is purged only up to a [`LogBase`], a position up to which the metadata log is synced. Each snapshot advances it.
+//! - A voter that lags too far gets the leader's snapshot, and its metadata log restarts with that snapshot's
+//!   [tail](crate::metadata::tail).
 
 use std::{io, sync::Arc};
 
@@ -19,34 +20,34 @@ use openraft::{
 use parking_lot::Mutex;
 
 use super::{
-    log::{Base, RaftLog, error_chain},
-    types::{ApplyResult, Batches, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig},
+    log::{LogBase, RaftLog, error_chain},
+    types::{ApplyResult, EntryBatches, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig},
 };
 use crate::{
     blocking::blocking,
     error::Error,
-    metadata::{Images, batches::replay, log::MetadataLog, snapshot::SnapshotFile},
+    metadata::{ImageChannel, batches::replay, log::MetadataLog, snapshot::SnapshotFile},
 };
 
 /// The state machine to which Raft applies the committed entries.
-pub(crate) struct State {
+pub(crate) struct MetadataStateMachine {
     log: Arc<MetadataLog>,
     raft_log: RaftLog,
-    images: Arc<Images>,
+    images: Arc<ImageChannel>,
     image: Arc<ClusterImage>,
     applied: Option<LogId>,
     membership: StoredMembership,
     snapshot: Arc<Mutex<Option<Snapshot>>>,
 }
 
-impl State {
+impl MetadataStateMachine {
     /// Aligns the metadata log with the Raft log, and replays it into an image.
     pub(crate) fn open(
-        images: Arc<Images>,
+        images: Arc<ImageChannel>,
         log: Arc<MetadataLog>,
         raft_log: RaftLog,
         are_several: bool,
-    ) -> Result<State, Error> {
+    ) -> Result<MetadataStateMachine, Error> {
         let base = raft_log.base();
         let snapshot_files = SnapshotFile::list(log.disk(), log.dir())?;
         let newest = snapshot_files
@@ -65,7 +66,7 @@ impl State {
             )));
         }
 
-        let Base { applied, membership, end_offset } = if are_several {
+        let LogBase { applied, membership, end_offset } = if are_several {
             raft_log.end_of_records(&base, log.end_offset())?
         } else {
             raft_log.end(&base, log.end_offset())?
@@ -85,7 +86,7 @@ impl State {
             let meta = SnapshotMeta { last_log_id: base.applied, last_membership: base.membership };
             Snapshot { meta, snapshot: snapshot_file }
         });
-        Ok(State {
+        Ok(MetadataStateMachine {
             log,
             raft_log,
             images,
@@ -110,7 +111,7 @@ impl State {
         published.inspect_err(|err| self.raft_log.fail(err.to_string())).map_err(io::Error::other)
     }
 
-    fn append(&mut self, term: u64, batches: &Batches) -> Result<ApplyResult, Error> {
+    fn append(&mut self, term: u64, batches: &EntryBatches) -> Result<ApplyResult, Error> {
         let epoch = i32::try_from(term)
             .map_err(|_| Error::Corrupt(format!("Raft's term {term} overflows an epoch")))?;
         let batches = batches
@@ -130,9 +131,9 @@ impl State {
     }
 }
 
-impl RaftStateMachine<TypeConfig> for State {
+impl RaftStateMachine<TypeConfig> for MetadataStateMachine {
     type SnapshotData = SnapshotFile;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotWriter;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.applied, self.membership.clone()))
@@ -166,8 +167,8 @@ impl RaftStateMachine<TypeConfig> for State {
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotWriter {
+        SnapshotWriter {
             log: self.log.clone(),
             raft_log: self.raft_log.clone(),
             image: self.image.clone(),
@@ -185,7 +186,7 @@ impl RaftStateMachine<TypeConfig> for State {
         let log = self.log.clone();
         let raft_log = self.raft_log.clone();
         let cluster_id = self.image.cluster_id.clone();
-        let base = Base {
+        let base = LogBase {
             applied: meta.last_log_id,
             membership: meta.last_membership.clone(),
             end_offset: snapshot_file.end_offset,
@@ -219,7 +220,7 @@ impl RaftStateMachine<TypeConfig> for State {
 }
 
 /// A builder that writes a snapshot of the image that it was created with, while Raft applies further entries.
-pub(crate) struct Builder {
+pub(crate) struct SnapshotWriter {
     log: Arc<MetadataLog>,
     raft_log: RaftLog,
     image: Arc<ClusterImage>,
@@ -228,14 +229,14 @@ pub(crate) struct Builder {
     snapshot: Arc<Mutex<Option<Snapshot>>>,
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let log = self.log.clone();
         let raft_log = self.raft_log.clone();
         let image = self.image.clone();
-        let base = Base {
+        let base = LogBase {
             applied: self.applied,
             membership: self.membership.clone(),
             end_offset: image.offset + 1,

@@ -11,12 +11,12 @@ use openraft::{BasicNode, impls::leader_id_std::LeaderId, type_config::alias};
 use protocol::batch::{Batch, BatchError};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::state_machine::State;
+use super::state_machine::MetadataStateMachine;
 use crate::metadata::snapshot::SnapshotFile;
 
 openraft::declare_raft_types!(
     pub(crate) TypeConfig:
-        D = Batches,
+        D = EntryBatches,
         R = ApplyResult,
         NodeId = i32,
         Node = BasicNode,
@@ -24,7 +24,7 @@ openraft::declare_raft_types!(
 );
 
 pub(crate) type NodeId = i32;
-pub(crate) type Raft = openraft::Raft<TypeConfig, State>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, MetadataStateMachine>;
 pub(crate) type Entry = alias::EntryOf<TypeConfig>;
 pub(crate) type Payload = alias::PayloadOf<TypeConfig>;
 pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
@@ -40,11 +40,11 @@ pub(crate) const NO_VOTE: Vote =
 
 /// Concatenated record batches, with offsets counted from 0.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Batches(pub(crate) Bytes);
+pub(crate) struct EntryBatches(pub(crate) Bytes);
 
 /// The end of a metadata log, as Apache Kafka's voters compare it: the later epoch wins, and then the longer log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Position {
+pub(crate) struct MetadataPosition {
     /// The epoch of the last record.
     pub(crate) epoch: u64,
     pub(crate) end_offset: i64,
@@ -58,7 +58,7 @@ pub(crate) enum ApplyResult {
     Void,
 }
 
-impl Batches {
+impl EntryBatches {
     /// The batches of an entry of `term`, or `None` if they were computed in another term. Every controller gets the same result.
     pub(crate) fn of_term(&self, term: u64) -> Result<Option<Vec<Batch>>, BatchError> {
         let batches = Batch::split(self.0.clone())?;
@@ -72,27 +72,27 @@ impl Batches {
 }
 
 /// Writes only the size, because openraft can log entries, and their records hold passwords.
-impl fmt::Debug for Batches {
+impl fmt::Debug for EntryBatches {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Batches({} bytes)", self.0.len())
+        write!(f, "EntryBatches({} bytes)", self.0.len())
     }
 }
 
-impl fmt::Display for Batches {
+impl fmt::Display for EntryBatches {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)
     }
 }
 
-impl Serialize for Batches {
+impl Serialize for EntryBatches {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(&self.0)
     }
 }
 
-impl<'de> Deserialize<'de> for Batches {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Batches, D::Error> {
-        Vec::<u8>::deserialize(deserializer).map(|bytes| Batches(bytes.into()))
+impl<'de> Deserialize<'de> for EntryBatches {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<EntryBatches, D::Error> {
+        Vec::<u8>::deserialize(deserializer).map(|bytes| EntryBatches(bytes.into()))
     }
 }
 

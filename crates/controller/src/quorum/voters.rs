@@ -1,4 +1,4 @@
-//! This node's part in the quorum. [`Voters`] builds the components, and moves the node through its [states](NodeState).
+//! This node's part in the quorum. [`QuorumHandle`] builds the components, and moves the node through its [states](NodeState).
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,76 +8,76 @@ use protocol::program::Part;
 use tokio::sync::watch;
 
 use super::{
-    bootstrap::Bootstrap,
-    election::{Election, campaign::Campaign, diagnosis, heartbeats::Heartbeats},
+    bootstrap::VoterBootstrap,
+    election::{RaftElection, campaign::CampaignTask, diagnosis, heartbeats::HeartbeatTask},
     identity::store::IdentityStore,
     log::RaftLog,
     membership::MembershipState,
     migration::inherited::InheritedQuorum,
-    network::{client::Client, message::Malformed, peers::Peers, server::Server},
-    node::{Leader, LocalNode, Member, NodeState, Settings, Timeouts, Waiting},
-    observer::Observer,
+    network::{client::QuorumClient, message::MalformedRpc, peers::QuorumPeers, server::QuorumServer},
+    node::{QuorumLeader, LocalNode, RaftMember, NodeState, QuorumSettings, RaftTimeouts, WaitingVoter},
+    observer::QuorumObserver,
     snapshot::SnapshotTransfer,
     types::{Membership, Raft},
 };
 use crate::{
     error::Error,
-    metadata::{Images, log::MetadataLog},
+    metadata::{ImageChannel, log::MetadataLog},
 };
 
 /// A handle on the quorum, as this node sees it. Clones share their state.
 ///
 /// Each component owns its state, and uses only those that are listed before it.
 #[derive(Clone)]
-pub struct Voters {
+pub struct QuorumHandle {
     pub(crate) node: Arc<LocalNode>,
-    pub(crate) peers: Arc<Peers>,
+    pub(crate) peers: Arc<QuorumPeers>,
     pub(crate) membership: Arc<MembershipState>,
     pub(crate) identities: Arc<IdentityStore>,
-    pub(crate) client: Arc<Client>,
-    pub(crate) election: Arc<Election>,
-    pub(crate) observer: Arc<Observer>,
-    pub(super) bootstrap: Arc<Bootstrap>,
-    pub(super) server: Arc<Server>,
+    pub(crate) client: Arc<QuorumClient>,
+    pub(crate) election: Arc<RaftElection>,
+    pub(crate) observer: Arc<QuorumObserver>,
+    pub(super) bootstrap: Arc<VoterBootstrap>,
+    pub(super) server: Arc<QuorumServer>,
 }
 
-impl Voters {
+impl QuorumHandle {
     /// Creates a static quorum. `addresses` has the `host:port` of all voters, including this node. `security` is for the connections to
     /// them.
     pub fn new(
         node_id: i32,
         cluster_id: Option<String>,
         addresses: BTreeMap<i32, String>,
-        timeouts: Timeouts,
+        timeouts: RaftTimeouts,
         security: &ConnectionSecurity,
     ) -> Result<Self, Error> {
         let settings =
-            Settings { node_id, cluster_id, voters: addresses, timeouts, ..Settings::default() };
+            QuorumSettings { node_id, cluster_id, voters: addresses, timeouts, ..Settings::default() };
         Self::with(settings, security)
     }
 
     /// Creates a static or a dynamic quorum. Fails if the settings name voters without this node, or more than 99.
-    pub fn with(settings: Settings, security: &ConnectionSecurity) -> Result<Self, Error> {
+    pub fn with(settings: QuorumSettings, security: &ConnectionSecurity) -> Result<Self, Error> {
         let node = Arc::new(LocalNode::new(settings, security.clone()));
-        let peers = Arc::new(Peers::new(&node));
+        let peers = Arc::new(QuorumPeers::new(&node));
         let membership = Arc::new(MembershipState::new(&node, &peers)?);
         let identities = Arc::new(IdentityStore::new(&node, &peers, &membership));
-        let client = Arc::new(Client {
+        let client = Arc::new(QuorumClient {
             node: node.clone(),
             peers: peers.clone(),
             membership: membership.clone(),
             identities: identities.clone(),
         });
-        let election = Arc::new(Election::new(&client));
-        let observer = Arc::new(Observer::new(&node, &membership, &election));
-        let bootstrap = Bootstrap {
+        let election = Arc::new(RaftElection::new(&client));
+        let observer = Arc::new(QuorumObserver::new(&node, &membership, &election));
+        let bootstrap = VoterBootstrap {
             node: node.clone(),
             peers: peers.clone(),
             membership: membership.clone(),
             identities: identities.clone(),
             client: client.clone(),
         };
-        let server = Server {
+        let server = QuorumServer {
             node: node.clone(),
             peers: peers.clone(),
             membership: membership.clone(),
@@ -99,7 +99,7 @@ impl Voters {
     }
 
     /// Makes this voter probe a leader whose heartbeat is overdue. An election then starts after about a second without a response,
-    /// instead of after [`Timeouts::fetch`]. Call it before the controller starts.
+    /// instead of after [`RaftTimeouts::fetch`]. Call it before the controller starts.
     pub fn probe_overdue_leaders(&self) {
         self.election.enable_probes();
     }
@@ -110,7 +110,7 @@ impl Voters {
     }
 
     /// Returns the response to a frame with one of the [`KEYS`](super::network::KEYS). After an error the caller closes the connection.
-    pub async fn handle(&self, frame: Bytes) -> Result<Bytes, Malformed> {
+    pub async fn handle(&self, frame: Bytes) -> Result<Bytes, MalformedRpc> {
         self.server.handle(frame).await
     }
 
@@ -150,7 +150,7 @@ impl Voters {
     }
 
     /// The leader that this node knows of.
-    pub(crate) fn watch_leader(&self) -> watch::Receiver<Leader> {
+    pub(crate) fn watch_leader(&self) -> watch::Receiver<QuorumLeader> {
         self.node.watch_leader()
     }
 
@@ -181,7 +181,7 @@ impl Voters {
         metadata: Arc<MetadataLog>,
     ) {
         let snapshots = Arc::new(SnapshotTransfer::new(metadata));
-        self.node.set_state(NodeState::Waiting(Waiting { inherited, snapshots }));
+        self.node.set_state(NodeState::Waiting(WaitingVoter { inherited, snapshots }));
         self.observer.set_enabled(true);
     }
 
@@ -198,10 +198,10 @@ impl Voters {
         raft: Raft,
         log: RaftLog,
         metadata: Arc<MetadataLog>,
-        images: Arc<Images>,
+        images: Arc<ImageChannel>,
     ) {
         let member =
-            Member { raft, log, images, snapshots: Arc::new(SnapshotTransfer::new(metadata)) };
+            RaftMember { raft, log, images, snapshots: Arc::new(SnapshotTransfer::new(metadata)) };
         self.node.set_state(NodeState::Member(member.clone()));
         self.membership.refresh();
         if self.are_several() {
@@ -220,12 +220,12 @@ impl Voters {
         }
     }
 
-    fn start_tasks(&self, member: Member) {
-        let campaign = Campaign::new(&self.election, &self.observer, member.clone());
+    fn start_tasks(&self, member: RaftMember) {
+        let campaign = CampaignTask::new(&self.election, &self.observer, member.clone());
         let voters = self.clone();
         task::spawn(async move {
             tokio::select! {
-                () = Heartbeats::new(&voters.election, member.clone()).run() => (),
+                () = HeartbeatTask::new(&voters.election, member.clone()).run() => (),
                 () = diagnosis::run(&voters.election, &voters.observer, &member) => (),
                 () = voters.membership.follow(&member) => (),
                 // The Raft log cannot be opened again until `member` is dropped.

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use cluster::ClusterImage;
 use controller::metadata::{
-    self, ActiveController, Address, FollowedMetadata, Images, Location, Setup,
+    self, ControllerLocator, ControllerAddress, FollowedMetadata, ImageChannel, ControllerLocation, FollowerSetup,
 };
 use kafka_protocol::{
     messages::{
@@ -124,13 +124,13 @@ async fn a_broker_with_the_id_of_a_controller_is_refused() {
     }
 }
 
-async fn until(images: &Images, is_so: impl Fn(&ClusterImage) -> bool) {
+async fn until(images: &ImageChannel, is_so: impl Fn(&ClusterImage) -> bool) {
     let mut images = images.watch();
     let wait = images.wait_for(|image| is_so(image));
     tokio::time::timeout(TIMEOUT, wait).await.expect("it becomes so").expect("it is followed");
 }
 
-async fn left(active: &ActiveController, location: Location) {
+async fn left(active: &ControllerLocator, location: ControllerLocation) {
     let left = tokio::time::timeout(TIMEOUT, active.moved_from(&location));
     left.await.expect("another controller is found");
 }
@@ -192,14 +192,14 @@ impl Quorum {
         });
     }
 
-    fn location(&self, id: i32) -> Location {
-        Location::To(self.addresses[&id].to_string())
+    fn location(&self, id: i32) -> ControllerLocation {
+        ControllerLocation::At(self.addresses[&id].to_string())
     }
 
     /// Returns the setup of a broker that is told of these controllers, as by `controller.quorum.bootstrap.servers`.
-    fn setup(&self, known: &[i32]) -> Setup {
-        let address = |id: &i32| Address { id: None, address: self.addresses[id].to_string() };
-        Setup {
+    fn setup(&self, known: &[i32]) -> FollowerSetup {
+        let address = |id: &i32| ControllerAddress { id: None, address: self.addresses[id].to_string() };
+        FollowerSetup {
             node_id: BROKER,
             cluster_id: CLUSTER_ID.to_owned(),
             directory: Uuid::from_u128(7),

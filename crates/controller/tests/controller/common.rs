@@ -19,19 +19,19 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use cluster::{ClusterImage, Endpoint, Resource, ResourceKind};
+use cluster::{ClusterImage, ListenerEndpoint, ConfigResource, ResourceKind};
 use controller::{
     active::{Controller, ControllerConfig, NewVoter},
     decisions::{
-        configs::{ConfigRules, Operation, OperationKind},
-        topics::Defaults,
+        configs::{ConfigRules, ConfigOperation, OperationKind},
+        topics::TopicDefaults,
     },
-    error::{Error, Refusal},
-    metadata::log::History,
+    error::{Error, ChangeRefusal},
+    metadata::log::MetadataRetention,
     quorum::{
         network::KEYS,
-        node::{Settings, Timeouts},
-        voters::Voters,
+        node::{QuorumSettings, RaftTimeouts},
+        voters::QuorumHandle,
     },
 };
 use network::stream::ConnectionSecurity;
@@ -64,7 +64,7 @@ const FROM_LEADER: [i16; 2] = [20_002, 20_003];
 const MEANWHILE: usize = 5;
 
 pub(crate) struct Cluster {
-    pub(crate) timeouts: Timeouts,
+    pub(crate) timeouts: RaftTimeouts,
     pub(crate) snapshot_bytes: u64,
     /// The initial controllers of a dynamic quorum. Without any, all nodes are static voters.
     pub(crate) initial: Vec<i32>,
@@ -106,7 +106,7 @@ impl Cluster {
             (id, free.and_then(|it| it.local_addr()).expect("a free port"))
         };
         Cluster {
-            timeouts: Timeouts::default(),
+            timeouts: RaftTimeouts::default(),
             snapshot_bytes: 20 << 20,
             initial: Vec::new(),
             leaders: Arc::default(),
@@ -172,7 +172,7 @@ impl Cluster {
         });
         let own = self.addresses[&id];
         let addresses = addresses.iter().map(|(id, it)| (*id, it.to_string()));
-        let mut settings = Settings { node_id: id, timeouts: self.timeouts, ..Settings::default() };
+        let mut settings = QuorumSettings { node_id: id, timeouts: self.timeouts, ..Settings::default() };
         match &self.initial[..] {
             [] => settings.voters = addresses.collect(),
             initial => {
@@ -182,7 +182,7 @@ impl Cluster {
                 settings.initial = initial.map(|id| self.voter(*id).into()).collect();
             }
         }
-        let voters = Voters::with(settings, &ConnectionSecurity::default());
+        let voters = QuorumHandle::with(settings, &ConnectionSecurity::default());
         let leaders = self.leaders.clone();
         let dir = self.dir(id).to_owned();
         let network = Network {
@@ -431,8 +431,8 @@ impl Cluster {
         self.try_decide_all(id, changes).await.unwrap();
     }
 
-    async fn try_decide_all(&self, id: i32, changes: Vec<Operation>) -> Result<(), Error> {
-        let changes = vec![(Resource::all_brokers(), changes)];
+    async fn try_decide_all(&self, id: i32, changes: Vec<ConfigOperation>) -> Result<(), Error> {
+        let changes = vec![(ConfigResource::all_brokers(), changes)];
         let altered = self.nodes[&id].controller.alter_configs(changes, false);
         let mut altered = within(altered, "a response").await?;
         altered.remove(0).unwrap();
@@ -503,8 +503,8 @@ fn formatted(id: i32) -> (TempDir, Uuid) {
     (dir, directory)
 }
 
-pub(crate) fn set(name: &str, value: &str) -> Operation {
-    Operation { name: name.to_owned(), kind: OperationKind::Set, value: Some(value.to_owned()) }
+pub(crate) fn set(name: &str, value: &str) -> ConfigOperation {
+    ConfigOperation { name: name.to_owned(), kind: OperationKind::Set, value: Some(value.to_owned()) }
 }
 
 pub(crate) fn find(image: &ClusterImage, name: &str) -> Option<String> {
@@ -552,7 +552,7 @@ impl Network {
 }
 
 /// A controllers' listener. Ends with all of its connections.
-async fn serve(listener: TcpListener, id: i32, voters: Voters, network: Network) {
+async fn serve(listener: TcpListener, id: i32, voters: QuorumHandle, network: Network) {
     let mut connections = JoinSet::new();
     loop {
         let (socket, _) = listener.accept().await.expect("a connection");
@@ -560,7 +560,7 @@ async fn serve(listener: TcpListener, id: i32, voters: Voters, network: Network)
     }
 }
 
-async fn connection(mut socket: TcpStream, id: i32, voters: Voters, network: Network) {
+async fn connection(mut socket: TcpStream, id: i32, voters: QuorumHandle, network: Network) {
     let mut cut = network.cut.clone();
     let mut inbox = FrameBuffer::default();
     while let Some(request) = next_frame(&mut socket, &mut inbox).await {
@@ -637,7 +637,7 @@ fn config(
     address: SocketAddr,
     disk: Arc<dyn Disk>,
     dir: &Path,
-    voters: Voters,
+    voters: QuorumHandle,
     snapshot_bytes: u64,
 ) -> (ControllerConfig, Arc<Directory>) {
     let directory = Arc::new(open(disk.clone(), dir, id));
@@ -649,10 +649,10 @@ fn config(
         directory: directory.clone(),
         disk,
         log: storage::config::LogSettings::default(),
-        history: History { bytes: 0, ms: -1 },
+        history: MetadataRetention { bytes: 0, ms: -1 },
         snapshot_bytes,
         snapshot_interval_ms: 3_600_000,
-        endpoints: vec![Endpoint {
+        endpoints: vec![ListenerEndpoint {
             name: "CONTROLLER".to_owned(),
             host: address.ip().to_string(),
             port: address.port(),
@@ -662,7 +662,7 @@ fn config(
         features,
         accounts: Vec::new(),
         is_broker: false,
-        defaults: Defaults { partition_count: 1, replication_factor: Some(1) },
+        defaults: TopicDefaults { partition_count: 1, replication_factor: Some(1) },
         rules: Arc::new(AnyConfig),
     };
     (config, directory)
@@ -673,10 +673,10 @@ struct AnyConfig;
 impl ConfigRules for AnyConfig {
     fn validate(
         &self,
-        _: &Resource,
+        _: &ConfigResource,
         _: &BTreeMap<String, String>,
         _: &BTreeMap<String, String>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ChangeRefusal> {
         Ok(())
     }
 

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use cluster::Resource;
+use cluster::ConfigResource;
 use controller::{
     active::{Controller, NewVoter},
-    error::{Reason, Refusal},
+    error::{RefusalCause, ChangeRefusal},
 };
 use protocol::program::Part;
 use tokio::task::JoinSet;
@@ -32,7 +32,7 @@ async fn a_single_voter_grows_to_three_and_hands_over_until_another_is_alone() {
     }
     let last = cluster.active().await;
     assert_eq!(recorded(&cluster, last), [last]);
-    assert_eq!(remove(&cluster, last).await.unwrap_err().reason, Reason::VoterNotFound);
+    assert_eq!(remove(&cluster, last).await.unwrap_err().reason, RefusalCause::VoterNotFound);
     cluster.kill(last).await;
     cluster.start(last).await;
     cluster.decide(last, "more", "1").await;
@@ -54,16 +54,16 @@ async fn changes_that_would_harm_the_quorum_are_refused() {
 
     let controller = cluster.controller(leader);
     let removed = controller.remove_voter(down, Uuid::from_u128(7)).await;
-    assert_eq!(removed.unwrap().unwrap_err().reason, Reason::VoterNotFound);
+    assert_eq!(removed.unwrap().unwrap_err().reason, RefusalCause::VoterNotFound);
     let reason =
         async |voter| controller.add_voter(voter, TIMEOUT).await.unwrap().unwrap_err().reason;
-    assert_eq!(reason(cluster.voter(down)).await, Reason::DuplicateVoter);
-    assert_eq!(reason(cluster.voter(4)).await, Reason::RequestTimedOut);
+    assert_eq!(reason(cluster.voter(down)).await, RefusalCause::DuplicateVoter);
+    assert_eq!(reason(cluster.voter(4)).await, RefusalCause::RequestTimedOut);
     let _observer = cluster.begin_to_start(4);
     let on_another_disk = NewVoter { directory: Uuid::from_u128(7), ..cluster.voter(4) };
     // It may not listen yet.
     within(
-        async { while reason(on_another_disk.clone()).await != Reason::InvalidRequest {} },
+        async { while reason(on_another_disk.clone()).await != RefusalCause::InvalidRequest {} },
         "a refusal",
     )
     .await;
@@ -76,7 +76,7 @@ async fn changes_that_would_harm_the_quorum_are_refused() {
 async fn a_static_quorum_does_not_change() {
     let mut cluster = Cluster::new(3);
     cluster.start_all().await;
-    assert_eq!(remove(&cluster, 3).await.unwrap_err().reason, Reason::UnsupportedVersion);
+    assert_eq!(remove(&cluster, 3).await.unwrap_err().reason, RefusalCause::UnsupportedVersion);
     cluster.stop().await;
 }
 
@@ -213,7 +213,7 @@ async fn change(controller: Controller, voter: NewVoter, voters: Vec<i32>) -> Op
 
 /// Is the decision acknowledged?
 async fn decide(controller: &Controller, name: &str) -> bool {
-    let changes = vec![(Resource::all_brokers(), vec![set(name, "1")])];
+    let changes = vec![(ConfigResource::all_brokers(), vec![set(name, "1")])];
     within(controller.alter_configs(changes, false), "a response").await.is_ok()
 }
 
@@ -249,7 +249,7 @@ async fn add(cluster: &mut Cluster, id: i32) {
 }
 
 /// Repeats the request at the next active controller, as a broker does.
-async fn remove(cluster: &Cluster, id: i32) -> Result<(), Refusal> {
+async fn remove(cluster: &Cluster, id: i32) -> Result<(), ChangeRefusal> {
     let removing = async {
         loop {
             let controller = cluster.controller(cluster.active().await);

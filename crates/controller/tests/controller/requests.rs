@@ -7,21 +7,21 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use cluster::{ClusterImage, Endpoint, Resource, ResourceKind};
+use cluster::{ClusterImage, ListenerEndpoint, ConfigResource, ResourceKind};
 use controller::{
     active::{Controller, ControllerConfig},
     decisions::{
-        brokers::{Registration, SupportedFeature},
+        brokers::{BrokerRegistration, SupportedFeature},
         configs::ConfigRules,
-        topics::{Defaults, NewTopic},
+        topics::{TopicDefaults, NewTopic},
     },
-    error::{Error, Refusal},
-    metadata::log::History,
+    error::{Error, ChangeRefusal},
+    metadata::log::MetadataRetention,
     quorum::{
-        node::Timeouts,
-        opening::{Opening, opening},
+        node::RaftTimeouts,
+        opening::{FoundMetadata, opening},
         raft::QuorumFailure,
-        voters::Voters,
+        voters::QuorumHandle,
     },
 };
 use network::stream::ConnectionSecurity;
@@ -55,7 +55,7 @@ async fn what_was_decided_is_there_after_a_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_cluster_begins_as_apache_kafkas_does() {
     let dir = tempfile::tempdir().unwrap();
-    assert_eq!(found(dir.path()), Opening::New);
+    assert_eq!(found(dir.path()), FoundMetadata::New);
     let node = Node::start(dir.path()).await;
     let image = node.controller.image();
     assert_eq!(image.epoch, 1);
@@ -70,7 +70,7 @@ async fn a_new_cluster_begins_as_apache_kafkas_does() {
     assert_eq!(epoch, image.offset + 1);
     assert!(node.controller.image().is_active(NODE));
     node.stop(epoch).await;
-    assert_eq!(found(dir.path()), Opening::Ours);
+    assert_eq!(found(dir.path()), FoundMetadata::Ours);
 }
 
 /// Controller and brokers would each go by their own file. That is safe only if the controller's says 1, and the brokers' may say more.
@@ -303,7 +303,7 @@ async fn a_directory_of_apache_kafka_is_taken_over() {
         log.append(&records(&[begin, topic("ghost", Uuid::from_u128(42))]), 3, 0).unwrap();
     });
     std::fs::write(metadata(dir.path()).join("quorum-state"), QUORUM_STATE).unwrap();
-    assert_eq!(found(dir.path()), Opening::Kafkas);
+    assert_eq!(found(dir.path()), FoundMetadata::Kafkas);
 
     let node = Node::start(dir.path()).await;
     let image = node.controller.image();
@@ -315,7 +315,7 @@ async fn a_directory_of_apache_kafka_is_taken_over() {
     node.create("more", 1).await;
     let before = node.controller.image();
     node.stop(epoch).await;
-    assert_eq!(found(dir.path()), Opening::Ours);
+    assert_eq!(found(dir.path()), FoundMetadata::Ours);
 
     let node = Node::start(dir.path()).await;
     assert_same(&node.controller.image(), &before);
@@ -399,7 +399,7 @@ async fn a_cluster_begins_as_an_earlier_kafka_has_formatted_it() {
             let first = metadata(dir.path()).join("00000000000000000000-0000000000.checkpoint");
             std::fs::write(first, leader_change().bytes()).unwrap();
         }
-        assert_eq!(found(dir.path()), Opening::Formatted);
+        assert_eq!(found(dir.path()), FoundMetadata::Formatted);
         let node = Node::start(dir.path()).await;
         let epoch = node.register().await;
         let image = node.controller.image();
@@ -477,7 +477,7 @@ async fn what_is_older_or_newer_than_can_be_read_is_left_alone() {
             "has metadata.version {level} finalized, and this version can take over 7 to 33"
         );
         assert!(err.to_string().contains(&why), "{err}");
-        assert_eq!(found(dir.path()), Opening::Kafkas, "nothing was changed");
+        assert_eq!(found(dir.path()), FoundMetadata::Kafkas, "nothing was changed");
     }
 }
 
@@ -540,7 +540,7 @@ fn checkpoints(dir: &Path) -> Vec<PathBuf> {
     paths.filter(|path| path.extension().is_some_and(|ext| ext == "checkpoint")).collect()
 }
 
-fn found(dir: &Path) -> Opening {
+fn found(dir: &Path) -> FoundMetadata {
     opening(&*disk::real(), dir).unwrap()
 }
 
@@ -599,18 +599,18 @@ impl Node {
         let directory = Arc::new(directory);
         let mut config = ControllerConfig {
             node_id: NODE,
-            voters: Voters::new(
+            voters: QuorumHandle::new(
                 NODE,
                 None,
                 BTreeMap::from([(NODE, "localhost:9093".to_owned())]),
-                Timeouts::default(),
+                RaftTimeouts::default(),
                 &ConnectionSecurity::default(),
             )?,
             cluster_id: CLUSTER.to_owned(),
             directory: directory.clone(),
             disk,
             log: storage::config::LogSettings::default(),
-            history: History { bytes: 100 << 20, ms: -1 },
+            history: MetadataRetention { bytes: 100 << 20, ms: -1 },
             snapshot_bytes: 20 << 20,
             snapshot_interval_ms: 3_600_000,
             endpoints: vec![endpoint("CONTROLLER", 9093)],
@@ -621,7 +621,7 @@ impl Node {
             features: features(),
             accounts: Vec::new(),
             is_broker: false,
-            defaults: Defaults { partition_count: 1, replication_factor: Some(1) },
+            defaults: TopicDefaults { partition_count: 1, replication_factor: Some(1) },
             rules: Arc::new(AnyConfig { min_isr: "1" }),
         };
         change(&mut config);
@@ -633,7 +633,7 @@ impl Node {
         let features =
             features().into_iter().map(|(name, max)| SupportedFeature { name, min: 0, max });
         let replaced = self.controller.image().brokers.get(&NODE).map(|it| it.epoch);
-        let registration = Registration {
+        let registration = BrokerRegistration {
             broker_id: NODE,
             cluster_id: CLUSTER.to_owned(),
             incarnation_id: Uuid::new_v4(),
@@ -689,8 +689,8 @@ fn features() -> BTreeMap<String, i16> {
     features.map(|(name, level)| (name.to_owned(), level)).into()
 }
 
-fn endpoint(name: &str, port: u16) -> Endpoint {
-    Endpoint { name: name.to_owned(), host: "localhost".to_owned(), port, security_protocol: 0 }
+fn endpoint(name: &str, port: u16) -> ListenerEndpoint {
+    ListenerEndpoint { name: name.to_owned(), host: "localhost".to_owned(), port, security_protocol: 0 }
 }
 
 fn now() -> i64 {
@@ -705,10 +705,10 @@ struct AnyConfig {
 impl ConfigRules for AnyConfig {
     fn validate(
         &self,
-        _: &Resource,
+        _: &ConfigResource,
         _: &BTreeMap<String, String>,
         _: &BTreeMap<String, String>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ChangeRefusal> {
         Ok(())
     }
 

@@ -7,7 +7,7 @@ use controller::{
     error::Error,
     quorum::{
         migration::revert::{RevertOutcome, revert},
-        opening::{Opening, opening},
+        opening::{FoundMetadata, opening},
     },
 };
 use protocol::{
@@ -167,7 +167,7 @@ async fn the_way_back_keeps_what_only_the_journal_had() {
         matches!(reverted, RevertOutcome::Written { end_offset, .. } if end_offset == end),
         "{reverted:?}"
     );
-    assert_eq!(opening(&*disk::real(), cluster.dir(follower)).unwrap(), Opening::Kafkas);
+    assert_eq!(opening(&*disk::real(), cluster.dir(follower)).unwrap(), FoundMetadata::Kafkas);
     assert_eq!(back(&cluster, follower, 33).unwrap(), RevertOutcome::Unchanged);
     back(&cluster, behind, 33).unwrap();
 
@@ -193,7 +193,7 @@ async fn a_voter_that_lacks_what_it_has_promised_does_not_go_back() {
     cluster.kill(empty).await;
     let why = back(&cluster, empty, 33).unwrap_err().to_string();
     assert!(why.contains("has not got all metadata"), "{why}");
-    assert_eq!(opening(&*disk::real(), cluster.dir(empty)).unwrap(), Opening::Ours);
+    assert_eq!(opening(&*disk::real(), cluster.dir(empty)).unwrap(), FoundMetadata::Ours);
     cluster.stop().await;
 }
 

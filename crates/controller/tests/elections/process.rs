@@ -6,13 +6,13 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use cluster::{Endpoint, Resource, ResourceKind};
+use cluster::{ListenerEndpoint, ConfigResource, ResourceKind};
 use controller::{
     active::{Controller, ControllerConfig, NewVoter},
-    decisions::{configs::ConfigRules, topics::Defaults},
-    error::{Error, Refusal},
-    metadata::log::History,
-    quorum::{node::Settings, voters::Voters},
+    decisions::{configs::ConfigRules, topics::TopicDefaults},
+    error::{Error, ChangeRefusal},
+    metadata::log::MetadataRetention,
+    quorum::{node::QuorumSettings, voters::QuorumHandle},
 };
 use network::stream::ConnectionSecurity;
 use protocol::records::control::VoterEndpoint;
@@ -30,7 +30,7 @@ const HOST: &str = "simulated.invalid";
 
 pub(crate) struct Process {
     pub(crate) id: i32,
-    pub(crate) voters: Voters,
+    pub(crate) voters: QuorumHandle,
     /// The next process gets a copy, so that nothing that is left of this one can write there.
     pub(crate) disk: FaultyDisk,
     pub(crate) controller: OnceLock<Controller>,
@@ -38,10 +38,10 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn new(settings: Settings, disk: FaultyDisk) -> Process {
+    pub(crate) fn new(settings: QuorumSettings, disk: FaultyDisk) -> Process {
         Process {
             id: settings.node_id,
-            voters: Voters::with(settings, &ConnectionSecurity::default()).unwrap(),
+            voters: QuorumHandle::with(settings, &ConnectionSecurity::default()).unwrap(),
             disk,
             controller: OnceLock::new(),
             has_ended: watch::Sender::new(false),
@@ -108,7 +108,7 @@ impl Process {
             directory: Arc::new(open(&self.disk, self.id)?),
             disk: self.disk.disk(),
             log: storage::config::LogSettings::default(),
-            history: History { bytes: 0, ms: -1 },
+            history: MetadataRetention { bytes: 0, ms: -1 },
             snapshot_bytes,
             snapshot_interval_ms: 3_600_000,
             endpoints: vec![endpoint(self.id)],
@@ -116,7 +116,7 @@ impl Process {
             features: [(feature(), 33)].into(),
             accounts: Vec::new(),
             is_broker: false,
-            defaults: Defaults { partition_count: 1, replication_factor: Some(1) },
+            defaults: TopicDefaults { partition_count: 1, replication_factor: Some(1) },
             rules: Arc::new(AnyConfig),
         })
     }
@@ -132,8 +132,8 @@ pub(crate) fn address(id: i32) -> String {
     format!("{HOST}:{id}")
 }
 
-pub(crate) fn endpoint(id: i32) -> Endpoint {
-    Endpoint {
+pub(crate) fn endpoint(id: i32) -> ListenerEndpoint {
+    ListenerEndpoint {
         name: "CONTROLLER".to_owned(),
         host: HOST.to_owned(),
         port: id.try_into().unwrap(),
@@ -142,7 +142,7 @@ pub(crate) fn endpoint(id: i32) -> Endpoint {
 }
 
 pub(crate) fn voter(id: i32, directory: Uuid) -> NewVoter {
-    let Endpoint { name, host, port, .. } = endpoint(id);
+    let ListenerEndpoint { name, host, port, .. } = endpoint(id);
     NewVoter {
         id,
         directory,
@@ -156,10 +156,10 @@ struct AnyConfig;
 impl ConfigRules for AnyConfig {
     fn validate(
         &self,
-        _: &Resource,
+        _: &ConfigResource,
         _: &BTreeMap<String, String>,
         _: &BTreeMap<String, String>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ChangeRefusal> {
         Ok(())
     }
 

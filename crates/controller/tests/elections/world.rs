@@ -16,10 +16,10 @@ use cluster::ClusterImage;
 use controller::{
     active::Controller,
     decisions::{
-        brokers::{Registration, SupportedFeature},
+        brokers::{BrokerRegistration, SupportedFeature},
         topics::NewTopic,
     },
-    quorum::node::Settings,
+    quorum::node::QuorumSettings,
 };
 use protocol::program::Part;
 use tokio::{
@@ -345,7 +345,7 @@ impl World {
         }
         let (mounted, disk) = self.node(id, |it| (it.mounted, it.disks[it.mounted].0.copy()));
         self.say(&format!("node {id} starts on disk {mounted}"));
-        let mut settings = Settings { node_id: id, ..Settings::default() };
+        let mut settings = QuorumSettings { node_id: id, ..Settings::default() };
         if self.is_dynamic {
             settings.bootstrap_servers = self.ids().map(process::address).collect();
             let first = |id| process::voter(id, self.node(id, |node| node.disks[0].1)).into();
@@ -445,7 +445,7 @@ impl World {
 async fn create(controller: &Controller, name: &str) -> bool {
     const BROKER: i32 = 100;
     if controller.image().brokers.is_empty() {
-        let registration = Registration {
+        let registration = BrokerRegistration {
             broker_id: BROKER,
             cluster_id: CLUSTER.to_owned(),
             incarnation_id: Uuid::from_u128(1),

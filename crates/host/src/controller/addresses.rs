@@ -5,14 +5,14 @@ use config::{Config, Voter};
 use super::ActiveController;
 
 /// The quorum's addresses in this node's configuration.
-pub(super) struct Addresses {
+pub(super) struct QuorumAddresses {
     /// The first of `controller.listener.names`.
     listener: Option<String>,
     /// The voters of `controller.quorum.voters`, whose addresses are those of `listener`.
     static_voters: Vec<Voter>,
 }
 
-impl Addresses {
+impl QuorumAddresses {
     pub(super) fn new(config: &Config) -> Self {
         Self {
             listener: config.controller_listeners.first().map(|it| it.name.clone()),

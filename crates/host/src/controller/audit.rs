@@ -2,20 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use balancer::Actions;
+use balancer::BalancerActions;
 use controller::{
-    decisions::leaders::Election,
-    error::{Error, Refusal},
+    decisions::leaders::ElectionType,
+    error::{Error, ChangeRefusal},
 };
 use uuid::Uuid;
 
 use super::ActiveController;
-use crate::request::audit::{self, Change, AuditOutcome};
+use crate::request::audit::{self, ResourceChange, AuditOutcome};
 
 impl ActiveController {
     /// Elects the leaders that are due, and logs them. Returns whether there may be more.
-    pub(super) async fn elect_due_leaders(&self, election: Election) -> Result<bool, Error> {
-        let kind = if matches!(election, Election::Preferred) { "preferred" } else { "unclean" };
+    pub(super) async fn elect_due_leaders(&self, election: ElectionType) -> Result<bool, Error> {
+        let kind = if matches!(election, ElectionType::Preferred) { "preferred" } else { "unclean" };
         let (elected, has_more) = self.decisions().elect_due_leaders(election).await?;
         let mut topics: BTreeMap<Uuid, Vec<String>> = BTreeMap::new();
         for it in elected {
@@ -33,8 +33,8 @@ impl ActiveController {
     /// Carries out the balancer's actions, and logs them. Returns those that were still valid.
     pub(super) async fn apply_balancing(
         &self,
-        actions: Actions,
-    ) -> Result<Result<Actions, Refusal>, Error> {
+        actions: BalancerActions,
+    ) -> Result<Result<BalancerActions, ChangeRefusal>, Error> {
         let applied = self.decisions().apply_balancing(actions.clone()).await;
         match &applied {
             Ok(Ok(applied)) => self.record_balancing(applied, &AuditOutcome::Succeeded),
@@ -52,7 +52,7 @@ impl ActiveController {
         self.audit_log.record(&audit::component("balancer"), change, &AuditOutcome::Succeeded);
     }
 
-    fn record_balancing(&self, actions: &Actions, outcome: &AuditOutcome) {
+    fn record_balancing(&self, actions: &BalancerActions, outcome: &AuditOutcome) {
         let caller = audit::component("balancer");
         let reassignment = |topic: &str, values: &[String]| {
             let change = topic_change("AlterPartitionReassignments", topic, values);
@@ -67,7 +67,7 @@ impl ActiveController {
         }
         for id in &actions.unregister {
             let resource = &id.to_string();
-            let change = Change {
+            let change = ResourceChange {
                 operation: "UnregisterBroker",
                 resource_type: "broker",
                 resource,
@@ -86,6 +86,6 @@ impl ActiveController {
     }
 }
 
-fn topic_change<'a>(operation: &'a str, resource: &'a str, values: &'a [String]) -> Change<'a> {
-    Change { operation, resource_type: "topic", resource, values }
+fn topic_change<'a>(operation: &'a str, resource: &'a str, values: &'a [String]) -> ResourceChange<'a> {
+    ResourceChange { operation, resource_type: "topic", resource, values }
 }

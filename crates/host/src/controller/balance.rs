@@ -4,7 +4,7 @@ use std::{future::Future, time::Duration};
 
 use config::Config;
 use controller::{
-    decisions::{leaders::Election, recovery::description},
+    decisions::{leaders::ElectionType, recovery::description},
     error::Error,
 };
 use tracing::warn;
@@ -31,14 +31,14 @@ impl ActiveController {
                     if decisions.is_active() {
                         self.until_new_brokers_accept().await;
                     }
-                    self.elect_due_leaders(Election::Preferred).await
+                    self.elect_due_leaders(ElectionType::Preferred).await
                 };
                 repeatedly(interval, elect).await;
             }
         };
         tokio::join!(
             prefer,
-            repeatedly(UNCLEAN_INTERVAL, || self.elect_due_leaders(Election::Unclean)),
+            repeatedly(UNCLEAN_INTERVAL, || self.elect_due_leaders(ElectionType::Unclean)),
             self.warn_of_offline()
         );
     }

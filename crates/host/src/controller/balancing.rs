@@ -1,6 +1,7 @@
 //! The task that runs the [`balancer`] while this controller is active.
 //!
-//! Rounds and clients' calls take turns in this one task. Each plans on a thread of its own, so the controller decides other requests meanwhile.
+//! Rounds and clients' calls take turns in this one task. Each plans on a thread of its own, so the controller decides other requests
+//! meanwhile.
 
 mod logging;
 
@@ -11,18 +12,18 @@ use std::{
 };
 
 use balancer::{
-    Actions,
+    BalancerActions,
     Balancer,
-    Input,
-    Settings,
-    status::{Call, Status},
-    tasks::Update,
+    BalancerInput,
+    BalancerSettings,
+    status::{BalancerCall, BalancerStatus},
+    tasks::TaskUpdate,
 };
-use cluster::{ClusterImage, Configs, PartitionKey, Resource, ResourceKind};
+use cluster::{ClusterImage, Configs, PartitionKey, ConfigResource, ResourceKind};
 use config::Config;
 use controller::{
-    decisions::configs::{Operation, OperationKind},
-    error::{Error as ControllerError, Refusal},
+    decisions::configs::{ConfigOperation, OperationKind},
+    error::{Error as ControllerError, ChangeRefusal},
 };
 use network::{clock, task};
 use parking_lot::Mutex;
@@ -55,20 +56,20 @@ const INTERVAL_FACTOR: u32 = 200;
 /// The capacity of the queue of calls. Further calls wait in their handlers.
 const CALLS_MAX: usize = 16;
 
-type QueuedCall = (Call, oneshot::Sender<Result<Status, Error>>);
+type QueuedCall = (BalancerCall, oneshot::Sender<Result<BalancerStatus, Error>>);
 
 /// The state that handlers share with the task.
 #[derive(Default)]
-pub(super) struct Balancing {
+pub(super) struct BalancerHandle {
     /// The queue of clients' calls, or `None` while this controller is not active.
     calls: Mutex<Option<mpsc::Sender<QueuedCall>>>,
     /// Partitions that operators have reassigned since the last round.
     reassigned: Mutex<HashSet<PartitionKey>>,
     /// The status of the last round, or `None` if the balancer has no work.
-    status: Mutex<Option<Arc<Status>>>,
+    status: Mutex<Option<Arc<BalancerStatus>>>,
 }
 
-struct Runner<'a> {
+struct BalancerRunner<'a> {
     controller: &'a ActiveController,
     balancer: Balancer,
     /// The cluster's dynamic configs, and the controller's configuration with them applied.
@@ -78,12 +79,12 @@ struct Runner<'a> {
 
 impl ActiveController {
     /// Passes a client's call to the balancer, and returns the status after it.
-    pub async fn call_balancer(&self, call: Call) -> Result<Status, Error> {
+    pub async fn call_balancer(&self, call: BalancerCall) -> Result<BalancerStatus, Error> {
         let inactive = || ControllerError::NotController { leader: None };
         let calls = self.balancing.calls.lock().clone().ok_or_else(inactive)?;
         match call {
-            Call::Cancel | Call::Recommission { .. } => (),
-            Call::Describe => {
+            BalancerCall::Cancel | BalancerCall::Recommission { .. } => (),
+            BalancerCall::Describe => {
                 self.loads.request(WATCHED_INTERVAL_MS);
                 self.loads.wait(&self.image(), REPORT_INTERVAL_MS).await;
             }
@@ -100,7 +101,7 @@ impl ActiveController {
     }
 
     /// Returns the status after the last round, or `None` if the balancer has no work or this controller is not active.
-    pub fn balancer_status(&self) -> Option<Arc<Status>> {
+    pub fn balancer_status(&self) -> Option<Arc<BalancerStatus>> {
         self.balancing.status.lock().clone()
     }
 
@@ -109,7 +110,7 @@ impl ActiveController {
         let (sender, mut calls) = mpsc::channel(CALLS_MAX);
         *self.balancing.calls.lock() = Some(sender);
         let mut images = self.controller.watch();
-        let mut runner = Runner {
+        let mut runner = BalancerRunner {
             controller: self,
             balancer: Balancer::default(),
             config: (Configs::new(), Arc::new(self.fixed_config.clone())),
@@ -172,14 +173,14 @@ impl ActiveController {
     }
 }
 
-impl Runner<'_> {
+impl BalancerRunner<'_> {
     /// Runs one round. Returns how long its planning took, or `None` if the balancer has no work.
     async fn round(&mut self) -> Option<Duration> {
         let controller = self.controller;
         let (image, config) = self.follow();
         if !self.balancer.observe(&image, config.balancer(), clock::steady_now()) {
             *controller.balancing.status.lock() = None;
-            self.logged.status(&Status::default());
+            self.logged.status(&BalancerStatus::default());
             return None;
         }
         controller.loads.request(REPORT_INTERVAL_MS);
@@ -199,16 +200,16 @@ impl Runner<'_> {
                 Ok(_) => (),
                 Err(ControllerError::NotController { .. } | ControllerError::Stopped) => (),
                 Err(err) => {
-                    controller.complain(format!("the balancer's moves cannot be started: {err}"))
+                    controller.warn_throttled(format!("the balancer's moves cannot be started: {err}"))
                 }
             }
         }
         Some(took)
     }
 
-    async fn call(&mut self, call: Call) -> Result<Status, Error> {
+    async fn call(&mut self, call: BalancerCall) -> Result<BalancerStatus, Error> {
         let planned = self.plan(move |balancer, input| balancer.call(input, &call)).await;
-        let round = planned.ok_or(ControllerError::Stopped)?.map_err(Refusal::invalid_request)?;
+        let round = planned.ok_or(ControllerError::Stopped)?.map_err(ChangeRefusal::invalid_request)?;
         self.apply(round.actions).await??;
         Ok(round.status)
     }
@@ -216,15 +217,15 @@ impl Runner<'_> {
     /// Runs `plan` on a blocking thread. Returns `None` if the node stops, or if the balancer has panicked, which resets it.
     async fn plan<T: Send + 'static>(
         &mut self,
-        plan: impl FnOnce(&mut Balancer, Input<'_>) -> T + Send + 'static,
+        plan: impl FnOnce(&mut Balancer, BalancerInput<'_>) -> T + Send + 'static,
     ) -> Option<T> {
         let (image, config) = self.follow();
         let reports = self.controller.loads.current(&image);
         let ended = self.controller.ended_brokers(&image);
         let mut balancer = std::mem::take(&mut self.balancer);
         let planned = task::spawn_blocking(move || {
-            let settings: &Settings = config.balancer();
-            let input = Input {
+            let settings: &BalancerSettings = config.balancer();
+            let input = BalancerInput {
                 image: &image,
                 reports: &reports,
                 settings,
@@ -256,7 +257,7 @@ impl Runner<'_> {
         (image, Arc::clone(&self.config.1))
     }
 
-    async fn apply(&self, actions: Actions) -> Result<Result<(), Refusal>, ControllerError> {
+    async fn apply(&self, actions: BalancerActions) -> Result<Result<(), ChangeRefusal>, ControllerError> {
         if actions.is_empty() {
             return Ok(Ok(()));
         }
@@ -267,10 +268,10 @@ impl Runner<'_> {
 
     /// Raises the `min.insync.replicas` of internal topics. One that a single node has created has `min.insync.replicas=1`. Once it has its
     /// new replicas, it gets the value of a cluster. This precedes the end of the task, so a crash between the two repeats it.
-    async fn raise_min_isr(&self, actions: &Actions) -> Result<(), ControllerError> {
+    async fn raise_min_isr(&self, actions: &BalancerActions) -> Result<(), ControllerError> {
         let image = self.controller.image();
         for update in &actions.updates {
-            let Update::Factor(id, None) = update else {
+            let TaskUpdate::Factor(id, None) = update else {
                 continue;
             };
             let Some(topic) = image.topic_by_id(*id) else {
@@ -280,12 +281,12 @@ impl Runner<'_> {
             else {
                 continue;
             };
-            let operation = Operation {
+            let operation = ConfigOperation {
                 name: internal_topics::MIN_ISR.to_owned(),
                 kind: OperationKind::Set,
                 value: Some(min_isr.to_string()),
             };
-            let changes = vec![(Resource::topic(&topic.name), vec![operation])];
+            let changes = vec![(ConfigResource::topic(&topic.name), vec![operation])];
             for outcome in self.controller.decisions().alter_configs(changes, false).await? {
                 match outcome {
                     Ok(()) => {

@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
-use cluster::{Resource, ResourceKind, settings::TopicLimits};
+use cluster::{ConfigResource, ResourceKind, settings::TopicLimits};
 use config::{CORDONED_LOG_DIRS, Config, ConfigRefusal, InternalTopic, Kind, TopicChange};
 use controller::{
     decisions::configs::ConfigRules,
-    error::{Reason, Refusal},
+    error::{RefusalCause, ChangeRefusal},
 };
 
 pub struct ConfigValidator {
@@ -32,10 +32,10 @@ impl ConfigValidator {
 impl ConfigRules for ConfigValidator {
     fn validate(
         &self,
-        resource: &Resource,
+        resource: &ConfigResource,
         proposed: &BTreeMap<String, String>,
         existing: &BTreeMap<String, String>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ChangeRefusal> {
         let config = self.config.load();
         let checked = match resource.kind {
             ResourceKind::Topic => config.check_topic_change(&resource.name, proposed, existing),
@@ -47,8 +47,8 @@ impl ConfigRules for ConfigValidator {
             ResourceKind::ClientMetrics => config.check_client_metrics(proposed),
         };
         checked.map_err(|refused| match refused {
-            ConfigRefusal::InvalidConfig(message) => Refusal::new(Reason::InvalidConfig, message),
-            ConfigRefusal::InvalidRequest(message) => Refusal::invalid_request(message),
+            ConfigRefusal::InvalidConfig(message) => ChangeRefusal::new(RefusalCause::InvalidConfig, message),
+            ConfigRefusal::InvalidRequest(message) => ChangeRefusal::invalid_request(message),
         })
     }
 

@@ -13,14 +13,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster::{Broker, ClusterImage, Endpoint};
+use cluster::{RegisteredBroker, ClusterImage, ListenerEndpoint};
 use controller::active::Controller;
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::warn;
 
 use super::{
     ActiveController, addresses,
-    probe::{self, Connection},
+    probe::{self, ProbeOutcome},
 };
 
 /// The first pause between tries. A broker listens a moment after it was unfenced.
@@ -31,11 +31,11 @@ const STALE_NAME_MAX: Duration = Duration::from_secs(60);
 const STALE_NAME_PAUSE: Duration = Duration::from_millis(500);
 
 /// The searches, by broker id.
-pub(super) type Searches = BTreeMap<i32, Search>;
+pub(super) type AddressSearches = BTreeMap<i32, AddressSearch>;
 
 /// The search for an address of one process. It begins anew whenever the broker is unfenced, because the network may have changed.
-pub(super) struct Search {
-    broker: Arc<Broker>,
+pub(super) struct AddressSearch {
+    broker: Arc<RegisteredBroker>,
     begun: Instant,
     accepted: Arc<OnceLock<SocketAddr>>,
     /// The task that searches, or `None` once the broker is fenced.
@@ -44,7 +44,7 @@ pub(super) struct Search {
 
 impl ActiveController {
     /// Returns an address at which the broker's registered process has accepted a connection from this controller, if there is one.
-    pub(super) fn accepted_address(&self, broker: &Broker) -> Option<String> {
+    pub(super) fn accepted_address(&self, broker: &RegisteredBroker) -> Option<String> {
         let searches = self.searches.lock();
         let search = searches.get(&broker.id).filter(|it| it.is_of(broker))?;
         search.accepted.get().map(SocketAddr::to_string)
@@ -55,7 +55,7 @@ impl ActiveController {
     pub(super) async fn until_new_brokers_accept(&self) {
         let deadline = Instant::now() + STALE_NAME_MAX;
         while Instant::now() < deadline {
-            let mut probes: JoinSet<Connection> = {
+            let mut probes: JoinSet<ProbeOutcome> = {
                 let searches = self.searches.lock();
                 let new = searches
                     .values()
@@ -66,7 +66,7 @@ impl ActiveController {
             };
             let mut all_accept = true;
             while let Some(connection) = probes.join_next().await {
-                all_accept &= matches!(connection, Ok(Connection::Accepted(_)));
+                all_accept &= matches!(connection, Ok(ProbeOutcome::Accepted(_)));
             }
             if all_accept {
                 return;
@@ -113,7 +113,7 @@ impl ActiveController {
                     let address = finding.await;
                     found.get_or_init(|| address);
                 });
-                Search {
+                AddressSearch {
                     broker: Arc::clone(broker),
                     begun: Instant::now(),
                     accepted,
@@ -124,8 +124,8 @@ impl ActiveController {
     }
 }
 
-impl Search {
-    fn is_of(&self, broker: &Broker) -> bool {
+impl AddressSearch {
+    fn is_of(&self, broker: &RegisteredBroker) -> bool {
         self.broker.epoch == broker.epoch && self.broker.endpoints == broker.endpoints
     }
 }
@@ -133,12 +133,12 @@ impl Search {
 /// The endpoints that no other broker has registered. A shared one, such as `localhost:9092`, may lead to the wrong process.
 ///
 /// So may a loopback address of a broker that has others: in a container it leads to this controller's own listeners.
-pub(super) fn own_endpoints(image: &ClusterImage, broker: &Broker) -> Vec<Endpoint> {
+pub(super) fn own_endpoints(image: &ClusterImage, broker: &RegisteredBroker) -> Vec<ListenerEndpoint> {
     let others = image.brokers.values().filter(|it| it.id != broker.id);
     let others = others.flat_map(|it| &it.endpoints);
     let is_own =
-        |own: &&Endpoint| others.clone().all(|it| (it.port, &it.host) != (own.port, &own.host));
-    let is_loopback = |it: &Endpoint| {
+        |own: &&ListenerEndpoint| others.clone().all(|it| (it.port, &it.host) != (own.port, &own.host));
+    let is_loopback = |it: &ListenerEndpoint| {
         it.host == "localhost" || it.host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
     };
     let is_local = broker.endpoints.iter().all(is_loopback);
@@ -150,7 +150,7 @@ pub(super) fn own_endpoints(image: &ClusterImage, broker: &Broker) -> Vec<Endpoi
 /// Tries the broker's addresses, that of `listener` first, until one accepts.
 async fn find_address(
     controller: Controller,
-    broker: Arc<Broker>,
+    broker: Arc<RegisteredBroker>,
     listener: String,
     session_timeout: Duration,
 ) -> SocketAddr {
@@ -162,7 +162,7 @@ async fn find_address(
         let mut endpoints = own_endpoints(&controller.image(), &broker);
         endpoints.sort_by_key(|it| it.name != listener);
         for address in addresses(&endpoints) {
-            if let Connection::Accepted(accepted) = probe::connect(&address).await {
+            if let ProbeOutcome::Accepted(accepted) = probe::connect(&address).await {
                 return accepted;
             }
         }

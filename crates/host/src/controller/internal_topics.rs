@@ -19,7 +19,7 @@ const SHARE_STATE_MIN_ISR: &str = "share.coordinator.state.topic.min.isr";
 
 /// The replication factors of the internal topics, and their `min.insync.replicas`.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Replicas {
+pub struct InternalReplicas {
     pub offsets: i16,
     pub(crate) state_log: i16,
     pub(crate) state_log_min_isr: i32,
@@ -27,14 +27,14 @@ pub struct Replicas {
     pub(crate) share_state_min_isr: i16,
 }
 
-impl Replicas {
-    pub fn of(config: &Config, image: &ClusterImage) -> Replicas {
+impl InternalReplicas {
+    pub fn of(config: &Config, image: &ClusterImage) -> InternalReplicas {
         let is_alone = is_whole_cluster(config, image);
         let is_left_out = |key| is_alone && !config.is_set(key);
         let groups = &config.groups;
         let transactions = &config.transactions;
         let share = &config.share;
-        Replicas {
+        InternalReplicas {
             offsets: if is_left_out(OFFSETS_REPLICATION_FACTOR) {
                 1
             } else {
@@ -124,7 +124,7 @@ pub fn new_topic(config: &Config, image: &ClusterImage, name: &str) -> Option<Ne
     let groups = &config.groups;
     let transactions = &config.transactions;
     let share = &config.share;
-    let replicas = Replicas::of(config, image);
+    let replicas = InternalReplicas::of(config, image);
     let topic = |partition_count, replication_factor, configs: &[(&str, &dyn ToString)]| {
         let configs = configs.iter();
         let configs = configs.map(|(key, value)| ((*key).to_owned(), Some(value.to_string())));
@@ -244,7 +244,7 @@ mod tests {
             });
             image.replay(offset, &broker).expect("a broker");
         }
-        let replicas = Replicas::of(&config.expect("a configuration"), &image);
+        let replicas = InternalReplicas::of(&config.expect("a configuration"), &image);
         let got = (replicas.offsets, replicas.state_log, replicas.state_log_min_isr);
         assert_eq!(got, want);
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use balancer::load::{FEATURE, LoadReport, Reports};
+use balancer::load::{FEATURE, LoadReport, LoadReports};
 use cluster::ClusterImage;
 use network::clock;
 use parking_lot::Mutex;
@@ -15,7 +15,7 @@ pub(super) const AGE_MAX_MS: i64 = 60_000;
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub struct Loads {
+pub struct BrokerLoads {
     /// The last report of each broker, by broker id.
     received: watch::Sender<BTreeMap<i32, ReceivedReport>>,
     /// The time in ms before which reports are to be replaced.
@@ -30,7 +30,7 @@ struct ReceivedReport {
     report: Arc<LoadReport>,
 }
 
-impl Loads {
+impl BrokerLoads {
     /// Whether the response to a heartbeat requests a report from this broker.
     pub fn wants(&self, id: i32, broker_epoch: i64) -> bool {
         let since = *self.wanted_since.lock();
@@ -74,7 +74,7 @@ impl Loads {
     }
 
     /// Returns the reports that still count, and forgets the others.
-    pub(super) fn current(&self, image: &ClusterImage) -> Reports {
+    pub(super) fn current(&self, image: &ClusterImage) -> LoadReports {
         let since = clock::steady_now() - AGE_MAX_MS;
         self.received.send_if_modified(|all| {
             all.retain(|id, it| {

@@ -11,11 +11,11 @@ const SHOWN_MS: i64 = 5 * 60_000;
 const COUNT_MAX: usize = 10_000;
 
 #[derive(Debug, Default)]
-pub struct Observers(BTreeMap<i32, Observer>);
+pub struct MetadataObservers(BTreeMap<i32, ObserverProgress>);
 
 /// The progress of one observer. Its times are in milliseconds since the epoch.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Observer {
+pub struct ObserverProgress {
     /// The id of its metadata directory, which is nil if its Fetch has none.
     pub directory: Uuid,
     pub end_offset: i64,
@@ -23,7 +23,7 @@ pub struct Observer {
     pub caught_up_at: Option<i64>,
 }
 
-impl Observers {
+impl MetadataObservers {
     /// Notes that node `id` has fetched from `end_offset`.
     pub fn fetched(
         &mut self,
@@ -49,7 +49,7 @@ impl Observers {
     }
 
     /// Returns the observers that have fetched lately, by node id.
-    pub fn shown(&mut self, now: i64) -> BTreeMap<i32, Observer> {
+    pub fn shown(&mut self, now: i64) -> BTreeMap<i32, ObserverProgress> {
         self.forget_silent(now);
         self.0.clone()
     }

@@ -11,7 +11,7 @@ use network::{
 pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Connection {
+pub(super) enum ProbeOutcome {
     /// The connection was accepted at this address. A name may have other addresses, and may move to another host.
     Accepted(SocketAddr),
     Refused,
@@ -20,17 +20,17 @@ pub(super) enum Connection {
 }
 
 /// Opens a TCP connection and closes it. This needs no certificate and no credentials, which a controller may lack.
-pub(super) async fn connect(address: &str) -> Connection {
+pub(super) async fn connect(address: &str) -> ProbeOutcome {
     match tokio::time::timeout(TIMEOUT, Stream::connect(address, &ConnectionSecurity::default()))
         .await
     {
         Ok(Ok(stream)) => {
-            stream.socket().peer_addr().map_or(Connection::Failed, Connection::Accepted)
+            stream.socket().peer_addr().map_or(ProbeOutcome::Failed, ProbeOutcome::Accepted)
         }
         Ok(Err(ConnectError::Connect(err))) if err.kind() == ErrorKind::ConnectionRefused => {
-            Connection::Refused
+            ProbeOutcome::Refused
         }
-        _ => Connection::Failed,
+        _ => ProbeOutcome::Failed,
     }
 }
 

@@ -2,24 +2,24 @@
 
 use std::sync::Arc;
 
-use controller::decisions::witnesses::{Evidence, WitnessReport};
+use controller::decisions::witnesses::{WitnessEvidence, WitnessReport};
 use network::{clock, task};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::warn;
 
-use super::{ActiveController, fencings::Cause};
+use super::{ActiveController, fencings::FencingCause};
 
 #[derive(Debug, Default)]
-pub(super) struct Reports {
-    evidence: Arc<Mutex<Evidence>>,
+pub(super) struct WitnessReports {
+    evidence: Arc<Mutex<WitnessEvidence>>,
     arrived: Notify,
 }
 
-impl Reports {
+impl WitnessReports {
     /// Forgets the evidence, which counts only while the controller stays active.
     pub(super) fn forget(&self) {
-        *self.evidence.lock() = Evidence::default();
+        *self.evidence.lock() = WitnessEvidence::default();
     }
 }
 
@@ -61,7 +61,7 @@ impl ActiveController {
             for verdict in verdicts {
                 let broker = verdict.broker_id;
                 let epoch = verdict.broker_epoch;
-                let cause = Cause::Witnessed(verdict.witnesses.clone());
+                let cause = FencingCause::Witnessed(verdict.witnesses.clone());
                 match self.fence_for(cause, broker, epoch).await {
                     Ok(Ok(())) => warn!(
                         broker,
@@ -72,7 +72,7 @@ impl ActiveController {
                         verdict.silent_ms
                     ),
                     // The verdict is repeated with each report.
-                    Ok(Err(refusal)) => self.complain(format!(
+                    Ok(Err(refusal)) => self.warn_throttled(format!(
                         "broker {broker} is silent, but is not fenced before its session expires: {}",
                         refusal.message.unwrap_or_default()
                     )),

@@ -7,7 +7,7 @@ use config::Config;
 use protocol::topic_name;
 
 use super::internal_topics::{
-    OFFSETS_REPLICATION_FACTOR, Replicas, SHARE_STATE_REPLICATION_FACTOR, STATE_LOG_MIN_ISR,
+    OFFSETS_REPLICATION_FACTOR, InternalReplicas, SHARE_STATE_REPLICATION_FACTOR, STATE_LOG_MIN_ISR,
     STATE_LOG_REPLICATION_FACTOR,
 };
 
@@ -31,7 +31,7 @@ pub fn of_replication(config: &Config, image: &ClusterImage) -> Vec<String> {
 
 /// Returns a warning if `topic` is to be created with more replicas than there are active brokers.
 pub(crate) fn of_factor(config: &Config, image: &ClusterImage, topic: &str) -> Option<String> {
-    let replicas = Replicas::of(config, image);
+    let replicas = InternalReplicas::of(config, image);
     let (key, factor, consequence) = match topic {
         topic_name::OFFSETS => (
             OFFSETS_REPLICATION_FACTOR,
@@ -68,7 +68,7 @@ pub(crate) fn of_factor(config: &Config, image: &ClusterImage, topic: &str) -> O
 
 /// Returns a warning if `__transaction_state` is to be created with fewer replicas than its `min.insync.replicas`.
 fn of_state_log_min_isr(config: &Config, image: &ClusterImage) -> Option<String> {
-    let replicas = Replicas::of(config, image);
+    let replicas = InternalReplicas::of(config, image);
     let factor = i32::from(replicas.state_log);
     let min_isr = replicas.state_log_min_isr;
     let is_there = image.topic(topic_name::TRANSACTIONS).is_some();

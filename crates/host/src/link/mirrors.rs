@@ -8,7 +8,7 @@ use client::{
 use controller::{active::Controller, decisions::mirrors::MirrorChange, error::Error};
 
 use super::{
-    CONTROLLER_TIMEOUT, Link,
+    CONTROLLER_TIMEOUT, ControllerLink,
     request::{ControllerRequest, HandOver},
 };
 use crate::{controller::ActiveController, request::error::refusal};
@@ -18,7 +18,7 @@ own_calls! {
     pub struct ChangeMirror { change: MirrorChange } -> i64;
 }
 
-impl Link {
+impl ControllerLink {
     /// Returns when the change is committed, and in this node's image unless that is far behind.
     pub async fn change_mirror(&self, change: MirrorChange) -> Result<Result<(), BrokerError>, Error> {
         let offset = match self.call(OwnRequest::from(ChangeMirror { change })).await? {

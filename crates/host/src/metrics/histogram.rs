@@ -2,7 +2,7 @@
 //!
 //! Buckets grow with the value, four to each power of two, so a quantile is at most an eighth off whatever the
 //! scale, and recording is two additions. A scrape wants the quantiles of the last minutes and not of all
-//! time: the scraper keeps earlier counts and subtracts them ([`Window`]), and recording knows nothing of it.
+//! time: the scraper keeps earlier counts and subtracts them ([`QuantileWindow`]), and recording knows nothing of it.
 
 use std::{
     array,
@@ -39,16 +39,16 @@ impl Histogram {
     }
 }
 
-type Counts = [u64; BUCKET_COUNT];
+type BucketCounts = [u64; BUCKET_COUNT];
 
 /// The values that some histograms have recorded together.
-pub(super) struct Snapshot {
-    counts: Counts,
+pub(super) struct HistogramSnapshot {
+    counts: BucketCounts,
     pub(super) sum: u64,
 }
 
-impl Snapshot {
-    pub(super) fn of<'a>(histograms: impl IntoIterator<Item = &'a Histogram>) -> Snapshot {
+impl HistogramSnapshot {
+    pub(super) fn of<'a>(histograms: impl IntoIterator<Item = &'a Histogram>) -> HistogramSnapshot {
         let mut counts = [0; BUCKET_COUNT];
         let mut sum = 0_u64;
         for histogram in histograms {
@@ -57,19 +57,19 @@ impl Snapshot {
             }
             sum = sum.wrapping_add(histogram.sum());
         }
-        Snapshot { counts, sum }
+        HistogramSnapshot { counts, sum }
     }
 }
 
 /// The scraper's memory of a histogram: its counts at the last two turns of the window.
-pub struct Window {
-    older: Box<Counts>,
-    newer: Box<Counts>,
+pub struct QuantileWindow {
+    older: Box<BucketCounts>,
+    newer: Box<BucketCounts>,
 }
 
-impl Default for Window {
-    fn default() -> Window {
-        Window { older: Box::new([0; BUCKET_COUNT]), newer: Box::new([0; BUCKET_COUNT]) }
+impl Default for QuantileWindow {
+    fn default() -> QuantileWindow {
+        QuantileWindow { older: Box::new([0; BUCKET_COUNT]), newer: Box::new([0; BUCKET_COUNT]) }
     }
 }
 
@@ -80,16 +80,16 @@ pub(super) struct HistogramSummary<const N: usize> {
     pub(super) count: u64,
 }
 
-impl Window {
+impl QuantileWindow {
     /// Returns the quantiles of the values from this interval and the last one. With `turn`, a new interval begins afterwards.
-    pub(super) fn look<const N: usize>(
+    pub(super) fn summarize<const N: usize>(
         &mut self,
-        histogram: &Snapshot,
+        histogram: &HistogramSnapshot,
         wanted: [f64; N],
         turn: bool,
     ) -> HistogramSummary<N> {
         let now = histogram.counts;
-        let recent: Counts = array::from_fn(|bucket| now[bucket] - self.older[bucket]);
+        let recent: BucketCounts = array::from_fn(|bucket| now[bucket] - self.older[bucket]);
         if turn {
             std::mem::swap(&mut self.older, &mut self.newer);
             *self.newer = now;
@@ -104,7 +104,7 @@ impl Window {
 
 /// The middle of the bucket in which the quantile lies.
 #[allow(clippy::cast_possible_truncation)] // A rank is at most the number of samples.
-fn at(counts: &Counts, total: u64, quantile: f64) -> u64 {
+fn at(counts: &BucketCounts, total: u64, quantile: f64) -> u64 {
     let rank = ((total as f64 * quantile).ceil() as u64).clamp(1, total);
     let mut seen = 0;
     for (bucket, count) in counts.iter().enumerate() {
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn quantiles_are_those_of_the_last_two_turns() {
         let histogram = Histogram::default();
-        let mut window = Window::default();
+        let mut window = QuantileWindow::default();
         assert_eq!(median(&mut window, &histogram, false), (None, 0));
         for value in [3, 4, 5] {
             histogram.record(value);
@@ -171,8 +171,8 @@ mod tests {
         assert_eq!(histogram.sum(), 19);
     }
 
-    fn median(window: &mut Window, histogram: &Histogram, turn: bool) -> (Option<u64>, u64) {
-        let shown = window.look(&Snapshot::of([histogram]), [0.5], turn);
+    fn median(window: &mut QuantileWindow, histogram: &Histogram, turn: bool) -> (Option<u64>, u64) {
+        let shown = window.summarize(&HistogramSnapshot::of([histogram]), [0.5], turn);
         (shown.quantiles.map(|[median]| median), shown.count)
     }
 }

@@ -11,8 +11,8 @@
 #[derive(Debug)]
 pub struct Metric {
     pub name: &'static str,
-    pub kind: Kind,
-    pub unit: Unit,
+    pub kind: MetricKind,
+    pub unit: MetricUnit,
     pub meaning: &'static str,
     /// Its place in [`ALL`].
     pub(super) index: usize,
@@ -30,25 +30,25 @@ impl Metric {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum MetricKind {
     Counter,
     Gauge,
     /// Quantiles of the last minutes, and sum and count since the start.
     Summary,
 }
 
-impl Kind {
+impl MetricKind {
     pub(super) fn name(self) -> &'static str {
         match self {
-            Kind::Counter => "counter",
-            Kind::Gauge => "gauge",
-            Kind::Summary => "summary",
+            MetricKind::Counter => "counter",
+            MetricKind::Gauge => "gauge",
+            MetricKind::Summary => "summary",
         }
     }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unit {
+pub enum MetricUnit {
     Count,
     Bytes,
     Seconds,
@@ -59,16 +59,16 @@ pub enum Unit {
     PerSecond,
 }
 
-impl Unit {
+impl MetricUnit {
     pub(super) fn name(self) -> &'static str {
         match self {
-            Unit::Count => "count",
-            Unit::Bytes => "bytes",
-            Unit::Seconds => "seconds",
-            Unit::Milliseconds => "milliseconds",
-            Unit::Percent => "percent",
-            Unit::Ratio => "ratio from 0 to 1",
-            Unit::PerSecond => "per second",
+            MetricUnit::Count => "count",
+            MetricUnit::Bytes => "bytes",
+            MetricUnit::Seconds => "seconds",
+            MetricUnit::Milliseconds => "milliseconds",
+            MetricUnit::Percent => "percent",
+            MetricUnit::Ratio => "ratio from 0 to 1",
+            MetricUnit::PerSecond => "per second",
         }
     }
 }
@@ -91,8 +91,8 @@ macro_rules! metrics {
         #[doc = $meaning]
         pub static $id: Metric = Metric {
             name: $name,
-            kind: Kind::$kind,
-            unit: Unit::$unit,
+            kind: MetricKind::$kind,
+            unit: MetricUnit::$unit,
             meaning: $meaning,
             index: Index::$id as usize,
             aliases: &[$(&$alias),*],

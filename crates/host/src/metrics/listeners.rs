@@ -9,7 +9,7 @@ use std::{
 use parking_lot::Mutex;
 use security::sasl::SaslMechanism;
 
-use super::{Scrape, list, micros, rate::Rate};
+use super::{Scrape, list, micros, rate::RecentRate};
 
 /// The most pairs of software name and version with a series of their own. Further ones share [`OTHERS`].
 const SOFTWARE_MAX: usize = 100;
@@ -23,7 +23,7 @@ const UNKNOWN: &str = "unknown";
 
 /// One listener's connections.
 #[derive(Debug, Default)]
-pub struct Listener {
+pub struct ListenerMetrics {
     pub created: AtomicU64,
     pub closed: AtomicU64,
     /// The number of connections that were closed because they were idle for too long.
@@ -35,9 +35,9 @@ pub struct Listener {
     /// A token for each name and version of a client's software. Each connection holds a clone of its software's token.
     software: Mutex<BTreeMap<(String, String), SoftwareToken>>,
     blocked_micros: AtomicU64,
-    creation_rate: Rate,
-    close_rate: Rate,
-    blocked_rate: Rate,
+    creation_rate: RecentRate,
+    close_rate: RecentRate,
+    blocked_rate: RecentRate,
 }
 
 /// A token that counts a connection under its client's software, until it is dropped.
@@ -57,7 +57,7 @@ struct AuthenticationCounts {
     failed: AtomicU64,
 }
 
-impl Listener {
+impl ListenerMetrics {
     /// Counts a connection under the software that its client has named in ApiVersions. Returns `None` if it has named none.
     pub fn count_software(&self, name: &str, version: &str) -> Option<SoftwareToken> {
         if name.is_empty() || name == UNKNOWN {

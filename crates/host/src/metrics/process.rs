@@ -3,25 +3,25 @@
 use platform::process::{kernel_file, open_files};
 
 use super::{Scrape, list};
-use crate::process::version::Build;
+use crate::process::version::BuildInfo;
 
 /// USER_HZ is 100 on every Linux that Rust runs on; the kernel scales to it.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 #[derive(Debug, Clone, Copy)]
-pub struct Usage {
+pub struct ProcessUsage {
     /// The CPU time since the start of the process.
     pub cpu_seconds: f64,
     pub resident_bytes: f64,
 }
 
 /// The fields of `/proc/self/stat` after the program's name.
-struct Stat(Vec<Option<f64>>);
+struct ProcStat(Vec<Option<f64>>);
 
 pub(super) fn scrape(to: &mut Scrape<'_>) {
-    let Build { version, commit } = Build::current();
+    let BuildInfo { version, commit } = BuildInfo::current();
     to.gauge(&list::BUILD_INFO, &[("version", version), ("commit", commit)], 1.0);
-    if let Some(stat) = Stat::read() {
+    if let Some(stat) = ProcStat::read() {
         scrape_stat(to, &stat);
     }
     if let Some(io) = kernel_file("/proc/self/io") {
@@ -44,7 +44,7 @@ pub(super) fn scrape(to: &mut Scrape<'_>) {
     }
 }
 
-fn scrape_stat(to: &mut Scrape<'_>, stat: &Stat) {
+fn scrape_stat(to: &mut Scrape<'_>, stat: &ProcStat) {
     if let Some(usage) = stat.usage() {
         to.counter(&list::PROCESS_CPU_SECONDS, &[], usage.cpu_seconds);
         to.gauge(&list::PROCESS_RESIDENT_MEMORY, &[], usage.resident_bytes);
@@ -60,14 +60,14 @@ fn scrape_stat(to: &mut Scrape<'_>, stat: &Stat) {
     }
 }
 
-impl Usage {
+impl ProcessUsage {
     /// Returns the usage of this process, or `None` on a system without `/proc`.
     pub fn of_process() -> Option<Self> {
-        Stat::read()?.usage()
+        ProcStat::read()?.usage()
     }
 }
 
-impl Stat {
+impl ProcStat {
     fn read() -> Option<Self> {
         let stat = kernel_file("/proc/self/stat")?;
         // The name of the program is in brackets and may hold blanks and brackets itself.
@@ -80,8 +80,8 @@ impl Stat {
         *self.0.get(number - 3)?
     }
 
-    fn usage(&self) -> Option<Usage> {
-        Some(Usage {
+    fn usage(&self) -> Option<ProcessUsage> {
+        Some(ProcessUsage {
             cpu_seconds: (self.field(14)? + self.field(15)?) / TICKS_PER_SECOND,
             resident_bytes: self.field(24)? * page_size()?,
         })

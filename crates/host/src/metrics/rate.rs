@@ -12,18 +12,18 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The last two samples of a total, the older one first.
 #[derive(Debug)]
-pub struct Rate(Mutex<[(Instant, f64); 2]>);
+pub struct RecentRate(Mutex<[(Instant, f64); 2]>);
 
-impl Default for Rate {
+impl Default for RecentRate {
     /// Returns the rate of a total that is 0 now.
-    fn default() -> Rate {
-        Rate::starting(Instant::now(), 0.0)
+    fn default() -> RecentRate {
+        RecentRate::starting(Instant::now(), 0.0)
     }
 }
 
-impl Rate {
-    pub fn starting(at: Instant, total: f64) -> Rate {
-        Rate(Mutex::new([(at, total); 2]))
+impl RecentRate {
+    pub fn starting(at: Instant, total: f64) -> RecentRate {
+        RecentRate(Mutex::new([(at, total); 2]))
     }
 
     /// Returns by how much the total has lately grown in a second. The result is never negative.
@@ -45,7 +45,7 @@ mod tests {
     #[test]
     fn growth_shows_for_a_minute_at_most() {
         let start = Instant::now();
-        let rate = Rate::starting(start, 100.0);
+        let rate = RecentRate::starting(start, 100.0);
         for (seconds, total, want) in [
             (0, 110.0, 0.0),
             (10, 160.0, 6.0),

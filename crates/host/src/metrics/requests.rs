@@ -14,7 +14,7 @@ use std::{
 use kafka_protocol::ResponseError;
 use protocol::api::{ApiKey, OWN_CALLS};
 
-use super::{Histogram, Scrape, Window, histogram::Snapshot, list, micros, rate::Rate};
+use super::{Histogram, Scrape, QuantileWindow, histogram::HistogramSnapshot, list, micros, rate::RecentRate};
 
 /// A bound above every API key of Kafka.
 const KAFKA_API_COUNT: usize = 128;
@@ -23,16 +23,16 @@ const VERSION_COUNT: usize = 24;
 /// A bound above every error code, with one more place for -1.
 const ERROR_COUNT: usize = 160;
 
-pub(super) struct Requests {
+pub(super) struct RequestMetrics {
     /// The metrics of Kafka's APIs by key, and then those of sordini's own calls. An API without requests costs one word of memory.
-    apis: [OnceLock<Box<Api>>; KAFKA_API_COUNT + OWN_CALLS.len()],
-    follower_fetches: OnceLock<Box<Api>>,
-    request_queue: Rate,
-    response_queue: Rate,
+    apis: [OnceLock<Box<ApiMetrics>>; KAFKA_API_COUNT + OWN_CALLS.len()],
+    follower_fetches: OnceLock<Box<ApiMetrics>>,
+    request_queue: RecentRate,
+    response_queue: RecentRate,
 }
 
 /// The counters and histograms of one API's requests.
-pub struct Api {
+pub struct ApiMetrics {
     requests: [AtomicU64; VERSION_COUNT],
     errors: [AtomicU64; ERROR_COUNT],
     total_time: Histogram,
@@ -47,7 +47,7 @@ pub struct Api {
 
 /// The measurements of one request that has got its response.
 #[derive(Debug, Clone, Copy)]
-pub struct Served {
+pub struct ServedRequest {
     pub version: i16,
     /// The time from the last byte of the request to the last byte of its response.
     pub total: Duration,
@@ -57,9 +57,9 @@ pub struct Served {
     pub response_size: usize,
 }
 
-/// More parts of [`Served::total`]. The rest of it is local time.
+/// More parts of [`ServedRequest::total`]. The rest of it is local time.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Stages {
+pub struct RequestStages {
     /// The time from the last byte of the request until its handler begins.
     pub request_queue: Duration,
     /// The time for which the finished response waited behind earlier ones of its connection.
@@ -68,30 +68,30 @@ pub struct Stages {
     pub response_send: Duration,
 }
 
-impl Default for Requests {
-    fn default() -> Requests {
-        Requests {
+impl Default for RequestMetrics {
+    fn default() -> RequestMetrics {
+        RequestMetrics {
             apis: array::from_fn(|_| OnceLock::new()),
             follower_fetches: OnceLock::new(),
-            request_queue: Rate::default(),
-            response_queue: Rate::default(),
+            request_queue: RecentRate::default(),
+            response_queue: RecentRate::default(),
         }
     }
 }
 
-impl Requests {
-    pub(super) fn api(&self, key: ApiKey) -> Option<&Api> {
-        Some(self.slot(key)?.get_or_init(Api::new))
+impl RequestMetrics {
+    pub(super) fn api(&self, key: ApiKey) -> Option<&ApiMetrics> {
+        Some(self.slot(key)?.get_or_init(ApiMetrics::new))
     }
 
-    fn slot(&self, key: ApiKey) -> Option<&OnceLock<Box<Api>>> {
+    fn slot(&self, key: ApiKey) -> Option<&OnceLock<Box<ApiMetrics>>> {
         let (of_kafka, of_own_calls) = self.apis.split_at(KAFKA_API_COUNT);
         let of_own_call = || of_own_calls.get(OWN_CALLS.iter().position(|it| *it == key)?);
         of_kafka.get(key as usize).or_else(of_own_call)
     }
 
-    pub(super) fn follower_fetches(&self) -> &Api {
-        self.follower_fetches.get_or_init(Api::new)
+    pub(super) fn follower_fetches(&self) -> &ApiMetrics {
+        self.follower_fetches.get_or_init(ApiMetrics::new)
     }
 
     pub(super) fn count(&self) -> u64 {
@@ -99,14 +99,14 @@ impl Requests {
         counts.map(|count| count.load(Relaxed)).sum()
     }
 
-    pub(super) fn p99(&self, key: ApiKey, window: &mut Window) -> Option<Duration> {
+    pub(super) fn p99(&self, key: ApiKey, window: &mut QuantileWindow) -> Option<Duration> {
         let api = self.slot(key)?.get()?;
-        let times = Snapshot::of([&api.total_time]);
-        let [micros] = window.look(&times, [0.99], true).quantiles?;
+        let times = HistogramSnapshot::of([&api.total_time]);
+        let [micros] = window.summarize(&times, [0.99], true).quantiles?;
         Some(Duration::from_micros(micros))
     }
 
-    fn used(&self) -> impl Iterator<Item = &Api> {
+    fn used(&self) -> impl Iterator<Item = &ApiMetrics> {
         let apis = self.apis.iter().chain([&self.follower_fetches]);
         apis.filter_map(|api| api.get().map(|api| &**api))
     }
@@ -118,7 +118,7 @@ impl Requests {
             let api = api.get().map(|api| &**api);
             match ApiKey::try_from(key) {
                 Ok(ApiKey::Fetch) => {
-                    let both: Vec<&Api> = api.into_iter().chain(follower).collect();
+                    let both: Vec<&ApiMetrics> = api.into_iter().chain(follower).collect();
                     scrape_sum(to, "Fetch", &both);
                     scrape_sum(to, "FetchConsumer", api.as_slice());
                     scrape_sum(to, "FetchFollower", follower.as_slice());
@@ -130,7 +130,7 @@ impl Requests {
 
         // Little's law: the seconds of waiting that a second adds are the mean length of the queue.
         let now = to.now();
-        let length = |rate: &Rate, time: fn(&Api) -> &Histogram| {
+        let length = |rate: &RecentRate, time: fn(&ApiMetrics) -> &Histogram| {
             let micros: f64 = self.used().map(|api| time(api).sum() as f64).sum();
             rate.per_second(now, micros / 1e6)
         };
@@ -141,9 +141,9 @@ impl Requests {
     }
 }
 
-impl Api {
-    fn new() -> Box<Api> {
-        Box::new(Api {
+impl ApiMetrics {
+    fn new() -> Box<ApiMetrics> {
+        Box::new(ApiMetrics {
             requests: array::from_fn(|_| AtomicU64::new(0)),
             errors: array::from_fn(|_| AtomicU64::new(0)),
             total_time: Histogram::default(),
@@ -158,11 +158,11 @@ impl Api {
     }
 
     /// Records a request that has spent no time in queues or in sending.
-    pub fn served(&self, served: Served) {
-        self.record_request(served, Stages::default());
+    pub fn served(&self, served: ServedRequest) {
+        self.record_request(served, RequestStages::default());
     }
 
-    pub fn record_request(&self, served: Served, stages: Stages) {
+    pub fn record_request(&self, served: ServedRequest, stages: RequestStages) {
         let version = usize::try_from(served.version).unwrap_or(0).min(VERSION_COUNT - 1);
         self.requests[version].fetch_add(1, Relaxed);
         self.total_time.record(micros(served.total));
@@ -202,7 +202,7 @@ impl Api {
 }
 
 /// Shows the sum of these counters under one name.
-fn scrape_sum(to: &mut Scrape<'_>, name: &str, apis: &[&Api]) {
+fn scrape_sum(to: &mut Scrape<'_>, name: &str, apis: &[&ApiMetrics]) {
     if apis.is_empty() {
         return;
     }
@@ -221,7 +221,7 @@ fn scrape_sum(to: &mut Scrape<'_>, name: &str, apis: &[&Api]) {
         }
     }
     let labels = [("request", name)];
-    let sum = |of: fn(&Api) -> &Histogram| Snapshot::of(apis.iter().map(|api| of(api)));
+    let sum = |of: fn(&ApiMetrics) -> &Histogram| HistogramSnapshot::of(apis.iter().map(|api| of(api)));
     for (metric, times) in [
         (&list::TOTAL_TIME, sum(|api| &api.total_time)),
         (&list::REQUEST_QUEUE_TIME, sum(|api| &api.request_queue_time)),

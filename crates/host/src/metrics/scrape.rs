@@ -1,6 +1,6 @@
 //! One scrape in Prometheus' text format.
 //!
-//! Clients choose the names of topics and groups, and how many there are. Each [`Subject`] therefore has a limit in bytes. Series
+//! Clients choose the names of topics and groups, and how many there are. Each [`SeriesSubject`] therefore has a limit in bytes. Series
 //! beyond it are left out and counted, and the other subjects stay complete.
 //!
 //! Each scrape has a recorder of `metrics-exporter-prometheus` to itself, so several nodes can share a process and a deleted topic
@@ -20,8 +20,8 @@ use protocol::memory::scaled;
 
 use super::{
     Metric,
-    histogram::{Snapshot, Window},
-    list::{self, Kind, Unit},
+    histogram::{HistogramSnapshot, QuantileWindow},
+    list::{self, MetricKind, MetricUnit},
 };
 
 /// The quantiles, with the labels that `jmx_exporter` gives Kafka's percentiles.
@@ -41,7 +41,7 @@ pub(super) const CLIENT_PREFIX: &str = "kafka_client_";
 const PART_SIZE_MIN: usize = 64 << 10;
 
 /// The windows of the histograms, by metric and labels. Only APIs have histograms, so their number is bounded.
-pub(super) type Windows = BTreeMap<(usize, String), Window>;
+pub(super) type Windows = BTreeMap<(usize, String), QuantileWindow>;
 
 /// One scrape as it is being written.
 pub struct Scrape<'a> {
@@ -49,16 +49,16 @@ pub struct Scrape<'a> {
     /// The series that bypass the recorder, by metric: in the text format, all lines of one stand together.
     lines: Vec<String>,
     /// The series that suit the recorder. They wait for the end of the scrape, because their metric may yet bypass it.
-    pending: Vec<Series>,
+    pending: Vec<PendingSeries>,
     /// The metrics that clients have pushed, by the name after [`CLIENT_PREFIX`], with their headings.
     pushed: BTreeMap<String, String>,
     /// The size of the text so far, and the series that were left out, for each subject.
-    usage: [Usage; Subject::ALL.len()],
+    usage: [SubjectUsage; SeriesSubject::ALL.len()],
     windows: &'a mut Windows,
     turn: bool,
 }
 
-struct Series {
+struct PendingSeries {
     metric: &'static Metric,
     key: Key,
     value: f64,
@@ -67,14 +67,14 @@ struct Series {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Usage {
+struct SubjectUsage {
     bytes: usize,
     series_left_out: usize,
 }
 
 /// The subject of a series, which its labels tell.
 #[derive(Clone, Copy)]
-enum Subject {
+enum SeriesSubject {
     Groups,
     ShareGroups,
     Topics,
@@ -85,8 +85,8 @@ enum Subject {
     Node,
 }
 
-impl Subject {
-    const ALL: [Subject; 6] = [
+impl SeriesSubject {
+    const ALL: [SeriesSubject; 6] = [
         Self::Groups,
         Self::ShareGroups,
         Self::Topics,
@@ -96,7 +96,7 @@ impl Subject {
     ];
 
     /// Returns the subject of a series. The first label whose value a client chooses decides.
-    fn of(labels: &[(&str, &str)]) -> Subject {
+    fn of(labels: &[(&str, &str)]) -> SeriesSubject {
         let chosen = labels.iter().find_map(|(name, _)| match *name {
             "consumergroup" => Some(Self::Groups),
             "group" => Some(Self::ShareGroups),
@@ -170,12 +170,12 @@ impl<'a> Scrape<'a> {
         own_labels: &[(&str, impl AsRef<str>)],
         series: impl Iterator<Item = (&'l str, L, f64)>,
     ) {
-        let usage = &mut self.usage[Subject::ClientMetrics as usize];
+        let usage = &mut self.usage[SeriesSubject::ClientMetrics as usize];
         let mut own = String::new();
         let own_labels = own_labels.iter().map(|(name, value)| (*name, value.as_ref()));
         push_labels(&mut own, own_labels);
         for (name, labels, value) in series {
-            if Subject::ClientMetrics.bytes_max() <= usage.bytes {
+            if SeriesSubject::ClientMetrics.bytes_max() <= usage.bytes {
                 usage.series_left_out += 1;
                 continue;
             }
@@ -198,7 +198,7 @@ impl<'a> Scrape<'a> {
         &mut self,
         metric: &'static Metric,
         labels: &[(&str, &str)],
-        histogram: &Snapshot,
+        histogram: &HistogramSnapshot,
     ) {
         self.summary(metric, labels, histogram, 1000.0);
     }
@@ -207,7 +207,7 @@ impl<'a> Scrape<'a> {
         &mut self,
         metric: &'static Metric,
         labels: &[(&str, &str)],
-        histogram: &Snapshot,
+        histogram: &HistogramSnapshot,
     ) {
         self.summary(metric, labels, histogram, 1.0);
     }
@@ -216,12 +216,12 @@ impl<'a> Scrape<'a> {
         &mut self,
         metric: &'static Metric,
         labels: &[(&str, &str)],
-        histogram: &Snapshot,
+        histogram: &HistogramSnapshot,
         per_unit: f64,
     ) {
         let key = (metric.index, format!("{labels:?}"));
         let window = self.windows.entry(key).or_default();
-        let shown = window.look(histogram, QUANTILES.map(|(quantile, _)| quantile), self.turn);
+        let shown = window.summarize(histogram, QUANTILES.map(|(quantile, _)| quantile), self.turn);
         for (place, (_, name)) in QUANTILES.iter().enumerate() {
             let value = shown.quantiles.map_or(f64::NAN, |values| values[place] as f64 / per_unit);
             self.add(metric, "", &[labels, &[("quantile", name)]].concat(), value);
@@ -232,7 +232,7 @@ impl<'a> Scrape<'a> {
 
     /// Adds a series if its subject has room for it.
     fn add(&mut self, metric: &'static Metric, suffix: &str, labels: &[(&str, &str)], value: f64) {
-        let subject = Subject::of(labels);
+        let subject = SeriesSubject::of(labels);
         let usage = &mut self.usage[subject as usize];
         if usage.series_left_out == 0 {
             let lines = &mut self.lines[metric.index];
@@ -240,9 +240,9 @@ impl<'a> Scrape<'a> {
             push_line(lines, [metric.name, suffix], "", labels.iter().copied(), value);
             usage.bytes += lines.len() - before;
             if usage.bytes <= subject.bytes_max() {
-                if matches!(subject, Subject::Node) && recorder_holds(metric, value) {
+                if matches!(subject, SeriesSubject::Node) && recorder_holds(metric, value) {
                     let line = lines.split_off(before);
-                    self.pending.push(Series::new(metric, labels, value, line));
+                    self.pending.push(PendingSeries::new(metric, labels, value, line));
                 }
                 return;
             }
@@ -253,7 +253,7 @@ impl<'a> Scrape<'a> {
 
     /// Returns the text in parts. Joining them would double the memory of a large scrape.
     pub(super) fn finish(mut self) -> Vec<String> {
-        for (subject, usage) in Subject::ALL.into_iter().zip(self.usage) {
+        for (subject, usage) in SeriesSubject::ALL.into_iter().zip(self.usage) {
             // These series are exempt from the limits, because they matter most when a limit is reached.
             self.usage = Default::default();
             let labels = [("subject", subject.name())];
@@ -280,10 +280,10 @@ impl<'a> Scrape<'a> {
     }
 }
 
-impl Series {
-    fn new(metric: &'static Metric, labels: &[(&str, &str)], value: f64, line: String) -> Series {
+impl PendingSeries {
+    fn new(metric: &'static Metric, labels: &[(&str, &str)], value: f64, line: String) -> PendingSeries {
         let label = |&(name, value): &(&str, &str)| Label::new(name.to_owned(), doubled(value));
-        Series {
+        PendingSeries {
             metric,
             key: Key::from_parts(metric.name, labels.iter().map(label).collect::<Vec<_>>()),
             value,
@@ -296,7 +296,7 @@ impl Series {
         let name = self.metric.name.into();
         let help = self.metric.help().into();
         let metadata = Metadata::new("", Level::INFO, None);
-        if self.metric.kind == Kind::Counter {
+        if self.metric.kind == MetricKind::Counter {
             recorder.describe_counter(name, None, help);
             let counter = recorder.register_counter(&self.key, &metadata);
             counter.absolute(self.value as u64);
@@ -323,11 +323,11 @@ fn sorted(rendered: &str) -> String {
 
 fn recorder_holds(metric: &Metric, value: f64) -> bool {
     match metric.kind {
-        Kind::Gauge => true,
+        MetricKind::Gauge => true,
         // A time is a whole number only by chance, and its series would then change its place in the text.
-        Kind::Counter if matches!(metric.unit, Unit::Seconds | Unit::Milliseconds) => false,
-        Kind::Counter => value.fract() == 0.0 && (0.0..u64::MAX as f64).contains(&value),
-        Kind::Summary => false,
+        MetricKind::Counter if matches!(metric.unit, MetricUnit::Seconds | MetricUnit::Milliseconds) => false,
+        MetricKind::Counter => value.fract() == 0.0 && (0.0..u64::MAX as f64).contains(&value),
+        MetricKind::Summary => false,
     }
 }
 
@@ -338,7 +338,7 @@ fn push_part(parts: &mut Vec<String>, part: String) {
     }
 }
 
-fn heading(name: &str, help: &str, kind: Kind) -> String {
+fn heading(name: &str, help: &str, kind: MetricKind) -> String {
     let mut text = String::new();
     write_help_line(&mut text, name, None, None, help);
     write_type_line(&mut text, name, None, None, kind.name());
@@ -348,7 +348,7 @@ fn heading(name: &str, help: &str, kind: Kind) -> String {
 fn client_heading(name: &str) -> String {
     let name = format!("{CLIENT_PREFIX}{name}");
     // The name decides, so that two clients cannot give one metric two types.
-    let kind = if name.ends_with("_total") { Kind::Counter } else { Kind::Gauge };
+    let kind = if name.ends_with("_total") { MetricKind::Counter } else { MetricKind::Gauge };
     heading(&name, "A metric that clients push.", kind)
 }
 

@@ -11,7 +11,7 @@ use super::{Metric, Scrape, list};
 
 /// The counters of one topic.
 #[derive(Debug, Default)]
-pub struct Counts {
+pub struct TopicCounters {
     pub bytes_in: AtomicU64,
     pub bytes_out: AtomicU64,
     pub bytes_rejected: AtomicU64,
@@ -24,42 +24,42 @@ pub struct Counts {
 
 /// The bytes and records of producers and consumers, since the start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Traffic {
+pub struct TrafficTotals {
     pub bytes_in: u64,
     pub bytes_out: u64,
     pub records_in: u64,
 }
 
 #[derive(Default)]
-pub(super) struct Topics {
-    by_name: RwLock<ByName>,
+pub(super) struct TopicMetrics {
+    by_name: RwLock<CountersByName>,
     replicated_bytes: AtomicU64,
     recompressed_records: AtomicU64,
 }
 
 /// The counters of topics, also of those that are gone: a sum over all of them must not shrink.
 #[derive(Default)]
-struct ByName {
-    live: HashMap<String, Counts>,
-    gone: Counts,
+struct CountersByName {
+    live: HashMap<String, TopicCounters>,
+    gone: TopicCounters,
 }
 
-impl Counts {
+impl TopicCounters {
     /// Counts records that were appended for a producer.
     pub fn appended(&self, records: u64, bytes: usize) {
         self.messages_in.fetch_add(records, Relaxed);
         self.bytes_in.fetch_add(bytes as u64, Relaxed);
     }
 
-    fn traffic(&self) -> Traffic {
-        Traffic {
+    fn traffic(&self) -> TrafficTotals {
+        TrafficTotals {
             bytes_in: self.bytes_in.load(Relaxed),
             bytes_out: self.bytes_out.load(Relaxed),
             records_in: self.messages_in.load(Relaxed),
         }
     }
 
-    fn add(&self, other: &Counts) {
+    fn add(&self, other: &TopicCounters) {
         for ((_, to), (_, from)) in self.rows().into_iter().zip(other.rows()) {
             to.fetch_add(from.load(Relaxed), Relaxed);
         }
@@ -79,9 +79,9 @@ impl Counts {
     }
 }
 
-impl ByName {
-    fn sum(&self) -> Counts {
-        let sum = Counts::default();
+impl CountersByName {
+    fn sum(&self) -> TopicCounters {
+        let sum = TopicCounters::default();
         for counts in self.live.values().chain([&self.gone]) {
             sum.add(counts);
         }
@@ -89,8 +89,8 @@ impl ByName {
     }
 }
 
-impl Topics {
-    pub(super) fn count(&self, topic: &str, count: impl FnOnce(&Counts)) {
+impl TopicMetrics {
+    pub(super) fn count(&self, topic: &str, count: impl FnOnce(&TopicCounters)) {
         let topics = self.by_name.read();
         if let Some(counts) = topics.live.get(topic) {
             return count(counts);
@@ -100,12 +100,12 @@ impl Topics {
         count(topics.live.entry(topic.to_owned()).or_default());
     }
 
-    pub(super) fn traffic(&self, topic: &str) -> Traffic {
+    pub(super) fn traffic(&self, topic: &str) -> TrafficTotals {
         let topics = self.by_name.read();
-        topics.live.get(topic).map(Counts::traffic).unwrap_or_default()
+        topics.live.get(topic).map(TopicCounters::traffic).unwrap_or_default()
     }
 
-    pub(super) fn total_traffic(&self) -> Traffic {
+    pub(super) fn total_traffic(&self) -> TrafficTotals {
         let topics = self.by_name.read();
         topics.sum().traffic()
     }
@@ -120,7 +120,7 @@ impl Topics {
 
     pub(super) fn retain(&self, exists: impl Fn(&str) -> bool) {
         let mut topics = self.by_name.write();
-        let ByName { live, gone } = &mut *topics;
+        let CountersByName { live, gone } = &mut *topics;
         live.retain(|name, counts| {
             let keep = exists(name);
             if !keep {

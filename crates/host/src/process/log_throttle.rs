@@ -13,10 +13,10 @@ const AGAIN_MS: i64 = 600_000;
 const COUNT_MAX: usize = 100;
 
 #[derive(Debug, Default)]
-pub struct LogThrottle(Mutex<Interval>);
+pub struct LogThrottle(Mutex<ThrottleInterval>);
 
 #[derive(Debug, Default)]
-struct Interval {
+struct ThrottleInterval {
     since_ms: i64,
     logged: BTreeSet<String>,
 }
@@ -28,7 +28,7 @@ impl LogThrottle {
     }
 
     fn should_log_at(&self, message: &str, now_ms: i64) -> bool {
-        let Interval { since_ms, logged } = &mut *self.0.lock();
+        let ThrottleInterval { since_ms, logged } = &mut *self.0.lock();
         if AGAIN_MS <= now_ms - *since_ms {
             *since_ms = now_ms;
             logged.clear();

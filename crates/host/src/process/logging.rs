@@ -17,7 +17,7 @@ use std::{
     sync::LazyLock,
 };
 
-use levels::Levels;
+use levels::LogLevels;
 use parking_lot::{Mutex, MutexGuard};
 use security::escape::EscapingWriter;
 use tracing_subscriber::{
@@ -33,23 +33,23 @@ use tracing_subscriber::{
 const DEFAULT: &str = "info,openraft=off,object_store=warn,sordini::audit=info";
 
 /// The state of the logging. It is global, as that of `tracing` is.
-static CURRENT: LazyLock<Mutex<Log>> = LazyLock::new(|| Mutex::new(Log::of(DEFAULT.to_owned())));
+static CURRENT: LazyLock<Mutex<LoggingState>> = LazyLock::new(|| Mutex::new(LoggingState::of(DEFAULT.to_owned())));
 
-struct Log {
+struct LoggingState {
     /// The filter from the environment, in the syntax of `tracing`. It may hold more than levels.
     filter: String,
-    levels: Levels,
+    levels: LogLevels,
     /// The function that replaces the active filter, or `None` until [`init`] has set up logging.
     reload: Option<Box<dyn Fn(EnvFilter) + Send>>,
 }
 
-impl Log {
-    fn of(filter: String) -> Log {
-        Log { levels: Levels::of_filter(&filter), filter, reload: None }
+impl LoggingState {
+    fn of(filter: String) -> LoggingState {
+        LoggingState { levels: LogLevels::of_filter(&filter), filter, reload: None }
     }
 }
 
-fn log() -> MutexGuard<'static, Log> {
+fn log() -> MutexGuard<'static, LoggingState> {
     CURRENT.lock()
 }
 
@@ -76,7 +76,7 @@ pub fn init() {
             builder.init();
             Box::new(move |filter| _ = handle.reload(filter))
         };
-    *log() = Log { reload: Some(reload), ..Log::of(filter) };
+    *log() = LoggingState { reload: Some(reload), ..Log::of(filter) };
     if let Some(refused) = refused {
         tracing::warn!("{refused}, logging at level info");
     }
@@ -92,12 +92,12 @@ impl<'w> FormatFields<'w> for EscapedFields {
 }
 
 /// The current level of every logger.
-pub fn levels() -> Levels {
+pub fn levels() -> LogLevels {
     log().levels.clone()
 }
 
 /// Changes the levels of loggers, and puts them in force.
-pub fn change_levels(change: impl FnOnce(&mut Levels)) {
+pub fn change_levels(change: impl FnOnce(&mut LogLevels)) {
     let mut log = log();
     change(&mut log.levels);
     let Some(reload) = &log.reload else { return };

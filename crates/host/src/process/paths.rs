@@ -20,13 +20,13 @@ use nix::{
 const LINKS_MAX: usize = 40;
 
 #[derive(Debug, PartialEq, Eq)]
-enum Sandbox {
+enum SystemdSandbox {
     PrivateTmp,
     Hidden,
 }
 
 /// A line of `/proc/self/mountinfo`.
-struct Mount<'a> {
+struct MountEntry<'a> {
     id: &'a str,
     parent: &'a str,
     /// The mounted path within its file system.
@@ -36,7 +36,7 @@ struct Mount<'a> {
     is_in_memory: bool,
 }
 
-impl Mount<'_> {
+impl MountEntry<'_> {
     /// Whether a new container would find the mount's files. The volumes that an engine makes for the image's `VOLUME` have names of 64 hex
     /// digits.
     fn outlives_container(&self) -> bool {
@@ -81,7 +81,7 @@ pub fn warning_of_volumes(dir: &Path) -> Option<String> {
 
 /// Whether systemd deletes the path when the service stops.
 pub fn is_in_private_tmp(path: &Path) -> bool {
-    sandbox(&nearest(path)) == Some(Sandbox::PrivateTmp)
+    sandbox(&nearest(path)) == Some(SystemdSandbox::PrivateTmp)
 }
 
 /// Whether the system may delete the path, at a boot or by age.
@@ -94,10 +94,10 @@ pub fn is_temporary(path: &Path) -> bool {
 pub fn why_hidden(path: &Path) -> Option<String> {
     let shown = path.display();
     Some(match sandbox(&nearest(path))? {
-        Sandbox::PrivateTmp => format!(
+        SystemdSandbox::PrivateTmp => format!(
             "systemd hides {shown} from this service (PrivateTmp). Move it out of /tmp and /var/tmp"
         ),
-        Sandbox::Hidden => format!(
+        SystemdSandbox::Hidden => format!(
             "systemd hides {shown} from this service (ProtectHome or InaccessiblePaths). Move it, or lift that setting with \
              `systemctl edit`, as by ProtectHome=false"
         ),
@@ -185,18 +185,18 @@ fn nearest(path: &Path) -> PathBuf {
 }
 
 /// Returns the part of systemd's sandbox that covers the path. A system without `/proc/self/mountinfo` has no systemd either.
-fn sandbox(path: &Path) -> Option<Sandbox> {
+fn sandbox(path: &Path) -> Option<SystemdSandbox> {
     let mounts = platform::process::kernel_file("/proc/self/mountinfo")?;
     sandbox_in(&mounts, path)
 }
 
-fn sandbox_in(mountinfo: &str, path: &Path) -> Option<Sandbox> {
+fn sandbox_in(mountinfo: &str, path: &Path) -> Option<SystemdSandbox> {
     let mounts = mounts(mountinfo);
     let top = visible(&mounts, path)?;
     if top.source.contains("/systemd-private-") {
-        return Some(Sandbox::PrivateTmp);
+        return Some(SystemdSandbox::PrivateTmp);
     }
-    top.source.contains("/inaccessible/").then_some(Sandbox::Hidden)
+    top.source.contains("/inaccessible/").then_some(SystemdSandbox::Hidden)
 }
 
 /// The mount points of the user's volumes, unless there are none or `path` is in one.
@@ -207,11 +207,11 @@ fn missed_volumes(mountinfo: &str, path: &Path) -> Option<String> {
     (!points.is_empty() && !visible(&mounts, path)?.outlives_container()).then(|| points.join(", "))
 }
 
-fn mounts(mountinfo: &str) -> Vec<Mount<'_>> {
+fn mounts(mountinfo: &str) -> Vec<MountEntry<'_>> {
     mountinfo
         .lines()
         .filter_map(|line| match Vec::from_iter(line.split(' '))[..] {
-            [id, parent, _, source, point, options, ..] => Some(Mount {
+            [id, parent, _, source, point, options, ..] => Some(MountEntry {
                 id,
                 parent,
                 source,
@@ -227,7 +227,7 @@ fn mounts(mountinfo: &str) -> Vec<Mount<'_>> {
 
 /// Returns the mount in which `path` lies. A mount covers its parent, and also the parent's other mounts below it, which stay in the list.
 /// So this descends as the kernel does.
-fn visible<'a>(mounts: &'a [Mount<'a>], path: &Path) -> Option<&'a Mount<'a>> {
+fn visible<'a>(mounts: &'a [MountEntry<'a>], path: &Path) -> Option<&'a MountEntry<'a>> {
     let mut above = Vec::from_iter(mounts.iter().filter(|it| path.starts_with(&it.point)));
     above.sort_by_key(|it| it.point.as_os_str().len());
     let mut top = *above.first()?;
@@ -272,11 +272,11 @@ mod tests {
             6 5 8:3 /logs /tmp/bound rw\n\
             7 2 0:25 /systemd/inaccessible/dir /home ro";
         for (path, wanted) in [
-            ("/tmp/kafka-logs", Some(Sandbox::PrivateTmp)),
-            ("/tmp/covered", Some(Sandbox::PrivateTmp)),
+            ("/tmp/kafka-logs", Some(SystemdSandbox::PrivateTmp)),
+            ("/tmp/covered", Some(SystemdSandbox::PrivateTmp)),
             ("/tmp/bound/a", None),
             ("/tmp2", None),
-            ("/home", Some(Sandbox::Hidden)),
+            ("/home", Some(SystemdSandbox::Hidden)),
         ] {
             assert_eq!(sandbox_in(mountinfo, Path::new(path)), wanted, "{path}");
         }

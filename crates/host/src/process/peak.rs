@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 const WINDOW: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy)]
-pub struct Peak {
+pub struct PeakDuration {
     turned_at: Instant,
     /// The maxima of the previous window and of the current one.
     longest: [Duration; 2],
 }
 
-impl Peak {
+impl PeakDuration {
     pub fn new(now: Instant) -> Self {
         Self { turned_at: now, longest: [Duration::ZERO; 2] }
     }
@@ -37,7 +37,7 @@ mod tests {
     #[test]
     fn a_time_shows_for_one_to_two_minutes() {
         let start = Instant::now();
-        let mut peak = Peak::new(start);
+        let mut peak = PeakDuration::new(start);
         for (seconds, recorded, shown) in
             [(1, 7, 7), (59, 3, 7), (60, 2, 7), (119, 0, 7), (120, 1, 2)]
         {

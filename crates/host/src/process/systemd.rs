@@ -13,12 +13,12 @@ use tracing::warn;
 /// restart in a healthy cluster returns when the node serves.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 
-static STEP: LazyLock<watch::Sender<Step>> =
-    LazyLock::new(|| watch::Sender::new(Step::Waiting("the node is starting")));
+static STEP: LazyLock<watch::Sender<StartupStep>> =
+    LazyLock::new(|| watch::Sender::new(StartupStep::Waiting("the node is starting")));
 
 /// A step of the start, with its text for `systemctl status`.
 #[derive(Clone, Copy)]
-pub enum Step {
+pub enum StartupStep {
     /// The step ends by itself.
     Working(&'static str),
     /// The step may need another machine.
@@ -37,10 +37,10 @@ pub async fn report_start() -> ! {
     let mut steps = STEP.subscribe();
     loop {
         let step = *steps.borrow_and_update();
-        let (Step::Working(status) | Step::Waiting(status)) = step;
+        let (StartupStep::Working(status) | StartupStep::Waiting(status)) = step;
         notify(&[NotifyState::Status(status)]);
         let is_overdue = timeout(WAIT_MAX, steps.changed()).await.is_err();
-        if is_overdue && matches!(step, Step::Waiting(_)) {
+        if is_overdue && matches!(step, StartupStep::Waiting(_)) {
             notify(&[NotifyState::Ready]);
         }
     }
@@ -61,7 +61,7 @@ pub fn report_failure(why: &str) {
 }
 
 /// Notes the current step of the start. It sends nothing by itself, so an embedded node does not speak for its host program.
-pub fn enter(step: Step) {
+pub fn enter(step: StartupStep) {
     STEP.send_replace(step);
 }
 

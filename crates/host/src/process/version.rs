@@ -2,17 +2,17 @@
 
 use std::{fmt, sync::OnceLock};
 
-static BUILD: OnceLock<Build> = OnceLock::new();
+static BUILD: OnceLock<BuildInfo> = OnceLock::new();
 
 #[derive(Debug, Clone, Copy)]
-pub struct Build {
+pub struct BuildInfo {
     /// The version, such as `0.5.0`, or `0.5.0+dev` for a build that comes after that release.
     pub version: &'static str,
     /// The abbreviated hash, with `-dirty` if the checkout had changes, or `unknown`.
     pub commit: &'static str,
 }
 
-impl Build {
+impl BuildInfo {
     /// A build that `scripts/with-version` has not described, such as an embedded broker. It never calls itself a release.
     pub const UNKNOWN: Self =
         Self { version: concat!(env!("CARGO_PKG_VERSION"), "+dev"), commit: "unknown" };
@@ -28,7 +28,7 @@ impl Build {
 }
 
 /// Writes a text such as `0.5.0 (commit 1a2b3c4d5e)`.
-impl fmt::Display for Build {
+impl fmt::Display for BuildInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (commit {})", self.version, self.commit)
     }

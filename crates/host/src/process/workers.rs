@@ -21,7 +21,7 @@ use network::run_queue::{self, RunQueue};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 
-use super::peak::Peak;
+use super::peak::PeakDuration;
 
 /// A write into the page cache can stall when the kernel throttles dirty pages, so there are more workers than cores.
 const WORKERS_PER_CORE: usize = 2;
@@ -37,9 +37,9 @@ static DELAYS: Mutex<Option<SchedulingDelays>> = Mutex::new(None);
 #[derive(Debug, Clone, Copy)]
 pub struct SchedulingDelays {
     /// The longest wait of a task in the run queue.
-    pub task: Peak,
+    pub task: PeakDuration,
     /// The longest delay of the watchdog's own wake-up, for which only the machine can be the reason.
-    pub watchdog: Peak,
+    pub watchdog: PeakDuration,
 }
 
 /// Returns the recent delays, or `None` if the runtime belongs to a program that embeds the broker.
@@ -115,7 +115,7 @@ fn watch(runtime: &Handle, queue: &Arc<RunQueue>) {
 fn record_delays(queue: &RunQueue, due: Instant, now: Instant) {
     let mut delays = DELAYS.lock();
     let delays =
-        delays.get_or_insert(SchedulingDelays { task: Peak::new(now), watchdog: Peak::new(now) });
+        delays.get_or_insert(SchedulingDelays { task: PeakDuration::new(now), watchdog: PeakDuration::new(now) });
     delays.task.record(queue.take_longest_delay(), now);
     delays.watchdog.record(now - due, now);
 }

@@ -39,7 +39,7 @@ pub struct AuditLog {
 
 /// An operation on one resource.
 #[derive(Debug, Clone, Copy)]
-pub struct Change<'a> {
+pub struct ResourceChange<'a> {
     pub operation: &'a str,
     pub resource_type: &'a str,
     pub resource: &'a str,
@@ -49,7 +49,7 @@ pub struct Change<'a> {
 
 impl AuditLog {
     /// Logs a change, and keeps it for the console.
-    pub fn record(&self, caller: &AuditCaller, change: Change<'_>, outcome: &AuditOutcome) {
+    pub fn record(&self, caller: &AuditCaller, change: ResourceChange<'_>, outcome: &AuditOutcome) {
         if matches!(outcome, AuditOutcome::Refused(_)) && !self.refusal_limit.lock().admit(caller) {
             return;
         }
@@ -60,7 +60,7 @@ impl AuditLog {
     }
 
     /// Keeps a change for the console that another node has logged.
-    pub fn keep(&self, caller: &AuditCaller, change: Change<'_>, outcome: &AuditOutcome) {
+    pub fn keep(&self, caller: &AuditCaller, change: ResourceChange<'_>, outcome: &AuditOutcome) {
         for entry in entries(caller, change, outcome, clock::now()) {
             self.recent.lock().push(entry);
         }
@@ -174,7 +174,7 @@ fn cut(text: &str, size_max: usize) -> String {
 }
 
 /// A change has several entries only if its values need them. A refusal always has one, of bounded size.
-fn entries(caller: &AuditCaller, change: Change<'_>, outcome: &AuditOutcome, now: i64) -> Vec<AuditEntry> {
+fn entries(caller: &AuditCaller, change: ResourceChange<'_>, outcome: &AuditOutcome, now: i64) -> Vec<AuditEntry> {
     let is_refused = matches!(outcome, AuditOutcome::Refused(_));
     let mut lines = Vec::new();
     let mut line = String::new();
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     fn lines(values: &[String], outcome: &AuditOutcome) -> Vec<String> {
-        let change = Change { operation: "A", resource_type: "topic", resource: "t", values };
+        let change = ResourceChange { operation: "A", resource_type: "topic", resource: "t", values };
         let entries = entries(&component("test"), change, outcome, 0);
         entries.into_iter().map(|entry| entry.values).collect()
     }

@@ -24,7 +24,7 @@ pub struct Context {
     /// The version of the request, which is already checked against the served range.
     pub version: i16,
     pub client_id: Option<StrBytes>,
-    pub software: Software,
+    pub software: ClientSoftware,
     /// The part of another node that has sent the request, if that node is authorized. It is `None` for a client.
     pub node: Option<NodeClient>,
     /// The client's identity.
@@ -42,21 +42,21 @@ pub struct Context {
     /// The quota usage that the request is charged to. It is `None` if the request is exempt, or no quota is set.
     pub usage: Option<Arc<QuotaUsage>>,
     /// The node's role on that listener.
-    pub role: Role,
+    pub role: ListenerRole,
     /// Whether the web console has sent the request. The console knows brokers by the addresses with which they are registered.
     pub is_relayed: bool,
 }
 
 /// The client's library, as far as responses depend on it. Clients name it in ApiVersions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Software {
+pub enum ClientSoftware {
     /// librdkafka itself, or one of its bindings.
     Librdkafka,
     #[default]
     Other,
 }
 
-impl Software {
+impl ClientSoftware {
     /// Recognises the library. Bindings have names of their own, and append librdkafka's to their version: `confluent-kafka-python` of
     /// version `2.12.1-rdkafka-2.12.1`.
     pub fn of(request: &ApiVersionsRequest) -> Self {
@@ -71,13 +71,13 @@ impl Software {
 
 /// The role of a node towards the clients of one listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
+pub enum ListenerRole {
     Broker,
     /// The listener is named in `controller.listener.names`.
     Controller,
 }
 
-impl Role {
+impl ListenerRole {
     /// Whether a listener with this role serves the API. Every listener takes an own call, and refuses it if its route leads to another.
     pub fn serves(self, key: ApiKey) -> bool {
         match self {
@@ -126,15 +126,15 @@ mod tests {
     #[test]
     fn librdkafka_is_known_below_its_bindings() {
         for (name, version, software) in [
-            ("librdkafka", "2.12.1", Software::Librdkafka),
-            ("confluent-kafka-python", "2.16.0-rdkafka-2.16.0", Software::Librdkafka),
-            ("apache-kafka-java", "4.4.0", Software::Other),
-            ("", "", Software::Other),
+            ("librdkafka", "2.12.1", ClientSoftware::Librdkafka),
+            ("confluent-kafka-python", "2.16.0-rdkafka-2.16.0", ClientSoftware::Librdkafka),
+            ("apache-kafka-java", "4.4.0", ClientSoftware::Other),
+            ("", "", ClientSoftware::Other),
         ] {
             let request = ApiVersionsRequest::default()
                 .with_client_software_name(name.into())
                 .with_client_software_version(version.into());
-            assert_eq!(Software::of(&request), software, "{name}");
+            assert_eq!(ClientSoftware::of(&request), software, "{name}");
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use controller::error::{Reason, Refusal};
+use controller::error::{RefusalCause, ChangeRefusal};
 use protocol::{
     batch::BatchError,
     error::ErrorCode,
@@ -164,7 +164,7 @@ pub enum Error {
     Share(ErrorCode),
     /// The controller has refused the change.
     #[error("{0}")]
-    Refused(Refusal),
+    Refused(ChangeRefusal),
     /// The controller has failed, or is not the active one.
     #[error(transparent)]
     Controller(#[from] controller::error::Error),
@@ -186,8 +186,8 @@ impl From<MissingPartition> for Error {
     }
 }
 
-impl From<Refusal> for Error {
-    fn from(refusal: Refusal) -> Self {
+impl From<ChangeRefusal> for Error {
+    fn from(refusal: ChangeRefusal) -> Self {
         Self::Refused(refusal)
     }
 }
@@ -503,45 +503,45 @@ pub fn refusal(err: impl Into<Error>) -> client::BrokerError {
     client::BrokerError { code: err.code(), message: err.message_or_default() }
 }
 
-fn controller_refusal_code(reason: Reason) -> ErrorCode {
+fn controller_refusal_code(reason: RefusalCause) -> ErrorCode {
     match reason {
-        Reason::BrokerIdNotRegistered => ErrorCode::BrokerIdNotRegistered,
-        Reason::ControllerIdNotRegistered => ErrorCode::ControllerIdNotRegistered,
-        Reason::DelegationTokenExpired => ErrorCode::DelegationTokenExpired,
-        Reason::DelegationTokenNotFound => ErrorCode::DelegationTokenNotFound,
-        Reason::DelegationTokenOwnerMismatch => ErrorCode::DelegationTokenOwnerMismatch,
-        Reason::DuplicateBrokerRegistration => ErrorCode::DuplicateBrokerRegistration,
-        Reason::DuplicateResource => ErrorCode::DuplicateResource,
-        Reason::DuplicateVoter => ErrorCode::DuplicateVoter,
-        Reason::ElectionNotNeeded => ErrorCode::ElectionNotNeeded,
-        Reason::EligibleLeadersNotAvailable => ErrorCode::EligibleLeadersNotAvailable,
-        Reason::FencedLeaderEpoch => ErrorCode::FencedLeaderEpoch,
-        Reason::InconsistentClusterId => ErrorCode::InconsistentClusterId,
-        Reason::IneligibleReplica => ErrorCode::IneligibleReplica,
-        Reason::InvalidConfig => ErrorCode::InvalidConfig,
-        Reason::InvalidPartitions => ErrorCode::InvalidPartitions,
-        Reason::InvalidRegistration => ErrorCode::InvalidRegistration,
-        Reason::InvalidReplicaAssignment => ErrorCode::InvalidReplicaAssignment,
-        Reason::InvalidReplicationFactor => ErrorCode::InvalidReplicationFactor,
-        Reason::InvalidRequest => ErrorCode::InvalidRequest,
-        Reason::InvalidTopic => ErrorCode::InvalidTopicException,
-        Reason::InvalidUpdateVersion => ErrorCode::InvalidUpdateVersion,
-        Reason::NewLeaderElected => ErrorCode::NewLeaderElected,
-        Reason::NoReassignmentInProgress => ErrorCode::NoReassignmentInProgress,
-        Reason::NotController => ErrorCode::NotController,
-        Reason::PolicyViolation => ErrorCode::PolicyViolation,
-        Reason::PreferredLeaderNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
-        Reason::RequestTimedOut => ErrorCode::RequestTimedOut,
-        Reason::ResourceNotFound => ErrorCode::ResourceNotFound,
-        Reason::StaleBrokerEpoch => ErrorCode::StaleBrokerEpoch,
-        Reason::TopicAlreadyExists => ErrorCode::TopicAlreadyExists,
-        Reason::UnacceptableCredential => ErrorCode::UnacceptableCredential,
-        Reason::UnknownServerError => ErrorCode::UnknownServerError,
-        Reason::UnknownTopicId => ErrorCode::UnknownTopicId,
-        Reason::UnknownTopicOrPartition => ErrorCode::UnknownTopicOrPartition,
-        Reason::UnsupportedSaslMechanism => ErrorCode::UnsupportedSaslMechanism,
-        Reason::UnsupportedVersion => ErrorCode::UnsupportedVersion,
-        Reason::VoterNotFound => ErrorCode::VoterNotFound,
+        RefusalCause::BrokerIdNotRegistered => ErrorCode::BrokerIdNotRegistered,
+        RefusalCause::ControllerIdNotRegistered => ErrorCode::ControllerIdNotRegistered,
+        RefusalCause::DelegationTokenExpired => ErrorCode::DelegationTokenExpired,
+        RefusalCause::DelegationTokenNotFound => ErrorCode::DelegationTokenNotFound,
+        RefusalCause::DelegationTokenOwnerMismatch => ErrorCode::DelegationTokenOwnerMismatch,
+        RefusalCause::DuplicateBrokerRegistration => ErrorCode::DuplicateBrokerRegistration,
+        RefusalCause::DuplicateResource => ErrorCode::DuplicateResource,
+        RefusalCause::DuplicateVoter => ErrorCode::DuplicateVoter,
+        RefusalCause::ElectionNotNeeded => ErrorCode::ElectionNotNeeded,
+        RefusalCause::EligibleLeadersNotAvailable => ErrorCode::EligibleLeadersNotAvailable,
+        RefusalCause::FencedLeaderEpoch => ErrorCode::FencedLeaderEpoch,
+        RefusalCause::InconsistentClusterId => ErrorCode::InconsistentClusterId,
+        RefusalCause::IneligibleReplica => ErrorCode::IneligibleReplica,
+        RefusalCause::InvalidConfig => ErrorCode::InvalidConfig,
+        RefusalCause::InvalidPartitions => ErrorCode::InvalidPartitions,
+        RefusalCause::InvalidRegistration => ErrorCode::InvalidRegistration,
+        RefusalCause::InvalidReplicaAssignment => ErrorCode::InvalidReplicaAssignment,
+        RefusalCause::InvalidReplicationFactor => ErrorCode::InvalidReplicationFactor,
+        RefusalCause::InvalidRequest => ErrorCode::InvalidRequest,
+        RefusalCause::InvalidTopic => ErrorCode::InvalidTopicException,
+        RefusalCause::InvalidUpdateVersion => ErrorCode::InvalidUpdateVersion,
+        RefusalCause::NewLeaderElected => ErrorCode::NewLeaderElected,
+        RefusalCause::NoReassignmentInProgress => ErrorCode::NoReassignmentInProgress,
+        RefusalCause::NotController => ErrorCode::NotController,
+        RefusalCause::PolicyViolation => ErrorCode::PolicyViolation,
+        RefusalCause::PreferredLeaderNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
+        RefusalCause::RequestTimedOut => ErrorCode::RequestTimedOut,
+        RefusalCause::ResourceNotFound => ErrorCode::ResourceNotFound,
+        RefusalCause::StaleBrokerEpoch => ErrorCode::StaleBrokerEpoch,
+        RefusalCause::TopicAlreadyExists => ErrorCode::TopicAlreadyExists,
+        RefusalCause::UnacceptableCredential => ErrorCode::UnacceptableCredential,
+        RefusalCause::UnknownServerError => ErrorCode::UnknownServerError,
+        RefusalCause::UnknownTopicId => ErrorCode::UnknownTopicId,
+        RefusalCause::UnknownTopicOrPartition => ErrorCode::UnknownTopicOrPartition,
+        RefusalCause::UnsupportedSaslMechanism => ErrorCode::UnsupportedSaslMechanism,
+        RefusalCause::UnsupportedVersion => ErrorCode::UnsupportedVersion,
+        RefusalCause::VoterNotFound => ErrorCode::VoterNotFound,
     }
 }
 

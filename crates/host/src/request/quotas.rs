@@ -20,7 +20,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use cluster::{ClusterImage, Map, QuotaEntity};
+use cluster::{ClusterImage, PersistentMap, QuotaEntity};
 use config::QuotaWindows;
 use kafka_protocol::protocol::StrBytes;
 use network::clock;
@@ -40,7 +40,7 @@ pub use self::{
 /// quotas recover by themselves.
 const THROTTLE_SPANS_MAX: i64 = 1;
 
-pub struct Quotas {
+pub struct ClientQuotas {
     /// Whether any user or client id has a quota.
     has_clients: AtomicBool,
     /// Whether any IP address has a quota.
@@ -61,11 +61,11 @@ pub struct Quotas {
 /// The quota rules in force, and the part of the cluster image that they were built from.
 #[derive(Default)]
 struct AppliedQuotas {
-    quotas: Map<QuotaEntity, BTreeMap<String, f64>>,
+    quotas: PersistentMap<QuotaEntity, BTreeMap<String, f64>>,
     rules: QuotaRules,
 }
 
-impl Quotas {
+impl ClientQuotas {
     pub fn new(windows: QuotaWindows) -> Self {
         Self {
             has_clients: AtomicBool::new(false),

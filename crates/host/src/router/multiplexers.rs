@@ -19,10 +19,10 @@ const DECLINED_FOR: Duration = Duration::from_secs(60);
 pub(super) struct Multiplexers {
     caller: Caller,
     /// The last attempt to connect to each address.
-    attempts: Mutex<HashMap<String, Arc<OnceCell<Outcome>>>>,
+    attempts: Mutex<HashMap<String, Arc<OnceCell<ConnectOutcome>>>>,
 }
 
-enum Outcome {
+enum ConnectOutcome {
     Connected(Arc<Multiplexer>),
     Declined(Instant),
     Failed(Arc<peer::Error>),
@@ -41,15 +41,15 @@ impl Multiplexers {
     ) -> Result<Option<Arc<Multiplexer>>, Arc<peer::Error>> {
         let attempt = self.attempt(address);
         match attempt.get_or_init(|| Box::pin(self.connect(address, timeout))).await {
-            Outcome::Connected(multiplexer) => Ok(Some(Arc::clone(multiplexer))),
-            Outcome::Declined(_) => Ok(None),
-            Outcome::Failed(err) => Err(Arc::clone(err)),
+            ConnectOutcome::Connected(multiplexer) => Ok(Some(Arc::clone(multiplexer))),
+            ConnectOutcome::Declined(_) => Ok(None),
+            ConnectOutcome::Failed(err) => Err(Arc::clone(err)),
         }
     }
 
     /// Returns the attempt to connect that is under way or still holds, or else a new one.
-    fn attempt(&self, address: &str) -> Arc<OnceCell<Outcome>> {
-        let holds = |attempt: &OnceCell<Outcome>| attempt.get().is_none_or(Outcome::holds);
+    fn attempt(&self, address: &str) -> Arc<OnceCell<ConnectOutcome>> {
+        let holds = |attempt: &OnceCell<ConnectOutcome>| attempt.get().is_none_or(ConnectOutcome::holds);
         let mut attempts = self.attempts.lock();
         if let Some(attempt) = attempts.get(address).filter(|it| holds(it)) {
             return Arc::clone(attempt);
@@ -59,18 +59,18 @@ impl Multiplexers {
         Arc::clone(attempts.entry(address.to_owned()).or_default())
     }
 
-    async fn connect(&self, address: &str, timeout: Duration) -> Outcome {
+    async fn connect(&self, address: &str, timeout: Duration) -> ConnectOutcome {
         match Peer::connect(address, &self.caller, timeout).await {
             Ok(peer) if Multiplexer::is_accepted_by(&peer) => {
-                Outcome::Connected(Arc::new(Multiplexer::start(peer)))
+                ConnectOutcome::Connected(Arc::new(Multiplexer::start(peer)))
             }
-            Ok(_) => Outcome::Declined(Instant::now()),
-            Err(err) => Outcome::Failed(Arc::new(err)),
+            Ok(_) => ConnectOutcome::Declined(Instant::now()),
+            Err(err) => ConnectOutcome::Failed(Arc::new(err)),
         }
     }
 }
 
-impl Outcome {
+impl ConnectOutcome {
     /// Whether this outcome applies to a call that begins now.
     fn holds(&self) -> bool {
         match self {

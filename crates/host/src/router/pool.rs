@@ -18,13 +18,13 @@ use parking_lot::Mutex;
 const USUAL_COUNT: usize = 4;
 const SURPLUS_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) struct Pool {
+pub(super) struct ConnectionPool {
     caller: Caller,
     /// The idle connections by address, each with the end of its last call. The one that has been idle longest is first.
     idle: Mutex<HashMap<String, VecDeque<(Peer, Instant)>>>,
 }
 
-impl Pool {
+impl ConnectionPool {
     pub(super) fn new(caller: Caller) -> Self {
         Self { caller, idle: Mutex::default() }
     }

@@ -8,7 +8,7 @@ use console::reports::history::{
 };
 use host::{
     Host,
-    metrics::{Totals, Traffic, Usage, Window},
+    metrics::{NodeTotals, TrafficTotals, ProcessUsage, QuantileWindow},
 };
 
 use super::{MetricHistory, SubjectSample};
@@ -16,11 +16,11 @@ use super::{MetricHistory, SubjectSample};
 /// The counters at the last sample. They begin at 0, so the first sample has rates.
 pub(super) struct MetricSampler {
     at: Instant,
-    totals: Totals,
-    usage: Option<Usage>,
-    produce_times: Window,
+    totals: NodeTotals,
+    usage: Option<ProcessUsage>,
+    produce_times: QuantileWindow,
     /// Each topic's traffic, and the size of its local replicas. A topic that has neither is left out.
-    topics: HashMap<Arc<str>, (Traffic, u64)>,
+    topics: HashMap<Arc<str>, (TrafficTotals, u64)>,
     is_first: bool,
 }
 
@@ -28,9 +28,9 @@ impl MetricSampler {
     pub(super) fn new() -> Self {
         Self {
             at: Instant::now(),
-            totals: Totals::default(),
-            usage: Usage::of_process(),
-            produce_times: Window::default(),
+            totals: NodeTotals::default(),
+            usage: ProcessUsage::of_process(),
+            produce_times: QuantileWindow::default(),
             topics: HashMap::new(),
             is_first: true,
         }
@@ -62,8 +62,8 @@ impl MetricSampler {
         (connection_count, size): (usize, u64),
     ) {
         let totals = host.metrics().totals();
-        let usage = Usage::of_process();
-        let rate = |of: fn(&Totals) -> u64| per_second(of(&self.totals), of(&totals), seconds);
+        let usage = ProcessUsage::of_process();
+        let rate = |of: fn(&NodeTotals) -> u64| per_second(of(&self.totals), of(&totals), seconds);
         let cpu = self.usage.zip(usage);
         let cpu = cpu.map(|(before, after)| after.cpu_seconds - before.cpu_seconds);
         let p99 = host.metrics().produce_p99(&mut self.produce_times);
@@ -116,7 +116,7 @@ impl MetricSampler {
             if (traffic, size) != (before, size_before) {
                 self.topics.insert(Arc::clone(&name), (traffic, size));
             }
-            let rate = |of: fn(&Traffic) -> u64| per_second(of(&before), of(&traffic), seconds);
+            let rate = |of: fn(&TrafficTotals) -> u64| per_second(of(&before), of(&traffic), seconds);
             let bytes_in = rate(|it| it.bytes_in);
             let bytes_out = rate(|it| it.bytes_out);
             // A follower has no traffic, but its disk fills. The logs that exist at startup do not count as growth.

@@ -16,7 +16,7 @@ use std::{slice, sync::Arc, time::Duration};
 use cluster::ResourceKind;
 use config::{ShareGroupConfig, TopicChange};
 use controller::decisions::topics::NewTopic;
-use host::{leader::Leader, request::Error};
+use host::{leader::LeaderClient, request::Error};
 use network::{backoff, clock, task};
 use protocol::{batch::Batch, error::ErrorCode};
 use replication::partition::{FetchIsolation, ReadSource};
@@ -155,7 +155,7 @@ async fn target<'a>(
     shares: &'a ShareService,
     share: &OpenShare,
     config: &ShareGroupConfig,
-) -> Result<(Leader<'a>, usize), DeadLetterError> {
+) -> Result<(LeaderClient<'a>, usize), DeadLetterError> {
     let misconfigured = |why: &str| Err(DeadLetterError::Misconfigured(why.to_owned()));
     let Some(name) = &config.dead_letter_topic else {
         return Err(DeadLetterError::NoTopic);

@@ -16,7 +16,7 @@ use coordinator::{
         request::{self, ShareRequest, ShareResponse, DeliveryState, StateSummary},
     },
 };
-use host::{leader::Leader, request::audit, router::only};
+use host::{leader::LeaderClient, request::audit, router::only};
 use kafka_protocol::{
     messages::{
         DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
@@ -80,7 +80,7 @@ async fn call(shares: &ShareService, request: &ShareRequest) -> Result<ShareResp
     }
 }
 
-async fn call_remote(leader: &Leader<'_>, request: &ShareRequest) -> Result<ShareResponse, ErrorCode> {
+async fn call_remote(leader: &LeaderClient<'_>, request: &ShareRequest) -> Result<ShareResponse, ErrorCode> {
     let key = request.key();
     let group_id = StrBytes::from_string(key.group_id.to_string());
     match request {

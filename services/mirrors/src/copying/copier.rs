@@ -19,7 +19,7 @@ use std::{
 
 use cluster::{
     PartitionKey,
-    mirrors::{Mark, Mirror},
+    mirrors::{CopyMark, Mirror},
 };
 use controller::decisions::mirrors::MirrorChange;
 use host::{Host, process::log_throttle::LogThrottle};
@@ -250,8 +250,8 @@ impl Copier {
                  partitions have caught up, and then goes on",
                 WARN_AFTER_FAILURES <= partition.failures,
             ),
-            Setback::Mark(Mark::Failed(why)) => (why.as_str(), true),
-            Setback::Mark(Mark::Incomplete) => (
+            Setback::Mark(CopyMark::Failed(why)) => (why.as_str(), true),
+            Setback::Mark(CopyMark::Incomplete) => (
                 "the source has compacted records since the copy fell behind by more than delete.retention.ms, so tombstones may be \
                  missing. The copy goes on when it is marked as incomplete",
                 true,

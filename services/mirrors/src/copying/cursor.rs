@@ -5,7 +5,7 @@
 //!
 //! The source's start can lie inside a batch. A cursor therefore fetches there before it fills a gap, and fills only up to that batch.
 
-use cluster::mirrors::Mark;
+use cluster::mirrors::CopyMark;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use protocol::{
     batch::{Batch, BatchError, BatchHeader},
@@ -46,7 +46,7 @@ pub(super) enum Setback {
     /// The partition begins again after a backoff.
     Retry(String),
     /// The partition waits until the metadata has this mark.
-    Mark(Mark),
+    Mark(CopyMark),
     /// The next gap has no room for the abort markers. The partition retries until a round has deleted its records.
     ShortGap { end_offset: i64 },
 }
@@ -172,7 +172,7 @@ impl Step {
 }
 
 pub(super) fn failed(why: String) -> Setback {
-    Setback::Mark(Mark::Failed(why))
+    Setback::Mark(CopyMark::Failed(why))
 }
 
 #[cfg(test)]
@@ -318,6 +318,6 @@ mod tests {
     }
 
     fn is_failed(step: Result<Step, Setback>) -> bool {
-        matches!(step, Err(Setback::Mark(Mark::Failed(_))))
+        matches!(step, Err(Setback::Mark(CopyMark::Failed(_))))
     }
 }

@@ -3,14 +3,14 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use client::{BrokerDialer, Client, LeaderMap, BrokerError, mirrors::source_settings};
-use cluster::mirrors::{Connection, MirroredTopic};
+use cluster::mirrors::{MirrorConnection, MirroredTopic};
 use network::task;
 use protocol::error::ErrorCode;
 
 use crate::source::explain;
 
 pub(super) struct Locator {
-    connection: Connection,
+    connection: MirrorConnection,
     /// The first lookup builds the client.
     client: Option<Client>,
 }
@@ -29,7 +29,7 @@ pub(super) struct Route<'a> {
 }
 
 impl Locator {
-    pub(super) fn new(connection: Connection) -> Self {
+    pub(super) fn new(connection: MirrorConnection) -> Self {
         Self { connection, client: None }
     }
 

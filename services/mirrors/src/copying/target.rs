@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster::mirrors::{Mark, MirroredTopic};
+use cluster::mirrors::{CopyMark, MirroredTopic};
 use host::Host;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use parking_lot::{Mutex, MutexGuard};
@@ -100,7 +100,7 @@ impl Target {
         if step.may_miss_tombstones(self.status().complete_at_ms, retention_ms, now)
             && !self.topic.marks.contains_key(&self.index)
         {
-            return Err(Setback::Mark(Mark::Incomplete));
+            return Err(Setback::Mark(CopyMark::Incomplete));
         }
         // A round must not see offsets beyond a gap before it can see the gap.
         self.status().gap_count += u64::from(step.has_gap());

@@ -8,7 +8,7 @@ use client::mirrors::{
 };
 use cluster::{
     ClusterImage,
-    mirrors::{Mark, Mirror, MirrorState, MirroredTopic, Rule},
+    mirrors::{CopyMark, Mirror, MirrorState, MirroredTopic, MirrorRule},
 };
 use uuid::Uuid;
 
@@ -43,7 +43,7 @@ pub(super) fn describe(
         indexes.filter_map(|&index| partition(entry, index, progress.get(&(entry.topic_id, index))))
     });
     let patterns = mirror.rules.iter().map(|rule| PatternDescription {
-        is_start: matches!(rule, Rule::Start(_)),
+        is_start: matches!(rule, MirrorRule::Start(_)),
         topics: rule.pattern().include().to_owned(),
         exclude: rule.pattern().exclude().map(str::to_owned),
     });
@@ -65,8 +65,8 @@ fn partition(
 ) -> Option<PartitionDescription> {
     let (mark, failure) = match entry.marks.get(&index) {
         None => (None, None),
-        Some(Mark::Incomplete) => (Some(PartitionMark::Incomplete), None),
-        Some(Mark::Failed(why)) => (Some(PartitionMark::Failed), Some(why.as_str())),
+        Some(CopyMark::Incomplete) => (Some(PartitionMark::Incomplete), None),
+        Some(CopyMark::Failed(why)) => (Some(PartitionMark::Failed), Some(why.as_str())),
     };
     let (state, end_offset, obstacle) = match (entry.state, report) {
         (MirrorState::Stopped { partition_count, .. }, _) if partition_count <= index => {
@@ -109,7 +109,7 @@ mod tests {
     const STOPPED: MirrorState =
         MirrorState::Stopped { leader_epoch: 3, partition_count: 1, at_ms: 0 };
 
-    fn entry(state: MirrorState, mark: Option<Mark>) -> MirroredTopic {
+    fn entry(state: MirrorState, mark: Option<CopyMark>) -> MirroredTopic {
         MirroredTopic {
             topic_id: Uuid::from_u128(1),
             name: "orders".to_owned(),
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn a_partition_is_stopped_once_its_leader_reports_the_seal() {
-        let entry = entry(STOPPED, Some(Mark::Failed("It has diverged.".to_owned())));
+        let entry = entry(STOPPED, Some(CopyMark::Failed("It has diverged.".to_owned())));
         let seen = |report: Option<&PartitionProgress>| {
             let it = partition(&entry, 0, report).unwrap();
             (it.state, it.end_offset, it.error.unwrap())

@@ -9,7 +9,7 @@ use std::{
 };
 
 use client::{BrokerError, mirrors::StartedTopics};
-use cluster::{ClusterImage, mirrors::Pattern};
+use cluster::{ClusterImage, mirrors::MirrorPattern};
 use controller::decisions::mirrors::MirrorChange;
 use protocol::error::ErrorCode;
 use tokio::time::timeout;
@@ -104,7 +104,7 @@ impl Operations<'_> {
 }
 
 /// The alternatives of a pattern that could be the names of topics. A dot counts as itself, whether or not it is escaped.
-fn exact_names(pattern: &Pattern) -> BTreeSet<String> {
+fn exact_names(pattern: &MirrorPattern) -> BTreeSet<String> {
     let mut depth = 0;
     let is_separator = |c| {
         depth += i32::from(c == '(') - i32::from(c == ')');
@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     fn names(include: &str, exclude: Option<&str>) -> Vec<String> {
-        Vec::from_iter(exact_names(&Pattern::new(include, exclude).unwrap()))
+        Vec::from_iter(exact_names(&MirrorPattern::new(include, exclude).unwrap()))
     }
 
     #[test]

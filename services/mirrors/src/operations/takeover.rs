@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use client::{Client, EARLIEST, FETCH_BY_NAME, FetchedPartition, LATEST, TopicPartition, PartitionFetch, BrokerError, fetch_request, fetched_partitions, mirrors::DescribeMirrorOrigins, refused};
 use cluster::Topic;
-use controller::decisions::mirrors::Takeover;
+use controller::decisions::mirrors::TopicTakeover;
 use kafka_protocol::messages::{FetchRequest, metadata_response::MetadataResponseTopic};
 use protocol::{
     batch::{Batch, BatchHeader},
@@ -46,7 +46,7 @@ pub(super) async fn check(
     operations: &Operations<'_>,
     client: &mut Client,
     candidates: &[Candidate<'_>],
-) -> Result<Vec<Takeover>, BrokerError> {
+) -> Result<Vec<TopicTakeover>, BrokerError> {
     if candidates.is_empty() {
         return Ok(Vec::new());
     }
@@ -98,7 +98,7 @@ pub(super) async fn check(
         );
         return Err(BrokerError::new(ErrorCode::InvalidRequest, why));
     }
-    let takeover = |it: &Candidate<'_>| Takeover {
+    let takeover = |it: &Candidate<'_>| TopicTakeover {
         topic_id: it.ours.id,
         source_topic_id: it.theirs.topic_id,
         leader_epochs: epochs.remove(&*it.ours.name).unwrap_or_default().into_values().collect(),

@@ -10,7 +10,7 @@ use client::{
     mirrors::{GROUPS_EXCLUDE, GROUPS_INCLUDE},
     offset_fetch_request,
 };
-use cluster::mirrors::{Mirror, Pattern};
+use cluster::mirrors::{Mirror, MirrorPattern};
 use kafka_protocol::messages::{
     DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest,
     OffsetFetchRequest,
@@ -56,7 +56,7 @@ pub(super) async fn read(
 ) -> Result<Groups, String> {
     let setting =
         |key: &str| mirror.connection.get(key).map(String::as_str).filter(|it| !it.is_empty());
-    let pattern = Pattern::new(setting(GROUPS_INCLUDE).unwrap_or(".*"), setting(GROUPS_EXCLUDE))?;
+    let pattern = MirrorPattern::new(setting(GROUPS_INCLUDE).unwrap_or(".*"), setting(GROUPS_EXCLUDE))?;
     let mut reading =
         Reading { copies, groups: Groups::new(), coordinators: BTreeMap::new(), bytes: 0 };
     reading.list(reader, &pattern).await?;
@@ -80,7 +80,7 @@ enum Stability {
 }
 
 impl Reading<'_> {
-    async fn list(&mut self, reader: &mut Reader, pattern: &Pattern) -> Result<(), String> {
+    async fn list(&mut self, reader: &mut Reader, pattern: &MirrorPattern) -> Result<(), String> {
         let requests = reader.to_all(&ListGroupsRequest::default());
         let listing = reader.call(LIST_GROUPS, requests, |broker, _, response| {
             check(response.error_code, || "the list of its groups".to_owned())?;

@@ -6,7 +6,7 @@ use client::PartitionLeader;
 use cluster::{
     ClusterImage,
     PartitionKey,
-    mirrors::{Mark, Mirror},
+    mirrors::{CopyMark, Mirror},
 };
 use controller::decisions::mirrors::{MirrorChange, PARTITIONS_MAX};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -213,7 +213,7 @@ impl Copies {
         for (name, topic) in &self.topics {
             let entry = image.mirroring_topic(name).filter(|it| it.topic_id == topic.id);
             for (index, mark) in &entry.ok_or_else(|| format!("{name} has been stopped."))?.marks {
-                if let Mark::Failed(why) = mark {
+                if let CopyMark::Failed(why) = mark {
                     return Err(format!("{name}-{index} has failed: {why}"));
                 }
             }
@@ -224,7 +224,7 @@ impl Copies {
 
 #[cfg(test)]
 mod tests {
-    use cluster::mirrors::{Entry, MirrorState, MirroredTopic, Pattern, Rule};
+    use cluster::mirrors::{MirrorEntry, MirrorState, MirroredTopic, MirrorPattern, MirrorRule};
     use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
     use protocol::records::metadata::{MetadataRecord, PartitionRecord, TopicRecord};
 
@@ -235,7 +235,7 @@ mod tests {
         Some(MirrorState::Stopped { leader_epoch: 1, partition_count: 1, at_ms: 0 });
 
     fn mirror() -> Mirror {
-        let rules = vec![Rule::Start(Pattern::new(".*", Some("private")).unwrap())];
+        let rules = vec![MirrorRule::Start(MirrorPattern::new(".*", Some("private")).unwrap())];
         Mirror { name: "m".to_owned(), rules, ..Mirror::default() }
     }
 
@@ -259,9 +259,9 @@ mod tests {
                 state,
                 marks: BTreeMap::new(),
             });
-            records.extend(entry.map(|it| MetadataRecord::from(Entry::Topic(&it))));
+            records.extend(entry.map(|it| MetadataRecord::from(MirrorEntry::Topic(&it))));
             records
-                .extend(state.map(|state| MetadataRecord::from(Entry::State { topic_id, state })));
+                .extend(state.map(|state| MetadataRecord::from(MirrorEntry::State { topic_id, state })));
         }
         let mut image = ClusterImage::empty("tests");
         for (record, offset) in records.iter().zip(0..) {

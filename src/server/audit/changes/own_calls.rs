@@ -1,6 +1,6 @@
 //! The changes that sordini's own calls would make. Their [table](crate::server::own_calls) names these functions.
 
-use balancer::status::Call;
+use balancer::status::BalancerCall;
 use client::{
     balancing::CallBalancer,
     mirrors::{
@@ -30,15 +30,15 @@ pub(in crate::server) fn undelete_topic(call: UndeleteTopic) -> AuditedCall {
 /// Returns `None` for a call that changes nothing.
 pub(in crate::server) fn call_balancer(call: CallBalancer) -> Option<AuditedCall> {
     Some(match call.call {
-        Call::Describe | Call::Plan { .. } => return None,
-        Call::Execute => ("StartBalancing", vec![cluster()]),
-        Call::Cancel => ("CancelBalancing", vec![cluster()]),
-        Call::Decommission { id, ignores_racks } => {
+        BalancerCall::Describe | BalancerCall::Plan { .. } => return None,
+        BalancerCall::Execute => ("StartBalancing", vec![cluster()]),
+        BalancerCall::Cancel => ("CancelBalancing", vec![cluster()]),
+        BalancerCall::Decommission { id, ignores_racks } => {
             let change = node("broker", id).values([format!("ignore.racks={ignores_racks}")]);
             ("DecommissionBroker", vec![change])
         }
-        Call::Recommission { id } => ("RecommissionBroker", vec![node("broker", id)]),
-        Call::SetFactor { topics, factor } => {
+        BalancerCall::Recommission { id } => ("RecommissionBroker", vec![node("broker", id)]),
+        BalancerCall::SetFactor { topics, factor } => {
             let change =
                 |name: String| topic(&name.into()).values([format!("replication.factor={factor}")]);
             ("SetReplicationFactor", topics.into_iter().map(change).collect())

@@ -1,8 +1,8 @@
 //! Starting and cancelling a balancing.
 
 use balancer::{
-    Move,
-    status::{BrokerStatus, Call},
+    ReplicaMove,
+    status::{BrokerStatus, BalancerCall},
 };
 use maud::{ToHtml, html};
 
@@ -40,7 +40,7 @@ pub(super) const CANCEL: ChangeKind = ChangeKind {
 };
 
 async fn execute(cx: PageContext) -> PageResult<ChangePlan> {
-    let status = call(&cx, &Call::Plan { moves_max: MOVES_MAX }).await?;
+    let status = call(&cx, &BalancerCall::Plan { moves_max: MOVES_MAX }).await?;
     let effect = match status.remaining_count() {
         0 => sentence! { "A balancing would move nothing." },
         _ => {
@@ -56,7 +56,7 @@ async fn execute(cx: PageContext) -> PageResult<ChangePlan> {
             change(it, |load| fmt::byte_rate(load.write_rate as f64)),
         ]
     };
-    let planned = |it: &Move| {
+    let planned = |it: &ReplicaMove| {
         let size = or_dash(it.added().map(|_| fmt::bytes(it.size_bytes)));
         [
             link::partition(&it.topic, it.index).to_html(),
@@ -72,7 +72,7 @@ async fn execute(cx: PageContext) -> PageResult<ChangePlan> {
     };
     let command = ToolCommand::new(&cx, "balance").words("--execute");
     let plan = ChangePlan::new(&cx, command, back(), |mut client, _| async move {
-        let status = client.call_balancer(&Call::Execute).await?;
+        let status = client.call_balancer(&BalancerCall::Execute).await?;
         Ok(format!("The balancing has started: {}.", remaining(&status)))
     });
     let obstacles = status.obstacles.iter().map(|it| finding(Level::Warning, sentence! { (it) }));
@@ -83,7 +83,7 @@ async fn execute(cx: PageContext) -> PageResult<ChangePlan> {
 }
 
 async fn cancel(cx: PageContext) -> PageResult<ChangePlan> {
-    let status = call(&cx, &Call::Describe).await?;
+    let status = call(&cx, &BalancerCall::Describe).await?;
     let effect = sentence! {
         "The balancing and all changes of replication factors end. Moves in progress are cancelled, and those that have ended stay. "
         "A decommission goes on."
@@ -91,7 +91,7 @@ async fn cancel(cx: PageContext) -> PageResult<ChangePlan> {
     let warning = sentence! { "The mode is " [Code: (status.mode())] ", so the balancer may start other moves." };
     let command = ToolCommand::new(&cx, "balance").words("--cancel");
     let plan = ChangePlan::new(&cx, command, back(), |mut client, _| async move {
-        client.call_balancer(&Call::Cancel).await?;
+        client.call_balancer(&BalancerCall::Cancel).await?;
         Ok("Cancelled the moves in progress.".to_owned())
     });
     Ok(plan.effect(effect).warning_if(status.mode() != "off", warning))

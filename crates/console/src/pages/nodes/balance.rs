@@ -1,8 +1,8 @@
 //! `/nodes/balance`: each broker's load, the balancer's moves with their progress, and what blocks them.
 
 use balancer::{
-    Move,
-    status::{BrokerState, BrokerStatus, Call, Load, Status},
+    ReplicaMove,
+    status::{BrokerState, BrokerStatus, BalancerCall, BrokerLoad, BalancerStatus},
 };
 use maud::{Html, html};
 
@@ -12,12 +12,12 @@ use crate::{
     ui::{self, Level, Page, PageResult, Section, Table, fmt, link},
 };
 
-pub(in crate::pages) async fn call(cx: &PageContext, call: &Call) -> PageResult<Status> {
+pub(in crate::pages) async fn call(cx: &PageContext, call: &BalancerCall) -> PageResult<BalancerStatus> {
     Ok(cx.slow_client().call_balancer(call).await?)
 }
 
 pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
-    let status = call(&cx, &Call::Describe).await?;
+    let status = call(&cx, &BalancerCall::Describe).await?;
     let settings: Vec<_> =
         status.settings.iter().map(|(name, value)| (&**name, html! { code { (value) } })).collect();
     let body = html! {
@@ -39,7 +39,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
 }
 
 /// Describes the remaining work, as in `3 moves, with 1.5 GiB to copy`.
-pub(in crate::pages) fn remaining(status: &Status) -> String {
+pub(in crate::pages) fn remaining(status: &BalancerStatus) -> String {
     format!(
         "{}, with {} to copy",
         counted(status.remaining_count(), "move", "moves"),
@@ -48,13 +48,13 @@ pub(in crate::pages) fn remaining(status: &Status) -> String {
 }
 
 /// Renders a value of a broker's load, and the value after the moves if that differs.
-pub(in crate::pages) fn change(broker: &BrokerStatus, cell: impl Fn(&Load) -> String) -> Html {
+pub(in crate::pages) fn change(broker: &BrokerStatus, cell: impl Fn(&BrokerLoad) -> String) -> Html {
     let now = cell(&broker.now);
     let after = cell(&broker.after);
     html! { (now) @if now != after { " → " (after) } }
 }
 
-fn findings(status: &Status) -> Vec<ui::Finding> {
+fn findings(status: &BalancerStatus) -> Vec<ui::Finding> {
     let mode = sentence! { " The mode is " [Code: (status.mode())] "." };
     let summary = match status.remaining_count() {
         0 => sentence! { "No move is in progress or planned." (mode) },
@@ -66,7 +66,7 @@ fn findings(status: &Status) -> Vec<ui::Finding> {
     notes.chain(obstacles).collect()
 }
 
-fn brokers(cx: &PageContext, status: &Status) -> Html {
+fn brokers(cx: &PageContext, status: &BalancerStatus) -> Html {
     let state = |it: &&BrokerStatus| {
         let level = match it.state {
             BrokerState::Active => Level::Good,
@@ -77,7 +77,7 @@ fn brokers(cx: &PageContext, status: &Status) -> Html {
         html! { (ui::badge(level, it.state)) @if it.is_decommissioned { " " (ui::badge(Level::Info, "decommissioned")) } }
     };
     let disk = |it: &&BrokerStatus| {
-        let percent = |load: &Load| {
+        let percent = |load: &BrokerLoad| {
             it.disk_share(load).map(|share| format!("{:.0} %", 100.0 * share)).unwrap_or_default()
         };
         or_dash(
@@ -99,11 +99,11 @@ fn brokers(cx: &PageContext, status: &Status) -> Html {
         .render()
 }
 
-fn moves(cx: &PageContext, status: &Status) -> Html {
+fn moves(cx: &PageContext, status: &BalancerStatus) -> Html {
     let moving = status.moving.iter().map(|it| (&it.started, Some(it.copied_bytes)));
-    let rows: Vec<(&Move, Option<u64>)> =
+    let rows: Vec<(&ReplicaMove, Option<u64>)> =
         moving.chain(status.planned.iter().map(|it| (it, None))).collect();
-    let progress = |(it, copied): &(&Move, Option<u64>)| match copied {
+    let progress = |(it, copied): &(&ReplicaMove, Option<u64>)| match copied {
         Some(copied) => {
             html! { (ui::meter(*copied as f64 / it.size_bytes as f64)) " " (fmt::bytes(*copied)) }
         }

@@ -1,6 +1,6 @@
 //! One node: its findings, disks, charts and listeners, and its settings.
 
-use cluster::Endpoint;
+use cluster::ListenerEndpoint;
 use maud::{Html, html};
 use security::acl::Operation;
 
@@ -180,7 +180,7 @@ fn charts(broker: &SurveyedBroker) -> Html {
 
 fn listeners(cx: &PageContext, id: i32, status: Option<&NodeStatus>) -> Html {
     const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
-    let endpoints: Vec<Endpoint> =
+    let endpoints: Vec<ListenerEndpoint> =
         cx.image().brokers.get(&id).map(|it| it.endpoints.clone()).unwrap_or_default();
     let certificates = status.map_or(&[][..], |it| &it.certificates[..]);
     // A controller's listener may have a certificate, and is not advertised to clients.

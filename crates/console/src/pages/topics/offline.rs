@@ -1,7 +1,7 @@
 //! The partitions that wait for a leader: for which replicas and why, and what the election of each replica would give up.
 
 use client::refused;
-use controller::decisions::recovery::description::{self, Description, Replica};
+use controller::decisions::recovery::description::{self, LeaderlessPartition, DescribedReplica};
 use kafka_protocol::messages::ElectLeadersRequest;
 use maud::{Html, html};
 
@@ -14,7 +14,7 @@ use crate::{
 struct OfflineRow<'a> {
     topic: &'a str,
     index: i32,
-    description: Description,
+    description: LeaderlessPartition,
 }
 
 pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
@@ -23,7 +23,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
         .with_topic_partitions(None);
     let response = cx.client().any(2, &request).await?;
     refused(response.error_code, None)?;
-    let rows = Description::all_in(&response).map(|(topic, index, description)| OfflineRow {
+    let rows = LeaderlessPartition::all_in(&response).map(|(topic, index, description)| OfflineRow {
         topic,
         index,
         description,
@@ -51,7 +51,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
         .body(table))
 }
 
-fn replica(replica: &Replica) -> Html {
+fn replica(replica: &DescribedReplica) -> Html {
     let log = replica.log.map(|log| {
         html! { "ends at " (fmt::count(log.end_offset)) ", and would give up " (fmt::count(log.given_up)) }
     });

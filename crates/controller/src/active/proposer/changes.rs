@@ -9,7 +9,7 @@ use network::clock::now;
 use openraft::ChangeMembers;
 use protocol::records::control::VoterNode;
 
-use super::{Draft, Proposer};
+use super::{EntryDraft, Proposer};
 use crate::{
     active::voter_records,
     blocking::blocking,
@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// One step in a change of the voter set.
-pub(crate) enum Change {
+pub(crate) enum VoterChange {
     /// The node receives the Raft log, but has no vote yet.
     AddLearner(VoterNode),
     /// The learner becomes a voter.
@@ -38,12 +38,12 @@ pub(crate) enum Change {
 }
 
 impl Proposer {
-    pub(super) async fn change(&mut self, change: Change) -> Result<(), Error> {
+    pub(super) async fn change(&mut self, change: VoterChange) -> Result<(), Error> {
         let voters = self.config.voters.clone();
         let level = self.images.current().kraft_version();
         let mut ids = voters.membership.voter_set().ids();
         match change {
-            Change::AddLearner(node) => {
+            VoterChange::AddLearner(node) => {
                 let disk = self.config.disk.clone();
                 let dir = self.config.directory.clone();
                 blocking(move || {
@@ -54,7 +54,7 @@ impl Proposer {
                 voters.become_several();
                 return self.set_address(Some(&node)).await;
             }
-            Change::Promote(node) => {
+            VoterChange::Promote(node) => {
                 // The learner is gone if this node has lost and regained the leadership meanwhile.
                 if !voters.membership.voter_set().addresses.contains_key(&node.voter_id) {
                     return Err(self.not_controller());
@@ -63,20 +63,20 @@ impl Proposer {
                 self.set_voters(ids).await?;
                 self.record_voters(level, &[node]).await?;
             }
-            Change::RemoveLearners => (),
-            Change::Remove(id) => {
+            VoterChange::RemoveLearners => (),
+            VoterChange::Remove(id) => {
                 ids.remove(&id);
                 self.set_address(None).await?;
                 self.set_voters(ids).await?;
                 return self.record_voters(level, &[]).await;
             }
-            Change::Update(node) => {
+            VoterChange::Update(node) => {
                 if voters.membership.voter_set().is_dynamic {
                     self.set_address(Some(&node)).await?;
                 }
                 return self.record_voters(level, &[node]).await;
             }
-            Change::Upgrade(nodes) => return self.record_voters(1, &nodes).await,
+            VoterChange::Upgrade(nodes) => return self.record_voters(1, &nodes).await,
         }
         self.remove_learners().await
     }
@@ -118,7 +118,7 @@ impl Proposer {
 
     /// Replaces the voters, always by way of a joint configuration. openraft would skip the joint configuration when one voter is added or
     /// removed. One of two voters could then remove the other without its knowledge, against
-    /// [`Voters::knows_all_decisions`](crate::quorum::voters::Voters::knows_all_decisions).
+    /// [`QuorumHandle::knows_all_decisions`](crate::quorum::voters::QuorumHandle::knows_all_decisions).
     async fn set_voters(&self, ids: BTreeSet<NodeId>) -> Result<(), Error> {
         let member = self.config.voters.node.member().ok_or(Error::Stopped)?;
         let membership = member.log.membership();
@@ -155,7 +155,7 @@ impl Proposer {
 
     async fn record_voters(&mut self, level: i16, updated: &[VoterNode]) -> Result<(), Error> {
         let image = self.images.current();
-        let mut draft = Draft::new(&image, image.epoch, now());
+        let mut draft = EntryDraft::new(&image, image.epoch, now());
         if let Some(batch) = voter_records::batch(&self.config, &image, level, updated, draft.now)?
         {
             draft.add(&batch)?;

@@ -7,12 +7,12 @@ use rand::{SeedableRng, rngs::SmallRng};
 
 use super::*;
 use crate::decisions::{
-    brokers::{self, Registration, SupportedFeature},
+    brokers::{self, BrokerRegistration, SupportedFeature},
     script::Rules,
     topics::TopicRef,
 };
 
-const DEFAULTS: Defaults = Defaults { partition_count: 1, replication_factor: Some(1) };
+const DEFAULTS: TopicDefaults = TopicDefaults { partition_count: 1, replication_factor: Some(1) };
 const SOURCE_ID: Uuid = Uuid::from_u128(77);
 const NOW: i64 = 1000;
 
@@ -47,9 +47,9 @@ fn a_round_that_is_older_than_the_stop_changes_nothing() {
         add("b", 1),
         MirrorChange::Grow { topic_id, partition_count: 2 },
         MirrorChange::Configure { topic_id, configs: retention("5") },
-        MirrorChange::Mark { topic_id, index: 0, leader_epoch: 1, mark: Mark::Incomplete },
+        MirrorChange::Mark { topic_id, index: 0, leader_epoch: 1, mark: CopyMark::Incomplete },
     ] {
-        assert_eq!(cluster.change(change), Err(Reason::InvalidRequest));
+        assert_eq!(cluster.change(change), Err(RefusalCause::InvalidRequest));
     }
 }
 
@@ -59,7 +59,7 @@ fn a_stopped_topic_returns_after_its_deletion_only_by_a_new_start() {
     let old_id = cluster.topic("a").id;
     cluster.change(stop("a")).unwrap();
     assert!(cluster.delete_topic("a"));
-    assert_eq!(cluster.change(add("a", 1)), Err(Reason::InvalidRequest));
+    assert_eq!(cluster.change(add("a", 1)), Err(RefusalCause::InvalidRequest));
     cluster.change(start("a", None)).unwrap();
     cluster.change(add("a", 1)).unwrap();
     assert_eq!(cluster.image.mirrored_topics("dr").count(), 1);
@@ -92,7 +92,7 @@ fn a_selected_name_is_not_created_on_demand_until_the_stop() {
 #[test]
 fn a_second_start_can_exclude_a_topic_that_the_first_has_selected() {
     let mut cluster = Cluster::mirroring(&[]);
-    let pattern = Pattern::new(".*", Some("own")).unwrap();
+    let pattern = MirrorPattern::new(".*", Some("own")).unwrap();
     cluster.change(MirrorChange::Start { mirror: dr(), pattern, takeovers: Vec::new() }).unwrap();
     let mirror = cluster.image.mirror("dr").unwrap();
     assert!(mirror.selects("a") && !mirror.selects("own"));
@@ -102,18 +102,18 @@ fn a_second_start_can_exclude_a_topic_that_the_first_has_selected() {
 fn a_takeover_needs_the_compared_epochs_and_clears_the_marks() {
     let mut cluster = Cluster::mirroring(&[("a", 2)]);
     let topic_id = cluster.topic("a").id;
-    let mark = Mark::Incomplete;
+    let mark = CopyMark::Incomplete;
     cluster.change(MirrorChange::Mark { topic_id, index: 1, leader_epoch: 0, mark }).unwrap();
     let takeover = |leader_epochs: &[i32]| {
         let leader_epochs = leader_epochs.to_vec();
         let (source_topic_id, complete_at_ms) = (Uuid::max(), NOW - 1);
-        start("a", Some(Takeover { topic_id, source_topic_id, leader_epochs, complete_at_ms }))
+        start("a", Some(TopicTakeover { topic_id, source_topic_id, leader_epochs, complete_at_ms }))
     };
-    assert_eq!(cluster.change(takeover(&[0, 0])), Err(Reason::InvalidRequest));
+    assert_eq!(cluster.change(takeover(&[0, 0])), Err(RefusalCause::InvalidRequest));
     cluster.change(stop("a")).unwrap();
     assert_eq!(cluster.entry("a").marks.len(), 1);
-    assert_eq!(cluster.change(takeover(&[1, 0])), Err(Reason::FencedLeaderEpoch));
-    assert_eq!(cluster.change(takeover(&[1])), Err(Reason::FencedLeaderEpoch));
+    assert_eq!(cluster.change(takeover(&[1, 0])), Err(RefusalCause::FencedLeaderEpoch));
+    assert_eq!(cluster.change(takeover(&[1])), Err(RefusalCause::FencedLeaderEpoch));
     cluster.change(takeover(&[1, 1])).unwrap();
     let entry = cluster.entry("a");
     assert!(entry.is_mirroring() && entry.marks.is_empty() && entry.source_topic_id.is_max());
@@ -126,9 +126,9 @@ fn only_the_present_leader_marks_and_a_failure_stays() {
     let mut cluster = Cluster::mirroring(&[("a", 1)]);
     let topic_id = cluster.topic("a").id;
     let mark = |leader_epoch, mark| MirrorChange::Mark { topic_id, index: 0, leader_epoch, mark };
-    let failed = |why: &str| Mark::Failed(why.to_owned());
-    assert_eq!(cluster.change(mark(1, failed("other"))), Err(Reason::FencedLeaderEpoch));
-    for it in [Mark::Incomplete, failed("first"), Mark::Incomplete, failed("second")] {
+    let failed = |why: &str| CopyMark::Failed(why.to_owned());
+    assert_eq!(cluster.change(mark(1, failed("other"))), Err(RefusalCause::FencedLeaderEpoch));
+    for it in [CopyMark::Incomplete, failed("first"), CopyMark::Incomplete, failed("second")] {
         cluster.change(mark(0, it)).unwrap();
     }
     assert_eq!(cluster.entry("a").marks[&0], failed("first"));
@@ -143,17 +143,17 @@ fn a_copy_follows_its_source_within_the_limits() {
     cluster.change(grow(3)).unwrap();
     cluster.change(grow(2)).unwrap();
     assert_eq!(cluster.epochs("a").len(), 3);
-    assert_eq!(cluster.change(grow(i32::MAX)), Err(Reason::PolicyViolation));
-    assert_eq!(cluster.change(add("b", -1)), Err(Reason::InvalidPartitions));
-    assert_eq!(cluster.change(configure("soon")), Err(Reason::InvalidConfig));
+    assert_eq!(cluster.change(grow(i32::MAX)), Err(RefusalCause::PolicyViolation));
+    assert_eq!(cluster.change(add("b", -1)), Err(RefusalCause::InvalidPartitions));
+    assert_eq!(cluster.change(configure("soon")), Err(RefusalCause::InvalidConfig));
     cluster.change(configure("5")).unwrap();
-    assert_eq!(**cluster.image.configs_of(&Resource::topic("a")).unwrap(), retention("5"));
+    assert_eq!(**cluster.image.configs_of(&ConfigResource::topic("a")).unwrap(), retention("5"));
 
     let name = cluster::settings::MAX_PARTITIONS.to_owned();
-    let limit = [(Resource::all_brokers(), vec![(name, Some("3".to_owned()))])];
+    let limit = [(ConfigResource::all_brokers(), vec![(name, Some("3".to_owned()))])];
     cluster.decide(|ctx| configs::replace(ctx.image, ctx.rules, &limit, false));
-    assert_eq!(cluster.change(grow(4)), Err(Reason::PolicyViolation));
-    assert_eq!(cluster.change(add("b", 1)), Err(Reason::PolicyViolation));
+    assert_eq!(cluster.change(grow(4)), Err(RefusalCause::PolicyViolation));
+    assert_eq!(cluster.change(add("b", 1)), Err(RefusalCause::PolicyViolation));
 }
 
 #[test]
@@ -168,20 +168,20 @@ fn a_deleted_mirror_leaves_no_password_and_only_stopped_topics() {
     assert_eq!(mirror.recovery_point_ms, Some(9));
 
     let delete = || MirrorChange::Delete { mirror: dr() };
-    assert_eq!(cluster.change(delete()), Err(Reason::InvalidRequest));
+    assert_eq!(cluster.change(delete()), Err(RefusalCause::InvalidRequest));
     cluster.change(stop(".*")).unwrap();
     let records = cluster.try_change(delete()).0;
     // A program that takes the entries for ordinary configs must forget them too.
-    let removal = Entry::Setting { mirror: "dr", key: "other", value: None };
+    let removal = MirrorEntry::Setting { mirror: "dr", key: "other", value: None };
     assert!(records.contains(&removal.into()));
     assert!(!cluster.image.has_mirrors() && !cluster.entry("a").is_mirroring());
-    assert_eq!(cluster.change(delete()), Err(Reason::ResourceNotFound));
+    assert_eq!(cluster.change(delete()), Err(RefusalCause::ResourceNotFound));
 }
 
 #[test]
 fn every_node_must_know_mirrors() {
     let mut cluster = Cluster::mirroring(&[("a", 1)]);
-    let old_broker = Registration {
+    let old_broker = BrokerRegistration {
         broker_id: 2,
         cluster_id: "cluster".to_owned(),
         incarnation_id: Uuid::max(),
@@ -194,14 +194,14 @@ fn every_node_must_know_mirrors() {
     };
     let register =
         |it: &mut Cluster| it.decide(|ctx| brokers::register(ctx, None, &old_broker, None));
-    assert_eq!(register(&mut cluster).unwrap_err().reason, Reason::UnsupportedVersion);
+    assert_eq!(register(&mut cluster).unwrap_err().reason, RefusalCause::UnsupportedVersion);
 
     let controller = |features| {
         let record = RegisterControllerRecord { features, ..Default::default() };
         vec![MetadataRecord::RegisterController(record)]
     };
     cluster.replay(controller(Vec::new()));
-    assert_eq!(cluster.change(add("b", 1)), Err(Reason::UnsupportedVersion));
+    assert_eq!(cluster.change(add("b", 1)), Err(RefusalCause::UnsupportedVersion));
     cluster.change(stop("a")).unwrap();
     let feature = ControllerFeature { name: FEATURE.to_owned(), ..Default::default() };
     cluster.replay(controller(vec![feature]));
@@ -209,7 +209,7 @@ fn every_node_must_know_mirrors() {
 
     register(&mut cluster).unwrap();
     for change in [create(&[]), start("a", None), add("b", 1)] {
-        assert_eq!(cluster.change(change), Err(Reason::UnsupportedVersion));
+        assert_eq!(cluster.change(change), Err(RefusalCause::UnsupportedVersion));
     }
 }
 
@@ -218,7 +218,7 @@ fn the_patterns_are_bounded_and_a_stop_of_everything_always_fits() {
     let mut cluster = Cluster::mirroring(&[]);
     let long = |letter: &str| format!("(?x){letter}{}", " ".repeat(20_000));
     cluster.change(stop(&long("a"))).unwrap();
-    assert_eq!(cluster.change(stop(&long("b"))), Err(Reason::PolicyViolation));
+    assert_eq!(cluster.change(stop(&long("b"))), Err(RefusalCause::PolicyViolation));
     cluster.change(stop(".*")).unwrap();
 }
 
@@ -243,13 +243,13 @@ impl Cluster {
 
     /// Makes the change twice, as after a lost response.
     #[track_caller]
-    fn change(&mut self, change: MirrorChange) -> Result<(), Reason> {
+    fn change(&mut self, change: MirrorChange) -> Result<(), RefusalCause> {
         let (_, outcome) = self.try_change(change.clone());
         assert_eq!(self.try_change(change), (Vec::new(), outcome));
         outcome
     }
 
-    fn try_change(&mut self, change: MirrorChange) -> (Vec<MetadataRecord>, Result<(), Reason>) {
+    fn try_change(&mut self, change: MirrorChange) -> (Vec<MetadataRecord>, Result<(), RefusalCause>) {
         let change = serde_json::from_slice(&serde_json::to_vec(&change).unwrap()).unwrap();
         self.decide(|ctx| {
             let (records, outcome) = decide(ctx, DEFAULTS, &[], change, NOW).into_parts();
@@ -262,12 +262,12 @@ impl Cluster {
         self.decide(|ctx| topics::delete(ctx.image, &topics))[0].is_ok()
     }
 
-    fn decide<T>(&mut self, decide: impl FnOnce(&mut Context<'_>) -> Decision<T>) -> T {
-        let mut ctx = Context {
+    fn decide<T>(&mut self, decide: impl FnOnce(&mut DecisionContext<'_>) -> Decision<T>) -> T {
+        let mut ctx = DecisionContext {
             image: &self.image,
             rules: &Rules,
             node_id: 1,
-            dice: &mut self.rng,
+            rng: &mut self.rng,
             drained: None,
         };
         let (records, response) = decide(&mut ctx).into_parts();
@@ -301,16 +301,16 @@ fn dr() -> String {
 
 fn create(keys: &[&str]) -> MirrorChange {
     let settings = keys.iter().map(|key| ((*key).to_owned(), "value".to_owned()));
-    MirrorChange::Create { mirror: dr(), connection: Connection(settings.collect()) }
+    MirrorChange::Create { mirror: dr(), connection: MirrorConnection(settings.collect()) }
 }
 
-fn start(include: &str, takeover: Option<Takeover>) -> MirrorChange {
-    let pattern = Pattern::new(include, None).unwrap();
+fn start(include: &str, takeover: Option<TopicTakeover>) -> MirrorChange {
+    let pattern = MirrorPattern::new(include, None).unwrap();
     MirrorChange::Start { mirror: dr(), pattern, takeovers: Vec::from_iter(takeover) }
 }
 
 fn stop(include: &str) -> MirrorChange {
-    MirrorChange::Stop { mirror: dr(), pattern: Pattern::new(include, None).unwrap() }
+    MirrorChange::Stop { mirror: dr(), pattern: MirrorPattern::new(include, None).unwrap() }
 }
 
 fn add(name: &str, partition_count: i32) -> MirrorChange {

@@ -8,7 +8,7 @@ use super::{LogEnd, compares_logs, is_in_isr_or_elr, last_synced_isr};
 
 /// The reports of all replicas of one partition without a leader.
 #[derive(Debug)]
-pub(crate) struct Comparison<'a> {
+pub(crate) struct ReplicaComparison<'a> {
     pub(super) image: &'a ClusterImage,
     pub(super) topic: &'a Topic,
     pub(super) partition: &'a PartitionInfo,
@@ -22,7 +22,7 @@ pub(crate) struct Comparison<'a> {
 
 /// The event that a partition without a leader waits for. It is displayed as the object of "waits for".
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Wait {
+pub(super) enum RecoveryWait {
     AnyOf(Vec<i32>),
     AllOf(Vec<i32>),
     Best(i32),
@@ -35,12 +35,12 @@ pub(super) enum Wait {
     Diverged,
 }
 
-impl<'a> Comparison<'a> {
+impl<'a> ReplicaComparison<'a> {
     /// Returns the broker that may lead now, or else what the partition waits for.
-    pub(super) fn leader(&self) -> Result<i32, Wait> {
+    pub(super) fn leader(&self) -> Result<i32, RecoveryWait> {
         let members = last_synced_isr(self.partition);
         self.check_reports(&members)?;
-        let no_log = || Wait::LostLog(self.partition.replicas.clone());
+        let no_log = || RecoveryWait::LostLog(self.partition.replicas.clone());
         let (leader, best) = self.best(|_| true).ok_or_else(no_log)?;
         // Without members, nothing says which of two logs a later leader has committed. The loss of the leader has bumped the epoch.
         let is_last_leaders = best.last_epoch() == Some(self.partition.leader_epoch - 1);
@@ -48,17 +48,17 @@ impl<'a> Comparison<'a> {
             && !is_last_leaders
             && self.logs.iter().any(|(_, log)| !log.is_prefix_of(best))
         {
-            return Err(Wait::Diverged);
+            return Err(RecoveryWait::Diverged);
         }
         if !self.image.is_active(leader) {
-            return Err(Wait::Best(leader));
+            return Err(RecoveryWait::Best(leader));
         }
         // The start offset of a log that diverges may belong to other records.
         let prefixes =
             members.iter().filter_map(|id| self.log_of(*id)).filter(|log| log.is_prefix_of(best));
         match best.start_offset.zip(prefixes.filter_map(|log| log.start_offset).max()) {
             Some((own, start_offset)) if own < start_offset => {
-                Err(Wait::Deletion { best: leader, start_offset })
+                Err(RecoveryWait::Deletion { best: leader, start_offset })
             }
             _ => Ok(leader),
         }
@@ -103,7 +103,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// Fails while a replica without a reported log may have more than the others.
-    fn check_reports(&self, members: &[i32]) -> Result<(), Wait> {
+    fn check_reports(&self, members: &[i32]) -> Result<(), RecoveryWait> {
         let partition = self.partition;
         if !compares_logs(self.image, partition, None) {
             let ranks = [
@@ -133,7 +133,7 @@ impl<'a> Comparison<'a> {
         let awaited =
             self.replicas(|id| self.missing.contains(&id) && (awaits_all || members.contains(&id)));
         if !awaited.is_empty() {
-            return Err(Wait::AllOf(awaited));
+            return Err(RecoveryWait::AllOf(awaited));
         }
         // These members may have acknowledged records without the other members, and a missing log may be on a disk that is merely
         // unmounted.
@@ -141,14 +141,14 @@ impl<'a> Comparison<'a> {
         if last.is_empty() || last.iter().any(has_log) || self.has_complete_log() {
             Ok(())
         } else {
-            Err(Wait::LostLog(self.replicas(|id| last.contains(&id))))
+            Err(RecoveryWait::LostLog(self.replicas(|id| last.contains(&id))))
         }
     }
 
-    fn wait_for_any(&self, awaited: Vec<i32>) -> Wait {
+    fn wait_for_any(&self, awaited: Vec<i32>) -> RecoveryWait {
         match awaited.into_iter().partition::<Vec<_>, _>(|id| self.is_directory_online(*id)) {
-            (online, offline) if online.is_empty() => Wait::LostLog(offline),
-            (online, _) => Wait::AnyOf(online),
+            (online, offline) if online.is_empty() => RecoveryWait::LostLog(offline),
+            (online, _) => RecoveryWait::AnyOf(online),
         }
     }
 
@@ -164,7 +164,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-impl fmt::Display for Wait {
+impl fmt::Display for RecoveryWait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::AnyOf(ids) => write!(

@@ -8,9 +8,9 @@ use cluster::{ClusterImage, Topic};
 use kafka_protocol::messages::ElectLeadersResponse;
 use protocol::extensions::tag;
 
-use super::{Reports, comparison::Comparison};
+use super::{LogReports, comparison::ReplicaComparison};
 
-/// The election type that elects nothing, and responds with a [`Description`] of each partition that waits.
+/// The election type that elects nothing, and responds with a [`LeaderlessPartition`] of each partition that waits.
 pub const DRY_RUN: i8 = 100;
 
 /// The election type for an unclean election of one replica. The request's `tag::UNCLEAN_ELECTION` holds its broker id, big-endian.
@@ -18,23 +18,23 @@ pub const NAMED_REPLICA: i8 = 101;
 
 /// The state of a partition without a leader, as an operator sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Description {
+pub struct LeaderlessPartition {
     /// The thing that the partition waits for, and why: the object of "waits for".
     pub waits_for: String,
-    pub replicas: Vec<Replica>,
+    pub replicas: Vec<DescribedReplica>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Replica {
+pub struct DescribedReplica {
     pub broker_id: i32,
     /// The replica's state in a few words, such as `in the ISR, away`.
     pub state: String,
     /// The replica's log, or `None` if it has reported none.
-    pub log: Option<Log>,
+    pub log: Option<DescribedLog>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Log {
+pub struct DescribedLog {
     pub end_offset: i64,
     /// The leader epoch of its last record, or -1.
     pub last_epoch: i32,
@@ -42,16 +42,16 @@ pub struct Log {
     pub given_up: i64,
 }
 
-impl Description {
+impl LeaderlessPartition {
     /// Describes a partition, or returns `None` if it does not exist or has a leader.
-    pub fn of(image: &ClusterImage, reports: &Reports, topic: &Topic, index: i32) -> Option<Self> {
+    pub fn of(image: &ClusterImage, reports: &LogReports, topic: &Topic, index: i32) -> Option<Self> {
         let partition = topic.partitions.get(&index).filter(|it| !it.has_leader())?;
         let logs = reports.compare(image, topic, index, partition);
         let waits_for = match logs.leader() {
             Ok(leader) => format!("the election of broker {leader}, which is due"),
             Err(wait) => wait.to_string(),
         };
-        let replicas = partition.replicas.iter().map(|id| Replica::of(image, &logs, *id));
+        let replicas = partition.replicas.iter().map(|id| DescribedReplica::of(image, &logs, *id));
         Some(Self { waits_for, replicas: replicas.collect() })
     }
 
@@ -85,21 +85,21 @@ impl Description {
         let replica = || {
             let broker_id = field.try_get_i32().ok()?;
             let state = text(&mut field)?;
-            let log = Log {
+            let log = DescribedLog {
                 end_offset: field.try_get_i64().ok()?,
                 last_epoch: field.try_get_i32().ok()?,
                 given_up: field.try_get_i64().ok()?,
             };
             let log = (0 <= log.end_offset).then_some(log);
-            Some(Replica { broker_id, state, log })
+            Some(DescribedReplica { broker_id, state, log })
         };
         let replicas = std::iter::from_fn(replica).collect();
         Some(Self { waits_for, replicas })
     }
 }
 
-impl Replica {
-    fn of(image: &ClusterImage, logs: &Comparison<'_>, id: i32) -> Self {
+impl DescribedReplica {
+    fn of(image: &ClusterImage, logs: &ReplicaComparison<'_>, id: i32) -> Self {
         let partition = logs.partition;
         let role = match () {
             () if partition.isr.contains(&id) => "in the ISR",
@@ -115,7 +115,7 @@ impl Replica {
             () if !logs.is_directory_online(id) => ", directory offline",
             () => "",
         };
-        let log = logs.log_of(id).map(|log| Log {
+        let log = logs.log_of(id).map(|log| DescribedLog {
             end_offset: log.offset,
             last_epoch: log.last_epoch().unwrap_or(-1),
             given_up: log.lacks(logs.logs.iter().map(|(_, it)| *it)),
@@ -125,13 +125,13 @@ impl Replica {
 }
 
 /// Returns a log message that counts the leaderless partitions, and says what the first few wait for. Returns `None` if there are none.
-pub fn summary(image: &ClusterImage, reports: &Reports) -> Option<String> {
+pub fn summary(image: &ClusterImage, reports: &LogReports) -> Option<String> {
     const NAMED_MAX: usize = 5;
     let partitions =
         image.topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
     let mut offline = partitions.filter(|(_, (_, it))| !it.has_leader());
     let named = offline.by_ref().take(NAMED_MAX).filter_map(|(topic, (index, _))| {
-        let waits_for = Description::of(image, reports, topic, *index)?.waits_for;
+        let waits_for = LeaderlessPartition::of(image, reports, topic, *index)?.waits_for;
         Some(format!("{}-{index} waits for {waits_for}", topic.name))
     });
     let named: Vec<String> = named.collect();

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{
     LogEnd, awaits_sync,
-    comparison::{Comparison, Wait},
+    comparison::{ReplicaComparison, RecoveryWait},
     wants_reports,
 };
 
@@ -32,9 +32,9 @@ pub struct BrokerReport {
 
 /// The last report of each broker with its broker epoch, by broker id.
 #[derive(Debug, Clone, Default)]
-pub struct Reports(BTreeMap<i32, (i64, BrokerReport)>);
+pub struct LogReports(BTreeMap<i32, (i64, BrokerReport)>);
 
-impl Reports {
+impl LogReports {
     /// Replaces the report of a broker. Entries that `image` does not need are dropped, which bounds the memory.
     pub fn note(&mut self, image: &ClusterImage, id: i32, epoch: i64, mut report: BrokerReport) {
         let is_registered =
@@ -60,7 +60,7 @@ impl Reports {
     pub fn deletions(&self, image: &ClusterImage, id: i32) -> BrokerReport {
         let deletion = |(key, report): (&PartitionKey, &ReplicaLogReport)| {
             let (topic, index, partition) = find(image, key).filter(|(.., it)| !it.has_leader())?;
-            let Err(Wait::Deletion { best, start_offset }) =
+            let Err(RecoveryWait::Deletion { best, start_offset }) =
                 self.compare(image, topic, index, partition).leader()
             else {
                 return None;
@@ -91,7 +91,7 @@ impl Reports {
     pub(super) fn comparisons<'a>(
         &'a self,
         image: &'a ClusterImage,
-    ) -> impl Iterator<Item = (i32, Comparison<'a>)> {
+    ) -> impl Iterator<Item = (i32, ReplicaComparison<'a>)> {
         let keys = BTreeSet::from_iter(self.0.values().flat_map(|(_, it)| it.logs.keys()));
         let partitions = keys.into_iter().filter_map(|key| find(image, key));
         let offline = partitions.filter(|(.., it)| !it.has_leader());
@@ -105,7 +105,7 @@ impl Reports {
         topic: &'a Topic,
         index: i32,
         partition: &'a PartitionInfo,
-    ) -> Comparison<'a> {
+    ) -> ReplicaComparison<'a> {
         let mut logs = Vec::new();
         let mut lost = Vec::new();
         let mut missing = Vec::new();
@@ -118,7 +118,7 @@ impl Reports {
                 None => missing.push(id),
             }
         }
-        Comparison { image, topic, partition, logs, lost, missing }
+        ReplicaComparison { image, topic, partition, logs, lost, missing }
     }
 
     /// Returns the report of broker `id`, or `None` if its registered process has sent none.

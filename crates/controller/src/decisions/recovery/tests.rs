@@ -244,15 +244,15 @@ fn no_election_waits_for_a_broker_that_is_unregistered() {
 #[test]
 fn directories_of_different_registrations_are_an_old_disk() {
     let last = Uuid::from_u128(1);
-    let of = |broker_epoch, ids: &[Uuid]| Intact {
+    let of = |broker_epoch, ids: &[Uuid]| IntactLogs {
         broker_epoch,
         incarnation_ids: ids.iter().copied().collect(),
         topics: None,
     };
     let loss = |other| of(7, &[last]).and(other).loss(Some((7, last)), Uuid::nil());
-    assert_eq!(loss(of(7, &[])), Loss::None);
-    assert_eq!(loss(of(5, &[])), Loss::Disk);
-    assert_eq!(loss(of(5, &[last])), Loss::None, "the process has died between two notes");
+    assert_eq!(loss(of(7, &[])), RecordLoss::None);
+    assert_eq!(loss(of(5, &[])), RecordLoss::Disk);
+    assert_eq!(loss(of(5, &[last])), RecordLoss::None, "the process has died between two notes");
 }
 
 #[test]
@@ -418,7 +418,7 @@ fn fields_round_trip_and_a_truncated_one_is_harmless() {
     );
     for topics in [None, Some(BTreeSet::new()), Some([Uuid::from_u128(7)].into())] {
         let intact =
-            Intact { broker_epoch: 9, incarnation_ids: [Uuid::from_u128(8)].into(), topics };
-        assert_eq!(Intact::decode(&intact.encode()), Some(intact));
+            IntactLogs { broker_epoch: 9, incarnation_ids: [Uuid::from_u128(8)].into(), topics };
+        assert_eq!(IntactLogs::decode(&intact.encode()), Some(intact));
     }
 }

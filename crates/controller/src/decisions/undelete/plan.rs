@@ -26,7 +26,7 @@ pub const HOLD_MS: i64 = 10 * 60 * 1000;
 
 /// The metadata that a deletion has removed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Deletion {
+pub struct TopicDeletion {
     pub topic: String,
     pub topic_id: Uuid,
     /// The offset of the deletion's record in the metadata log.
@@ -89,8 +89,8 @@ pub struct TransactionEnding {
 /// One log directory's copies of a deleted topic.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct DeletedCopiesReport {
-    pub holder: Holder,
-    pub deletion: Deletion,
+    pub holder: CopyHolder,
+    pub deletion: TopicDeletion,
     pub kept_until: i64,
     /// Whether the broker has kept the topic's remote segments.
     pub keeps_remote: bool,
@@ -99,7 +99,7 @@ pub struct DeletedCopiesReport {
 
 /// A log directory of a running broker.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Holder {
+pub struct CopyHolder {
     pub broker_id: i32,
     pub broker_epoch: i64,
     pub directory: Uuid,
@@ -107,11 +107,11 @@ pub struct Holder {
 
 /// The replicas from which a partition is restored.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Choice {
+pub struct CopyChoice {
     pub index: i32,
     /// The new ISR, with the leader first. These copies have the same records. The ISR is empty if the partition is restored without
     /// records.
-    pub isr: Vec<Holder>,
+    pub isr: Vec<CopyHolder>,
     /// The leader's copy.
     pub copy: LogCopy,
     /// The highest local start offset in the ISR. Earlier records must be in remote storage.
@@ -126,14 +126,14 @@ pub struct Choice {
 
 /// The request to the controller to undelete a topic.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Plan {
-    pub deletion: Deletion,
-    /// The [`Choice::isr`] of each partition.
-    pub isrs: BTreeMap<i32, Vec<Holder>>,
+pub struct UndeletePlan {
+    pub deletion: TopicDeletion,
+    /// The [`CopyChoice::isr`] of each partition.
+    pub isrs: BTreeMap<i32, Vec<CopyHolder>>,
     /// The time after which the copies may be gone.
     pub deadline: i64,
     pub endings: Vec<TransactionEnding>,
-    /// The partitions with a [`Choice::loss`].
+    /// The partitions with a [`CopyChoice::loss`].
     pub partial: BTreeSet<i32>,
 }
 
@@ -148,7 +148,7 @@ impl LogCopy {
     }
 }
 
-impl Deletion {
+impl TopicDeletion {
     pub fn of(removal: &TopicRemoval) -> Self {
         let partitions = removal.topic.partitions.iter().map(|(index, info)| {
             let state = LastState {
@@ -181,12 +181,12 @@ impl Deletion {
 }
 
 /// Chooses the replicas of every partition. Brokers that are not in `responding` may have copies too. A partition without a complete
-/// copy gets the best remaining one, and a [`Choice::loss`].
+/// copy gets the best remaining one, and a [`CopyChoice::loss`].
 pub fn choose(
-    deletion: &Deletion,
+    deletion: &TopicDeletion,
     reports: &[DeletedCopiesReport],
     responding: &[i32],
-) -> Vec<Choice> {
+) -> Vec<CopyChoice> {
     let is_same_deletion = |it: &&DeletedCopiesReport| {
         (it.deletion.topic_id, it.deletion.offset) == (deletion.topic_id, deletion.offset)
     };
@@ -204,7 +204,7 @@ fn choose_remains(
     state: &LastState,
     reports: &[&DeletedCopiesReport],
     why: &str,
-) -> Choice {
+) -> CopyChoice {
     let own = reports.iter().filter(|it| state.replicas.contains(&it.holder.broker_id));
     let copies: Vec<_> = own.filter_map(|it| Some((*it, it.copies.get(&index)?))).collect();
     let readable = copies.iter().filter_map(|(report, copy)| Some((*report, copy.readable()?)));
@@ -220,7 +220,7 @@ fn choose_remains(
         loss += &format!(" Broker {} has {}.", report.holder.broker_id, extent(copy));
     }
     let copy = best.map(|(_, it)| it.clone()).unwrap_or_default();
-    Choice {
+    CopyChoice {
         index,
         isr: Vec::from_iter(best.map(|(report, _)| report.holder)),
         local_start_offset: copy.local_start_offset,
@@ -236,7 +236,7 @@ fn choose_complete(
     state: &LastState,
     reports: &[&DeletedCopiesReport],
     responding: &[i32],
-) -> Result<Choice, String> {
+) -> Result<CopyChoice, String> {
     let of_broker = |id: i32| {
         let own = reports.iter().filter(move |it| it.holder.broker_id == id);
         own.filter_map(move |it| Some((*it, it.copies.get(&index)?)))
@@ -267,7 +267,7 @@ fn choose_complete(
     };
     let kept_until = usable.iter().map(|(report, _)| report.kept_until).max();
     usable.retain(|(_, copy)| end(copy) == end(best));
-    let mut isr: Vec<Holder> = Vec::new();
+    let mut isr: Vec<CopyHolder> = Vec::new();
     for (report, _) in &usable {
         if isr.iter().all(|it| it.broker_id != report.holder.broker_id) {
             isr.push(report.holder);
@@ -278,7 +278,7 @@ fn choose_complete(
             && of_broker(**id).all(|(_, copy)| end(best) < end(copy))
     };
     let local_starts = usable.iter().map(|(_, copy)| copy.local_start_offset);
-    Ok(Choice {
+    Ok(CopyChoice {
         index,
         isr,
         copy: best.clone(),
@@ -296,7 +296,7 @@ mod tests {
     /// A copy: its broker, its last epoch, its end offset and its high watermark. Broker 4 was not in the ISR.
     type Known = (i32, i32, i64, i64);
 
-    fn deletion(offset: i64) -> Deletion {
+    fn deletion(offset: i64) -> TopicDeletion {
         let state = LastState {
             replicas: vec![1, 2, 3, 4],
             adding_replicas: Vec::new(),
@@ -305,7 +305,7 @@ mod tests {
             leader_epoch: 6,
             partition_epoch: 9,
         };
-        Deletion {
+        TopicDeletion {
             topic: "t".to_owned(),
             topic_id: Uuid::from_u128(7),
             offset,
@@ -319,7 +319,7 @@ mod tests {
         let copy =
             LogCopy { last_epoch: Some(epoch), end_offset, high_watermark, ..LogCopy::default() };
         DeletedCopiesReport {
-            holder: Holder { broker_id, broker_epoch: 1, directory: Uuid::nil() },
+            holder: CopyHolder { broker_id, broker_epoch: 1, directory: Uuid::nil() },
             deletion: deletion(50),
             kept_until: 0,
             keeps_remote: false,

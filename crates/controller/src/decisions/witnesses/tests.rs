@@ -106,7 +106,7 @@ fn two_neighbours_that_freeze_together_are_both_fenced() {
 #[test]
 fn neither_of_two_silent_neighbours_is_fenced_before_the_other() {
     let image = cluster(5, |_| ());
-    let mut evidence = Evidence::default();
+    let mut evidence = WitnessEvidence::default();
     evidence.take(&image, 1, &[report(2)], 0);
     for (now, expected) in [(200, &[][..]), (400, &[]), (600, &[2, 3])] {
         evidence.take(&image, 1, &[report(2)], now);
@@ -133,7 +133,7 @@ fn all_brokers_of_a_failed_rack_are_fenced_in_any_order() {
 #[test]
 fn a_new_controller_needs_each_report_twice() {
     let image = cluster(3, |_| ());
-    let mut evidence = Evidence::default();
+    let mut evidence = WitnessEvidence::default();
     for (now, count) in [(0, 0), (100, 1)] {
         for witness in [1, 3] {
             evidence.take(&image, witness, &[report(2)], now);
@@ -145,7 +145,7 @@ fn a_new_controller_needs_each_report_twice() {
 #[test]
 fn a_controller_that_was_paused_has_no_evidence() {
     let image = cluster(3, |_| ());
-    let mut evidence = Evidence::default();
+    let mut evidence = WitnessEvidence::default();
     for now in [0, 100] {
         for witness in [1, 3] {
             evidence.take(&image, witness, &[report(2)], now);
@@ -163,7 +163,7 @@ fn a_controller_that_was_paused_has_no_evidence() {
 fn a_report_counts_only_from_a_neighbour_about_the_registered_process_until_it_is_withdrawn() {
     let image = cluster(5, |_| ());
     let count = |witnesses: [i32; 2], report: WitnessReport, last: &[WitnessReport]| {
-        let mut evidence = Evidence::default();
+        let mut evidence = WitnessEvidence::default();
         for now in [0, 300, 600] {
             for witness in witnesses {
                 evidence.take(&image, witness, &[report], now);
@@ -263,13 +263,13 @@ fn simulate(
     struct Probe {
         is_connected: bool,
         due_at: i64,
-        wait: Option<Wait>,
+        wait: Option<ResponseTimer>,
         report: Option<WitnessReport>,
     }
     let brokers = image.brokers.keys();
     let brokers = brokers.map(|id| (*id, BTreeMap::<i32, Probe>::new(), None, 0));
     let mut brokers: Vec<_> = brokers.collect();
-    let mut evidence = Evidence::default();
+    let mut evidence = WitnessEvidence::default();
     let mut fenced = BTreeMap::new();
     for now in (0..fault_at + DURATION_MS).step_by(STEP_MS) {
         let after = now - fault_at;
@@ -292,8 +292,8 @@ fn simulate(
                     probe.is_connected = true;
                     probe.due_at = now + PROBE_INTERVAL_MS as i64;
                 } else if probe.due_at <= now && probe.is_connected {
-                    let silent_ms = probe.wait.get_or_insert(Wait::begin(now)).look(now);
-                    probe.due_at = now + LOOK_INTERVAL_MS as i64;
+                    let silent_ms = probe.wait.get_or_insert(ResponseTimer::begin(now)).poll(now);
+                    probe.due_at = now + TIMER_POLL_MS as i64;
                     probe.report = (OVERDUE_MS <= silent_ms)
                         .then_some(WitnessReport { silent_ms, ..report(*other) });
                 }

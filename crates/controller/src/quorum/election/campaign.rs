@@ -21,18 +21,18 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use super::{Election, Rejections};
+use super::{RaftElection, VoteRejections};
 use crate::{
     quorum::{
         network::{
             message::{PreVoteRequest, RequestBody},
             validation,
         },
-        node::Member,
-        observer::Observer,
+        node::RaftMember,
+        observer::QuorumObserver,
         types::NodeId,
     },
-    wait::{LOOK_INTERVAL_MS, Wait},
+    wait::{TIMER_POLL_MS, ResponseTimer},
 };
 
 /// The timeout of a new connection to the leader, with its first request, and the pause before the next attempt.
@@ -53,24 +53,24 @@ const ATTEMPTS_UNTIL_OBSERVING: u32 = 3;
 const LOST_LEADER_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The task that watches the leader, and campaigns when the leader is lost.
-pub(crate) struct Campaign {
-    election: Arc<Election>,
-    observer: Arc<Observer>,
-    member: Member,
+pub(crate) struct CampaignTask {
+    election: Arc<RaftElection>,
+    observer: Arc<QuorumObserver>,
+    member: RaftMember,
     /// The number of failed elections since the last leader.
     attempts: u32,
 }
 
 /// The outcome of a wait for a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Outcome {
+enum WaitOutcome {
     Leader,
     NoLeader,
     RaftStopped,
 }
 
-impl Campaign {
-    pub(crate) fn new(election: &Arc<Election>, observer: &Arc<Observer>, member: Member) -> Self {
+impl CampaignTask {
+    pub(crate) fn new(election: &Arc<RaftElection>, observer: &Arc<QuorumObserver>, member: RaftMember) -> Self {
         Self { election: election.clone(), observer: observer.clone(), member, attempts: 0 }
     }
 
@@ -95,7 +95,7 @@ impl Campaign {
             }
             leaders.borrow_and_update();
             if leader.is_none() && !election.is_elected(&self.member) && is_voter {
-                if self.campaign().await == Outcome::RaftStopped {
+                if self.campaign().await == WaitOutcome::RaftStopped {
                     return;
                 }
                 self.attempts = self.attempts.saturating_add(1);
@@ -163,11 +163,11 @@ impl Campaign {
             self.silence(HEARTBEAT_OVERDUE).await;
             let contact_at = self.leader_contact_at();
             let stays_silent = async {
-                let mut wait = Wait::begin(clock::steady_now());
-                while wait.look(clock::steady_now()) < PROBE_TIMEOUT_MS
+                let mut wait = ResponseTimer::begin(clock::steady_now());
+                while wait.poll(clock::steady_now()) < PROBE_TIMEOUT_MS
                     && self.leader_contact_at() == contact_at
                 {
-                    sleep(Duration::from_millis(LOOK_INTERVAL_MS)).await;
+                    sleep(Duration::from_millis(TIMER_POLL_MS)).await;
                 }
                 self.leader_contact_at() == contact_at
             };
@@ -208,7 +208,7 @@ impl Campaign {
     }
 
     /// Makes one attempt to be elected, which consists of a delay, the pre-vote, and the vote.
-    async fn campaign(&self) -> Outcome {
+    async fn campaign(&self) -> WaitOutcome {
         let election = &*self.election;
         let member = &self.member;
         let node = &election.node;
@@ -217,7 +217,7 @@ impl Campaign {
         let rank = u32::try_from(rank).unwrap_or(u32::MAX);
         let delay = election.state().campaign_delay(rank, self.attempts, election.now());
         match self.wait_for_leader(delay).await {
-            Outcome::NoLeader => (),
+            WaitOutcome::NoLeader => (),
             outcome => return outcome,
         }
         let highest_term = tokio::select! {
@@ -226,7 +226,7 @@ impl Campaign {
             outcome = self.wait_for_leader(node.timeouts().election) => return outcome,
         };
         let Some(highest_term) = highest_term.filter(|_| member.log.lost_end().is_none()) else {
-            return Outcome::NoLeader;
+            return WaitOutcome::NoLeader;
         };
         election.state().candidate_term_min = Some(highest_term + 1);
         election.state().note_vote(election.now());
@@ -234,16 +234,16 @@ impl Campaign {
 
         let term = member.term();
         let mut rejections = election.rejections.subscribe();
-        let is_lost = |rejections: &Rejections| {
+        let is_lost = |rejections: &VoteRejections| {
             term <= rejections.term
                 && !membership.voter_set().is_majority(|id| !rejections.ids.contains(&id))
         };
         let outcome = tokio::select! {
             outcome = self.wait_for_leader(node.timeouts().election) => outcome,
-            _ = rejections.wait_for(is_lost) => Outcome::NoLeader,
+            _ = rejections.wait_for(is_lost) => WaitOutcome::NoLeader,
         };
         election.state().candidate_term_min = None;
-        if outcome == Outcome::NoLeader {
+        if outcome == WaitOutcome::NoLeader {
             election.state().end_election();
         }
         outcome
@@ -289,20 +289,20 @@ impl Campaign {
         Some(highest_term)
     }
 
-    async fn wait_for_leader(&self, time: Duration) -> Outcome {
+    async fn wait_for_leader(&self, time: Duration) -> WaitOutcome {
         let mut leaders = self.election.node.watch_leader();
         let elected = async {
             loop {
                 let vote = self.member.vote();
                 if self.election.leader(&self.member).is_some() {
-                    return Outcome::Leader;
+                    return WaitOutcome::Leader;
                 }
                 tokio::select! {
-                    changed = self.member.wait_for_vote(|it| it != vote) => if changed.is_none() { return Outcome::RaftStopped },
+                    changed = self.member.wait_for_vote(|it| it != vote) => if changed.is_none() { return WaitOutcome::RaftStopped },
                     _ = leaders.changed() => (),
                 }
             }
         };
-        timeout(time, elected).await.unwrap_or(Outcome::NoLeader)
+        timeout(time, elected).await.unwrap_or(WaitOutcome::NoLeader)
     }
 }

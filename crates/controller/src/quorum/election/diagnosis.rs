@@ -5,12 +5,12 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::{task::JoinSet, time::timeout};
 use tracing::warn;
 
-use super::Election;
+use super::RaftElection;
 use crate::quorum::{
     bootstrap::rules::{RECOVERY_ADVICE, lost_majority_text},
     network::message::VoterStatus,
-    node::Member,
-    observer::Observer,
+    node::RaftMember,
+    observer::QuorumObserver,
     types::NodeId,
 };
 
@@ -18,7 +18,7 @@ use crate::quorum::{
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Warns at intervals while there is no leader. Runs for as long as Raft does.
-pub(crate) async fn run(election: &Election, observer: &Observer, member: &Member) {
+pub(crate) async fn run(election: &RaftElection, observer: &QuorumObserver, member: &RaftMember) {
     let mut leaders = election.node.watch_leader();
     let mut wait_until = async |has_leader: bool| {
         let change = leaders.wait_for(|leader| leader.id.is_some() == has_leader);
@@ -41,7 +41,7 @@ pub(crate) async fn run(election: &Election, observer: &Observer, member: &Membe
 }
 
 /// Returns the status of each other voter, which is `None` if it does not respond.
-async fn statuses(election: &Election) -> BTreeMap<NodeId, Option<VoterStatus>> {
+async fn statuses(election: &RaftElection) -> BTreeMap<NodeId, Option<VoterStatus>> {
     let ids = election.membership.voter_set().ids().into_iter();
     let request = |id| {
         let client = election.client.clone();

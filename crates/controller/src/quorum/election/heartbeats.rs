@@ -12,14 +12,14 @@ use tokio::{
 };
 use tracing::error;
 
-use super::Election;
+use super::RaftElection;
 use crate::quorum::{
     migration::kafka::KafkaVoter,
     network::{
         message::{AppendOutcome, RequestBody, ResponseBody},
         peers::PeerConnection,
     },
-    node::Member,
+    node::RaftMember,
     types::{NodeId, Vote},
 };
 
@@ -27,14 +27,14 @@ use crate::quorum::{
 const KAFKA_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub(crate) struct Heartbeats {
-    election: Arc<Election>,
-    member: Member,
+pub(crate) struct HeartbeatTask {
+    election: Arc<RaftElection>,
+    member: RaftMember,
     interval: Duration,
 }
 
-impl Heartbeats {
-    pub(crate) fn new(election: &Arc<Election>, member: Member) -> Self {
+impl HeartbeatTask {
+    pub(crate) fn new(election: &Arc<RaftElection>, member: RaftMember) -> Self {
         Self { election: election.clone(), member, interval: election.node.timeouts().fetch / 5 }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use network::backoff;
 
-use crate::quorum::node::Timeouts;
+use crate::quorum::node::RaftTimeouts;
 
 /// All voters lose a leader at the same time. They campaign in the order of their ids, this far apart.
 const STAGGER: Duration = Duration::from_millis(25);
@@ -16,7 +16,7 @@ const BACKOFF: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Default)]
 pub(super) struct ElectionState {
-    timeouts: Timeouts,
+    timeouts: RaftTimeouts,
     /// The time at which the last request of a leader arrived.
     pub(super) leader_contact_at: Duration,
     /// The term whose leader has exited or timed out. That leader's next request makes it count as alive again.
@@ -36,7 +36,7 @@ pub(super) struct ElectionState {
 }
 
 impl ElectionState {
-    pub(super) fn new(timeouts: Timeouts) -> Self {
+    pub(super) fn new(timeouts: RaftTimeouts) -> Self {
         Self { timeouts, ..Self::default() }
     }
 

@@ -16,22 +16,22 @@ use storage::{disk::Disk, properties::encode_uuid};
 use tracing::warn;
 use uuid::Uuid;
 
-use super::{Identities, Identity, generation_in};
+use super::{KnownIdentities, LogIdentity, generation_in};
 use crate::{
     blocking::blocking,
     error::Error,
     quorum::{
-        log::error_chain, membership::MembershipState, network::peers::Peers, node::LocalNode,
+        log::error_chain, membership::MembershipState, network::peers::QuorumPeers, node::LocalNode,
         types::NodeId,
     },
 };
 
 pub(crate) struct IdentityStore {
     node: Arc<LocalNode>,
-    peers: Arc<Peers>,
+    peers: Arc<QuorumPeers>,
     membership: Arc<MembershipState>,
     /// The known identities. Once the node has a Raft log, a change appears here only after it is on disk.
-    current: Mutex<Arc<Identities>>,
+    current: Mutex<Arc<KnownIdentities>>,
     /// The folder of the metadata log. The lock is held during a change.
     folder: Mutex<Option<(Arc<dyn Disk>, PathBuf)>>,
 }
@@ -39,7 +39,7 @@ pub(crate) struct IdentityStore {
 impl IdentityStore {
     pub(crate) fn new(
         node: &Arc<LocalNode>,
-        peers: &Arc<Peers>,
+        peers: &Arc<QuorumPeers>,
         membership: &Arc<MembershipState>,
     ) -> Self {
         Self {
@@ -59,9 +59,9 @@ impl IdentityStore {
         has_log: bool,
     ) -> Result<(), Error> {
         let mut folder = self.folder.lock();
-        let mut known = Identities::default();
+        let mut known = KnownIdentities::default();
         if has_log {
-            known = Identities::read(&*disk, &dir)?;
+            known = KnownIdentities::read(&*disk, &dir)?;
             known.own.get_or_insert(self.first_identity());
         }
         *folder = Some((disk, dir));
@@ -69,7 +69,7 @@ impl IdentityStore {
         Ok(())
     }
 
-    pub(crate) fn current(&self) -> Arc<Identities> {
+    pub(crate) fn current(&self) -> Arc<KnownIdentities> {
         self.current.lock().clone()
     }
 
@@ -109,7 +109,7 @@ impl IdentityStore {
     /// Writes what [`Self::renew_after`] will, so that no crash leaves the Raft log without it. No message carries it yet. Blocks.
     pub(crate) fn prepare_renewal_after(&self, term: u64) -> Result<(), Error> {
         let folder = self.folder.lock();
-        let mut known = Identities::clone(&self.current());
+        let mut known = KnownIdentities::clone(&self.current());
         self.choose_own(&mut known, true, generation_in(term.saturating_add(1)));
         folder.iter().try_for_each(|(disk, dir)| known.write(&**disk, dir))
     }
@@ -150,7 +150,7 @@ impl IdentityStore {
     pub(crate) async fn verify(
         self: &Arc<Self>,
         sender: NodeId,
-        theirs: Option<&Arc<Identities>>,
+        theirs: Option<&Arc<KnownIdentities>>,
     ) -> Result<(), String> {
         let id = self.node.id;
         if let Some(theirs) = theirs.filter(|it| it.table != self.current().table).cloned() {
@@ -173,11 +173,11 @@ impl IdentityStore {
         }
     }
 
-    fn first_identity(&self) -> Identity {
-        Identity { generation: 0, directory: self.node.directory_id() }
+    fn first_identity(&self) -> LogIdentity {
+        LogIdentity { generation: 0, directory: self.node.directory_id() }
     }
 
-    fn choose_own(&self, known: &mut Identities, is_voter: bool, generation_min: u64) {
+    fn choose_own(&self, known: &mut KnownIdentities, is_voter: bool, generation_min: u64) {
         let own = known.next(self.node.id, self.node.directory_id(), generation_min);
         known.own = Some(own);
         if is_voter {
@@ -196,11 +196,11 @@ impl IdentityStore {
     /// controller.
     async fn update(
         self: &Arc<Self>,
-        update: impl Fn(&Self, &mut Identities) + Send + 'static,
+        update: impl Fn(&Self, &mut KnownIdentities) + Send + 'static,
     ) -> Result<(), Error> {
         let updated = move |store: &Self| {
             let before = store.current();
-            let mut after = Identities::clone(&before);
+            let mut after = KnownIdentities::clone(&before);
             update(store, &mut after);
             (after != *before).then_some(after)
         };
@@ -229,7 +229,7 @@ impl IdentityStore {
         })
     }
 
-    fn publish(&self, known: Identities) {
+    fn publish(&self, known: KnownIdentities) {
         let id = self.node.id;
         let was_replaced = self.is_replaced();
         let successor = known.successor(id);

@@ -12,7 +12,7 @@ use std::{io, path::Path};
 use bytes::Buf;
 use storage::disk::Disk;
 
-use self::database::Database;
+use self::database::RocksDbContent;
 use super::record::{ENTRY, OWNER, PURGE};
 use crate::error::Error;
 
@@ -28,7 +28,7 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Vec<Vec<u8>>>, 
     if names.iter().all(|name| name != "CURRENT") {
         return Ok(None);
     }
-    let mut database = Database::default();
+    let mut database = RocksDbContent::default();
     for name in &names {
         let path = dir.join(name);
         let kind = name.rsplit('.').next();
@@ -120,7 +120,7 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
-    use crate::quorum::log::record::Record;
+    use crate::quorum::log::record::JournalRecord;
 
     #[test]
     fn a_database_of_tables_and_logs_becomes_records_in_their_order() {
@@ -129,10 +129,10 @@ mod tests {
         // This database was filled by hand, and its votes name their node otherwise than those of a release do.
         let (votes, records): (Vec<_>, Vec<_>) = records.into_iter().partition(|it| it[0] == b'v');
         assert_eq!(votes, [br#"v{"leader_id":{"term":2,"node_id":1},"committed":true}"#]);
-        let records: Vec<Record> =
-            records.iter().map(|bytes| Record::decode(bytes).unwrap()).collect();
+        let records: Vec<JournalRecord> =
+            records.iter().map(|bytes| JournalRecord::decode(bytes).unwrap()).collect();
         let entries = records.iter().filter_map(|record| match record {
-            Record::Entry(entry) => Some(entry.log_id.index),
+            JournalRecord::Entry(entry) => Some(entry.log_id.index),
             _ => None,
         });
         assert_eq!(entries.collect::<Vec<_>>(), (10..70).collect::<Vec<_>>());

@@ -3,10 +3,10 @@
 use bytes::{Buf, BufMut, Bytes};
 use openraft::EntryPayload;
 
-use super::{Base, damaged};
+use super::{LogBase, damaged};
 use crate::{
     error::Error,
-    quorum::types::{Batches, Entry, LogId, Membership, Payload, Vote, log_id},
+    quorum::types::{EntryBatches, Entry, LogId, Membership, Payload, Vote, log_id},
 };
 
 pub(super) const OWNER: u8 = b'i';
@@ -22,10 +22,10 @@ const NORMAL: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Record {
+pub(super) enum JournalRecord {
     Owner(String),
     Vote(Vote),
-    Base(Base),
+    Base(LogBase),
     Entry(Entry),
     /// Entries from this index on are removed.
     Truncate(u64),
@@ -35,38 +35,38 @@ pub(super) enum Record {
     LostEnd(LogId),
 }
 
-impl Record {
+impl JournalRecord {
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
-            Record::Owner(owner) => {
+            JournalRecord::Owner(owner) => {
                 out.put_u8(OWNER);
                 out.put_slice(owner.as_bytes());
             }
-            Record::Vote(vote) => {
+            JournalRecord::Vote(vote) => {
                 out.put_u8(VOTE);
                 put_json(&mut out, vote);
             }
-            Record::Base(base) => {
+            JournalRecord::Base(base) => {
                 out.put_u8(BASE);
                 out.put_i64(base.end_offset);
                 put_json(&mut out, &(&base.applied, &base.membership));
             }
-            Record::Entry(entry) => {
+            JournalRecord::Entry(entry) => {
                 out.put_u8(ENTRY);
                 out.put_u64(entry.log_id.index);
                 out.put_u64(entry.log_id.leader_id.term);
                 put_payload(&mut out, &entry.payload);
             }
-            Record::Truncate(index) => {
+            JournalRecord::Truncate(index) => {
                 out.put_u8(TRUNCATE);
                 out.put_u64(*index);
             }
-            Record::Purge(last) => {
+            JournalRecord::Purge(last) => {
                 out.put_u8(PURGE);
                 put_log_id(&mut out, last);
             }
-            Record::LostEnd(last) => {
+            JournalRecord::LostEnd(last) => {
                 out.put_u8(LOST_END);
                 put_log_id(&mut out, last);
             }
@@ -74,28 +74,28 @@ impl Record {
         out
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Result<Record, Error> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<JournalRecord, Error> {
         parse(bytes).ok_or_else(|| damaged("record"))
     }
 }
 
-fn parse(mut bytes: &[u8]) -> Option<Record> {
+fn parse(mut bytes: &[u8]) -> Option<JournalRecord> {
     let record = match bytes.try_get_u8().ok()? {
-        OWNER => Record::Owner(str::from_utf8(bytes).ok()?.to_owned()),
-        VOTE => Record::Vote(serde_json::from_slice(bytes).ok()?),
+        OWNER => JournalRecord::Owner(str::from_utf8(bytes).ok()?.to_owned()),
+        VOTE => JournalRecord::Vote(serde_json::from_slice(bytes).ok()?),
         BASE => {
             let end_offset = bytes.try_get_i64().ok()?;
             let (applied, membership) = serde_json::from_slice(bytes).ok()?;
-            Record::Base(Base { applied, membership, end_offset })
+            JournalRecord::Base(LogBase { applied, membership, end_offset })
         }
         ENTRY => {
             let index = bytes.try_get_u64().ok()?;
             let term = bytes.try_get_u64().ok()?;
-            Record::Entry(Entry { log_id: log_id(term, index), payload: payload(bytes)? })
+            JournalRecord::Entry(Entry { log_id: log_id(term, index), payload: payload(bytes)? })
         }
-        TRUNCATE => Record::Truncate(bytes.try_get_u64().ok()?),
-        PURGE => Record::Purge(get_log_id(&mut bytes)?),
-        LOST_END => Record::LostEnd(get_log_id(&mut bytes)?),
+        TRUNCATE => JournalRecord::Truncate(bytes.try_get_u64().ok()?),
+        PURGE => JournalRecord::Purge(get_log_id(&mut bytes)?),
+        LOST_END => JournalRecord::LostEnd(get_log_id(&mut bytes)?),
         _ => return None,
     };
     Some(record)
@@ -131,7 +131,7 @@ fn put_payload(out: &mut Vec<u8>, payload: &Payload) {
 fn payload(mut bytes: &[u8]) -> Option<Payload> {
     Some(match bytes.try_get_u8().ok()? {
         BLANK => EntryPayload::Blank,
-        NORMAL => EntryPayload::Normal(Batches(Bytes::copy_from_slice(bytes))),
+        NORMAL => EntryPayload::Normal(EntryBatches(Bytes::copy_from_slice(bytes))),
         MEMBERSHIP => EntryPayload::Membership(serde_json::from_slice::<Membership>(bytes).ok()?),
         _ => return None,
     })

@@ -9,23 +9,23 @@ use storage::{
     journal::{Journal, RecordLocation},
 };
 
-use super::{Base, damaged, record::Record};
+use super::{LogBase, damaged, record::JournalRecord};
 use crate::{
     error::Error,
     quorum::types::{Entry, LogId, Membership, StoredMembership, Vote, log_id},
 };
 
-pub(super) struct State {
+pub(super) struct JournalState {
     pub(super) journal: Journal,
-    pub(super) content: Content,
+    pub(super) content: JournalContent,
 }
 
-/// The result of replaying the journal. Only [`Content::replay`] changes it.
+/// The result of replaying the journal. Only [`JournalContent::replay`] changes it.
 #[derive(Debug, Default)]
-pub(super) struct Content {
+pub(super) struct JournalContent {
     pub(super) owner: String,
     pub(super) vote: Option<Vote>,
-    pub(super) base: Option<Base>,
+    pub(super) base: Option<LogBase>,
     pub(super) purged: Option<LogId>,
     /// The last entry that a lost Raft log of this node may have held.
     pub(super) lost: Option<LogId>,
@@ -43,13 +43,13 @@ struct StoredEntry {
     term: u64,
 }
 
-impl Content {
-    fn replay(&mut self, record: Record, place: RecordLocation) -> Result<(), Error> {
+impl JournalContent {
+    fn replay(&mut self, record: JournalRecord, place: RecordLocation) -> Result<(), Error> {
         match record {
-            Record::Owner(owner) => self.owner = owner,
-            Record::Vote(vote) => self.vote = Some(vote),
-            Record::Base(base) => self.base = Some(base),
-            Record::Entry(entry) => {
+            JournalRecord::Owner(owner) => self.owner = owner,
+            JournalRecord::Vote(vote) => self.vote = Some(vote),
+            JournalRecord::Base(base) => self.base = Some(base),
+            JournalRecord::Entry(entry) => {
                 if entry.log_id.index != self.end() {
                     return Err(damaged("entry sequence"));
                 }
@@ -60,12 +60,12 @@ impl Content {
                     self.memberships.push(stored);
                 }
             }
-            Record::Truncate(index) => {
+            JournalRecord::Truncate(index) => {
                 self.memberships.retain(|it| index_of(it) < index);
                 let kept = index.saturating_sub(self.first);
                 self.entries.truncate(usize::try_from(kept).unwrap_or(usize::MAX));
             }
-            Record::Purge(last) => {
+            JournalRecord::Purge(last) => {
                 self.memberships.retain(|it| last.index < index_of(it));
                 while !self.entries.is_empty() && self.first <= last.index {
                     self.entries.pop_front();
@@ -76,13 +76,13 @@ impl Content {
                 }
                 self.purged = Some(last);
             }
-            Record::LostEnd(lost) => self.lost = Some(lost),
+            JournalRecord::LostEnd(lost) => self.lost = Some(lost),
         }
         Ok(())
     }
 
     /// Checks that `records` keep Raft's invariants. A peer's request that would break them is refused before it gets here.
-    fn check(&self, records: &[Record]) -> Result<(), String> {
+    fn check(&self, records: &[JournalRecord]) -> Result<(), String> {
         let term_of = |id: Option<LogId>| id.map_or(0, |id| id.leader_id.term);
         let mut end = self.end();
         let mut last_term = term_of(self.last());
@@ -90,7 +90,7 @@ impl Content {
         let committed = self.base.as_ref().and_then(|it| it.applied).max(self.purged);
         for record in records {
             match record {
-                Record::Entry(entry) => {
+                JournalRecord::Entry(entry) => {
                     let index = entry.log_id.index;
                     let term = entry.log_id.leader_id.term;
                     if index != end {
@@ -106,13 +106,13 @@ impl Content {
                     end = end.saturating_add(1);
                     last_term = term;
                 }
-                Record::Vote(vote) if vote.leader_id.term < voted => {
+                JournalRecord::Vote(vote) if vote.leader_id.term < voted => {
                     let term = vote.leader_id.term;
                     return Err(format!(
                         "a vote in epoch {term} would follow one in epoch {voted}"
                     ));
                 }
-                Record::Truncate(index) if committed.is_some_and(|it| *index <= it.index) => {
+                JournalRecord::Truncate(index) if committed.is_some_and(|it| *index <= it.index) => {
                     return Err(format!("the committed entry {index} would be removed"));
                 }
                 _ => (),
@@ -160,12 +160,12 @@ impl Content {
 
     /// The records that precede the entries in a rewritten journal.
     fn head(&self) -> Vec<Vec<u8>> {
-        let mut head = vec![Record::Owner(self.owner.clone())];
-        head.extend(self.vote.map(Record::Vote));
-        head.extend(self.base.clone().map(Record::Base));
-        head.extend(self.purged.map(Record::Purge));
-        head.extend(self.lost.map(Record::LostEnd));
-        head.iter().map(Record::encode).collect()
+        let mut head = vec![JournalRecord::Owner(self.owner.clone())];
+        head.extend(self.vote.map(JournalRecord::Vote));
+        head.extend(self.base.clone().map(JournalRecord::Base));
+        head.extend(self.purged.map(JournalRecord::Purge));
+        head.extend(self.lost.map(JournalRecord::LostEnd));
+        head.iter().map(JournalRecord::encode).collect()
     }
 }
 
@@ -173,13 +173,13 @@ fn index_of(membership: &StoredMembership) -> u64 {
     membership.log_id().map_or(0, |id| id.index)
 }
 
-impl State {
-    pub(super) fn open(disk: &dyn Disk, path: &Path) -> Result<Option<State>, Error> {
-        let mut content = Content::default();
+impl JournalState {
+    pub(super) fn open(disk: &dyn Disk, path: &Path) -> Result<Option<JournalState>, Error> {
+        let mut content = JournalContent::default();
         let mut result = Ok(());
         let journal = Journal::open(disk, path, |place, bytes| {
             if result.is_ok() {
-                result = Record::decode(&bytes).and_then(|record| content.replay(record, place));
+                result = JournalRecord::decode(&bytes).and_then(|record| content.replay(record, place));
             }
         });
         let journal = journal.map_err(|err| match err {
@@ -191,7 +191,7 @@ impl State {
             err => err.into(),
         })?;
         result?;
-        Ok(journal.map(|journal| State { journal, content }))
+        Ok(journal.map(|journal| JournalState { journal, content }))
     }
 
     /// Creates a journal, and replaces an existing one.
@@ -199,20 +199,20 @@ impl State {
         disk: &dyn Disk,
         path: &Path,
         records: &[Vec<u8>],
-    ) -> Result<State, Error> {
+    ) -> Result<JournalState, Error> {
         let (journal, places) = Journal::create(disk, path, records)?;
-        let mut content = Content::default();
+        let mut content = JournalContent::default();
         for (bytes, place) in records.iter().zip(places) {
-            content.replay(Record::decode(bytes)?, place)?;
+            content.replay(JournalRecord::decode(bytes)?, place)?;
         }
-        Ok(State { journal, content })
+        Ok(JournalState { journal, content })
     }
 
-    pub(super) fn append(&mut self, records: Vec<Record>) -> Result<(), Error> {
+    pub(super) fn append(&mut self, records: Vec<JournalRecord>) -> Result<(), Error> {
         self.content.check(&records).map_err(|why| {
             Error::Corrupt(format!("{why}. This is a bug in sordini. Nothing has been written"))
         })?;
-        let bytes: Vec<Vec<u8>> = records.iter().map(Record::encode).collect();
+        let bytes: Vec<Vec<u8>> = records.iter().map(JournalRecord::encode).collect();
         let places = self.journal.append(&bytes)?;
         for (record, place) in records.into_iter().zip(places) {
             self.content.replay(record, place)?;
@@ -226,8 +226,8 @@ impl State {
         let Some(stored) = stored else {
             return Ok(None);
         };
-        match Record::decode(&self.journal.read(stored.place)?)? {
-            Record::Entry(entry) => Ok(Some(entry)),
+        match JournalRecord::decode(&self.journal.read(stored.place)?)? {
+            JournalRecord::Entry(entry) => Ok(Some(entry)),
             _ => Err(damaged("entry")),
         }
     }
@@ -239,12 +239,12 @@ impl State {
     }
 
     /// Rewrites the journal without its purged and truncated entries.
-    pub(super) fn rewritten(&self, disk: &dyn Disk, path: &Path) -> Result<State, Error> {
+    pub(super) fn rewritten(&self, disk: &dyn Disk, path: &Path) -> Result<JournalState, Error> {
         let mut records = self.content.head();
         for stored in &self.content.entries {
             records.push(self.journal.read(stored.place)?);
         }
-        State::create(disk, path, &records)
+        JournalState::create(disk, path, &records)
     }
 }
 
@@ -255,29 +255,29 @@ mod tests {
     #[test]
     fn a_record_that_breaks_an_invariant_is_not_written() {
         let entry = |term, index| {
-            Record::Entry(Entry { log_id: log_id(term, index), payload: EntryPayload::Blank })
+            JournalRecord::Entry(Entry { log_id: log_id(term, index), payload: EntryPayload::Blank })
         };
         let disk = storage::disk::real();
         let dir = tempfile::tempdir().unwrap();
-        let mut state = State::create(&*disk, &dir.path().join("journal"), &[]).unwrap();
-        let base = Record::Base(Base {
+        let mut state = JournalState::create(&*disk, &dir.path().join("journal"), &[]).unwrap();
+        let base = JournalRecord::Base(LogBase {
             applied: Some(log_id(2, 1)),
             membership: StoredMembership::default(),
             end_offset: 1,
         });
-        let vote = |term| Record::Vote(Vote::new(term, 1));
+        let vote = |term| JournalRecord::Vote(Vote::new(term, 1));
         state.append(vec![vote(3), entry(1, 0), entry(2, 1), entry(3, 2), base]).unwrap();
         let size = state.journal.size();
         for (records, why) in [
             (vec![entry(3, 3), entry(3, 5)], "in the place of entry 4"),
             (vec![entry(2, 3)], "would follow one of epoch 3"),
             (vec![vote(2)], "would follow one in epoch 3"),
-            (vec![Record::Truncate(1)], "committed entry 1"),
+            (vec![JournalRecord::Truncate(1)], "committed entry 1"),
         ] {
             let err = state.append(records).unwrap_err().to_string();
             assert!(err.contains(why), "{err}");
             assert_eq!(state.journal.size(), size);
         }
-        state.append(vec![Record::Truncate(2)]).unwrap();
+        state.append(vec![JournalRecord::Truncate(2)]).unwrap();
     }
 }

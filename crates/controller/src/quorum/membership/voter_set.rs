@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::{address::host_and_port, records::control::VoterNode};
 
 use crate::quorum::{
-    node::Settings,
+    node::QuorumSettings,
     types::{Membership, NodeId, is_dynamic, membership_of},
 };
 
@@ -26,7 +26,7 @@ pub(crate) struct VoterSet {
 
 impl VoterSet {
     /// The voters according to the configuration alone.
-    pub(crate) fn configured(settings: &Settings) -> VoterSet {
+    pub(crate) fn configured(settings: &QuorumSettings) -> VoterSet {
         let ids: Vec<NodeId> = if settings.voters.is_empty() {
             settings.initial.iter().map(|it| it.voter_id).collect()
         } else {
@@ -38,7 +38,7 @@ impl VoterSet {
 
     /// Builds the voter set of Raft's `membership`. `recorded` are the voters in the metadata.
     pub(crate) fn new(
-        settings: &Settings,
+        settings: &QuorumSettings,
         membership: &Membership,
         recorded: &[VoterNode],
     ) -> VoterSet {
@@ -76,7 +76,7 @@ impl VoterSet {
 }
 
 /// Returns the `host:port` of the listener by which this node reaches a voter.
-pub(crate) fn address_of(voter: &VoterNode, settings: &Settings) -> Option<String> {
+pub(crate) fn address_of(voter: &VoterNode, settings: &QuorumSettings) -> Option<String> {
     let mut endpoints = voter.endpoints.iter();
     let endpoint =
         endpoints.find(|it| settings.listener.as_ref().is_none_or(|name| *name == it.name))?;
@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn addresses_come_from_the_membership_then_the_configuration_then_the_metadata() {
         let settings =
-            Settings { voters: [(1, "file:1".to_owned())].into(), ..Settings::default() };
+            QuorumSettings { voters: [(1, "file:1".to_owned())].into(), ..Settings::default() };
         let recorded = [1, 2].map(|voter_id| VoterNode {
             voter_id,
             endpoints: vec![VoterEndpoint {
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn a_change_needs_a_majority_of_the_old_and_of_the_new_voters() {
-        let mut voter_set = VoterSet::configured(&Settings::default());
+        let mut voter_set = VoterSet::configured(&QuorumSettings::default());
         assert!(!voter_set.is_majority(|_| true), "an observer knows no voters");
         voter_set.sets = vec![[1, 2, 3].into(), [1, 2].into()];
         assert!(voter_set.is_majority(|id| id != 3));

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use storage::disk::Disk;
 
 use super::quorum_state::read_file;
-use crate::{error::Error, metadata::Images, quorum::types::Position};
+use crate::{error::Error, metadata::ImageChannel, quorum::types::MetadataPosition};
 
 /// A file beside the metadata folder, so that it survives if an operator replaces the folder. It has one line: `CLUSTER EPOCH END_OFFSET`.
 const NAME: &str = ".sordini_committed";
@@ -21,8 +21,8 @@ pub(crate) struct CommittedMetadata {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     cluster_id: String,
-    saved: Mutex<Position>,
-    images: OnceLock<Arc<Images>>,
+    saved: Mutex<MetadataPosition>,
+    images: OnceLock<Arc<ImageChannel>>,
 }
 
 impl CommittedMetadata {
@@ -44,30 +44,30 @@ impl CommittedMetadata {
     }
 
     /// Treats everything that is published to `images` as committed from now on.
-    pub(crate) fn follow(&self, images: Arc<Images>) {
+    pub(crate) fn follow(&self, images: Arc<ImageChannel>) {
         let _ = self.images.set(images);
     }
 
     /// Returns the end of the metadata that this process has fetched.
-    pub(crate) fn fetched(&self) -> Position {
+    pub(crate) fn fetched(&self) -> MetadataPosition {
         let image = self.images.get().map(|images| images.current());
-        image.map_or_else(Position::default, |image| Position {
+        image.map_or_else(MetadataPosition::default, |image| MetadataPosition {
             epoch: u64::try_from(image.epoch).unwrap_or(0),
             end_offset: image.offset + 1,
         })
     }
 
     /// Works like [`Self::fetched`], but also counts the position that was saved before a restart.
-    pub(crate) fn position(&self) -> Position {
+    pub(crate) fn position(&self) -> MetadataPosition {
         let (saved, fetched) = (*self.saved.lock(), self.fetched());
-        Position {
+        MetadataPosition {
             epoch: saved.epoch.max(fetched.epoch),
             end_offset: saved.end_offset.max(fetched.end_offset),
         }
     }
 
     /// Writes the position to disk if it has moved, and returns it. Blocks. Only one task calls it.
-    pub(crate) fn save(&self) -> Result<Position, Error> {
+    pub(crate) fn save(&self) -> Result<MetadataPosition, Error> {
         let position = self.position();
         if position != *self.saved.lock() {
             let line = format!("{} {} {}\n", self.cluster_id, position.epoch, position.end_offset);
@@ -80,14 +80,14 @@ impl CommittedMetadata {
 }
 
 /// Whether a log that ends at `log` can have everything up to `committed`. A later epoch does not make up for missing offsets.
-pub(crate) fn covers(log: Position, committed: Position) -> bool {
+pub(crate) fn covers(log: MetadataPosition, committed: MetadataPosition) -> bool {
     committed.epoch <= log.epoch && committed.end_offset <= log.end_offset
 }
 
-fn parse(text: &str, cluster_id: &str) -> Option<Position> {
+fn parse(text: &str, cluster_id: &str) -> Option<MetadataPosition> {
     let numbers = text.trim_end().strip_prefix(cluster_id)?.strip_prefix(' ')?;
     let (epoch, end_offset) = numbers.split_once(' ')?;
-    Some(Position { epoch: epoch.parse().ok()?, end_offset: end_offset.parse().ok()? })
+    Some(MetadataPosition { epoch: epoch.parse().ok()?, end_offset: end_offset.parse().ok()? })
 }
 
 #[cfg(test)]
@@ -106,10 +106,10 @@ mod tests {
         image.epoch = 3;
         image.offset = 59;
         let committed = open("a");
-        committed.follow(Arc::new(Images::new(Arc::new(image))));
+        committed.follow(Arc::new(ImageChannel::new(Arc::new(image))));
         let seen = committed.save().unwrap();
         assert_eq!((seen.epoch, seen.end_offset), (3, 60));
         assert_eq!(open("a").position(), seen);
-        assert_eq!(open("b").position(), Position::default());
+        assert_eq!(open("b").position(), MetadataPosition::default());
     }
 }

@@ -22,8 +22,8 @@ use crate::{
         snapshot::SnapshotFile,
     },
     quorum::{
-        log::{Base, OpenedLog, RaftLog, Start, owner},
-        types::{LogId, Membership, NodeId, Position, StoredMembership, Vote, log_id},
+        log::{LogBase, OpenedLog, RaftLog, RaftLogStart, owner},
+        types::{LogId, Membership, NodeId, MetadataPosition, StoredMembership, Vote, log_id},
     },
 };
 
@@ -42,13 +42,13 @@ pub(crate) struct InheritedQuorum {
 struct VoteState {
     /// The epoch of this node's last vote. It grants no more votes up to this epoch, and accepts no snapshot of an earlier one.
     term: u64,
-    position: Position,
+    position: MetadataPosition,
 }
 
 /// The log of the elected node, as the snapshot that it sends to the others.
-pub(crate) struct Offer {
+pub(crate) struct TakeoverOffer {
     pub(crate) snapshot_file: SnapshotFile,
-    pub(crate) base: Base,
+    pub(crate) base: LogBase,
 }
 
 impl InheritedQuorum {
@@ -79,7 +79,7 @@ impl InheritedQuorum {
     }
 
     /// Returns the term and the end of the log, or `None` once there is a Raft log.
-    pub(crate) fn vote_state(&self) -> Option<(u64, Position)> {
+    pub(crate) fn vote_state(&self) -> Option<(u64, MetadataPosition)> {
         self.vote_state.lock().map(|it| (it.term, it.position))
     }
 
@@ -88,7 +88,7 @@ impl InheritedQuorum {
         &self,
         term: u64,
         candidate: NodeId,
-        position: Position,
+        position: MetadataPosition,
     ) -> Result<bool, Error> {
         let mut vote_state = self.vote_state.lock();
         let Some(own) = vote_state
@@ -103,7 +103,7 @@ impl InheritedQuorum {
     }
 
     /// Starts `term` in the log, as its elected leader. Returns the whole log as a snapshot.
-    pub(crate) fn lead(&self, term: u64) -> Result<Option<Offer>, Error> {
+    pub(crate) fn lead(&self, term: u64) -> Result<Option<TakeoverOffer>, Error> {
         let mut vote_state = self.vote_state.lock();
         let (Some(own), Ok(epoch)) =
             (vote_state.as_mut().filter(|it| it.term == term), i32::try_from(term))
@@ -121,9 +121,9 @@ impl InheritedQuorum {
         // This index is above every index of an earlier Raft log, which a voter may still have. openraft would take a lower one for a known
         // entry.
         let applied = Some(log_id(term, (term << 32) + image.offset.unsigned_abs()));
-        Ok(Some(Offer {
+        Ok(Some(TakeoverOffer {
             snapshot_file: SnapshotFile::write_temporary(self.log.disk(), self.log.dir(), &image)?,
-            base: Base {
+            base: LogBase {
                 applied,
                 membership: StoredMembership::new(applied, self.membership.clone()),
                 end_offset: image.offset + 1,
@@ -165,7 +165,7 @@ impl InheritedQuorum {
     /// Creates the Raft log for a metadata log that ends at the committed `base`. `snapshot_file` is this node's own offer, if it made one.
     pub(crate) fn continue_after(
         &self,
-        base: &Base,
+        base: &LogBase,
         snapshot_file: Option<&SnapshotFile>,
     ) -> Result<Option<OpenedLog>, Error> {
         let mut vote_state = self.vote_state.lock();
@@ -187,21 +187,21 @@ impl InheritedQuorum {
     pub(crate) fn replace(
         &self,
         last: LogId,
-        position: Position,
+        position: MetadataPosition,
     ) -> Result<Option<OpenedLog>, Error> {
         let mut vote_state = self.vote_state.lock();
         let own = vote_state.take_if(|it| it.position <= position);
-        let start = Start::Rejoin(last, self.membership.clone());
+        let start = RaftLogStart::Rejoin(last, self.membership.clone());
         own.map(|own| self.discard_log(own, start)).transpose()
     }
 
     /// Discards an observer's log, because the leader is adding this node.
     pub(crate) fn replace_as_learner(&self, committed: LogId) -> Result<Option<OpenedLog>, Error> {
         let mut vote_state = self.vote_state.lock();
-        vote_state.take().map(|own| self.discard_log(own, Start::Learner(committed))).transpose()
+        vote_state.take().map(|own| self.discard_log(own, RaftLogStart::Learner(committed))).transpose()
     }
 
-    fn discard_log(&self, own: VoteState, start: Start) -> Result<OpenedLog, Error> {
+    fn discard_log(&self, own: VoteState, start: RaftLogStart) -> Result<OpenedLog, Error> {
         self.keep_copy()?;
         let vote = Some(Vote::new(own.term, self.node_id));
         // Create the Raft log first: without it, an empty metadata log would look like a node that has never voted or acknowledged.
@@ -233,12 +233,12 @@ impl InheritedQuorum {
     }
 }
 
-fn position(epoch: i32, end_offset: i64) -> Position {
+fn position(epoch: i32, end_offset: i64) -> MetadataPosition {
     let epoch = u64::try_from(epoch).unwrap_or(0);
-    Position { epoch, end_offset }
+    MetadataPosition { epoch, end_offset }
 }
 
 /// The end of a log that has exactly the records up to `base`.
-pub(crate) fn position_of(base: &Base) -> Option<Position> {
-    base.applied.map(|id| Position { epoch: id.leader_id.term, end_offset: base.end_offset })
+pub(crate) fn position_of(base: &LogBase) -> Option<MetadataPosition> {
+    base.applied.map(|id| MetadataPosition { epoch: id.leader_id.term, end_offset: base.end_offset })
 }

@@ -18,7 +18,7 @@ use crate::{
     metadata::{log::TOPIC, split_address},
     quorum::{
         membership::MembershipState,
-        network::{peers::Peers, validation},
+        network::{peers::QuorumPeers, validation},
         node::LocalNode,
         types::NodeId,
     },
@@ -30,7 +30,7 @@ const EPOCH_MARGIN: u64 = 10;
 
 pub(crate) struct KafkaVoter<'a> {
     node: &'a LocalNode,
-    peers: &'a Peers,
+    peers: &'a QuorumPeers,
     membership: &'a MembershipState,
     id: NodeId,
     connection: Option<Peer>,
@@ -39,7 +39,7 @@ pub(crate) struct KafkaVoter<'a> {
 impl<'a> KafkaVoter<'a> {
     pub(crate) fn new(
         node: &'a LocalNode,
-        peers: &'a Peers,
+        peers: &'a QuorumPeers,
         membership: &'a MembershipState,
         id: NodeId,
     ) -> Self {

@@ -16,16 +16,16 @@ use super::quorum_state::{self, QuorumState};
 use crate::{
     error::Error,
     metadata::{
-        Images,
+        ImageChannel,
         batches::{leader_change, replay},
-        log::{History, LOG_NAME, MetadataLog},
+        log::{MetadataRetention, LOG_NAME, MetadataLog},
     },
     quorum::{
         log::{RaftLog, owner},
         opening::{
-            Opening, REVERTING, check_not_recovering, check_owner, is_foreign, open_log, opening,
+            FoundMetadata, REVERTING, check_not_recovering, check_owner, is_foreign, open_log, opening,
         },
-        state_machine::State,
+        state_machine::MetadataStateMachine,
         types::{NodeId, Vote},
     },
 };
@@ -34,7 +34,7 @@ use crate::{
 pub(crate) const FILES_MAX: usize = 16;
 
 /// A retention that removes no snapshot.
-pub(crate) const HISTORY: History = History { bytes: u64::MAX, ms: -1 };
+pub(crate) const HISTORY: MetadataRetention = MetadataRetention { bytes: u64::MAX, ms: -1 };
 
 /// The outcome of [`revert`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub fn revert(
         return Err(storage::error::Error::InUse { dir }.into());
     }
     check_not_recovering(&*disk, log_dir)?;
-    if opening(&*disk, log_dir)? != Opening::Ours {
+    if opening(&*disk, log_dir)? != FoundMetadata::Ours {
         let dir = log_dir.join(LOG_NAME);
         if quorum_state::is_sealed(&*disk, &dir)? {
             return Err(Error::Setup(format!(
@@ -124,8 +124,8 @@ fn missing_batches(
     journal: &RaftLog,
     identity: &NodeIdentity,
 ) -> Result<(ClusterImage, Vec<(Batch, i32)>), Error> {
-    let images = Arc::new(Images::new(Arc::new(ClusterImage::empty(&identity.cluster_id))));
-    let state = State::open(images, log.clone(), journal.clone(), true)?;
+    let images = Arc::new(ImageChannel::new(Arc::new(ClusterImage::empty(&identity.cluster_id))));
+    let state = MetadataStateMachine::open(images, log.clone(), journal.clone(), true)?;
     let mut batches = Vec::new();
     for entry in journal.entries_after(state.applied())? {
         let term = entry.log_id.leader_id.term;

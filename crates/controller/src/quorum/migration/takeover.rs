@@ -26,17 +26,17 @@ use uuid::Uuid;
 
 use super::{
     committed::covers,
-    inherited::{InheritedQuorum, Offer, position_of},
+    inherited::{InheritedQuorum, TakeoverOffer, position_of},
 };
 use crate::{
     blocking::blocking,
     error::Error,
     quorum::{
-        log::{Base, OpenedLog},
+        log::{LogBase, OpenedLog},
         membership::voter_set::VoterSet,
         network::message::ReportedState,
-        types::{LogId, NodeId, Position, Snapshot, SnapshotMeta, Vote},
-        voters::Voters,
+        types::{LogId, NodeId, MetadataPosition, Snapshot, SnapshotMeta, Vote},
+        voters::QuorumHandle,
     },
 };
 
@@ -55,19 +55,19 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The next step of a node that waits for the takeover.
 #[derive(Debug, PartialEq, Eq)]
-enum Step {
+enum TakeoverStep {
     Wait,
     /// Campaign for the takeover. The value is the highest term of the waiting nodes.
     Campaign(u64),
     /// Keep this log: another voter's Raft log starts exactly where it ends.
-    ContinueAfter(Base),
+    ContinueAfter(LogBase),
     /// Discard this log: another voter's Raft log contains all of it, and ends at this entry and position.
-    Replace(LogId, Position),
+    Replace(LogId, MetadataPosition),
 }
 
 /// Runs the takeover, and returns this node's Raft log. `directories` has the voters' directory ids, if the metadata log records them.
 pub(crate) async fn run(
-    voters: &Voters,
+    voters: &QuorumHandle,
     inherited: Arc<InheritedQuorum>,
     directories: BTreeMap<NodeId, Uuid>,
 ) -> Result<OpenedLog, Error> {
@@ -92,19 +92,19 @@ pub(crate) async fn run(
         let is_proven =
             voters.observer.watch_leader().borrow().as_ref().is_some_and(|it| !it.is_kafka)
                 && covers(inherited.committed().fetched(), committed);
-        let required = if is_proven { Position::default() } else { committed };
+        let required = if is_proven { MetadataPosition::default() } else { committed };
         let own = (voters.node.id, term, position);
         let next = next_step(own, required, &voters.membership.voter_set(), &others);
         // A waiting node writes no file of sordini's into Apache Kafka's folder.
-        if next != Step::Wait {
+        if next != TakeoverStep::Wait {
             let voters = voters.clone();
             blocking(move || voters.identities.prepare_renewal_after(term)).await?;
         }
         let journal = match next {
-            Step::Wait => None,
+            TakeoverStep::Wait => None,
             // This node now has the same log as the other candidate, which is about to finish.
-            Step::Campaign(_) if followed_at.is_some_and(|at| at.elapsed() < BACKOFF) => None,
-            Step::Campaign(highest) => {
+            TakeoverStep::Campaign(_) if followed_at.is_some_and(|at| at.elapsed() < BACKOFF) => None,
+            TakeoverStep::Campaign(highest) => {
                 known = None;
                 let journal = campaign(
                     voters,
@@ -118,10 +118,10 @@ pub(crate) async fn run(
                 }
                 journal
             }
-            Step::ContinueAfter(base) => {
+            TakeoverStep::ContinueAfter(base) => {
                 run_blocking(&inherited, move |it| it.continue_after(&base, None)).await?
             }
-            Step::Replace(last, position) => {
+            TakeoverStep::Replace(last, position) => {
                 run_blocking(&inherited, move |it| it.replace(last, position)).await?
             }
         };
@@ -143,7 +143,7 @@ pub(crate) async fn run(
 
 /// Keeps the state of voter `id` in `states` for as long as it responds, and from the right directory.
 async fn poll(
-    voters: Voters,
+    voters: QuorumHandle,
     id: NodeId,
     directory: Option<Uuid>,
     states: watch::Sender<BTreeMap<NodeId, ReportedState>>,
@@ -168,11 +168,11 @@ async fn poll(
 /// Chooses this node's next step from the states of the `others`. `own` is its id, its term and the end of its log. A log that does not
 /// reach `committed` is never chosen.
 fn next_step(
-    own: (NodeId, u64, Position),
-    committed: Position,
+    own: (NodeId, u64, MetadataPosition),
+    committed: MetadataPosition,
     voter_set: &VoterSet,
     others: &BTreeMap<NodeId, ReportedState>,
-) -> Step {
+) -> TakeoverStep {
     let (own_id, mut highest, own_position) = own;
     let mut is_newest = covers(own_position, committed);
     for (id, state) in others {
@@ -181,10 +181,10 @@ fn next_step(
             ReportedState::Member { log: Some(log), .. }
                 if position_of(&log.base) == Some(own_position) =>
             {
-                return Step::ContinueAfter(log.base.clone());
+                return TakeoverStep::ContinueAfter(log.base.clone());
             }
             ReportedState::Member { log: Some(log), .. } if own_position <= log.position => {
-                return Step::Replace(log.last, log.position);
+                return TakeoverStep::Replace(log.last, log.position);
             }
             ReportedState::Waiting { term, position } => {
                 highest = highest.max(*term);
@@ -194,15 +194,15 @@ fn next_step(
         }
     }
     let waits = |id| id == own_id || matches!(others.get(&id), Some(ReportedState::Waiting { .. }));
-    if is_newest && voter_set.is_majority(waits) { Step::Campaign(highest) } else { Step::Wait }
+    if is_newest && voter_set.is_majority(waits) { TakeoverStep::Campaign(highest) } else { TakeoverStep::Wait }
 }
 
 /// Runs steps 1 to 3 of the takeover, and returns the new Raft log. Returns `None` if no majority has taken part to the end.
 async fn campaign(
-    voters: &Voters,
+    voters: &QuorumHandle,
     inherited: &Arc<InheritedQuorum>,
     term: u64,
-    position: Position,
+    position: MetadataPosition,
 ) -> Result<Option<OpenedLog>, Error> {
     let own = voters.node.id;
     if !run_blocking(inherited, move |it| it.vote(term, own, position)).await? {
@@ -213,13 +213,13 @@ async fn campaign(
         end_offset = position.end_offset,
         "sordini runs a majority of the voters, and this one has the newest log: taking over"
     );
-    let vote = |voters: Voters, id| async move {
+    let vote = |voters: QuorumHandle, id| async move {
         voters.client.request_takeover_vote(id, term, position).await.is_ok()
     };
     if !has_majority(voters, vote).await {
         return Ok(None);
     }
-    let Some(Offer { snapshot_file, base }) =
+    let Some(TakeoverOffer { snapshot_file, base }) =
         run_blocking(inherited, move |it| it.lead(term)).await?
     else {
         return Ok(None);
@@ -229,7 +229,7 @@ async fn campaign(
         meta: SnapshotMeta { last_log_id: base.applied, last_membership: base.membership.clone() },
         snapshot: snapshot_file.clone(),
     };
-    let accept = |voters: Voters, id| {
+    let accept = |voters: QuorumHandle, id| {
         let snapshot = snapshot.clone();
         async move { voters.client.send_snapshot(id, Vote::new(term, own), &snapshot).await.is_ok() }
     };
@@ -245,7 +245,7 @@ async fn campaign(
 }
 
 /// Sends a request to all other voters at once. Returns as soon as those that agree are a majority with this node.
-async fn has_majority<F>(voters: &Voters, agrees: impl Fn(Voters, NodeId) -> F) -> bool
+async fn has_majority<F>(voters: &QuorumHandle, agrees: impl Fn(QuorumHandle, NodeId) -> F) -> bool
 where
     F: Future<Output = bool> + Send + 'static,
 {
@@ -274,10 +274,10 @@ async fn run_blocking<T: Send + 'static>(
 }
 
 fn warn_of_no_leader(
-    voters: &Voters,
+    voters: &QuorumHandle,
     others: &BTreeMap<NodeId, ReportedState>,
-    own: Position,
-    committed: Position,
+    own: MetadataPosition,
+    committed: MetadataPosition,
 ) {
     let end_of = |id: &NodeId| match others.get(id) {
         Some(ReportedState::Waiting { position, .. }) => Some(*position),
@@ -286,7 +286,7 @@ fn warn_of_no_leader(
     };
     let (present, absent): (Vec<NodeId>, Vec<NodeId>) =
         voters.membership.others().into_iter().partition(|id| end_of(id).is_some());
-    let ends: Vec<Position> = present.iter().filter_map(end_of).chain([own]).collect();
+    let ends: Vec<MetadataPosition> = present.iter().filter_map(end_of).chain([own]).collect();
     let is_majority = voters.membership.voter_set().is_majority(|id| !absent.contains(&id));
     if is_majority && !ends.iter().any(|end| covers(*end, committed)) {
         let newest = ends.into_iter().max().unwrap_or(own);
@@ -327,26 +327,26 @@ mod tests {
     use super::*;
     use crate::quorum::{network::message::MemberLog, types::log_id};
 
-    const OWN: Position = at(7, 100);
+    const OWN: MetadataPosition = at(7, 100);
 
     #[test]
     fn the_newest_log_of_a_majority_takes_over() {
         let waiting = |term, position| ReportedState::Waiting { term, position };
         assert_eq!(
             step_of(2, [(1, ReportedState::Unavailable), (3, ReportedState::Observer)]),
-            Step::Wait
+            TakeoverStep::Wait
         );
-        assert_eq!(step_of(2, [(1, waiting(9, at(7, 99)))]), Step::Campaign(9));
-        assert_eq!(step_of(2, [(1, waiting(6, at(6, 500)))]), Step::Campaign(7));
-        assert_eq!(step_of(2, [(1, waiting(8, at(8, 90)))]), Step::Wait);
+        assert_eq!(step_of(2, [(1, waiting(9, at(7, 99)))]), TakeoverStep::Campaign(9));
+        assert_eq!(step_of(2, [(1, waiting(6, at(6, 500)))]), TakeoverStep::Campaign(7));
+        assert_eq!(step_of(2, [(1, waiting(8, at(8, 90)))]), TakeoverStep::Wait);
         // Between equal logs, the lowest id wins.
-        assert_eq!(step_of(2, [(1, waiting(7, OWN))]), Step::Wait);
-        assert_eq!(step_of(2, [(3, waiting(7, OWN))]), Step::Campaign(7));
+        assert_eq!(step_of(2, [(1, waiting(7, OWN))]), TakeoverStep::Wait);
+        assert_eq!(step_of(2, [(3, waiting(7, OWN))]), TakeoverStep::Campaign(7));
     }
 
     #[test]
     fn a_log_is_discarded_only_for_a_raft_log_that_contains_it() {
-        let base = |it: Position| Base {
+        let base = |it: MetadataPosition| LogBase {
             applied: Some(log_id(it.epoch, 50)),
             membership: Default::default(),
             end_offset: it.end_offset,
@@ -356,9 +356,9 @@ mod tests {
             voters: None,
             log: Some(Box::new(MemberLog { last, position, base: base(begins) })),
         };
-        assert_eq!(step_of(2, [(1, member(OWN, at(8, 120)))]), Step::ContinueAfter(base(OWN)));
-        assert_eq!(step_of(2, [(1, member(at(7, 90), OWN))]), Step::Replace(last, OWN));
-        assert_eq!(step_of(2, [(1, member(at(7, 90), at(7, 99)))]), Step::Wait);
+        assert_eq!(step_of(2, [(1, member(OWN, at(8, 120)))]), TakeoverStep::ContinueAfter(base(OWN)));
+        assert_eq!(step_of(2, [(1, member(at(7, 90), OWN))]), TakeoverStep::Replace(last, OWN));
+        assert_eq!(step_of(2, [(1, member(at(7, 90), at(7, 99)))]), TakeoverStep::Wait);
     }
 
     #[test]
@@ -367,21 +367,21 @@ mod tests {
         let position = at(7, 50);
         let step =
             |committed| step_after(committed, 2, [(1, ReportedState::Waiting { term, position })]);
-        assert_eq!(step(OWN), Step::Campaign(7));
+        assert_eq!(step(OWN), TakeoverStep::Campaign(7));
         for committed in [at(7, 101), at(6, 101), at(8, 90)] {
-            assert_eq!(step(committed), Step::Wait);
+            assert_eq!(step(committed), TakeoverStep::Wait);
         }
     }
 
-    fn step_of<const N: usize>(id: NodeId, others: [(NodeId, ReportedState); N]) -> Step {
-        step_after(Position::default(), id, others)
+    fn step_of<const N: usize>(id: NodeId, others: [(NodeId, ReportedState); N]) -> TakeoverStep {
+        step_after(MetadataPosition::default(), id, others)
     }
 
     fn step_after<const N: usize>(
-        committed: Position,
+        committed: MetadataPosition,
         id: NodeId,
         others: [(NodeId, ReportedState); N],
-    ) -> Step {
+    ) -> TakeoverStep {
         let voter_set = VoterSet {
             sets: vec![[1, 2, 3].into()],
             addresses: BTreeMap::new(),
@@ -390,7 +390,7 @@ mod tests {
         next_step((id, OWN.epoch, OWN), committed, &voter_set, &others.into())
     }
 
-    const fn at(epoch: u64, end_offset: i64) -> Position {
-        Position { epoch, end_offset }
+    const fn at(epoch: u64, end_offset: i64) -> MetadataPosition {
+        MetadataPosition { epoch, end_offset }
     }
 }

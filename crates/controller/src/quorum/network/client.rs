@@ -6,35 +6,35 @@ use tracing::{info, warn};
 
 use super::{
     message::{
-        AppendOutcome, Description, Request, RequestBody, RequestHeader, Response, ResponseBody,
+        AppendOutcome, NodeDescription, QuorumRequest, RequestBody, RequestHeader, QuorumResponse, ResponseBody,
         VoterStatus,
     },
-    peers::{PeerConnection, Peers, Reachability, Software},
+    peers::{PeerConnection, QuorumPeers, Reachability, PeerProgram},
     validation,
 };
 use crate::quorum::{
     identity::store::IdentityStore,
     membership::MembershipState,
-    node::{LocalNode, Member, NodeState, Waiting},
-    types::{NodeId, Position, Snapshot, Vote},
+    node::{LocalNode, RaftMember, NodeState, WaitingVoter},
+    types::{NodeId, MetadataPosition, Snapshot, Vote},
 };
 
 /// The sender of this node's requests to other controllers.
-pub(crate) struct Client {
+pub(crate) struct QuorumClient {
     pub(crate) node: Arc<LocalNode>,
-    pub(crate) peers: Arc<Peers>,
+    pub(crate) peers: Arc<QuorumPeers>,
     pub(crate) membership: Arc<MembershipState>,
     pub(crate) identities: Arc<IdentityStore>,
 }
 
-impl Client {
+impl QuorumClient {
     /// Returns the status of node `id`, or `None` if it refuses or does not respond within the election timeout.
     pub(crate) async fn status(&self, id: NodeId) -> Option<VoterStatus> {
         let response = self.send(id, RequestBody::Status, self.node.timeouts().election);
         response.await.ok()?.body.into_status()
     }
 
-    pub(crate) async fn describe(&self, id: NodeId, with_log: bool) -> io::Result<Description> {
+    pub(crate) async fn describe(&self, id: NodeId, with_log: bool) -> io::Result<NodeDescription> {
         let request = RequestBody::Describe { with_log };
         match self.call(id, request, self.node.timeouts().election).await? {
             ResponseBody::Describe(description) => Ok(description),
@@ -47,7 +47,7 @@ impl Client {
         &self,
         id: NodeId,
         term: u64,
-        position: Position,
+        position: MetadataPosition,
     ) -> io::Result<()> {
         let request = RequestBody::TakeoverVote { term, position };
         match self.call(id, request, self.node.timeouts().fetch).await? {
@@ -64,8 +64,8 @@ impl Client {
         snapshot: &Snapshot,
     ) -> io::Result<Vote> {
         let snapshots = match self.node.state() {
-            NodeState::Member(Member { snapshots, .. })
-            | NodeState::Waiting(Waiting { snapshots, .. }) => snapshots,
+            NodeState::Member(RaftMember { snapshots, .. })
+            | NodeState::Waiting(WaitingVoter { snapshots, .. }) => snapshots,
             _ => return Err(io::ErrorKind::NotConnected.into()),
         };
         // The response to the last chunk comes after the installation.
@@ -114,7 +114,7 @@ impl Client {
         id: NodeId,
         request: RequestBody,
         timeout: Duration,
-    ) -> io::Result<Response> {
+    ) -> io::Result<QuorumResponse> {
         let peer = self.peers.get(id)?;
         self.check_not_replaced()?;
         let exchange = async {
@@ -128,7 +128,7 @@ impl Client {
             () = self.node.stopped() => return Err(io::ErrorKind::NotConnected.into()),
         };
         match &response {
-            Ok(_) => peer.set_program(Some(Software::Sordini)),
+            Ok(_) => peer.set_program(Some(PeerProgram::Sordini)),
             Err(_) if peer.is_kafka() => return response,
             Err(_) => peer.set_program(None),
         }
@@ -154,11 +154,11 @@ impl Client {
         connection: &mut PeerConnection,
         id: NodeId,
         body: RequestBody,
-    ) -> io::Result<Response> {
+    ) -> io::Result<QuorumResponse> {
         let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
         self.check_not_replaced()?;
         self.identities.register_own().await.map_err(io::Error::other)?;
-        let request = Request { header: self.header(id), body };
+        let request = QuorumRequest { header: self.header(id), body };
         let response = connection.send(&request, &self.node.monitor).await?;
         self.check_response(id, &request.body, &response).map_err(invalid)?;
         let header = &response.header;
@@ -210,7 +210,7 @@ impl Client {
         &self,
         id: NodeId,
         request: &RequestBody,
-        response: &Response,
+        response: &QuorumResponse,
     ) -> Result<(), String> {
         let ours = self.node.cluster_id();
         let theirs = &response.header.cluster_id;
@@ -237,7 +237,7 @@ impl Client {
         let member = self.node.member();
         let voter_set = self.membership.voter_set();
         // A node without a Raft log only gets back the vote that it has sent.
-        let own_term = member.as_ref().map_or(request.term().unwrap_or(0), Member::term);
+        let own_term = member.as_ref().map_or(request.term().unwrap_or(0), RaftMember::term);
         // At `kraft.version` 1 the others may have added a voter that this node does not know yet.
         let may_change = voter_set.is_dynamic
             || member.is_some_and(|it| 0 < it.images.current().kraft_version());

@@ -33,9 +33,9 @@ use uuid::Uuid;
 
 use self::fields::*;
 use crate::quorum::{
-    identity::Identities,
-    log::Base,
-    types::{LogId, NodeId, Position, StoredMembership, TypeConfig, Vote},
+    identity::KnownIdentities,
+    log::LogBase,
+    types::{LogId, NodeId, MetadataPosition, StoredMembership, TypeConfig, Vote},
 };
 
 /// The supported versions, which are the same for all keys.
@@ -48,7 +48,7 @@ pub(crate) const VOTERS_MAX: usize = 99;
 pub(crate) const ENTRIES_MAX: usize = 300;
 
 #[derive(Debug, Clone)]
-pub(crate) struct Request {
+pub(crate) struct QuorumRequest {
     pub(super) header: RequestHeader,
     pub(super) body: RequestBody,
 }
@@ -64,7 +64,7 @@ pub(super) struct RequestHeader {
     pub(super) voters: Vec<NodeId>,
     /// Whether the voter set can change, and so may differ from the recipient's.
     pub(super) is_dynamic: bool,
-    pub(super) identities: Arc<Identities>,
+    pub(super) identities: Arc<KnownIdentities>,
 }
 
 #[derive(Debug, Clone)]
@@ -79,7 +79,7 @@ pub(crate) enum RequestBody {
     /// The sender wants to take over from Apache Kafka in `term`, with a log that ends at `position`.
     TakeoverVote {
         term: u64,
-        position: Position,
+        position: MetadataPosition,
     },
     /// The leader of `term` steps down, as in KRaft's EndQuorumEpoch.
     Resign {
@@ -115,13 +115,13 @@ pub(crate) struct SnapshotChunk {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum DecodedResponse {
-    Response(Response),
+    Response(QuorumResponse),
     /// The recipient does not support the request's version, but these.
     UnsupportedVersion(RangeInclusive<i16>),
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Response {
+pub(crate) struct QuorumResponse {
     pub(crate) header: ResponseHeader,
     pub(crate) body: ResponseBody,
 }
@@ -131,14 +131,14 @@ pub(crate) struct ResponseHeader {
     pub(crate) sender: NodeId,
     /// The sender's cluster id, which is empty if it does not know that yet.
     pub(crate) cluster_id: String,
-    pub(crate) identities: Arc<Identities>,
+    pub(crate) identities: Arc<KnownIdentities>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ResponseBody {
     Refused(String),
     Status(VoterStatus),
-    Describe(Description),
+    Describe(NodeDescription),
     /// The response to a takeover vote that is granted, and to a resignation.
     Accepted,
     Vote(VoteResponse<TypeConfig>),
@@ -173,7 +173,7 @@ pub(crate) struct VoterStatus {
 
 /// A node's response to [`RequestBody::Describe`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Description {
+pub(crate) struct NodeDescription {
     /// The id of the node's metadata directory.
     pub(crate) directory: Uuid,
     pub(crate) state: ReportedState,
@@ -186,7 +186,7 @@ pub(crate) enum ReportedState {
     /// It has no Raft log, and can be added.
     Observer,
     /// It has Apache Kafka's log, and has voted in no term after `term`.
-    Waiting { term: u64, position: Position },
+    Waiting { term: u64, position: MetadataPosition },
     /// It has a Raft log.
     Member {
         /// The voters that the node knows, or `None` in a static quorum.
@@ -199,25 +199,25 @@ pub(crate) enum ReportedState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct MemberLog {
     pub(crate) last: LogId,
-    pub(crate) position: Position,
+    pub(crate) position: MetadataPosition,
     /// The log's base. All entries up to it are committed.
-    pub(crate) base: Base,
+    pub(crate) base: LogBase,
 }
 
 /// The bytes are not a valid message between controllers.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("not a valid message between controllers: {0}")]
-pub struct Malformed(String);
+pub struct MalformedRpc(String);
 
-impl Malformed {
+impl MalformedRpc {
     pub(super) fn new(why: &str) -> Self {
         Self(why.to_owned())
     }
 }
 
-impl From<TryGetError> for Malformed {
-    fn from(_: TryGetError) -> Malformed {
-        Malformed::new("it ends too early")
+impl From<TryGetError> for MalformedRpc {
+    fn from(_: TryGetError) -> MalformedRpc {
+        MalformedRpc::new("it ends too early")
     }
 }
 
@@ -256,7 +256,7 @@ impl RequestBody {
     }
 }
 
-impl Request {
+impl QuorumRequest {
     pub(super) fn key(&self) -> i16 {
         match self.body {
             RequestBody::Status
@@ -322,7 +322,7 @@ impl Request {
         out.freeze()
     }
 
-    pub(super) fn decode(key: i16, mut body: Bytes) -> Result<Request, Malformed> {
+    pub(super) fn decode(key: i16, mut body: Bytes) -> Result<QuorumRequest, MalformedRpc> {
         let body = &mut body;
         let sender = body.try_get_i32()?;
         let recipient = body.try_get_i32()?;
@@ -340,7 +340,7 @@ impl Request {
                     position: position(body)?,
                 },
                 4 => RequestBody::Resign { term: body.try_get_u64()? },
-                _ => return Err(Malformed::new("an unknown kind of request")),
+                _ => return Err(MalformedRpc::new("an unknown kind of request")),
             },
             QUORUM_VOTE => RequestBody::Vote(VoteRequest::new(vote(body)?, optional_log_id(body)?)),
             QUORUM_APPEND_ENTRIES => {
@@ -351,7 +351,7 @@ impl Request {
                 let entries = list(body, ENTRIES_MAX, "entries", |body| {
                     let entry = entry(body)?;
                     if next != Some(entry.log_id.index) {
-                        return Err(Malformed::new("entries that are not consecutive"));
+                        return Err(MalformedRpc::new("entries that are not consecutive"));
                     }
                     next = entry.log_id.index.checked_add(1);
                     Ok(entry)
@@ -366,7 +366,7 @@ impl Request {
             QUORUM_INSTALL_SNAPSHOT => RequestBody::InstallSnapshot(SnapshotChunk {
                 vote: vote(body)?,
                 last: optional_log_id(body)?
-                    .ok_or_else(|| Malformed::new("a snapshot without a last entry"))?,
+                    .ok_or_else(|| MalformedRpc::new("a snapshot without a last entry"))?,
                 membership: stored_membership(body)?,
                 end_offset: body.try_get_i64()?,
                 epoch: body.try_get_i32()?,
@@ -375,12 +375,12 @@ impl Request {
                 tail: bytes(body)?,
                 bytes: bytes(body)?,
             }),
-            _ => return Err(Malformed::new("an unknown API key")),
+            _ => return Err(MalformedRpc::new("an unknown API key")),
         };
         end(body)?;
         let header =
             RequestHeader { sender, recipient, cluster_id, voters, is_dynamic, identities };
-        Ok(Request { header, body: request })
+        Ok(QuorumRequest { header, body: request })
     }
 }
 
@@ -398,7 +398,7 @@ pub(super) fn supported_versions() -> BytesMut {
     out
 }
 
-impl Response {
+impl QuorumResponse {
     pub(super) fn encode(&self) -> Bytes {
         let mut out = supported_versions();
         out.put_i32(self.header.sender);
@@ -447,7 +447,7 @@ impl DecodedResponse {
         key: i16,
         version: i16,
         mut body: Bytes,
-    ) -> Result<DecodedResponse, Malformed> {
+    ) -> Result<DecodedResponse, MalformedRpc> {
         let body = &mut body;
         let known = body.try_get_i16()?..=body.try_get_i16()?;
         if !known.contains(&version) {
@@ -461,11 +461,11 @@ impl DecodedResponse {
             1 => ResponseBody::Refused(text(body)?),
             2 => ResponseBody::Accepted,
             3 => ResponseBody::Describe(description(body)?),
-            _ => return Err(Malformed::new("an unknown kind of response")),
+            _ => return Err(MalformedRpc::new("an unknown kind of response")),
         };
         end(body)?;
         let header = ResponseHeader { sender, cluster_id, identities };
-        Ok(DecodedResponse::Response(Response { header, body: response }))
+        Ok(DecodedResponse::Response(QuorumResponse { header, body: response }))
     }
 }
 
@@ -484,7 +484,7 @@ impl ResponseBody {
         }
     }
 
-    fn decode(key: i16, body: &mut Bytes) -> Result<ResponseBody, Malformed> {
+    fn decode(key: i16, body: &mut Bytes) -> Result<ResponseBody, MalformedRpc> {
         Ok(match key {
             QUORUM_CONTROL => ResponseBody::Status(VoterStatus {
                 has_opened_log: flag(body)?,
@@ -503,10 +503,10 @@ impl ResponseBody {
                 0 => AppendOutcome::Success,
                 2 => AppendOutcome::Conflict,
                 3 => AppendOutcome::HigherVote(vote(body)?),
-                _ => return Err(Malformed::new("an unknown outcome")),
+                _ => return Err(MalformedRpc::new("an unknown outcome")),
             }),
             QUORUM_INSTALL_SNAPSHOT => ResponseBody::InstallSnapshot(vote(body)?),
-            _ => return Err(Malformed::new("an unknown API key")),
+            _ => return Err(MalformedRpc::new("an unknown API key")),
         })
     }
 }

@@ -11,11 +11,11 @@ use protocol::program::Program;
 use tokio::time::Instant;
 use tracing::info;
 
-use super::message::{DecodedResponse, Request, Response, VERSIONS, common_version};
+use super::message::{DecodedResponse, QuorumRequest, QuorumResponse, VERSIONS, common_version};
 use crate::{
-    metadata::Monitor,
+    metadata::QuorumMonitor,
     quorum::{
-        identity::Identity,
+        identity::LogIdentity,
         node::LocalNode,
         types::{LogId, NodeId},
     },
@@ -30,7 +30,7 @@ const CLUSTER_IDS_MAX: usize = 8;
 /// The time for which a node's program counts as known. A JVM needs longer to start.
 const PROGRAM_TTL: Duration = Duration::from_secs(1);
 
-pub(crate) struct Peers {
+pub(crate) struct QuorumPeers {
     node_id: NodeId,
     caller: Caller,
     nodes: Mutex<BTreeMap<NodeId, Arc<RemoteNode>>>,
@@ -49,10 +49,10 @@ pub(crate) struct RemoteNode {
 #[derive(Default)]
 struct RemoteState {
     /// The program at the address, and when it was seen.
-    program: Option<(Software, Instant)>,
+    program: Option<(PeerProgram, Instant)>,
     /// The identity of the Raft log that has responded last.
-    identity: Option<Identity>,
-    progress: Progress,
+    identity: Option<LogIdentity>,
+    progress: PeerProgress,
     reachability: Reachability,
     /// The cluster ids of the requests that have come with this node's id. A misconfigured node of another cluster can have that id too.
     cluster_ids: Vec<String>,
@@ -70,7 +70,7 @@ pub(super) enum Reachability {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Software {
+pub(super) enum PeerProgram {
     Sordini,
     Kafka,
 }
@@ -84,7 +84,7 @@ pub(crate) struct PeerConnection {
 
 /// The progress of another node, as a candidate or a leader knows it.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Progress {
+pub(crate) struct PeerProgress {
     /// The time of sending of the last request whose response accepted this node as the leader.
     pub(crate) acknowledged_at: Option<Instant>,
     /// The last entry that is known to be replicated there: Raft's `matchIndex`.
@@ -93,7 +93,7 @@ pub(crate) struct Progress {
     pub(crate) caught_up_at: Option<Instant>,
 }
 
-impl Peers {
+impl QuorumPeers {
     pub(crate) fn new(node: &LocalNode) -> Self {
         Self {
             node_id: node.id,
@@ -140,12 +140,12 @@ impl Peers {
         node.ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "its address is not known"))
     }
 
-    pub(crate) fn progress(&self, id: NodeId) -> Progress {
+    pub(crate) fn progress(&self, id: NodeId) -> PeerProgress {
         self.read(id, |it| it.progress)
     }
 
     /// The identity of the Raft log that has last responded for node `id`.
-    pub(crate) fn identity(&self, id: NodeId) -> Option<Identity> {
+    pub(crate) fn identity(&self, id: NodeId) -> Option<LogIdentity> {
         self.read(id, |it| it.identity)
     }
 
@@ -220,17 +220,17 @@ impl RemoteNode {
         self.update_progress(|it| it.acknowledged_at = it.acknowledged_at.max(Some(sent_at)));
     }
 
-    pub(super) fn update_progress(&self, update: impl FnOnce(&mut Progress)) {
+    pub(super) fn update_progress(&self, update: impl FnOnce(&mut PeerProgress)) {
         update(&mut self.state.lock().progress);
     }
 
-    pub(super) fn set_identity(&self, identity: Option<Identity>) {
+    pub(super) fn set_identity(&self, identity: Option<LogIdentity>) {
         self.state.lock().identity = identity;
     }
 
     /// Notes which program the node runs. Pass `None` after a failed request: the process may have exited, and another program may follow
     /// it.
-    pub(super) fn set_program(&self, program: Option<Software>) {
+    pub(super) fn set_program(&self, program: Option<PeerProgram>) {
         self.state.lock().program = program.map(|it| (it, Instant::now()));
     }
 
@@ -254,16 +254,16 @@ impl RemoteNode {
         let is_kafka = || io::Error::new(io::ErrorKind::InvalidData, "it runs Apache Kafka");
         let before = self.state.lock().program;
         match before.filter(|(_, seen_at)| seen_at.elapsed() < PROGRAM_TTL) {
-            Some((Software::Kafka, _)) => return Err(is_kafka()),
+            Some((PeerProgram::Kafka, _)) => return Err(is_kafka()),
             Some(_) => return Ok(()),
             None => (),
         }
         let connected = self.connect_as_kafka(timeout).await;
         if (connected.as_ref()).is_ok_and(|it| Program::of(it.versions()) == Program::Kafka) {
-            if !matches!(before, Some((Software::Kafka, _))) {
+            if !matches!(before, Some((PeerProgram::Kafka, _))) {
                 info!("the controller at {} runs Apache Kafka", self.address);
             }
-            self.set_program(Some(Software::Kafka));
+            self.set_program(Some(PeerProgram::Kafka));
             return Err(is_kafka());
         }
         self.set_program(None);
@@ -278,7 +278,7 @@ impl RemoteNode {
 
 impl RemoteState {
     fn is_kafka(&self) -> bool {
-        matches!(self.program, Some((Software::Kafka, _)))
+        matches!(self.program, Some((PeerProgram::Kafka, _)))
     }
 }
 
@@ -294,9 +294,9 @@ impl PeerConnection {
     /// Sends a request in the newest version that both sides support.
     pub(super) async fn send(
         &mut self,
-        request: &Request,
-        monitor: &Monitor,
-    ) -> io::Result<Response> {
+        request: &QuorumRequest,
+        monitor: &QuorumMonitor,
+    ) -> io::Result<QuorumResponse> {
         let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
         let key = request.key();
         let mut is_retry = false;

@@ -15,15 +15,15 @@ use openraft::{
 use tokio::time::Instant;
 
 use super::{
-    client::Client,
+    client::QuorumClient,
     message::{AppendOutcome, RequestBody, ResponseBody},
-    peers::Peers,
+    peers::QuorumPeers,
 };
 use crate::{
     metadata::snapshot::SnapshotFile,
     quorum::{
-        election::{DISK_STALL_FACTOR, Election},
-        node::{LocalNode, Member},
+        election::{DISK_STALL_FACTOR, RaftElection},
+        node::{LocalNode, RaftMember},
         types::{LogId, NodeId, Snapshot, TypeConfig, Vote},
     },
 };
@@ -35,32 +35,32 @@ const BACKOFF: Duration = Duration::from_millis(100);
 const BYTES_PER_SECOND_MIN: usize = 64 << 10;
 
 #[derive(Clone)]
-pub(crate) struct Network {
+pub(crate) struct QuorumNetwork {
     pub(crate) node: Arc<LocalNode>,
-    pub(crate) peers: Arc<Peers>,
-    pub(crate) client: Arc<Client>,
-    pub(crate) election: Arc<Election>,
+    pub(crate) peers: Arc<QuorumPeers>,
+    pub(crate) client: Arc<QuorumClient>,
+    pub(crate) election: Arc<RaftElection>,
 }
 
 /// The sender of Raft's RPCs to one node.
-pub(crate) struct Target {
-    network: Network,
+pub(crate) struct RpcTarget {
+    network: QuorumNetwork,
     id: NodeId,
 }
 
 type RpcError = RPCError<TypeConfig>;
 
-impl RaftNetworkFactory<TypeConfig> for Network {
-    type Network = Target;
+impl RaftNetworkFactory<TypeConfig> for QuorumNetwork {
+    type Network = RpcTarget;
 
-    async fn new_client(&mut self, id: NodeId, node: &BasicNode) -> Target {
+    async fn new_client(&mut self, id: NodeId, node: &BasicNode) -> RpcTarget {
         self.peers.set_address(id, &node.addr);
         let network = self.clone();
-        Target { network, id }
+        RpcTarget { network, id }
     }
 }
 
-impl RaftNetworkV2<TypeConfig> for Target {
+impl RaftNetworkV2<TypeConfig> for RpcTarget {
     type SnapshotData = SnapshotFile;
 
     async fn append_entries(
@@ -68,7 +68,7 @@ impl RaftNetworkV2<TypeConfig> for Target {
         mut request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
-        let Network { node, peers, client, election } = &self.network;
+        let QuorumNetwork { node, peers, client, election } = &self.network;
         let term = request.vote.leader_id.term;
         let leader_term_min = election.leader_term_min();
         if term < leader_term_min {
@@ -78,7 +78,7 @@ impl RaftNetworkV2<TypeConfig> for Target {
         let member = node.member();
         // A new leader's first requests can have the commit index of its last leadership, and a new learner relies on a current one.
         request.leader_commit =
-            request.leader_commit.max(member.as_ref().and_then(Member::last_applied));
+            request.leader_commit.max(member.as_ref().and_then(RaftMember::last_applied));
         let prev = request.prev_log_id;
         let last = request.last_log_id();
         let is_whole_log = member.as_ref().is_some_and(|it| it.log.last() <= last);
@@ -165,11 +165,11 @@ impl RaftNetworkV2<TypeConfig> for Target {
     }
 }
 
-impl Target {
+impl RpcTarget {
     /// Waits until `last` is committed if the node is a learner, which gets only committed entries. While the voters change, a candidate
     /// can need the vote of a node that takes itself for a learner. With the longest log, that node would neither vote nor campaign, and no
     /// leader would be elected.
-    async fn wait_until_sendable(&self, member: &Member, last: Option<LogId>) -> io::Result<()> {
+    async fn wait_until_sendable(&self, member: &RaftMember, last: Option<LogId>) -> io::Result<()> {
         // The voter set follows the Raft log a moment later.
         if member.log.membership().voter_ids().any(|id| id == self.id) {
             return Ok(());

@@ -8,52 +8,52 @@ use tracing::warn;
 
 use super::{
     message::{
-        self, AppendOutcome, Description, Malformed, MemberLog, ReportedState, Request,
-        RequestBody, Response, ResponseBody, ResponseHeader, SnapshotChunk, VoterStatus,
+        self, AppendOutcome, NodeDescription, MalformedRpc, MemberLog, ReportedState, QuorumRequest,
+        RequestBody, QuorumResponse, ResponseBody, ResponseHeader, SnapshotChunk, VoterStatus,
     },
-    peers::Peers,
+    peers::QuorumPeers,
     validation,
 };
 use crate::{
     blocking::blocking,
     error::Error,
     quorum::{
-        election::Election,
+        election::RaftElection,
         identity::store::IdentityStore,
         membership::MembershipState,
-        node::{LocalNode, Member, NodeState, Waiting},
-        observer::Observer,
+        node::{LocalNode, RaftMember, NodeState, WaitingVoter},
+        observer::QuorumObserver,
         types::{NodeId, TypeConfig, Vote},
     },
 };
 
-pub(crate) struct Server {
+pub(crate) struct QuorumServer {
     pub(crate) node: Arc<LocalNode>,
-    pub(crate) peers: Arc<Peers>,
+    pub(crate) peers: Arc<QuorumPeers>,
     pub(crate) membership: Arc<MembershipState>,
     pub(crate) identities: Arc<IdentityStore>,
-    pub(crate) election: Arc<Election>,
-    pub(crate) observer: Arc<Observer>,
+    pub(crate) election: Arc<RaftElection>,
+    pub(crate) observer: Arc<QuorumObserver>,
 }
 
 /// The response to a request, or the reason for its refusal. The subject "it" of that reason is this node, because the sender logs it.
 type HandlerResult = Result<ResponseBody, String>;
 
-impl Server {
+impl QuorumServer {
     /// Takes a request without its size, and returns the response with its size.
-    pub(crate) async fn handle(&self, mut frame: Bytes) -> Result<Bytes, Malformed> {
+    pub(crate) async fn handle(&self, mut frame: Bytes) -> Result<Bytes, MalformedRpc> {
         let key = frame.try_get_i16()?;
         let version = frame.try_get_i16()?;
         let correlation_id = frame.try_get_i32()?;
         let client_id_size = usize::try_from(frame.try_get_i16()?).unwrap_or(0);
         if frame.len() < client_id_size {
-            return Err(Malformed::new("it ends within its header"));
+            return Err(MalformedRpc::new("it ends within its header"));
         }
         frame.advance(client_id_size);
         let request_size = frame.len();
         let body = match message::VERSIONS.contains(&version) {
             true => {
-                let request = Request::decode(key, frame)?;
+                let request = QuorumRequest::decode(key, frame)?;
                 validation::check_request(&request)?;
                 self.respond(request).await.encode()
             }
@@ -80,7 +80,7 @@ impl Server {
         }
     }
 
-    async fn respond(&self, request: Request) -> Response {
+    async fn respond(&self, request: QuorumRequest) -> QuorumResponse {
         let header = &request.header;
         if header.recipient == self.node.id {
             self.peers.note_request(header.sender, &header.cluster_id);
@@ -92,7 +92,7 @@ impl Server {
                 Err(why)
             }
         };
-        Response {
+        QuorumResponse {
             header: ResponseHeader {
                 sender: self.node.id,
                 cluster_id: self.node.cluster_id().to_owned(),
@@ -103,7 +103,7 @@ impl Server {
     }
 
     /// Checks the header, and merges the sender's identities.
-    async fn admit(&self, request: &Request) -> Result<(), String> {
+    async fn admit(&self, request: &QuorumRequest) -> Result<(), String> {
         self.check_header(request)?;
         let header = &request.header;
         let is_of_cluster =
@@ -113,7 +113,7 @@ impl Server {
     }
 
     /// Fails if the request is meant for another node, cluster or quorum.
-    pub(super) fn check_header(&self, request: &Request) -> Result<(), String> {
+    pub(super) fn check_header(&self, request: &QuorumRequest) -> Result<(), String> {
         let header = &request.header;
         let sender = header.sender;
         let recipient = header.recipient;
@@ -151,7 +151,7 @@ impl Server {
     }
 
     /// Logs a refusal. The sender logs it too, because the operator may look at either node.
-    fn log_refusal(&self, request: &Request, why: &str) {
+    fn log_refusal(&self, request: &QuorumRequest, why: &str) {
         let header = &request.header;
         let is_logged = match &request.body {
             RequestBody::Status => true,
@@ -165,11 +165,11 @@ impl Server {
         }
     }
 
-    async fn dispatch(&self, Request { header, body }: Request) -> HandlerResult {
+    async fn dispatch(&self, QuorumRequest { header, body }: QuorumRequest) -> HandlerResult {
         use RequestBody::{AppendEntries, Describe, PreVote, Status};
         match (self.node.state(), body) {
             (NodeState::Stopped, _) => Err("it is stopping".to_owned()),
-            (state, Describe { with_log }) => Ok(ResponseBody::Describe(Description {
+            (state, Describe { with_log }) => Ok(ResponseBody::Describe(NodeDescription {
                 state: self.describe(state, with_log).await.map_err(|err| err.to_string())?,
                 directory: self.node.directory_id(),
             })),
@@ -208,7 +208,7 @@ impl Server {
                     None => ReportedState::Unavailable,
                 }
             }
-            NodeState::Member(Member { log, .. }) if !self.election.is_superseded() => {
+            NodeState::Member(RaftMember { log, .. }) if !self.election.is_superseded() => {
                 let voter_set = self.membership.voter_set();
                 let last = log.last().filter(|_| with_log && log.lost_end().is_none());
                 let read = move |last| {
@@ -234,7 +234,7 @@ impl Server {
 
     async fn dispatch_to_raft(
         &self,
-        member: &Member,
+        member: &RaftMember,
         sender: NodeId,
         request: RequestBody,
     ) -> HandlerResult {
@@ -271,7 +271,7 @@ impl Server {
 
     async fn append_entries(
         &self,
-        member: &Member,
+        member: &RaftMember,
         sender: NodeId,
         mut request: AppendEntriesRequest<TypeConfig>,
     ) -> HandlerResult {
@@ -317,7 +317,7 @@ impl Server {
 
     async fn install_snapshot(
         &self,
-        member: &Member,
+        member: &RaftMember,
         sender: NodeId,
         chunk: SnapshotChunk,
     ) -> HandlerResult {
@@ -334,7 +334,7 @@ impl Server {
     }
 
     /// Notes the contact with a leader. Refuses a second leader of the same term.
-    fn accept_leader(&self, member: &Member, sender: NodeId, vote: &Vote) -> Result<(), String> {
+    fn accept_leader(&self, member: &RaftMember, sender: NodeId, vote: &Vote) -> Result<(), String> {
         let known = member.vote();
         let term = known.leader_id.term;
         let leader = known.leader_id.voted_for;
@@ -350,7 +350,7 @@ impl Server {
 
 /// Handles a request while this node waits for the takeover. Raft's requests are refused until it has a Raft log.
 async fn dispatch_to_takeover(
-    waiting: Waiting,
+    waiting: WaitingVoter,
     sender: NodeId,
     request: RequestBody,
 ) -> HandlerResult {
@@ -381,7 +381,7 @@ async fn dispatch_to_takeover(
 }
 
 /// Stops this node, because `leader` contradicts its committed entries. Returns the reason for the refusal.
-fn fail_as_diverged(member: &Member, leader: NodeId) -> String {
+fn fail_as_diverged(member: &RaftMember, leader: NodeId) -> String {
     member.log.fail(format!(
         "the cluster's metadata has gone backwards: the active controller {leader} lacks changes that this node has, as after a \
          restore from older backups. This node stops, and has deleted nothing. Stop all controllers, keep their metadata folders, and \

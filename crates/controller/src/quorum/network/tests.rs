@@ -20,29 +20,29 @@ use uuid::Uuid;
 
 use super::{
     message::{
-        AppendOutcome, DecodedResponse, Description, ENTRIES_MAX, MemberLog, PreVoteRequest,
-        ReportedState, Request, RequestBody, RequestHeader, Response, ResponseBody, ResponseHeader,
+        AppendOutcome, DecodedResponse, NodeDescription, ENTRIES_MAX, MemberLog, PreVoteRequest,
+        ReportedState, QuorumRequest, RequestBody, RequestHeader, QuorumResponse, ResponseBody, ResponseHeader,
         SnapshotChunk, VERSIONS, VoterStatus, common_version, sending_leader,
     },
-    peers::Software,
+    peers::PeerProgram,
     validation::{check_request, commit_within, is_plausible_term},
 };
 use crate::quorum::{
     bootstrap::rules::{InitialState, initial_state},
     election::diagnosis,
-    identity::{Identities, Identity},
-    log::Base,
-    node::Timeouts,
+    identity::{KnownIdentities, LogIdentity},
+    log::LogBase,
+    node::RaftTimeouts,
     types::{
-        Batches, Entry, LogId, NO_VOTE, Position, StoredMembership, Vote, dynamic_membership,
+        EntryBatches, Entry, LogId, NO_VOTE, MetadataPosition, StoredMembership, Vote, dynamic_membership,
         log_id, membership_of,
     },
-    voters::Voters,
+    voters::QuorumHandle,
 };
 
 const NEWEST: i16 = *VERSIONS.end();
 
-const POSITION: Position = Position { epoch: 7, end_offset: 130 };
+const POSITION: MetadataPosition = MetadataPosition { epoch: 7, end_offset: 130 };
 
 const CLUSTER: &str = "Epf03KCDRG26zMUBfbeQpw";
 
@@ -50,7 +50,7 @@ const CLUSTER: &str = "Epf03KCDRG26zMUBfbeQpw";
 fn every_message_survives_a_round_trip() {
     for request in requests() {
         let body = request.encode();
-        let decoded = Request::decode(request.key(), body).unwrap();
+        let decoded = QuorumRequest::decode(request.key(), body).unwrap();
         assert_eq!(format!("{decoded:?}"), format!("{request:?}"));
         check_request(&decoded).unwrap();
     }
@@ -77,13 +77,13 @@ fn a_truncated_or_overlong_message_is_malformed() {
         let body = request.encode();
         for size in 0..body.len() {
             assert!(
-                Request::decode(request.key(), body.slice(..size)).is_err(),
+                QuorumRequest::decode(request.key(), body.slice(..size)).is_err(),
                 "{request:?} cut to {size}"
             );
         }
         let longer = [&body[..], &[0]].concat();
-        assert!(Request::decode(request.key(), longer.into()).is_err());
-        assert!(Request::decode(18, body).is_err(), "another key");
+        assert!(QuorumRequest::decode(request.key(), longer.into()).is_err());
+        assert!(QuorumRequest::decode(18, body).is_err(), "another key");
     }
     for (key, body) in responses() {
         let body = response(body).encode();
@@ -102,7 +102,7 @@ fn no_corrupted_byte_causes_a_panic() {
             for value in [0, 1, 2, 0x7f, 0x80, 0xff] {
                 let mut changed = BytesMut::from(&body[..]);
                 changed[at] = value;
-                if let Ok(request) = Request::decode(request.key(), changed.freeze()) {
+                if let Ok(request) = QuorumRequest::decode(request.key(), changed.freeze()) {
                     let _ = check_request(&request);
                     request.encode();
                 }
@@ -118,11 +118,11 @@ fn a_count_is_checked_before_memory_is_allocated() {
     body.put_i32(2);
     body.put_u16(0);
     body.put_u32(u32::MAX);
-    assert!(Request::decode(QUORUM_CONTROL, body.freeze()).is_err());
+    assert!(QuorumRequest::decode(QUORUM_CONTROL, body.freeze()).is_err());
 
     let voters: Vec<i32> = (0..100).collect();
     let request = with_header(request(RequestBody::Status), |it| it.voters = voters);
-    let err = Request::decode(QUORUM_CONTROL, request.encode()).unwrap_err();
+    let err = QuorumRequest::decode(QUORUM_CONTROL, request.encode()).unwrap_err();
     assert!(err.to_string().contains("more voters"), "{err}");
 }
 
@@ -152,7 +152,7 @@ fn a_request_that_no_correct_voter_sends_is_refused() {
     assert!(is_refused(append(valid, prev, vec![of_earlier_term])));
     let gap = entry(7, 43, EntryPayload::Blank);
     assert!(is_refused(append(valid, prev, vec![gap])));
-    let garbage = EntryPayload::Normal(Batches(Bytes::from_static(b"garbage")));
+    let garbage = EntryPayload::Normal(EntryBatches(Bytes::from_static(b"garbage")));
     assert!(is_refused(append(valid, prev, vec![entry(7, 42, garbage)])));
     let voters = EntryPayload::Membership(membership_of([1]));
     assert!(is_refused(append(valid, prev, vec![entry(7, 42, voters)])));
@@ -213,7 +213,7 @@ fn a_term_far_ahead_is_implausible() {
 /// A large append fills a slow link, so that the leader's heartbeats may not get through.
 #[test]
 fn a_partial_append_identifies_its_sender() {
-    let frame = |request: &Request| {
+    let frame = |request: &QuorumRequest| {
         let mut frame = BytesMut::new();
         frame.put_i32(1 << 20);
         frame.put_i16(request.key());
@@ -266,7 +266,7 @@ fn a_voter_stays_known_while_another_cluster_uses_its_id() {
 fn a_response_from_another_process_is_ignored() {
     let voters = second_of_three(Some(CLUSTER));
     let newer = |vote| ResponseBody::AppendEntries(AppendOutcome::HigherVote(vote));
-    let fault = |response: &Response| {
+    let fault = |response: &QuorumResponse| {
         voters.client.check_response(1, &heartbeat(), response).err().unwrap_or_default()
     };
 
@@ -319,15 +319,15 @@ async fn error_after(responses: Vec<Bytes>) -> String {
     let address = listener.local_addr().unwrap().to_string();
     let addresses = [(1, address), (2, String::new()), (3, String::new())];
     let cluster_id = Some(CLUSTER.to_owned());
-    let voters = Voters::new(
+    let voters = QuorumHandle::new(
         2,
         cluster_id,
         addresses.into(),
-        Timeouts::default(),
+        RaftTimeouts::default(),
         &ConnectionSecurity::default(),
     )
     .unwrap();
-    voters.peers.get(1).unwrap().set_program(Some(Software::Sordini));
+    voters.peers.get(1).unwrap().set_program(Some(PeerProgram::Sordini));
     let served = async {
         let (mut socket, _) = listener.accept().await.unwrap();
         for body in responses {
@@ -395,26 +395,26 @@ fn the_diagnosis_names_the_voters_that_an_election_waits_for() {
     assert!(why(&empty, [None, Some(&empty)]).is_some());
 }
 
-fn second_of_three(cluster_id: Option<&str>) -> Voters {
+fn second_of_three(cluster_id: Option<&str>) -> QuorumHandle {
     let addresses = (1..=3).map(|id| (id, "127.0.0.1:0".to_owned()));
-    let timeouts = Timeouts::default();
+    let timeouts = RaftTimeouts::default();
     let security = ConnectionSecurity::default();
     let cluster_id = cluster_id.map(str::to_owned);
-    Voters::new(2, cluster_id, addresses.collect(), timeouts, &security).unwrap()
+    QuorumHandle::new(2, cluster_id, addresses.collect(), timeouts, &security).unwrap()
 }
 
 fn is_refused(body: RequestBody) -> bool {
     let request = request(body);
-    let decoded = Request::decode(request.key(), request.encode());
+    let decoded = QuorumRequest::decode(request.key(), request.encode());
     decoded.and_then(|request| check_request(&request)).is_err()
 }
 
-fn identities() -> Arc<Identities> {
-    let journal = Identity { generation: 2, directory: Uuid::from_u128(7) };
-    Arc::new(Identities { own: Some(journal), table: [(1, journal)].into() })
+fn identities() -> Arc<KnownIdentities> {
+    let journal = LogIdentity { generation: 2, directory: Uuid::from_u128(7) };
+    Arc::new(KnownIdentities { own: Some(journal), table: [(1, journal)].into() })
 }
 
-fn request(body: RequestBody) -> Request {
+fn request(body: RequestBody) -> QuorumRequest {
     let header = RequestHeader {
         identities: identities(),
         sender: 1,
@@ -423,21 +423,21 @@ fn request(body: RequestBody) -> Request {
         voters: vec![1, 2, 3],
         is_dynamic: false,
     };
-    Request { header, body }
+    QuorumRequest { header, body }
 }
 
 /// A response from node 1 of the same cluster.
-fn response(body: ResponseBody) -> Response {
+fn response(body: ResponseBody) -> QuorumResponse {
     response_from(1, CLUSTER, body)
 }
 
-fn response_from(sender: i32, cluster_id: &str, body: ResponseBody) -> Response {
+fn response_from(sender: i32, cluster_id: &str, body: ResponseBody) -> QuorumResponse {
     let header =
         ResponseHeader { identities: identities(), sender, cluster_id: cluster_id.to_owned() };
-    Response { header, body }
+    QuorumResponse { header, body }
 }
 
-fn with_header(mut request: Request, change: impl FnOnce(&mut RequestHeader)) -> Request {
+fn with_header(mut request: QuorumRequest, change: impl FnOnce(&mut RequestHeader)) -> QuorumRequest {
     change(&mut request.header);
     request
 }
@@ -456,7 +456,7 @@ fn chunk() -> SnapshotChunk {
     }
 }
 
-fn requests() -> Vec<Request> {
+fn requests() -> Vec<QuorumRequest> {
     let mut batch = BatchBuilder::new();
     batch.push(0, None, Some(b"record"), &[]);
     let batch = batch.build().expect("one record").bytes().clone();
@@ -464,8 +464,8 @@ fn requests() -> Vec<Request> {
     let entries = vec![
         entry(0, 0, EntryPayload::Membership(membership_of([1, 2, 3]))),
         entry(1, 1, EntryPayload::Blank),
-        entry(1, 2, EntryPayload::Normal(Batches(batch))),
-        entry(7, 3, EntryPayload::Normal(Batches(Bytes::new()))),
+        entry(1, 2, EntryPayload::Normal(EntryBatches(batch))),
+        entry(7, 3, EntryPayload::Normal(EntryBatches(Bytes::new()))),
         entry(
             7,
             4,
@@ -501,13 +501,13 @@ fn responses() -> Vec<(i16, ResponseBody)> {
     let described = |state| {
         (
             QUORUM_CONTROL,
-            ResponseBody::Describe(Description { directory: Uuid::from_u128(9), state }),
+            ResponseBody::Describe(NodeDescription { directory: Uuid::from_u128(9), state }),
         )
     };
     let log = MemberLog {
         last: log_id(7, 4),
         position: POSITION,
-        base: Base {
+        base: LogBase {
             applied: Some(log_id(6, 41)),
             membership: chunk().membership,
             end_offset: 100,

@@ -3,7 +3,7 @@
 use openraft::{EntryPayload, raft::AppendEntriesRequest};
 use protocol::batch::Batch;
 
-use super::message::{Malformed, Request, RequestBody};
+use super::message::{MalformedRpc, QuorumRequest, RequestBody};
 use crate::quorum::types::{Entry, LogId, NodeId, TypeConfig, Vote, is_dynamic};
 
 /// The largest number of terms that a voter can have missed, which is more than there are seconds in a week. Terms are leader epochs, so a
@@ -30,7 +30,7 @@ pub(super) fn commit_within(request: &AppendEntriesRequest<TypeConfig>) -> Optio
 }
 
 /// Refuses a request that no correct controller sends.
-pub(super) fn check_request(request: &Request) -> Result<(), Malformed> {
+pub(super) fn check_request(request: &QuorumRequest) -> Result<(), MalformedRpc> {
     // A node votes for itself, in a term that can be a leader epoch.
     let is_of_sender = |vote: &Vote| {
         let term = vote.leader_id.term;
@@ -68,7 +68,7 @@ pub(super) fn check_request(request: &Request) -> Result<(), Malformed> {
                 && end.is_some_and(|end| end <= chunk.size)
         }
     };
-    if is_valid { Ok(()) } else { Err(Malformed::new("it contradicts itself")) }
+    if is_valid { Ok(()) } else { Err(MalformedRpc::new("it contradicts itself")) }
 }
 
 /// Whether an entry is well formed. The first entry must be a membership, and any later membership must have the addresses of its nodes.

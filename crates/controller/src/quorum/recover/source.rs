@@ -27,7 +27,7 @@ use crate::{
 
 /// The metadata that was read from one path.
 #[derive(Debug, Clone)]
-pub struct Source {
+pub struct RecoverySource {
     pub path: PathBuf,
     /// Everything that could be read, committed or not.
     pub image: ClusterImage,
@@ -39,16 +39,16 @@ pub struct Source {
     pub damage: Vec<String>,
 }
 
-impl Source {
+impl RecoverySource {
     /// Reads a metadata folder, a log directory that has one, or a snapshot file. Blocks. Returns `None` if it holds no metadata.
     ///
     /// # Errors
     ///
     /// Fails if the source cannot be read, belongs to another cluster, or was written by a newer release.
-    pub fn read(path: &Path, cluster_id: &str) -> Result<Option<Source>, Error> {
+    pub fn read(path: &Path, cluster_id: &str) -> Result<Option<RecoverySource>, Error> {
         let inner = path.join(LOG_NAME);
         let path = if inner.is_dir() { &inner } else { path };
-        let mut source = Source {
+        let mut source = RecoverySource {
             path: path.to_owned(),
             image: ClusterImage::empty(cluster_id),
             committed: 0,
@@ -158,7 +158,7 @@ impl Source {
 
     /// Adds the Raft entries that the metadata log lacks. It works on a copy, because opening a journal repairs it.
     fn read_journal(&mut self, path: &Path) -> Result<(), Error> {
-        let scratch = Scratch::new()?;
+        let scratch = ScratchDir::new()?;
         let copy = scratch.0.join(JOURNAL);
         let copied = fs::read(path).and_then(|bytes| fs::write(&copy, bytes));
         copied.map_err(|err| Error::io("copy", path, err))?;
@@ -209,18 +209,18 @@ impl Source {
 }
 
 /// A temporary directory that only this user can read: metadata has credentials.
-struct Scratch(PathBuf);
+struct ScratchDir(PathBuf);
 
-impl Scratch {
-    fn new() -> Result<Scratch, Error> {
+impl ScratchDir {
+    fn new() -> Result<ScratchDir, Error> {
         let path = std::env::temp_dir().join(FolderState::Deleted.name_of("sordini-recover"));
         let created = fs::DirBuilder::new().mode(0o700).create(&path);
         created.map_err(|err| Error::io("create", &path, err))?;
-        Ok(Scratch(path))
+        Ok(ScratchDir(path))
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }

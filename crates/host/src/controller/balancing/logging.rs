@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use balancer::{Actions, status::Status, tasks::Update};
+use balancer::{BalancerActions, status::BalancerStatus, tasks::TaskUpdate};
 use cluster::ClusterImage;
 use tracing::{info, warn};
 
@@ -14,7 +14,7 @@ const REPEAT: Duration = Duration::from_secs(600);
 pub(super) struct LoggedObstacles(Option<(Vec<String>, Instant)>);
 
 impl LoggedObstacles {
-    pub(super) fn status(&mut self, status: &Status) {
+    pub(super) fn status(&mut self, status: &BalancerStatus) {
         let is_due = |(logged, at): &(Vec<String>, Instant)| {
             if *logged == status.obstacles {
                 REPEAT <= at.elapsed()
@@ -32,7 +32,7 @@ impl LoggedObstacles {
 }
 
 /// Logs the actions that were carried out. `image` is from before them.
-pub(super) fn actions(image: &ClusterImage, done: &Actions) {
+pub(super) fn actions(image: &ClusterImage, done: &BalancerActions) {
     let name = |id| image.topic_by_id(id).map(|it| &*it.name);
     for started in &done.start {
         let partition = format!("{}-{}", started.topic, started.index);
@@ -48,8 +48,8 @@ pub(super) fn actions(image: &ClusterImage, done: &Actions) {
     }
     for update in &done.updates {
         match update {
-            Update::Balance(false) => info!("the balancing has ended"),
-            Update::Factor(id, None) => {
+            TaskUpdate::Balance(false) => info!("the balancing has ended"),
+            TaskUpdate::Factor(id, None) => {
                 info!(topic = name(*id), "the change of a replication factor has ended")
             }
             _ => (),

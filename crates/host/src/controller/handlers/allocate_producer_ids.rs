@@ -1,6 +1,6 @@
 //! AllocateProducerIds (key 67), v0: a block of producer ids, for a broker to hand out.
 
-use controller::decisions::producer_ids::Block;
+use controller::decisions::producer_ids::ProducerIdBlock;
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerId,
 };
@@ -22,7 +22,7 @@ pub async fn handle(
 async fn allocate(
     controller: &ActiveController,
     req: &AllocateProducerIdsRequest,
-) -> Result<Block, Error> {
+) -> Result<ProducerIdBlock, Error> {
     let decisions = controller.decisions();
     let block = decisions.allocate_producer_ids(req.broker_id.0, req.broker_epoch);
     Ok(block.await??)

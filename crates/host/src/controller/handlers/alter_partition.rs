@@ -8,8 +8,8 @@
 
 use controller::decisions::{
     handovers::PartitionIds,
-    isr::{IsrProposal, LeaderAndIsr, Member},
-    leader_epochs::Raise,
+    isr::{IsrProposal, LeaderAndIsr, IsrMember},
+    leader_epochs::EpochRaise,
 };
 use kafka_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerId, alter_partition_request,
@@ -85,11 +85,11 @@ async fn exchange_handovers(
         .with_unknown_tagged_field(tag::HANDOVER, offset.to_vec().into()))
 }
 
-fn raise(req: &AlterPartitionRequest) -> Option<Raise> {
+fn raise(req: &AlterPartitionRequest) -> Option<EpochRaise> {
     let topic = req.topics.first()?;
     let partition = topic.partitions.first()?;
     let field = partition.unknown_tagged_fields.get(&tag::RAISE_LEADER_EPOCH)?;
-    Some(Raise {
+    Some(EpochRaise {
         broker_id: req.broker_id.0,
         broker_epoch: req.broker_epoch,
         topic_id: topic.topic_id,
@@ -106,8 +106,8 @@ fn proposal(topic_id: Uuid, requested: &alter_partition_request::PartitionData) 
     let with_epochs = requested
         .new_isr_with_epochs
         .iter()
-        .map(|member| Member { broker_id: member.broker_id.0, broker_epoch: member.broker_epoch });
-    let without = requested.new_isr.iter().map(|id| Member { broker_id: id.0, broker_epoch: -1 });
+        .map(|member| IsrMember { broker_id: member.broker_id.0, broker_epoch: member.broker_epoch });
+    let without = requested.new_isr.iter().map(|id| IsrMember { broker_id: id.0, broker_epoch: -1 });
     IsrProposal {
         topic_id,
         index: requested.partition_index,

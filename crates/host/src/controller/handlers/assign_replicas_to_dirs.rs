@@ -4,7 +4,7 @@
 
 use balancer::load::LoadReport;
 use cluster::ClusterImage;
-use controller::decisions::directories::Assignment;
+use controller::decisions::directories::DirectoryAssignment;
 use kafka_protocol::messages::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
     assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData},
@@ -42,7 +42,7 @@ pub async fn handle(
                 let index = partition.partition_index;
                 let code = check(&image, id, topic_id, index);
                 if code.is_none() {
-                    places.push(Assignment { topic_id, index, directory: directory.id });
+                    places.push(DirectoryAssignment { topic_id, index, directory: directory.id });
                 }
                 PartitionData::default()
                     .with_partition_index(index)

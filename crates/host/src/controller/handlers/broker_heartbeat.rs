@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 use controller::decisions::{
-    disks, recovery::BrokerReport, sessions::Heartbeat, witnesses::WitnessReport,
+    disks, recovery::BrokerReport, sessions::BrokerHeartbeat, witnesses::WitnessReport,
 };
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use protocol::extensions::tag;
@@ -67,7 +67,7 @@ async fn apply_heartbeat(
             decisions.cordon_directories(id, epoch, cordoned.clone()).await??;
         }
     }
-    let heartbeat = Heartbeat {
+    let heartbeat = BrokerHeartbeat {
         broker_id: id,
         offset: req.current_metadata_offset,
         wants_fence: req.want_fence,
@@ -89,7 +89,7 @@ async fn apply_heartbeat(
 }
 
 fn grant(controller: &ActiveController) -> LeaseGrant {
-    let age = controller.decisions().confirmed();
+    let age = controller.decisions().since_confirmed();
     let age_ms = age.and_then(|it| i64::try_from(it.as_millis()).ok());
     LeaseGrant { offset: controller.image().offset, age_ms: age_ms.unwrap_or(i64::MAX) }
 }

@@ -5,10 +5,10 @@
 //!
 //! A tagged field of sordini's own names the logs that an unclean stop has left intact.
 
-use cluster::Endpoint;
+use cluster::ListenerEndpoint;
 use controller::decisions::{
-    brokers::{Registration, SupportedFeature},
-    recovery::Intact,
+    brokers::{BrokerRegistration, SupportedFeature},
+    recovery::IntactLogs,
 };
 use kafka_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 use protocol::{error::ErrorCode, extensions::tag};
@@ -22,7 +22,7 @@ pub async fn handle(
 ) -> BrokerRegistrationResponse {
     let broker = req.broker_id.0;
     let intact = req.unknown_tagged_fields.get(&tag::LOG_REPORTS);
-    let intact = intact.and_then(|field| Intact::decode(field));
+    let intact = intact.and_then(|field| IntactLogs::decode(field));
     match controller.register(registration(req), intact).await {
         Ok(epoch) => BrokerRegistrationResponse::default().with_broker_epoch(epoch),
         Err(err) => {
@@ -36,8 +36,8 @@ pub async fn handle(
     }
 }
 
-fn registration(req: BrokerRegistrationRequest) -> Registration {
-    let endpoints = req.listeners.into_iter().map(|listener| Endpoint {
+fn registration(req: BrokerRegistrationRequest) -> BrokerRegistration {
+    let endpoints = req.listeners.into_iter().map(|listener| ListenerEndpoint {
         name: listener.name.to_string(),
         host: listener.host.to_string(),
         port: listener.port,
@@ -48,7 +48,7 @@ fn registration(req: BrokerRegistrationRequest) -> Registration {
         min: feature.min_supported_version,
         max: feature.max_supported_version,
     });
-    Registration {
+    BrokerRegistration {
         broker_id: req.broker_id.0,
         cluster_id: req.cluster_id.to_string(),
         incarnation_id: req.incarnation_id,

@@ -1,6 +1,6 @@
 //! CreateTopics from a broker itself, which needs no permission and has no quota. The handler for clients shares the conversions.
 
-use controller::{decisions::topics::NewTopic, error::Refusal};
+use controller::{decisions::topics::NewTopic, error::ChangeRefusal};
 use kafka_protocol::{
     messages::{
         CreateTopicsRequest, CreateTopicsResponse, TopicName,
@@ -19,7 +19,7 @@ pub async fn handle(
     let topics = req.topics.iter().map(|topic| &topic.name);
     let results = match controller.decisions().create_topics(new, false).await {
         Ok(created) => {
-            let result = |(name, created): (&TopicName, Result<_, Refusal>)| match created {
+            let result = |(name, created): (&TopicName, Result<_, ChangeRefusal>)| match created {
                 Ok(_) => CreatableTopicResult::default().with_name(name.clone()),
                 Err(refusal) => refused(name, &refusal.into()),
             };

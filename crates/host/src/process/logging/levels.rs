@@ -17,7 +17,7 @@ pub const ROOT: &str = "root";
 
 /// Kafka's levels. No event is `Fatal`, so that level lets errors through.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Level {
+pub enum LogLevel {
     Off,
     Fatal,
     Error,
@@ -27,62 +27,62 @@ pub enum Level {
     Trace,
 }
 
-impl Level {
+impl LogLevel {
     /// Returns the level with this name, or `None` if a client may set no such level.
-    pub fn parse(name: &str) -> Option<Level> {
+    pub fn parse(name: &str) -> Option<LogLevel> {
         let settable =
-            [Level::Fatal, Level::Error, Level::Warn, Level::Info, Level::Debug, Level::Trace];
+            [LogLevel::Fatal, LogLevel::Error, LogLevel::Warn, LogLevel::Info, LogLevel::Debug, LogLevel::Trace];
         settable.into_iter().find(|level| level.name() == name)
     }
 
     pub fn name(self) -> &'static str {
         match self {
-            Level::Off => "OFF",
-            Level::Fatal => "FATAL",
-            Level::Error => "ERROR",
-            Level::Warn => "WARN",
-            Level::Info => "INFO",
-            Level::Debug => "DEBUG",
-            Level::Trace => "TRACE",
+            LogLevel::Off => "OFF",
+            LogLevel::Fatal => "FATAL",
+            LogLevel::Error => "ERROR",
+            LogLevel::Warn => "WARN",
+            LogLevel::Info => "INFO",
+            LogLevel::Debug => "DEBUG",
+            LogLevel::Trace => "TRACE",
         }
     }
 
     fn filter(self) -> LevelFilter {
         match self {
-            Level::Off => LevelFilter::OFF,
-            Level::Fatal | Level::Error => LevelFilter::ERROR,
-            Level::Warn => LevelFilter::WARN,
-            Level::Info => LevelFilter::INFO,
-            Level::Debug => LevelFilter::DEBUG,
-            Level::Trace => LevelFilter::TRACE,
+            LogLevel::Off => LevelFilter::OFF,
+            LogLevel::Fatal | LogLevel::Error => LevelFilter::ERROR,
+            LogLevel::Warn => LevelFilter::WARN,
+            LogLevel::Info => LevelFilter::INFO,
+            LogLevel::Debug => LevelFilter::DEBUG,
+            LogLevel::Trace => LevelFilter::TRACE,
         }
     }
 }
 
-impl From<LevelFilter> for Level {
-    fn from(filter: LevelFilter) -> Level {
+impl From<LevelFilter> for LogLevel {
+    fn from(filter: LevelFilter) -> LogLevel {
         match filter {
-            LevelFilter::OFF => Level::Off,
-            LevelFilter::ERROR => Level::Error,
-            LevelFilter::WARN => Level::Warn,
-            LevelFilter::INFO => Level::Info,
-            LevelFilter::DEBUG => Level::Debug,
-            LevelFilter::TRACE => Level::Trace,
+            LevelFilter::OFF => LogLevel::Off,
+            LevelFilter::ERROR => LogLevel::Error,
+            LevelFilter::WARN => LogLevel::Warn,
+            LevelFilter::INFO => LogLevel::Info,
+            LevelFilter::DEBUG => LogLevel::Debug,
+            LevelFilter::TRACE => LogLevel::Trace,
         }
     }
 }
 
 #[derive(Debug, Clone)]
-pub struct Levels {
-    root: Level,
+pub struct LogLevels {
+    root: LogLevel,
     /// The levels that are set explicitly, by logger.
-    own: BTreeMap<String, Level>,
+    own: BTreeMap<String, LogLevel>,
 }
 
-impl Levels {
+impl LogLevels {
     /// The levels that a filter in the words of `tracing` sets: `info,sordini::server=debug`.
-    pub(crate) fn of_filter(filter: &str) -> Levels {
-        let mut levels = Levels { root: Level::Off, own: BTreeMap::new() };
+    pub(crate) fn of_filter(filter: &str) -> LogLevels {
+        let mut levels = LogLevels { root: LogLevel::Off, own: BTreeMap::new() };
         // A directive that selects spans has no equivalent among Kafka's levels.
         let readable = filter.split(',').filter_map(|one| Targets::from_str(one).ok());
         for directive in readable {
@@ -97,8 +97,8 @@ impl Levels {
     }
 
     /// Returns the effective level of every logger by its name, including `root`.
-    pub fn all(&self) -> BTreeMap<String, Level> {
-        let mut all: BTreeMap<String, Level> = loggers()
+    pub fn all(&self) -> BTreeMap<String, LogLevel> {
+        let mut all: BTreeMap<String, LogLevel> = loggers()
             .into_iter()
             .map(|logger| {
                 let level = self.of(&logger);
@@ -109,7 +109,7 @@ impl Levels {
         all
     }
 
-    fn of(&self, logger: &str) -> Level {
+    fn of(&self, logger: &str) -> LogLevel {
         match (self.own.get(logger), logger.rsplit_once('.')) {
             (Some(level), _) => *level,
             (None, Some((above, _))) => self.of(above),
@@ -117,7 +117,7 @@ impl Levels {
         }
     }
 
-    pub fn set(&mut self, logger: &str, level: Level) {
+    pub fn set(&mut self, logger: &str, level: LogLevel) {
         if logger == ROOT {
             self.root = level;
         } else {
@@ -160,14 +160,14 @@ mod tests {
 
     #[test]
     fn a_logger_without_a_level_has_that_of_the_module_it_is_in() {
-        let mut levels = Levels::of_filter("info,sordini::server=debug,storage=off");
+        let mut levels = LogLevels::of_filter("info,sordini::server=debug,storage=off");
         check(&levels, "root", "INFO");
         check(&levels, "sordini", "INFO");
         check(&levels, "sordini.server", "DEBUG");
         check(&levels, "sordini.server.connection", "DEBUG");
         check(&levels, "storage.recovery", "OFF");
-        levels.set("sordini.server.connection", Level::Trace);
-        levels.set(ROOT, Level::Fatal);
+        levels.set("sordini.server.connection", LogLevel::Trace);
+        levels.set(ROOT, LogLevel::Fatal);
         check(&levels, "sordini.server.connection", "TRACE");
         check(&levels, "sordini.server.listener", "DEBUG");
         check(&levels, "sordini", "FATAL");
@@ -185,7 +185,7 @@ mod tests {
             ("ERROR,sordini::server=2", "ERROR", "WARN"),
             ("info,[request{id=1}]=trace", "INFO", "INFO"),
         ] {
-            let levels = Levels::of_filter(filter);
+            let levels = LogLevels::of_filter(filter);
             check(&levels, "root", root);
             check(&levels, "sordini.server", server);
         }
@@ -193,8 +193,8 @@ mod tests {
 
     #[test]
     fn modules_whose_names_begin_alike_have_directives_of_their_own() {
-        let mut levels = Levels::of_filter("info");
-        levels.set("sordini.broker", Level::Debug);
+        let mut levels = LogLevels::of_filter("info");
+        levels.set("sordini.broker", LogLevel::Debug);
         let directives = levels.directives();
         for one in ["info", "sordini::broker=debug", "sordini::server=info"] {
             assert!(directives.iter().any(|other| other == one), "{directives:?}");
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(levels: &Levels, logger: &str, level: &str) {
+    fn check(levels: &LogLevels, logger: &str, level: &str) {
         assert_eq!(levels.all()[logger].name(), level, "{logger}");
     }
 }

@@ -17,13 +17,13 @@ type Client = (String, Option<IpAddr>);
 #[derive(Debug, Default)]
 pub(super) struct RefusalLimit {
     /// The counts of the clients with a logged refusal, so there are at most [`TOTAL_MAX`].
-    clients: BTreeMap<Client, Counts>,
+    clients: BTreeMap<Client, RefusalCounts>,
     logged: u64,
     omitted_of_others: u64,
 }
 
 #[derive(Debug, Default)]
-struct Counts {
+struct RefusalCounts {
     logged: u64,
     omitted: u64,
 }

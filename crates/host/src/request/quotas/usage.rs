@@ -13,10 +13,10 @@ use std::{
 
 use security::quotas::key::QuotaKey;
 
-use super::{QuotaClient, Quotas};
+use super::{QuotaClient, ClientQuotas};
 
 pub struct QuotaUsage {
-    quotas: Arc<Quotas>,
+    quotas: Arc<ClientQuotas>,
     client: QuotaClient,
     /// The size of the request, in bytes.
     size: usize,
@@ -47,7 +47,7 @@ pub enum FetchVerdict {
 }
 
 impl QuotaUsage {
-    pub(super) fn new(quotas: Arc<Quotas>, client: QuotaClient, size: usize) -> Self {
+    pub(super) fn new(quotas: Arc<ClientQuotas>, client: QuotaClient, size: usize) -> Self {
         Self {
             quotas,
             client,

@@ -9,7 +9,7 @@ const SINGLE_DELETION: u8 = 0x7;
 pub(super) const RANGE_DELETION: u8 = 0xf;
 
 #[derive(Default)]
-pub(super) struct Database {
+pub(super) struct RocksDbContent {
     /// The newest change of each key: its sequence number, and the value, or `None` for a deletion.
     changes: BTreeMap<Vec<u8>, (u64, Option<Vec<u8>>)>,
     deleted: Vec<DeletedRange>,
@@ -21,7 +21,7 @@ struct DeletedRange {
     sequence: u64,
 }
 
-impl Database {
+impl RocksDbContent {
     /// Adds a change. Changes may come in any order. Returns `None` if format version 1 did not write this kind.
     pub(super) fn change(
         &mut self,

@@ -11,7 +11,7 @@
 use bytes::Buf;
 use twox_hash::XxHash3_64;
 
-use super::database::{Database, slice, take, varint};
+use super::database::{RocksDbContent, slice, take, varint};
 
 const MAGIC: u64 = 0x88e2_41b7_85f4_cff7;
 const FOOTER: usize = 53;
@@ -20,8 +20,8 @@ const TRAILER: usize = 5;
 const XXH3: u8 = 4;
 
 /// Adds the changes in a table to `database`. Returns `None` if the file is damaged, or has another format.
-pub(super) fn read(bytes: &[u8], database: &mut Database) -> Option<()> {
-    let table = Table::open(bytes)?;
+pub(super) fn read(bytes: &[u8], database: &mut RocksDbContent) -> Option<()> {
+    let table = SstFile::open(bytes)?;
     let metaindex = pairs(table.block(table.metaindex)?)?;
     let named = |name: &str| {
         let found = metaindex.iter().find(|(key, _)| key == name.as_bytes());
@@ -41,17 +41,17 @@ pub(super) fn read(bytes: &[u8], database: &mut Database) -> Option<()> {
 }
 
 /// The position and the size of a block.
-type Handle = (usize, usize);
+type BlockHandle = (usize, usize);
 
-struct Table<'a> {
+struct SstFile<'a> {
     bytes: &'a [u8],
-    metaindex: Handle,
+    metaindex: BlockHandle,
     /// A number that is mixed into each checksum, so that a block of another file fails the check.
     context: u32,
 }
 
-impl<'a> Table<'a> {
-    fn open(bytes: &'a [u8]) -> Option<Table<'a>> {
+impl<'a> SstFile<'a> {
+    fn open(bytes: &'a [u8]) -> Option<SstFile<'a>> {
         let footer_at = bytes.len().checked_sub(FOOTER)?;
         let mut footer = &bytes[footer_at..];
         let checksum_kind = footer.get_u8();
@@ -63,10 +63,10 @@ impl<'a> Table<'a> {
         let format_version = footer.get_u32_le();
         let is_known = checksum_kind == XXH3 && (6..=7).contains(&format_version);
         (is_known && footer.get_u64_le() == MAGIC).then_some(())?;
-        Some(Table { bytes, metaindex: (footer_at.checked_sub(TRAILER + size)?, size), context })
+        Some(SstFile { bytes, metaindex: (footer_at.checked_sub(TRAILER + size)?, size), context })
     }
 
-    fn block(&self, (position, size): Handle) -> Option<&'a [u8]> {
+    fn block(&self, (position, size): BlockHandle) -> Option<&'a [u8]> {
         let end = position.checked_add(size)?;
         let block = self.bytes.get(position..end)?;
         let mut trailer = self.bytes.get(end..end.checked_add(TRAILER)?)?;
@@ -106,7 +106,7 @@ fn pairs(block: &[u8]) -> Option<Vec<(Vec<u8>, &[u8])>> {
 }
 
 /// The handles of an index. Its keys share no prefix, and its values have no size field.
-fn index(block: &[u8]) -> Option<Vec<Handle>> {
+fn index(block: &[u8]) -> Option<Vec<BlockHandle>> {
     let mut rest = entries(block)?;
     let mut handles = Vec::new();
     while !rest.is_empty() {
@@ -124,13 +124,13 @@ fn entries(block: &[u8]) -> Option<&[u8]> {
     rest.get(..rest.len().checked_sub(count.checked_mul(4)?)?)
 }
 
-fn handle(bytes: &mut &[u8]) -> Option<Handle> {
+fn handle(bytes: &mut &[u8]) -> Option<BlockHandle> {
     let position = usize::try_from(varint(bytes)?).ok()?;
     Some((position, usize::try_from(varint(bytes)?).ok()?))
 }
 
 /// Adds one pair to `database`. A key of a table ends with the kind of its change and the sequence number.
-fn change(key: &[u8], value: &[u8], database: &mut Database) -> Option<()> {
+fn change(key: &[u8], value: &[u8], database: &mut RocksDbContent) -> Option<()> {
     let (key, tail) = key.split_last_chunk()?;
     let tail = u64::from_le_bytes(*tail);
     let kind = u8::try_from(tail & 0xff).ok()?;

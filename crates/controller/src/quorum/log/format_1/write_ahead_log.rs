@@ -6,7 +6,7 @@
 
 use bytes::Buf;
 
-use super::database::{Database, RANGE_DELETION, slice};
+use super::database::{RocksDbContent, RANGE_DELETION, slice};
 
 const BLOCK: usize = 32 << 10;
 const HEADER: usize = 7;
@@ -18,7 +18,7 @@ const LAST: u8 = 4;
 
 /// Reads up to the first fragment with a bad checksum, as RocksDB does: a write that a crash has torn was never acknowledged. Returns
 /// `None` if a batch has a kind of change that format version 1 did not write.
-pub(super) fn read(bytes: &[u8], database: &mut Database) -> Option<()> {
+pub(super) fn read(bytes: &[u8], database: &mut RocksDbContent) -> Option<()> {
     let mut batch = Vec::new();
     for block in bytes.chunks(BLOCK) {
         let mut rest = block;
@@ -51,7 +51,7 @@ fn mask(crc: u32) -> u32 {
 }
 
 /// Reads a batch: the sequence number of its first change, the count, and the changes.
-fn changes(mut batch: &[u8], database: &mut Database) -> Option<()> {
+fn changes(mut batch: &[u8], database: &mut RocksDbContent) -> Option<()> {
     let first = batch.try_get_u64_le().ok()?;
     let count = batch.try_get_u32_le().ok()?;
     for sequence in (first..).take(usize::try_from(count).ok()?) {

@@ -6,12 +6,12 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
 use uuid::Uuid;
 
-use super::{Description, Malformed, MemberLog, ReportedState, VOTERS_MAX};
+use super::{NodeDescription, MalformedRpc, MemberLog, ReportedState, VOTERS_MAX};
 use crate::quorum::{
-    identity::Identities,
-    log::Base,
+    identity::KnownIdentities,
+    log::LogBase,
     types::{
-        Batches, Entry, LogId, Membership, NodeId, Position, StoredMembership, Vote, log_id,
+        EntryBatches, Entry, LogId, Membership, NodeId, MetadataPosition, StoredMembership, Vote, log_id,
         nodes_at,
     },
 };
@@ -35,19 +35,19 @@ pub(super) fn put_entry(out: &mut BytesMut, entry: &Entry) {
     }
 }
 
-pub(super) fn entry(body: &mut Bytes) -> Result<Entry, Malformed> {
+pub(super) fn entry(body: &mut Bytes) -> Result<Entry, MalformedRpc> {
     let log_id =
-        optional_log_id(body)?.ok_or_else(|| Malformed::new("an entry without a log id"))?;
+        optional_log_id(body)?.ok_or_else(|| MalformedRpc::new("an entry without a log id"))?;
     let payload = match body.try_get_u8()? {
         BLANK => EntryPayload::Blank,
-        NORMAL => EntryPayload::Normal(Batches(bytes(body)?)),
+        NORMAL => EntryPayload::Normal(EntryBatches(bytes(body)?)),
         MEMBERSHIP => EntryPayload::Membership(membership(body)?),
-        _ => return Err(Malformed::new("an unknown kind of entry")),
+        _ => return Err(MalformedRpc::new("an unknown kind of entry")),
     };
     Ok(Entry { log_id, payload })
 }
 
-pub(super) fn put_description(out: &mut BytesMut, description: &Description) {
+pub(super) fn put_description(out: &mut BytesMut, description: &NodeDescription) {
     out.put_u128(description.directory.as_u128());
     match &description.state {
         ReportedState::Unavailable => out.put_u8(0),
@@ -71,7 +71,7 @@ pub(super) fn put_description(out: &mut BytesMut, description: &Description) {
     }
 }
 
-pub(super) fn description(body: &mut Bytes) -> Result<Description, Malformed> {
+pub(super) fn description(body: &mut Bytes) -> Result<NodeDescription, MalformedRpc> {
     let directory = Uuid::from_u128(body.try_get_u128()?);
     let state = match body.try_get_u8()? {
         0 => ReportedState::Unavailable,
@@ -84,7 +84,7 @@ pub(super) fn description(body: &mut Bytes) -> Result<Description, Malformed> {
                 Some(last) => Some(Box::new(MemberLog {
                     last,
                     position: position(body)?,
-                    base: Base {
+                    base: LogBase {
                         applied: optional_log_id(body)?,
                         membership: stored_membership(body)?,
                         end_offset: body.try_get_i64()?,
@@ -92,22 +92,22 @@ pub(super) fn description(body: &mut Bytes) -> Result<Description, Malformed> {
                 })),
             },
         },
-        _ => return Err(Malformed::new("an unknown state")),
+        _ => return Err(MalformedRpc::new("an unknown state")),
     };
-    Ok(Description { directory, state })
+    Ok(NodeDescription { directory, state })
 }
 
-pub(super) fn identities(body: &mut Bytes) -> Result<Arc<Identities>, Malformed> {
-    Identities::decode(body).map(Arc::new).ok_or_else(|| Malformed::new("invalid identities"))
+pub(super) fn identities(body: &mut Bytes) -> Result<Arc<KnownIdentities>, MalformedRpc> {
+    KnownIdentities::decode(body).map(Arc::new).ok_or_else(|| MalformedRpc::new("invalid identities"))
 }
 
-pub(super) fn put_position(out: &mut BytesMut, position: Position) {
+pub(super) fn put_position(out: &mut BytesMut, position: MetadataPosition) {
     out.put_u64(position.epoch);
     out.put_i64(position.end_offset);
 }
 
-pub(super) fn position(body: &mut Bytes) -> Result<Position, Malformed> {
-    Ok(Position { epoch: body.try_get_u64()?, end_offset: body.try_get_i64()? })
+pub(super) fn position(body: &mut Bytes) -> Result<MetadataPosition, MalformedRpc> {
+    Ok(MetadataPosition { epoch: body.try_get_u64()?, end_offset: body.try_get_i64()? })
 }
 
 pub(super) fn put_stored_membership(out: &mut BytesMut, stored: &StoredMembership) {
@@ -115,7 +115,7 @@ pub(super) fn put_stored_membership(out: &mut BytesMut, stored: &StoredMembershi
     put_membership(out, stored.membership());
 }
 
-pub(super) fn stored_membership(body: &mut Bytes) -> Result<StoredMembership, Malformed> {
+pub(super) fn stored_membership(body: &mut Bytes) -> Result<StoredMembership, MalformedRpc> {
     let log_id = optional_log_id(body)?;
     Ok(StoredMembership::new(log_id, membership(body)?))
 }
@@ -133,15 +133,15 @@ pub(super) fn put_membership(out: &mut BytesMut, membership: &Membership) {
     }
 }
 
-pub(super) fn membership(body: &mut Bytes) -> Result<Membership, Malformed> {
+pub(super) fn membership(body: &mut Bytes) -> Result<Membership, MalformedRpc> {
     let configs = list(body, 2, "sets of voters", |body| match ids(body)? {
-        ids if ids.is_empty() => Err(Malformed::new("a quorum without voters")),
+        ids if ids.is_empty() => Err(MalformedRpc::new("a quorum without voters")),
         ids => Ok(BTreeSet::from_iter(ids)),
     })?;
     let node = |body: &mut Bytes| Ok((body.try_get_i32()?, text(body)?));
     let nodes = list(body, VOTERS_MAX + 1, "nodes", node)?;
     Membership::new(configs, nodes_at(nodes.into_iter().collect()))
-        .map_err(|_| Malformed::new("a voter that is not among the nodes"))
+        .map_err(|_| MalformedRpc::new("a voter that is not among the nodes"))
 }
 
 pub(super) fn put_ids(out: &mut BytesMut, ids: &[NodeId]) {
@@ -149,7 +149,7 @@ pub(super) fn put_ids(out: &mut BytesMut, ids: &[NodeId]) {
     ids.iter().for_each(|id| out.put_i32(*id));
 }
 
-pub(super) fn ids(body: &mut Bytes) -> Result<Vec<NodeId>, Malformed> {
+pub(super) fn ids(body: &mut Bytes) -> Result<Vec<NodeId>, MalformedRpc> {
     list(body, VOTERS_MAX, "voters", |body| Ok(body.try_get_i32()?))
 }
 
@@ -159,7 +159,7 @@ pub(super) fn put_vote(out: &mut BytesMut, vote: &Vote) {
     out.put_u8(vote.committed.into());
 }
 
-pub(super) fn vote(body: &mut Bytes) -> Result<Vote, Malformed> {
+pub(super) fn vote(body: &mut Bytes) -> Result<Vote, MalformedRpc> {
     let vote = Vote::new(body.try_get_u64()?, body.try_get_i32()?);
     Ok(Vote { committed: flag(body)?, ..vote })
 }
@@ -172,7 +172,7 @@ pub(super) fn put_log_id(out: &mut BytesMut, id: Option<LogId>) {
     }
 }
 
-pub(super) fn optional_log_id(body: &mut Bytes) -> Result<Option<LogId>, Malformed> {
+pub(super) fn optional_log_id(body: &mut Bytes) -> Result<Option<LogId>, MalformedRpc> {
     if !flag(body)? {
         return Ok(None);
     }
@@ -186,16 +186,16 @@ pub(super) fn put_node(out: &mut BytesMut, id: Option<NodeId>) {
     out.put_i32(id.unwrap_or(-1));
 }
 
-pub(super) fn node(body: &mut Bytes) -> Result<Option<NodeId>, Malformed> {
+pub(super) fn node(body: &mut Bytes) -> Result<Option<NodeId>, MalformedRpc> {
     let id = body.try_get_i32()?;
     Ok((0 <= id).then_some(id))
 }
 
-pub(super) fn flag(body: &mut Bytes) -> Result<bool, Malformed> {
+pub(super) fn flag(body: &mut Bytes) -> Result<bool, MalformedRpc> {
     match body.try_get_u8()? {
         0 => Ok(false),
         1 => Ok(true),
-        _ => Err(Malformed::new("a boolean that is neither 0 nor 1")),
+        _ => Err(MalformedRpc::new("a boolean that is neither 0 nor 1")),
     }
 }
 
@@ -206,10 +206,10 @@ pub(super) fn put_text(out: &mut BytesMut, text: &str) {
     out.put_slice(&text.as_bytes()[..size]);
 }
 
-pub(super) fn text(body: &mut Bytes) -> Result<String, Malformed> {
+pub(super) fn text(body: &mut Bytes) -> Result<String, MalformedRpc> {
     let size = usize::from(body.try_get_u16()?);
     let text = take(body, size)?;
-    let text = str::from_utf8(&text).map_err(|_| Malformed::new("a string that is not UTF-8"))?;
+    let text = str::from_utf8(&text).map_err(|_| MalformedRpc::new("a string that is not UTF-8"))?;
     Ok(text.to_owned())
 }
 
@@ -218,7 +218,7 @@ pub(super) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
-pub(super) fn bytes(body: &mut Bytes) -> Result<Bytes, Malformed> {
+pub(super) fn bytes(body: &mut Bytes) -> Result<Bytes, MalformedRpc> {
     let size = count(body)?;
     take(body, size)
 }
@@ -228,19 +228,19 @@ pub(super) fn put_count(out: &mut BytesMut, count: usize) {
     out.put_u32(u32::try_from(count).unwrap_or(u32::MAX));
 }
 
-pub(super) fn count(body: &mut Bytes) -> Result<usize, Malformed> {
-    usize::try_from(body.try_get_u32()?).map_err(|_| Malformed::new("an impossible size"))
+pub(super) fn count(body: &mut Bytes) -> Result<usize, MalformedRpc> {
+    usize::try_from(body.try_get_u32()?).map_err(|_| MalformedRpc::new("an impossible size"))
 }
 
 pub(super) fn list<T>(
     body: &mut Bytes,
     max: usize,
     what: &str,
-    mut item: impl FnMut(&mut Bytes) -> Result<T, Malformed>,
-) -> Result<Vec<T>, Malformed> {
+    mut item: impl FnMut(&mut Bytes) -> Result<T, MalformedRpc>,
+) -> Result<Vec<T>, MalformedRpc> {
     let count = count(body)?;
     if max < count {
-        return Err(Malformed::new(&format!("more {what} than there can be")));
+        return Err(MalformedRpc::new(&format!("more {what} than there can be")));
     }
     let mut items = Vec::new();
     for _ in 0..count {
@@ -249,13 +249,13 @@ pub(super) fn list<T>(
     Ok(items)
 }
 
-pub(super) fn take(body: &mut Bytes, size: usize) -> Result<Bytes, Malformed> {
+pub(super) fn take(body: &mut Bytes, size: usize) -> Result<Bytes, MalformedRpc> {
     if body.len() < size {
-        return Err(Malformed::new("it ends too early"));
+        return Err(MalformedRpc::new("it ends too early"));
     }
     Ok(body.split_to(size))
 }
 
-pub(super) fn end(body: &Bytes) -> Result<(), Malformed> {
-    if body.is_empty() { Ok(()) } else { Err(Malformed::new("it has trailing bytes")) }
+pub(super) fn end(body: &Bytes) -> Result<(), MalformedRpc> {
+    if body.is_empty() { Ok(()) } else { Err(MalformedRpc::new("it has trailing bytes")) }
 }

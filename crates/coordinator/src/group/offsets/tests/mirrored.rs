@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster::mirrors::{Entry, MirrorState, MirroredTopic};
+use cluster::mirrors::{MirrorEntry, MirrorState, MirroredTopic};
 use uuid::Uuid;
 
 use super::{World, check, check_with, rules::MINUTE, shown};
@@ -99,8 +99,8 @@ impl World {
             marks: [].into(),
         };
         let image = Arc::make_mut(&mut self.image);
-        let state = Entry::State { topic_id: entry.topic_id, state: entry.state };
-        for entry in [Entry::Topic(&entry), state] {
+        let state = MirrorEntry::State { topic_id: entry.topic_id, state: entry.state };
+        for entry in [MirrorEntry::Topic(&entry), state] {
             image.replay(image.offset + 1, &entry.into()).expect("a record that fits");
         }
         String::new()
