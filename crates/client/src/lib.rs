@@ -29,6 +29,7 @@ pub mod registry;
 pub mod scrub;
 pub mod undelete;
 
+mod configs;
 mod controllers;
 mod dialer;
 mod error;
@@ -67,6 +68,7 @@ use network::{
 };
 use protocol::{address::host_and_port, error::ErrorCode, message::Message};
 
+pub use configs::describe_configs_request;
 pub use dialer::BrokerDialer;
 pub use error::{Error, BrokerError};
 pub use fetch::{

@@ -10,10 +10,9 @@ mod values;
 use std::path::PathBuf;
 
 use clap::Args;
-use client::{Client, literal_properties, refused};
+use client::{Client, describe_configs_request, literal_properties, refused};
 use kafka_protocol::messages::{
-    DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
-    describe_configs_request::DescribeConfigsResource,
+    IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
     describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym},
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
@@ -502,7 +501,7 @@ pub(super) async fn configs(
     name: &str,
     client: &mut Client,
 ) -> Result<Vec<DescribeConfigsResourceResult>, ToolError> {
-    let request = describe_request(kind, &[name.to_owned()]).with_include_synonyms(true);
+    let request = describe_configs_request(kind.resource(), &[name], None).with_include_synonyms(true);
     let response = match broker_of(kind, name) {
         Some(broker) => client.at(broker, 4, &request).await?,
         None => client.any(4, &request).await?,
@@ -514,17 +513,6 @@ pub(super) async fn configs(
     }
     configs.sort_unstable_by_key(|config| config.name.to_string());
     Ok(configs)
-}
-
-/// Returns the request for all keys of these resources.
-pub(super) fn describe_request(kind: ConfigResourceType, names: &[String]) -> DescribeConfigsRequest {
-    let resource = |name: &String| {
-        DescribeConfigsResource::default()
-            .with_resource_type(kind.resource())
-            .with_resource_name(name.clone().into())
-            .with_configuration_keys(None)
-    };
-    DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect())
 }
 
 fn config_json(config: &DescribeConfigsResourceResult) -> Value {

@@ -1,10 +1,7 @@
 //! The settings of a topic or a node, each with its source.
 
 use config::Source;
-use kafka_protocol::messages::{
-    DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
-    describe_configs_response::DescribeConfigsResourceResult as Setting,
-};
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Setting;
 use maud::{Html, html};
 
 use crate::{
@@ -37,12 +34,7 @@ pub(super) async fn describe(
     kind: SettingsOwner,
     name: &str,
 ) -> PageResult<Vec<Setting>> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(kind.types().0)
-        .with_resource_name(name.to_owned().into())
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default()
-        .with_resources(vec![resource])
+    let request = client::describe_configs_request(kind.types().0, &[name], None)
         .with_include_documentation(true);
     let mut settings = Vec::new();
     for result in cx.client().at(broker, 4, &request).await?.results {

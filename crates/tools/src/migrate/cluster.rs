@@ -29,7 +29,7 @@ use super::{
     facts::{ClusterFacts, FailedRequest, NodeFacts, MetadataLag, NodeSoftware},
 };
 use crate::{
-    configs::{ConfigResourceType, describe_request},
+    configs::{ConfigResourceType},
     quorum, words,
 };
 
@@ -448,7 +448,7 @@ impl ClusterSurvey {
         &mut self,
         id: i32,
     ) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
-        let request = describe_request(ConfigResourceType::Broker, &[id.to_string()]).with_include_synonyms(true);
+        let request = client::describe_configs_request(ConfigResourceType::Broker.resource(), &[id.to_string()], None).with_include_synonyms(true);
         let results = self.client.at(id, 4, &request).await?.results;
         let entries: Result<Vec<_>, _> = results.into_iter().map(entries).collect();
         Ok(entries?.concat())
@@ -456,7 +456,7 @@ impl ClusterSurvey {
 
     async fn read_topic_settings(&mut self, names: &[String]) -> Result<(), Error> {
         let mut outcome = Ok(());
-        for result in self.client.any(4, &describe_request(ConfigResourceType::Topic, names)).await?.results {
+        for result in self.client.any(4, &client::describe_configs_request(ConfigResourceType::Topic.resource(), names, None)).await?.results {
             let name = result.resource_name.to_string();
             if result.error_code == ErrorCode::UnknownTopicOrPartition.code() {
                 self.cluster.topics.remove(&name);

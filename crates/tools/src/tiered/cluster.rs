@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use client::{
-    Client, EARLIEST, Error, FETCH_BY_NAME, LATEST, PartitionFetch, BrokerError, fetch_request,
+    Client, EARLIEST, Error, FETCH_BY_NAME, LATEST, PartitionFetch, BrokerError, describe_configs_request, fetch_request,
     fetched_partitions, leaderless, metadata_request, refused, topic_name, unknown_partition,
 };
 use kafka_protocol::messages::{
-    DescribeConfigsRequest, ProduceRequest,
-    describe_configs_request::DescribeConfigsResource,
+    ProduceRequest,
     produce_request::{PartitionProduceData, TopicProduceData},
 };
 use network::clock;
@@ -371,13 +370,9 @@ async fn topics(
             topics.insert(name, topic);
         }
     }
-    let resources = topics.keys().filter(|name| *name != TOPIC).map(|name| {
-        DescribeConfigsResource::default()
-            .with_resource_type(ConfigResourceType::Topic.resource())
-            .with_resource_name(name.clone().into())
-            .with_configuration_keys(Some(vec![TIERED.0.into(), NO_WRITES.0.into()]))
-    });
-    let request = DescribeConfigsRequest::default().with_resources(resources.collect());
+    let described = Vec::from_iter(topics.keys().filter(|name| *name != TOPIC));
+    let keys = [TIERED.0, NO_WRITES.0];
+    let request = describe_configs_request(ConfigResourceType::Topic.resource(), &described, Some(&keys));
     if request.resources.is_empty() {
         return Ok(topics);
     }

@@ -18,7 +18,7 @@ use storage::properties::{decode_uuid, encode_uuid};
 use super::{TopicsOptions, matching_topics};
 use crate::{
     ToolError,
-    configs::{ConfigResourceType, describe_request},
+    configs::{ConfigResourceType},
     console::ToolConsole,
     joined,
     reassign_partitions::cluster::{OngoingReassignment, ongoing_reassignments},
@@ -250,7 +250,7 @@ pub(crate) async fn configs(
     names: &[String],
     client: &mut Client,
 ) -> Result<BTreeMap<String, (TopicConfigs, usize)>, ToolError> {
-    let request = describe_request(ConfigResourceType::Topic, names);
+    let request = client::describe_configs_request(ConfigResourceType::Topic.resource(), names, None);
     let response = client.any(4, &request).await?;
     let mut topics = BTreeMap::new();
     for result in response.results {

@@ -9,14 +9,10 @@ use std::{
 };
 
 use client::{
-    Client, EARLIEST, Error, LATEST, OffsetQuery, BrokerError, broker_addresses, list_offsets_request,
+    Client, EARLIEST, Error, LATEST, OffsetQuery, BrokerError, broker_addresses, describe_configs_request, list_offsets_request,
     listed_offsets, metadata_request, refused,
 };
 use cluster::{ClusterImage, Configs, ResourceKind, mirrors::Mirror};
-use kafka_protocol::{
-    messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource},
-    protocol::StrBytes,
-};
 use protocol::{error::ErrorCode, message::Message};
 
 use super::{
@@ -186,15 +182,8 @@ impl Reader {
         &mut self,
         topics: &[String],
     ) -> Result<BTreeMap<String, Result<Configs, String>>, String> {
-        let keys = settings::KEYS.map(StrBytes::from_static_str);
         let requests = topics.chunks(TOPICS_PER_REQUEST).map(|names| {
-            let resources = names.iter().map(|name| {
-                DescribeConfigsResource::default()
-                    .with_resource_type(ResourceKind::Topic.id())
-                    .with_resource_name(name.clone().into())
-                    .with_configuration_keys(Some(keys.to_vec()))
-            });
-            DescribeConfigsRequest::default().with_resources(resources.collect())
+            describe_configs_request(ResourceKind::Topic.id(), names, Some(&settings::KEYS))
         });
         let requests = self.to_any(requests.collect());
         let omitted = |name: &String| {

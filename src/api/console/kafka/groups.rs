@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use client::decode_assignment;
+use client::{OFFSET_FETCH_BATCHED, decode_assignment, offset_fetch_request};
 use console::reports::{
     QueryError,
     groups::{
@@ -19,7 +19,6 @@ use coordinator::group::stats::{
 use host::request::Context;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest,
-    OffsetFetchRequest, offset_fetch_request::OffsetFetchRequestGroup,
 };
 
 use super::KafkaBroker;
@@ -211,12 +210,8 @@ impl KafkaBroker {
     }
 
     async fn add_commits(&self, described: &mut GroupDetails) -> Result<(), QueryError> {
-        let groups = described.keys().map(|id| {
-            OffsetFetchRequestGroup::default().with_group_id(id.clone()).with_topics(None)
-        });
-        for group in
-            self.call(&OffsetFetchRequest::default().with_groups(groups.collect())).await?.groups
-        {
+        let ids = Vec::from_iter(described.keys().cloned());
+        for group in self.call(&offset_fetch_request(OFFSET_FETCH_BATCHED, &ids)).await?.groups {
             self.check(group.error_code)?;
             let commits = group.topics.iter().flat_map(|topic| {
                 let name: Arc<str> = topic.name.as_str().into();

@@ -1,12 +1,11 @@
 //! Changing one setting of a topic, a broker or a group, or the level of a logger.
 
-use client::{Client, refused};
+use client::{Client, describe_configs_request, refused};
 use cluster::ResourceKind;
 use config::{Config, Key};
 use kafka_protocol::{
     messages::{
-        DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-        describe_configs_request::DescribeConfigsResource,
+        IncrementalAlterConfigsRequest,
         describe_configs_response::DescribeConfigsResourceResult,
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     },
@@ -208,12 +207,7 @@ impl ConfigOwner {
         client: Client,
         key: &str,
     ) -> PageResult<Option<DescribeConfigsResourceResult>> {
-        let resource = DescribeConfigsResource::default()
-            .with_resource_type(self.kind)
-            .with_resource_name(self.name.clone())
-            .with_configuration_keys(Some(vec![key.to_owned().into()]));
-        let request = DescribeConfigsRequest::default()
-            .with_resources(vec![resource])
+        let request = describe_configs_request(self.kind, &[self.name.as_str()], Some(&[key]))
             .with_include_synonyms(true);
         let result = self.send(client, 4, &request).await?.results.pop();
         let result = result.unwrap_or_default();
