@@ -230,7 +230,7 @@ impl UnattributedTroubles {
                 (self.of_ids).extend(troubles.map(|it| (client.id.clone(), it.sentence.clone())));
             }
             (true, false) => {
-                // Oldest first, so that the newest stays.
+                // The oldest refusal is inserted first, so that the newest stays.
                 for seen @ (_, series) in client.refusals.iter().rev() {
                     if let RefusalCode::Registry(_) = series.item.error
                         && let Some(cause) = refusals::causes(slice::from_ref(seen), &[], now).pop()

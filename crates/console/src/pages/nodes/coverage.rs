@@ -83,7 +83,7 @@ impl SampleCoverage {
 
 impl NodeTimes {
     fn lacks(self, line: Option<&MetricLine>, time_ms: i64) -> bool {
-        // A value is of the step before its time.
+        // A sample covers the step that ends at its time.
         let has_served = self.fenced_ms.is_none_or(|fenced| time_ms - STEP_MS < fenced);
         let has_gap = line.is_some_and(|it| it.start_ms() <= time_ms && it.at(time_ms).is_none());
         has_served && (has_gap || self.since_ms.is_none_or(|since| time_ms < since))

@@ -175,7 +175,7 @@ pub(crate) fn explain(
             return None;
         }
         ObstacleCause::ActiveSegment { .. } if size_bytes < NOTABLE_BYTES => return None,
-        // These two may be just what the topic's owner wants.
+        // These two obstacles may be just what the topic's owner wants.
         ObstacleCause::UnlimitedRetention => ("unlimited retention", Level::Info),
         ObstacleCause::ActiveSegment { .. } => ("one segment", Level::Info),
         ObstacleCause::FutureTimestamp { .. } => ("future timestamp", Level::Warning),

@@ -237,7 +237,7 @@ impl QuorumView {
     }
 
     fn of(quorum: &describe_quorum_response::PartitionData, timeout: Duration) -> Self {
-        // The leader's own entry has the present by its clock.
+        // The leader's own entry has the current time by the leader's clock.
         let times = quorum.current_voters.iter().map(|it| it.last_fetch_timestamp);
         let timeout_ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
         let overdue = times.max().unwrap_or(0).saturating_sub(timeout_ms);
