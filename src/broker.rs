@@ -147,7 +147,7 @@ impl Broker {
             self.services.events.record_changes(self, before, image);
             self.services.history.note_fencings(before, image);
         }
-        self.partitions().set_deleted_topic_retention(self.config().deleted_topic_retention_ms());
+        self.partitions().set_deleted_topic_retention(self.config().deleted_topic_retention_ms);
         self.partitions().apply(image, clock::now());
         // These come last, because they work with the partitions.
         if before.is_some_and(|it| it.brokers != image.brokers) {

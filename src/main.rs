@@ -66,7 +66,7 @@ fn start(config: Config) -> Exit {
     if let Err(err) = ignore_file_size_signal() {
         warn!("cannot ignore SIGXFSZ: {err}");
     }
-    match workers::start_for(config.worker_cpus()) {
+    match workers::start_for(config.worker_cpus) {
         Ok(runtime) => {
             let exit = runtime.block_on(run(config));
             // A recovery that was interrupted is not waited for: the next start does it again.

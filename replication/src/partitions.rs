@@ -495,7 +495,7 @@ mod tests {
     use crate::{
         admission::AdmissionRules,
         partition::tests::MARKER,
-        replica::fetchers::{FetcherSettings, FetcherLimits},
+        replica::fetchers::{FetcherLimits, FetcherSettings},
     };
 
     const NODE: i32 = 1;

@@ -67,7 +67,7 @@ pub(crate) fn handle(
         return refusal(code);
     }
 
-    let has_telemetry = broker.fixed_config().telemetry().is_enabled;
+    let has_telemetry = broker.fixed_config().telemetry.is_enabled;
     let mut response = ApiVersionsResponse::default().with_api_keys(
         versions::advertised()
             .filter(|(key, _)| ctx.role.serves(*key) && (has_telemetry || !TELEMETRY.contains(key)))

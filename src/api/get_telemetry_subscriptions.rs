@@ -24,7 +24,7 @@ pub(crate) fn handle(
     activity: Option<&ConnectionActivity>,
     req: GetTelemetrySubscriptionsRequest,
 ) -> GetTelemetrySubscriptionsResponse {
-    let config = broker.fixed_config().telemetry();
+    let config = broker.fixed_config().telemetry;
     let telemetry = &broker.services.telemetry;
     let response = GetTelemetrySubscriptionsResponse::default();
     if !config.is_enabled {

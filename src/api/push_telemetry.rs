@@ -39,7 +39,7 @@ async fn receive(
     activity: Option<&ConnectionActivity>,
     req: PushTelemetryRequest,
 ) -> Result<(), ErrorCode> {
-    let config = broker.fixed_config().telemetry();
+    let config = broker.fixed_config().telemetry;
     let telemetry = &broker.services.telemetry;
     let principal = ctx.principal.as_str();
     let id = req.client_instance_id;

@@ -22,7 +22,7 @@ use std::{
 use cluster::{ClusterImage, may_be_online};
 use config::Config;
 use network::{clock, task};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use protocol::memory;
 use replication::partition::{LogLocation, Partition};
 use storage::{
@@ -210,15 +210,11 @@ struct StopGuard<'a>(&'a Cleaner);
 
 impl Drop for StopGuard<'_> {
     fn drop(&mut self) {
-        self.0.state().stopped = true;
+        self.0.state.lock().stopped = true;
     }
 }
 
 impl Cleaner {
-    fn state(&self) -> MutexGuard<'_, CleanerState> {
-        self.state.lock()
-    }
-
     /// Scans all compacted logs, and returns a job for the dirtiest one that is due.
     fn next_job(&self, broker: &Broker) -> Option<CompactionJob> {
         let now = clock::now();
@@ -266,9 +262,9 @@ impl Cleaner {
             // One segment is copied at a time, and a disk that is low removes the replaced ones at once.
             let copy_max = (dirty.clean_bytes + dirty.dirty_bytes).min(config.segment_bytes.into());
             let copy_bytes =
-                self.state().room_needed.get(&log_id).map_or(0, |it| copy_max.min(*it));
+                self.state.lock().room_needed.get(&log_id).map_or(0, |it| copy_max.min(*it));
             if !has_room(&home, copy_bytes) {
-                if !self.state().without_room.contains(&log_id) {
+                if !self.state.lock().without_room.contains(&log_id) {
                     warn!(
                         log = log_id.name,
                         copy_bytes, "compaction waits until the disk has room for its copy"
@@ -279,7 +275,7 @@ impl Cleaner {
                 dirtiest = Some(CompactionJob { log_id, partition, home, dirty });
             }
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.uncleanable.retain(|log_id, _| known.contains(log_id));
         state.room_needed.retain(|log_id, _| known.contains(log_id));
         state.without_room = without_room;
@@ -294,7 +290,7 @@ impl Cleaner {
 
     /// Whether a log is being compacted or is uncleanable. A repair makes an uncleanable log cleanable again.
     fn should_skip(&self, log_id: &LogId, repairs: u64) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.uncleanable.get(log_id).is_some_and(|(_, before)| *before != repairs) {
             state.uncleanable.remove(log_id);
         }
@@ -334,7 +330,7 @@ impl Cleaner {
                 CompactionOutcome::Done
             }
         };
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.in_progress.remove(&job.log_id);
         if has_run_out {
             state.room_needed.insert(job.log_id.clone(), free_bytes);
@@ -371,7 +367,7 @@ impl Cleaner {
             ms = took.as_millis(),
             "compacted"
         );
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.stats.recopy_ratio = match done.bytes_read {
             0 => 0.0,
             read => done.bytes_written as f64 / read as f64,
@@ -397,7 +393,7 @@ impl Cleaner {
             %err,
             "cannot compact a log; it stays as it is until the next start, or until it is repaired"
         );
-        self.state().uncleanable.insert(log_id, uncleanable);
+        self.state.lock().uncleanable.insert(log_id, uncleanable);
     }
 
     /// Sleeps as long as `log.cleaner.io.max.bytes.per.second` requires. That limit may change during the wait.
@@ -418,27 +414,27 @@ impl Cleaner {
     }
 
     pub(crate) fn stats(&self) -> CleanerStats {
-        self.state().stats
+        self.state.lock().stats
     }
 
     pub(crate) fn time_since_last_scan(&self) -> Duration {
-        self.state().scanned_at.elapsed()
+        self.state.lock().scanned_at.elapsed()
     }
 
     pub(crate) fn is_dead(&self) -> bool {
-        self.state().stopped
+        self.state.lock().stopped
     }
 
     /// Whether the cleaner has given up on a partition's log.
     pub(crate) fn is_uncleanable(&self, partition: &Partition) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         !state.uncleanable.is_empty()
             && (state.uncleanable).contains_key(&LogId::of(partition, &partition.location()))
     }
 
     /// Returns the number of uncleanable logs in a directory, and their uncompacted bytes.
     pub(crate) fn uncleanable(&self, directory: &Directory) -> (usize, u64) {
-        let state = self.state();
+        let state = self.state.lock();
         let here =
             state.uncleanable.iter().filter(|(log_id, _)| log_id.directory == directory.path());
         here.fold((0, 0), |(count, sum), (_, (bytes, _))| (count + 1, sum + bytes))

@@ -53,8 +53,8 @@ impl Broker {
         let config = self.config();
         self.warn_of_lower_min_isr(&before);
         self.update_address_limits(&before.max_connections_per_ip_overrides);
-        let mut idle = config.idle_dynamic().to_vec();
-        idle.retain(|key| !before.idle_dynamic().contains(key));
+        let mut idle = config.idle_dynamic.clone();
+        idle.retain(|key| !before.idle_dynamic.contains(key));
         if !idle.is_empty() {
             warn!("dynamic configuration keys that have no effect here: {}", idle.join(", "));
         }
@@ -131,7 +131,7 @@ impl Broker {
 
 /// While the balancer may move replicas between directories, its limit holds unless Kafka's is set.
 pub(super) fn relocation_rate(config: &Config) -> Option<u64> {
-    let balancer = config.balancer();
+    let balancer = &config.balancer;
     let own = (BalancerMode::Heal <= balancer.mode).then_some(balancer.throttled_rate);
     config.fetching.relocation_rate.or(own)
 }

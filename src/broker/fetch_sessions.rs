@@ -14,11 +14,14 @@ mod session;
 use std::{
     collections::{HashMap, hash_map::Entry},
     hash::{Hash, Hasher},
-    sync::{Arc, atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed}},
+    sync::{
+        Arc,
+        atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 use kafka_protocol::messages::TopicName;
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RwLock};
 use protocol::topic_name;
 use replication::{
     partition::{
@@ -193,7 +196,7 @@ impl FetchSessions {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.table().len()
+        self.table.read().len()
     }
 
     /// Returns the number of partitions in all sessions together.
@@ -280,7 +283,7 @@ impl FetchSessions {
         if reader.follower.is_none() && now < self.evictable_at.load(Relaxed) {
             return None;
         }
-        let uses = Vec::from_iter(self.table().iter().map(|(id, session)| {
+        let uses = Vec::from_iter(self.table.read().iter().map(|(id, session)| {
             let session = session.lock();
             (session.used_at, *id, session.reader)
         }));
@@ -299,7 +302,7 @@ impl FetchSessions {
 
     fn resume(&self, request: SessionRequest, now: i64) -> Result<FetchPlan, SessionError> {
         let id = request.session_id;
-        let shared = self.table().get(&id).cloned().ok_or(SessionError::NotFound)?;
+        let shared = self.table.read().get(&id).cloned().ok_or(SessionError::NotFound)?;
         let mut session = shared.lock();
         let before = session.len();
         session.update(request, now)?;
@@ -329,10 +332,6 @@ impl FetchSessions {
             session.is_removed = true;
             self.partitions.fetch_sub(session.len(), Relaxed);
         }
-    }
-
-    fn table(&self) -> RwLockReadGuard<'_, SessionTable> {
-        self.table.read()
     }
 }
 

@@ -59,7 +59,7 @@ pub(super) fn fetchers(
     fetchers.set_move_rate_callback(Box::new(move |partition| {
         let own =
             balancer::tasks::own_move(&images.borrow(), (partition.topic_id, partition.index))?;
-        (own.target == node_id).then(|| dynamic.load().balancer().throttled_rate)
+        (own.target == node_id).then(|| dynamic.load().balancer.throttled_rate)
     }));
     fetchers
 }

@@ -16,7 +16,7 @@ impl Broker {
     pub(crate) fn advertised_host(&self, ctx: &Context, endpoint: &ListenerEndpoint) -> String {
         let config = self.fixed_config();
         let is_own = || (config.advertised_listeners.iter()).any(|it| it.host == endpoint.host);
-        if !config.advertises_localhost() || !is_own() || ctx.is_relayed {
+        if !config.advertises_localhost || !is_own() || ctx.is_relayed {
             return endpoint.host.clone();
         }
         // Read each time, because a container can join further networks.

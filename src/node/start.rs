@@ -405,7 +405,7 @@ fn check_keys(config: &Config) -> Result<(), StartError> {
 /// The id of this node's cluster: the configured one, else the one in its directories, else the image's default. Without any, the other
 /// nodes supply it, and a quorum that knows none begins a new cluster. A directory of another cluster is refused when it is opened.
 fn known_cluster_id(disk: &dyn Disk, config: &Config) -> Result<Option<String>, StartError> {
-    if config.cluster_id.is_some() && !config.has_cluster_id_of_image() {
+    if config.cluster_id.is_some() && !config.has_cluster_id_of_image {
         return Ok(config.cluster_id.clone());
     }
     Ok(stored_cluster_id(disk, config)?.or_else(|| config.cluster_id.clone()))

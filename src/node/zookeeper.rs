@@ -97,7 +97,7 @@ impl Member {
                 host: controller_host(config, &zookeeper).await,
                 port: config.controller_listeners.first().map_or(0, |it| it.port),
                 advertised: advertised
-                    .filter(|_| !config.advertises_localhost())
+                    .filter(|_| !config.advertises_localhost)
                     .map(Listener::to_string),
                 has_generated_id: zookeeper.generates_id,
                 cluster: None,

@@ -6,11 +6,13 @@
 
 use std::{
     collections::BTreeSet,
-    fmt,
-    fs,
+    fmt, fs,
     io::{self, IoSlice},
     num::NonZero,
-    os::{fd::BorrowedFd, unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt}},
+    os::{
+        fd::BorrowedFd,
+        unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
+    },
     path::{Path, PathBuf},
     sync::Arc,
     time::UNIX_EPOCH,

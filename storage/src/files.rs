@@ -6,11 +6,13 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    fmt,
-    io,
+    fmt, io,
     ops::Deref,
     path::{Path, PathBuf},
-    sync::{Arc, Weak, atomic::{AtomicBool, AtomicU8, Ordering}},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, AtomicU8, Ordering},
+    },
     thread,
     time::Duration,
 };

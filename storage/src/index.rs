@@ -143,33 +143,29 @@ impl<E: IndexEntry> SparseIndex<E> {
 
     /// Notes that the file is missing. It will be created with its first entries, like that of a new segment.
     pub(crate) fn note_missing(&self) {
-        self.state().written_count = Some(0);
-    }
-
-    fn state(&self) -> parking_lot::MutexGuard<'_, IndexState<E>> {
-        self.state.lock()
+        self.state.lock().written_count = Some(0);
     }
 
     fn written_count(&self, folder: &LogFolder) -> Result<usize, Error> {
-        if let Some(written_count) = self.state().written_count {
+        if let Some(written_count) = self.state.lock().written_count {
             return Ok(written_count);
         }
         let size = self.handle.with_path("stat", folder, |path| folder.disk().size(path))?;
         let written_count = usize::try_from(size).unwrap_or(usize::MAX) / E::SIZE;
-        self.state().written_count = Some(written_count);
+        self.state.lock().written_count = Some(written_count);
         Ok(written_count)
     }
 
     pub(crate) fn count(&self, folder: &LogFolder) -> Result<usize, Error> {
         let (written_count, buffered) = {
-            let state = self.state();
+            let state = self.state.lock();
             (state.written_count, state.buffered.len())
         };
         Ok(written_count.map_or_else(|| self.written_count(folder), Ok)? + buffered)
     }
 
     pub(crate) fn last(&self, folder: &LogFolder) -> Result<Option<E>, Error> {
-        if let Some(last) = self.state().last {
+        if let Some(last) = self.state.lock().last {
             return Ok(Some(last));
         }
         let written_count = self.written_count(folder)?;
@@ -178,7 +174,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         }
         let file = self.handle.open(folder)?;
         let last = self.read(folder, &file, written_count - 1, 1)?.pop();
-        self.state().last = last;
+        self.state.lock().last = last;
         Ok(last)
     }
 
@@ -187,7 +183,7 @@ impl<E: IndexEntry> SparseIndex<E> {
     /// Only the log's writer may call this method, [`Self::write_buffered`], [`Self::truncate_to_entries`] and [`Self::truncate`].
     pub(crate) fn push(&self, folder: &LogFolder, entry: E) -> Result<(), Error> {
         let buffered_count = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.buffered.push(entry);
             state.last = Some(entry);
             state.buffered.len()
@@ -203,7 +199,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         let written_count = self.written_count(folder)?;
         let mut bytes = Vec::new();
         let count = {
-            let state = self.state();
+            let state = self.state.lock();
             for entry in &state.buffered {
                 entry.encode(&mut bytes);
             }
@@ -216,7 +212,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         let position = (written_count * E::SIZE) as u64;
         let done = write_all(&**file, &mut [IoSlice::new(&bytes)], position);
         self.handle.check_io(folder, "write", done)?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.written_count = Some(written_count + count);
         state.buffered.drain(..count);
         state.buffered.shrink_to(0);
@@ -232,7 +228,7 @@ impl<E: IndexEntry> SparseIndex<E> {
             if found == size { Ok(()) } else { file.set_size(size).and_then(|()| file.sync()) }
         });
         self.handle.check_io(folder, "truncate", done)?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.written_count = Some(kept.len());
         state.buffered = Vec::new();
         state.last = kept.last().copied();
@@ -273,7 +269,7 @@ impl<E: IndexEntry> SparseIndex<E> {
             let file = self.handle.open(folder)?;
             entries = self.read(folder, &file, 0, written_count)?;
         }
-        entries.extend_from_slice(&self.state().buffered);
+        entries.extend_from_slice(&self.state.lock().buffered);
         Ok(entries)
     }
 
@@ -284,7 +280,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         predicate: impl Fn(&E) -> bool,
     ) -> Result<Option<E>, Error> {
         {
-            let state = self.state();
+            let state = self.state.lock();
             let count = state.buffered.partition_point(&predicate);
             if let Some(at) = count.checked_sub(1) {
                 return Ok(Some(state.buffered[at]));
@@ -302,7 +298,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         predicate: impl Fn(&E) -> bool,
     ) -> Result<Option<E>, Error> {
         let first_buffered = {
-            let state = self.state();
+            let state = self.state.lock();
             let count = state.buffered.partition_point(&predicate);
             if count > 0 {
                 return Ok(state.buffered.get(count).copied());

@@ -61,7 +61,10 @@ mod writer;
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Weak, atomic::{AtomicI64, AtomicU64, Ordering}},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicI64, AtomicU64, Ordering},
+    },
 };
 
 use parking_lot::{RwLockReadGuard, RwLockWriteGuard};

@@ -1,6 +1,6 @@
 //! The keys of the balancer.
 
-use balancer::{LEADER_RACKS, BalancerMode, BalancerSettings, TopicPattern};
+use balancer::{BalancerMode, BalancerSettings, LEADER_RACKS, TopicPattern};
 
 use crate::{internal_topics, settings::Reader};
 

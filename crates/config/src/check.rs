@@ -9,8 +9,7 @@ use std::collections::BTreeMap;
 use cluster::settings::{MAX_PARTITIONS, MIN_REPLICATION_FACTOR};
 
 use crate::{
-    Config,
-    balancing,
+    Config, balancing,
     client_metrics::Subscription,
     dynamic::{IgnoredValue, JUDGED_BY_THE_BROKER, Layer, check_names, is_per_broker},
     error::{ConfigRefusal, Error, invalid, invalid_dynamic, request},
@@ -84,12 +83,9 @@ impl Config {
         &self,
         proposed: &BTreeMap<String, String>,
     ) -> Result<(), ConfigRefusal> {
-        for name in proposed.keys() {
-            if table::find(table::TOPIC, name).is_none() {
-                return invalid(format!("Unknown topic config name: {name}"));
-            }
-        }
-        parse_all(table::TOPIC, proposed)?;
+        parse_all(table::TOPIC, proposed, |name| {
+            invalid(format!("Unknown topic config name: {name}"))
+        })?;
         let topic = self.topic_settings(proposed).log;
         if topic.min_compaction_lag_ms > topic.max_compaction_lag_ms {
             return invalid(format!(
@@ -148,12 +144,9 @@ impl Config {
     }
 
     pub fn check_group(&self, proposed: &BTreeMap<String, String>) -> Result<(), ConfigRefusal> {
-        for name in proposed.keys() {
-            if table::find(table::GROUP, name).is_none() {
-                return invalid(format!("Unknown group config name: {name}"));
-            }
-        }
-        parse_all(table::GROUP, proposed)?;
+        parse_all(table::GROUP, proposed, |name| {
+            invalid(format!("Unknown group config name: {name}"))
+        })?;
         for name in BOUNDED_GROUP_KEYS {
             let Some(value) = number(proposed, name) else {
                 continue;
@@ -205,12 +198,9 @@ impl Config {
         &self,
         proposed: &BTreeMap<String, String>,
     ) -> Result<(), ConfigRefusal> {
-        for name in proposed.keys() {
-            if table::find(table::CLIENT_METRICS, name).is_none() {
-                return request(format!("Unknown client metrics configuration: {name}"));
-            }
-        }
-        parse_all(table::CLIENT_METRICS, proposed)?;
+        parse_all(table::CLIENT_METRICS, proposed, |name| {
+            request(format!("Unknown client metrics configuration: {name}"))
+        })?;
         Subscription::parse(proposed).map(drop)
     }
 
@@ -298,10 +288,15 @@ pub(super) fn is_cluster_only(name: &str) -> bool {
     balancing::is_of_controller(name) || [MAX_PARTITIONS, MIN_REPLICATION_FACTOR].contains(&name)
 }
 
+/// Refuses the first name that is not among the `keys`, and otherwise the first invalid value.
 fn parse_all(
     keys: &'static [Key],
     proposed: &BTreeMap<String, String>,
+    refuse_unknown: fn(&str) -> Result<(), ConfigRefusal>,
 ) -> Result<(), ConfigRefusal> {
+    if let Some(name) = proposed.keys().find(|name| table::find(keys, name).is_none()) {
+        return refuse_unknown(name);
+    }
     for (name, text) in proposed {
         if let Some(key) = table::find(keys, name) {
             key.parse(text).map_err(ConfigRefusal::InvalidConfig)?;

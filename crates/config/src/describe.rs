@@ -143,7 +143,8 @@ fn describe_resource(
                 Synonym { name: key.name.to_owned(), value: Some(value.clone()), source: own },
             );
         }
-        let inherited = || resolved_values::inherited(settings, key).map(|text| normalised(key, &text));
+        let inherited =
+            || resolved_values::inherited(settings, key).map(|text| normalised(key, &text));
         Entry {
             name: key.name.to_owned(),
             value: set.or_else(inherited),

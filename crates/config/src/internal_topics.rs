@@ -8,11 +8,7 @@ use std::collections::BTreeMap;
 use protocol::topic_name;
 
 use crate::{
-    Config,
-    error::ConfigRefusal,
-    key::Key,
-    resolved_values::ResolvedValues,
-    settings::Reader,
+    Config, error::ConfigRefusal, key::Key, resolved_values::ResolvedValues, settings::Reader,
     table::topic_key,
 };
 

@@ -182,7 +182,6 @@ pub struct Config {
     pub max_connections_per_ip_overrides: BTreeMap<String, usize>,
     pub socket_request_max_bytes: usize,
     queued_max_request_bytes: Option<usize>,
-    worker_cpus: Option<usize>,
     pub sockets: Sockets,
 
     pub fetch_max_bytes: usize,
@@ -240,19 +239,32 @@ pub struct Config {
     /// How delegation tokens are made; `None`: not at all.
     pub delegation_tokens: Option<Arc<DelegationTokens>>,
 
+    /// `sordini.worker.cpus`; `None` stands for all CPUs that the process may use.
+    pub worker_cpus: Option<usize>,
+    /// Dynamic keys of Kafka that do nothing here: limits on how fast replicas move are among them.
+    pub idle_dynamic: Vec<String>,
+    /// `sordini.balancer.*` and `sordini.leader.racks`
+    pub balancer: balancer::BalancerSettings,
+    /// `sordini.deleted.topic.retention.ms`
+    pub deleted_topic_retention_ms: Option<i64>,
+    /// `sordini.log.scrub.bytes.per.second`
+    pub scrub_bytes_per_second: i64,
+    /// `sordini.telemetry.enable` and `telemetry.max.bytes`
+    pub telemetry: client_metrics::Telemetry,
+    /// `sordini.remote.log.keep.abandoned`
+    pub keeps_abandoned_remote_segments: bool,
+    /// `sordini.remote.log.check.timeout.ms`
+    pub remote_log_check_timeout: Option<Duration>,
+    /// Is `CLUSTER_ID` the container image's default? [`Self::cluster_id`] is then only for directories that have none.
+    pub has_cluster_id_of_image: bool,
+    /// `sordini.advertise.localhost` is on, and no key sets the listeners.
+    pub advertises_localhost: bool,
+    /// `sordini.max.partitions` and `sordini.min.replication.factor`
+    pub topic_limits: TopicLimits,
+
     settings: Settings,
     warnings: Vec<String>,
-    idle: Vec<String>,
-    balancer: balancer::BalancerSettings,
-    topic_limits: TopicLimits,
-    deleted_topic_retention_ms: Option<i64>,
-    scrub_bytes_per_second: i64,
-    keeps_abandoned_remote_segments: bool,
     flushes_single_replica: bool,
-    remote_log_check_timeout: Option<Duration>,
-    telemetry: client_metrics::Telemetry,
-    has_cluster_id_of_image: bool,
-    advertises_localhost: bool,
     zookeeper: Option<zookeeper::ZooKeeper>,
 }
 
@@ -277,16 +289,6 @@ impl Config {
     /// The warnings to log at startup: unknown keys, and keys that have no effect here.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
-    }
-
-    /// `sordini.worker.cpus`; `None` stands for all CPUs that the process may use.
-    pub fn worker_cpus(&self) -> Option<usize> {
-        self.worker_cpus
-    }
-
-    /// Dynamic keys of Kafka that do nothing here: limits on how fast replicas move are among them.
-    pub fn idle_dynamic(&self) -> &[String] {
-        &self.idle
     }
 
     /// Every key that has a value, with that value and its origin, which is `None` for a default. A secret reads `[hidden]`.
@@ -336,46 +338,6 @@ impl Config {
         self.settings.is_set(name)
     }
 
-    /// `sordini.balancer.*` and `sordini.leader.racks`
-    pub fn balancer(&self) -> &balancer::BalancerSettings {
-        &self.balancer
-    }
-
-    /// `sordini.deleted.topic.retention.ms`
-    pub fn deleted_topic_retention_ms(&self) -> Option<i64> {
-        self.deleted_topic_retention_ms
-    }
-
-    /// `sordini.log.scrub.bytes.per.second`
-    pub fn scrub_bytes_per_second(&self) -> i64 {
-        self.scrub_bytes_per_second
-    }
-
-    /// `sordini.telemetry.enable` and `telemetry.max.bytes`
-    pub fn telemetry(&self) -> client_metrics::Telemetry {
-        self.telemetry
-    }
-
-    /// `sordini.remote.log.keep.abandoned`
-    pub fn keeps_abandoned_remote_segments(&self) -> bool {
-        self.keeps_abandoned_remote_segments
-    }
-
-    /// `sordini.remote.log.check.timeout.ms`
-    pub fn remote_log_check_timeout(&self) -> Option<Duration> {
-        self.remote_log_check_timeout
-    }
-
-    /// Is `CLUSTER_ID` the container image's default? [`Self::cluster_id`] is then only for directories that have none.
-    pub fn has_cluster_id_of_image(&self) -> bool {
-        self.has_cluster_id_of_image
-    }
-
-    /// `sordini.advertise.localhost` is on, and no key sets the listeners.
-    pub fn advertises_localhost(&self) -> bool {
-        self.advertises_localhost
-    }
-
     /// Does the configuration name no other controller than this node? A single bootstrap server may be its own address. Voters may
     /// have been added to the running quorum all the same.
     pub fn is_whole_quorum(&self) -> bool {
@@ -407,10 +369,7 @@ impl Config {
         }
     }
 
-    fn resolve<'a>(
-        &'a self,
-        overrides: &'a BTreeMap<String, String>,
-    ) -> ResolvedValues<'a> {
+    fn resolve<'a>(&'a self, overrides: &'a BTreeMap<String, String>) -> ResolvedValues<'a> {
         ResolvedValues::new(&self.settings, overrides)
     }
 
@@ -429,8 +388,8 @@ impl Config {
         warnings.extend(config.registry.warning());
         warnings.extend(memory::warning_of_budget(&settings, &config));
         warnings.extend(memory::warning_of_request_size(&settings, &config));
-        let idle = settings.idle_dynamic(&used);
-        Ok(Config { settings, warnings, idle, ..config })
+        let idle_dynamic = settings.idle_dynamic(&used);
+        Ok(Config { settings, warnings, idle_dynamic, ..config })
     }
 
     /// Reads every key that has an effect with these settings. The result is valid only if `read` has recorded no problem.
@@ -590,7 +549,7 @@ impl Config {
 
             settings: Settings::default(),
             warnings: Vec::new(),
-            idle: Vec::new(),
+            idle_dynamic: Vec::new(),
             balancer: balancing::read(read),
             topic_limits: topic_limits::read(read),
             deleted_topic_retention_ms: read.optional_long("sordini.deleted.topic.retention.ms"),

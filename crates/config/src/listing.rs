@@ -6,8 +6,7 @@ use crate::{
     authorizer::{ALLOW_EVERYONE, SUPER_USERS},
     providers::PROVIDERS,
     settings::{Origin, Settings, UsedKeys},
-    table,
-    tiering,
+    table, tiering,
 };
 
 impl Settings {

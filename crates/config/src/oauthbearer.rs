@@ -165,7 +165,10 @@ fn source(read: &Reader<'_>, url: &str, entry: &JaasEntry) -> Result<IssuerSourc
 }
 
 /// Returns the TLS settings for an issuer. As in Kafka, they are the `ssl.*` of the login module, and not those of the listener.
-pub(super) fn trust(entry: &JaasEntry, default: &tls::DefaultTrust) -> Result<tls::TlsSettings, String> {
+pub(super) fn trust(
+    entry: &JaasEntry,
+    default: &tls::DefaultTrust,
+) -> Result<tls::TlsSettings, String> {
     let own = tls::TlsSettings::read(|key| Some(entry.option(key)?.reveal().to_owned()));
     Ok(own.map_err(|err| err.to_string())?.or_trusting(default))
 }

@@ -88,8 +88,7 @@ impl Config {
             let prefix = table::prefix_of(name);
             let is_changed = |key: &str| {
                 let own = key.strip_prefix(&prefix);
-                let is_fixed =
-                    |own| !CHANGEABLE.contains(&own) && !PER_LISTENER.contains(&own);
+                let is_fixed = |own| !CHANGEABLE.contains(&own) && !PER_LISTENER.contains(&own);
                 own.is_some_and(is_fixed)
                     && now.settings.set_value(key) != next.settings.set_value(key)
             };

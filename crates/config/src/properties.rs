@@ -30,7 +30,10 @@ pub fn parse(text: &str) -> Result<Vec<Property>, (usize, &'static str)> {
                 let line = err.line_number().unwrap_or(1);
                 // Unlike Java, the library reads escapes in comments too, such as the one in `# C:\users`.
                 if !lines.get(line - 1).is_some_and(|it| it.trim_start().starts_with(['#', '!'])) {
-                    return Err((line, "\\u is not followed by the four hexadecimal digits of a character"));
+                    return Err((
+                        line,
+                        "\\u is not followed by the four hexadecimal digits of a character",
+                    ));
                 }
             }
         }
@@ -43,7 +46,8 @@ fn join_surrogates(text: &str) -> String {
     let escapes = r"\\\\|\\u([dD][89abAB][[:xdigit:]]{2})\\u([[:xdigit:]]{4})";
     let join = |found: &Captures<'_>| {
         let unit = |group| u16::from_str_radix(found.get(group)?.as_str(), 16).ok();
-        let joined = unit(1).zip(unit(2)).and_then(|(high, low)| String::from_utf16(&[high, low]).ok());
+        let joined =
+            unit(1).zip(unit(2)).and_then(|(high, low)| String::from_utf16(&[high, low]).ok());
         joined.unwrap_or_else(|| found[0].to_owned())
     };
     Regex::new(escapes).expect("a valid expression").replace_all(text, join).into_owned()

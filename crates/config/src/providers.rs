@@ -11,8 +11,7 @@ use regex::{Captures, Regex};
 
 use crate::{
     error::Error,
-    key,
-    properties,
+    key, properties,
     settings::{Problem, Reader, Setting},
 };
 

@@ -102,7 +102,9 @@ fn offer(
     let entry = entry(read, settings, listener, mechanism);
     let users = match mechanism {
         SaslMechanism::Scram(_) => Users::InMetadata,
-        SaslMechanism::Plain => Users::Listed(PlainAccounts::of(wanted(read, &entry, listener, mechanism)?)),
+        SaslMechanism::Plain => {
+            Users::Listed(PlainAccounts::of(wanted(read, &entry, listener, mechanism)?))
+        }
         SaslMechanism::OAuthBearer => {
             let entry = wanted(read, &entry, listener, mechanism)?;
             oauthbearer::users(read, listener, entry)?
@@ -116,7 +118,9 @@ fn offer(
         let session_max = read.duration("connections.max.reauth.ms");
         (session_max, read.own_text("sasl.server.callback.handler.class"))
     });
-    if handler.is_some_and(|class| class != PLAIN_HANDLER) && mechanism != SaslMechanism::OAuthBearer {
+    if handler.is_some_and(|class| class != PLAIN_HANDLER)
+        && mechanism != SaslMechanism::OAuthBearer
+    {
         let why = "is not all: sasl.server.callback.handler.class names a Java class, which cannot be loaded, so others could \
                    log in than it would let in";
         read.refuse_jaas(listener, mechanism, why);
@@ -207,7 +211,9 @@ pub(super) fn credentials(
     };
     if credentials.is_none() && is_needed && !read.has_refused_jaas(listener, mechanism) {
         let what = match mechanism {
-            SaslMechanism::OAuthBearer => "clientId and clientSecret, or unsecuredLoginStringClaim_sub",
+            SaslMechanism::OAuthBearer => {
+                "clientId and clientSecret, or unsecuredLoginStringClaim_sub"
+            }
             SaslMechanism::Gssapi => "the keys of this node",
             _ => "username and password",
         };

@@ -17,14 +17,9 @@ use crate::{
     error::Error,
     initial_controllers,
     jaas_file::JaasFile,
-    java_options,
-    listeners,
-    memory,
-    properties,
-    providers,
+    java_options, listeners, memory, properties, providers,
     settings::{ALLOWED_URLS, Build, FLUSH_SINGLE_REPLICA, Origin, Problem, Setting, Settings},
-    table,
-    tiering,
+    table, tiering,
 };
 
 /// The settings of a single node without any configuration.

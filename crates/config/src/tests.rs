@@ -360,12 +360,12 @@ fn dynamic_values_go_over_static_ones_and_a_brokers_own_over_the_clusters() {
 fn dynamic_keys_that_do_nothing_are_known() {
     let limit = "remote.log.manager.copy.max.bytes.per.second";
     let config = load("num.io.threads=4", &[], &[]).expect("a configuration");
-    assert_eq!(config.idle_dynamic(), [""; 0]);
+    assert_eq!(config.idle_dynamic, [""; 0]);
     let cluster = map(&[("num.io.threads", "4"), ("log.retention.ms", "6000")]);
     let broker = map(&[(limit, "1"), ("num.io.threads", "5"), ("no.such.key", "1")]);
     let config = config.with_dynamic(&cluster, &broker);
     let config = config.expect("a configuration");
-    assert_eq!(config.idle_dynamic(), ["num.io.threads", limit]);
+    assert_eq!(config.idle_dynamic, ["num.io.threads", limit]);
 }
 
 #[test]

@@ -162,7 +162,8 @@ pub(super) fn is_public(settings: &Settings, name: &str) -> bool {
 pub(super) fn secret_at_end<'a>(settings: &Settings, before: &'a str) -> Option<&'a str> {
     let name = &before[before.rfind(text(settings, STORAGE_PREFIX))?..];
     let key = bucket_key(settings, name)?;
-    (bucket::BucketSettings::has_effect(key) && bucket::BucketSettings::is_secret(key)).then_some(name)
+    (bucket::BucketSettings::has_effect(key) && bucket::BucketSettings::is_secret(key))
+        .then_some(name)
 }
 
 fn is_enabled(settings: &Settings) -> bool {

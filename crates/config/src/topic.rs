@@ -7,13 +7,8 @@ use protocol::{batch::TimestampType, schema_validation::Validation};
 use storage::config::LogSettings;
 
 use crate::{
-    Config,
-    key::Value,
-    resolved_values::ResolvedValues,
-    schema_validation,
-    settings::Reader,
-    table::topic_key,
-    tiering,
+    Config, key::Value, resolved_values::ResolvedValues, schema_validation, settings::Reader,
+    table::topic_key, tiering,
 };
 
 /// The effective settings of a topic. A field is named after its key, with underscores for dots.

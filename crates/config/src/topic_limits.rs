@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster::settings::{MAX_PARTITIONS, MIN_REPLICATION_FACTOR, TopicLimits};
 
-use crate::{Config, internal_topics, settings::Reader};
+use crate::{internal_topics, settings::Reader};
 
 pub(super) fn read(read: &mut Reader<'_>) -> TopicLimits {
     let mut internal_topics =
@@ -15,12 +15,5 @@ pub(super) fn read(read: &mut Reader<'_>) -> TopicLimits {
         max_partitions: read.size(MAX_PARTITIONS),
         min_replication_factor: read.size(MIN_REPLICATION_FACTOR),
         internal_topics,
-    }
-}
-
-impl Config {
-    /// `sordini.max.partitions` and `sordini.min.replication.factor`
-    pub fn topic_limits(&self) -> &TopicLimits {
-        &self.topic_limits
     }
 }

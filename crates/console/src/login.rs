@@ -12,7 +12,6 @@ use axum::{
 use bytes::Bytes;
 use maud::html;
 use network::clock;
-use parking_lot::MutexGuard;
 use security::{
     http::HttpCredentials,
     sasl::{SaslMechanism, Secret},
@@ -60,7 +59,7 @@ pub(crate) async fn of_request(
     let id = console.session_id(headers)?;
     let login = console.login(id)?;
     if !headers.contains_key(REFRESH) {
-        console.sessions().touch(id, clock::steady_now());
+        console.sessions.lock().touch(id, clock::steady_now());
     }
     Some(AdmittedUser { login, session: Some(id.to_owned()) })
 }
@@ -102,13 +101,13 @@ async fn log_in(
     };
     let id = security::http::new_session_id();
     let cookie = console.cookie(&id);
-    console.sessions().begin(id, login, clock::steady_now());
+    console.sessions.lock().begin(id, login, clock::steady_now());
     ([(header::SET_COOKIE, cookie)], Redirect::to(next(&params))).into_response()
 }
 
 async fn log_out(State(console): State<Arc<Console>>, headers: HeaderMap) -> impl IntoResponse {
     if let Some(id) = console.session_id(&headers) {
-        console.sessions().end(id);
+        console.sessions.lock().end(id);
     }
     let cookie = console.cookie("") + "; Max-Age=0";
     ([(header::SET_COOKIE, cookie)], Redirect::to("/login"))
@@ -154,11 +153,11 @@ fn next(params: &Params) -> &str {
 impl Console {
     /// Returns the login of a session that has not ended.
     pub(crate) fn login(&self, session: &str) -> Option<Arc<Login>> {
-        let login = self.sessions().find(session, clock::steady_now())?;
+        let login = self.sessions.lock().find(session, clock::steady_now())?;
         if (login.is_valid)() {
             return Some(login);
         }
-        self.sessions().end(session);
+        self.sessions.lock().end(session);
         None
     }
 
@@ -197,10 +196,6 @@ impl Console {
         let mut cookies = values.filter_map(|it| it.to_str().ok()).flat_map(|it| it.split(';'));
         let name = self.cookie_name();
         cookies.find_map(|it| it.trim().strip_prefix(&name)?.strip_prefix('='))
-    }
-
-    fn sessions(&self) -> MutexGuard<'_, Sessions> {
-        self.sessions.lock()
     }
 }
 

@@ -63,7 +63,7 @@ impl DeletedTopics {
 impl PendingDeletion {
     /// A new `sordini.deleted.topic.retention.ms` applies to earlier deletions too.
     fn final_at(self, env: &Env<'_>) -> i64 {
-        let retention_ms = env.config.deleted_topic_retention_ms().unwrap_or(0);
+        let retention_ms = env.config.deleted_topic_retention_ms.unwrap_or(0);
         let kept_ms = retention_ms.max(self.file_delete_delay_ms);
         self.timestamp.saturating_add(kept_ms).saturating_add(MARGIN_MS)
     }

@@ -27,7 +27,7 @@ use tracing::warn;
 use uuid::Uuid;
 
 use self::rows::{PendingRows, RowStore, SegmentTable};
-use crate::segment::{PartitionId, RemoteLogSegment};
+use crate::segment::{PartitionId, RemoteSegment};
 
 /// The most segments that [`RemoteIndex::unfinished`] returns.
 const UNFINISHED_MAX: usize = 1_000;
@@ -220,7 +220,7 @@ impl RemoteIndex {
         &self,
         partition: PartitionId,
         offset: i64,
-        mut visit: impl FnMut(RemoteLogSegment) -> ControlFlow<()>,
+        mut visit: impl FnMut(RemoteSegment) -> ControlFlow<()>,
     ) -> Result<(), Error> {
         self.scan_table(SegmentTable::Segments, partition, offset, &mut visit)
     }
@@ -230,18 +230,18 @@ impl RemoteIndex {
         &self,
         partition: PartitionId,
         offset: i64,
-        mut visit: impl FnMut(RemoteLogSegment) -> ControlFlow<()>,
+        mut visit: impl FnMut(RemoteSegment) -> ControlFlow<()>,
     ) -> Result<(), Error> {
         self.scan_table(SegmentTable::WithAborted, partition, offset, &mut visit)
     }
 
     /// Returns a segment, or `None` if it is unknown or its deletion has finished.
-    pub fn segment(&self, partition: PartitionId, id: Uuid) -> Result<Option<RemoteLogSegment>, Error> {
+    pub fn segment(&self, partition: PartitionId, id: Uuid) -> Result<Option<RemoteSegment>, Error> {
         self.with(|store| rows::segment(&*store.snapshot(), partition, id))
     }
 
     /// Returns the first 1,000 segments, by end offset, that are in the state `CopyStarted` or `DeleteStarted`.
-    pub fn unfinished(&self, partition: PartitionId) -> Result<Vec<RemoteLogSegment>, Error> {
+    pub fn unfinished(&self, partition: PartitionId) -> Result<Vec<RemoteSegment>, Error> {
         let mut segments = Vec::new();
         self.scan_table(SegmentTable::Unfinished, partition, 0, &mut |segment| {
             segments.push(segment);
@@ -304,7 +304,7 @@ impl RemoteIndex {
         table: SegmentTable,
         partition: PartitionId,
         offset: i64,
-        visit: &mut dyn FnMut(RemoteLogSegment) -> ControlFlow<()>,
+        visit: &mut dyn FnMut(RemoteSegment) -> ControlFlow<()>,
     ) -> Result<(), Error> {
         self.with(|store| rows::scan(&*store.snapshot(), table, partition, offset, visit))
     }
@@ -312,7 +312,7 @@ impl RemoteIndex {
     fn with<T>(&self, call: impl FnOnce(&dyn RowStore) -> Result<T, Error>) -> Result<T, Error> {
         // Waiting is of no use, since a writer closes the store. It would also deadlock a visitor that calls the index.
         match self.slot.try_read().as_deref() {
-            Ok(StoreSlot::Open(store)) => call(&**store).inspect_err(|err| {
+            Some(StoreSlot::Open(store)) => call(&**store).inspect_err(|err| {
                 // A full memory does not count as damage, because a rebuild would fill it again.
                 if *err != memory_is_full() {
                     self.is_damaged.store(true, Ordering::Relaxed);

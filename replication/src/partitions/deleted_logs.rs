@@ -12,7 +12,7 @@ use std::{
 };
 
 use cluster::TopicRemoval;
-use controller::decisions::undelete::plan::{DeletedCopiesReport, TopicDeletion, CopyHolder};
+use controller::decisions::undelete::plan::{CopyHolder, DeletedCopiesReport, TopicDeletion};
 use network::clock;
 use storage::{
     directory::{Directory, FolderState},

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use controller::decisions::undelete::plan::{TopicDeletion, LogCopy};
+use controller::decisions::undelete::plan::{LogCopy, TopicDeletion};
 use serde::{Deserialize, Serialize};
 use storage::{
     directory::Directory,

@@ -11,7 +11,7 @@ use std::{
     thread,
 };
 
-use cluster::{RegisteredBroker, ClusterImage, Topic};
+use cluster::{ClusterImage, RegisteredBroker, Topic};
 use storage::{
     directory::Directory,
     lock_order::{RankedMutex, ranks},

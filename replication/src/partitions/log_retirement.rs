@@ -9,7 +9,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use cluster::{ClusterImage, TopicRemoval};
-use controller::decisions::undelete::plan::{TopicDeletion, LogCopy};
+use controller::decisions::undelete::plan::{LogCopy, TopicDeletion};
 use storage::{directory::FolderState, log::ShutdownKind};
 use tracing::{error, warn};
 use uuid::Uuid;

@@ -27,8 +27,7 @@ use kafka_protocol::messages::{
     BrokerId, FetchRequest, FetchResponse, fetch_request::ReplicaState,
 };
 use network::{
-    backoff,
-    clock,
+    backoff, clock,
     peer::{self, Peer},
     stream::Caller,
 };
@@ -39,7 +38,9 @@ use tracing::{error, info, warn};
 
 use super::{
     cache_releaser::CacheReleaser,
-    fetchers::{FetchProgress, FetcherCommand, FetcherContext, FetcherId, FetcherKind, PartitionTransfer},
+    fetchers::{
+        FetchProgress, FetcherCommand, FetcherContext, FetcherId, FetcherKind, PartitionTransfer,
+    },
     follower::{FetchPosition, FollowerSession, PartitionRequest, SessionRequest},
     full_disk::FullDiskBackoff,
     move_budget::MoveProgress,

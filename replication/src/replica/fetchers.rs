@@ -13,23 +13,23 @@ use std::{
     collections::{HashMap, HashSet},
     fmt,
     hash::{DefaultHasher, Hash, Hasher},
-    sync::{Arc, OnceLock, Weak, atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering}},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
+    },
     time::{Duration, Instant},
 };
 
 use arc_swap::ArcSwap;
-use cluster::{NO_LEADER, PartitionKey};
 pub use cluster::settings::FetcherLimits;
+use cluster::{NO_LEADER, PartitionKey};
 use network::{clock, stream::ConnectionSecurity};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tracing::error;
 
 use super::{
-    cache_releaser::UnreleasedBytes,
-    fetcher,
-    follower::PartitionRequest,
-    move_budget::MoveBudget,
+    cache_releaser::UnreleasedBytes, fetcher, follower::PartitionRequest, move_budget::MoveBudget,
     throttle::ReplicationQuota,
 };
 use crate::partition::{Error as PartitionError, Partition, PartitionName};

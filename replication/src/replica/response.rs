@@ -12,12 +12,7 @@ use protocol::{batch::Batch, error::ErrorCode};
 use storage::{directory::space::WritePurpose, error::Error as StorageError};
 
 use super::follower::{
-    self,
-    EpochEnd,
-    FetchPosition,
-    FollowerSession,
-    OutOfRangeAction,
-    PartitionRequest,
+    self, EpochEnd, FetchPosition, FollowerSession, OutOfRangeAction, PartitionRequest,
 };
 use crate::partition::{Error as PartitionError, Partition, following::LeaderState};
 

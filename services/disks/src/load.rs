@@ -123,17 +123,17 @@ impl Disks {
         let config = self.host.config();
         let image = self.host.image();
         let partitions = self.host.partitions();
-        if config.balancer().mode < BalancerMode::Heal || !partitions.relocations().is_empty() {
+        if config.balancer.mode < BalancerMode::Heal || !partitions.relocations().is_empty() {
             return;
         }
         let find = |(id, index): PartitionKey| {
             let topic = image.topic_by_id(id)?;
             let is_idle = !topic.partitions.get(&index)?.is_reassigning()
-                && !config.balancer().excludes(&topic.name);
+                && !config.balancer.excludes(&topic.name);
             partitions.partition(&topic.name, index).ok().filter(|it| is_idle && !it.is_suspended())
         };
         let Some((key, disk)) =
-            balancer::directories::relieve(report, config.balancer(), |key| find(key).is_some())
+            balancer::directories::relieve(report, &config.balancer, |key| find(key).is_some())
         else {
             return;
         };

@@ -26,10 +26,10 @@ use replication::partition::{LeaderEnd, Partition};
 use storage::{checkpoint::parse_epochs, log::LogState, producers::ProducerTable};
 use tiered::{
     bucket::{self, ListedSegment},
-    history::{self, PartitionHistory},
+    history::{self, LogHistory},
     lineage::Lineage,
     metadata::TOPIC,
-    segment::{RemoteLogSegment, SegmentState},
+    segment::{RemoteSegment, SegmentState},
 };
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, warn};
@@ -84,7 +84,7 @@ impl Tiering {
 
     fn release_or_warn(&self, partition: &Partition, waited: Duration) {
         let throttle = &self.remote.log_throttle;
-        if self.host.config().remote_log_check_timeout().is_some_and(|it| it <= waited) {
+        if self.host.config().remote_log_check_timeout.is_some_and(|it| it <= waited) {
             partition.release_hold();
             if throttle.should_log("unconfirmed") {
                 warn!(
@@ -166,7 +166,7 @@ impl BucketComparison<'_> {
 
     /// Returns the whole segments in the bucket that the metadata lacks and that may reach the local log, and whether the metadata has one
     /// beyond the log's end. Either source alone can show that the log is behind, so neither waits for the other.
-    async fn survey(&self, lineage: &Lineage, lists: bool) -> Result<(Vec<RemoteLogSegment>, bool), Error> {
+    async fn survey(&self, lineage: &Lineage, lists: bool) -> Result<(Vec<RemoteSegment>, bool), Error> {
         let bucket = &self.tiering.remote.bucket;
         let name = self.partition.name();
         let local_start = self.partition.log().local_start_offset();
@@ -208,7 +208,7 @@ impl BucketComparison<'_> {
     }
 
     /// Returns the finished segments of the metadata that end at or after `offset`.
-    async fn recorded(&self, offset: i64) -> Result<Vec<RemoteLogSegment>, Error> {
+    async fn recorded(&self, offset: i64) -> Result<Vec<RemoteSegment>, Error> {
         if self.tiering.host.image().topic(TOPIC).is_none() {
             return Ok(Vec::new());
         }
@@ -235,7 +235,7 @@ impl BucketComparison<'_> {
     }
 
     /// Whether the history continues this log: it has the log's last batch, and all local records from the history's own start on.
-    async fn is_beginning_of(&self, history: &PartitionHistory, lineage: &Lineage) -> Result<bool, Error> {
+    async fn is_beginning_of(&self, history: &LogHistory, lineage: &Lineage) -> Result<bool, Error> {
         let log = self.partition.log();
         let offset = lineage.end_offset - 1;
         let theirs = &history.lineage;
@@ -258,7 +258,7 @@ impl BucketComparison<'_> {
         {
             return Ok(false);
         }
-        let holds = |it: &&RemoteLogSegment| it.start_offset <= offset && offset <= it.end_offset;
+        let holds = |it: &&RemoteSegment| it.start_offset <= offset && offset <= it.end_offset;
         let Some(segment) = history.whole().find(holds) else {
             return Ok(true);
         };
@@ -278,7 +278,7 @@ impl BucketComparison<'_> {
     /// has lost records takes a later one.
     async fn continue_after(
         &self,
-        history: &PartitionHistory,
+        history: &LogHistory,
         end: LeaderEnd,
         has_lost: bool,
     ) -> Result<(), Error> {
@@ -323,7 +323,7 @@ impl BucketComparison<'_> {
 
     /// Returns the log's state after the segment, keeping only producers with open transactions. Restored metadata gives out producer ids
     /// again, and with its predecessor's state a producer's batch could pass for a duplicate.
-    async fn state_after(&self, segment: &RemoteLogSegment) -> Result<LogState, Error> {
+    async fn state_after(&self, segment: &RemoteSegment) -> Result<LogState, Error> {
         let files = self.tiering.remote.bucket.aux_state(segment).await?;
         let offset = segment.next_offset();
         let damaged =
@@ -373,7 +373,7 @@ impl BucketComparison<'_> {
 }
 
 /// Whether the segment reaches beyond the log's end, with a leader epoch that is not older than that of the log's last record.
-fn may_continue(segment: &RemoteLogSegment, lineage: &Lineage) -> bool {
+fn may_continue(segment: &RemoteSegment, lineage: &Lineage) -> bool {
     lineage.end_offset <= segment.end_offset
         && lineage.epoch_at(lineage.end_offset - 1) <= segment.epoch_at(segment.end_offset)
 }

@@ -26,7 +26,7 @@ use tiered::{
     index::{RemoteIndex, RemoteSummary},
     metadata::TOPIC,
     restoring::NO_WRITES,
-    segment::{PartitionId, RemoteLogSegment, SegmentState},
+    segment::{PartitionId, RemoteSegment, SegmentState},
 };
 use tracing::{info, warn};
 use uuid::Uuid;
@@ -102,7 +102,7 @@ impl Tiering {
         let mut from = 0;
         while let Some(end) = self.recorded_end(&self.host.image(), id) {
             let index = self.current_index(id).await?;
-            let is_due = move |it: &RemoteLogSegment| it.state != SegmentState::DeleteStarted && ends(end, it);
+            let is_due = move |it: &RemoteSegment| it.state != SegmentState::DeleteStarted && ends(end, it);
             let segments = self.blocking(move || next_batch(&index, id, from, is_due)).await?;
             let Some(last) = segments.last() else {
                 break;
@@ -187,7 +187,7 @@ impl Tiering {
     fn recorded_end(&self, image: &ClusterImage, id: PartitionId) -> Option<TieringEnd> {
         // The configuration lags the image by a moment.
         let is_kept =
-            keeps_remote_segments(image) || self.host.config().keeps_abandoned_remote_segments();
+            keeps_remote_segments(image) || self.host.config().keeps_abandoned_remote_segments;
         // The note of a deletion is there once the image is applied, so this is read first.
         let applied = self.host.partitions().applied_image()?.tiering_end(id.topic_id);
         let end = match (self.is_kept_for_undelete(id), image.tiering_end(id.topic_id)) {
@@ -284,7 +284,7 @@ fn has_tiered(image: &ClusterImage, id: PartitionId) -> bool {
 }
 
 /// Whether `end` applies to this segment. In restored metadata, tiering may be off although later segments exist.
-fn ends(end: TieringEnd, segment: &RemoteLogSegment) -> bool {
+fn ends(end: TieringEnd, segment: &RemoteSegment) -> bool {
     match end {
         TieringEnd::Deleted => true,
         TieringEnd::Disabled(time) => segment.event_timestamp_ms <= time,
@@ -296,8 +296,8 @@ fn next_batch(
     index: &RemoteIndex,
     id: PartitionId,
     from: i64,
-    is_due: impl Fn(&RemoteLogSegment) -> bool,
-) -> Result<Vec<RemoteLogSegment>, Error> {
+    is_due: impl Fn(&RemoteSegment) -> bool,
+) -> Result<Vec<RemoteSegment>, Error> {
     let mut segments = Vec::new();
     index.scan(id, from, |segment| {
         segments.extend(Some(segment).filter(&is_due));

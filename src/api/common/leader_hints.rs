@@ -13,7 +13,7 @@ pub(crate) fn endpoints<T>(
 ) -> Vec<T> {
     let mut leaders: Vec<i32> = leaders.filter(|leader| 0 <= *leader).collect();
     // If the broker advertises localhost, the right host depends on the client, which gets it with its next Metadata request.
-    if leaders.is_empty() || broker.fixed_config().advertises_localhost() {
+    if leaders.is_empty() || broker.fixed_config().advertises_localhost {
         return Vec::new();
     }
     leaders.sort_unstable();

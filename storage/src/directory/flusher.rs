@@ -7,11 +7,14 @@
 //!   batches. It also keeps the unflushed bytes of all logs below a limit, so that a start after a power cut has little to check.
 
 use std::{
-    sync::{Arc, OnceLock, Weak, atomic::{AtomicU64, Ordering}},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
     time::{Duration, Instant},
 };
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 
 use super::{Volume, group_commit::JournalCheckpoint};
 use crate::{error::Error, log::Log, segment::Segment};
@@ -88,7 +91,7 @@ impl Volume {
     pub(crate) fn add_unflushed(&self, bytes: u64) {
         let before = self.flusher.unflushed_bytes.fetch_add(bytes, Ordering::Relaxed);
         if before <= UNFLUSHED_BYTES_MAX && before + bytes > UNFLUSHED_BYTES_MAX {
-            self.flusher.queue().is_over_limit = true;
+            self.flusher.queue.lock().is_over_limit = true;
             self.flusher.writeback_queued.notify_all();
         }
     }
@@ -99,7 +102,7 @@ impl Volume {
 
     /// Queues the segment for the write-back thread, which calls [`Segment::write_back_steps`].
     pub(crate) fn write_back(&self, segment: Weak<Segment>) {
-        self.flusher.queue().grown_segments.push(segment);
+        self.flusher.queue.lock().grown_segments.push(segment);
         self.flusher.writeback_queued.notify_all();
     }
 
@@ -110,7 +113,7 @@ impl Volume {
     }
 
     fn enqueue(&self, commits: Vec<FlushRequest>, flushes: Vec<FlushRequest>) {
-        let mut queue = self.flusher.queue();
+        let mut queue = self.flusher.queue.lock();
         if queue.is_closed {
             drop(queue);
             for request in commits.into_iter().chain(flushes) {
@@ -132,7 +135,7 @@ impl Volume {
     }
 
     pub(super) fn queue_checkpoint(&self, checkpoint: JournalCheckpoint) {
-        let mut queue = self.flusher.queue();
+        let mut queue = self.flusher.queue.lock();
         // The checkpoint is dropped once the queue is closed. A clean shutdown flushes all logs itself, and any other shutdown leaves the
         // journal to the next start.
         queue.checkpoint = (!queue.is_closed).then_some(checkpoint);
@@ -141,7 +144,7 @@ impl Volume {
 
     pub(super) fn run_journal(&self) {
         loop {
-            let mut queue = self.flusher.queue();
+            let mut queue = self.flusher.queue.lock();
             queue.is_committing = false;
             while queue.commits.is_empty() {
                 if queue.is_closed {
@@ -157,7 +160,7 @@ impl Volume {
             // The producers that were just acknowledged send more at once. Without a delay, they would narrowly miss a slow disk's next
             // sync.
             let delay = started.elapsed() / COMMIT_DELAY_DIVISOR;
-            if COMMIT_DELAY_MIN <= delay && !self.flusher.queue().commits.is_empty() {
+            if COMMIT_DELAY_MIN <= delay && !self.flusher.queue.lock().commits.is_empty() {
                 std::thread::sleep(delay.min(COMMIT_DELAY_MAX));
             }
         }
@@ -165,7 +168,7 @@ impl Volume {
 
     pub(super) fn run_flusher(&self) {
         loop {
-            let mut queue = self.flusher.queue();
+            let mut queue = self.flusher.queue.lock();
             while queue.flushes.is_empty() {
                 if queue.is_closed {
                     return;
@@ -191,7 +194,7 @@ impl Volume {
 
     pub(super) fn run_writeback(&self) {
         loop {
-            let mut queue = self.flusher.queue();
+            let mut queue = self.flusher.queue.lock();
             while !queue.is_over_limit
                 && queue.grown_segments.is_empty()
                 && queue.checkpoint.is_none()
@@ -288,13 +291,13 @@ impl Volume {
         let _ = self.write_checkpoints();
         // Appends have outpaced the flushes, so another round follows.
         if self.flusher.unflushed_bytes.load(Ordering::Relaxed) > UNFLUSHED_BYTES_MAX {
-            self.flusher.queue().is_over_limit = true;
+            self.flusher.queue.lock().is_over_limit = true;
         }
     }
 
     /// Tells the threads to exit once they have served the queued requests.
     pub(super) fn stop_flushing(&self) {
-        let mut queue = self.flusher.queue();
+        let mut queue = self.flusher.queue.lock();
         queue.is_closed = true;
         let pending_checkpoint = queue.checkpoint.take();
         drop(queue);
@@ -305,11 +308,7 @@ impl Volume {
     }
 }
 
-impl Flusher {
-    fn queue(&self) -> MutexGuard<'_, FlushQueue> {
-        self.queue.lock()
-    }
-}
+impl Flusher {}
 
 /// Calls `work` for each item, on up to [`THREADS_MAX`] threads including this one.
 pub(super) fn in_parallel<T: Send>(items: Vec<T>, work: impl Fn(T) + Sync) {

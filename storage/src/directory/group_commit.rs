@@ -13,7 +13,10 @@ pub(super) mod replay;
 
 use std::{
     io::IoSlice,
-    sync::{Arc, atomic::{AtomicU64, Ordering}},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use parking_lot::{Mutex, MutexGuard};

@@ -7,8 +7,6 @@
 
 use std::{io, sync::Arc};
 
-use parking_lot::MutexGuard;
-
 use super::{
     Volume,
     names::{FolderEntry, FolderState, parse_folder_name},
@@ -139,7 +137,7 @@ impl OffsetCheckpoint {
 
 impl Volume {
     pub(super) fn read_checkpoints(&self) -> Result<(), Error> {
-        let mut positions = self.positions();
+        let mut positions = self.positions.lock();
         for select in ALL_CHECKPOINTS {
             let checkpoint = select(&mut positions);
             checkpoint.current = self.read_offsets(checkpoint.file)?;
@@ -164,7 +162,7 @@ impl Volume {
 
     /// Returns the checkpointed offsets with which the log called `name` is opened.
     pub(super) fn recovery_input(&self, name: &str, shutdown: ShutdownKind) -> RecoveryInput {
-        let positions = self.positions();
+        let positions = self.positions.lock();
         RecoveryInput {
             shutdown,
             recovery_point: positions.recovery_points.get(name).unwrap_or(0),
@@ -174,18 +172,18 @@ impl Volume {
 
     /// Returns the offset below which the log called `name` is compacted.
     pub(crate) fn cleaned_offset(&self, name: &str) -> Option<i64> {
-        self.positions().cleaned.get(name)
+        self.positions.lock().cleaned.get(name)
     }
 
     /// Records that the log called `name` is compacted below `offset`, and replaces any earlier value.
     pub(super) fn set_cleaned_offset(&self, name: &str, offset: i64) -> Result<(), Error> {
-        self.positions().cleaned.set(name, offset);
+        self.positions.lock().cleaned.set(name, offset);
         self.write_if(CLEANED, OffsetCheckpoint::has_changed)
     }
 
     /// Notes that the log is flushed below `offset`.
     pub(crate) fn set_recovery_point(&self, log: &Log, offset: i64) {
-        let mut positions = self.positions();
+        let mut positions = self.positions.lock();
         // The name is read under the lock. A concurrent rename of the log takes the lock later, and so leaves no entry with the old name.
         let name = log.name();
         positions.recovery_points.set(&name, offset);
@@ -194,7 +192,7 @@ impl Volume {
 
     /// Records that the log is compacted below `offset`. A log that is not live is ignored, because a new log may have its name.
     pub(crate) fn note_compacted_below(&self, log: &Log, offset: i64) -> Result<(), Error> {
-        let mut positions = self.positions();
+        let mut positions = self.positions.lock();
         match parse_folder_name(log.name()) {
             Some(FolderEntry { name, state: FolderState::Live }) => {
                 positions.cleaned.set(&name, offset)
@@ -222,7 +220,7 @@ impl Volume {
     /// records that are appended next are not yet flushed, compacted or committed.
     pub(crate) fn lower_checkpoints(&self, name: &str, offset: i64) -> Result<(), Error> {
         for select in [CLEANED, RECOVERY_POINTS, HIGH_WATERMARKS] {
-            select(&mut self.positions()).lower(name, offset);
+            select(&mut self.positions.lock()).lower(name, offset);
             self.write_if(select, |checkpoint| {
                 let written = checkpoint.written.get(name);
                 written.is_some_and(|written| *written > offset)
@@ -234,7 +232,7 @@ impl Volume {
     /// Notes that the log starts at `offset`, and its first segment at `first`. The checkpoint gets the start offset only if the segments
     /// do not show it, and only as far as the log is `flushed`.
     pub(crate) fn set_start_offset(&self, name: &str, offset: i64, first: i64, flushed: i64) {
-        let mut positions = self.positions();
+        let mut positions = self.positions.lock();
         if offset > first {
             positions.unflushed_starts.insert(name.to_owned(), offset);
             // A flush may have completed since the caller read `flushed`.
@@ -248,12 +246,12 @@ impl Volume {
 
     /// Notes that the log's producer state is durable up to `offset`, so that a waiting start offset can advance that far.
     pub(crate) fn advance_start(&self, log: &Log, offset: i64) {
-        self.positions().advance_start(&log.name(), offset);
+        self.positions.lock().advance_start(&log.name(), offset);
     }
 
     /// Returns the logs whose start offset waits for a flush.
     pub(super) fn logs_with_unflushed_starts(&self) -> Vec<Arc<Log>> {
-        let names = Vec::from_iter(self.positions().unflushed_starts.keys().cloned());
+        let names = Vec::from_iter(self.positions.lock().unflushed_starts.keys().cloned());
         let logs = self.logs();
         names.iter().filter_map(|name| logs.get(name)?.log.upgrade()).collect()
     }
@@ -261,12 +259,12 @@ impl Volume {
     /// Sets the offsets of a log that is about to get this name, and that is flushed from `start` to `end`.
     pub(super) fn set_restored_offsets(&self, name: &str, start: i64, end: i64) {
         self.set_start_offset(name, start, 0, end);
-        self.positions().recovery_points.set(name, end);
+        self.positions.lock().recovery_points.set(name, end);
     }
 
     /// Removes a log that is gone from the checkpoints in memory. The files may still name it: see [`Self::remove_from_checkpoint_files`].
     pub(super) fn remove_checkpoint_entries(&self, name: &str) {
-        self.positions().forget(name);
+        self.positions.lock().forget(name);
     }
 
     /// Removes a log from the checkpoints in memory and from their files, so that a new log of this name inherits no offset, even after a
@@ -279,7 +277,7 @@ impl Volume {
     }
 
     pub(super) fn rename_checkpoint_entries(&self, from: &str, to: &str) {
-        let mut positions = self.positions();
+        let mut positions = self.positions.lock();
         for select in ALL_CHECKPOINTS {
             select(&mut positions).rename(from, to);
         }
@@ -290,19 +288,19 @@ impl Volume {
 
     /// Returns the checkpointed high watermark of the log called `name`.
     pub(super) fn checkpointed_high_watermark(&self, name: &str) -> Option<i64> {
-        let positions = self.positions();
+        let positions = self.positions.lock();
         positions.high_watermarks.get(name).or(positions.new_logs.get(name))
     }
 
     /// Returns a lower bound of the end offset of the log called `name`, if a checkpoint names the log.
     pub(super) fn checkpointed_end(&self, name: &str) -> Option<i64> {
-        let flushed = self.positions().recovery_points.get(name);
+        let flushed = self.positions.lock().recovery_points.get(name);
         self.checkpointed_high_watermark(name).max(flushed)
     }
 
     /// Adds new logs to a checkpoint, and returns when it is durable.
     pub(super) fn note_new_logs(&self, names: &[String]) -> Result<(), Error> {
-        let mut positions = self.positions();
+        let mut positions = self.positions.lock();
         let is_small = positions.high_watermarks.current.len() < REWRITTEN_LOGS_MAX;
         let select = if is_small { HIGH_WATERMARKS } else { NEW_LOGS };
         for name in names {
@@ -322,12 +320,12 @@ impl Volume {
         current: impl FnOnce() -> OffsetsByLog,
     ) -> Result<(), Error> {
         {
-            let mut positions = self.positions();
+            let mut positions = self.positions.lock();
             positions.high_watermarks.current = current();
         }
         self.write_if(HIGH_WATERMARKS, OffsetCheckpoint::has_changed)?;
         // In this order, one of the two files names a new log at whatever moment the process crashes.
-        self.positions().new_logs.current.clear();
+        self.positions.lock().new_logs.current.clear();
         self.write_if(NEW_LOGS, OffsetCheckpoint::has_changed)
     }
 
@@ -341,7 +339,7 @@ impl Volume {
     ) -> Result<(), Error> {
         let _writer = self.checkpoint_writer.lock();
         let (file, offsets) = {
-            let mut positions = self.positions();
+            let mut positions = self.positions.lock();
             let standalone = positions.standalone;
             let checkpoint = select(&mut positions);
             if standalone || !needed(checkpoint) {
@@ -350,7 +348,7 @@ impl Volume {
             (checkpoint.file, checkpoint.current.clone())
         };
         self.write_offsets(file, &offsets)?;
-        select(&mut self.positions()).written = offsets;
+        select(&mut self.positions.lock()).written = offsets;
         Ok(())
     }
 
@@ -371,9 +369,5 @@ impl Volume {
         let path = self.root.join(name);
         let done = checkpoint::write_offsets(&*self.disk, &path, offsets);
         self.check_io("write", &path, done)
-    }
-
-    fn positions(&self) -> MutexGuard<'_, CheckpointedOffsets> {
-        self.positions.lock()
     }
 }

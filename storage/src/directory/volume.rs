@@ -2,10 +2,12 @@
 
 use std::{
     collections::HashMap,
-    fmt,
-    io,
+    fmt, io,
     path::{Path, PathBuf},
-    sync::{Arc, Once, OnceLock, Weak, atomic::{AtomicBool, AtomicU64, Ordering}},
+    sync::{
+        Arc, Once, OnceLock, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
     time::{Duration, Instant},
 };
 

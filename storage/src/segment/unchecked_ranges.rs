@@ -21,7 +21,8 @@ impl UncheckedRanges {
     }
 
     pub(crate) fn overlaps(&self, range: &Range<u64>) -> bool {
-        self.0.lock()
+        self.0
+            .lock()
             .iter()
             .any(|unchecked| unchecked.start < range.end && range.start < unchecked.end)
     }

@@ -134,7 +134,7 @@ fn the_images_default_cluster_id_gives_way() {
     ] {
         let config = load("", variables, &[]).expect("a configuration");
         assert_eq!(
-            (config.cluster_id.as_deref(), config.has_cluster_id_of_image()),
+            (config.cluster_id.as_deref(), config.has_cluster_id_of_image),
             (Some(id), is_of_image)
         );
     }
@@ -181,7 +181,7 @@ fn localhost_is_advertised_only_by_a_single_node_without_listeners() {
         (joins, false),
     ] {
         let config = load(file, &[], &["sordini.advertise.localhost=true"]).expect(file);
-        assert_eq!(config.advertises_localhost(), is_localhost, "{file}");
+        assert_eq!(config.advertises_localhost, is_localhost, "{file}");
         assert!(!is_localhost || config.advertised_listeners[0].host == "localhost");
     }
 }

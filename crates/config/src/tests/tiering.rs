@@ -165,7 +165,7 @@ fn quotas_follow_dynamic_values_and_the_bucket_does_not() {
         values("remote.log.manager.copy.max.bytes.per.second=5 rsm.config.storage.root=/other");
     let (changed, ignored) = config.following(&dynamic, &BTreeMap::new());
     assert_eq!(ignored, []);
-    assert_eq!(changed.idle_dynamic(), ["rsm.config.storage.root"]);
+    assert_eq!(changed.idle_dynamic, ["rsm.config.storage.root"]);
     let [before, after] = [config, changed].map(|it| it.tiering.expect("tiering"));
     assert_eq!(
         (after.copy_quota.bytes_per_second, after.fetch_quota.bytes_per_second),

@@ -12,18 +12,15 @@ use std::{
 };
 
 use balancer::{
-    BalancerActions,
-    Balancer,
-    BalancerInput,
-    BalancerSettings,
+    Balancer, BalancerActions, BalancerInput, BalancerSettings,
     status::{BalancerCall, BalancerStatus},
     tasks::TaskUpdate,
 };
-use cluster::{ClusterImage, Configs, PartitionKey, ConfigResource, ResourceKind};
+use cluster::{ClusterImage, ConfigResource, Configs, PartitionKey, ResourceKind};
 use config::Config;
 use controller::{
     decisions::configs::{ConfigOperation, OperationKind},
-    error::{Error as ControllerError, ChangeRefusal},
+    error::{ChangeRefusal, Error as ControllerError},
 };
 use network::{clock, task};
 use parking_lot::Mutex;
@@ -178,7 +175,7 @@ impl BalancerRunner<'_> {
     async fn round(&mut self) -> Option<Duration> {
         let controller = self.controller;
         let (image, config) = self.follow();
-        if !self.balancer.observe(&image, config.balancer(), clock::steady_now()) {
+        if !self.balancer.observe(&image, &config.balancer, clock::steady_now()) {
             *controller.balancing.status.lock() = None;
             self.logged.status(&BalancerStatus::default());
             return None;
@@ -199,9 +196,8 @@ impl BalancerRunner<'_> {
                 // Only a call sets a replication factor, so a round is never refused.
                 Ok(_) => (),
                 Err(ControllerError::NotController { .. } | ControllerError::Stopped) => (),
-                Err(err) => {
-                    controller.warn_throttled(format!("the balancer's moves cannot be started: {err}"))
-                }
+                Err(err) => controller
+                    .warn_throttled(format!("the balancer's moves cannot be started: {err}")),
             }
         }
         Some(took)
@@ -209,7 +205,8 @@ impl BalancerRunner<'_> {
 
     async fn call(&mut self, call: BalancerCall) -> Result<BalancerStatus, Error> {
         let planned = self.plan(move |balancer, input| balancer.call(input, &call)).await;
-        let round = planned.ok_or(ControllerError::Stopped)?.map_err(ChangeRefusal::invalid_request)?;
+        let round =
+            planned.ok_or(ControllerError::Stopped)?.map_err(ChangeRefusal::invalid_request)?;
         self.apply(round.actions).await??;
         Ok(round.status)
     }
@@ -224,7 +221,7 @@ impl BalancerRunner<'_> {
         let ended = self.controller.ended_brokers(&image);
         let mut balancer = std::mem::take(&mut self.balancer);
         let planned = task::spawn_blocking(move || {
-            let settings: &BalancerSettings = config.balancer();
+            let settings: &BalancerSettings = &config.balancer;
             let input = BalancerInput {
                 image: &image,
                 reports: &reports,
@@ -257,7 +254,10 @@ impl BalancerRunner<'_> {
         (image, Arc::clone(&self.config.1))
     }
 
-    async fn apply(&self, actions: BalancerActions) -> Result<Result<(), ChangeRefusal>, ControllerError> {
+    async fn apply(
+        &self,
+        actions: BalancerActions,
+    ) -> Result<Result<(), ChangeRefusal>, ControllerError> {
         if actions.is_empty() {
             return Ok(Ok(()));
         }

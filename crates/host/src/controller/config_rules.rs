@@ -7,7 +7,7 @@ use cluster::{ConfigResource, ResourceKind, settings::TopicLimits};
 use config::{CORDONED_LOG_DIRS, Config, ConfigRefusal, InternalTopic, Kind, TopicChange};
 use controller::{
     decisions::configs::ConfigRules,
-    error::{RefusalCause, ChangeRefusal},
+    error::{ChangeRefusal, RefusalCause},
 };
 
 pub struct ConfigValidator {
@@ -24,7 +24,7 @@ impl ConfigValidator {
     pub fn new(config: Arc<ArcSwap<Config>>) -> Self {
         let entries = config.load().describe_topic(&BTreeMap::new()).into_iter();
         let static_values = entries.filter_map(|it| Some((it.name, it.value?))).collect();
-        let static_topic_limits = config.load().topic_limits().clone();
+        let static_topic_limits = config.load().topic_limits.clone();
         Self { config, static_values, static_topic_limits }
     }
 }
@@ -47,7 +47,9 @@ impl ConfigRules for ConfigValidator {
             ResourceKind::ClientMetrics => config.check_client_metrics(proposed),
         };
         checked.map_err(|refused| match refused {
-            ConfigRefusal::InvalidConfig(message) => ChangeRefusal::new(RefusalCause::InvalidConfig, message),
+            ConfigRefusal::InvalidConfig(message) => {
+                ChangeRefusal::new(RefusalCause::InvalidConfig, message)
+            }
             ConfigRefusal::InvalidRequest(message) => ChangeRefusal::invalid_request(message),
         })
     }

@@ -12,7 +12,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use security::sasl::{
-    oauthbearer::{TokenClaims, InvalidToken, JwkSet, SignedTokenError, SignedValidator},
+    oauthbearer::{InvalidToken, JwkSet, SignedTokenError, SignedValidator, TokenClaims},
     shown,
 };
 use tokio::{
@@ -22,9 +22,9 @@ use tokio::{
 };
 use tracing::{debug, error, info, warn};
 
-use crate::backoff;
 use self::missing::MissingKeys;
 use super::source::IssuerSource;
+use crate::backoff;
 
 /// The shortest time between two refreshes that unknown keys have caused.
 const BETWEEN_EARLY: Duration = Duration::from_secs(10);

@@ -12,7 +12,7 @@ use std::{
 
 use security::sasl::{
     client::TokenSource,
-    oauthbearer::issued::{TokenCache, SaslExtensions, TokenRequest, IssuedToken},
+    oauthbearer::issued::{IssuedToken, SaslExtensions, TokenCache, TokenRequest},
 };
 use tokio::{
     sync::{Notify, watch},
@@ -49,7 +49,11 @@ pub struct TokenProvider {
 }
 
 impl TokenProvider {
-    pub fn new(source: IssuerSource, grant: Option<TokenRequest>, extensions: SaslExtensions) -> Self {
+    pub fn new(
+        source: IssuerSource,
+        grant: Option<TokenRequest>,
+        extensions: SaslExtensions,
+    ) -> Self {
         Self { source, grant, extensions, cache: OnceLock::new(), refusals: Arc::default() }
     }
 
@@ -72,7 +76,8 @@ impl TokenSource for TokenProvider {
     fn prepare(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         Box::pin(async {
             let mut cache = self.cache.get_or_init(|| self.start()).clone();
-            let is_known = |it: &TokenCache| it.token(clock::now()).is_some() || it.failure().is_some();
+            let is_known =
+                |it: &TokenCache| it.token(clock::now()).is_some() || it.failure().is_some();
             // `message` reports an issuer that is still silent.
             let _ = timeout(WAIT_MAX, cache.wait_for(is_known)).await;
         })

@@ -110,7 +110,9 @@ impl Wire {
     /// Returns when the other side has closed the connection. Call it only while no response is awaited.
     pub async fn ended(&mut self) {
         match &mut self.link {
-            WireTransport::Stream(stream) => while stream.readable().await.is_ok() && !stream.has_ended() {},
+            WireTransport::Stream(stream) => {
+                while stream.readable().await.is_ok() && !stream.has_ended() {}
+            }
             WireTransport::Simulated(pipe) => drop(pipe.read_u8().await),
         }
     }

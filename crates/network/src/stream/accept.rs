@@ -42,7 +42,10 @@ static HANDSHAKE_THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
         .ok()
 });
 
-pub(super) async fn accept(socket: TcpStream, tls: &tls::TlsServer) -> Result<Stream, ConnectError> {
+pub(super) async fn accept(
+    socket: TcpStream,
+    tls: &tls::TlsServer,
+) -> Result<Stream, ConnectError> {
     let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
     let first = timeout_at(deadline, first_bytes(&socket))
         .await

@@ -11,7 +11,7 @@ use kafka_protocol::{
     protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
 };
 use protocol::{codec, error::ErrorCode, frame::FrameBuffer};
-use security::sasl::client::{SaslCredentials, SaslClientStep};
+use security::sasl::client::{SaslClientStep, SaslCredentials};
 use tokio::io::AsyncReadExt;
 
 use super::{ConnectError, Stream};

@@ -7,7 +7,7 @@
 use std::{collections::HashSet, sync::OnceLock};
 
 use aws_lc_rs::{constant_time, hmac};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::{
     Secret,
@@ -28,7 +28,7 @@ impl PasswordVerifier {
     /// Whether [`Self::verify`] has accepted this pair. It takes microseconds.
     pub fn remembers(&self, credential: &ScramCredential, password: &Secret) -> bool {
         let tag = self.tag(credential, password);
-        self.verified().contains(&tag)
+        self.verified.lock().contains(&tag)
     }
 
     /// Whether the credential was derived from this password. It takes milliseconds.
@@ -41,7 +41,7 @@ impl PasswordVerifier {
             return false;
         }
         let tag = self.tag(credential, password);
-        let mut verified = self.verified();
+        let mut verified = self.verified.lock();
         if REMEMBERED_MAX <= verified.len() {
             verified.clear();
         }
@@ -56,10 +56,6 @@ impl PasswordVerifier {
         tag.update(&credential.stored_key);
         tag.update(password.reveal().as_bytes());
         tag.sign().as_ref().to_vec()
-    }
-
-    fn verified(&self) -> MutexGuard<'_, HashSet<Vec<u8>>> {
-        self.verified.lock()
     }
 }
 

@@ -1,9 +1,7 @@
 //! The TLS configuration of one side of a connection, which is loaded from the stores and replaced when they change.
 
 use std::{
-    fmt,
-    fs,
-    io,
+    fmt, fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
@@ -11,7 +9,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rustls::{
     ClientConfig, ServerConfig, SignatureScheme, SupportedProtocolVersion,
     client::ResolvesClientCert,
@@ -27,9 +25,11 @@ use super::{
     certificate::{Certificate, KeyPurpose},
     provider::provider,
     revocation::{self, Crl, CrlSet},
-    settings::{CRL_LOCATION, ClientAuth, DefaultTrust, TlsSettings, StoreSource, TlsVersion, check_type},
+    settings::{
+        CRL_LOCATION, ClientAuth, DefaultTrust, StoreSource, TlsSettings, TlsVersion, check_type,
+    },
     signature::signing_key,
-    store::{self, StoreError, KeyAndChain, TrustedCertificate},
+    store::{self, KeyAndChain, StoreError, TrustedCertificate},
     trust::{ClientVerifier, ServerVerifier, TrustStore},
 };
 use crate::{principal::Principal, sasl::Secret};
@@ -136,7 +136,7 @@ impl<C: TlsSide> TlsEndpoint<C> {
     /// Whether a reload is due: the settings or the files have changed since the last attempt, or a refused certificate has become valid.
     /// `now` is in seconds since the epoch, here and below.
     pub fn is_outdated(&self, settings: &TlsSettings, now: u64) -> bool {
-        let tried = self.tried();
+        let tried = self.tried.lock();
         tried.settings != *settings
             || tried.files != file_stamps(settings)
             || tried.retry_at.is_some_and(|at| at <= now)
@@ -149,10 +149,11 @@ impl<C: TlsSide> TlsEndpoint<C> {
 
     /// Loads these settings and their files for all later connections. After an error, the previous configuration stays in use.
     pub fn reload(&self, settings: TlsSettings, now: u64) -> Result<(), TlsError> {
-        *self.tried() = ReloadAttempt::now(&settings);
+        *self.tried.lock() = ReloadAttempt::now(&settings);
         let loaded = load(settings)?;
         if let Err(err) = self.check_successor(&loaded, now) {
-            self.tried().retry_at = loaded.identity.map(|it| it.valid_from).filter(|at| now < *at);
+            self.tried.lock().retry_at =
+                loaded.identity.map(|it| it.valid_from).filter(|at| now < *at);
             return Err(err);
         }
         self.current.store(Arc::new(loaded));
@@ -163,10 +164,6 @@ impl<C: TlsSide> TlsEndpoint<C> {
         let old = self.current.load();
         check_identity(&old, new)?;
         check_trust(&old, new, now)
-    }
-
-    fn tried(&self) -> MutexGuard<'_, ReloadAttempt> {
-        self.tried.lock()
     }
 }
 
@@ -289,9 +286,10 @@ fn load<C: TlsSide>(settings: TlsSettings) -> Result<LoadedConfig<C>, TlsError> 
     let shown = read.keys.first().filter(|_| settings.is_between_nodes);
     let to_nodes = match shown {
         None => None,
-        Some(key) => {
-            Some(InterNodeTrust { key: Arc::clone(key), trust: trust_in_servers(&settings, &read)? })
-        }
+        Some(key) => Some(InterNodeTrust {
+            key: Arc::clone(key),
+            trust: trust_in_servers(&settings, &read)?,
+        }),
     };
     Ok(LoadedConfig {
         to_nodes,
@@ -321,8 +319,9 @@ impl TlsSide for ServerConfig {
                     "ssl.truststore.location",
                     "it is not set, and certificates are requested from clients (ssl.client.auth): a store must say whose are accepted",
                 ))?;
-                let trust = TrustStore::new(&trusted, &read.lists, KeyPurpose::Client, &read.provider)
-                    .map_err(|why| TlsError::of(CRL_LOCATION, why))?;
+                let trust =
+                    TrustStore::new(&trusted, &read.lists, KeyPurpose::Client, &read.provider)
+                        .map_err(|why| TlsError::of(CRL_LOCATION, why))?;
                 let clients = ClientVerifier::new(trust, client_auth == ClientAuth::Required)
                     .map_err(|why| at(&settings.truststore, TRUSTSTORE, why))?;
                 builder.with_client_cert_verifier(Arc::new(clients))
@@ -544,7 +543,9 @@ fn store_error(source: &StoreSource, keywords: ConfigKeys, flaw: StoreError) -> 
     let (key, reason) = match flaw {
         StoreError::Damaged(reason) => return at(source, keywords, reason),
         StoreError::Password => (keywords.password, "the store's password is wrong"),
-        StoreError::NoPassword => (keywords.password, "it is not set, and the store has a password"),
+        StoreError::NoPassword => {
+            (keywords.password, "it is not set, and the store has a password")
+        }
         StoreError::KeyPassword => ("ssl.key.password", "the password of the private key is wrong"),
         StoreError::NoKeyPassword => {
             ("ssl.key.password", "it is not set, and the private key has a password")

@@ -16,7 +16,7 @@ use std::{
 };
 
 use futures_util::FutureExt;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore, watch},
     task::unconstrained,
@@ -24,7 +24,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{Error, BucketSettings};
+use super::{BucketSettings, Error};
 
 /// How long an entry is protected. A consumer that pauses for longer may lose what was read ahead for it.
 pub(super) const PROTECTION: Duration = Duration::from_secs(10);
@@ -120,7 +120,7 @@ impl DownloadCache {
         key: CacheKey,
         size: usize,
     ) -> Result<(PendingEntry, Option<EntryPromise>), Error> {
-        if let Some(pending) = self.state().touch(key, Instant::now() + PROTECTION) {
+        if let Some(pending) = self.state.lock().touch(key, Instant::now() + PROTECTION) {
             return Ok((pending, None));
         }
         let room = self.reserve(size).await?;
@@ -135,25 +135,25 @@ impl DownloadCache {
         loop {
             match Arc::clone(&self.room).try_acquire_many_owned(self.units_of(size)) {
                 Ok(room) => return self.insert(key, room).1,
-                Err(_) if self.state().evict(Some(Instant::now())) => {}
+                Err(_) if self.state.lock().evict(Some(Instant::now())) => {}
                 Err(_) => return None,
             }
         }
     }
 
     pub(super) fn contains(&self, key: CacheKey) -> bool {
-        self.state().entries.contains_key(&key)
+        self.state.lock().entries.contains_key(&key)
     }
 
     /// Ends the entry's protection, because its reader has consumed it.
     pub(super) fn release(&self, key: CacheKey) {
-        self.state().touch(key, Instant::now());
+        self.state.lock().touch(key, Instant::now());
     }
 
     /// Removes the segment's entries. Downloads in flight still reach the readers that wait for them.
     pub(super) fn forget(&self, segment_id: Uuid) {
         let all = (segment_id, CachedPart::Manifest)..=(segment_id, CachedPart::Block(u64::MAX));
-        let mut state = self.state();
+        let mut state = self.state.lock();
         while let Some((&key, _)) = state.entries.range(all.clone()).next() {
             state.remove(key);
         }
@@ -171,7 +171,7 @@ impl DownloadCache {
             if let Some(room) = acquire.as_mut().now_or_never() {
                 return room.map_err(|_| full());
             }
-            if !self.state().evict(None) {
+            if !self.state.lock().evict(None) {
                 tokio::select! {
                     room = &mut acquire => return room.map_err(|_| full()),
                     settled = timeout(self.timeout, settled) => settled.map_err(|_| full())?,
@@ -192,7 +192,7 @@ impl DownloadCache {
         key: CacheKey,
         room: OwnedSemaphorePermit,
     ) -> (PendingEntry, Option<EntryPromise>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(entry) = state.entries.get(&key) {
             return (entry.outcome.clone(), None);
         }
@@ -206,13 +206,14 @@ impl DownloadCache {
             state.has_sweeper = true;
             tokio::spawn(sweep(Arc::downgrade(self), retention));
         }
-        let promise =
-            EntryPromise { cache: Arc::clone(self), key, number, room: Some(room), outcome: sender };
+        let promise = EntryPromise {
+            cache: Arc::clone(self),
+            key,
+            number,
+            room: Some(room),
+            outcome: sender,
+        };
         (PendingEntry(receiver), Some(promise))
-    }
-
-    fn state(&self) -> MutexGuard<'_, CacheContents> {
-        self.state.lock()
     }
 }
 
@@ -223,7 +224,7 @@ async fn sweep(cache: Weak<DownloadCache>, retention: Duration) {
         let Some(cache) = cache.upgrade() else {
             return;
         };
-        let mut state = cache.state();
+        let mut state = cache.state.lock();
         if let Some(limit) = Instant::now().checked_sub(retention) {
             while state.evict(Some(limit)) {}
         }
@@ -290,7 +291,7 @@ impl EntryPromise {
 
     /// Delivers the download's result to the waiting readers. An error is not cached.
     pub(super) fn settle<T: Send + Sync + 'static>(mut self, result: Result<T, Error>) {
-        let mut state = self.cache.state();
+        let mut state = self.cache.state.lock();
         let entry = state.entries.get_mut(&self.key);
         if let Some(entry) = entry.filter(|entry| entry.number == self.number) {
             if result.is_ok() {
@@ -310,7 +311,7 @@ impl EntryPromise {
 
 impl Drop for EntryPromise {
     fn drop(&mut self) {
-        let mut state = self.cache.state();
+        let mut state = self.cache.state.lock();
         let entry = state.entries.get(&self.key);
         if entry.is_some_and(|it| it.number == self.number && it.protected_until.is_none()) {
             state.remove(self.key);

@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use protocol::batch::BatchHeader;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -44,7 +44,7 @@ pub(super) struct BatchStart {
 
 impl ReadCursors {
     pub(super) fn find(&self, segment_id: Uuid, offset: i64) -> Option<ReadCursor> {
-        let cursors = self.lock();
+        let cursors = self.0.lock();
         let found = cursors.iter().find(|(it, _)| it.covers(segment_id, offset));
         found.map(|(cursor, _)| cursor.clone())
     }
@@ -52,7 +52,7 @@ impl ReadCursors {
     /// Replaces the cursor that a read at `offset` has found.
     pub(super) fn replace(&self, segment_id: Uuid, offset: i64, new: Option<ReadCursor>) {
         let now = Instant::now();
-        let mut cursors = self.lock();
+        let mut cursors = self.0.lock();
         cursors.retain(|(it, used)| now < *used + PROTECTION && !it.covers(segment_id, offset));
         if cursors.len() < COUNT_MAX {
             cursors.extend(new.map(|cursor| (cursor, now)));
@@ -60,15 +60,11 @@ impl ReadCursors {
     }
 
     pub(super) fn count(&self) -> usize {
-        self.lock().len()
+        self.0.lock().len()
     }
 
     pub(super) fn forget(&self, segment_id: Uuid) {
-        self.lock().retain(|(it, _)| it.segment_id != segment_id);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<(ReadCursor, Instant)>> {
-        self.0.lock()
+        self.0.lock().retain(|(it, _)| it.segment_id != segment_id);
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) async fn plan(client: &mut Client, call: &BalancerCall) -> Result<Bal
         reports.insert(*id, Arc::new(LoadReport::new(online.map(|it| disk(&image, it)).collect())));
     }
     let defaults = Config::load(&Sources::default()).map_err(ToolError::refused)?;
-    let mut settings = defaults.balancer().clone();
+    let mut settings = defaults.balancer.clone();
     // Metadata leaves out the brokers that are offline, which the balancer would take for dead.
     settings.broker_failure_ms = None;
     let input = BalancerInput {

@@ -79,7 +79,7 @@ impl DirectoryScrubber {
     fn pace(&self, bytes: usize) -> PaceDecision {
         let began = Instant::now();
         loop {
-            let rate = self.host.config().scrub_bytes_per_second();
+            let rate = self.host.config().scrub_bytes_per_second;
             if rate == 0 || self.stop_or_continue() == PaceDecision::Stop {
                 return PaceDecision::Stop;
             }

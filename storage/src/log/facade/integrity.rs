@@ -7,7 +7,12 @@ use protocol::batch::Batch;
 use crate::{
     compaction::PaceCallback,
     error::Error,
-    log::{Log, PurgeState, RepairError, RepairSource, SegmentFindings, holes::HoleDetector, repair::{LogDownload, SegmentRepair}, scrub::SegmentScrub},
+    log::{
+        Log, PurgeState, RepairError, RepairSource, SegmentFindings,
+        holes::HoleDetector,
+        repair::{LogDownload, SegmentRepair},
+        scrub::SegmentScrub,
+    },
 };
 
 /// The scrub and repairs.

@@ -12,7 +12,7 @@ use super::{
     plan::{BackLink, ChangePlan},
 };
 use crate::{
-    context::{PageContext, Params},
+    context::{PageCx, Params},
     ui::{PageResult, Section, invalid},
 };
 
@@ -44,13 +44,13 @@ pub(super) const UNSUBSCRIBE: ChangeKind = ChangeKind {
 };
 
 /// Whether the console has a subscription for this client id.
-pub(in crate::pages) fn is_subscribed(cx: &PageContext, client_id: &str) -> bool {
+pub(in crate::pages) fn is_subscribed(cx: &PageCx, client_id: &str) -> bool {
     cx.image().config(ResourceKind::ClientMetrics, &name(client_id)).is_some()
 }
 
-async fn change(cx: PageContext, form: Params, subscribes: bool) -> PageResult<ChangePlan> {
+async fn change(cx: PageCx, form: Params, subscribes: bool) -> PageResult<ChangePlan> {
     let id = form.get("client");
-    if subscribes && !cx.config().telemetry().is_enabled {
+    if subscribes && !cx.config().telemetry.is_enabled {
         return Err(invalid(
             "This broker has sordini.telemetry.enable=false, so its clients push no metrics.",
         ));

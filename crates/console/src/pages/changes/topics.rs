@@ -22,7 +22,7 @@ use super::{
     plan::{BackLink, ChangePlan, counted, table},
 };
 use crate::{
-    context::{PageContext, Params},
+    context::{PageCx, Params},
     pages::{topics::refuse_internal, words::finding},
     ui::{self, Finding, Level, PageError, PageResult, Section, invalid, link},
 };
@@ -82,7 +82,7 @@ pub(super) const DELETE_RECORDS: ChangeKind = ChangeKind {
     plan: |cx, form| Box::pin(delete_records(cx, form)),
 };
 
-async fn create(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
+async fn create(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let name = form.get("topic").to_owned();
     refuse_internal(&cx, &name)?;
     let mut settings = Vec::new();
@@ -147,12 +147,12 @@ async fn send_create(
 }
 
 /// Returns the topic that the form names. Fails if it is internal.
-fn topic_of_users(cx: &PageContext, form: &Params) -> PageResult<Arc<Topic>> {
+fn topic_of_users(cx: &PageCx, form: &Params) -> PageResult<Arc<Topic>> {
     let topic = offsets::topic(cx, form)?;
     refuse_internal(cx, &topic.name).map(|()| topic)
 }
 
-async fn delete(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
+async fn delete(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let topic = topic_of_users(&cx, &form)?;
     let name = form.get("topic");
     let id = topic.id;
@@ -180,7 +180,7 @@ async fn delete(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
         }
         Ok(format!("Deleted the topic {}.", topic.name))
     });
-    let kept = match cx.config().deleted_topic_retention_ms() {
+    let kept = match cx.config().deleted_topic_retention_ms {
         Some(ms) => {
             sentence! { "It can be undeleted for " (ui::fmt::duration(ms)) ", unless a disk is nearly full." }
         }
@@ -192,7 +192,7 @@ async fn delete(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     Ok(plan.basis(id).confirmed_by(name))
 }
 
-async fn add_partitions(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
+async fn add_partitions(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let topic = topic_of_users(&cx, &form)?;
     let name = form.get("topic");
     let old = topic.partitions.len();
@@ -227,7 +227,7 @@ async fn add_partitions(cx: PageContext, form: Params) -> PageResult<ChangePlan>
     Ok(plan.basis(format!("{} {old}", topic.id)))
 }
 
-async fn delete_records(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
+async fn delete_records(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let topic = topic_of_users(&cx, &form)?;
     let name = form.get("topic");
     let wanted = form.number::<i64>("offset")?;
@@ -310,7 +310,7 @@ fn records(logs: &BTreeMap<TopicPartition, Range<i64>>) -> String {
 
 /// Warns of each group that has not read all `doomed` records. If the whole topic goes, the other groups lose their offsets too.
 async fn losses(
-    cx: &PageContext,
+    cx: &PageCx,
     topic: &str,
     doomed: &BTreeMap<TopicPartition, Range<i64>>,
     is_whole_topic: bool,

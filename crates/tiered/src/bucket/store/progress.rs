@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 use crate::bucket::upload::PART_SIZE;
@@ -36,7 +36,7 @@ impl ProgressClock {
 
     /// Notes progress, and postpones the start of the timeout by `time`.
     pub(super) fn allow(&self, time: Duration) {
-        *self.since() = Instant::now() + time;
+        *self.0.lock() = Instant::now() + time;
     }
 
     /// Returns the result of `work`, or `None` after `timeout` without progress.
@@ -50,7 +50,7 @@ impl ProgressClock {
             while Instant::now() < deadline {
                 // The sleep is short, because later progress can bring a postponed deadline forward.
                 sleep_until(deadline.min(Instant::now() + timeout)).await;
-                deadline = *self.since() + timeout;
+                deadline = *self.0.lock() + timeout;
             }
         };
         tokio::select! {
@@ -58,10 +58,6 @@ impl ProgressClock {
             result = work => Some(result),
             () = stalled => None,
         }
-    }
-
-    fn since(&self) -> MutexGuard<'_, Instant> {
-        self.0.lock()
     }
 }
 
