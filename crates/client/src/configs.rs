@@ -13,6 +13,7 @@ pub fn describe_configs_request(
     let keys = keys.map(|keys| keys.iter().map(|key| (*key).to_owned().into()).collect());
     let resource = DescribeConfigsResource::default().with_resource_type(resource_type);
     let resource = resource.with_configuration_keys(keys);
-    let named = names.iter().map(|it| resource.clone().with_resource_name(it.as_ref().to_owned().into()));
+    let named =
+        names.iter().map(|it| resource.clone().with_resource_name(it.as_ref().to_owned().into()));
     DescribeConfigsRequest::default().with_resources(named.collect())
 }

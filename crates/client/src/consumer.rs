@@ -17,7 +17,7 @@ use tokio::time::Instant;
 pub use self::{chunk::RecordChunk, config::ConsumerConfig};
 use self::{fetcher::ConsumerFetcher, membership::GroupMembership};
 use crate::{
-    Client, CommittedOffset, EARLIEST, Error, Metric, TopicPartition, RETRY_PAUSE, refused,
+    Client, CommittedOffset, EARLIEST, Error, Metric, RETRY_PAUSE, TopicPartition, refused,
     retry::is_coordinator_away,
 };
 

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
 };
 use protocol::{address::host_and_port, error::ErrorCode};
 
-use crate::{Client, Error, BrokerError, refused};
+use crate::{BrokerError, Client, Error, refused};
 
 /// The endpoint type of controllers' listeners.
 const CONTROLLERS: i8 = 2;

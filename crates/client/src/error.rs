@@ -93,7 +93,9 @@ impl Error {
     /// Puts the exception's name into a broker's message, as Kafka's tools do when they describe a group.
     pub fn naming_exception(self) -> Self {
         match self {
-            Self::Refused(refusal) => BrokerError::new(refusal.code, refusal.with_exception()).into(),
+            Self::Refused(refusal) => {
+                BrokerError::new(refusal.code, refusal.with_exception()).into()
+            }
             other => other,
         }
     }

@@ -33,10 +33,7 @@ impl Client {
         versions: RangeInclusive<i16>,
         calls: &[(i32, Vec<R>)],
     ) -> Vec<Result<Vec<R::Response>, Error>> {
-        let mut peers = Vec::new();
-        for (node, _) in calls {
-            peers.push(self.peers.remove(node));
-        }
+        let peers = Vec::from_iter(calls.iter().map(|(node, _)| self.peers.remove(node)));
         let mut pending = Vec::new();
         for ((node, requests), peer) in calls.iter().zip(peers) {
             pending.push(self.pipelined(*node, peer, versions.clone(), requests));

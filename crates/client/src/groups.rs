@@ -7,14 +7,15 @@ use kafka_protocol::{
     messages::{
         ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest,
         FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetCommitRequest,
-        OffsetFetchRequest, OffsetFetchResponse, consumer_group_describe_response,
-        describe_groups_response,
+        OffsetFetchRequest, OffsetFetchResponse, StreamsGroupDescribeRequest,
+        consumer_group_describe_response, describe_groups_response,
         list_groups_response::ListedGroup,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
         offset_fetch_request::OffsetFetchRequestGroup,
         offset_fetch_response::{
             OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
         },
+        streams_group_describe_response::DescribedGroup as StreamsGroup,
     },
     protocol::{Decodable, Request, StrBytes},
 };
@@ -22,7 +23,7 @@ use network::peer;
 use protocol::{codec, error::ErrorCode};
 
 use crate::{
-    Client, Error, TopicPartition, BrokerError, by_topic, refused,
+    BrokerError, Client, Error, TopicPartition, by_topic, refused,
     retry::{RequestRoute, is_transient},
 };
 
@@ -68,7 +69,7 @@ pub struct CommitterIdentity {
 }
 
 impl CommitterIdentity {
-    pub const NON_MEMBER: CommitterIdentity = CommitterIdentity { member_id: String::new(), generation: -1 };
+    pub const NON_MEMBER: Self = Self { member_id: String::new(), generation: -1 };
 }
 
 /// The newest OffsetCommit and OffsetFetch that name topics. Later versions know them only by id.
@@ -87,6 +88,21 @@ pub(crate) enum CoordinatorType {
     Transaction = 1,
 }
 
+/// Sends a request about one group to its coordinator, and evaluates to the group's part of the response or to its error. The responses
+/// share the names of their fields, but no trait.
+macro_rules! described_group {
+    ($client:expr, $id:expr, $newest:expr, $request:expr) => {{
+        let sending = $client
+            .in_group($id, $newest, $request, |it| it.groups.first().map_or(0, |it| it.error_code));
+        sending.await.and_then(|response| {
+            let group = response.groups.into_iter().next().ok_or_else(missing_group)?;
+            refused(group.error_code, group.error_message.as_ref())?;
+            Ok(group)
+        })
+    }};
+}
+pub(crate) use described_group;
+
 impl Client {
     /// Returns the broker that coordinates a group. It waits for one, because the first request about any group makes the cluster create
     /// `__consumer_offsets`.
@@ -94,13 +110,18 @@ impl Client {
         self.find_coordinator(CoordinatorType::Group, group).await
     }
 
-    pub(crate) async fn find_coordinator(&mut self, kind: CoordinatorType, key: &str) -> Result<i32, Error> {
+    pub(crate) async fn find_coordinator(
+        &mut self,
+        kind: CoordinatorType,
+        key: &str,
+    ) -> Result<i32, Error> {
         let key: StrBytes = key.to_owned().into();
-        let request = match self.version::<FindCoordinatorRequest>(FIND_COORDINATOR_BATCHED).await? {
-            FIND_COORDINATOR_BATCHED => FindCoordinatorRequest::default().with_coordinator_keys(vec![key]),
-            _ => FindCoordinatorRequest::default().with_key(key),
+        let request = FindCoordinatorRequest::default().with_key_type(kind as i8);
+        let version = self.version::<FindCoordinatorRequest>(FIND_COORDINATOR_BATCHED).await?;
+        let request = match version {
+            FIND_COORDINATOR_BATCHED => request.with_coordinator_keys(vec![key]),
+            _ => request.with_key(key),
         };
-        let request = request.with_key_type(kind as i8);
         loop {
             let response = self.any(FIND_COORDINATOR_BATCHED, &request).await?;
             let (code, message, node) = match response.coordinators.first() {
@@ -138,11 +159,7 @@ impl Client {
             let version = self.peer(broker).await?.version::<ListGroupsRequest>(5)?;
             // A filter that the broker does not support is left out, so its groups arrive unfiltered.
             let filter = |since: i16, texts: &[String]| {
-                if since <= version {
-                    texts.iter().map(|text| text.clone().into()).collect()
-                } else {
-                    Vec::new()
-                }
+                texts.iter().filter(|_| since <= version).map(|it| it.clone().into()).collect()
             };
             let request = ListGroupsRequest::default()
                 .with_states_filter(filter(4, states))
@@ -158,35 +175,25 @@ impl Client {
 
     /// Describes a group of the classic or the consumer protocol.
     pub async fn describe_group(&mut self, id: &str) -> Result<GroupDescription, Error> {
+        use ErrorCode::{GroupIdNotFound, UnsupportedVersion};
         let coordinator = self.coordinator(id).await?;
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
-        let outcome = self
-            .in_group(id, 1, &request, |response| {
-                response.groups.first().map_or(0, |group| group.error_code)
-            })
-            .await;
-        match outcome {
-            Ok(response) => {
-                let group = response.groups.into_iter().next().ok_or(missing_group())?;
-                match refused(group.error_code, group.error_message.as_ref()) {
-                    Ok(()) => return Ok(consumer_group(group, coordinator)),
-                    // The group may use the classic protocol.
-                    Err(refusal) if may_be_classic(&refusal) => (),
-                    Err(refusal) => return Err(refusal.into()),
-                }
+        match described_group!(self, id, 1, &request) {
+            Ok(group) => return Ok(consumer_group(group, coordinator)),
+            // The group may use the classic protocol, or the broker may know no other.
+            Err(Error::Refused(it)) if matches!(it.code, GroupIdNotFound | UnsupportedVersion) => {
+                ()
             }
             Err(Error::Peer(peer::Error::Unserved { .. })) => (),
             Err(err) => return Err(err),
         }
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(id)]);
-        let response = self
-            .in_group(id, 6, &request, |response| {
-                response.groups.first().map_or(0, |group| group.error_code)
-            })
-            .await?;
-        let group = response.groups.into_iter().next().ok_or(missing_group())?;
-        refused(group.error_code, group.error_message.as_ref())?;
-        Ok(classic_group(group, coordinator))
+        Ok(classic_group(described_group!(self, id, 6, &request)?, coordinator))
+    }
+
+    pub async fn describe_streams_group(&mut self, id: &str) -> Result<StreamsGroup, Error> {
+        let request = StreamsGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
+        described_group!(self, id, i16::MAX, &request)
     }
 
     /// Returns all offsets that a group has committed.
@@ -195,7 +202,8 @@ impl Client {
         id: &str,
     ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
         let coordinator = self.coordinator(id).await?;
-        let version = self.peer(coordinator).await?.version::<OffsetFetchRequest>(OFFSETS_BY_NAME)?;
+        let version =
+            self.peer(coordinator).await?.version::<OffsetFetchRequest>(OFFSETS_BY_NAME)?;
         let request = offset_fetch_request(version, &[group_id(id)]);
         let response = self
             .in_group(id, OFFSETS_BY_NAME, &request, |response| {
@@ -294,11 +302,6 @@ pub(crate) fn group_id(id: &str) -> GroupId {
     GroupId(id.to_owned().into())
 }
 
-/// Whether the error only means that the group uses the classic protocol, or none yet.
-fn may_be_classic(refusal: &BrokerError) -> bool {
-    matches!(refusal.code, ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)
-}
-
 pub(super) fn missing_group() -> BrokerError {
     let message = "The coordinator's response does not mention the group.";
     BrokerError::new(ErrorCode::UnknownServerError, message)
@@ -331,7 +334,10 @@ fn consumer_group(
     }
 }
 
-fn classic_group(group: describe_groups_response::DescribedGroup, coordinator: i32) -> GroupDescription {
+fn classic_group(
+    group: describe_groups_response::DescribedGroup,
+    coordinator: i32,
+) -> GroupDescription {
     let member = |member: describe_groups_response::DescribedGroupMember| MemberDescription {
         id: member.member_id.to_string(),
         instance_id: member.group_instance_id.map(|id| id.to_string()),

@@ -11,7 +11,8 @@ use protocol::error::ErrorCode;
 use uuid::Uuid;
 
 use crate::{
-    Client, Error, METADATA, TopicPartition, BrokerError, broker_addresses, metadata_request, refused,
+    BrokerError, Client, Error, METADATA, TopicPartition, broker_addresses, metadata_request,
+    refused,
 };
 
 /// How long [`Client::leaders_in_turn`] stays with one broker.

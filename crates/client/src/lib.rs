@@ -45,7 +45,6 @@ mod retry;
 mod scram;
 mod settings;
 mod share;
-mod streams;
 mod topics;
 mod transactions;
 
@@ -70,13 +69,13 @@ use protocol::{address::host_and_port, error::ErrorCode, message::Message};
 
 pub use configs::describe_configs_request;
 pub use dialer::BrokerDialer;
-pub use error::{Error, BrokerError};
+pub use error::{BrokerError, Error};
 pub use fetch::{
     FETCH_BY_NAME, FetchedPartition, PartitionFetch, fetch_request, fetched_partitions,
 };
 pub use groups::{
-    Assignment, CommittedOffset, CommitterIdentity, GroupDescription, MemberDescription, OFFSET_FETCH_BATCHED, decode_assignment,
-    fetched_groups, offset_fetch_request,
+    Assignment, CommittedOffset, CommitterIdentity, GroupDescription, MemberDescription,
+    OFFSET_FETCH_BATCHED, decode_assignment, fetched_groups, offset_fetch_request,
 };
 pub use leaders::{LeaderMap, PartitionLeader, TopicLeaders, leaderless, unknown_partition};
 pub use metrics::Metric;
@@ -138,14 +137,9 @@ impl Client {
                 return Ok(client);
             };
             // No server is listening yet, or none is ready. A host name that does not resolve is not waited for.
-            let is_starting = matches!(
-                err,
-                Error::Bootstrap(
-                    peer::Error::Connect { .. }
-                        | peer::Error::Closed { .. }
-                        | peer::Error::Io { .. }
-                )
-            );
+            use peer::Error::{Closed, Connect, Io};
+            let is_starting =
+                matches!(err, Error::Bootstrap(Connect { .. } | Closed { .. } | Io { .. }));
             if !(client.settings.waits && is_starting && client.has_time()) {
                 return Err(err);
             }
@@ -214,17 +208,14 @@ impl Client {
     }
 
     async fn connect_to_any(&self) -> Result<Peer, Error> {
-        let mut last = None;
+        let mut error = Error::Address(self.servers.join(","));
         for server in self.servers.iter().chain(self.addresses.values()) {
             match self.dialer.connect(server).await {
                 Ok(peer) => return Ok(peer),
-                Err(err) => last = Some(err),
+                Err(err) => error = Error::Bootstrap(err),
             }
         }
-        Err(match last {
-            Some(err) => Error::Bootstrap(err),
-            None => Error::Address(self.servers.join(",")),
-        })
+        Err(error)
     }
 
     /// The API versions of the broker that [`Self::any`] sends to.
@@ -280,8 +271,7 @@ impl Client {
         newest: i16,
         request: &R,
     ) -> Result<R::Response, Error> {
-        let timeout = self.settings.request_timeout;
-        self.at_for(node, newest, request, timeout).await
+        self.at_for(node, newest, request, self.settings.request_timeout).await
     }
 
     /// Like [`Self::at`], with its own timeout, for a request that the broker may hold for long.
@@ -395,10 +385,8 @@ pub fn broker_addresses(response: &MetadataResponse) -> impl Iterator<Item = (i3
 
 /// Turns the error code and the message of a response into a result.
 pub fn refused(code: i16, message: Option<&StrBytes>) -> Result<(), BrokerError> {
-    match ErrorCode::try_from_code(code) {
-        None => Ok(()),
-        Some(code) => Err(BrokerError { code, message: message.map(|message| message.to_string()) }),
-    }
+    let Some(code) = ErrorCode::try_from_code(code) else { return Ok(()) };
+    Err(BrokerError { code, message: message.map(|it| it.to_string()) })
 }
 
 pub fn topic_name(name: &str) -> TopicName {

@@ -78,7 +78,8 @@ impl<C: OwnCall> Message for OwnRequest<C> {
     fn decode_response(body: Bytes, version: i16) -> Result<Self::Response, DecodeError> {
         let response = CallResponse::decode(body, version)?;
         if let Some(code) = ErrorCode::try_from_code(response.error_code) {
-            let message = response.error_message.map(|it| String::from_utf8_lossy(&it).into_owned());
+            let message =
+                response.error_message.map(|it| String::from_utf8_lossy(&it).into_owned());
             return Ok(Err(BrokerError { code, message }));
         }
         Ok(serde_json::from_slice(&response.body).map_err(|err| {

@@ -7,15 +7,13 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     future::poll_fn,
     sync::Arc,
-    task::{Context, Poll, Waker},
+    task::{Context, Poll},
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use kafka_protocol::protocol::Request;
-use network::peer::{
-    self,
-    pipeline::{Pipeline, PipelineOptions},
-};
+use network::peer::pipeline::{Pipeline, PipelineOptions};
 use tokio::{sync::mpsc, task::JoinSet, time::Instant};
 
 use crate::{BrokerDialer, Client, Error, metrics::SampleSummary};
@@ -51,13 +49,7 @@ struct BrokerLink<R: Request, T> {
     _task: JoinSet<()>,
 }
 
-type Completion<R> = Result<Option<<R as Request>::Response>, LinkError>;
-
-enum LinkError {
-    /// The broker has received none of the requests.
-    Connect(peer::Error),
-    Broken(peer::Error),
-}
+type Completion<R> = Result<Option<<R as Request>::Response>, Error>;
 
 impl<R: ThrottledRequest, T> BrokerPipelines<R, T> {
     /// `wait` is how long a broker may hold a request, in addition to the client's request timeout.
@@ -91,7 +83,8 @@ impl<R: ThrottledRequest, T> BrokerPipelines<R, T> {
 
     /// Queues a request. It is written when the caller next yields to the runtime.
     pub(crate) fn send(&mut self, node: i32, address: &str, request: R, state: T) {
-        let open = || BrokerLink::open(Arc::clone(&self.dialer), self.options, address.to_owned());
+        let open =
+            || BrokerLink::open(Arc::clone(&self.dialer), self.options, node, address.into());
         let link = self.links.entry(node).or_insert_with(open);
         link.in_flight.push_back((Instant::now(), state));
         // If the task has ended, its error is on the way and fails this request too.
@@ -110,10 +103,7 @@ impl<R: ThrottledRequest, T> BrokerPipelines<R, T> {
 
     /// Returns an event that has happened already, without waiting.
     pub(crate) fn ready_event(&mut self) -> Option<PipelineEvent<R, T>> {
-        match self.poll_event(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(event) => Some(event),
-            Poll::Pending => None,
-        }
+        self.event().now_or_never()
     }
 
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<PipelineEvent<R, T>> {
@@ -128,14 +118,12 @@ impl<R: ThrottledRequest, T> BrokerPipelines<R, T> {
                     self.throttle_time_ms.add(throttle_time_ms.into());
                     return Poll::Ready(PipelineEvent::Completed { node, state, response });
                 }
-                Poll::Ready(Some(Err(LinkError::Connect(source)))) => {
-                    if self.reached.contains(&node) {
-                        Error::Unreachable { node, source }
-                    } else {
-                        Error::Advertised { node, source }
-                    }
+                Poll::Ready(Some(Err(Error::Advertised { source, .. })))
+                    if self.reached.contains(&node) =>
+                {
+                    Error::Unreachable { node, source }
                 }
-                Poll::Ready(Some(Err(LinkError::Broken(err)))) => err.into(),
+                Poll::Ready(Some(Err(err))) => err,
                 Poll::Ready(None) => Error::NoBroker(node),
             };
             let states = link.in_flight.drain(..).map(|(_, state)| state).collect();
@@ -147,13 +135,19 @@ impl<R: ThrottledRequest, T> BrokerPipelines<R, T> {
 }
 
 impl<R: ThrottledRequest, T> BrokerLink<R, T> {
-    fn open(dialer: Arc<BrokerDialer>, options: PipelineOptions, address: String) -> Self {
+    fn open(
+        dialer: Arc<BrokerDialer>,
+        options: PipelineOptions,
+        node: i32,
+        address: String,
+    ) -> Self {
         let (requests, queued) = mpsc::unbounded_channel();
         let (completed, completions) = mpsc::unbounded_channel();
         let mut task = JoinSet::new();
         task.spawn(async move {
-            if let Err(failure) = serve::<R>(&dialer, options, &address, queued, &completed).await {
-                let _ = completed.send(Err(failure));
+            if let Err(err) = serve::<R>(&dialer, options, node, &address, queued, &completed).await
+            {
+                let _ = completed.send(Err(err));
             }
         });
         Self { requests, completions, in_flight: VecDeque::new(), _task: task }
@@ -164,11 +158,14 @@ impl<R: ThrottledRequest, T> BrokerLink<R, T> {
 async fn serve<R: ThrottledRequest>(
     dialer: &BrokerDialer,
     options: PipelineOptions,
+    node: i32,
     address: &str,
     mut queued: mpsc::UnboundedReceiver<R>,
     completed: &mpsc::UnboundedSender<Completion<R>>,
-) -> Result<(), LinkError> {
-    let mut pipeline = connect::<R>(dialer, options, address).await?;
+) -> Result<(), Error> {
+    let not_reached = |source| Error::Advertised { node, source };
+    let peer = dialer.connect(address).await.map_err(not_reached)?;
+    let mut pipeline = Pipeline::<R>::new(peer, options)?;
     // A broker does not read a throttled connection. A request that was sent meanwhile could time out.
     let mut throttled_until: Option<Instant> = None;
     loop {
@@ -186,15 +183,15 @@ async fn serve<R: ThrottledRequest>(
                 throttled_until = None;
                 if pipeline.is_expiring() {
                     while !pipeline.is_idle() {
-                        let response = pipeline.completion().await.map_err(LinkError::Broken)?;
+                        let response = pipeline.completion().await?;
                         let _ = completed.send(Ok(response));
                     }
-                    pipeline = connect(dialer, options, address).await?;
+                    pipeline = Pipeline::new(dialer.connect(address).await.map_err(not_reached)?, options)?;
                 }
-                pipeline.push(&request).map_err(LinkError::Broken)?;
+                pipeline.push(&request)?;
             }
             response = pipeline.completion() => {
-                let response = response.map_err(LinkError::Broken)?;
+                let response = response?;
                 if let Some(ms @ 1..) = response.as_ref().map(R::throttle_time_ms) {
                     let pause = Duration::from_millis(ms.unsigned_abs().into());
                     throttled_until = Some(Instant::now() + pause);
@@ -203,13 +200,4 @@ async fn serve<R: ThrottledRequest>(
             }
         }
     }
-}
-
-async fn connect<R: Request>(
-    dialer: &BrokerDialer,
-    options: PipelineOptions,
-    address: &str,
-) -> Result<Pipeline<R>, LinkError> {
-    let peer = dialer.connect(address).await.map_err(LinkError::Connect)?;
-    Pipeline::new(peer, options).map_err(LinkError::Broken)
 }

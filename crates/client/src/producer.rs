@@ -22,14 +22,14 @@ use tokio::{
 use uuid::Uuid;
 
 use self::{
-    accumulator::{RecordAccumulator, NO_LEADER, PendingBatch},
+    accumulator::{NO_LEADER, PendingBatch, RecordAccumulator},
     transactions::CoordinatorClient,
 };
 pub use self::{config::ProducerConfig, transactions::TransactionOutcome};
 use crate::{
-    Client, Error, LeaderMap, Metric, RETRY_PAUSE, BrokerError, leaderless,
+    BrokerError, Client, Error, LeaderMap, Metric, RETRY_PAUSE, leaderless,
     outage::OutageWarning,
-    pipelines::{PipelineEvent, BrokerPipelines, ThrottledRequest},
+    pipelines::{BrokerPipelines, PipelineEvent, ThrottledRequest},
     refused, topic_name,
     transactions::transactional_id,
 };
@@ -106,7 +106,11 @@ impl<N: Default> Producer<N> {
     ///
     /// # Errors
     /// If the topic does not appear, or the cluster refuses the topic or the producer.
-    pub async fn open(mut client: Client, topic: &str, config: ProducerConfig) -> Result<Self, Error> {
+    pub async fn open(
+        mut client: Client,
+        topic: &str,
+        config: ProducerConfig,
+    ) -> Result<Self, Error> {
         let api_timeout = std::mem::replace(&mut client.settings.api_timeout, config.max_block);
         let leaders = wait_for_topic(&mut client, topic).await?;
         if config.transactional_id.is_none() {

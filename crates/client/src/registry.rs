@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use self::servers::RegistryServer;
-use crate::{RETRY_PAUSE, ClientSettings};
+use crate::{ClientSettings, RETRY_PAUSE};
 
 /// The version of a [`SchemaReference`], or in a request, that stands for the latest one.
 pub const LATEST: i32 = -1;

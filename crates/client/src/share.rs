@@ -14,8 +14,8 @@ use kafka_protocol::messages::{
 };
 
 use crate::{
-    Client, Error, TopicPartition, BrokerError, by_topic,
-    groups::{group_id, missing_group},
+    BrokerError, Client, Error, TopicPartition, by_topic,
+    groups::{described_group, group_id, missing_group},
     refused, topic_name,
 };
 
@@ -31,14 +31,7 @@ pub struct ShareProgress {
 impl Client {
     pub async fn describe_share_group(&mut self, id: &str) -> Result<DescribedGroup, Error> {
         let request = ShareGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
-        let outcome = self
-            .in_group(id, 1, &request, |response| {
-                response.groups.first().map_or(0, |group| group.error_code)
-            })
-            .await?;
-        let group = outcome.groups.into_iter().next().ok_or(missing_group())?;
-        refused(group.error_code, group.error_message.as_ref())?;
-        Ok(group)
+        described_group!(self, id, 1, &request)
     }
 
     /// Returns the progress in every partition for which the share group has state.
@@ -50,11 +43,7 @@ impl Client {
             .with_group_id(group_id(id))
             .with_topics(None);
         let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
-        let response = self
-            .in_group(id, i16::MAX, &request, |it| it.groups.first().map_or(0, |it| it.error_code))
-            .await?;
-        let group = response.groups.into_iter().next().ok_or(missing_group())?;
-        refused(group.error_code, group.error_message.as_ref())?;
+        let group = described_group!(self, id, i16::MAX, &request)?;
         let known = |number: i64| (0 <= number).then_some(number);
         let mut progress = BTreeMap::new();
         for topic in group.topics {
@@ -91,8 +80,7 @@ impl Client {
         let request = AlterShareGroupOffsetsRequest::default()
             .with_group_id(group_id(id))
             .with_topics(topics);
-        let outcome = self.in_group(id, 0, &request, |response| response.error_code);
-        let outcome = outcome.await?;
+        let outcome = self.in_group(id, 0, &request, |it| it.error_code).await?;
         refused(outcome.error_code, outcome.error_message.as_ref())?;
         for partition in outcome.responses.iter().flat_map(|topic| &topic.partitions) {
             refused(partition.error_code, partition.error_message.as_ref())?;
@@ -112,8 +100,7 @@ impl Client {
         let request = DeleteShareGroupOffsetsRequest::default()
             .with_group_id(group_id(id))
             .with_topics(topics.collect());
-        let reply = self.in_group(id, 0, &request, |response| response.error_code);
-        let reply = reply.await?;
+        let reply = self.in_group(id, 0, &request, |it| it.error_code).await?;
         refused(reply.error_code, reply.error_message.as_ref())?;
         let topics = reply.responses.iter().map(|topic| {
             let outcome = refused(topic.error_code, topic.error_message.as_ref());

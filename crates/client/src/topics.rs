@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
 
-use crate::{Client, Error, BrokerError, leaderless, refused, retry::is_transient, topic_name};
+use crate::{BrokerError, Client, Error, leaderless, refused, retry::is_transient, topic_name};
 
 /// The newest ListOffsets that this client sends. It adds the timestamp -6.
 const LIST_OFFSETS: i16 = 11;

@@ -157,7 +157,8 @@ impl Client {
 
     async fn leader_of_each(&mut self, partitions: &[TopicPartition]) -> Result<Vec<i32>, Error> {
         let leaders = self.leaders_of(partitions.iter()).await?;
-        let nodes = partitions.iter().map(|it| leaders.topic(&it.0).and_then(|_| leaders.leader(it)));
+        let nodes =
+            partitions.iter().map(|it| leaders.topic(&it.0).and_then(|_| leaders.leader(it)));
         Ok(nodes.collect::<Result<Vec<_>, _>>()?)
     }
 }

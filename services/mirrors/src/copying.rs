@@ -21,9 +21,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use client::mirrors::PartitionProgress;
 use cluster::{
-    ClusterImage,
-    PartitionKey,
-    mirrors::{MirrorConnection, CopyMark, Mirror, MirrorState, MirroredTopic},
+    ClusterImage, PartitionKey,
+    mirrors::{CopyMark, Mirror, MirrorConnection, MirrorState, MirroredTopic},
 };
 use host::Host;
 use network::clock;

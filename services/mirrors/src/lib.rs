@@ -54,9 +54,4 @@ impl Mirrors {
     pub fn progress(&self, mirror: &str) -> Vec<PartitionProgress> {
         self.copying.progress(mirror)
     }
-
-    /// The mirrors whose rounds run on this broker, each with its recovery point in ms since the epoch.
-    pub fn recovery_points(&self) -> Vec<(String, Option<i64>)> {
-        self.rounds.recovery_points()
-    }
 }

@@ -111,7 +111,8 @@ impl Operations<'_> {
         let image = self.current_image().await?;
         let mirror = find(&image, name)?;
         let matching = || image.mirrored_topics(name).filter(|it| pattern.matches(&it.name));
-        let ends_start = |rule: &MirrorRule| matches!(rule, MirrorRule::Start(it) if pattern.covers(it));
+        let ends_start =
+            |rule: &MirrorRule| matches!(rule, MirrorRule::Start(it) if pattern.covers(it));
         if matching().next().is_none() && !mirror.rules.iter().any(ends_start) {
             let why = format!("Mirror '{name}' has no topic that matches {pattern}.");
             return Err(BrokerError::new(ErrorCode::InvalidRequest, why));
@@ -226,5 +227,6 @@ fn find<'a>(image: &'a ClusterImage, name: &str) -> Result<&'a Mirror, BrokerErr
 }
 
 fn pattern(include: &str, exclude: Option<&str>) -> Result<MirrorPattern, BrokerError> {
-    MirrorPattern::new(include, exclude).map_err(|why| BrokerError::new(ErrorCode::InvalidRequest, why))
+    MirrorPattern::new(include, exclude)
+        .map_err(|why| BrokerError::new(ErrorCode::InvalidRequest, why))
 }

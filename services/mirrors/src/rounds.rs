@@ -52,13 +52,11 @@ pub(super) struct Rounds {
 }
 
 impl Rounds {
-    pub(super) fn new(groups: &Arc<CoordinatorRuntime<GroupCoordinator>>, shares: &Arc<ShareService>) -> Self {
+    pub(super) fn new(
+        groups: &Arc<CoordinatorRuntime<GroupCoordinator>>,
+        shares: &Arc<ShareService>,
+    ) -> Self {
         Self { groups: Arc::clone(groups), shares: Arc::clone(shares), statuses: Mutex::default() }
-    }
-
-    /// The mirrors whose rounds run on this broker, each with its recovery point.
-    pub(super) fn recovery_points(&self) -> Vec<(String, Option<i64>)> {
-        self.statuses.lock().iter().map(|(name, it)| (name.clone(), it.recovery_point_ms)).collect()
     }
 
     /// `None` unless the mirror's rounds run on this broker.
@@ -72,6 +70,12 @@ impl Rounds {
 }
 
 impl Mirrors {
+    /// The mirrors whose rounds run on this broker, each with its recovery point in ms since the epoch.
+    pub fn recovery_points(&self) -> Vec<(String, Option<i64>)> {
+        let statuses = self.rounds.statuses.lock();
+        statuses.iter().map(|(name, it)| (name.clone(), it.recovery_point_ms)).collect()
+    }
+
     /// Runs the rounds of the mirrors that this broker coordinates, for as long as the node runs.
     pub fn run_rounds(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {

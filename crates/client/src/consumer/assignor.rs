@@ -28,16 +28,9 @@ pub(super) fn range(
         (member.instance_id.is_none(), name.clone())
     });
     for (topic, &count) in partitions {
-        let subscribers: Vec<&&MemberSubscription> =
-            members.iter().filter(|member| member.topics.contains(topic)).collect();
-        let Ok(subscriber_count) = i32::try_from(subscribers.len()) else {
-            continue;
-        };
-        if subscriber_count == 0 {
-            continue;
-        }
-        let each = count / subscriber_count;
-        let extra = count % subscriber_count;
+        let subscribers = Vec::from_iter(members.iter().filter(|it| it.topics.contains(topic)));
+        let Ok(subscriber_count @ 1..) = i32::try_from(subscribers.len()) else { continue };
+        let (each, extra) = (count / subscriber_count, count % subscriber_count);
         let mut next = 0;
         for (at, subscriber) in (0..).zip(subscribers) {
             let size = each + i32::from(at < extra);

@@ -11,7 +11,7 @@ use protocol::{
     records::control::ControlRecord,
 };
 
-use crate::{CommittedOffset, Error, TopicPartition, BrokerError};
+use crate::{BrokerError, CommittedOffset, Error, TopicPartition};
 
 /// The largest size of a decompressed batch.
 const DECOMPRESSED_MAX: usize = 1 << 30;

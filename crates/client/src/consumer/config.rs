@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{EARLIEST, Error, LATEST, ClientSettings, property::ClientProperty};
+use crate::{ClientSettings, EARLIEST, Error, LATEST, property::ClientProperty};
 
 #[derive(Debug, Clone)]
 pub struct ConsumerConfig {
@@ -34,7 +34,10 @@ impl ConsumerConfig {
     ///
     /// # Errors
     /// [`Error::Setting`] for a value that is invalid or not supported.
-    pub fn read(properties: &[(String, String)], settings: &mut ClientSettings) -> Result<Self, Error> {
+    pub fn read(
+        properties: &[(String, String)],
+        settings: &mut ClientSettings,
+    ) -> Result<Self, Error> {
         let mut config = Self {
             group: None,
             start: LATEST,
@@ -58,7 +61,11 @@ impl ConsumerConfig {
         Ok(config)
     }
 
-    fn set(&mut self, property: ClientProperty<'_>, settings: &mut ClientSettings) -> Result<(), Error> {
+    fn set(
+        &mut self,
+        property: ClientProperty<'_>,
+        settings: &mut ClientSettings,
+    ) -> Result<(), Error> {
         let size = || property.int(0..=i32::MAX);
         match property.key {
             "group.id" => self.group = Some(property.value.to_owned()),

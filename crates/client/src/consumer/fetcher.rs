@@ -12,13 +12,13 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{batch::Batch, error::ErrorCode};
 use tokio::time::Instant;
 
-use super::{RecordChunk, ConsumerConfig};
+use super::{ConsumerConfig, RecordChunk};
 use crate::{
-    Client, EARLIEST, Error, FETCH_BY_NAME, FetchedPartition, Metric, TopicPartition, PartitionFetch,
-    RETRY_PAUSE, BrokerError, fetch_request, fetched_partitions,
+    BrokerError, Client, EARLIEST, Error, FETCH_BY_NAME, FetchedPartition, Metric, PartitionFetch,
+    RETRY_PAUSE, TopicPartition, fetch_request, fetched_partitions,
     metrics::SampleSummary,
     outage::OutageWarning,
-    pipelines::{PipelineEvent, BrokerPipelines, ThrottledRequest},
+    pipelines::{BrokerPipelines, PipelineEvent, ThrottledRequest},
     property::millis,
     refused,
 };
@@ -366,7 +366,11 @@ impl ConsumerFetcher {
 
 impl ConsumerFetchSession {
     /// Builds the next request. One that opens a session names all partitions, and replaces the session with the same id.
-    fn request(&mut self, positions: &BTreeMap<TopicPartition, i64>, config: &ConsumerConfig) -> FetchRequest {
+    fn request(
+        &mut self,
+        positions: &BTreeMap<TopicPartition, i64>,
+        config: &ConsumerConfig,
+    ) -> FetchRequest {
         let mut named = std::mem::take(&mut self.moved);
         if self.epoch == OPEN {
             named = self.partitions.iter().cloned().collect();

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::{
     messages::{
-        ConsumerProtocolAssignment, ConsumerProtocolSubscription, GroupId, HeartbeatRequest,
+        ConsumerProtocolAssignment, ConsumerProtocolSubscription, HeartbeatRequest,
         JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
         consumer_protocol_assignment, join_group_request::JoinGroupRequestProtocol,
         leave_group_request::MemberIdentity, sync_group_request::SyncGroupRequestAssignment,
@@ -23,8 +23,13 @@ use super::{
     assignor::{self, MemberSubscription},
 };
 use crate::{
-    Assignment, Client, CommittedOffset, CommitterIdentity, Error, TopicPartition, BrokerError, decode_assignment,
-    groups::decode_embedded, property::millis, refused, retry::RequestRoute, topic_name,
+    Assignment, BrokerError, Client, CommittedOffset, CommitterIdentity, Error, TopicPartition,
+    decode_assignment,
+    groups::{decode_embedded, group_id},
+    property::millis,
+    refused,
+    retry::RequestRoute,
+    topic_name,
 };
 
 /// How much longer than the rebalance timeout this member waits for the response to a join.
@@ -68,10 +73,6 @@ impl GroupMembership {
         &self.group
     }
 
-    fn group_id(&self) -> GroupId {
-        GroupId(self.group.clone().into())
-    }
-
     /// Joins or rejoins the group until it is stable. Returns this member's partitions.
     pub(super) async fn join(
         &mut self,
@@ -80,13 +81,10 @@ impl GroupMembership {
     ) -> Result<Vec<TopicPartition>, Error> {
         loop {
             let joined = self.join_once(topics, client).await?;
-            let joined = match refused(joined.error_code, None) {
-                Ok(()) => joined,
-                Err(refusal) => {
-                    self.prepare_rejoin(&joined, refusal)?;
-                    continue;
-                }
-            };
+            if let Err(refusal) = refused(joined.error_code, None) {
+                self.prepare_rejoin(&joined, refusal)?;
+                continue;
+            }
             self.member_id = joined.member_id.clone();
             self.generation = joined.generation_id;
             let assignments = if joined.leader == joined.member_id {
@@ -95,13 +93,14 @@ impl GroupMembership {
                 Vec::new()
             };
             let request = SyncGroupRequest::default()
-                .with_group_id(self.group_id())
+                .with_group_id(group_id(&self.group))
                 .with_generation_id(self.generation)
                 .with_member_id(self.member_id.clone())
                 .with_protocol_type(Some(PROTOCOL_TYPE))
                 .with_protocol_name(joined.protocol_name.clone())
                 .with_assignments(assignments);
-            let (route, timeout) = (RequestRoute::GroupCoordinator(&self.group), self.join_timeout());
+            let route = RequestRoute::GroupCoordinator(&self.group);
+            let timeout = self.config.rebalance_timeout + JOIN_MARGIN;
             let (_, synced) =
                 client.routed_for(route, 5, &request, |it| it.error_code, timeout).await?;
             match refused(synced.error_code, None) {
@@ -128,22 +127,23 @@ impl GroupMembership {
             .with_name(ASSIGNOR)
             .with_metadata(encode_embedded(&subscription)?);
         let request = JoinGroupRequest::default()
-            .with_group_id(self.group_id())
+            .with_group_id(group_id(&self.group))
             .with_session_timeout_ms(millis(self.config.session_timeout))
             .with_rebalance_timeout_ms(millis(self.config.rebalance_timeout))
             .with_member_id(self.member_id.clone())
             .with_protocol_type(PROTOCOL_TYPE)
             .with_protocols(vec![protocol]);
-        let (route, timeout) = (RequestRoute::GroupCoordinator(&self.group), self.join_timeout());
+        let route = RequestRoute::GroupCoordinator(&self.group);
+        let timeout = self.config.rebalance_timeout + JOIN_MARGIN;
         Ok(client.routed_for(route, 9, &request, |it| it.error_code, timeout).await?.1)
     }
 
-    fn join_timeout(&self) -> Duration {
-        self.config.rebalance_timeout + JOIN_MARGIN
-    }
-
     /// Prepares to rejoin after an error of JoinGroup or SyncGroup. Returns the error if rejoining cannot help.
-    fn prepare_rejoin(&mut self, joined: &JoinGroupResponse, refusal: BrokerError) -> Result<(), Error> {
+    fn prepare_rejoin(
+        &mut self,
+        joined: &JoinGroupResponse,
+        refusal: BrokerError,
+    ) -> Result<(), Error> {
         match refusal.code {
             // The coordinator assigns an id first, so that a member whose response is lost does not join twice.
             ErrorCode::MemberIdRequired => self.member_id = joined.member_id.clone(),
@@ -167,7 +167,7 @@ impl GroupMembership {
         }
         self.heartbeat_at = Instant::now();
         let request = HeartbeatRequest::default()
-            .with_group_id(self.group_id())
+            .with_group_id(group_id(&self.group))
             .with_generation_id(self.generation)
             .with_member_id(self.member_id.clone());
         let response =
@@ -192,8 +192,10 @@ impl GroupMembership {
         if *consumed == self.committed || self.is_lost || self.generation < 0 {
             return Ok(());
         }
-        let committer =
-            CommitterIdentity { member_id: self.member_id.to_string(), generation: self.generation };
+        let committer = CommitterIdentity {
+            member_id: self.member_id.to_string(),
+            generation: self.generation,
+        };
         match client.commit(&self.group, &committer, consumed).await {
             Ok(()) => {
                 self.committed.clone_from(consumed);
@@ -231,13 +233,11 @@ impl GroupMembership {
         }
         let coordinator = client.coordinator(&self.group).await?;
         let version = client.peer(coordinator).await?.version::<LeaveGroupRequest>(5)?;
-        let request = LeaveGroupRequest::default().with_group_id(self.group_id());
-        let request = if version < 3 {
-            request.with_member_id(self.member_id.clone())
-        } else {
-            request.with_members(vec![
-                MemberIdentity::default().with_member_id(self.member_id.clone()),
-            ])
+        let request = LeaveGroupRequest::default().with_group_id(group_id(&self.group));
+        let id = self.member_id.clone();
+        let request = match version {
+            ..3 => request.with_member_id(id),
+            _ => request.with_members(vec![MemberIdentity::default().with_member_id(id)]),
         };
         // An error code in the response is ignored: the session expires by itself.
         client.at(coordinator, 5, &request).await?;
@@ -253,10 +253,13 @@ async fn assign(
 ) -> Result<Vec<SyncGroupRequestAssignment>, Error> {
     let mut members = Vec::new();
     for member in &joined.members {
+        // A malformed subscription has no topics.
+        let subscription: ConsumerProtocolSubscription =
+            decode_embedded(member.metadata.clone()).unwrap_or_default();
         members.push(MemberSubscription {
             id: member.member_id.to_string(),
             instance_id: member.group_instance_id.as_ref().map(|id| id.to_string()),
-            topics: subscribed_topics(member.metadata.clone()),
+            topics: subscription.topics.iter().map(|topic| topic.to_string()).collect(),
         });
     }
     let mut topics: Vec<&str> =
@@ -266,31 +269,18 @@ async fn assign(
     let leaders = client.leaders(&topics).await?;
     let count = |topic: &&str| Some(((*topic).to_owned(), leaders.indexes(topic).last()? + 1));
     let counts = BTreeMap::from_iter(topics.iter().filter_map(count));
-    assignor::range(&members, &counts)
-        .into_iter()
-        .map(|(member, assignment)| {
-            Ok(SyncGroupRequestAssignment::default()
-                .with_member_id(member.into())
-                .with_assignment(encode_assignment(&assignment)?))
-        })
-        .collect()
-}
-
-/// Returns the topics in a member's subscription. A malformed subscription has none.
-fn subscribed_topics(bytes: Bytes) -> Vec<String> {
-    let subscription: ConsumerProtocolSubscription = decode_embedded(bytes).unwrap_or_default();
-    subscription.topics.iter().map(|topic| topic.to_string()).collect()
-}
-
-fn encode_assignment(assignment: &Assignment) -> Result<Bytes, Error> {
-    let topic = |(name, partitions): (&String, &Vec<i32>)| {
-        let topic = consumer_protocol_assignment::TopicPartition::default();
-        topic.with_topic(topic_name(name)).with_partitions(partitions.clone())
-    };
-    encode_embedded(
-        &ConsumerProtocolAssignment::default()
-            .with_assigned_partitions(assignment.iter().map(topic).collect()),
-    )
+    let mut assignments = Vec::new();
+    for (member, topics) in assignor::range(&members, &counts) {
+        let topics = topics.into_iter().map(|(name, partitions)| {
+            let topic = consumer_protocol_assignment::TopicPartition::default();
+            topic.with_topic(topic_name(&name)).with_partitions(partitions)
+        });
+        let message =
+            ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect());
+        let entry = SyncGroupRequestAssignment::default().with_member_id(member.into());
+        assignments.push(entry.with_assignment(encode_embedded(&message)?));
+    }
+    Ok(assignments)
 }
 
 /// Encodes a message of the consumer protocol after its version.
@@ -306,7 +296,5 @@ fn encode_embedded(message: &impl Encodable) -> Result<Bytes, Error> {
 
 fn partitions(assignment: &Assignment) -> Vec<TopicPartition> {
     let topics = assignment.iter();
-    topics
-        .flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index)))
-        .collect()
+    topics.flat_map(|(topic, all)| all.iter().map(|index| (topic.clone(), *index))).collect()
 }

@@ -3,7 +3,7 @@
 //! They come from a request, so they must not reach anything of the broker's own: no file, no JAAS file, no Kerberos ticket and no system
 //! property. Without `ssl.truststore.certificates`, the authorities of the operating system are trusted.
 
-use crate::{Error, ClientSettings, server_addresses};
+use crate::{ClientSettings, Error, server_addresses};
 
 pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 pub const GROUPS_INCLUDE: &str = "groups.include";

@@ -26,8 +26,8 @@ use protocol::{
 };
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
-use super::{ProducerConfig, ProducerIdAndEpoch, BatchOutcome, ProducerRecord};
-use crate::{Error, BrokerError, metrics::SampleSummary};
+use super::{BatchOutcome, ProducerConfig, ProducerIdAndEpoch, ProducerRecord};
+use crate::{BrokerError, Error, metrics::SampleSummary};
 
 /// The leader of a partition that has none.
 pub(super) const NO_LEADER: i32 = -1;
@@ -236,7 +236,12 @@ impl<N: Default> RecordAccumulator<N> {
         size <= self.config.batch_size
     }
 
-    fn open_batch(&mut self, index: usize, record: &ProducerRecord<'_>, now: Duration) -> Option<()> {
+    fn open_batch(
+        &mut self,
+        index: usize,
+        record: &ProducerRecord<'_>,
+        now: Duration,
+    ) -> Option<()> {
         let config = &self.config;
         let mut builder =
             BatchBuilder::new().compression(config.compression, config.compression_level);
@@ -373,7 +378,8 @@ impl<N: Default> RecordAccumulator<N> {
     fn seal(&mut self, pending: &mut PendingBatch<N>) -> Result<(), BrokerError> {
         let queue = &mut self.queues[pending.partition];
         if std::mem::take(&mut pending.follows_gap) {
-            let exhausted = || BrokerError::new(ErrorCode::InvalidProducerEpoch, "No epoch is left.");
+            let exhausted =
+                || BrokerError::new(ErrorCode::InvalidProducerEpoch, "No epoch is left.");
             queue.epoch = queue.epoch.checked_add(1).ok_or_else(exhausted)?;
             queue.next_sequence = 0;
         }

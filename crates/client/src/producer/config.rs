@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use protocol::compression::Compression;
 
-use crate::{Error, ClientSettings, property::ClientProperty};
+use crate::{ClientSettings, Error, property::ClientProperty};
 
 /// A broker remembers this many batches of a producer in each partition, to detect duplicates.
 const IDEMPOTENT_IN_FLIGHT_MAX: usize = 5;
@@ -47,7 +47,10 @@ impl ProducerConfig {
     ///
     /// # Errors
     /// [`Error::Setting`] for an invalid value, or for values that exclude each other.
-    pub fn read(properties: &[(String, String)], settings: &mut ClientSettings) -> Result<Self, Error> {
+    pub fn read(
+        properties: &[(String, String)],
+        settings: &mut ClientSettings,
+    ) -> Result<Self, Error> {
         let mut config = Self {
             acks: ACKS_ALL,
             is_idempotent: true,
@@ -109,7 +112,11 @@ impl ProducerConfig {
         }
     }
 
-    fn set(&mut self, property: ClientProperty<'_>, settings: &mut ClientSettings) -> Result<(), Error> {
+    fn set(
+        &mut self,
+        property: ClientProperty<'_>,
+        settings: &mut ClientSettings,
+    ) -> Result<(), Error> {
         match property.key {
             "acks" => {
                 self.acks = property.one_of(&[("all", -1), ("-1", -1), ("0", 0), ("1", 1)])?;

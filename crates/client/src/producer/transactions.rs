@@ -95,7 +95,8 @@ impl CoordinatorClient {
         let newest = if self.has_version_2 { 5 } else { 4 };
         let response = self.call(newest, &request, |it| it.error_code).await?;
         if 0 <= response.producer_id.0 {
-            self.identity = ProducerIdAndEpoch { id: response.producer_id.0, epoch: response.producer_epoch };
+            self.identity =
+                ProducerIdAndEpoch { id: response.producer_id.0, epoch: response.producer_epoch };
         }
         Ok(())
     }

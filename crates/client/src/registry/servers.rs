@@ -13,7 +13,7 @@ use security::{
     tls,
 };
 
-use crate::{Error, ClientSettings};
+use crate::{ClientSettings, Error};
 
 const DEFAULT_URL: &str = "http://localhost:8081";
 
@@ -75,7 +75,8 @@ impl RegistryServer {
         };
         sasl.prepare().await;
         let step = sasl.begin("", clock::now());
-        let message = oauthbearer::BearerMessage::parse(&step.map_err(|err| err.to_string())?.message);
+        let message =
+            oauthbearer::BearerMessage::parse(&step.map_err(|err| err.to_string())?.message);
         Ok(Some(bearer(&message.map_err(|err| err.reason)?.token)))
     }
 
@@ -257,7 +258,8 @@ mod tests {
     fn servers(urls: &str, lines: &[&str]) -> Result<String, String> {
         let pairs = lines.iter().filter_map(|line| line.split_once('='));
         let properties: Vec<_> = pairs.map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
-        let registry = RegistryClient::new(urls, &properties, false).map_err(|err| err.to_string())?;
+        let registry =
+            RegistryClient::new(urls, &properties, false).map_err(|err| err.to_string())?;
         let shown = registry.servers.iter().map(|server| {
             let credentials = match &server.credentials {
                 HttpCredentials::Fixed(it) => match it.reveal().strip_prefix("Basic ") {

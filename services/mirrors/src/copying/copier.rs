@@ -17,6 +17,7 @@ use std::{
     time::Duration,
 };
 
+use client::{BrokerDialer, LeaderMap};
 use cluster::{
     PartitionKey,
     mirrors::{CopyMark, Mirror},
@@ -33,7 +34,7 @@ use super::{
     Targets,
     cursor::{Cursor, Setback},
     fetcher::{Fetcher, Reply, Response},
-    locator::{Locator, Routes},
+    locator::{Locator, Route},
     target::{Applied, Target},
     uncommitted::Uncommitted,
 };
@@ -80,6 +81,8 @@ pub(super) struct Copier {
     routing: BTreeSet<PartitionKey>,
     /// It is `None` during a lookup.
     locator: Option<Box<Locator>>,
+    /// It is known from the first lookup on, and so before there is a fetcher.
+    dialer: Option<Arc<BrokerDialer>>,
     lookup_failures: usize,
     lookup_due_ms: i64,
     refresh_due_ms: i64,
@@ -117,7 +120,7 @@ enum State {
 
 /// The end of a call.
 enum Event {
-    Located(Box<Locator>, Result<Routes, String>),
+    Located(Box<Locator>, Result<LeaderMap, String>),
     Responded {
         fetcher: FetcherId,
         sent_at_ms: i64,
@@ -136,6 +139,7 @@ impl Copier {
             unrouted: BTreeSet::new(),
             routing: BTreeSet::new(),
             locator: Some(Box::new(Locator::new(mirror.connection.clone()))),
+            dialer: None,
             lookup_failures: 0,
             lookup_due_ms: 0,
             refresh_due_ms: 0,
@@ -165,7 +169,7 @@ impl Copier {
                     Err(_) => return,
                 },
                 Some(Ok(event)) = self.calls.join_next() => match event {
-                    Event::Located(locator, routes) => self.route(locator, routes),
+                    Event::Located(locator, leaders) => self.route(locator, leaders),
                     Event::Responded { fetcher, sent_at_ms, outcome } => self.receive(&fetcher, sent_at_ms, *outcome).await,
                     Event::Marked => self.is_marking = false,
                 },
@@ -391,31 +395,31 @@ impl Copier {
             self.partitions.iter().filter(|(key, _)| is_refresh || self.routing.contains(key));
         let topics = BTreeSet::from_iter(wanted.map(|(_, it)| it.target.topic.name.clone()));
         self.spawn(async move {
-            let routes = locator.locate(&topics).await;
-            Event::Located(locator, routes)
+            let leaders = locator.locate(&topics).await;
+            Event::Located(locator, leaders)
         });
     }
 
-    fn route(&mut self, locator: Box<Locator>, routes: Result<Routes, String>) {
+    fn route(&mut self, locator: Box<Locator>, leaders: Result<LeaderMap, String>) {
         self.lookup_failures =
-            if routes.is_ok() { 0 } else { self.lookup_failures.saturating_add(1) };
+            if leaders.is_ok() { 0 } else { self.lookup_failures.saturating_add(1) };
         let rounds = self.lookup_failures / locator.address_count();
         self.lookup_due_ms = clock::steady_now() + backoff_ms(rounds);
-        self.locator = Some(locator);
-        let routes = match routes {
-            Ok(routes) => routes,
+        (self.dialer, self.locator) = (locator.dialer(), Some(locator));
+        let leaders = match leaders {
+            Ok(leaders) => leaders,
             Err(why) => return self.report_unreachable(&why),
         };
         let replaced = self.partitions.iter().filter(|(_, partition)| {
             let State::Fetching { source_epoch, .. } = partition.state else { return false };
-            let route = routes.of(&partition.target.topic, partition.target.index);
+            let route = Route::of(&leaders, &partition.target.topic, partition.target.index);
             route.is_ok_and(|it| source_epoch < it.leader_epoch)
         });
         for key in Vec::from_iter(replaced.map(|(key, _)| *key)) {
             self.begin_again(key);
         }
         for key in std::mem::take(&mut self.routing) {
-            self.begin_fetching(key, &routes);
+            self.begin_fetching(key, &leaders);
         }
     }
 
@@ -431,18 +435,17 @@ impl Copier {
         }
     }
 
-    fn begin_fetching(&mut self, key: PartitionKey, routes: &Routes) {
+    fn begin_fetching(&mut self, key: PartitionKey, leaders: &LeaderMap) {
         let Some(CopiedPartition { target, cursor: Some(cursor), .. }) = self.partitions.get(&key)
         else {
             return;
         };
-        let route = match routes.of(&target.topic, target.index) {
+        let route = match Route::of(leaders, &target.topic, target.index) {
             Ok(route) => route,
             Err(why) => return self.set_back(key, Setback::Retry(why)),
         };
         let id: FetcherId = (route.address.into(), target.index % CONNECTIONS_PER_BROKER);
-        let new = || (Fetcher::new(Arc::clone(&id.0), Arc::clone(&routes.dialer)), 0);
-        let (fetcher, _) = self.fetchers.entry(id.clone()).or_insert_with(new);
+        let (fetcher, _) = self.fetchers.entry(id.clone()).or_default();
         fetcher.add(key, &target.topic.name, route.leader_epoch, *cursor);
         self.enter(key, State::Fetching { fetcher: id, source_epoch: route.leader_epoch });
     }
@@ -451,6 +454,7 @@ impl Copier {
 /// Fetches and their responses.
 impl Copier {
     fn send_fetches(&mut self, now: i64) {
+        let Some(dialer) = self.dialer.clone() else { return };
         let share = memory::scaled(RESPONSES_SIZE_MAX) / self.fetchers.len().max(1);
         let max_bytes =
             i32::try_from(share.clamp(RESPONSE_SIZE_MIN, RESPONSE_SIZE_MAX)).unwrap_or(i32::MAX);
@@ -461,12 +465,10 @@ impl Copier {
                 self.end_fetcher(&id, "the connection to the source's leader has ended");
             } else if is_due {
                 let (call, sent_at_ms) = (fetcher.next_call(max_bytes, now), clock::now());
+                let dialer = Arc::clone(&dialer);
                 self.spawn(async move {
-                    Event::Responded {
-                        fetcher: id,
-                        sent_at_ms,
-                        outcome: Box::new(call.send().await),
-                    }
+                    let outcome = Box::new(call.send(&dialer, &id.0).await);
+                    Event::Responded { fetcher: id, sent_at_ms, outcome }
                 });
             }
         }
@@ -486,9 +488,11 @@ impl Copier {
         outcome: Result<(Peer, Response), String>,
     ) {
         let Some((fetcher, _)) = self.fetchers.get_mut(id) else { return };
-        let replies = match outcome
-            .and_then(|(peer, response)| fetcher.receive(peer, response, clock::steady_now()))
-        {
+        let replies = outcome.and_then(|(peer, response)| {
+            fetcher.peer = Some(peer);
+            fetcher.read(response, clock::steady_now())
+        });
+        let replies = match replies {
             Ok(replies) => replies,
             Err(why) => return self.end_fetcher(id, &why),
         };

@@ -5,13 +5,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    mem::take,
     time::Duration,
 };
 
 use bytes::Bytes;
 use client::{
-    BrokerDialer, EARLIEST, Error, FetchedPartition, OffsetQuery, PartitionFetch, fetch_request,
+    BrokerDialer, EARLIEST, FetchedPartition, OffsetQuery, PartitionFetch, fetch_request,
     fetched_partitions, list_offsets_request, listed_offsets, topic_name,
 };
 use cluster::PartitionKey;
@@ -40,11 +40,10 @@ const REQUEST_INTERVAL_MS: i64 = 10;
 /// The longest throttle time that is obeyed.
 const THROTTLE_MAX_MS: i32 = 300_000;
 
+#[derive(Default)]
 pub(super) struct Fetcher {
-    address: Arc<str>,
-    dialer: Arc<BrokerDialer>,
-    /// It is `None` before the first request and during each.
-    peer: Option<Peer>,
+    /// It is `None` before the first request and during each. The copier puts it back when the response arrives.
+    pub(super) peer: Option<Peer>,
     is_busy: bool,
     due_ms: i64,
     was_throttled: bool,
@@ -60,10 +59,8 @@ pub(super) struct Fetcher {
     fetch_count: usize,
 }
 
-/// A request with all that it needs to run in a task of its own.
+/// A request with the fetcher's connection, so that it can run in a task of its own.
 pub(super) struct Call {
-    address: Arc<str>,
-    dialer: Arc<BrokerDialer>,
     peer: Option<Peer>,
     request: Request,
 }
@@ -78,6 +75,8 @@ pub(super) enum Response {
     ListOffsets(ListOffsetsResponse),
 }
 
+type Replies = BTreeMap<PartitionKey, Reply>;
+
 /// The part of a response for one partition.
 #[derive(Debug, PartialEq)]
 pub(super) enum Reply {
@@ -87,25 +86,13 @@ pub(super) enum Reply {
 }
 
 impl Fetcher {
-    pub(super) fn new(address: Arc<str>, dialer: Arc<BrokerDialer>) -> Self {
-        Self {
-            address,
-            dialer,
-            peer: None,
-            is_busy: false,
-            due_ms: 0,
-            was_throttled: false,
-            session: FollowerSession::default(),
-            needs_full_fetch: false,
-            left: BTreeSet::new(),
-            out_of_range: BTreeMap::new(),
-            names: BTreeMap::new(),
-            ids: BTreeMap::new(),
-            fetch_count: 0,
-        }
-    }
-
-    pub(super) fn add(&mut self, key: PartitionKey, topic: &str, source_epoch: i32, cursor: Cursor) {
+    pub(super) fn add(
+        &mut self,
+        key: PartitionKey,
+        topic: &str,
+        source_epoch: i32,
+        cursor: Cursor,
+    ) {
         // An incremental response leaves out a partition in which nothing has changed, so an empty one would never be compared.
         self.needs_full_fetch |= self.left.contains(&key);
         self.names.insert(key.0, topic.to_owned());
@@ -154,26 +141,11 @@ impl Fetcher {
         };
         self.is_busy = true;
         self.due_ms = now + REQUEST_INTERVAL_MS;
-        Call {
-            address: Arc::clone(&self.address),
-            dialer: Arc::clone(&self.dialer),
-            peer: self.peer.take(),
-            request,
-        }
+        Call { peer: self.peer.take(), request }
     }
 
-    /// Takes the connection back, and returns one reply for each partition that the response concerns. An error ends the fetcher.
-    pub(super) fn receive(
-        &mut self,
-        peer: Peer,
-        response: Response,
-        now: i64,
-    ) -> Result<BTreeMap<PartitionKey, Reply>, String> {
-        self.peer = Some(peer);
-        self.read(response, now)
-    }
-
-    fn read(&mut self, response: Response, now: i64) -> Result<BTreeMap<PartitionKey, Reply>, String> {
+    /// Returns one reply for each partition that the response concerns. An error ends the fetcher.
+    pub(super) fn read(&mut self, response: Response, now: i64) -> Result<Replies, String> {
         let throttle_ms = match &response {
             Response::Fetch { response, .. } => response.throttle_time_ms,
             Response::ListOffsets(response) => response.throttle_time_ms,
@@ -201,10 +173,7 @@ impl Fetcher {
         }
     }
 
-    fn read_records(
-        &mut self,
-        fetched: impl Iterator<Item = FetchedPartition>,
-    ) -> BTreeMap<PartitionKey, Reply> {
+    fn read_records(&mut self, fetched: impl Iterator<Item = FetchedPartition>) -> Replies {
         let mut replies = BTreeMap::new();
         for FetchedPartition { topic, topic_id, data } in fetched {
             let id = self.ids.get(topic.as_str()).copied().unwrap_or(topic_id);
@@ -222,11 +191,10 @@ impl Fetcher {
         replies
     }
 
-    fn read_starts(&mut self, response: &ListOffsetsResponse) -> BTreeMap<PartitionKey, Reply> {
+    fn read_starts(&mut self, response: &ListOffsetsResponse) -> Replies {
         let missing =
             |key| (key, Reply::Refused("the source does not tell its start offset".to_owned()));
-        let mut replies: BTreeMap<_, _> =
-            std::mem::take(&mut self.out_of_range).into_keys().map(missing).collect();
+        let mut replies = Replies::from_iter(take(&mut self.out_of_range).into_keys().map(missing));
         for (topic, index, listed) in listed_offsets(response) {
             let id = self.ids.get(topic).copied().unwrap_or_default();
             if let Some(reply) = replies.get_mut(&(id, index)) {
@@ -241,7 +209,7 @@ impl Fetcher {
 
     /// The request has both the name and the id of each topic. Its version decides which is sent.
     fn next_fetch(&mut self, max_bytes: i32, now: i64) -> FetchRequest {
-        if std::mem::take(&mut self.needs_full_fetch) {
+        if take(&mut self.needs_full_fetch) {
             self.session.reset();
         }
         self.left.clear();
@@ -280,8 +248,11 @@ impl Fetcher {
     }
 
     fn starts_request(&self) -> ListOffsetsRequest {
-        let queries = self.out_of_range.iter().map(|(&(id, index), &leader_epoch)| {
-            OffsetQuery { topic: self.name(id), index, timestamp: EARLIEST, leader_epoch }
+        let queries = self.out_of_range.iter().map(|(&(id, index), &leader_epoch)| OffsetQuery {
+            topic: self.name(id),
+            index,
+            timestamp: EARLIEST,
+            leader_epoch,
         });
         list_offsets_request(&Vec::from_iter(queries))
     }
@@ -293,22 +264,27 @@ impl Fetcher {
 
 impl Call {
     /// Connects if this is the first request, and returns the connection with the response.
-    pub(super) async fn send(mut self) -> Result<(Peer, Response), String> {
+    pub(super) async fn send(
+        mut self,
+        dialer: &BrokerDialer,
+        address: &str,
+    ) -> Result<(Peer, Response), String> {
         let mut peer = match self.peer.take() {
             Some(peer) => peer,
-            None => self.dialer.connect(&self.address).await.map_err(|err| {
+            None => dialer.connect(address).await.map_err(|err| {
+                let why = explain(&err.into());
                 format!(
-                    "the source's leader cannot be reached at the address that it advertises: {}",
-                    explain(&err.into())
+                    "the source's leader cannot be reached at the address that it advertises: {why}"
                 )
             })?,
         };
-        let response = self.exchange(&mut peer).await.map_err(|err| explain(&Error::Peer(err)))?;
+        let timeout = dialer.request_timeout + Duration::from_millis(FETCH_WAIT_MS.into());
+        let response =
+            self.exchange(&mut peer, timeout).await.map_err(|err| explain(&err.into()))?;
         Ok((peer, response))
     }
 
-    async fn exchange(self, peer: &mut Peer) -> Result<Response, peer::Error> {
-        let timeout = self.dialer.request_timeout + Duration::from_millis(FETCH_WAIT_MS.into());
+    async fn exchange(self, peer: &mut Peer, timeout: Duration) -> Result<Response, peer::Error> {
         match self.request {
             Request::Fetch(request) => {
                 let version = peer.common_version(ApiKey::Fetch, FETCH_VERSIONS)?;
@@ -342,7 +318,6 @@ mod tests {
     };
 
     use super::*;
-    use crate::copying::locator::tests::dialer;
 
     const ORDERS: Uuid = Uuid::from_u128(7);
 
@@ -414,7 +389,7 @@ mod tests {
 
     /// A fetcher of two partitions, after its first response.
     fn in_session() -> Fetcher {
-        let mut fetcher = Fetcher::new("one:9092".into(), dialer());
+        let mut fetcher = Fetcher::default();
         for index in 0..2 {
             fetcher.add((ORDERS, index), "orders", 4, Cursor::new(0, None, None));
         }

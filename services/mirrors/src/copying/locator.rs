@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use client::{BrokerDialer, Client, LeaderMap, BrokerError, mirrors::source_settings};
+use client::{BrokerDialer, BrokerError, Client, LeaderMap, mirrors::source_settings};
 use cluster::mirrors::{MirrorConnection, MirroredTopic};
 use network::task;
 use protocol::error::ErrorCode;
@@ -13,12 +13,6 @@ pub(super) struct Locator {
     connection: MirrorConnection,
     /// The first lookup builds the client.
     client: Option<Client>,
-}
-
-/// One response of the source.
-pub(super) struct Routes {
-    pub(super) dialer: Arc<BrokerDialer>,
-    leaders: LeaderMap,
 }
 
 /// The leader of a partition at the source.
@@ -34,7 +28,7 @@ impl Locator {
     }
 
     /// Requests the metadata of these topics from one broker.
-    pub(super) async fn locate(&mut self, topics: &BTreeSet<String>) -> Result<Routes, String> {
+    pub(super) async fn locate(&mut self, topics: &BTreeSet<String>) -> Result<LeaderMap, String> {
         let client = match self.client.take() {
             Some(client) => client,
             None => {
@@ -49,8 +43,11 @@ impl Locator {
         };
         let client = self.client.insert(client);
         let topics = Vec::from_iter(topics.iter().map(String::as_str));
-        let leaders = client.leaders_in_turn(&topics).await.map_err(|err| explain(&err))?;
-        Ok(Routes { dialer: client.dialer(), leaders })
+        client.leaders_in_turn(&topics).await.map_err(|err| explain(&err))
+    }
+
+    pub(super) fn dialer(&self) -> Option<Arc<BrokerDialer>> {
+        self.client.as_ref().map(Client::dialer)
     }
 
     /// The number of attempts after which each address has had one.
@@ -59,17 +56,22 @@ impl Locator {
     }
 }
 
-impl Routes {
+impl<'a> Route<'a> {
     /// The route of a partition, or why it has none.
-    pub(super) fn of(&self, topic: &MirroredTopic, index: i32) -> Result<Route<'_>, String> {
-        let found = self.leaders.topic(&topic.name).map_err(|it| refusal(it.code))?;
+    pub(super) fn of(
+        leaders: &'a LeaderMap,
+        topic: &MirroredTopic,
+        index: i32,
+    ) -> Result<Self, String> {
+        let found = leaders.topic(&topic.name).map_err(|it| refusal(it.code))?;
         if found.topic_id != topic.source_topic_id {
             return Err("the source's topic of this name has another id: it was deleted and created again, or the mirror's \
                         bootstrap.servers lead to another cluster"
                 .to_owned());
         }
-        let leader = found.partitions.get(&index).ok_or("the source's topic lacks this partition")?;
-        let address = self.leaders.address(leader.id);
+        let leader =
+            found.partitions.get(&index).ok_or("the source's topic lacks this partition")?;
+        let address = leaders.address(leader.id);
         let address = address.ok_or("the partition has no leader at the source")?;
         Ok(Route { address, leader_epoch: leader.epoch })
     }
@@ -89,10 +91,10 @@ pub(super) fn refusal(code: ErrorCode) -> String {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use std::collections::BTreeMap;
 
-    use client::{ClientSettings, topic_name};
+    use client::topic_name;
     use cluster::mirrors::MirrorState;
     use kafka_protocol::messages::{
         BrokerId, MetadataResponse,
@@ -123,7 +125,7 @@ pub(super) mod tests {
                 .with_partitions(vec![partition(0, 1), partition(1, -1)]),
             named("wages").with_error_code(ErrorCode::TopicAuthorizationFailed.code()),
         ]);
-        let routes = Routes { dialer: dialer(), leaders: LeaderMap::new(&response) };
+        let leaders = LeaderMap::new(&response);
         let route = |name: &str, id, index| {
             let topic = MirroredTopic {
                 topic_id: Uuid::from_u128(100),
@@ -135,7 +137,7 @@ pub(super) mod tests {
                 state: MirrorState::Mirroring,
                 marks: BTreeMap::new(),
             };
-            routes.of(&topic, index)
+            Route::of(&leaders, &topic, index)
         };
         assert_eq!(route("orders", 7, 0), Ok(Route { address: "one:9092", leader_epoch: 4 }));
         for (name, id, index, why) in [
@@ -148,10 +150,5 @@ pub(super) mod tests {
             let refused = route(name, id, index).expect_err(why);
             assert!(refused.contains(why), "{refused}");
         }
-    }
-
-    /// These tests never connect.
-    pub(crate) fn dialer() -> Arc<BrokerDialer> {
-        Client::new("one:9092", ClientSettings::new("tests")).unwrap().dialer()
     }
 }

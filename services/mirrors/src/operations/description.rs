@@ -8,7 +8,7 @@ use client::mirrors::{
 };
 use cluster::{
     ClusterImage,
-    mirrors::{CopyMark, Mirror, MirrorState, MirroredTopic, MirrorRule},
+    mirrors::{CopyMark, Mirror, MirrorRule, MirrorState, MirroredTopic},
 };
 use uuid::Uuid;
 

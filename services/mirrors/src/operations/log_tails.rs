@@ -1,7 +1,7 @@
 //! The ends of our logs, which their leaders report to the broker that compares them with the source.
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-use client::{TopicPartition, BrokerError};
+use client::{BrokerError, TopicPartition};
 use host::{Host, request::Error};
 use network::clock;
 use protocol::{batch::Batch, error::ErrorCode};

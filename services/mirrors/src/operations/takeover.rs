@@ -5,7 +5,10 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use client::{Client, EARLIEST, FETCH_BY_NAME, FetchedPartition, LATEST, TopicPartition, PartitionFetch, BrokerError, fetch_request, fetched_partitions, mirrors::DescribeMirrorOrigins, refused};
+use client::{
+    BrokerError, Client, EARLIEST, FETCH_BY_NAME, FetchedPartition, LATEST, PartitionFetch,
+    TopicPartition, fetch_request, fetched_partitions, mirrors::DescribeMirrorOrigins, refused,
+};
 use cluster::Topic;
 use controller::decisions::mirrors::TopicTakeover;
 use kafka_protocol::messages::{FetchRequest, metadata_response::MetadataResponseTopic};

@@ -8,11 +8,11 @@ use client::BrokerError;
 use coordinator::{
     group::{
         LocalOffset, MirroredOffset,
-        share::{StatesChanged, ShareStatesQuery},
+        share::{ShareStatesQuery, StatesChanged},
     },
     share::{
         SharePartitionKey,
-        request::{ShareStart, ShareRequest, ShareResponse},
+        request::{ShareRequest, ShareResponse, ShareStart},
     },
 };
 use coordinators::share::persister;
@@ -88,7 +88,10 @@ fn split(commits: Vec<GroupCommit>, max: usize) -> Vec<Vec<GroupCommit>> {
     calls
 }
 
-pub(crate) async fn commit_here(mirrors: &Mirrors, commits: &[GroupCommit]) -> Result<(), BrokerError> {
+pub(crate) async fn commit_here(
+    mirrors: &Mirrors,
+    commits: &[GroupCommit],
+) -> Result<(), BrokerError> {
     let image = mirrors.host.image();
     let mut by_shard: BTreeMap<i32, Vec<MirroredOffset<'_>>> = BTreeMap::new();
     let mut share_commits = Vec::new();

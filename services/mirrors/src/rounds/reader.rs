@@ -9,8 +9,8 @@ use std::{
 };
 
 use client::{
-    Client, EARLIEST, Error, LATEST, OffsetQuery, BrokerError, broker_addresses, describe_configs_request, list_offsets_request,
-    listed_offsets, metadata_request, refused,
+    BrokerError, Client, EARLIEST, Error, LATEST, OffsetQuery, broker_addresses,
+    describe_configs_request, list_offsets_request, listed_offsets, metadata_request, refused,
 };
 use cluster::{ClusterImage, Configs, ResourceKind, mirrors::Mirror};
 use protocol::{error::ErrorCode, message::Message};
@@ -169,12 +169,9 @@ impl Reader {
             Ok(())
         })
         .await?;
-        match copies.partitions().find(|(_, key, _)| !offsets.contains_key(key)) {
-            Some((name, (_, index), _)) => {
-                Err(format!("The source knows no offset of {name}-{index}."))
-            }
-            None => Ok(offsets),
-        }
+        let missing = copies.partitions().find(|(_, key, _)| !offsets.contains_key(key));
+        let Some((name, (_, index), _)) = missing else { return Ok(offsets) };
+        Err(format!("The source knows no offset of {name}-{index}."))
     }
 
     /// The settings for the copies of these topics. A refusal for one topic does not affect the others.

@@ -279,10 +279,7 @@ fn group_commits(
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        super::topology::TopicCopy,
-        *,
-    };
+    use super::{super::topology::TopicCopy, *};
 
     const INPUT: PartitionKey = (Uuid::from_u128(1), 0);
     const OUTPUT: PartitionKey = (Uuid::from_u128(2), 0);

@@ -56,7 +56,8 @@ pub(super) async fn read(
 ) -> Result<Groups, String> {
     let setting =
         |key: &str| mirror.connection.get(key).map(String::as_str).filter(|it| !it.is_empty());
-    let pattern = MirrorPattern::new(setting(GROUPS_INCLUDE).unwrap_or(".*"), setting(GROUPS_EXCLUDE))?;
+    let pattern =
+        MirrorPattern::new(setting(GROUPS_INCLUDE).unwrap_or(".*"), setting(GROUPS_EXCLUDE))?;
     let mut reading =
         Reading { copies, groups: Groups::new(), coordinators: BTreeMap::new(), bytes: 0 };
     reading.list(reader, &pattern).await?;
@@ -169,12 +170,8 @@ impl Reading<'_> {
                 check_group(group.error_code, &group.group_id)?;
                 for topic in &group.topics {
                     for it in &topic.partitions {
-                        self.add(
-                            &group.group_id,
-                            (&topic.topic_name, it.partition_index),
-                            it.error_code,
-                            (it.start_offset, ""),
-                        )?;
+                        let partition = (topic.topic_name.as_str(), it.partition_index);
+                        self.add(&group.group_id, partition, it.error_code, (it.start_offset, ""))?;
                     }
                 }
             }

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use client::PartitionLeader;
 use cluster::{
-    ClusterImage,
-    PartitionKey,
+    ClusterImage, PartitionKey,
     mirrors::{CopyMark, Mirror},
 };
 use controller::decisions::mirrors::{MirrorChange, PARTITIONS_MAX};
@@ -224,7 +223,7 @@ impl Copies {
 
 #[cfg(test)]
 mod tests {
-    use cluster::mirrors::{MirrorEntry, MirrorState, MirroredTopic, MirrorPattern, MirrorRule};
+    use cluster::mirrors::{MirrorEntry, MirrorPattern, MirrorRule, MirrorState, MirroredTopic};
     use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
     use protocol::records::metadata::{MetadataRecord, PartitionRecord, TopicRecord};
 
@@ -260,8 +259,9 @@ mod tests {
                 marks: BTreeMap::new(),
             });
             records.extend(entry.map(|it| MetadataRecord::from(MirrorEntry::Topic(&it))));
-            records
-                .extend(state.map(|state| MetadataRecord::from(MirrorEntry::State { topic_id, state })));
+            records.extend(
+                state.map(|state| MetadataRecord::from(MirrorEntry::State { topic_id, state })),
+            );
         }
         let mut image = ClusterImage::empty("tests");
         for (record, offset) in records.iter().zip(0..) {
