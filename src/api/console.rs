@@ -22,23 +22,30 @@ mod transactions;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use console::reports::{self, BrokerQuery, QueryError};
+use console::reports::{self, BrokerQuery, QueryError, QueryResult};
 use host::request::Context;
 use network::task;
 use protocol::{between_brokers::ConsoleResponse, error::ErrorCode};
-use security::acl::access::RequestAccess;
+use security::acl::{Operation, access::RequestAccess};
 use serde::Serialize;
 
 use crate::broker::Broker;
 
-/// Runs the handler that has the query `$name`. A row is a query, and its handler: `async fn($at, &Context, Q) -> Result<Q::Report,
-/// Refusal>`.
+/// The broker that serves a query, and the context of the console's user.
+#[derive(Clone, Copy)]
+struct QueryCall<'a> {
+    broker: &'a Arc<Broker>,
+    ctx: &'a Context,
+}
+
+/// Runs the handler that has the query `$name`. A row is a query, and its handler: `async fn($args, Q) -> QueryResult<Q::Report>`.
 macro_rules! table {
-    ($at:expr, $ctx:expr, $name:expr, $body:expr; { $($query:ty => $handler:path,)* } else $otherwise:expr) => {
+    (@run $handler:path, ($($arg:expr),*), $query:ident) => { $handler($($arg,)* $query) };
+    ($args:tt, $name:expr, $body:expr; { $($query:ty => $handler:path,)* } else $otherwise:expr) => {
         match $name {
             $(<$query>::NAME => {
                 let query: $query = serde_json::from_slice($body).or(Err(ErrorCode::InvalidRequest))?;
-                encode::<<$query as BrokerQuery>::Report>(&Box::pin($handler($at, $ctx, query)).await)
+                encode::<<$query as BrokerQuery>::Report>(&Box::pin(table!(@run $handler, $args, query)).await)
             })*
             _ => $otherwise,
         }
@@ -54,7 +61,7 @@ pub(crate) async fn handle(
 ) -> Result<Bytes, ErrorCode> {
     broker.services.history.queried.notify_one();
     table! {
-        broker, ctx, name, body; {
+        (QueryCall { broker, ctx }), name, body; {
             reports::audit::AuditQuery => audit::handle,
             reports::history::HistoryQuery => history::handle,
             reports::records::BoundsQuery => records::bounds,
@@ -105,8 +112,9 @@ pub(crate) async fn handle_for_kafka(
     let unreported = format!(
         "Node {id} runs Apache Kafka, which does not report its clients, events, charts and transactions."
     );
+    let kafka = kafka::KafkaBroker { broker: Arc::clone(broker), id };
     table! {
-        &kafka::KafkaBroker { broker: Arc::clone(broker), id }, ctx, name, body; {
+        (&kafka, QueryCall { broker, ctx }), name, body; {
             reports::groups::EvidenceQuery => kafka::groups::examine,
             reports::groups::GroupQuery => kafka::groups::detail,
             reports::groups::GroupsQuery => kafka::groups::list,
@@ -125,19 +133,41 @@ pub(crate) async fn handle_for_kafka(
     }
 }
 
-/// Makes a report on a thread that may walk all partitions, and wait for a disk or for other brokers.
-async fn blocking<R: Send + 'static>(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    report: impl FnOnce(&Arc<Broker>, &RequestAccess) -> R + Send + 'static,
-) -> Result<R, QueryError> {
-    let broker = Arc::clone(broker);
-    let access = ctx.access.clone();
-    let made = task::spawn_blocking(move || report(&broker, &access)).await;
-    made.map_err(|err| QueryError::Failed(err.to_string()))
+impl QueryCall<'_> {
+    /// Makes a report on a thread that may walk all partitions, and wait for a disk or for other brokers.
+    async fn blocking<R: Send + 'static>(
+        self,
+        report: impl FnOnce(&Arc<Broker>, &RequestAccess) -> R + Send + 'static,
+    ) -> QueryResult<R> {
+        let broker = Arc::clone(self.broker);
+        let access = self.ctx.access.clone();
+        let made = task::spawn_blocking(move || report(&broker, &access)).await;
+        made.map_err(|err| QueryError::Failed(err.to_string()))
+    }
+
+    fn describe_cluster(self) -> QueryResult<()> {
+        require(self.ctx.access.has_cluster(Operation::DESCRIBE), "DESCRIBE on the cluster")
+    }
+
+    fn describe_topic(self, name: &str) -> QueryResult<()> {
+        require(self.ctx.access.sees_topic(name), &format!("DESCRIBE on the topic {name}"))
+    }
+
+    fn describe_group(self, id: &str) -> QueryResult<()> {
+        require(self.ctx.access.sees_group(id), &format!("DESCRIBE on the group {id}"))
+    }
+
+    fn authorize(self, operation: Operation, topic: &str) -> QueryResult<()> {
+        let is_allowed = self.ctx.access.topic(operation, topic).is_ok();
+        require(is_allowed, &format!("{operation} on the topic {topic}"))
+    }
 }
 
-fn encode<R: Serialize>(report: &Result<R, QueryError>) -> Result<Bytes, ErrorCode> {
+fn require(is_allowed: bool, permission: &str) -> QueryResult<()> {
+    if is_allowed { Ok(()) } else { Err(QueryError::Forbidden(permission.to_owned())) }
+}
+
+fn encode<R: Serialize>(report: &QueryResult<R>) -> Result<Bytes, ErrorCode> {
     let encoded = serde_json::to_vec(report).or(Err(ErrorCode::UnknownServerError))?;
     Ok(encoded.into())
 }

@@ -19,7 +19,7 @@ use crate::{
     Console,
     login::AdmittedUser,
     node::{BrokerNode, ConsoleUser, HttpVisitor, UserRequest},
-    reports::{BrokerQuery, QueryError},
+    reports::{BrokerQuery, QueryError, QueryResult},
     slots::Slot,
     ui::{PageError, PageResult, invalid},
 };
@@ -32,7 +32,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The user and the URL of a request for a page. Every handler behind the login takes it as an extractor.
 #[derive(Clone)]
-pub(crate) struct PageContext {
+pub(crate) struct PageCx {
     console: Arc<Console>,
     session: Option<String>,
     pub(crate) user: ConsoleUser,
@@ -61,7 +61,7 @@ struct UserRelay {
     user: ConsoleUser,
 }
 
-impl PageContext {
+impl PageCx {
     pub(crate) fn new(
         console: Arc<Console>,
         admitted: AdmittedUser,
@@ -167,7 +167,7 @@ impl PageContext {
         &self,
         broker: i32,
         query: &Q,
-    ) -> Result<Q::Report, QueryError> {
+    ) -> QueryResult<Q::Report> {
         let failed = |why: &dyn std::fmt::Display| {
             QueryError::Failed(format!("Node {broker} does not respond: {why}"))
         };
@@ -227,7 +227,7 @@ impl PageContext {
     }
 }
 
-impl<S: Sync> FromRequestParts<S> for PageContext {
+impl<S: Sync> FromRequestParts<S> for PageCx {
     type Rejection = StatusCode;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, StatusCode> {

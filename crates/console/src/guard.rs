@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::{
     Console,
-    context::PageContext,
+    context::PageCx,
     login,
     node::{ConsoleUser, HttpVisitor},
     ui::{self, PageError, PageResult, invalid},
@@ -38,7 +38,7 @@ const HEADERS: [(HeaderName, &str); 5] = [
     (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
 ];
 
-/// Gives the request its [`PageContext`], or sends the browser to the login.
+/// Gives the request its [`PageCx`], or sends the browser to the login.
 pub(crate) async fn admit(
     State(console): State<Arc<Console>>,
     Extension(visitor): Extension<HttpVisitor>,
@@ -50,7 +50,7 @@ pub(crate) async fn admit(
         let url = ui::url("/login", &[("next", target.map_or("/", |it| it.as_str()))]);
         return Redirect::to(&url).into_response();
     };
-    let cx = PageContext::new(Arc::clone(&console), login, &visitor, request.uri());
+    let cx = PageCx::new(Arc::clone(&console), login, &visitor, request.uri());
     if !request.method().is_safe() && cx.is_read_only() {
         return ui::failure_page(&cx, &read_only());
     }

@@ -6,7 +6,7 @@ use client::health::{HealthFinding, HealthReport, HealthScope, HealthStatus};
 
 use crate::{
     Console,
-    context::PageContext,
+    context::PageCx,
     node::{BrokerNode, ConsoleUser},
     pages::overview::Overview,
     ui::{Finding, Level},
@@ -18,7 +18,7 @@ pub async fn report(
     user: ConsoleUser,
     scope: HealthScope,
 ) -> HealthReport {
-    let cx = PageContext::without_page(Console::new(node), user);
+    let cx = PageCx::without_page(Console::new(node), user);
     let overview = Overview::gather(&cx, scope).await;
     let counts = Some(overview.counts(&cx));
     let is_stopping = overview.survey.brokers.values().any(|it| it.is_stopping);

@@ -35,6 +35,8 @@ pub enum QueryError {
     Failed(String),
 }
 
+pub type QueryResult<T> = Result<T, QueryError>;
+
 /// Implements [`BrokerQuery`]. A row is a query's name on the wire, its type, and the type of its report.
 macro_rules! queries {
     ($($name:literal: $query:ty => $report:ty,)*) => {
@@ -76,7 +78,7 @@ queries! {
     "logs": topics::TopicLogsQuery => topics::TopicLogs,
     "disk-usage": topics::DiskUsageQuery => Vec<topics::TopicUsage>,
     "check-topics": topics::TopicCheckQuery => topics::TopicCheckReport,
-    "remote-segments": topics::RemoteSegmentsQuery => Vec<topics::RemoteSegment>,
+    "remote-segments": topics::RemoteSegmentsQuery => Vec<topics::SegmentReport>,
     "transactions": transactions::TransactionsQuery => transactions::TransactionReport,
     "transaction-failures": transactions::AbortsQuery => Vec<transactions::AbortingProducer>,
 }

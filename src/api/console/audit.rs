@@ -1,23 +1,16 @@
 //! The query for the recent entries of this broker's audit log.
 
-use std::sync::Arc;
-
 use console::reports::{
-    QueryError,
+    QueryError, QueryResult,
     audit::{AuditEntry, AuditQuery},
 };
-use host::request::Context;
 use security::acl::Operation;
 
-use crate::broker::Broker;
+use super::QueryCall;
 
 /// One permission shows all entries, because an audit log with gaps would mislead its reader.
-pub(super) async fn handle(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    _: AuditQuery,
-) -> Result<Vec<AuditEntry>, QueryError> {
+pub(super) async fn handle(call: QueryCall<'_>, _: AuditQuery) -> QueryResult<Vec<AuditEntry>> {
     let forbidden = |_| QueryError::Forbidden("DESCRIBE_CONFIGS on the cluster".to_owned());
-    ctx.access.cluster(Operation::DESCRIBE_CONFIGS).map_err(forbidden)?;
-    Ok(broker.audit_log().recent())
+    call.ctx.access.cluster(Operation::DESCRIBE_CONFIGS).map_err(forbidden)?;
+    Ok(call.broker.audit_log().recent())
 }

@@ -1,26 +1,24 @@
 //! The query for this broker's connections.
 
-use std::{collections::HashMap, sync::Arc};
+use std::collections::HashMap;
 
 use activity::connection::topic_key;
 use console::reports::{
-    QueryError,
+    QueryResult,
     connections::{ClientConnection, ConnectionReport, ConnectionsQuery, LISTED_MAX},
 };
-use host::request::Context;
 use network::clock;
 use security::acl::access::RequestAccess;
 
-use super::{blocking, topics::describe_cluster};
+use super::QueryCall;
 use crate::broker::Broker;
 
 pub(super) async fn handle(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     query: ConnectionsQuery,
-) -> Result<ConnectionReport, QueryError> {
-    describe_cluster(ctx)?;
-    blocking(broker, ctx, move |broker, access| report(broker, access, &query)).await
+) -> QueryResult<ConnectionReport> {
+    call.describe_cluster()?;
+    call.blocking(move |broker, access| report(broker, access, &query)).await
 }
 
 fn report(broker: &Broker, access: &RequestAccess, query: &ConnectionsQuery) -> ConnectionReport {

@@ -3,11 +3,10 @@
 use std::{cmp::Reverse, mem::discriminant, sync::Arc};
 
 use console::reports::{
-    QueryError,
+    QueryResult,
     history::{MetricLine, SIZE},
     topics::{CleanupObstacle, DiskUsageQuery, ObstacleCause, TopicUsage},
 };
-use host::request::Context;
 use network::clock;
 use replication::partition::Partition;
 use storage::{
@@ -16,10 +15,7 @@ use storage::{
     retention::{RetentionCandidate, is_postponed_by_timestamp},
 };
 
-use super::{
-    blocking,
-    topics::{describe_cluster, late_copies},
-};
+use super::{QueryCall, topics::late_copies};
 use crate::broker::Broker;
 
 /// A report has this many of the fastest growing topics, and as many of the largest others.
@@ -29,12 +25,11 @@ const TOPICS_MAX: usize = 20;
 const EXAMINED_MAX: usize = 16;
 
 pub(super) async fn handle(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     DiskUsageQuery { topic }: DiskUsageQuery,
-) -> Result<Vec<TopicUsage>, QueryError> {
-    describe_cluster(ctx)?;
-    blocking(broker, ctx, move |broker, access| {
+) -> QueryResult<Vec<TopicUsage>> {
+    call.describe_cluster()?;
+    call.blocking(move |broker, access| {
         let is_wanted = |name: &str| topic.as_deref().is_none_or(|topic| topic == name);
         let sizes = broker.topic_sizes().into_iter();
         let sizes =

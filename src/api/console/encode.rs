@@ -1,12 +1,9 @@
 //! The console's queries for a record that its user writes as JSON: a sample to begin with, and the payload.
 
-use std::sync::Arc;
-
 use console::reports::{
-    QueryError,
+    QueryError, QueryResult,
     records::{EncodeQuery, EncodedPayload, SampleQuery},
 };
-use host::request::Context;
 use registry::{
     framing::{SchemaId, prefix},
     schema::{ParsedSchema, SchemaType},
@@ -15,27 +12,21 @@ use schemas::{ReadableSchemas, UnreadableSchema};
 use security::acl::Operation;
 use tokio::time::timeout;
 
-use super::{blocking, records::WAIT_MAX};
-use crate::broker::Broker;
+use super::{QueryCall, records::WAIT_MAX};
 
-pub(super) async fn handle(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    query: EncodeQuery,
-) -> Result<EncodedPayload, QueryError> {
+pub(super) async fn handle(call: QueryCall<'_>, query: EncodeQuery) -> QueryResult<EncodedPayload> {
     let topic = query.topic.clone();
-    let encoded = with_registry(broker, ctx, &topic, move |registry| encode(registry, &query));
+    let encoded = with_registry(call, &topic, move |registry| encode(registry, &query));
     encoded.await?.map_err(QueryError::Failed)
 }
 
 /// Returns a sample of a schema as JSON. The sample of a Protobuf schema is that of its first message.
 pub(super) async fn sample(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     SampleQuery { topic, part, schema_id }: SampleQuery,
-) -> Result<Option<String>, QueryError> {
+) -> QueryResult<Option<String>> {
     let subject = format!("{topic}-{part}");
-    with_registry(broker, ctx, &topic, move |registry| {
+    with_registry(call, &topic, move |registry| {
         let schema = registry.schema(&subject, SchemaId::Id(schema_id)).ok()?;
         schema.sample(&indexes(&schema, "")?)
     })
@@ -44,16 +35,14 @@ pub(super) async fn sample(
 
 /// Runs `work` on a blocking thread, for a user who may write to the topic.
 async fn with_registry<R: Send + 'static>(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     topic: &str,
     work: impl FnOnce(&ReadableSchemas) -> R + Send + 'static,
-) -> Result<R, QueryError> {
-    let allowed = ctx.access.topic(Operation::WRITE, topic);
-    allowed.map_err(|_| QueryError::Forbidden(format!("WRITE on the topic {topic}")))?;
+) -> QueryResult<R> {
+    call.authorize(Operation::WRITE, topic)?;
     // If the registry is not available, the schemas that this broker knows are still right.
-    let _ = timeout(WAIT_MAX, broker.services.registry.catch_up()).await;
-    blocking(broker, ctx, move |broker, access| {
+    let _ = timeout(WAIT_MAX, call.broker.services.registry.catch_up()).await;
+    call.blocking(move |broker, access| {
         work(&ReadableSchemas::new(&broker.services.registry, access))
     })
     .await

@@ -1,39 +1,31 @@
 //! The queries for this broker's events, and for those that stopped brokers have left with it.
 
-use std::sync::Arc;
-
 use console::reports::{
-    QueryError,
+    QueryResult,
     events::{EVENTS_MAX, Event, EventKind, EventsQuery, RefusalReason},
     last_state::{LastState, LastStatesQuery},
 };
-use host::request::Context;
 use security::acl::{Operation, ResourceType, access::RequestAccess};
 
-use super::topics::describe_cluster;
-use crate::broker::Broker;
+use super::QueryCall;
 
-pub(super) async fn handle(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    query: EventsQuery,
-) -> Result<Vec<Event>, QueryError> {
-    describe_cluster(ctx)?;
-    let mut events = broker.services.events.newest(|kind| query.selects(kind), EVENTS_MAX);
-    events.retain_mut(|event| redact(&mut event.kind, &ctx.access));
+pub(super) async fn handle(call: QueryCall<'_>, query: EventsQuery) -> QueryResult<Vec<Event>> {
+    call.describe_cluster()?;
+    let mut events = call.broker.services.events.newest(|kind| query.selects(kind), EVENTS_MAX);
+    events.retain_mut(|event| redact(&mut event.kind, &call.ctx.access));
     events.truncate(query.limit);
     Ok(events)
 }
 
 pub(super) async fn last_states(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     _: LastStatesQuery,
-) -> Result<Vec<LastState>, QueryError> {
-    describe_cluster(ctx)?;
-    let mut states = broker.services.last_states.of_stopped(&broker.image(), ctx.now);
+) -> QueryResult<Vec<LastState>> {
+    call.describe_cluster()?;
+    let mut states =
+        call.broker.services.last_states.of_stopped(&call.broker.image(), call.ctx.now);
     for state in &mut states {
-        state.events.retain_mut(|event| redact(&mut event.kind, &ctx.access));
+        state.events.retain_mut(|event| redact(&mut event.kind, &call.ctx.access));
     }
     Ok(states)
 }

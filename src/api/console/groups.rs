@@ -14,7 +14,7 @@ use activity::{
     lag::{ExtentFetcher, LogExtents},
 };
 use console::reports::{
-    QueryError,
+    QueryError, QueryResult,
     events::{EVENTS_MAX, EventKind},
     groups::{
         EXAMINED_MAX, EvidenceQuery, GroupDetail, GroupEvidence, GroupList, GroupQuery,
@@ -27,10 +27,9 @@ use coordinator::group::{
     rebalance::RebalanceCause,
     stats::{self, CoordinatorView, GroupView, MemberView},
 };
-use host::request::Context;
 use security::acl::{Operation, access::RequestAccess};
 
-use super::blocking;
+use super::QueryCall;
 use crate::broker::Broker;
 
 /// The most lagging partitions that a list names, in all and for one group. The console reads a record of each.
@@ -40,12 +39,8 @@ const LAGGING_OF_GROUP_MAX: usize = 32;
 /// The most rows of the other reports.
 const ROWS_MAX: usize = 50_000;
 
-pub(super) async fn list(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    query: GroupsQuery,
-) -> Result<GroupList, QueryError> {
-    blocking(broker, ctx, move |broker, access| {
+pub(super) async fn list(call: QueryCall<'_>, query: GroupsQuery) -> QueryResult<GroupList> {
+    call.blocking(move |broker, access| {
         let (mut view, states) = lag::view(broker.groups());
         view.left_out += states.loading + states.failed;
         list_of(broker, access, view, &query)
@@ -95,12 +90,11 @@ pub(super) fn list_of(
 }
 
 pub(super) async fn detail(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     GroupQuery { id }: GroupQuery,
-) -> Result<Option<GroupDetail>, QueryError> {
-    describe_group(ctx, &id)?;
-    blocking(broker, ctx, move |broker, access| {
+) -> QueryResult<Option<GroupDetail>> {
+    call.describe_group(&id)?;
+    call.blocking(move |broker, access| {
         let image = broker.image();
         let mut found = None;
         let states = broker.groups().each(|coordinator| {
@@ -154,11 +148,10 @@ pub(super) fn detail_of(
 }
 
 pub(super) async fn examine(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     EvidenceQuery { ids }: EvidenceQuery,
-) -> Result<Vec<GroupEvidence>, QueryError> {
-    blocking(broker, ctx, move |broker, access| {
+) -> QueryResult<Vec<GroupEvidence>> {
+    call.blocking(move |broker, access| {
         let image = broker.image();
         let mut rebalances = rebalances(broker, access);
         let mut all = Vec::new();
@@ -245,11 +238,10 @@ fn restarts_of(broker: &Broker, access: &RequestAccess, id: &str) -> Vec<Repeate
 }
 
 pub(super) async fn offsets(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     query: ReadersQuery,
-) -> Result<Vec<PartitionReader>, QueryError> {
-    blocking(broker, ctx, move |broker, access| {
+) -> QueryResult<Vec<PartitionReader>> {
+    call.blocking(move |broker, access| {
         let mut wanted: HashMap<&str, HashSet<i32>> = HashMap::new();
         for (topic, index) in &query.partitions {
             wanted.entry(topic).or_default().insert(*index);
@@ -287,12 +279,8 @@ pub(super) async fn offsets(
     .await
 }
 
-pub(super) async fn queues(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    query: QueuesQuery,
-) -> Result<QueueParts, QueryError> {
-    blocking(broker, ctx, move |broker, access| {
+pub(super) async fn queues(call: QueryCall<'_>, query: QueuesQuery) -> QueryResult<QueueParts> {
+    call.blocking(move |broker, access| {
         let is_wanted = |group: &str, topic: &str| {
             is_chosen(query.id.as_deref(), group)
                 && is_chosen(query.topic.as_deref(), topic)
@@ -385,14 +373,6 @@ fn member(mut member: MemberView, access: &RequestAccess) -> ReportedMember {
 
 pub(super) fn position(topic: &str, partition: i32, offset: i64) -> LogPosition {
     LogPosition { topic: topic.to_owned(), partition, offset }
-}
-
-pub(super) fn describe_group(ctx: &Context, id: &str) -> Result<(), QueryError> {
-    if ctx.access.sees_group(id) {
-        Ok(())
-    } else {
-        Err(QueryError::Forbidden(format!("DESCRIBE on the group {id}")))
-    }
 }
 
 fn is_chosen(only: Option<&str>, name: &str) -> bool {

@@ -1,44 +1,30 @@
 //! The last hour of metrics of this node, of a topic or of a group.
 
-use std::sync::Arc;
-
 use console::reports::{
-    QueryError,
+    QueryResult,
     history::{HistoryQuery, HistorySubject, MetricLines, SIZE, SamplingQuery, SamplingReport},
 };
-use host::request::Context;
 
-use super::{
-    groups::describe_group,
-    topics::{describe_cluster, describe_topic},
-};
-use crate::broker::Broker;
+use super::QueryCall;
 
 pub(super) async fn handle(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     HistoryQuery { subject }: HistoryQuery,
-) -> Result<MetricLines, QueryError> {
-    let cluster = describe_cluster(ctx);
-    let sees_cluster = cluster.is_ok();
+) -> QueryResult<MetricLines> {
     match &subject {
-        HistorySubject::Node => cluster?,
-        HistorySubject::Topic(name) => describe_topic(ctx, name)?,
-        HistorySubject::Group(id) => describe_group(ctx, id)?,
+        HistorySubject::Node => call.describe_cluster()?,
+        HistorySubject::Topic(name) => call.describe_topic(name)?,
+        HistorySubject::Group(id) => call.describe_group(id)?,
     }
-    let mut lines = broker.services.history.lines(&subject);
+    let mut lines = call.broker.services.history.lines(&subject);
     // The permission is the same as for DescribeLogDirs.
-    if !sees_cluster {
+    if call.describe_cluster().is_err() {
         lines.remove(SIZE);
     }
     Ok(lines)
 }
 
-pub(super) async fn sampling(
-    broker: &Arc<Broker>,
-    _: &Context,
-    _: SamplingQuery,
-) -> Result<SamplingReport, QueryError> {
-    let history = &broker.services.history;
+pub(super) async fn sampling(call: QueryCall<'_>, _: SamplingQuery) -> QueryResult<SamplingReport> {
+    let history = &call.broker.services.history;
     Ok(SamplingReport { since_ms: history.since_ms(), fenced_at: history.fenced_at() })
 }

@@ -1,21 +1,17 @@
 //! The console's query for the first unread record of partitions. It shows what ListOffsets shows, and needs DESCRIBE on the topic.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use console::reports::{
-    QueryError,
+    QueryResult,
     groups::{INSPECTED_MAX, InspectQuery, InspectedLog, LogPosition, NextRecord},
 };
-use host::request::Context;
 use network::clock;
 use protocol::batch::{BatchHeader, HEADER_SIZE};
 use security::acl::access::RequestAccess;
 use storage::log;
 
-use super::blocking;
+use super::QueryCall;
 use crate::broker::Broker;
 
 /// After this time no more batches are read, so that a slow disk does not make the broker look silent.
@@ -25,12 +21,11 @@ const READING_TIMEOUT: Duration = Duration::from_millis(500);
 const SKIPPED_MAX: usize = 64;
 
 pub(super) async fn handle(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     query: InspectQuery,
-) -> Result<Vec<Option<InspectedLog>>, QueryError> {
+) -> QueryResult<Vec<Option<InspectedLog>>> {
     let deadline = Instant::now() + READING_TIMEOUT;
-    blocking(broker, ctx, move |broker, access| {
+    call.blocking(move |broker, access| {
         let positions = query.positions.iter().take(INSPECTED_MAX);
         positions.map(|at| inspect(broker, access, at, deadline)).collect()
     })

@@ -9,14 +9,11 @@ pub(super) mod logs;
 
 use std::sync::Arc;
 
-use console::reports::{BrokerQuery, QueryError};
-use host::{
-    request::Context,
-    router,
-    router::{Outbound, Route},
-};
+use console::reports::{BrokerQuery, QueryError, QueryResult};
+use host::router::{self, Outbound, Route};
 use protocol::error::ErrorCode;
 
+use super::QueryCall;
 use crate::broker::Broker;
 
 /// A broker of Apache Kafka.
@@ -28,13 +25,13 @@ pub(super) struct KafkaBroker {
 }
 
 impl KafkaBroker {
-    async fn call<R: Outbound>(&self, request: &R) -> Result<R::Response, QueryError> {
+    async fn call<R: Outbound>(&self, request: &R) -> QueryResult<R::Response> {
         let response = self.broker.router().call(Route::Broker(self.id), request).await;
         response
             .map_err(|err| QueryError::Failed(format!("Node {} does not respond: {err}", self.id)))
     }
 
-    fn check(&self, code: i16) -> Result<(), QueryError> {
+    fn check(&self, code: i16) -> QueryResult<()> {
         router::check(code).map_err(|code| self.refusal(code))
     }
 
@@ -49,8 +46,8 @@ impl KafkaBroker {
 /// Serves a query with the empty report.
 pub(super) async fn nothing<Q: BrokerQuery<Report: Default>>(
     _: &KafkaBroker,
-    _: &Context,
+    _: QueryCall<'_>,
     _: Q,
-) -> Result<Q::Report, QueryError> {
+) -> QueryResult<Q::Report> {
     Ok(Q::Report::default())
 }

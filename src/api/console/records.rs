@@ -18,7 +18,7 @@ use console::{
         scan::{self, READ_SIZE, RecordScanner, ScanResult},
     },
     reports::{
-        QueryError,
+        QueryError, QueryResult,
         records::{
             BoundsQuery, BoundsReport, Decoders, DecodingScanQuery, HitOutcome, OffsetSpan,
             ScanQuery, ScanReport, SearchHit, SurplusHits,
@@ -26,10 +26,7 @@ use console::{
     },
     slots::Slot,
 };
-use host::{
-    process::workers::block_in_place,
-    request::{Context, Error},
-};
+use host::{process::workers::block_in_place, request::Error};
 use network::{clock, task};
 use replication::partition::{self, FetchIsolation, Partition, ReadSource};
 use schemas::{ReadableSchemas, UnreadableSchema};
@@ -38,7 +35,7 @@ use storage::{aborted::AbortedTxn, error::Error as StorageError};
 use tiering::{RemoteRead, RemoteRecords, offset_for_timestamp};
 use tokio::time::{sleep, timeout};
 
-use super::kafka::KafkaBroker;
+use super::{QueryCall, kafka::KafkaBroker};
 use crate::broker::Broker;
 
 /// The time for which one step searches.
@@ -77,16 +74,12 @@ enum RegistryFreshness {
     Unavailable,
 }
 
-pub(super) async fn bounds(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    query: BoundsQuery,
-) -> Result<BoundsReport, QueryError> {
-    authorize(ctx, &query.topic)?;
+pub(super) async fn bounds(call: QueryCall<'_>, query: BoundsQuery) -> QueryResult<BoundsReport> {
+    call.authorize(Operation::READ, &query.topic)?;
     let mut bounded = BoundsReport::default();
     for index in query.partitions {
         let span = async {
-            let partition = led(broker, &query.topic, index)?;
+            let partition = led(call.broker, &query.topic, index)?;
             if !partition.is_high_watermark_current() {
                 return Err(Error::OffsetNotAvailable);
             }
@@ -94,7 +87,8 @@ pub(super) async fn bounds(
             let start = match query.since_ms {
                 None => partition.log().start_offset(),
                 Some(time) => {
-                    let first = offset_for_timestamp(broker.tiering(), &partition, time).await?;
+                    let first =
+                        offset_for_timestamp(call.broker.tiering(), &partition, time).await?;
                     first.map_or(end, |it| it.offset)
                 }
             };
@@ -109,40 +103,40 @@ pub(super) async fn bounds(
 }
 
 pub(super) async fn scan(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     query: impl Into<DecodingScanQuery>,
-) -> Result<ScanReport, QueryError> {
-    step(broker, None, ctx, query.into()).await
+) -> QueryResult<ScanReport> {
+    step(call, None, query.into()).await
 }
 
 pub(super) async fn scan_kafka(
     kafka: &KafkaBroker,
-    ctx: &Context,
+    call: QueryCall<'_>,
     query: impl Into<DecodingScanQuery>,
-) -> Result<ScanReport, QueryError> {
-    step(&kafka.broker, Some(kafka), ctx, query.into()).await
+) -> QueryResult<ScanReport> {
+    step(call, Some(kafka), query.into()).await
 }
 
 async fn step(
-    broker: &Arc<Broker>,
+    call: QueryCall<'_>,
     kafka: Option<&KafkaBroker>,
-    ctx: &Context,
     DecodingScanQuery { scan: mut query, decoders }: DecodingScanQuery,
-) -> Result<ScanReport, QueryError> {
-    authorize(ctx, &query.topic)?;
+) -> QueryResult<ScanReport> {
+    call.authorize(Operation::READ, &query.topic)?;
     query.hits_max = query.hits_max.min(HITS_MAX);
     let mut scanned =
         ScanReport { spans: std::mem::take(&mut query.spans), ..ScanReport::default() };
-    let turn = timeout(WAIT_MAX, broker.services.scans.acquire(&ctx.principal, ctx.peer)).await;
+    let turn =
+        timeout(WAIT_MAX, call.broker.services.scans.acquire(&call.ctx.principal, call.ctx.peer))
+            .await;
     if let Ok(turn) = turn {
         // Regular expressions can take long to compile.
         let filter = block_in_place(|| RecordFilter::parse(&query.filter));
         let filter = filter.map_err(|err| QueryError::Failed(err.to_string()))?;
         let step = SearchStep {
-            broker: Arc::clone(broker),
+            broker: Arc::clone(call.broker),
             kafka: kafka.cloned(),
-            access: ctx.access.clone(),
+            access: call.ctx.access.clone(),
             query,
             filter,
             decoders,
@@ -257,7 +251,7 @@ impl SearchStep {
         kafka: &KafkaBroker,
         span: &mut OffsetSpan,
         freshness: &mut RegistryFreshness,
-    ) -> Result<Option<ScanResult>, QueryError> {
+    ) -> QueryResult<Option<ScanResult>> {
         if span.is_empty() {
             return Ok(None);
         }
@@ -400,11 +394,6 @@ impl SearchStep {
     fn is_late(&self) -> bool {
         self.deadline <= Instant::now()
     }
-}
-
-pub(super) fn authorize(ctx: &Context, topic: &str) -> Result<(), QueryError> {
-    let allowed = ctx.access.topic(Operation::READ, topic);
-    allowed.map_err(|_| QueryError::Forbidden(format!("READ on the topic {topic}")))
 }
 
 fn led(broker: &Broker, topic: &str, index: i32) -> Result<Arc<Partition>, Error> {

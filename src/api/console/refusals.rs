@@ -1,26 +1,21 @@
 //! The query for the errors that this broker has sent to its clients.
 
-use std::sync::Arc;
-
 use console::reports::{
-    QueryError,
+    QueryResult,
     refusals::{RefusalReport, RefusalsQuery, RefusedRequest, RefusedResource},
 };
-use host::request::Context;
 use security::acl::access::RequestAccess;
 
-use super::topics::describe_cluster;
-use crate::broker::Broker;
+use super::QueryCall;
 
 pub(super) async fn handle(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     query: RefusalsQuery,
-) -> Result<RefusalReport, QueryError> {
-    describe_cluster(ctx)?;
-    let mut report = broker.services.events.refusals.lock().report(&query);
+) -> QueryResult<RefusalReport> {
+    call.describe_cluster()?;
+    let mut report = call.broker.services.events.refusals.lock().report(&query);
     report.refusals.retain_mut(|it| {
-        redact(&mut it.item, &ctx.access);
+        redact(&mut it.item, &call.ctx.access);
         query.selects(&it.item)
     });
     Ok(report)

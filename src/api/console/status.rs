@@ -3,75 +3,64 @@
 use std::sync::Arc;
 
 use console::reports::{
-    QueryError,
+    QueryResult,
     status::{
         AddressWarningsQuery, AffectedPartitions, DirectoryReport, FullDirectoriesQuery,
         HungDirectoriesQuery, NodeStatus, ReportedSpace, ScrubsQuery, StatusQuery,
     },
 };
-use host::{process::version::BuildInfo, request::Context};
+use host::process::version::BuildInfo;
 use network::clock;
 use replication::partition::{Partition, PartitionName};
 use security::acl::access::RequestAccess;
 
-use super::{
-    blocking,
-    topics::{describe_cluster, late_copies},
-};
+use super::{QueryCall, topics::late_copies};
 use crate::broker::{
     Broker,
     late_transactions::{is_late, late_before},
 };
 
-pub(super) async fn handle(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    _: StatusQuery,
-) -> Result<NodeStatus, QueryError> {
-    describe_cluster(ctx)?;
-    blocking(broker, ctx, |broker, access| status(broker, access)).await
+pub(super) async fn handle(call: QueryCall<'_>, _: StatusQuery) -> QueryResult<NodeStatus> {
+    call.describe_cluster()?;
+    call.blocking(|broker, access| status(broker, access)).await
 }
 
 pub(super) async fn full_directories(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     _: FullDirectoriesQuery,
-) -> Result<Vec<String>, QueryError> {
-    describe_cluster(ctx)?;
-    let directories = broker.partitions().directories().iter();
+) -> QueryResult<Vec<String>> {
+    call.describe_cluster()?;
+    let directories = call.broker.partitions().directories().iter();
     let full = directories.filter(|it| it.file_system().is_some_and(|it| it.is_full()));
     Ok(full.map(|it| it.path().to_string_lossy().into_owned()).collect())
 }
 
 /// Unlike the status, this query makes no call that a hung directory could block.
 pub(super) async fn hung_directories(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     _: HungDirectoriesQuery,
-) -> Result<Vec<String>, QueryError> {
-    describe_cluster(ctx)?;
-    let hung = broker.disks().all_directories().filter(|it| it.is_hung());
+) -> QueryResult<Vec<String>> {
+    call.describe_cluster()?;
+    let hung = call.broker.disks().all_directories().filter(|it| it.is_hung());
     Ok(hung.map(|it| it.path().to_string_lossy().into_owned()).collect())
 }
 
 pub(super) async fn address_warnings(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     _: AddressWarningsQuery,
-) -> Result<Vec<String>, QueryError> {
-    describe_cluster(ctx)?;
-    Ok(host::process::lock(&broker.address_warnings).clone())
+) -> QueryResult<Vec<String>> {
+    call.describe_cluster()?;
+    Ok(call.broker.address_warnings.lock().clone())
 }
 
 pub(super) async fn scrubs(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     _: ScrubsQuery,
-) -> Result<Vec<client::scrub::ScrubStatus>, QueryError> {
-    describe_cluster(ctx)?;
-    let mut statuses = Vec::from_iter(broker.services.scrub.statuses());
+) -> QueryResult<Vec<client::scrub::ScrubStatus>> {
+    call.describe_cluster()?;
+    let mut statuses = Vec::from_iter(call.broker.services.scrub.statuses());
     for status in &mut statuses {
-        status.damaged.retain(|it| ctx.access.sees_topic(&it.topic));
+        status.damaged.retain(|it| call.ctx.access.sees_topic(&it.topic));
     }
     Ok(statuses)
 }

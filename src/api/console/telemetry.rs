@@ -1,32 +1,29 @@
 //! The queries for clients' own metrics. Points of topics and partitions are left out, because the user may not see those.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+use std::{collections::BTreeMap, net::IpAddr};
 
 use activity::telemetry::instances::TelemetryPush;
 use console::reports::{
-    QueryError,
+    QueryResult,
     telemetry::{
         INSTANCES_MAX, InstanceMetrics, SUMMARIZED, SUMMARIZED_MAX, TelemetryByClient,
         TelemetryQuery, TelemetryReport, TelemetrySummaryQuery,
     },
 };
-use host::request::Context;
 use storage::properties::encode_uuid;
 
-use super::{blocking, topics::describe_cluster};
-use crate::broker::Broker;
+use super::QueryCall;
 
 /// The most values of an instance. The Java client has about 100.
 const VALUES_MAX: usize = 200;
 
 pub(super) async fn handle(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     query: TelemetryQuery,
-) -> Result<TelemetryReport, QueryError> {
-    describe_cluster(ctx)?;
+) -> QueryResult<TelemetryReport> {
+    call.describe_cluster()?;
     let TelemetryQuery { client_id, principal } = query;
-    blocking(broker, ctx, move |broker, _| {
+    call.blocking(move |broker, _| {
         let pushes = broker.services.telemetry.instances().pushes().into_iter();
         let pushes = pushes.filter(|it| it.client_id == client_id && *it.principal == *principal);
         let mut report = TelemetryReport {
@@ -47,12 +44,11 @@ pub(super) async fn handle(
 }
 
 pub(super) async fn summaries(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     _: TelemetrySummaryQuery,
-) -> Result<TelemetryByClient, QueryError> {
-    describe_cluster(ctx)?;
-    blocking(broker, ctx, |broker, _| {
+) -> QueryResult<TelemetryByClient> {
+    call.describe_cluster()?;
+    call.blocking(|broker, _| {
         let mut clients: BTreeMap<(String, String), TelemetryReport> = BTreeMap::new();
         let pushes = broker.services.telemetry.instances().pushes_in_turns();
         for push in pushes.iter().take(SUMMARIZED_MAX) {

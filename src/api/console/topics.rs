@@ -1,26 +1,22 @@
 //! The traffic and the logs of the topics on this broker.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use console::reports::{
-    QueryError,
+    QueryError, QueryResult,
     history::{BYTES_IN, BYTES_OUT, MetricLine, RECORDS_IN},
     topics::{
-        LeaderLog, ObstacleCause, RemoteSegment, RemoteSegmentsQuery, SEGMENTS_MAX,
-        SKEWED_PARTITIONS_MIN, TieringStatus, TopicCheck, TopicCheckQuery, TopicCheckReport,
+        LeaderLog, ObstacleCause, RemoteSegmentsQuery, SEGMENTS_MAX, SKEWED_PARTITIONS_MIN,
+        SegmentReport, TieringStatus, TopicCheck, TopicCheckQuery, TopicCheckReport,
         TopicLoadQuery, TopicLoadReport, TopicLogs, TopicLogsQuery, TopicRates,
     },
 };
-use host::request::Context;
 use replication::partition::Partition;
 use security::acl::Operation;
-use tiered::segment::{RemoteLogSegment, SegmentState};
+use tiered::segment::{RemoteSegment, SegmentState};
 use tiering::{id_of, stats::TieringGauges};
 
-use super::{blocking, disk_usage::obstacles};
+use super::{QueryCall, disk_usage::obstacles};
 use crate::broker::Broker;
 
 /// The number of values in a sparkline, which covers ten minutes.
@@ -32,12 +28,8 @@ const LATE_COPY_MS: i64 = 15 * 60_000;
 /// After this time no more topics are checked, so that a slow disk does not make the broker look silent.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) async fn load(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    _: TopicLoadQuery,
-) -> Result<TopicLoadReport, QueryError> {
-    blocking(broker, ctx, |broker, access| {
+pub(super) async fn load(call: QueryCall<'_>, _: TopicLoadQuery) -> QueryResult<TopicLoadReport> {
+    call.blocking(|broker, access| {
         let mut load = TopicLoadReport::default();
         if access.has_cluster(Operation::DESCRIBE) {
             let sizes = broker.topic_sizes().into_iter();
@@ -62,12 +54,11 @@ pub(super) async fn load(
 }
 
 pub(super) async fn logs(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     TopicLogsQuery { topic }: TopicLogsQuery,
-) -> Result<TopicLogs, QueryError> {
-    describe_topic(ctx, &topic)?;
-    blocking(broker, ctx, move |broker, access| {
+) -> QueryResult<TopicLogs> {
+    call.describe_topic(&topic)?;
+    call.blocking(move |broker, access| {
         let sees_sizes = access.has_cluster(Operation::DESCRIBE);
         let mut size_bytes = 0;
         let mut led = Vec::new();
@@ -99,13 +90,12 @@ pub(super) async fn logs(
 }
 
 pub(super) async fn check(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     TopicCheckQuery { topic: only }: TopicCheckQuery,
-) -> Result<TopicCheckReport, QueryError> {
+) -> QueryResult<TopicCheckReport> {
     let deadline = Instant::now() + CHECK_TIMEOUT;
-    let now = ctx.now;
-    blocking(broker, ctx, move |broker, access| {
+    let now = call.ctx.now;
+    call.blocking(move |broker, access| {
         let image = broker.image();
         let mut checked = TopicCheckReport::default();
         let sees_disks = access.has_cluster(Operation::DESCRIBE);
@@ -146,21 +136,20 @@ pub(super) async fn check(
 }
 
 pub(super) async fn remote_segments(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     query: RemoteSegmentsQuery,
-) -> Result<Vec<RemoteSegment>, QueryError> {
-    describe_topic(ctx, &query.topic)?;
-    describe_cluster(ctx)?;
-    let failed = |why: &str| QueryError::Failed(format!("Node {} {why}.", broker.node_id()));
-    let tiering = broker.tiering();
+) -> QueryResult<Vec<SegmentReport>> {
+    call.describe_topic(&query.topic)?;
+    call.describe_cluster()?;
+    let failed = |why: &str| QueryError::Failed(format!("Node {} {why}.", call.broker.node_id()));
+    let tiering = call.broker.tiering();
     let tiering = tiering.ok_or_else(|| failed("has no tiered storage"))?;
-    let partition = broker.partition(&query.topic, query.partition);
+    let partition = call.broker.partition(&query.topic, query.partition);
     let partition = partition.map_err(|_| failed("has no replica of this partition"))?;
     let segments = tiering.known_segments(id_of(&partition), query.offset, SEGMENTS_MAX);
     let segments = (segments.await)
         .map_err(|err| failed(&format!("cannot read its index of remote segments: {err}")))?;
-    let shown = |segment: RemoteLogSegment| RemoteSegment {
+    let shown = |segment: RemoteSegment| SegmentReport {
         start_offset: segment.start_offset,
         end_offset: segment.end_offset,
         size_bytes: segment.size_bytes,
@@ -189,20 +178,4 @@ pub(super) fn late_copies(
 
 fn gauges(broker: &Broker, partition: &Partition) -> Option<TieringGauges> {
     broker.tiering()?.remote_storage().stats().gauges(id_of(partition))
-}
-
-pub(super) fn describe_cluster(ctx: &Context) -> Result<(), QueryError> {
-    if ctx.access.has_cluster(Operation::DESCRIBE) {
-        Ok(())
-    } else {
-        Err(QueryError::Forbidden("DESCRIBE on the cluster".to_owned()))
-    }
-}
-
-pub(super) fn describe_topic(ctx: &Context, name: &str) -> Result<(), QueryError> {
-    if ctx.access.sees_topic(name) {
-        Ok(())
-    } else {
-        Err(QueryError::Forbidden(format!("DESCRIBE on the topic {name}")))
-    }
 }

@@ -3,18 +3,17 @@
 use std::{cmp::Reverse, sync::Arc};
 
 use console::reports::{
-    QueryError,
+    QueryResult,
     transactions::{
         AbortingProducer, AbortsQuery, PartitionHold, Transaction, TransactionReport,
         TransactionsQuery,
     },
 };
 use coordinator::transaction::state::{TxnState, TxnStatus};
-use host::request::Context;
 use network::clock;
 use security::acl::{Operation, ResourceType, access::RequestAccess};
 
-use super::blocking;
+use super::QueryCall;
 use crate::broker::Broker;
 
 /// The most transactions and holds of a report. The oldest are kept.
@@ -30,11 +29,10 @@ const RECENT_MS: i64 = 300_000;
 const ABORTS_MIN: u32 = 3;
 
 pub(super) async fn handle(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     query: TransactionsQuery,
-) -> Result<TransactionReport, QueryError> {
-    blocking(broker, ctx, move |broker, access| {
+) -> QueryResult<TransactionReport> {
+    call.blocking(move |broker, access| {
         let is_wanted = |id: &str, state: &TxnState| match &query.id {
             Some(wanted) => wanted == id,
             None => is_open(state),
@@ -59,11 +57,10 @@ pub(super) async fn handle(
 }
 
 pub(super) async fn failures(
-    broker: &Arc<Broker>,
-    ctx: &Context,
+    call: QueryCall<'_>,
     query: AbortsQuery,
-) -> Result<Vec<AbortingProducer>, QueryError> {
-    blocking(broker, ctx, move |broker, access| {
+) -> QueryResult<Vec<AbortingProducer>> {
+    call.blocking(move |broker, access| {
         let since_ms = clock::now() - RECENT_MS;
         let mut found = Vec::new();
         broker.transactions().runtime().each(|coordinator| {

@@ -11,7 +11,7 @@ use security::acl::{Operation, WILDCARD};
 
 pub(super) use self::quotas::limit;
 use crate::{
-    context::PageContext,
+    context::PageCx,
     reports::events::AclEntry,
     ui::{self, Page, PageError, PageResult, Section, Sentence, link},
 };
@@ -34,7 +34,7 @@ pub(super) fn routes() -> Router {
 }
 
 /// Fails with 403 unless the user may do `operation` on the cluster.
-pub(super) fn require(cx: &PageContext, operation: Operation) -> PageResult<()> {
+pub(super) fn require(cx: &PageCx, operation: Operation) -> PageResult<()> {
     if cx.access().has_cluster(operation) {
         Ok(())
     } else {
@@ -85,7 +85,7 @@ impl Remedy {
     }
 
     /// Renders the button that leads to the form. A read-only console has none.
-    pub(super) fn button(&self, cx: &PageContext) -> Html {
+    pub(super) fn button(&self, cx: &PageCx) -> Html {
         let params = self.params.iter().map(|(name, value)| (*name, &**value));
         ui::action(cx, &self.label, self.action, &params.collect::<Vec<_>>())
     }
@@ -104,7 +104,7 @@ impl Remedy {
     }
 }
 
-pub(super) fn frame(cx: &PageContext) -> Page {
+pub(super) fn frame(cx: &PageCx) -> Page {
     Page::new(cx, Section::Access, "Access").tabs(&[
         ("Users", "/access".to_owned()),
         ("ACLs", "/access/acls".to_owned()),

@@ -7,12 +7,12 @@ use security::acl::Operation;
 
 use super::access;
 use crate::{
-    context::PageContext,
+    context::PageCx,
     reports::audit::{AuditEntry, AuditOutcome, AuditQuery, ENTRIES_MAX},
     ui::{self, Level, Page, PageResult, Table, fmt, link},
 };
 
-pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     access::require(&cx, Operation::DESCRIBE_CONFIGS)?;
     let brokers = cx.query_all(&AuditQuery).await;
     let mut rows = Vec::new();
@@ -28,7 +28,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
 }
 
 /// Renders a link to the changes of the resource `name`. It is empty if the user may not see them.
-pub(super) fn link_to_changes(cx: &PageContext, name: &str) -> Html {
+pub(super) fn link_to_changes(cx: &PageCx, name: &str) -> Html {
     html! {
         @if cx.access().has_cluster(Operation::DESCRIBE_CONFIGS) {
             p { a href=(ui::url("/access/audit", &[("q", name)])) { "Recent changes" } }
@@ -36,7 +36,7 @@ pub(super) fn link_to_changes(cx: &PageContext, name: &str) -> Html {
     }
 }
 
-fn table(cx: &PageContext, rows: Vec<(i32, AuditEntry)>) -> Html {
+fn table(cx: &PageCx, rows: Vec<(i32, AuditEntry)>) -> Html {
     Table::new(cx, "", rows)
         .search(|(_, entry)| &entry.caller.principal)
         .search(|(_, entry)| entry.caller.client_id.as_deref().unwrap_or_default())

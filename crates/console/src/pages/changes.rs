@@ -36,7 +36,7 @@ use self::{
     plan::{BASIS, ChangePlan},
 };
 use crate::{
-    context::{PageContext, Params},
+    context::{PageCx, Params},
     pages::words::finding,
     ui::{self, Level, Page, PageError, PageResult, Section, invalid},
 };
@@ -78,7 +78,7 @@ struct ChangeKind {
     section: Section,
     fields: &'static [Field],
     /// Plans the change without making it. The values have passed [`form::check`].
-    plan: fn(PageContext, Params) -> BoxFuture<'static, PageResult<ChangePlan>>,
+    plan: fn(PageCx, Params) -> BoxFuture<'static, PageResult<ChangePlan>>,
 }
 
 pub(crate) fn routes() -> Router {
@@ -86,14 +86,14 @@ pub(crate) fn routes() -> Router {
         .route("/change/new-record", get(records::new))
         .route("/change/edit-record", get(records::edit));
     ACTIONS.into_iter().fold(filled_forms, |router, action| {
-        let show = move |cx: PageContext| async move { action.show(&cx) };
-        let submit = move |cx: PageContext, body: Bytes| action.submit(cx, body);
+        let show = move |cx: PageCx| async move { action.show(&cx) };
+        let submit = move |cx: PageCx, body: Bytes| action.submit(cx, body);
         router.route(&action.path(), get(show).post(submit))
     })
 }
 
 impl ChangeKind {
-    fn show(&self, cx: &PageContext) -> PageResult<Response> {
+    fn show(&self, cx: &PageCx) -> PageResult<Response> {
         if cx.is_read_only() {
             return Err(crate::guard::read_only());
         }
@@ -101,7 +101,7 @@ impl ChangeKind {
         Ok(self.form(cx, &values, None))
     }
 
-    async fn submit(&self, cx: PageContext, body: Bytes) -> Response {
+    async fn submit(&self, cx: PageCx, body: Bytes) -> Response {
         let sent = Params::parse(&body);
         // One encoded field carries the previewed values, because pages and browsers rewrite control characters in others.
         let previewed = Params::parse(sent.get("previewed").as_bytes());
@@ -120,14 +120,14 @@ impl ChangeKind {
     }
 
     /// Checks the values, and plans the change. `basis` is empty before the first preview.
-    async fn plan(&self, cx: &PageContext, values: &Params, basis: &str) -> PageResult<ChangePlan> {
+    async fn plan(&self, cx: &PageCx, values: &Params, basis: &str) -> PageResult<ChangePlan> {
         form::check(self.fields, values)?;
         (self.plan)(cx.clone(), with_basis(values, basis)).await
     }
 
     async fn apply(
         &self,
-        cx: &PageContext,
+        cx: &PageCx,
         values: &Params,
         basis: &str,
         sent: &Params,
@@ -173,14 +173,14 @@ impl ChangeKind {
         Ok((status, self.page(cx, "Result", body)).into_response())
     }
 
-    fn form(&self, cx: &PageContext, values: &Params, failure: Option<PageError>) -> Response {
+    fn form(&self, cx: &PageCx, values: &Params, failure: Option<PageError>) -> Response {
         let body = ui::card("Change", form::render(&self.path(), self.fields, values));
         self.step(cx, "The next step shows the effect.", &body, failure)
     }
 
     fn preview(
         &self,
-        cx: &PageContext,
+        cx: &PageCx,
         values: &Params,
         plan: ChangePlan,
         failure: Option<PageError>,
@@ -225,7 +225,7 @@ impl ChangeKind {
 
     fn step(
         &self,
-        cx: &PageContext,
+        cx: &PageCx,
         subtitle: &str,
         body: &Html,
         failure: Option<PageError>,
@@ -238,7 +238,7 @@ impl ChangeKind {
         (status, self.page(cx, subtitle, body)).into_response()
     }
 
-    fn page(&self, cx: &PageContext, subtitle: &str, body: Html) -> Page {
+    fn page(&self, cx: &PageCx, subtitle: &str, body: Html) -> Page {
         Page::new(cx, self.section, self.title).subtitle(html! { (subtitle) }).body(body)
     }
 

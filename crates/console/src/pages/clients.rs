@@ -24,7 +24,7 @@ use super::{
     words::{self, counted},
 };
 use crate::{
-    context::PageContext,
+    context::PageCx,
     reports::connections::{ClientConnection, LastError, Traffic},
     ui::{self, Finding, Level, Page, PageResult, Section, Sentence, Table, fmt, link},
 };
@@ -41,13 +41,13 @@ pub(super) fn tabs() -> [(&'static str, String); 2] {
 }
 
 /// Returns the troubles of all clients for the overview, or nothing if the user may not see them.
-pub(super) async fn findings(cx: &PageContext) -> Vec<Finding> {
+pub(super) async fn findings(cx: &PageCx) -> Vec<Finding> {
     let survey = ClientSurvey::take(cx, None).await;
     survey.map_or_else(|_| Vec::new(), |it| troubles(cx, &it.clients))
 }
 
 /// Each client's worst trouble comes before the second of any other, so that one client cannot hide the rest.
-fn troubles(cx: &PageContext, clients: &[SurveyedClient]) -> Vec<Finding> {
+fn troubles(cx: &PageCx, clients: &[SurveyedClient]) -> Vec<Finding> {
     let mut troubles = Vec::from_iter(clients.iter().flat_map(|it| it.troubles().enumerate()));
     troubles.sort_by_key(|(rank, it)| (*rank, Reverse(it.level)));
     let shown = troubles.iter().take(FINDINGS_MAX);
@@ -58,7 +58,7 @@ fn troubles(cx: &PageContext, clients: &[SurveyedClient]) -> Vec<Finding> {
     findings
 }
 
-async fn list(cx: PageContext) -> PageResult<Page> {
+async fn list(cx: PageCx) -> PageResult<Page> {
     let ClientSurvey { mut clients, unlisted, missing } = ClientSurvey::take(&cx, None).await?;
     // The bits of floats that are not negative have the order of their values.
     clients.sort_by_cached_key(|it| {
@@ -99,7 +99,7 @@ async fn list(cx: PageContext) -> PageResult<Page> {
         .body(html! { (findings) (table) (unlisted_note(unlisted)) }))
 }
 
-async fn one(cx: PageContext) -> PageResult<Page> {
+async fn one(cx: PageCx) -> PageResult<Page> {
     let id = cx.params.get("id");
     let name = cx.params.get("principal");
     let survey = ClientSurvey::take(&cx, Some((id.to_owned(), name.to_owned()))).await?;
@@ -194,7 +194,7 @@ impl SurveyedClient {
     }
 }
 
-fn connections(cx: &PageContext, connections: Vec<(i32, ClientConnection)>) -> Html {
+fn connections(cx: &PageCx, connections: Vec<(i32, ClientConnection)>) -> Html {
     let now = clock::now();
     let traffic = |rate: f64, total: u64| html! { (fmt::byte_rate(rate)) br; span.muted { (fmt::bytes(total)) } };
     Table::new(cx, "", connections)
@@ -225,7 +225,7 @@ fn last_error(error: &LastError) -> Html {
     html! { (name.unwrap_or_default()) br; span.muted { (error.request) ", " (fmt::time(error.at_ms)) } }
 }
 
-fn finding(cx: &PageContext, cause: &Diagnosis) -> Finding {
+fn finding(cx: &PageCx, cause: &Diagnosis) -> Finding {
     let has_remedies = !cause.remedies.is_empty() && !cx.is_read_only();
     let buttons =
         html! { @if has_remedies { .remedies { @for it in &cause.remedies { (it.button(cx)) } } } };

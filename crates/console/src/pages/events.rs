@@ -12,7 +12,7 @@ use security::acl::Operation;
 use self::sentence::{label, repeats, sentence};
 use super::nodes::survey::last_states;
 use crate::{
-    context::{BrokerReports, PageContext},
+    context::{BrokerReports, PageCx},
     reports::{
         QueryError,
         events::{EVENTS_MAX, Event, EventKind, EventsQuery},
@@ -31,7 +31,7 @@ pub(super) fn routes() -> Router {
 }
 
 /// Renders the latest events as a card, or nothing if the user may not see events.
-pub(crate) async fn card(cx: &PageContext, query: &EventsQuery) -> Html {
+pub(crate) async fn card(cx: &PageCx, query: &EventsQuery) -> Html {
     if !cx.access().has_cluster(Operation::DESCRIBE) {
         return Html::default();
     }
@@ -56,7 +56,7 @@ pub(crate) async fn card(cx: &PageContext, query: &EventsQuery) -> Html {
 
 /// Returns the events of all brokers, newest first, and the brokers without a report.
 pub(super) async fn gather(
-    cx: &PageContext,
+    cx: &PageCx,
     query: &EventsQuery,
 ) -> (Vec<BrokerEvent>, Vec<(i32, QueryError)>) {
     let (BrokerReports { mut reports, missing }, states) =
@@ -73,7 +73,7 @@ pub(super) async fn gather(
     (merged(reports), missing)
 }
 
-pub(super) fn table(cx: &PageContext, id: &str, events: Vec<BrokerEvent>, empty: Html) -> Html {
+pub(super) fn table(cx: &PageCx, id: &str, events: Vec<BrokerEvent>, empty: Html) -> Html {
     Table::new(cx, id, events)
         .search(|(_, event)| label(&event.kind).1)
         .search(|(_, event)| event.kind.client().map_or("", |it| &it.id))
@@ -94,7 +94,7 @@ pub(super) fn table(cx: &PageContext, id: &str, events: Vec<BrokerEvent>, empty:
         .render()
 }
 
-async fn page(cx: PageContext) -> PageResult<Page> {
+async fn page(cx: PageCx) -> PageResult<Page> {
     super::access::require(&cx, Operation::DESCRIBE)?;
     let param = |name| Some(cx.params.get(name).to_owned()).filter(|it| !it.is_empty());
     let query = EventsQuery { group: param("group"), topic: param("topic"), limit: EVENTS_MAX };

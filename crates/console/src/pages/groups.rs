@@ -18,7 +18,7 @@ use maud::{Html, html};
 use self::list::GroupListing;
 use super::{topics::command, words};
 use crate::{
-    context::{BrokerReports, PageContext},
+    context::{BrokerReports, PageCx},
     reports::{
         QueryError,
         groups::{
@@ -47,7 +47,7 @@ pub(super) fn routes() -> Router {
         .route("/topic/groups", get(of_topic))
 }
 
-async fn all(cx: PageContext) -> Page {
+async fn all(cx: PageCx) -> Page {
     let listing = GroupListing::examined(&cx, None).await;
     let page = Page::new(&cx, Section::Groups, "Groups").live();
     let empty = html! { "There are no groups that you may see. A consumer creates its group when it joins." };
@@ -55,7 +55,7 @@ async fn all(cx: PageContext) -> Page {
     page.missing(&listing.missing).body(listing.table(&cx, empty))
 }
 
-async fn of_topic(cx: PageContext) -> PageResult<Page> {
+async fn of_topic(cx: PageCx) -> PageResult<Page> {
     let name = cx.params.get("name");
     let page = ui::topic_page(&cx, name)?.live();
     let listing = GroupListing::examined(&cx, Some(name)).await;
@@ -64,12 +64,12 @@ async fn of_topic(cx: PageContext) -> PageResult<Page> {
     Ok(page.missing(&listing.missing).body(listing.table(&cx, empty)))
 }
 
-fn consume_command(cx: &PageContext, topic: &str) -> String {
+fn consume_command(cx: &PageCx, topic: &str) -> String {
     command(cx, "consume", &format!("--topic {topic} --group my-group"))
 }
 
 /// Returns for each topic with offsets how many groups read it, and the sum of their lags in records.
-pub(crate) async fn of_topics(cx: &PageContext) -> HashMap<String, (usize, i64)> {
+pub(crate) async fn of_topics(cx: &PageCx) -> HashMap<String, (usize, i64)> {
     let mut topics: HashMap<String, (usize, i64)> = HashMap::new();
     let rows = GroupListing::new(cx, None).await.rows;
     for (topic, lag) in rows.into_iter().flat_map(|row| row.group.topics) {
@@ -81,7 +81,7 @@ pub(crate) async fn of_topics(cx: &PageContext) -> HashMap<String, (usize, i64)>
 }
 
 /// Renders a card with the groups that have the largest lag, or nothing if no group has a lag.
-pub(super) fn furthest_behind(cx: &PageContext, listing: GroupListing) -> Html {
+pub(super) fn furthest_behind(cx: &PageCx, listing: GroupListing) -> Html {
     let mut rows = listing.rows;
     rows.retain(|row| Some(0) < row.lag() || 0 < row.uncommitted);
     rows.sort_by_cached_key(|row| Reverse((row.lag(), row.uncommitted)));
@@ -98,7 +98,7 @@ pub(super) fn furthest_behind(cx: &PageContext, listing: GroupListing) -> Html {
 }
 
 /// Returns the sentences about the groups that have passed the record at this offset, and those that have not.
-pub(crate) async fn passed(cx: &PageContext, topic: &str, partition: i32, offset: i64) -> Sentence {
+pub(crate) async fn passed(cx: &PageCx, topic: &str, partition: i32, offset: i64) -> Sentence {
     let partitions = vec![(topic.to_owned(), partition)];
     let BrokerReports { reports, missing } = cx.query_all(&ReadersQuery { partitions }).await;
     let mut readers: Vec<PartitionReader> = reports.into_iter().flat_map(|(_, it)| it).collect();
@@ -172,7 +172,7 @@ pub(super) fn coordinator_of(
 /// Has the leaders look at these positions, and returns their reports in the same order. It does not wait again for a broker in
 /// `missing`, and adds those that fail now.
 pub(super) async fn inspect(
-    cx: &PageContext,
+    cx: &PageCx,
     positions: &[&LogPosition],
     missing: &mut MissingReports,
 ) -> Vec<Option<InspectedLog>> {

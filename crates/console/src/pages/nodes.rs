@@ -15,7 +15,7 @@ use maud::{Html, html};
 use self::survey::{NodeSurvey, QuorumView, SurveyedBroker, Voter};
 use super::words::{count, nodes, or_dash, rate_key};
 use crate::{
-    context::PageContext,
+    context::PageCx,
     reports::history::{BYTES_IN, BYTES_OUT, CPU},
     ui::{self, Level, Page, PageResult, Section, Table, fmt, link},
 };
@@ -28,7 +28,7 @@ pub(super) fn routes() -> Router {
         .route("/node/settings", get(node::settings))
 }
 
-async fn list(cx: PageContext) -> PageResult<Page> {
+async fn list(cx: PageCx) -> PageResult<Page> {
     let survey = NodeSurvey::take(&cx).await;
     let of_nodes = survey.node_ids().into_iter().flat_map(|id| findings::of_node(&survey, id));
     let body = html! {
@@ -44,7 +44,7 @@ async fn list(cx: PageContext) -> PageResult<Page> {
     Ok(page.missing(&survey.missing()).live().body(body))
 }
 
-fn brokers(cx: &PageContext, survey: &NodeSurvey) -> Html {
+fn brokers(cx: &PageCx, survey: &NodeSurvey) -> Html {
     let image = cx.image();
     let rack = |id: i32| image.brokers.get(&id).and_then(|it| it.rack.clone());
     let share =
@@ -98,7 +98,7 @@ fn state(survey: &NodeSurvey, id: i32, broker: &SurveyedBroker) -> Html {
     }
 }
 
-fn quorum(cx: &PageContext, quorum: &QuorumView) -> Html {
+fn quorum(cx: &PageCx, quorum: &QuorumView) -> Html {
     let QuorumView::Led { leader, epoch, high_watermark, voters } = quorum else {
         return ui::findings(Vec::from_iter(findings::of_quorum(quorum)));
     };
@@ -123,7 +123,7 @@ fn voter_state(voter: &Voter, leader: i32) -> Html {
     }
 }
 
-fn reassignments(cx: &PageContext) -> Html {
+fn reassignments(cx: &PageCx) -> Html {
     let image = cx.image();
     let access = cx.access();
     let mut rows = Vec::new();

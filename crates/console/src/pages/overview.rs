@@ -22,7 +22,7 @@ use super::{
     words::{count, counted, finding, or_dash},
 };
 use crate::{
-    context::PageContext,
+    context::PageCx,
     reports::{
         events::EventsQuery,
         history::{BYTES_IN, BYTES_OUT, MetricLine, PRODUCE_P99, RECORDS_IN},
@@ -43,7 +43,7 @@ pub(crate) struct Overview {
 }
 
 impl Overview {
-    pub(crate) async fn gather(cx: &PageContext, scope: HealthScope) -> Self {
+    pub(crate) async fn gather(cx: &PageCx, scope: HealthScope) -> Self {
         let (survey, listing, checks, (of_transactions, silent), clients) = tokio::join!(
             NodeSurvey::take(cx),
             GroupListing::examined(cx, None),
@@ -68,7 +68,7 @@ impl Overview {
         Self { findings, missing_permissions, survey, listing }
     }
 
-    pub(crate) fn counts(&self, cx: &PageContext) -> ClusterCounts {
+    pub(crate) fn counts(&self, cx: &PageCx) -> ClusterCounts {
         let image = cx.image();
         let config = cx.config();
         let access = cx.access();
@@ -91,7 +91,7 @@ pub(super) fn routes() -> Router {
     Router::new().route("/", get(page))
 }
 
-async fn page(cx: PageContext) -> PageResult<Page> {
+async fn page(cx: PageCx) -> PageResult<Page> {
     let latest = EventsQuery { group: None, topic: None, limit: EVENTS_MAX };
     let (overview, events) =
         tokio::join!(Overview::gather(&cx, HealthScope::Everything), events::card(&cx, &latest));
@@ -146,11 +146,7 @@ fn unreported(missing: &[&MissingReports]) -> Option<Finding> {
 
 /// Brokers leave hidden groups and transactions out of their reports. Only the names in ACLs can have other permissions than all the rest,
 /// so those names and the wildcard show whether any can be hidden.
-fn missing_permissions(
-    cx: &PageContext,
-    survey: &NodeSurvey,
-    scope: HealthScope,
-) -> Vec<&'static str> {
+fn missing_permissions(cx: &PageCx, survey: &NodeSurvey, scope: HealthScope) -> Vec<&'static str> {
     let image = cx.image();
     let access = cx.access();
     let sees_all = |kind: ResourceType, sees: &dyn Fn(&str) -> bool| {
@@ -193,7 +189,7 @@ fn all_is_well(survey: &NodeSurvey, missing_permissions: &[&str], scope: HealthS
     finding(Level::Good, sentence)
 }
 
-fn first_steps(cx: &PageContext) -> Html {
+fn first_steps(cx: &PageCx) -> Html {
     let produce = format!("echo hello | {}", command(cx, "produce", "--topic greetings"));
     let body = html! {
         p { (topics::no_topics(cx)) " Create one, write a record and read it back. Any Kafka client can connect to the same address." }

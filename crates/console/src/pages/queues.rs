@@ -26,7 +26,7 @@ use super::{
     words::or_dash,
 };
 use crate::{
-    context::PageContext,
+    context::PageCx,
     reports::groups::{
         GroupQuery, InspectedLog, NextRecord, QueueOutcomes, QueuePartition, QueuesQuery, SHARE,
     },
@@ -46,7 +46,7 @@ pub(super) fn routes() -> Router {
     Router::new().route("/queues", get(all)).route("/queue", get(one))
 }
 
-async fn all(cx: PageContext) -> Page {
+async fn all(cx: PageCx) -> Page {
     let listing = GroupListing::of_queues(&cx).await;
     let page = Page::new(&cx, Section::Queues, "Queues").missing(&listing.missing).live();
     let note = listing.note();
@@ -80,7 +80,7 @@ async fn all(cx: PageContext) -> Page {
     )
 }
 
-async fn one(cx: PageContext) -> PageResult<Response> {
+async fn one(cx: PageCx) -> PageResult<Response> {
     let id = cx.params.get("id");
     let group = GroupQuery { id: id.to_owned() };
     let queues = QueuesQuery { id: Some(id.to_owned()), topic: None };
@@ -152,7 +152,7 @@ async fn one(cx: PageContext) -> PageResult<Response> {
 
 /// Returns the verdicts on a queue. If `is_partial`, its length lacks some partitions.
 pub(super) fn verdicts(
-    cx: &PageContext,
+    cx: &PageCx,
     id: &str,
     member_count: usize,
     length: i64,
@@ -194,7 +194,7 @@ pub(super) fn verdicts(
     verdicts
 }
 
-fn partitions_card(cx: &PageContext, partitions: Vec<QueueRow>) -> Html {
+fn partitions_card(cx: &PageCx, partitions: Vec<QueueRow>) -> Html {
     let table = Table::new(cx, "", partitions)
         .search(|it| &it.queued.start.topic)
         .column("Partition", |it| {
@@ -220,7 +220,7 @@ fn partitions_card(cx: &PageContext, partitions: Vec<QueueRow>) -> Html {
     ui::card("Partitions", table.render())
 }
 
-fn outcomes_card(cx: &PageContext, by_topic: BTreeMap<String, QueueOutcomes>) -> Html {
+fn outcomes_card(cx: &PageCx, by_topic: BTreeMap<String, QueueOutcomes>) -> Html {
     if by_topic.is_empty() {
         return Html::default();
     }
@@ -236,7 +236,7 @@ fn outcomes_card(cx: &PageContext, by_topic: BTreeMap<String, QueueOutcomes>) ->
     ui::card("Outcomes", html! { (table.render()) p.muted { (COUNTS_NOTE) } })
 }
 
-fn config(cx: &PageContext, id: &str) -> ShareGroupConfig {
+fn config(cx: &PageCx, id: &str) -> ShareGroupConfig {
     let image = cx.image();
     let overrides = image.config(ResourceKind::Group, id).cloned().unwrap_or_default();
     let mut config = cx.config().share_group(&overrides);
@@ -247,7 +247,7 @@ fn config(cx: &PageContext, id: &str) -> ShareGroupConfig {
     config
 }
 
-fn sees_config(cx: &PageContext, id: &str) -> bool {
+fn sees_config(cx: &PageCx, id: &str) -> bool {
     let allowed =
         cx.access().operations(1 << Operation::DESCRIBE_CONFIGS.0, ResourceType::GROUP, id);
     allowed != 0

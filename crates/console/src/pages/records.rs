@@ -28,7 +28,7 @@ use self::{
     status::SearchState,
 };
 use crate::{
-    context::PageContext,
+    context::PageCx,
     records::filter::FilterError,
     reports::records::{HITS_SIZE_MAX, HitDetail, SearchHit},
     ui::{self, PageResult},
@@ -55,7 +55,7 @@ pub(super) fn routes() -> Router {
         .route("/record/sent", get(resend::sent))
 }
 
-async fn page(cx: PageContext) -> PageResult<Response> {
+async fn page(cx: PageCx) -> PageResult<Response> {
     let deadline = Instant::now() + PAGE_TIME;
     let page = ui::topic_page(&cx, cx.params.get("name"))?;
     search::authorize(&cx, cx.params.get("name"))?;
@@ -78,15 +78,11 @@ async fn page(cx: PageContext) -> PageResult<Response> {
 }
 
 /// Renders the button that writes a record, or nothing for an internal topic.
-pub(super) fn write_button(cx: &PageContext, topic: &str) -> Html {
+pub(super) fn write_button(cx: &PageCx, topic: &str) -> Html {
     html! { @if !super::topics::is_internal(&cx.config(), topic) { (ui::action(cx, "Write a record", "new-record", &[("topic", topic)])) } }
 }
 
-async fn results(
-    cx: &PageContext,
-    mut search: RecordSearch,
-    deadline: Instant,
-) -> PageResult<Html> {
+async fn results(cx: &PageCx, mut search: RecordSearch, deadline: Instant) -> PageResult<Html> {
     let mut hits = Vec::new();
     let mut size = 0;
     while !search.is_tail() && search.can_go_on() && hits.len() < PAGE_HITS && size < HITS_SIZE_MAX
@@ -125,7 +121,7 @@ async fn results(
     })
 }
 
-fn form(cx: &PageContext) -> Html {
+fn form(cx: &PageCx) -> Html {
     let params = &cx.params;
     let starts = [
         ("newest", "Newest first"),

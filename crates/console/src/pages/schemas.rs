@@ -15,7 +15,7 @@ use self::subjects::{
     SchemaVersion, VersionLink, compatibility, encoded, found, meaning, path, versions,
 };
 use crate::{
-    context::PageContext,
+    context::PageCx,
     ui::{self, Page, PageResult, Section, Table, invalid, link},
 };
 
@@ -38,7 +38,7 @@ pub(crate) fn routes() -> Router {
         .route("/topic/schema", get(of_topic))
 }
 
-async fn list(cx: PageContext) -> PageResult<Page> {
+async fn list(cx: PageCx) -> PageResult<Page> {
     let page = Page::new(&cx, Section::Schemas, "Schemas");
     if !has_registry(&cx) {
         return Ok(page.body(turn_on()));
@@ -64,8 +64,8 @@ async fn list(cx: PageContext) -> PageResult<Page> {
 }
 
 /// Renders the list of subjects. It requests the details of only those subjects that are on the table's page.
-async fn table(cx: &PageContext, mut names: Vec<String>, empty: Html) -> Html {
-    fn by_name<'a>(cx: &'a PageContext, names: &'a [String]) -> Table<'a, &'a String> {
+async fn table(cx: &PageCx, mut names: Vec<String>, empty: Html) -> Html {
+    fn by_name<'a>(cx: &'a PageCx, names: &'a [String]) -> Table<'a, &'a String> {
         Table::new(cx, "", names.iter().collect()).search(|name: &&String| name.as_str())
     }
     names.sort_unstable();
@@ -89,7 +89,7 @@ async fn table(cx: &PageContext, mut names: Vec<String>, empty: Html) -> Html {
         .render()
 }
 
-async fn subject(cx: PageContext) -> PageResult<Page> {
+async fn subject(cx: PageCx) -> PageResult<Page> {
     let name = cx.params.get("name");
     let page = Page::new(&cx, Section::Schemas, name);
     if name.is_empty() {
@@ -163,7 +163,7 @@ async fn subject(cx: PageContext) -> PageResult<Page> {
 }
 
 /// Returns the versions whose schemas refer to this one.
-async fn referrers(cx: &PageContext, subject: &str, version: i32) -> PageResult<Vec<VersionLink>> {
+async fn referrers(cx: &PageCx, subject: &str, version: i32) -> PageResult<Vec<VersionLink>> {
     let limit = REFERRERS_MAX + 1;
     let target = format!("{}/versions/{version}/referencedby?limit={limit}", path(subject));
     let ids: Vec<i32> = subjects::get(cx, target).await?;
@@ -188,7 +188,7 @@ fn references(references: &[VersionLink]) -> Html {
     }
 }
 
-async fn of_topic(cx: PageContext) -> PageResult<Page> {
+async fn of_topic(cx: PageCx) -> PageResult<Page> {
     let topic = cx.params.get("name");
     let page = ui::topic_page(&cx, topic)?;
     let sees_configs = cx.access().sees_configs(topic);
@@ -230,10 +230,7 @@ async fn of_topic(cx: PageContext) -> PageResult<Page> {
 
 /// Returns what the broker demands of a topic's values and of its keys, each with a title and the name of the part, or `None` where it
 /// checks nothing. It reveals the topic's settings.
-pub(super) fn demands(
-    cx: &PageContext,
-    topic: &str,
-) -> [(&'static str, &'static str, Option<Html>); 2] {
+pub(super) fn demands(cx: &PageCx, topic: &str) -> [(&'static str, &'static str, Option<Html>); 2] {
     let config = cx.config();
     let image = cx.image();
     let overrides = image.config(ResourceKind::Topic, topic).cloned().unwrap_or_default();
@@ -268,7 +265,7 @@ fn validated(topic: &str, part: &str, check: Check) -> Html {
 }
 
 /// Whether there are schemas to read. A broker whose registry is off still reads the topic that another registry writes.
-pub(super) fn has_registry(cx: &PageContext) -> bool {
+pub(super) fn has_registry(cx: &PageCx) -> bool {
     let registry = &cx.config().registry;
     registry.is_on || cx.image().topic(&registry.topic).is_some()
 }
@@ -281,12 +278,12 @@ fn turn_on() -> Html {
 }
 
 /// Renders the button of a change, or nothing while the registry is off.
-fn action(cx: &PageContext, label: &str, action: &str, params: &[(&str, &str)]) -> Html {
+fn action(cx: &PageCx, label: &str, action: &str, params: &[(&str, &str)]) -> Html {
     html! { @if cx.config().registry.is_on { (ui::action(cx, label, action, params)) } }
 }
 
 impl SubjectRow {
-    async fn read(cx: &PageContext, name: &str) -> PageResult<Self> {
+    async fn read(cx: &PageCx, name: &str) -> PageResult<Self> {
         let latest = SchemaVersion::read(cx, name, None);
         let (latest, all, compatibility) =
             try_join3(latest, versions(cx, name), compatibility(cx, name)).await?;

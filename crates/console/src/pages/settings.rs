@@ -5,7 +5,7 @@ use kafka_protocol::messages::describe_configs_response::DescribeConfigsResource
 use maud::{Html, html};
 
 use crate::{
-    context::PageContext,
+    context::PageCx,
     ui::{self, Level, PageResult, Table, fmt},
 };
 
@@ -29,7 +29,7 @@ impl SettingsOwner {
 
 /// Returns all settings of the resource `name`, as `broker` has them. The broker leaves out the values of secrets.
 pub(super) async fn describe(
-    cx: &PageContext,
+    cx: &PageCx,
     broker: i32,
     kind: SettingsOwner,
     name: &str,
@@ -49,12 +49,7 @@ pub(super) fn is_default(setting: &Setting) -> bool {
     setting.config_source == Source::Default.code()
 }
 
-pub(super) fn table(
-    cx: &PageContext,
-    kind: SettingsOwner,
-    name: &str,
-    settings: Vec<Setting>,
-) -> Html {
+pub(super) fn table(cx: &PageCx, kind: SettingsOwner, name: &str, settings: Vec<Setting>) -> Html {
     let (id, labels) = match kind {
         SettingsOwner::Loggers => ("loggers", ["Logger", "Level"]),
         SettingsOwner::Topic | SettingsOwner::Broker => ("", ["Setting", "Value"]),

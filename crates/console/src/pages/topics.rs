@@ -30,7 +30,7 @@ use super::{
     words::{count, counted, or_dash, rate_key},
 };
 use crate::{
-    context::{BrokerReports, PageContext},
+    context::{BrokerReports, PageCx},
     reports::topics::{LeaderLog, TopicLoadQuery, TopicLoadReport, TopicLogs, TopicRates},
     ui::{
         self, Ascending, Level, Page, PageError, PageResult, Section, Table, fmt, invalid, link,
@@ -85,7 +85,7 @@ impl TopicRow<'_> {
     }
 }
 
-async fn list(cx: PageContext) -> PageResult<Page> {
+async fn list(cx: PageCx) -> PageResult<Page> {
     let (loads, groups, checks, coverage) = tokio::join!(
         cx.query_all(&TopicLoadQuery),
         groups::of_topics(&cx),
@@ -151,7 +151,7 @@ async fn list(cx: PageContext) -> PageResult<Page> {
         .body(body))
 }
 
-fn table(cx: &PageContext, rows: Vec<TopicRow<'_>>, coverage: &SampleCoverage) -> Html {
+fn table(cx: &PageCx, rows: Vec<TopicRow<'_>>, coverage: &SampleCoverage) -> Html {
     let bytes_in: fn(&TopicRates) -> f32 = |it| it.bytes_in.last().unwrap_or(0.0);
     let shown = |row: &TopicRow<'_>, of: fn(&TopicRates) -> f32, format: fn(f64) -> String| {
         or_dash((!row.rates.is_empty()).then(|| format(row.rate(of))))
@@ -195,7 +195,7 @@ fn table(cx: &PageContext, rows: Vec<TopicRow<'_>>, coverage: &SampleCoverage) -
         .render()
 }
 
-async fn topic_settings(cx: PageContext) -> PageResult<Page> {
+async fn topic_settings(cx: PageCx) -> PageResult<Page> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
     if !cx.access().sees_configs(name) {
@@ -208,7 +208,7 @@ async fn topic_settings(cx: PageContext) -> PageResult<Page> {
 }
 
 /// Returns the frame of a page of the topic that the URL names, and that topic.
-fn frame(cx: &PageContext) -> PageResult<(Page, Arc<Topic>)> {
+fn frame(cx: &PageCx) -> PageResult<(Page, Arc<Topic>)> {
     let name = cx.params.get("name");
     let page = ui::topic_page(cx, name)?;
     let deleted = || not_found("The topic has just been deleted.");
@@ -241,13 +241,13 @@ pub(super) fn is_internal(config: &Config, topic: &str) -> bool {
 
 /// Kafka's requests allow changes of internal topics that lose state. More partitions of `__consumer_offsets`, for one, move most groups
 /// to a partition that lacks their offsets.
-pub(super) fn refuse_internal(cx: &PageContext, topic: &str) -> PageResult<()> {
+pub(super) fn refuse_internal(cx: &PageCx, topic: &str) -> PageResult<()> {
     let why = "The brokers keep their own state in this topic, and this change could lose it. The console does not make it.";
     if is_internal(&cx.config(), topic) { Err(invalid(why)) } else { Ok(()) }
 }
 
 /// Fails like [`refuse_internal`], unless no value of the setting can lose a record.
-pub(super) fn check_setting(cx: &PageContext, topic: &str, key: &str) -> PageResult<()> {
+pub(super) fn check_setting(cx: &PageCx, topic: &str, key: &str) -> PageResult<()> {
     const HARMLESS: [&str; 6] = [
         "compression.type",
         "follower.replication.throttled.replicas",
@@ -259,7 +259,7 @@ pub(super) fn check_setting(cx: &PageContext, topic: &str, key: &str) -> PageRes
     if HARMLESS.contains(&key) { Ok(()) } else { refuse_internal(cx, topic) }
 }
 
-pub(super) fn no_topics(cx: &PageContext) -> Html {
+pub(super) fn no_topics(cx: &PageCx) -> Html {
     if cx.access().has_authorizer() {
         html! { "There is no topic that you may see." }
     } else {
@@ -268,7 +268,7 @@ pub(super) fn no_topics(cx: &PageContext) -> Html {
 }
 
 /// Returns the command line of a tool that connects to this broker.
-pub(super) fn command(cx: &PageContext, tool: &str, arguments: &str) -> String {
+pub(super) fn command(cx: &PageCx, tool: &str, arguments: &str) -> String {
     let address = cx.address_of(cx.config().node_id);
     let address = address.as_deref().unwrap_or("HOST:PORT");
     format!("sordini {tool} --bootstrap-server {address} {arguments}")

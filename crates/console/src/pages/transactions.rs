@@ -15,7 +15,7 @@ use network::clock;
 use super::groups::{MissingReports, reader_link, records, some_of, topic_links};
 use super::words::{counted, finding, or_dash};
 use crate::{
-    context::PageContext,
+    context::PageCx,
     reports::{
         BrokerQuery, QueryError,
         groups::{PartitionReader, ReadersQuery},
@@ -65,7 +65,7 @@ pub(super) fn routes() -> Router {
     Router::new().route("/transactions", get(all)).route("/transaction", get(one))
 }
 
-async fn all(cx: PageContext) -> Page {
+async fn all(cx: PageCx) -> Page {
     let open = OpenTransactions::gather(&cx, None, &[]).await;
     let readers = HeldReaders::gather(&cx, &open).await;
     let now = clock::now();
@@ -103,7 +103,7 @@ async fn all(cx: PageContext) -> Page {
 }
 
 /// Returns the findings of the list, and the brokers that have not reported.
-pub(super) async fn headlines(cx: &PageContext) -> (Vec<Finding>, MissingReports) {
+pub(super) async fn headlines(cx: &PageCx) -> (Vec<Finding>, MissingReports) {
     let open = OpenTransactions::gather(cx, None, &[]).await;
     let readers = HeldReaders::gather(cx, &open).await;
     let now = clock::now();
@@ -113,11 +113,7 @@ pub(super) async fn headlines(cx: &PageContext) -> (Vec<Finding>, MissingReports
 }
 
 /// Returns the latest failures of one transactional id, or of all.
-async fn failures(
-    cx: &PageContext,
-    id: Option<&str>,
-    silent: &[(i32, QueryError)],
-) -> Vec<Finding> {
+async fn failures(cx: &PageCx, id: Option<&str>, silent: &[(i32, QueryError)]) -> Vec<Finding> {
     let query = AbortsQuery { id: id.map(str::to_owned) };
     let (reports, _) = query_others(cx, &query, silent).await;
     let mut failures = Vec::from_iter(reports.into_iter().flatten());
@@ -138,7 +134,7 @@ fn failure_finding(failure: &transactions::AbortingProducer) -> Finding {
     finding(Level::Warning, sentence)
 }
 
-async fn one(cx: PageContext) -> PageResult<Page> {
+async fn one(cx: PageCx) -> PageResult<Page> {
     let id = cx.params.get("id");
     if !cx.access().sees_transactional_id(id) {
         return Err(PageError::forbidden(format!("DESCRIBE on the transactional id {id}")));
@@ -221,7 +217,7 @@ impl OpenTransactions {
 
     /// Gathers the open transactions, or with `id` that transactional id in any state. It does not wait again for a broker in `silent`.
     pub(super) async fn gather(
-        cx: &PageContext,
+        cx: &PageCx,
         id: Option<&str>,
         silent: &[(i32, QueryError)],
     ) -> Self {
@@ -298,7 +294,7 @@ impl Transaction {
 }
 
 impl HeldReaders {
-    async fn gather(cx: &PageContext, open: &OpenTransactions) -> Self {
+    async fn gather(cx: &PageCx, open: &OpenTransactions) -> Self {
         let mut readers: HashMap<_, Vec<PartitionReader>> = HashMap::new();
         let partitions: BTreeSet<_> =
             open.holds.iter().map(|it| (it.topic.clone(), it.partition)).collect();
@@ -372,7 +368,7 @@ fn held(hold: &PartitionHold) -> i64 {
 }
 
 fn holds_table(
-    cx: &PageContext,
+    cx: &PageCx,
     holds: Vec<&PartitionHold>,
     readers: &HeldReaders,
     offers_abort: bool,
@@ -416,7 +412,7 @@ fn partition_links(transaction: &Transaction) -> Sentence {
 
 /// Queries all brokers but those in `silent`, which stay missing.
 async fn query_others<Q: BrokerQuery>(
-    cx: &PageContext,
+    cx: &PageCx,
     query: &Q,
     silent: &[(i32, QueryError)],
 ) -> (Vec<Q::Report>, MissingReports) {

@@ -167,7 +167,7 @@ pub struct RemoteSegmentsQuery {
 pub const SEGMENTS_MAX: usize = 1000;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct RemoteSegment {
+pub struct SegmentReport {
     pub start_offset: i64,
     /// The last offset in the segment.
     pub end_offset: i64,

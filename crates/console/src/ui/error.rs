@@ -11,7 +11,7 @@ use maud::html;
 use protocol::error::ErrorCode;
 
 use super::Page;
-use crate::{context::PageContext, reports::QueryError};
+use crate::{context::PageCx, reports::QueryError};
 
 /// The reason why a page cannot be shown. As a response, it becomes a page with the message.
 #[derive(Debug, Clone)]
@@ -84,7 +84,7 @@ impl IntoResponse for PageError {
     }
 }
 
-pub(crate) fn failure_page(cx: &PageContext, failure: &PageError) -> Response {
+pub(crate) fn failure_page(cx: &PageCx, failure: &PageError) -> Response {
     let title = match failure.status {
         StatusCode::FORBIDDEN => "Not allowed",
         StatusCode::NOT_FOUND => "Not found",

@@ -11,7 +11,7 @@ use maud::{DOCTYPE, Html, html};
 
 use super::{PageError, PageResult, fragment, not_found, url};
 use crate::{
-    context::{PageContext, Params},
+    context::{PageCx, Params},
     reports::QueryError,
 };
 
@@ -46,7 +46,7 @@ const NAVIGATION: [(Section, &str, &str, &str); 9] = [
 /// A page with the navigation.
 #[must_use]
 pub(crate) struct Page {
-    cx: PageContext,
+    cx: PageCx,
     section: Option<Section>,
     title: String,
     subtitle: Option<Html>,
@@ -58,11 +58,11 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    pub(crate) fn new(cx: &PageContext, section: Section, title: impl Display) -> Self {
+    pub(crate) fn new(cx: &PageCx, section: Section, title: impl Display) -> Self {
         Self { section: Some(section), ..Self::without_section(cx, title) }
     }
 
-    pub(super) fn without_section(cx: &PageContext, title: impl Display) -> Self {
+    pub(super) fn without_section(cx: &PageCx, title: impl Display) -> Self {
         Self {
             cx: cx.clone(),
             section: None,
@@ -208,7 +208,7 @@ impl IntoResponse for Page {
 ///
 /// # Errors
 /// 403 without DESCRIBE on the topic, whether it exists or not. Otherwise 404 if it does not exist.
-pub(crate) fn topic_page(cx: &PageContext, name: &str) -> PageResult<Page> {
+pub(crate) fn topic_page(cx: &PageCx, name: &str) -> PageResult<Page> {
     if !cx.access().sees_topic(name) {
         return Err(PageError::forbidden(format!("DESCRIBE on the topic {name}")));
     }

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, fmt::Display};
 use maud::{Html, html};
 
 use super::{Sentence, url};
-use crate::context::PageContext;
+use crate::context::PageCx;
 
 /// The attention that a finding needs, from least to most.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -121,7 +121,7 @@ pub(crate) fn empty(sentence: Html, next: Option<&str>) -> Html {
 }
 
 /// Renders a button that leads to the form of a change. A read-only console has none.
-pub(crate) fn action(cx: &PageContext, label: &str, action: &str, params: &[(&str, &str)]) -> Html {
+pub(crate) fn action(cx: &PageCx, label: &str, action: &str, params: &[(&str, &str)]) -> Html {
     let mut verbs = ["delete-", "remove-", "abort-"].iter();
     let destroys = verbs.any(|verb| action.starts_with(verb));
     html! {

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use maud::{Html, ToHtml, html};
 
 use super::{fmt, url};
-use crate::context::{PageContext, Params};
+use crate::context::{PageCx, Params};
 
 const PAGE_ROWS: usize = 50;
 
@@ -45,7 +45,7 @@ type SortRows<'a, T> = Box<dyn Fn(&[&T], SortOrder) -> Vec<usize> + 'a>;
 
 impl<'a, T> Table<'a, T> {
     /// `id` is a prefix for the parameters, which tells the tables of one page apart. It is empty for a page's main table.
-    pub(crate) fn new(cx: &'a PageContext, id: &'a str, rows: Vec<T>) -> Self {
+    pub(crate) fn new(cx: &'a PageCx, id: &'a str, rows: Vec<T>) -> Self {
         Self::at(&cx.path, &cx.params, id, rows)
     }
 

@@ -3,27 +3,26 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use console::reports::{
-    QueryError,
+    QueryResult,
     status::{APACHE_KAFKA, DirectoryReport, NodeStatus, ReportedSpace, StatusQuery},
     topics::{DiskUsageQuery, TopicLoadQuery, TopicLoadReport, TopicUsage},
 };
-use host::request::Context;
 use kafka_protocol::messages::{
     DescribeLogDirsRequest, describe_log_dirs_response::DescribeLogDirsResult,
 };
 
 use super::KafkaBroker;
-use crate::api::console::topics::describe_cluster;
+use crate::api::console::QueryCall;
 
 /// The most topics in the report of [`DiskUsageQuery`].
 const LARGEST_MAX: usize = 20;
 
 pub(in crate::api::console) async fn status(
     kafka: &KafkaBroker,
-    ctx: &Context,
+    call: QueryCall<'_>,
     _: StatusQuery,
-) -> Result<NodeStatus, QueryError> {
-    describe_cluster(ctx)?;
+) -> QueryResult<NodeStatus> {
+    call.describe_cluster()?;
     let directories = kafka.directories().await?.into_iter().map(|it| DirectoryReport {
         path: it.log_dir.to_string(),
         space: (it.error_code == 0).then(|| ReportedSpace {
@@ -44,10 +43,10 @@ pub(in crate::api::console) async fn status(
 
 pub(in crate::api::console) async fn load(
     kafka: &KafkaBroker,
-    ctx: &Context,
+    call: QueryCall<'_>,
     _: TopicLoadQuery,
-) -> Result<TopicLoadReport, QueryError> {
-    let sizes = kafka.sizes(ctx).await?.into_iter();
+) -> QueryResult<TopicLoadReport> {
+    let sizes = kafka.sizes(call).await?.into_iter();
     let sizes =
         sizes.map(|(topic, sizes)| (topic, sizes.into_values().fold(0, u64::saturating_add)));
     Ok(TopicLoadReport { sizes: sizes.collect(), ..TopicLoadReport::default() })
@@ -55,11 +54,11 @@ pub(in crate::api::console) async fn load(
 
 pub(in crate::api::console) async fn usage(
     kafka: &KafkaBroker,
-    ctx: &Context,
+    call: QueryCall<'_>,
     query: DiskUsageQuery,
-) -> Result<Vec<TopicUsage>, QueryError> {
-    describe_cluster(ctx)?;
-    let mut sizes = load(kafka, ctx, TopicLoadQuery).await?.sizes;
+) -> QueryResult<Vec<TopicUsage>> {
+    call.describe_cluster()?;
+    let mut sizes = load(kafka, call, TopicLoadQuery).await?.sizes;
     sizes.retain(|(name, size)| 0 < *size && query.topic.as_ref().is_none_or(|it| it == name));
     sizes.sort_by_key(|(_, size)| Reverse(*size));
     let largest = sizes.into_iter().take(LARGEST_MAX);
@@ -77,12 +76,12 @@ impl KafkaBroker {
     /// Returns the sizes of the broker's replicas by topic and index, as far as the user may see them.
     pub(super) async fn sizes(
         &self,
-        ctx: &Context,
-    ) -> Result<BTreeMap<String, BTreeMap<i32, u64>>, QueryError> {
+        call: QueryCall<'_>,
+    ) -> QueryResult<BTreeMap<String, BTreeMap<i32, u64>>> {
         let mut sizes = BTreeMap::<_, BTreeMap<_, _>>::new();
-        if describe_cluster(ctx).is_ok() {
+        if call.describe_cluster().is_ok() {
             let topics = self.directories().await?.into_iter().flat_map(|it| it.topics);
-            for topic in topics.filter(|it| ctx.access.sees_topic(&it.name)) {
+            for topic in topics.filter(|it| call.ctx.access.sees_topic(&it.name)) {
                 let current = topic.partitions.iter().filter(|it| !it.is_future_key);
                 let of_topic = sizes.entry(topic.name.to_string()).or_default();
                 of_topic.extend(current.map(|it| (it.partition_index, size(it.partition_size))));
@@ -91,7 +90,7 @@ impl KafkaBroker {
         Ok(sizes)
     }
 
-    async fn directories(&self) -> Result<Vec<DescribeLogDirsResult>, QueryError> {
+    async fn directories(&self) -> QueryResult<Vec<DescribeLogDirsResult>> {
         let response = self.call(&DescribeLogDirsRequest::default().with_topics(None)).await?;
         self.check(response.error_code).map(|()| response.results)
     }

@@ -7,7 +7,7 @@ use std::{
 
 use client::{OFFSET_FETCH_BATCHED, decode_assignment, offset_fetch_request};
 use console::reports::{
-    QueryError,
+    QueryError, QueryResult,
     groups::{
         self, EXAMINED_MAX, EvidenceQuery, GroupEvidence, GroupList, GroupQuery, GroupsQuery,
         PartitionReader, ReadersQuery,
@@ -16,15 +16,14 @@ use console::reports::{
 use coordinator::group::stats::{
     CommitView, CoordinatorView, DetailedGroupView, GroupView, MemberView, TopicView,
 };
-use host::request::Context;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest,
 };
 
 use super::KafkaBroker;
 use crate::api::console::{
-    blocking,
-    groups::{describe_group, detail_of, list_of, position},
+    QueryCall,
+    groups::{detail_of, list_of, position},
 };
 
 /// The most groups that are described for one query.
@@ -47,10 +46,10 @@ type GroupDetails = BTreeMap<GroupId, DetailedGroupView>;
 
 pub(in crate::api::console) async fn list(
     kafka: &KafkaBroker,
-    ctx: &Context,
+    call: QueryCall<'_>,
     query: GroupsQuery,
-) -> Result<GroupList, QueryError> {
-    let (described, is_partial) = kafka.groups(|id| ctx.access.sees_group(id)).await?;
+) -> QueryResult<GroupList> {
+    let (described, is_partial) = kafka.groups(|id| call.ctx.access.sees_group(id)).await?;
     let groups = described.iter().map(|(id, it)| {
         let topics = it.commits.chunk_by(|a, b| a.topic == b.topic).map(|commits| TopicView {
             name: Arc::clone(&commits[0].topic),
@@ -69,15 +68,15 @@ pub(in crate::api::console) async fn list(
         left_out: is_partial.into(),
         ..CoordinatorView::default()
     };
-    blocking(&kafka.broker, ctx, move |broker, access| list_of(broker, access, view, &query)).await
+    call.blocking(move |broker, access| list_of(broker, access, view, &query)).await
 }
 
 pub(in crate::api::console) async fn detail(
     kafka: &KafkaBroker,
-    ctx: &Context,
+    call: QueryCall<'_>,
     GroupQuery { id }: GroupQuery,
-) -> Result<Option<groups::GroupDetail>, QueryError> {
-    describe_group(ctx, &id)?;
+) -> QueryResult<Option<groups::GroupDetail>> {
+    call.describe_group(&id)?;
     let (mut described, is_partial) = kafka.groups(|other| other == id).await?;
     let unread = || {
         QueryError::Failed(format!(
@@ -87,22 +86,22 @@ pub(in crate::api::console) async fn detail(
     };
     match described.pop_first() {
         None if is_partial => Err(unread()),
-        found => Ok(found.map(|(_, group)| detail_of(&kafka.broker, &ctx.access, &id, group))),
+        found => Ok(found.map(|(_, group)| detail_of(&kafka.broker, &call.ctx.access, &id, group))),
     }
 }
 
 pub(in crate::api::console) async fn examine(
     kafka: &KafkaBroker,
-    ctx: &Context,
+    call: QueryCall<'_>,
     EvidenceQuery { ids }: EvidenceQuery,
-) -> Result<Vec<GroupEvidence>, QueryError> {
+) -> QueryResult<Vec<GroupEvidence>> {
     let ids: BTreeSet<String> = ids.into_iter().take(EXAMINED_MAX).collect();
-    let is_wanted = |id: &str| ids.contains(id) && ctx.access.sees_group(id);
+    let is_wanted = |id: &str| ids.contains(id) && call.ctx.access.sees_group(id);
     let (described, _) = kafka.groups(is_wanted).await?;
     let all = described.into_iter().map(|(id, group)| GroupEvidence {
         id: id.to_string(),
         has_assignment: group.members.iter().any(|it| !it.assignment.is_empty()),
-        detail: detail_of(&kafka.broker, &ctx.access, &id, group),
+        detail: detail_of(&kafka.broker, &call.ctx.access, &id, group),
         ..GroupEvidence::default()
     });
     Ok(all.collect())
@@ -110,16 +109,16 @@ pub(in crate::api::console) async fn examine(
 
 pub(in crate::api::console) async fn offsets(
     kafka: &KafkaBroker,
-    ctx: &Context,
+    call: QueryCall<'_>,
     query: ReadersQuery,
-) -> Result<Vec<PartitionReader>, QueryError> {
-    let (described, _) = kafka.groups(|id| ctx.access.sees_group(id)).await?;
+) -> QueryResult<Vec<PartitionReader>> {
+    let (described, _) = kafka.groups(|id| call.ctx.access.sees_group(id)).await?;
     let is_wanted = |it: &&CommitView| {
         query
             .partitions
             .iter()
             .any(|(topic, index)| (&**topic, *index) == (&*it.topic, it.partition))
-            && ctx.access.sees_topic(&it.topic)
+            && call.ctx.access.sees_topic(&it.topic)
     };
     let readers = described.iter().flat_map(|(id, group)| {
         group.commits.iter().filter(is_wanted).map(|it| PartitionReader {
@@ -133,10 +132,7 @@ pub(in crate::api::console) async fn offsets(
 
 impl KafkaBroker {
     /// Returns the consumer groups of both protocols, and whether a wanted group was left out for their number or for its kind.
-    async fn groups(
-        &self,
-        is_wanted: impl Fn(&str) -> bool,
-    ) -> Result<(GroupDetails, bool), QueryError> {
+    async fn groups(&self, is_wanted: impl Fn(&str) -> bool) -> QueryResult<(GroupDetails, bool)> {
         let response = self.call(&ListGroupsRequest::default()).await?;
         self.check(response.error_code)?;
         let listed: Vec<_> =
@@ -164,7 +160,7 @@ impl KafkaBroker {
         Ok((described, is_partial))
     }
 
-    async fn add_classic_members(&self, described: &mut GroupDetails) -> Result<(), QueryError> {
+    async fn add_classic_members(&self, described: &mut GroupDetails) -> QueryResult<()> {
         let request = DescribeGroupsRequest::default().with_groups(ids(described, "classic"));
         for group in self.call(&request).await?.groups {
             self.check(group.error_code)?;
@@ -185,7 +181,7 @@ impl KafkaBroker {
         Ok(())
     }
 
-    async fn add_consumer_members(&self, described: &mut GroupDetails) -> Result<(), QueryError> {
+    async fn add_consumer_members(&self, described: &mut GroupDetails) -> QueryResult<()> {
         let request =
             ConsumerGroupDescribeRequest::default().with_group_ids(ids(described, "consumer"));
         // The broker may not serve the request.
@@ -209,7 +205,7 @@ impl KafkaBroker {
         Ok(())
     }
 
-    async fn add_commits(&self, described: &mut GroupDetails) -> Result<(), QueryError> {
+    async fn add_commits(&self, described: &mut GroupDetails) -> QueryResult<()> {
         let ids = Vec::from_iter(described.keys().cloned());
         for group in self.call(&offset_fetch_request(OFFSET_FETCH_BATCHED, &ids)).await?.groups {
             self.check(group.error_code)?;

@@ -10,24 +10,19 @@ use client::{
 use console::{
     records::scan::READ_SIZE,
     reports::{
-        QueryError,
+        QueryResult,
         groups::{self, INSPECTED_MAX, InspectQuery, NextRecord},
         records::{BoundsQuery, BoundsReport, HitOutcome, OffsetSpan, SearchHit},
         topics::{self, TopicLogs, TopicLogsQuery},
     },
 };
-use host::{
-    leader::{EARLIEST, LATEST},
-    request::Context,
-};
+use host::leader::{EARLIEST, LATEST};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use protocol::{batch::BatchHeader, error::ErrorCode};
+use security::acl::Operation;
 
 use super::KafkaBroker;
-use crate::api::console::{
-    records::authorize,
-    topics::{describe_cluster, describe_topic},
-};
+use crate::api::console::QueryCall;
 
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
@@ -47,10 +42,10 @@ pub(in crate::api::console) struct KafkaRead {
 
 pub(in crate::api::console) async fn bounds(
     kafka: &KafkaBroker,
-    ctx: &Context,
+    call: QueryCall<'_>,
     query: BoundsQuery,
-) -> Result<BoundsReport, QueryError> {
-    authorize(ctx, &query.topic)?;
+) -> QueryResult<BoundsReport> {
+    call.authorize(Operation::READ, &query.topic)?;
     let partitions = query.partitions.iter().map(|index| (&*query.topic, *index)).collect();
     let starts =
         kafka.offsets(&partitions, query.since_ms.unwrap_or(EARLIEST), READ_UNCOMMITTED).await?;
@@ -73,10 +68,10 @@ pub(in crate::api::console) async fn bounds(
 
 pub(in crate::api::console) async fn of_topic(
     kafka: &KafkaBroker,
-    ctx: &Context,
+    call: QueryCall<'_>,
     TopicLogsQuery { topic }: TopicLogsQuery,
-) -> Result<TopicLogs, QueryError> {
-    describe_topic(ctx, &topic)?;
+) -> QueryResult<TopicLogs> {
+    call.describe_topic(&topic)?;
     let image = kafka.broker.image();
     let partitions = image.topic(&topic).into_iter().flat_map(|it| it.partitions.iter());
     let led = partitions
@@ -85,7 +80,7 @@ pub(in crate::api::console) async fn of_topic(
         .collect();
     let starts = kafka.offsets(&led, EARLIEST, READ_UNCOMMITTED).await?;
     let ends = kafka.offsets(&led, LATEST, READ_UNCOMMITTED).await?;
-    let sizes = kafka.sizes(ctx).await?.remove(&topic).unwrap_or_default();
+    let sizes = kafka.sizes(call).await?.remove(&topic).unwrap_or_default();
     let led = starts.iter().filter_map(|(key, start)| {
         Some(topics::LeaderLog {
             index: key.1,
@@ -97,7 +92,8 @@ pub(in crate::api::console) async fn of_topic(
     });
     Ok(TopicLogs {
         led: led.collect(),
-        size_bytes: describe_cluster(ctx)
+        size_bytes: call
+            .describe_cluster()
             .is_ok()
             .then(|| sizes.into_values().fold(0, u64::saturating_add)),
     })
@@ -106,11 +102,11 @@ pub(in crate::api::console) async fn of_topic(
 /// Reports the offsets of the logs. It reads no record, so it knows neither ages nor markers.
 pub(in crate::api::console) async fn inspect(
     kafka: &KafkaBroker,
-    ctx: &Context,
+    call: QueryCall<'_>,
     query: InspectQuery,
-) -> Result<Vec<Option<groups::InspectedLog>>, QueryError> {
+) -> QueryResult<Vec<Option<groups::InspectedLog>>> {
     let positions = query.positions.iter().take(INSPECTED_MAX);
-    let visible = positions.clone().filter(|it| ctx.access.sees_topic(&it.topic));
+    let visible = positions.clone().filter(|it| call.ctx.access.sees_topic(&it.topic));
     let partitions = visible.map(|it| (&*it.topic, it.partition)).collect();
     let starts = kafka.offsets(&partitions, EARLIEST, READ_UNCOMMITTED).await?;
     let stable = kafka.offsets(&partitions, LATEST, READ_COMMITTED).await?;
@@ -141,7 +137,7 @@ impl KafkaBroker {
         topic: &str,
         index: i32,
         offset: i64,
-    ) -> Result<Result<KafkaRead, i64>, QueryError> {
+    ) -> QueryResult<Result<KafkaRead, i64>> {
         // Only a read of committed records lists the aborted transactions.
         let mut data = self.fetch(topic, index, offset, READ_COMMITTED).await?;
         if (data.last_stable_offset..data.high_watermark).contains(&offset) {
@@ -168,7 +164,7 @@ impl KafkaBroker {
         index: i32,
         offset: i64,
         isolation: i8,
-    ) -> Result<PartitionData, QueryError> {
+    ) -> QueryResult<PartitionData> {
         let max_bytes = READ_SIZE.try_into().unwrap_or(i32::MAX);
         let request = fetch_request(&[PartitionFetch::new(topic, index, offset, max_bytes)]);
         let response = self.call(&request.with_isolation_level(isolation)).await?;
@@ -183,7 +179,7 @@ impl KafkaBroker {
         partitions: &BTreeSet<(&str, i32)>,
         timestamp: i64,
         isolation: i8,
-    ) -> Result<PartitionOffsets, QueryError> {
+    ) -> QueryResult<PartitionOffsets> {
         let mut queries = Vec::new();
         for &(topic, index) in partitions {
             queries.push(OffsetQuery { topic, index, timestamp, leader_epoch: -1 });

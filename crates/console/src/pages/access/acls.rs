@@ -7,11 +7,11 @@ use security::acl::{
 
 use super::{Remedy, frame, no_authorizer, require};
 use crate::{
-    context::PageContext,
+    context::PageCx,
     ui::{self, Ascending, Level, Page, PageResult, Table, link},
 };
 
-pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     require(&cx, Operation::DESCRIBE)?;
     if !cx.access().has_authorizer() {
         return Ok(frame(&cx).body(no_authorizer()));
@@ -36,7 +36,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     Ok(frame(&cx).actions(add).body(body))
 }
 
-pub(super) async fn of_topic(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn of_topic(cx: PageCx) -> PageResult<Page> {
     let name = cx.params.get("name");
     let page = ui::topic_page(&cx, name)?;
     if !cx.access().has_cluster(Operation::DESCRIBE) {
@@ -63,7 +63,7 @@ pub(super) async fn of_topic(cx: PageContext) -> PageResult<Page> {
     Ok(page.actions(actions).body(table(&cx, acls.collect(), empty)))
 }
 
-fn table(cx: &PageContext, acls: Vec<&Acl>, empty: Html) -> Html {
+fn table(cx: &PageCx, acls: Vec<&Acl>, empty: Html) -> Html {
     Table::new(cx, "", acls)
         .search(|acl| &acl.principal)
         .search(|acl| &acl.name)
@@ -100,7 +100,7 @@ fn pattern(acl: &Acl) -> Html {
     }
 }
 
-fn default_rule(cx: &PageContext) -> Html {
+fn default_rule(cx: &PageCx) -> Html {
     let is_open = cx.config().authorizer.as_ref().is_some_and(|it| it.allow_if_no_acl);
     html! {
         @if is_open { "Every client has access, because " code { "allow.everyone.if.no.acl.found" } " is true." }

@@ -13,7 +13,7 @@ use security::{
 
 use super::{Remedy, entry, frame, no_authorizer, require, resource};
 use crate::{
-    context::PageContext,
+    context::PageCx,
     reports::events::AclEntry,
     ui::{self, Finding, Level, Page, PageResult},
 };
@@ -26,7 +26,7 @@ struct PermissionQuery<'a> {
     name: &'a str,
 }
 
-pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     require(&cx, Operation::DESCRIBE)?;
     let config = cx.config();
     let Some(authorizer) = &config.authorizer else {
@@ -44,7 +44,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     Ok(frame(&cx).body(html! { (form(&cx)) (outcome) }))
 }
 
-fn question<'a>(cx: &'a PageContext, principal: &str) -> Result<PermissionQuery<'a>, String> {
+fn question<'a>(cx: &'a PageCx, principal: &str) -> Result<PermissionQuery<'a>, String> {
     let param = |name| cx.params.get(name);
     let operation = Operation::parse(param("operation")).filter(is_requestable);
     let kind = ResourceType::parse(param("resource_type")).filter(|it| *it != ResourceType::ANY);
@@ -66,7 +66,7 @@ fn question<'a>(cx: &'a PageContext, principal: &str) -> Result<PermissionQuery<
     })
 }
 
-fn decide(cx: &PageContext, authorizer: &Authorizer, question: &PermissionQuery<'_>) -> Finding {
+fn decide(cx: &PageCx, authorizer: &Authorizer, question: &PermissionQuery<'_>) -> Finding {
     let &PermissionQuery { ref principal, host, operation, kind, name } = question;
     let image = cx.image();
     let rule =
@@ -91,7 +91,7 @@ fn decide(cx: &PageContext, authorizer: &Authorizer, question: &PermissionQuery<
     Finding { level: if rule.allows() { Level::Good } else { Level::Critical }, sentence }
 }
 
-fn form(cx: &PageContext) -> Html {
+fn form(cx: &PageCx) -> Html {
     let param = |name| cx.params.get(name);
     let operation = Operation::parse(param("operation")).unwrap_or(Operation::WRITE);
     let operations = Operation::ALL_NAMES.iter().filter(|(it, _)| is_requestable(it));

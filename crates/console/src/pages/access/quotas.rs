@@ -9,7 +9,7 @@ use security::{
 
 use super::{frame, require};
 use crate::{
-    context::PageContext,
+    context::PageCx,
     ui::{self, Page, PageResult, Table, fmt},
 };
 
@@ -22,7 +22,7 @@ struct QuotaRow<'a> {
     value: f64,
 }
 
-pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     require(&cx, Operation::DESCRIBE_CONFIGS)?;
     let image = cx.image();
     let rows = image.quotas().iter().flat_map(|(entity, limits)| {
@@ -68,7 +68,7 @@ impl<'a> QuotaRow<'a> {
         name.map_or("", |name| name.as_deref().unwrap_or(DEFAULT))
     }
 
-    fn change(&self, cx: &PageContext) -> Html {
+    fn change(&self, cx: &PageCx) -> Html {
         let value = self.value.to_string();
         let params = [
             ("user", self.name(USER)),

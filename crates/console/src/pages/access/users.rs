@@ -10,7 +10,7 @@ use security::{acl::Operation, sasl::scram::ScramHash};
 
 use super::frame;
 use crate::{
-    context::PageContext,
+    context::PageCx,
     ui::{self, Level, Page, PageResult, Table, fmt},
 };
 
@@ -22,7 +22,7 @@ struct UserRow {
     is_super_user: bool,
 }
 
-pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     let tokens = tokens(&cx).await;
     let set = ui::action(&cx, "Set a password", "set-password", &[]);
     Ok(frame(&cx).actions(set).body(html! {
@@ -31,7 +31,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     }))
 }
 
-fn users(cx: &PageContext) -> Html {
+fn users(cx: &PageCx) -> Html {
     let image = cx.image();
     let config = cx.config();
     let access = cx.access();
@@ -78,7 +78,7 @@ fn users(cx: &PageContext) -> Html {
 }
 
 /// Returns the tokens that the broker shows to this user, or `None` if tokens are off.
-async fn tokens(cx: &PageContext) -> Option<Html> {
+async fn tokens(cx: &PageCx) -> Option<Html> {
     cx.config().delegation_tokens.as_ref()?;
     let request = DescribeDelegationTokenRequest::default().with_owners(None);
     let response = match cx.client().any(3, &request).await {

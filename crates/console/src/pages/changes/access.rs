@@ -27,7 +27,7 @@ use super::{
     plan::{BackLink, ChangePlan, counted},
 };
 use crate::{
-    context::{PageContext, Params},
+    context::{PageCx, Params},
     ui::{self, PageError, PageResult, Section, Sentence, invalid},
 };
 
@@ -131,7 +131,7 @@ pub(super) const DELETE_USER: ChangeKind = ChangeKind {
     plan: |cx, form| Box::pin(async move { delete_user(&cx, &form) }),
 };
 
-fn add_acl(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
+fn add_acl(cx: &PageCx, form: &Params) -> PageResult<ChangePlan> {
     let acl = acl(cx, form)?;
     if cx.image().acls.contains(&acl) {
         return Err(invalid("This ACL exists already."));
@@ -159,7 +159,7 @@ fn add_acl(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
     Ok(plan.warning_if(decides_openness(cx, &acl), closes))
 }
 
-fn remove_acl(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
+fn remove_acl(cx: &PageCx, form: &Params) -> PageResult<ChangePlan> {
     let acl = acl(cx, form)?;
     if !cx.image().acls.contains(&acl) {
         return Err(invalid("There is no such ACL."));
@@ -190,7 +190,7 @@ fn remove_acl(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
     Ok(plan.warning_if(decides_openness(cx, &acl), opens))
 }
 
-fn acl(cx: &PageContext, form: &Params) -> PageResult<Acl> {
+fn acl(cx: &PageCx, form: &Params) -> PageResult<Acl> {
     require(cx, Operation::DESCRIBE)?;
     if cx.config().authorizer.is_none() {
         return Err(invalid("The broker has no authorizer.class.name, so it keeps no ACLs."));
@@ -232,7 +232,7 @@ fn rule(acl: &Acl) -> Sentence {
 }
 
 /// Whether `allow.everyone.if.no.acl.found` holds, and no other ACL has the same pattern.
-fn decides_openness(cx: &PageContext, acl: &Acl) -> bool {
+fn decides_openness(cx: &PageCx, acl: &Acl) -> bool {
     let config = cx.config();
     let image = cx.image();
     let is_open = config.authorizer.as_ref().is_some_and(|it| it.allow_if_no_acl);
@@ -241,7 +241,7 @@ fn decides_openness(cx: &PageContext, acl: &Acl) -> bool {
     is_open && others.all(|other| pattern(other) != pattern(acl))
 }
 
-fn acl_command(cx: &PageContext, acl: &Acl, action: &'static str) -> ToolCommand {
+fn acl_command(cx: &PageCx, acl: &Acl, action: &'static str) -> ToolCommand {
     let permission = acl.permission.name().to_lowercase();
     let is_prefixed = acl.pattern_type == PatternType::PREFIXED;
     let command = ToolCommand::new(cx, "acls")
@@ -267,7 +267,7 @@ fn back_to_acls() -> BackLink {
     BackLink::to("the ACLs", "/access/acls", &[])
 }
 
-async fn set_quota(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
+async fn set_quota(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     require(&cx, Operation::DESCRIBE_CONFIGS)?;
     let key = form.get("key");
     let limit = form.number::<f64>("value")?;
@@ -330,7 +330,7 @@ async fn set_quota(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     Ok(plan.effect(effect).details("Limit", facts).basis(format!("{old:?}")))
 }
 
-fn set_password(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
+fn set_password(cx: &PageCx, form: &Params) -> PageResult<ChangePlan> {
     let user = form.get("user").to_owned();
     let wanted = form.get("mechanism");
     let old = credentials(cx, &user)?;
@@ -372,7 +372,7 @@ fn set_password(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
     Ok(plan.basis(mechanisms(&old, ",")))
 }
 
-fn delete_user(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
+fn delete_user(cx: &PageCx, form: &Params) -> PageResult<ChangePlan> {
     let user = form.get("user");
     let old = credentials(cx, user)?;
     if old.is_empty() {
@@ -415,7 +415,7 @@ async fn alter_credentials(
 }
 
 /// Returns the mechanisms for which the user has a password.
-fn credentials(cx: &PageContext, user: &str) -> PageResult<Vec<ScramHash>> {
+fn credentials(cx: &PageCx, user: &str) -> PageResult<Vec<ScramHash>> {
     require(cx, Operation::DESCRIBE)?;
     let image = cx.image();
     let has = |hash: &ScramHash| image.credentials().get(&(user.to_owned(), hash.code())).is_some();
@@ -427,11 +427,11 @@ fn mechanisms(hashes: &[ScramHash], separator: &str) -> String {
     names.join(separator)
 }
 
-fn is_own(cx: &PageContext, user: &str) -> bool {
+fn is_own(cx: &PageCx, user: &str) -> bool {
     cx.user.principal.as_str().strip_prefix("User:") == Some(user)
 }
 
-fn user_command(cx: &PageContext, user: &str) -> ToolCommand {
+fn user_command(cx: &PageCx, user: &str) -> ToolCommand {
     ToolCommand::new(cx, "configs").words("--alter").option("user", user)
 }
 
@@ -440,7 +440,7 @@ fn back_to_users() -> BackLink {
 }
 
 /// The old state comes from the image, so the preview needs the permission of the request that describes it.
-fn require(cx: &PageContext, operation: Operation) -> PageResult<()> {
+fn require(cx: &PageCx, operation: Operation) -> PageResult<()> {
     let forbidden = |_| PageError::forbidden(format!("{operation} on the cluster"));
     cx.access().cluster(operation).map_err(forbidden)
 }

@@ -2,7 +2,7 @@
 
 use balancer::{
     ReplicaMove,
-    status::{BrokerStatus, BalancerCall},
+    status::{BalancerCall, BrokerStatus},
 };
 use maud::{ToHtml, html};
 
@@ -12,7 +12,7 @@ use super::{
     plan::{BackLink, ChangePlan, table},
 };
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::{
         nodes::balance::{call, change, remaining},
         words::{count, finding, nodes, or_dash},
@@ -39,7 +39,7 @@ pub(super) const CANCEL: ChangeKind = ChangeKind {
     plan: |cx, _| Box::pin(cancel(cx)),
 };
 
-async fn execute(cx: PageContext) -> PageResult<ChangePlan> {
+async fn execute(cx: PageCx) -> PageResult<ChangePlan> {
     let status = call(&cx, &BalancerCall::Plan { moves_max: MOVES_MAX }).await?;
     let effect = match status.remaining_count() {
         0 => sentence! { "A balancing would move nothing." },
@@ -82,7 +82,7 @@ async fn execute(cx: PageContext) -> PageResult<ChangePlan> {
         .details("The load afterwards, and the first moves", details))
 }
 
-async fn cancel(cx: PageContext) -> PageResult<ChangePlan> {
+async fn cancel(cx: PageCx) -> PageResult<ChangePlan> {
     let status = call(&cx, &BalancerCall::Describe).await?;
     let effect = sentence! {
         "The balancing and all changes of replication factors end. Moves in progress are cancelled, and those that have ended stay. "

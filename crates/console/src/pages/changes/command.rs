@@ -5,7 +5,7 @@ use std::fmt::{self, Display};
 use maud::{Html, html};
 use security::escape::is_special;
 
-use crate::{context::PageContext, ui};
+use crate::{context::PageCx, ui};
 
 /// Stands for a password, which no page shows.
 const PASSWORD: &str = r#""$PASSWORD""#;
@@ -24,7 +24,7 @@ struct ShellWord<'a>(&'a str);
 
 impl ToolCommand {
     /// Begins the command of a tool that connects to this broker.
-    pub(super) fn new(cx: &PageContext, tool: &str) -> Self {
+    pub(super) fn new(cx: &PageCx, tool: &str) -> Self {
         let address = cx.address_of(cx.config().node_id);
         Self::bare(tool).option("bootstrap-server", address.unwrap_or_default())
     }

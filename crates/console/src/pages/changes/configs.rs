@@ -20,7 +20,7 @@ use super::{
     plan::{BackLink, ChangePlan},
 };
 use crate::{
-    context::{PageContext, Params},
+    context::{PageCx, Params},
     pages::topics::check_setting,
     ui::{self, PageResult, Section, invalid},
 };
@@ -64,7 +64,7 @@ pub(super) fn is_secret(form: &Params) -> bool {
         && Config::key(ResourceKind::Broker, key).is_none_or(Key::is_sensitive)
 }
 
-async fn set(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
+async fn set(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let (resource, subject, back) = resource(&form)?;
     let key = form.get("key").trim();
     let is_set = form.get("operation") == "set";
@@ -154,7 +154,7 @@ fn resource(form: &Params) -> PageResult<(ConfigOwner, String, BackLink)> {
     Ok((resource, subject, back))
 }
 
-fn command(cx: &PageContext, form: &Params, has_password: bool) -> ToolCommand {
+fn command(cx: &PageCx, form: &Params, has_password: bool) -> ToolCommand {
     let key = form.get("key").trim();
     let value = form.get("value").trim();
     let command =

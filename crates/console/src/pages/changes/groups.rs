@@ -18,7 +18,7 @@ use super::{
     topics::ANY_PARTITION,
 };
 use crate::{
-    context::{PageContext, Params},
+    context::{PageCx, Params},
     ui::{self, PageError, PageResult, Section, invalid, link, not_found},
 };
 
@@ -80,7 +80,7 @@ struct PartitionReset {
     distance: i64,
 }
 
-async fn reset(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
+async fn reset(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let id = form.get("group").to_owned();
     let is_share = form.get("kind") == "share";
     let goal = ResetTarget::parse(&form)?;
@@ -138,7 +138,7 @@ async fn reset(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
 }
 
 async fn moves(
-    cx: &PageContext,
+    cx: &PageCx,
     goal: ResetTarget,
     partitions: &[TopicPartition],
     committed: &Offsets,
@@ -175,7 +175,7 @@ async fn moves(
     Ok(moves)
 }
 
-fn reset_command(cx: &PageContext, form: &Params, goal: ResetTarget) -> ToolCommand {
+fn reset_command(cx: &PageCx, form: &Params, goal: ResetTarget) -> ToolCommand {
     let kind = form.get("kind");
     let topic = form.get("topic");
     let partition = form.get("partition").trim();
@@ -204,7 +204,7 @@ fn reset_command(cx: &PageContext, form: &Params, goal: ResetTarget) -> ToolComm
     command.words("--execute").only_if(kind != "share" || is_coarse)
 }
 
-async fn delete(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
+async fn delete(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let id = form.get("group").to_owned();
     let kind = form.get("kind");
     let missing = || not_found(format!("There is no {kind} group {id}."));
@@ -239,7 +239,7 @@ async fn delete(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     Ok(plan.effect(effect).basis(basis).confirmed_by(form.get("group")))
 }
 
-fn command(cx: &PageContext, form: &Params, action: &'static str) -> ToolCommand {
+fn command(cx: &PageCx, form: &Params, action: &'static str) -> ToolCommand {
     let tool = match form.get("kind") {
         "share" => "share-groups",
         "streams" => "streams-groups",
@@ -250,7 +250,7 @@ fn command(cx: &PageContext, form: &Params, action: &'static str) -> ToolCommand
 }
 
 /// Returns the group that the form names, or `None` if there is no such consumer or share group. Fails if the group has members.
-async fn empty_group(cx: &PageContext, form: &Params) -> PageResult<Option<EmptyGroup>> {
+async fn empty_group(cx: &PageCx, form: &Params) -> PageResult<Option<EmptyGroup>> {
     let id = form.get("group");
     let kind = form.get("kind");
     let mut client = cx.client();

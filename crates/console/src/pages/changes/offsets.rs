@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 
 use super::plan::BASIS;
 use crate::{
-    context::{PageContext, Params},
+    context::{PageCx, Params},
     ui::{PageError, PageResult, invalid, not_found},
 };
 
@@ -27,7 +27,7 @@ pub(super) struct TopicReader {
 }
 
 /// Returns the topic that the field `topic` names. As in Metadata, a user without DESCRIBE does not learn whether it exists.
-pub(super) fn topic(cx: &PageContext, form: &Params) -> PageResult<Arc<Topic>> {
+pub(super) fn topic(cx: &PageCx, form: &Params) -> PageResult<Arc<Topic>> {
     let name = form.get("topic");
     if !cx.access().sees_topic(name) {
         return Err(PageError::forbidden(format!("DESCRIBE on the topic {name}")));
@@ -49,7 +49,7 @@ pub(super) fn partitions(topic: &Topic, form: &Params) -> PageResult<Vec<TopicPa
 
 /// Returns the offset for a timestamp in each partition. It is -1 where no record is as new.
 pub(super) async fn at_time(
-    cx: &PageContext,
+    cx: &PageCx,
     partitions: &[TopicPartition],
     time: i64,
 ) -> PageResult<Offsets> {
@@ -64,7 +64,7 @@ pub(super) async fn at_time(
 
 /// Returns each partition's range from its log start offset to its high watermark.
 pub(super) async fn logs(
-    cx: &PageContext,
+    cx: &PageCx,
     partitions: &[TopicPartition],
 ) -> PageResult<BTreeMap<TopicPartition, Range<i64>>> {
     let starts = at_time(cx, partitions, EARLIEST).await?;
@@ -97,10 +97,7 @@ pub(super) fn pinned(form: &Params) -> Offsets {
 }
 
 /// Returns the groups with offsets in the topic, as far as the user may describe them, and the brokers whose groups are unknown.
-pub(super) async fn readers(
-    cx: &PageContext,
-    topic: &str,
-) -> (Vec<TopicReader>, Vec<(i32, PageError)>) {
+pub(super) async fn readers(cx: &PageCx, topic: &str) -> (Vec<TopicReader>, Vec<(i32, PageError)>) {
     let image = cx.image();
     let brokers = image.brokers.iter().filter(|(_, broker)| !broker.fenced);
     let ids: Vec<i32> = brokers.map(|(id, _)| *id).collect();
@@ -118,7 +115,7 @@ pub(super) async fn readers(
     (readers, missing)
 }
 
-async fn readers_at(cx: &PageContext, broker: i32, topic: &str) -> PageResult<Vec<TopicReader>> {
+async fn readers_at(cx: &PageCx, broker: i32, topic: &str) -> PageResult<Vec<TopicReader>> {
     let mut client = cx.client();
     let listed = client.at(broker, 5, &ListGroupsRequest::default()).await?;
     refused(listed.error_code, None)?;

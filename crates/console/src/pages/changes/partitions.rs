@@ -24,7 +24,7 @@ use super::{
     topics::{ANY_PARTITION, TOPIC, back_to},
 };
 use crate::{
-    context::{PageContext, Params},
+    context::{PageCx, Params},
     pages::words::finding,
     ui::{self, Level, PageResult, Section, Sentence, invalid, link},
 };
@@ -73,7 +73,7 @@ pub(super) const ABORT_TRANSACTION: ChangeKind = ChangeKind {
     plan: |cx, form| Box::pin(abort(cx, form)),
 };
 
-fn elect(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
+fn elect(cx: &PageCx, form: &Params) -> PageResult<ChangePlan> {
     let image = cx.image();
     let access = cx.access();
     let (mut topics, back) = match (form.get("topic"), form.get("partition")) {
@@ -165,7 +165,7 @@ async fn send_election(mut client: Client, request: ElectLeadersRequest) -> Page
     })
 }
 
-async fn reassign(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
+async fn reassign(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let ((partition, info), image) = (partition(&cx, &form)?, cx.image());
     let mut new: Vec<i32> = Vec::new();
     for word in form.get("replicas").split([',', ' ']).filter(|it| !it.is_empty()) {
@@ -208,7 +208,7 @@ async fn reassign(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     Ok(plan.basis(format!("{:?}", info.replicas)))
 }
 
-fn cancel(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
+fn cancel(cx: &PageCx, form: &Params) -> PageResult<ChangePlan> {
     let (partition, info) = partition(cx, form)?;
     if !info.is_reassigning() {
         return Err(invalid("No reassignment of this partition is under way."));
@@ -225,7 +225,7 @@ fn cancel(cx: &PageContext, form: &Params) -> PageResult<ChangePlan> {
 
 /// Plans a reassignment to `replicas`, or with `None` the cancellation of the current one.
 fn reassignment(
-    cx: &PageContext,
+    cx: &PageCx,
     command: ToolCommand,
     (topic, index): TopicPartition,
     replicas: Option<Vec<i32>>,
@@ -250,7 +250,7 @@ fn reassignment(
 }
 
 fn reassignment_command(
-    cx: &PageContext,
+    cx: &PageCx,
     action: &'static str,
     (topic, index): &TopicPartition,
     replicas: &[i32],
@@ -260,7 +260,7 @@ fn reassignment_command(
 }
 
 /// Returns the bytes of a replica on a broker's disk.
-async fn size(cx: &PageContext, broker: i32, (topic, index): &TopicPartition) -> Option<u64> {
+async fn size(cx: &PageCx, broker: i32, (topic, index): &TopicPartition) -> Option<u64> {
     let wanted = DescribableLogDirTopic::default()
         .with_topic(topic_name(topic))
         .with_partitions(vec![*index]);
@@ -271,7 +271,7 @@ async fn size(cx: &PageContext, broker: i32, (topic, index): &TopicPartition) ->
     replica.partition_size.try_into().ok()
 }
 
-async fn abort(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
+async fn abort(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let (partition, _) = partition(&cx, &form)?;
     let topic = form.get("topic");
     let index = partition.1;
@@ -327,7 +327,7 @@ async fn abort(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
 
 /// Returns the transactional id whose coordinator will write a marker for this producer to the partition.
 async fn owner(
-    cx: &PageContext,
+    cx: &PageCx,
     producer: ProducerId,
     (topic, index): &TopicPartition,
 ) -> Result<Option<String>, client::Error> {
@@ -344,7 +344,7 @@ async fn owner(
 }
 
 /// Returns the one partition that the form names.
-fn partition(cx: &PageContext, form: &Params) -> PageResult<(TopicPartition, Arc<PartitionInfo>)> {
+fn partition(cx: &PageCx, form: &Params) -> PageResult<(TopicPartition, Arc<PartitionInfo>)> {
     let topic = offsets::topic(cx, form)?;
     let index = form.number("partition")?.unwrap_or(-1);
     let missing = || invalid(format!("{} has no partition {index}.", topic.name));

@@ -9,7 +9,7 @@ use security::sasl::Secret;
 
 use super::command::ToolCommand;
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::words::{self, finding},
     ui::{self, Finding, Level, PageResult, Sentence},
 };
@@ -50,7 +50,7 @@ pub(super) struct BackLink {
 impl ChangePlan {
     /// `run` gets a client that acts as the user, and the password if the plan prompts for one.
     pub(super) fn new<F: Future<Output = ChangeResult> + Send + 'static>(
-        cx: &PageContext,
+        cx: &PageCx,
         command: ToolCommand,
         back: BackLink,
         run: impl FnOnce(Client, Secret) -> F + Send + 'static,

@@ -24,7 +24,7 @@ use super::{
     topics::TOPIC,
 };
 use crate::{
-    context::{PageContext, Params, TIMEOUT},
+    context::{PageCx, Params, TIMEOUT},
     pages::{
         records::{
             producing::{OutgoingRecord, TargetPartition},
@@ -76,7 +76,7 @@ pub(super) const WRITE: ChangeKind = ChangeKind {
 };
 
 /// Renders the form of [`WRITE`], filled with samples of the topic's schemas. It is empty if the registry does not give them in time.
-pub(super) async fn new(cx: PageContext) -> PageResult<Response> {
+pub(super) async fn new(cx: PageCx) -> PageResult<Response> {
     if cx.is_read_only() {
         return Err(crate::guard::read_only());
     }
@@ -89,7 +89,7 @@ pub(super) async fn new(cx: PageContext) -> PageResult<Response> {
 }
 
 /// Returns the fields of the key or the value, or `None` if the topic has no schema for it.
-async fn sample(cx: &PageContext, part: RecordPart) -> Option<[(String, String); 2]> {
+async fn sample(cx: &PageCx, part: RecordPart) -> Option<[(String, String); 2]> {
     let topic = cx.params.get("topic");
     let query = SampleQuery {
         topic: topic.to_owned(),
@@ -106,7 +106,7 @@ async fn sample(cx: &PageContext, part: RecordPart) -> Option<[(String, String);
 }
 
 /// Renders the form of [`WRITE`], filled with the record that the URL names.
-pub(super) async fn edit(cx: PageContext) -> PageResult<Response> {
+pub(super) async fn edit(cx: PageCx) -> PageResult<Response> {
     if cx.is_read_only() {
         return Err(crate::guard::read_only());
     }
@@ -149,7 +149,7 @@ pub(super) async fn edit(cx: PageContext) -> PageResult<Response> {
     Ok(WRITE.form(&cx, &form::values(WRITE.fields, &values, &cx.params), None))
 }
 
-async fn write(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
+async fn write(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let topic = form.get("topic");
     let headers = form::lines(form.get("headers")).map(header);
     let mut record =
@@ -206,7 +206,7 @@ type Header = (Vec<u8>, Option<Vec<u8>>);
 
 /// Returns the key or the value of the form. A schema's GUID goes into a header, as Confluent's serializers have it.
 async fn bytes(
-    cx: &PageContext,
+    cx: &PageCx,
     form: &Params,
     part: RecordPart,
     headers: &mut Vec<Header>,
@@ -254,11 +254,7 @@ async fn bytes(
     bytes.map(Some).ok_or_else(|| invalid(format!("The {part} does not have the format {format}.")))
 }
 
-async fn latest(
-    cx: &PageContext,
-    topic: &str,
-    part: RecordPart,
-) -> PageResult<Option<SchemaVersion>> {
+async fn latest(cx: &PageCx, topic: &str, part: RecordPart) -> PageResult<Option<SchemaVersion>> {
     if has_registry(cx) {
         found(SchemaVersion::read(cx, &format!("{topic}-{part}"), None).await)
     } else {
@@ -332,7 +328,7 @@ fn plain_text(bytes: &[u8]) -> Option<&str> {
 }
 
 /// Returns the equal command. The tool takes a line of text, with a tab after the key.
-fn command(cx: &PageContext, form: &Params, record: &OutgoingRecord) -> ToolCommand {
+fn command(cx: &PageCx, form: &Params, record: &OutgoingRecord) -> ToolCommand {
     let key = form.get("key");
     let value = form.get("value");
     let is_text = |part: &str| {

@@ -11,7 +11,7 @@ use super::{
     plan::{BackLink, ChangePlan, counted},
 };
 use crate::{
-    context::{PageContext, Params},
+    context::{PageCx, Params},
     pages::{
         schemas::{
             diff,
@@ -76,7 +76,7 @@ pub(super) const SET_COMPATIBILITY: ChangeKind = ChangeKind {
     plan: |cx, form| Box::pin(set_compatibility(cx, form)),
 };
 
-async fn register(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
+async fn register(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let name = form.get("subject");
     let format = form.get("format");
     let text = form.get("schema");
@@ -137,7 +137,7 @@ fn reference(line: &str) -> PageResult<Value> {
     parsed.ok_or_else(|| invalid(format!("The reference \"{line}\" is not NAME=SUBJECT:VERSION.")))
 }
 
-async fn delete(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
+async fn delete(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let name = form.get("subject");
     let version = form.number::<i32>("version")?;
     let command = command(&cx, name)?.words("--delete").options("version", version);
@@ -170,7 +170,7 @@ async fn delete(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
     Ok(plan.basis(format!("{doomed:?}")).confirmed_by(name))
 }
 
-async fn set_compatibility(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
+async fn set_compatibility(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let name = form.get("subject");
     let new = form.get("level");
     let command = command(&cx, name)?.option("set-compatibility", new);
@@ -195,7 +195,7 @@ async fn set_compatibility(cx: PageContext, form: Params) -> PageResult<ChangePl
 }
 
 /// Begins a command of `sordini schemas`. Fails if this broker's registry is off.
-fn command(cx: &PageContext, subject: &str) -> PageResult<ToolCommand> {
+fn command(cx: &PageCx, subject: &str) -> PageResult<ToolCommand> {
     if !cx.config().registry.is_on {
         return Err(invalid(
             "The schema registry is off. The setting sordini.registry.listener turns it on.",

@@ -13,7 +13,7 @@ use super::{
     topics::TOPIC,
 };
 use crate::{
-    context::{PageContext, Params},
+    context::{PageCx, Params},
     pages::topics::deleted,
     ui::{PageResult, Section, fmt, invalid},
 };
@@ -32,7 +32,7 @@ pub(super) const UNDELETE: ChangeKind = ChangeKind {
     plan: |cx, form| Box::pin(undelete(cx, form)),
 };
 
-async fn undelete(cx: PageContext, form: Params) -> PageResult<ChangePlan> {
+async fn undelete(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let name = form.get("topic").to_owned();
     let id = form.get("id");
     let mut found = deleted::all(&cx).await?;

@@ -6,7 +6,7 @@ use network::clock;
 
 use super::{FINDINGS_MAX, finding, refusals};
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::verdicts::Verdict,
     reports::refusals::{RefusalsQuery, RefusedResource},
     ui::Level,
@@ -19,7 +19,7 @@ impl GroupRefusals {
     pub(in crate::pages) const LABEL: &str = "refused";
 
     /// Gathers the data of one group, or of all. The result is empty for a user without DESCRIBE on the cluster.
-    pub(in crate::pages) async fn gather(cx: &PageContext, group: Option<&str>) -> Self {
+    pub(in crate::pages) async fn gather(cx: &PageCx, group: Option<&str>) -> Self {
         let query = RefusalsQuery { group: group.map(str::to_owned) };
         let mut clients: BTreeMap<_, Vec<refusals::BrokerRefusals>> = BTreeMap::new();
         for (node, report) in cx.query_all(&query).await.reports {

@@ -6,7 +6,7 @@ use maud::{Html, html};
 
 use super::diagnosis::Diagnosis;
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::words::or_dash,
     reports::telemetry::{InstanceMetrics, SUMMARIZED, TelemetryReport},
     ui::{self, Level, Sentence, Table, fmt, link},
@@ -85,7 +85,7 @@ impl OwnView {
         causes.into_iter().flatten().collect()
     }
 
-    pub(super) fn table(&self, cx: &PageContext) -> Html {
+    pub(super) fn table(&self, cx: &PageCx) -> Html {
         let mut table = Table::new(cx, "instances", self.instances.iter().collect())
             .column("Instance", |it| html! {
                 span.mono { (it.id) } br; span.muted { (it.host) ", " @if it.is_closed { "closed " } (fmt::time(it.received_ms)) }

@@ -10,7 +10,7 @@ use protocol::{
 
 use super::diagnosis::{Diagnosis, EARLIER, RECENT_MS};
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::{
         events::{self, sentence::subject},
         words::count,
@@ -78,7 +78,7 @@ pub(super) fn throttling(refusals: &[BrokerRefusals]) -> Option<Throttling> {
 }
 
 /// Renders all errors, including those that are no trouble.
-pub(super) fn table(cx: &PageContext, refusals: Vec<BrokerRefusals>) -> Html {
+pub(super) fn table(cx: &PageCx, refusals: Vec<BrokerRefusals>) -> Html {
     let rows = refusals.into_iter().map(|(node, series)| {
         let (request, error) = names(series.item.error);
         (request, error, node, series)

@@ -18,7 +18,7 @@ use super::{
     refusals,
 };
 use crate::{
-    context::{BrokerReports, PageContext},
+    context::{BrokerReports, PageCx},
     pages::{
         access::require,
         events::{self, sentence::nodes},
@@ -77,7 +77,7 @@ struct UnattributedTroubles {
 impl ClientSurvey {
     /// Gathers the clients that have a connection, an event, a refusal or metrics. With `only`, the result has that client, and the others
     /// lack their connections and metrics.
-    pub(super) async fn take(cx: &PageContext, only: Option<ClientKey>) -> PageResult<Self> {
+    pub(super) async fn take(cx: &PageCx, only: Option<ClientKey>) -> PageResult<Self> {
         require(cx, Operation::DESCRIBE)?;
         let connections = ConnectionsQuery { client: only.clone(), topic: None };
         let events = EventsQuery { limit: EVENTS_MAX, ..EventsQuery::default() };
@@ -261,7 +261,7 @@ impl UnattributedTroubles {
 }
 
 /// Queries all metrics of the client `only`, or else the summaries of all clients.
-async fn pushed(cx: &PageContext, only: Option<&ClientKey>) -> BrokerReports<TelemetryByClient> {
+async fn pushed(cx: &PageCx, only: Option<&ClientKey>) -> BrokerReports<TelemetryByClient> {
     let Some(key) = only else {
         return cx.query_all(&TelemetrySummaryQuery).await;
     };

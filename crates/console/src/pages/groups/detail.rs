@@ -13,7 +13,7 @@ use super::{
     verdict::{self, GroupFacts, GroupPartition},
 };
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::{clients::GroupRefusals, verdicts::sentences, words::or_dash},
     reports::{
         groups::{CONSUMED, EvidenceQuery, GroupEvidence, GroupQuery, LAG, NextRecord, SHARE},
@@ -25,7 +25,7 @@ use crate::{
 /// The seconds between two values of a line.
 const STEP_SECONDS: f32 = 10.0;
 
-pub(super) async fn page(cx: PageContext) -> PageResult<Response> {
+pub(super) async fn page(cx: PageCx) -> PageResult<Response> {
     let id = cx.params.get("id");
     let query = GroupQuery { id: id.to_owned() };
     let (gathered, connections, rebalances) =
@@ -103,7 +103,7 @@ fn charts(lines: &MetricLines) -> Html {
     })
 }
 
-fn partitions_card(cx: &PageContext, facts: &GroupFacts<'_>) -> Html {
+fn partitions_card(cx: &PageCx, facts: &GroupFacts<'_>) -> Html {
     let owner = |it: &GroupPartition| facts.members.get(it.owner?);
     let table = Table::new(cx, "", facts.partitions.iter().collect())
         .search(|it| &it.commit.position.topic)

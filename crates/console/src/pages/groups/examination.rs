@@ -14,7 +14,7 @@ use super::{
     verdict::{GroupFacts, GroupPartition},
 };
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::transactions::OpenTransactions,
     reports::{
         connections::ClientConnection,
@@ -42,7 +42,7 @@ pub(super) struct ExaminedGroup {
 impl ExaminedGroups {
     /// Adds the leaders' facts to the evidence. It does not wait again for a broker in `missing`, and adds the leaders that fail now.
     pub(super) async fn new(
-        cx: &PageContext,
+        cx: &PageCx,
         evidence: Vec<GroupEvidence>,
         connections: &[ClientConnection],
         missing: &mut MissingReports,
@@ -70,7 +70,7 @@ impl ExaminedGroups {
     /// Calls `then` with the facts of one of [`Self::groups`].
     pub(super) fn with_facts<R>(
         &self,
-        cx: &PageContext,
+        cx: &PageCx,
         group: &ExaminedGroup,
         then: impl FnOnce(&GroupFacts<'_>) -> R,
     ) -> R {
@@ -115,7 +115,7 @@ impl ExaminedGroup {
 }
 
 /// Sets [`GroupPartition::newest_ms`] in the partitions that have a member and records, but no commit.
-async fn read_newest(cx: &PageContext, groups: &mut [ExaminedGroup], missing: &mut MissingReports) {
+async fn read_newest(cx: &PageCx, groups: &mut [ExaminedGroup], missing: &mut MissingReports) {
     // The last offset may be a transaction's marker.
     const FROM_END: [i64; 2] = [1, 2];
     let mut uncommitted = Vec::new();

@@ -19,7 +19,7 @@ use super::{
     verdict::{self, GroupPartition},
 };
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::{
         clients::GroupRefusals,
         queues,
@@ -71,24 +71,24 @@ pub(in crate::pages) enum LagAge {
 
 impl GroupListing {
     /// Lists the groups without ages and verdicts. With `topic`, only that topic counts.
-    pub(super) async fn new(cx: &PageContext, topic: Option<&str>) -> Self {
+    pub(super) async fn new(cx: &PageCx, topic: Option<&str>) -> Self {
         let topic = topic.map(str::to_owned);
         Self::gather(cx, GroupsQuery { topic, only_queues: false }).await
     }
 
     /// Lists the groups with ages and verdicts.
-    pub(in crate::pages) async fn examined(cx: &PageContext, topic: Option<&str>) -> Self {
+    pub(in crate::pages) async fn examined(cx: &PageCx, topic: Option<&str>) -> Self {
         let (listing, connections) = join(Self::new(cx, topic), members::connections(cx)).await;
         listing.read_ages(cx).await.judge(cx, &connections).await
     }
 
-    pub(in crate::pages) async fn of_queues(cx: &PageContext) -> Self {
+    pub(in crate::pages) async fn of_queues(cx: &PageCx) -> Self {
         let query = GroupsQuery { topic: None, only_queues: true };
         let listing = Self::gather(cx, query).await;
         listing.read_ages(cx).await.judge(cx, &[]).await
     }
 
-    async fn gather(cx: &PageContext, query: GroupsQuery) -> Self {
+    async fn gather(cx: &PageCx, query: GroupsQuery) -> Self {
         let of_queues = QueuesQuery { id: None, topic: query.topic.clone() };
         let (groups, queues) = join(cx.query_all(&query), cx.query_all(&of_queues)).await;
         let is_partial = groups.reports.iter().any(|(_, list)| list.is_partial);
@@ -124,7 +124,7 @@ impl GroupListing {
         Self { rows, missing, is_partial }
     }
 
-    async fn read_ages(mut self, cx: &PageContext) -> Self {
+    async fn read_ages(mut self, cx: &PageCx) -> Self {
         let positions: Vec<_> = self.rows.iter().flat_map(|it| &it.group.lagging).collect();
         let logs = inspect(cx, &positions, &mut self.missing).await;
         let mut logs = &logs[..];
@@ -139,7 +139,7 @@ impl GroupListing {
 
     /// Gives the rows the verdicts of their pages, and sorts them for the reader. If there are too many, those that the search finds
     /// are examined first, then those with members, and then those with the largest lag.
-    async fn judge(mut self, cx: &PageContext, connections: &[ClientConnection]) -> Self {
+    async fn judge(mut self, cx: &PageCx, connections: &[ClientConnection]) -> Self {
         let wanted = cx.params.get("q").trim().to_lowercase();
         self.rows.sort_by_cached_key(|row| {
             let is_wanted = row.group.id.to_lowercase().contains(&wanted);
@@ -235,7 +235,7 @@ impl GroupListing {
         findings
     }
 
-    pub(super) fn table(self, cx: &PageContext, empty: Html) -> Html {
+    pub(super) fn table(self, cx: &PageCx, empty: Html) -> Html {
         let note = self.note();
         let findings = self.headlines("/groups");
         let rate = |rate: Option<f64>| or_dash(rate.map(fmt::rate));

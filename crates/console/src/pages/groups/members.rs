@@ -7,7 +7,7 @@ use network::clock;
 
 use super::some_of;
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::words::or_dash,
     reports::{
         connections::{ClientConnection, ConnectionsQuery},
@@ -35,13 +35,13 @@ pub(in crate::pages) struct ConnectedMember {
 }
 
 /// Returns the connections of all brokers, or none to a user without DESCRIBE on the cluster.
-pub(in crate::pages) async fn connections(cx: &PageContext) -> Vec<ClientConnection> {
+pub(in crate::pages) async fn connections(cx: &PageCx) -> Vec<ClientConnection> {
     let reports = cx.query_all(&ConnectionsQuery::default()).await.reports;
     reports.into_iter().flat_map(|(_, it)| it.connections).collect()
 }
 
 /// Returns the group's rebalances, newest first, or `None` to a user without DESCRIBE on the cluster.
-pub(in crate::pages) async fn rebalances(cx: &PageContext, group: &str) -> Option<Vec<Rebalance>> {
+pub(in crate::pages) async fn rebalances(cx: &PageCx, group: &str) -> Option<Vec<Rebalance>> {
     let query = EventsQuery { group: Some(group.to_owned()), topic: None, limit: EVENTS_MAX };
     let reports = Some(cx.query_all(&query).await.reports).filter(|it| !it.is_empty())?;
     let events = reports.into_iter().flat_map(|(_, events)| events);
@@ -96,7 +96,7 @@ impl ConnectedMember {
     }
 }
 
-pub(in crate::pages) fn members_card(cx: &PageContext, members: &[ConnectedMember]) -> Html {
+pub(in crate::pages) fn members_card(cx: &PageCx, members: &[ConnectedMember]) -> Html {
     let count =
         |it: &&ConnectedMember| it.facts.assignment.iter().map(|it| it.1.len()).sum::<usize>();
     let table = Table::new(cx, "members", members.iter().collect())
@@ -125,10 +125,7 @@ pub(in crate::pages) fn members_card(cx: &PageContext, members: &[ConnectedMembe
     ui::card("Members", table.render())
 }
 
-pub(in crate::pages) fn rebalances_card(
-    cx: &PageContext,
-    rebalances: Option<&[Rebalance]>,
-) -> Html {
+pub(in crate::pages) fn rebalances_card(cx: &PageCx, rebalances: Option<&[Rebalance]>) -> Html {
     let Some(rebalances) = rebalances else {
         return Html::default();
     };

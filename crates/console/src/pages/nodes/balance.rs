@@ -2,21 +2,21 @@
 
 use balancer::{
     ReplicaMove,
-    status::{BrokerState, BrokerStatus, BalancerCall, BrokerLoad, BalancerStatus},
+    status::{BalancerCall, BalancerStatus, BrokerLoad, BrokerState, BrokerStatus},
 };
 use maud::{Html, html};
 
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::words::{count, counted, finding, nodes, or_dash},
     ui::{self, Level, Page, PageResult, Section, Table, fmt, link},
 };
 
-pub(in crate::pages) async fn call(cx: &PageContext, call: &BalancerCall) -> PageResult<BalancerStatus> {
+pub(in crate::pages) async fn call(cx: &PageCx, call: &BalancerCall) -> PageResult<BalancerStatus> {
     Ok(cx.slow_client().call_balancer(call).await?)
 }
 
-pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     let status = call(&cx, &BalancerCall::Describe).await?;
     let settings: Vec<_> =
         status.settings.iter().map(|(name, value)| (&**name, html! { code { (value) } })).collect();
@@ -48,7 +48,10 @@ pub(in crate::pages) fn remaining(status: &BalancerStatus) -> String {
 }
 
 /// Renders a value of a broker's load, and the value after the moves if that differs.
-pub(in crate::pages) fn change(broker: &BrokerStatus, cell: impl Fn(&BrokerLoad) -> String) -> Html {
+pub(in crate::pages) fn change(
+    broker: &BrokerStatus,
+    cell: impl Fn(&BrokerLoad) -> String,
+) -> Html {
     let now = cell(&broker.now);
     let after = cell(&broker.after);
     html! { (now) @if now != after { " → " (after) } }
@@ -66,7 +69,7 @@ fn findings(status: &BalancerStatus) -> Vec<ui::Finding> {
     notes.chain(obstacles).collect()
 }
 
-fn brokers(cx: &PageContext, status: &BalancerStatus) -> Html {
+fn brokers(cx: &PageCx, status: &BalancerStatus) -> Html {
     let state = |it: &&BrokerStatus| {
         let level = match it.state {
             BrokerState::Active => Level::Good,
@@ -99,7 +102,7 @@ fn brokers(cx: &PageContext, status: &BalancerStatus) -> Html {
         .render()
 }
 
-fn moves(cx: &PageContext, status: &BalancerStatus) -> Html {
+fn moves(cx: &PageCx, status: &BalancerStatus) -> Html {
     let moving = status.moving.iter().map(|it| (&it.started, Some(it.copied_bytes)));
     let rows: Vec<(&ReplicaMove, Option<u64>)> =
         moving.chain(status.planned.iter().map(|it| (it, None))).collect();

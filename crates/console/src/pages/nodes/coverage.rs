@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    context::PageContext,
+    context::PageCx,
     reports::{
         QueryError,
         history::{MetricLine, STEP_MS, SamplingQuery},
@@ -25,7 +25,7 @@ pub(crate) struct NodeTimes {
 
 impl SampleCoverage {
     /// Queries each broker for the time of its first sample, and for the fencings that it has seen.
-    pub(crate) async fn query(cx: &PageContext) -> Self {
+    pub(crate) async fn query(cx: &PageCx) -> Self {
         let reports = cx.query_all(&SamplingQuery).await.reports;
         let image = cx.image();
         let fencings = reports.iter().flat_map(|(_, it)| &it.fenced_at);

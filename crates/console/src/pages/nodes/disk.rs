@@ -7,7 +7,7 @@ use maud::{Html, ToHtml, html};
 
 use super::survey::SurveyedBroker;
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::{
         topics::{health::config_of, is_internal},
         verdicts::Verdict,
@@ -96,7 +96,7 @@ impl<'a> Disk<'a> {
     }
 }
 
-pub(crate) fn table(cx: &PageContext, disks: Vec<Disk<'_>>) -> Html {
+pub(crate) fn table(cx: &PageCx, disks: Vec<Disk<'_>>) -> Html {
     Table::new(cx, "disks", disks)
         .column("Node", |it| link::node(it.node))
         .sorted_by(|it| it.node)
@@ -135,11 +135,7 @@ pub(crate) fn table(cx: &PageContext, disks: Vec<Disk<'_>>) -> Html {
 }
 
 /// Renders the topics of one node. `connections` are that node's.
-pub(super) fn topics(
-    cx: &PageContext,
-    usages: &[TopicUsage],
-    connections: &[ClientConnection],
-) -> Html {
+pub(super) fn topics(cx: &PageCx, usages: &[TopicUsage], connections: &[ClientConnection]) -> Html {
     let image = cx.image();
     let config = cx.config();
     let access = cx.access();
@@ -163,7 +159,7 @@ pub(super) fn topics(
 
 /// Judges an obstacle of a topic that has `size_bytes` on the node `id`. Returns `None` if the obstacle is ordinary for such a topic.
 pub(crate) fn explain(
-    cx: &PageContext,
+    cx: &PageCx,
     id: i32,
     topic: &str,
     size_bytes: u64,

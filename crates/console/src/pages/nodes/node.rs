@@ -10,7 +10,7 @@ use super::{
     survey::{NodeSurvey, QuorumView, SurveyedBroker},
 };
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::{
         access, events,
         settings::{self, SettingsOwner},
@@ -29,7 +29,7 @@ use crate::{
     ui::{self, ChartUnit, Level, Page, PageError, PageResult, Section, Table, fmt, not_found},
 };
 
-pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     let id = node_id(&cx, Operation::DESCRIBE)?;
     let usage = async {
         let registered = cx.image().brokers.get(&id).cloned()?;
@@ -99,7 +99,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     Ok(frame(&cx, id).subtitle(subtitle).missing(&missing).live().body(body))
 }
 
-pub(super) async fn settings(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn settings(cx: PageCx) -> PageResult<Page> {
     let id = node_id(&cx, Operation::DESCRIBE_CONFIGS)?;
     if !cx.image().brokers.contains_key(&id) {
         return Err(unregistered(id));
@@ -131,7 +131,7 @@ pub(super) async fn settings(cx: PageContext) -> PageResult<Page> {
 }
 
 /// Returns the node that the URL names, if the user has this permission on the cluster.
-fn node_id(cx: &PageContext, operation: Operation) -> PageResult<i32> {
+fn node_id(cx: &PageCx, operation: Operation) -> PageResult<i32> {
     access::require(cx, operation)?;
     Ok(cx.params.number("id")?.unwrap_or(cx.config().node_id))
 }
@@ -140,14 +140,14 @@ fn unregistered(id: i32) -> PageError {
     not_found(format!("Node {id} is not a registered broker."))
 }
 
-fn frame(cx: &PageContext, id: i32) -> Page {
+fn frame(cx: &PageCx, id: i32) -> Page {
     let page = Page::new(cx, Section::Nodes, format!("Node {id}"));
     let tabs = [("Overview", "/node"), ("Settings", "/node/settings")];
     let tabs = tabs.map(|(label, path)| (label, ui::url(path, &[("id", &id.to_string())])));
     if cx.image().brokers.contains_key(&id) { page.tabs(&tabs) } else { page }
 }
 
-fn last_state(cx: &PageContext, state: &LastState) -> Html {
+fn last_state(cx: &PageCx, state: &LastState) -> Html {
     let directories = Table::new(cx, "disks", state.directories.iter().collect())
         .column("Directory", |it| html! { span.mono { (it.path) } })
         .number("Free", |it| match it.space {
@@ -178,7 +178,7 @@ fn charts(broker: &SurveyedBroker) -> Html {
     })
 }
 
-fn listeners(cx: &PageContext, id: i32, status: Option<&NodeStatus>) -> Html {
+fn listeners(cx: &PageCx, id: i32, status: Option<&NodeStatus>) -> Html {
     const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
     let endpoints: Vec<ListenerEndpoint> =
         cx.image().brokers.get(&id).map(|it| it.endpoints.clone()).unwrap_or_default();

@@ -16,7 +16,7 @@ use security::acl::Operation;
 
 use super::coverage::{NodeTimes, SampleCoverage};
 use crate::{
-    context::{PageContext, TIMEOUT},
+    context::{PageCx, TIMEOUT},
     pages::topics::health::HealthSummary,
     reports::{
         QueryError,
@@ -91,7 +91,7 @@ pub(crate) struct Voter {
 }
 
 impl NodeSurvey {
-    pub(crate) async fn take(cx: &PageContext) -> Self {
+    pub(crate) async fn take(cx: &PageCx) -> Self {
         let history = HistoryQuery { subject: HistorySubject::Node };
         let (statuses, full, hung, addresses, scrubs, histories, quorum, last_states) = tokio::join!(
             cx.query_all(&StatusQuery),
@@ -207,7 +207,7 @@ impl SurveyedBroker {
 }
 
 impl QuorumView {
-    async fn describe(cx: &PageContext) -> Self {
+    async fn describe(cx: &PageCx) -> Self {
         if !cx.access().has_cluster(Operation::DESCRIBE) {
             return Self::Forbidden;
         }
@@ -263,7 +263,7 @@ impl QuorumView {
 }
 
 /// Returns the states that brokers have left with the others, newest first.
-pub(crate) async fn last_states(cx: &PageContext) -> Vec<LastState> {
+pub(crate) async fn last_states(cx: &PageCx) -> Vec<LastState> {
     let reports = cx.query_all(&LastStatesQuery).await.reports.into_iter();
     let mut states: Vec<_> = reports.flat_map(|(_, states)| states).collect();
     states.sort_by_key(|it| Reverse((it.node, it.epoch, it.failure.is_some(), it.at_ms)));

@@ -9,14 +9,14 @@ use serde_json::json;
 
 use super::{record, search::RecordSearch};
 use crate::{
-    context::PageContext,
+    context::PageCx,
     reports::records::{HitDetail, HitOutcome, SearchHit, ShownData},
     ui::{PageResult, invalid},
 };
 
 const STEP_HITS: usize = 500;
 
-pub(super) async fn serve(cx: PageContext) -> PageResult<Response> {
+pub(super) async fn serve(cx: PageCx) -> PageResult<Response> {
     let slot = cx.stream_slot()?;
     let search = RecordSearch::begin(&cx, HitDetail::Export).await?;
     if search.is_tail() {

@@ -12,7 +12,7 @@ use security::acl::Operation;
 
 use super::{record, search};
 use crate::{
-    context::{PageContext, TIMEOUT},
+    context::{PageCx, TIMEOUT},
     pages::topics::refuse_internal,
     reports::records::SearchHit,
     ui::{PageError, PageResult, invalid},
@@ -65,7 +65,7 @@ impl OutgoingRecord {
 impl TargetPartition {
     /// Returns the `chosen` partition, or else the one to which the Java client sends the key, or else `fallback` modulo their number.
     pub(in crate::pages) fn new(
-        cx: &PageContext,
+        cx: &PageCx,
         topic: &str,
         chosen: Option<i32>,
         key: Option<&[u8]>,
@@ -89,7 +89,7 @@ impl TargetPartition {
     /// Writes the record, and returns its offset. The batch is sent only once, because a retry could write it twice.
     pub(in crate::pages) async fn produce(
         &self,
-        cx: &PageContext,
+        cx: &PageCx,
         record: &OutgoingRecord,
     ) -> PageResult<i64> {
         let leader = (cx.image().partition(&self.topic, self.partition)).map(|it| it.leader);

@@ -11,13 +11,13 @@ use maud::html;
 
 use super::{PATH, search::RecordSearch, view};
 use crate::{
-    context::{PageContext, Params},
+    context::{PageCx, Params},
     pages::{groups, topics::is_internal, words::finding},
     reports::records::{HitDetail, HitOutcome, SearchHit, ShownData},
     ui::{self, Finding, Level, Page, PageError, PageResult, Section, invalid, not_found},
 };
 
-pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     let topic = cx.params.get("topic");
     let hit = read(&cx, &cx.params, HitDetail::Preview).await?;
     let mut findings = Vec::from_iter(outcome(&hit));
@@ -50,7 +50,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
 }
 
 /// Serves the bytes of the record's `part`, which is `key`, `value`, or the index of a header.
-pub(super) async fn download(cx: PageContext) -> PageResult<Response> {
+pub(super) async fn download(cx: PageCx) -> PageResult<Response> {
     let topic = cx.params.get("topic");
     let part = cx.params.get("part");
     let hit = read(&cx, &cx.params, HitDetail::Raw).await?;
@@ -70,7 +70,7 @@ pub(super) async fn download(cx: PageContext) -> PageResult<Response> {
 
 /// Reads the record that the parameters `topic`, `partition` and `offset` name.
 pub(in crate::pages) async fn read(
-    cx: &PageContext,
+    cx: &PageCx,
     params: &Params,
     detail: HitDetail,
 ) -> PageResult<SearchHit> {

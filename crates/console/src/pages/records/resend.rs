@@ -9,13 +9,13 @@ use super::{
     record, view,
 };
 use crate::{
-    context::{PageContext, Params},
+    context::{PageCx, Params},
     pages::words::{counted, finding},
     reports::records::{HitDetail, SearchHit},
     ui::{self, Finding, Level, Page, PageError, PageResult, Section},
 };
 
-pub(super) async fn preview(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn preview(cx: PageCx) -> PageResult<Page> {
     if cx.is_read_only() {
         let why =
             "This console sends no records, because the broker has sordini.console.read.only=true.";
@@ -62,7 +62,7 @@ pub(super) async fn preview(cx: PageContext) -> PageResult<Page> {
 }
 
 /// Writes the copy, and redirects to [`sent`], so that reloading the page sends nothing.
-pub(super) async fn send(cx: PageContext, form: Bytes) -> PageResult<Redirect> {
+pub(super) async fn send(cx: PageCx, form: Bytes) -> PageResult<Redirect> {
     let params = Params::parse(&form);
     let hit = record::read(&cx, &params, HitDetail::Raw).await?;
     let target = target(&cx, &params, &hit)?;
@@ -74,7 +74,7 @@ pub(super) async fn send(cx: PageContext, form: Bytes) -> PageResult<Redirect> {
 }
 
 /// Says where the copy is. The page reads no record, because a user who may write to a topic need not be allowed to read it.
-pub(super) async fn sent(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn sent(cx: PageCx) -> PageResult<Page> {
     let (topic, (partition, offset)) = (cx.params.get("topic"), record::place(&cx.params)?);
     let sentence = sentence! {
         "The copy is at offset " (ui::link::record(topic, partition, offset)) " of " (ui::link::partition(topic, partition)) "."
@@ -84,7 +84,7 @@ pub(super) async fn sent(cx: PageContext) -> PageResult<Page> {
 }
 
 /// Chooses the copy's partition. Without the user's choice it is the same one, or in another topic where the Java client sends the key.
-fn target(cx: &PageContext, params: &Params, hit: &SearchHit) -> PageResult<TargetPartition> {
+fn target(cx: &PageCx, params: &Params, hit: &SearchHit) -> PageResult<TargetPartition> {
     let topic = target_topic(params);
     let key = hit.key.as_ref().map(record::bytes).transpose()?;
     let key = key.as_deref().filter(|_| topic != params.get("topic"));
@@ -119,7 +119,7 @@ fn effects(hit: &SearchHit, target: &TargetPartition) -> Vec<Finding> {
     effects
 }
 
-fn command(cx: &PageContext, topic: &str, hit: &SearchHit, target: &TargetPartition) -> String {
+fn command(cx: &PageCx, topic: &str, hit: &SearchHit, target: &TargetPartition) -> String {
     let server = cx.address_of(cx.config().node_id).unwrap_or_default();
     let mut consume = format!(
         "sordini consume --bootstrap-server {server} --topic {topic} --partition {} --offset {} --max-messages 1",

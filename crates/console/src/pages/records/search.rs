@@ -12,7 +12,7 @@ use security::acl::Operation;
 
 use super::progress::{HitPosition, SearchProgress};
 use crate::{
-    context::{PageContext, Params},
+    context::{PageCx, Params},
     records::filter::{FilterError, RecordFilter},
     reports::{
         BrokerQuery, QueryError,
@@ -44,7 +44,7 @@ pub(super) const DECODERS: [(&str, Decoder); 4] = [
 ];
 
 pub(super) struct RecordSearch {
-    pub(super) cx: PageContext,
+    pub(super) cx: PageCx,
     pub(super) topic: String,
     pub(super) filter: String,
     pub(super) is_filtered: bool,
@@ -83,16 +83,12 @@ pub(super) async fn parse_filter(text: &str) -> PageResult<Result<RecordFilter, 
 
 impl RecordSearch {
     /// Begins the search that the URL describes. It goes on from the parameter `rest`, if there is one.
-    pub(super) async fn begin(cx: &PageContext, detail: HitDetail) -> PageResult<Self> {
+    pub(super) async fn begin(cx: &PageCx, detail: HitDetail) -> PageResult<Self> {
         Self::resume(cx, detail, cx.params.get("rest")).await
     }
 
     /// Goes on with the URL's search from the progress in `token`. An empty token starts anew.
-    pub(super) async fn resume(
-        cx: &PageContext,
-        detail: HitDetail,
-        token: &str,
-    ) -> PageResult<Self> {
+    pub(super) async fn resume(cx: &PageCx, detail: HitDetail, token: &str) -> PageResult<Self> {
         let topic = cx.params.get("name");
         let text = cx.params.get("filter");
         let partition_count = authorize(cx, topic)?;
@@ -127,7 +123,7 @@ impl RecordSearch {
 
     /// Reads the record at exactly this offset.
     pub(super) async fn one(
-        cx: &PageContext,
+        cx: &PageCx,
         topic: &str,
         (partition, offset): (i32, i64),
         detail: HitDetail,
@@ -254,7 +250,7 @@ impl RecordSearch {
         Some(self.url(path, &[more, &[("rest", token.as_str())]].concat()))
     }
 
-    fn new(cx: &PageContext, topic: &str, detail: HitDetail) -> Self {
+    fn new(cx: &PageCx, topic: &str, detail: HitDetail) -> Self {
         Self {
             cx: cx.clone(),
             topic: topic.to_owned(),
@@ -399,7 +395,7 @@ impl SearchStart {
 ///
 /// # Errors
 /// If the login has ended, without READ on the topic, and otherwise if there is no such topic.
-pub(super) fn authorize(cx: &PageContext, topic: &str) -> PageResult<i32> {
+pub(super) fn authorize(cx: &PageCx, topic: &str) -> PageResult<i32> {
     if cx.is_logged_out() {
         let why = "The login has ended. Log in again.";
         return Err(PageError::new(StatusCode::UNAUTHORIZED, why));
@@ -410,7 +406,7 @@ pub(super) fn authorize(cx: &PageContext, topic: &str) -> PageResult<i32> {
 }
 
 /// Returns the number of partitions. The caller must have authorized the user, because the error tells whether the topic exists.
-pub(super) fn partition_count(cx: &PageContext, topic: &str) -> PageResult<i32> {
+pub(super) fn partition_count(cx: &PageCx, topic: &str) -> PageResult<i32> {
     let count = cx.image().topic(topic).map(|it| it.partitions.len());
     count.and_then(|it| it.try_into().ok()).ok_or_else(|| {
         let why = format!("The topic \"{topic}\" does not exist.");

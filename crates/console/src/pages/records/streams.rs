@@ -18,7 +18,7 @@ use super::{
     view,
 };
 use crate::{
-    context::PageContext,
+    context::PageCx,
     reports::records::{HitDetail, SearchHit},
     slots::Slot,
     ui::{self, PageResult},
@@ -38,7 +38,7 @@ struct SearchStream {
     _slot: Slot,
 }
 
-pub(super) async fn serve(cx: PageContext, headers: HeaderMap) -> Response {
+pub(super) async fn serve(cx: PageCx, headers: HeaderMap) -> Response {
     let stream = match SearchStream::open(&cx, &headers).await {
         Ok(stream) => stream,
         // A browser shows nothing of a stream's refusal, so the reason is an event too.
@@ -57,7 +57,7 @@ pub(super) async fn serve(cx: PageContext, headers: HeaderMap) -> Response {
 }
 
 impl SearchStream {
-    async fn open(cx: &PageContext, headers: &HeaderMap) -> PageResult<Self> {
+    async fn open(cx: &PageCx, headers: &HeaderMap) -> PageResult<Self> {
         let slot = cx.stream_slot()?;
         let last_id = headers.get("last-event-id").and_then(|it| it.to_str().ok());
         let tokens = [last_id.unwrap_or_default(), cx.params.get("last"), cx.params.get("rest")];

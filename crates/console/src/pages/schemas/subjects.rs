@@ -5,7 +5,7 @@ use registry::json::Json;
 use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{
-    context::PageContext,
+    context::PageCx,
     ui::{PageError, PageResult},
 };
 
@@ -36,11 +36,7 @@ pub(super) struct VersionLink {
 
 impl SchemaVersion {
     /// Reads the version `number` of a subject, or the latest one without a number.
-    pub(crate) async fn read(
-        cx: &PageContext,
-        subject: &str,
-        number: Option<i32>,
-    ) -> PageResult<Self> {
+    pub(crate) async fn read(cx: &PageCx, subject: &str, number: Option<i32>) -> PageResult<Self> {
         let number = number.unwrap_or(-1);
         get(cx, format!("{}/versions/{number}", path(subject))).await
     }
@@ -50,18 +46,18 @@ impl SchemaVersion {
     }
 }
 
-pub(super) async fn get<T: DeserializeOwned>(cx: &PageContext, target: String) -> PageResult<T> {
+pub(super) async fn get<T: DeserializeOwned>(cx: &PageCx, target: String) -> PageResult<T> {
     let body = cx.registry(Method::GET, &target, None).await?;
     serde_json::from_value(body).map_err(|err| PageError::new(StatusCode::BAD_GATEWAY, err))
 }
 
 /// Returns the numbers of the versions that are not deleted, ascending.
-pub(crate) async fn versions(cx: &PageContext, subject: &str) -> PageResult<Vec<i32>> {
+pub(crate) async fn versions(cx: &PageCx, subject: &str) -> PageResult<Vec<i32>> {
     get(cx, path(subject) + "/versions").await
 }
 
 /// Returns the level that holds for the subject. The empty subject has the global one.
-pub(crate) async fn compatibility(cx: &PageContext, subject: &str) -> PageResult<String> {
+pub(crate) async fn compatibility(cx: &PageCx, subject: &str) -> PageResult<String> {
     let target = config_path(subject) + "?defaultToGlobal=true";
     let config = cx.registry(Method::GET, &target, None).await?;
     let level = config["compatibilityLevel"].as_str();

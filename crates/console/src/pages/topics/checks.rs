@@ -9,7 +9,7 @@ use cluster::Topic;
 
 use super::{holders, is_internal};
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::{
         events::sentence::nodes,
         groups::MissingReports,
@@ -40,7 +40,7 @@ pub(in crate::pages) struct TopicChecks {
 
 impl TopicChecks {
     /// Gathers the checks of one topic, or of all.
-    pub(in crate::pages) async fn gather(cx: &PageContext, topic: Option<&str>) -> Self {
+    pub(in crate::pages) async fn gather(cx: &PageCx, topic: Option<&str>) -> Self {
         let query = TopicCheckQuery { topic: topic.map(str::to_owned) };
         let gathered = cx.query_all(&query).await;
         let (mut topics, mut missing) = (HashMap::<_, Vec<_>>::new(), gathered.missing);
@@ -58,7 +58,7 @@ impl TopicChecks {
         Self { topics, missing }
     }
 
-    pub(super) fn verdicts(&self, cx: &PageContext, topic: &Topic) -> Vec<Verdict> {
+    pub(super) fn verdicts(&self, cx: &PageCx, topic: &Topic) -> Vec<Verdict> {
         let name = &*topic.name;
         let mut verdicts = Vec::new();
         let checks = self.topics.get(name).map_or(&[][..], Vec::as_slice);
@@ -87,7 +87,7 @@ impl TopicChecks {
     }
 
     /// Returns the worst verdicts that show trouble. [`Self::missing`] says what is not known.
-    pub(in crate::pages) fn headlines(&self, cx: &PageContext) -> Vec<Finding> {
+    pub(in crate::pages) fn headlines(&self, cx: &PageCx) -> Vec<Finding> {
         let image = cx.image();
         let mut names = Vec::from_iter(self.topics.keys());
         names.sort_unstable();

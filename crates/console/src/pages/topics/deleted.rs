@@ -5,16 +5,16 @@ use maud::html;
 use storage::properties::encode_uuid;
 
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::words::{count, or_dash},
     ui::{self, Page, PageResult, Section, Table, fmt},
 };
 
-pub(in crate::pages) async fn all(cx: &PageContext) -> PageResult<Vec<DeletedTopic>> {
+pub(in crate::pages) async fn all(cx: &PageCx) -> PageResult<Vec<DeletedTopic>> {
     Ok(cx.slow_client().deleted_topics().await?)
 }
 
-pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     let mut topics = all(&cx).await?;
     topics.sort_by_key(|it| std::cmp::Reverse(it.deleted_at));
     let undelete = |row: &DeletedTopic| match &row.obstacle {

@@ -9,12 +9,12 @@ use network::clock;
 
 use super::command;
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::words::{count, counted, finding, list, or_dash},
     ui::{self, Finding, Level, Page, PageResult, Section, Table, fmt, link},
 };
 
-pub(super) async fn all(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn all(cx: PageCx) -> PageResult<Page> {
     let mirrors = cx.client().call_mirrors(&ListMirrors {}).await?;
     let create = command(&cx, "cluster-mirrors", "--create --mirror NAME --mirror-config FILE");
     let table = Table::new(&cx, "", mirrors)
@@ -29,7 +29,7 @@ pub(super) async fn all(cx: PageContext) -> PageResult<Page> {
     Ok(Page::new(&cx, Section::Topics, "Mirrors").subtitle(subtitle).body(table))
 }
 
-pub(super) async fn one(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn one(cx: PageCx) -> PageResult<Page> {
     let call = DescribeMirror { mirror: cx.params.get("name").to_owned() };
     let mirror = cx.slow_client().call_mirrors(&call).await?;
     let patterns = mirror.patterns.iter().map(|it| {
@@ -79,7 +79,7 @@ fn total_lag(mirror: &MirrorDescription) -> Option<i64> {
     copied.map(|it| it.lag).reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
 }
 
-fn table(cx: &PageContext, mirror: &MirrorDescription) -> Html {
+fn table(cx: &PageCx, mirror: &MirrorDescription) -> Html {
     let start = format!("--start --mirror {} --topics '.*'", mirror.name);
     let start = command(cx, "cluster-mirrors", &start);
     Table::new(cx, "", Vec::from_iter(&mirror.partitions))

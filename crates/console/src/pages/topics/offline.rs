@@ -1,12 +1,12 @@
 //! The partitions that wait for a leader: for which replicas and why, and what the election of each replica would give up.
 
 use client::refused;
-use controller::decisions::recovery::description::{self, LeaderlessPartition, DescribedReplica};
+use controller::decisions::recovery::description::{self, DescribedReplica, LeaderlessPartition};
 use kafka_protocol::messages::ElectLeadersRequest;
 use maud::{Html, html};
 
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::words::or_dash,
     ui::{self, Page, PageResult, Section, Table, fmt, link},
 };
@@ -17,17 +17,14 @@ struct OfflineRow<'a> {
     description: LeaderlessPartition,
 }
 
-pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     let request = ElectLeadersRequest::default()
         .with_election_type(description::DRY_RUN)
         .with_topic_partitions(None);
     let response = cx.client().any(2, &request).await?;
     refused(response.error_code, None)?;
-    let rows = LeaderlessPartition::all_in(&response).map(|(topic, index, description)| OfflineRow {
-        topic,
-        index,
-        description,
-    });
+    let rows = LeaderlessPartition::all_in(&response)
+        .map(|(topic, index, description)| OfflineRow { topic, index, description });
     let table = Table::new(&cx, "", rows.collect::<Vec<_>>())
         .search(|row| row.topic)
         .column("Topic", |row| link::topic(row.topic))

@@ -10,7 +10,7 @@ use super::{
     leaders_logs,
 };
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::{
         nodes::{coverage::SampleCoverage, disk},
         schemas,
@@ -23,7 +23,7 @@ use crate::{
     ui::{self, ChartUnit, Page, PageResult, fmt},
 };
 
-pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
     let logs = TopicLogsQuery { topic: name.to_owned() };
@@ -99,7 +99,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     Ok(page.actions(actions).live().body(body))
 }
 
-fn policy(cx: &PageContext, topic: &str, config: &TopicSettings, min_isr: Option<usize>) -> Html {
+fn policy(cx: &PageCx, topic: &str, config: &TopicSettings, min_isr: Option<usize>) -> Html {
     let segment = fmt::bytes(config.log.segment_bytes.into());
     let mut facts = vec![
         ("Retention", html! { (disk::retention(config)) }),

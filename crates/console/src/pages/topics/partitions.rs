@@ -11,7 +11,7 @@ use super::{
     leaders_logs,
 };
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::words::{nodes, or_dash},
     reports::topics::{LeaderLog, TopicLogsQuery},
     ui::{self, Level, Page, PageResult, Table, fmt, link},
@@ -24,7 +24,7 @@ struct PartitionRow<'a> {
     log: Option<&'a LeaderLog>,
 }
 
-pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
     let logs = cx.query_all(&TopicLogsQuery { topic: name.to_owned() }).await;
@@ -82,7 +82,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
     Ok(page.actions(add).missing(&logs.missing).live().body(table))
 }
 
-fn actions(cx: &PageContext, topic: &str, row: &PartitionRow<'_>) -> Html {
+fn actions(cx: &PageCx, topic: &str, row: &PartitionRow<'_>) -> Html {
     let info = row.info;
     let index = row.index.to_string();
     let replicas: Vec<String> = info.replicas.iter().map(i32::to_string).collect();

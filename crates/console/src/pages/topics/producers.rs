@@ -10,7 +10,7 @@ use security::acl::{Operation, ResourceType};
 
 use super::frame;
 use crate::{
-    context::{BrokerReports, PageContext, TIMEOUT},
+    context::{BrokerReports, PageCx, TIMEOUT},
     pages::words::count,
     reports::{
         QueryError,
@@ -25,7 +25,7 @@ const PARTITIONS_MAX: usize = 200;
 /// A producer's state in a partition.
 type ProducerRow = (i32, ProducerState);
 
-pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
     let first = cx.params.number("partition")?.unwrap_or(0);
@@ -59,13 +59,13 @@ pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
 }
 
 /// Whether the user may read the topic. Unlike a refused request, this puts no denial into the authorizer's log.
-fn may_read(cx: &PageContext, topic: &str) -> bool {
+fn may_read(cx: &PageCx, topic: &str) -> bool {
     let read = 1 << Operation::READ.0;
     cx.access().operations(read, ResourceType::TOPIC, topic) == read
 }
 
 /// Queries the leaders of the partitions from `first` on.
-async fn describe(cx: &PageContext, topic: &Topic, first: i32) -> BrokerReports<Vec<ProducerRow>> {
+async fn describe(cx: &PageCx, topic: &Topic, first: i32) -> BrokerReports<Vec<ProducerRow>> {
     let mut gathered = BrokerReports { reports: Vec::new(), missing: Vec::new() };
     if !may_read(cx, &topic.name) {
         let refusal = QueryError::Forbidden(format!("READ on the topic {}", topic.name));
@@ -103,7 +103,7 @@ async fn describe(cx: &PageContext, topic: &Topic, first: i32) -> BrokerReports<
     gathered
 }
 
-fn states(cx: &PageContext, topic: &str, mut rows: Vec<ProducerRow>) -> Html {
+fn states(cx: &PageCx, topic: &str, mut rows: Vec<ProducerRow>) -> Html {
     // Open transactions come first.
     rows.sort_by_key(|(_, it)| {
         (it.current_txn_start_offset < 0, std::cmp::Reverse(it.last_timestamp))
@@ -133,7 +133,7 @@ fn states(cx: &PageContext, topic: &str, mut rows: Vec<ProducerRow>) -> Html {
         .render()
 }
 
-fn clients(cx: &PageContext, topic: &str, writers: &BrokerReports<ConnectionReport>) -> Html {
+fn clients(cx: &PageCx, topic: &str, writers: &BrokerReports<ConnectionReport>) -> Html {
     let mut rows = Vec::new();
     for (node, report) in &writers.reports {
         for connection in &report.connections {

@@ -4,15 +4,15 @@ use maud::{Html, html};
 
 use super::{frame, leaders_logs};
 use crate::{
-    context::PageContext,
+    context::PageCx,
     pages::words::{nodes, or_dash},
     reports::topics::{
-        LeaderLog, RemoteSegment, RemoteSegmentsQuery, SEGMENTS_MAX, TieringStatus, TopicLogsQuery,
+        LeaderLog, RemoteSegmentsQuery, SEGMENTS_MAX, SegmentReport, TieringStatus, TopicLogsQuery,
     },
     ui::{self, Level, Page, PageResult, Table, fmt},
 };
 
-pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
+pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
     if !cluster::is_tiered(&cx.image(), &topic) {
@@ -49,7 +49,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult<Page> {
 }
 
 /// Renders the partitions' local and remote ranges. A row is a log, its tiered part and its leader's id.
-fn ranges(cx: &PageContext, topic: &str, rows: Vec<(&LeaderLog, TieringStatus, i32)>) -> Html {
+fn ranges(cx: &PageCx, topic: &str, rows: Vec<(&LeaderLog, TieringStatus, i32)>) -> Html {
     Table::new(cx, "", rows)
         .column("Partition", |(log, ..)| {
             let index = log.index.to_string();
@@ -69,12 +69,7 @@ fn ranges(cx: &PageContext, topic: &str, rows: Vec<(&LeaderLog, TieringStatus, i
         .render()
 }
 
-fn remote_segments(
-    cx: &PageContext,
-    topic: &str,
-    partition: i32,
-    segments: Vec<RemoteSegment>,
-) -> Html {
+fn remote_segments(cx: &PageCx, topic: &str, partition: i32, segments: Vec<SegmentReport>) -> Html {
     let last = segments.get(SEGMENTS_MAX - 1);
     let next = last.map(|it| it.end_offset.saturating_add(1).to_string());
     let table = Table::new(cx, "segments", segments)
