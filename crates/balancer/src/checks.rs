@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use cluster::ClusterImage;
 
 use crate::{
-    BalancerActions, BalancerInput, LEADER_RACKS, ReplicaMove, MoveReason,
+    BalancerActions, BalancerInput, LEADER_RACKS, MoveReason, ReplicaMove,
     model::ClusterModel,
-    obstacles::{BlockingCause, BalancerGoal, Obstacles},
+    obstacles::{BalancerGoal, BlockingCause, Obstacles},
     settings::items,
     state::in_progress,
     status::BalancerCall,
-    tasks::{Decommission, OwnMove, BalancerTasks, TaskUpdate, is_decommissioned},
+    tasks::{BalancerTasks, Decommission, OwnMove, TaskUpdate, is_decommissioned},
 };
 
 /// Refuses a value of `sordini.leader.racks` that names a rack which no registered broker has.
@@ -32,7 +32,11 @@ pub fn check_leader_racks(image: &ClusterImage, value: &str) -> Result<(), Strin
 }
 
 /// Applies the call to `tasks`, and returns the actions that make the same change in the metadata.
-pub(crate) fn apply(input: BalancerInput<'_>, call: &BalancerCall, tasks: &mut BalancerTasks) -> Result<BalancerActions, String> {
+pub(crate) fn apply(
+    input: BalancerInput<'_>,
+    call: &BalancerCall,
+    tasks: &mut BalancerTasks,
+) -> Result<BalancerActions, String> {
     let image = input.image;
     let mut actions = BalancerActions::default();
     let moves = |tasks: &BalancerTasks, is_meant: &dyn Fn(&OwnMove, &[i32]) -> bool| {
@@ -54,7 +58,8 @@ pub(crate) fn apply(input: BalancerInput<'_>, call: &BalancerCall, tasks: &mut B
             let factors = std::mem::take(&mut tasks.factors).into_keys();
             actions.updates.extend(factors.map(|id| TaskUpdate::Factor(id, None)));
             actions.updates.extend(
-                std::mem::take(&mut tasks.is_balance_requested).then_some(TaskUpdate::Balance(false)),
+                std::mem::take(&mut tasks.is_balance_requested)
+                    .then_some(TaskUpdate::Balance(false)),
             );
         }
         BalancerCall::Decommission { id, .. } if has_left(image, tasks, id) => (),
@@ -84,7 +89,11 @@ pub(crate) fn apply(input: BalancerInput<'_>, call: &BalancerCall, tasks: &mut B
 }
 
 /// Refuses a call whose work the plan cannot finish. An operator's reassignment only delays it.
-pub(crate) fn check_plan(input: BalancerInput<'_>, call: &BalancerCall, model: &ClusterModel<'_>) -> Result<(), String> {
+pub(crate) fn check_plan(
+    input: BalancerInput<'_>,
+    call: &BalancerCall,
+    model: &ClusterModel<'_>,
+) -> Result<(), String> {
     let sentences = match *call {
         BalancerCall::Decommission { id, .. }
             if is_decommissioned(input.image, id)
@@ -105,14 +114,16 @@ pub(crate) fn check_plan(input: BalancerInput<'_>, call: &BalancerCall, model: &
             obstacles.sentences(|goal, cause| match goal {
                 BalancerGoal::Decommission(other) => {
                     cause != BlockingCause::Reassigned
-                        && (other == id || [BlockingCause::TooFewBrokers, BlockingCause::NoRoom].contains(&cause))
+                        && (other == id
+                            || [BlockingCause::TooFewBrokers, BlockingCause::NoRoom]
+                                .contains(&cause))
                 }
                 _ => false,
             })
         }
-        BalancerCall::SetFactor { factor, .. } => model
-            .obstacles
-            .sentences(|goal, cause| goal == BalancerGoal::Factor(factor) && cause != BlockingCause::Reassigned),
+        BalancerCall::SetFactor { factor, .. } => model.obstacles.sentences(|goal, cause| {
+            goal == BalancerGoal::Factor(factor) && cause != BlockingCause::Reassigned
+        }),
         _ => Vec::new(),
     };
     if sentences.is_empty() { Ok(()) } else { Err(sentences.join(" ")) }
@@ -153,7 +164,8 @@ fn note_lost_racks(model: &ClusterModel<'_>, id: i32, obstacles: &mut Obstacles)
         let brokers = ids.iter().filter_map(|id| model.position_of(*id));
         brokers.filter_map(|it| model.brokers[it].rack_name).collect::<BTreeSet<_>>().len()
     };
-    let is_meant = |it: &&ReplicaMove| it.reason == MoveReason::Decommission && it.removed().eq([id]);
+    let is_meant =
+        |it: &&ReplicaMove| it.reason == MoveReason::Decommission && it.removed().eq([id]);
     for lost in
         model.moves.iter().filter(is_meant).filter(|it| racks(&it.after) < racks(&it.before))
     {

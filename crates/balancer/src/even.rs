@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 pub(crate) use self::measure::LoadKind;
 use self::measure::LoadMeasure;
 use crate::{
-    ReplicaMove, MoveReason,
+    MoveReason, ReplicaMove,
     directories::target_bytes,
     model::{ClusterModel, PartitionRole},
 };
@@ -102,7 +102,8 @@ pub(crate) fn why_counts_differ(model: &ClusterModel<'_>) -> Option<String> {
             target.id,
             target_bytes(100, model.settings)
         )
-    } else if !candidates.iter().any(|at| pool.allows(model, PartitionRole::Replica, *at, from, to)) {
+    } else if !candidates.iter().any(|at| pool.allows(model, PartitionRole::Replica, *at, from, to))
+    {
         "a move would leave a partition in fewer racks, or away from sordini.leader.racks"
             .to_owned()
     } else {
@@ -172,7 +173,10 @@ impl BrokerPool {
                 (f64::from(model.topics[topic].count(role, broker)), total.level(model, broker))
             };
             self.pair_off(model, 1.0, level, |model, from, to| {
-                if role == PartitionRole::Replica && 0 < average && self.is_spared(model, topic, from) {
+                if role == PartitionRole::Replica
+                    && 0 < average
+                    && self.is_spared(model, topic, from)
+                {
                     return None;
                 }
                 let candidates = movable.on(self, model, role, from);
@@ -203,8 +207,10 @@ impl BrokerPool {
     fn level(&self, model: &mut ClusterModel<'_>, measure: &LoadMeasure, gap: f64) {
         let kind = measure.kind;
         let role = measure.kind.role();
-        let guards =
-            self.replica_measures.iter().take_while(|it| role == PartitionRole::Replica && it.kind != kind);
+        let guards = self
+            .replica_measures
+            .iter()
+            .take_while(|it| role == PartitionRole::Replica && it.kind != kind);
         let guards: Vec<&LoadMeasure> = guards.collect();
         let order = |model: &ClusterModel<'_>, at: usize| {
             (kind.weight(&model.partitions[at]), model.partitions[at].peak_bytes)
@@ -346,7 +352,14 @@ impl BrokerPool {
     }
 
     /// Whether `to` may take over a role from `from`, without harm to any goal of [`crate::repair`].
-    fn allows(&self, model: &ClusterModel<'_>, role: PartitionRole, at: usize, from: usize, to: usize) -> bool {
+    fn allows(
+        &self,
+        model: &ClusterModel<'_>,
+        role: PartitionRole,
+        at: usize,
+        from: usize,
+        to: usize,
+    ) -> bool {
         match role {
             PartitionRole::Replica => {
                 model.fits(at, to, target_bytes)
@@ -399,7 +412,14 @@ impl<K: Ord, F: Fn(&ClusterModel<'_>, usize) -> K> MovablePartitions<K, F> {
     }
 }
 
-fn shift(model: &mut ClusterModel<'_>, role: PartitionRole, at: usize, from: usize, to: usize, reason: MoveReason) {
+fn shift(
+    model: &mut ClusterModel<'_>,
+    role: PartitionRole,
+    at: usize,
+    from: usize,
+    to: usize,
+    reason: MoveReason,
+) {
     match role {
         PartitionRole::Replica => model.copy(at, Some(from), to, reason),
         PartitionRole::PreferredLeader => model.prefer(at, to, reason),

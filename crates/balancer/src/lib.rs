@@ -39,8 +39,8 @@ mod state;
 
 pub use self::{
     checks::check_leader_racks,
-    moves::{ReplicaMove, MoveReason},
+    moves::{MoveReason, ReplicaMove},
     schedule::BalancerActions,
-    settings::{LEADER_RACKS, BalancerMode, BalancerSettings, TopicPattern},
+    settings::{BalancerMode, BalancerSettings, LEADER_RACKS, TopicPattern},
     state::{Balancer, BalancerInput, BalancerRound},
 };

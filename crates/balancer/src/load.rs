@@ -243,7 +243,12 @@ mod tests {
             size_bytes,
             write_rate: WriteRate { bytes_per_second: 5, measured_ms: 6 },
         };
-        DiskLoad { total_bytes: 100, other_bytes: 9, takes_replicas: true, replicas: vec![replica; 2] }
+        DiskLoad {
+            total_bytes: 100,
+            other_bytes: 9,
+            takes_replicas: true,
+            replicas: vec![replica; 2],
+        }
     }
 
     #[test]

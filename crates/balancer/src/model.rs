@@ -10,11 +10,9 @@ use cluster::{PartitionInfo, PartitionKey};
 use uuid::Uuid;
 
 use crate::{
-    ReplicaMove,
-    MoveReason,
-    BalancerSettings,
-    obstacles::{BlockingCause, BalancerGoal, Obstacles},
-    status::{BrokerState, BrokerLoad},
+    BalancerSettings, MoveReason, ReplicaMove,
+    obstacles::{BalancerGoal, BlockingCause, Obstacles},
+    status::{BrokerLoad, BrokerState},
 };
 
 /// The brokers, topics and partitions after all planned moves, with those moves and their obstacles.

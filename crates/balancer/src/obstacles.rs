@@ -56,7 +56,13 @@ impl Obstacles {
         self.0.entry((goal, cause)).or_default();
     }
 
-    pub(crate) fn note_partition(&mut self, goal: BalancerGoal, cause: BlockingCause, topic: &str, index: i32) {
+    pub(crate) fn note_partition(
+        &mut self,
+        goal: BalancerGoal,
+        cause: BlockingCause,
+        topic: &str,
+        index: i32,
+    ) {
         let partitions = self.0.entry((goal, cause)).or_default();
         partitions.count += 1;
         if partitions.named.len() < NAMED_MAX {
@@ -68,7 +74,10 @@ impl Obstacles {
         self.0.keys().any(|(it, _)| *it == goal)
     }
 
-    pub(crate) fn sentences(&self, is_meant: impl Fn(BalancerGoal, BlockingCause) -> bool) -> Vec<String> {
+    pub(crate) fn sentences(
+        &self,
+        is_meant: impl Fn(BalancerGoal, BlockingCause) -> bool,
+    ) -> Vec<String> {
         let meant = self.0.iter().filter(|((goal, cause), _)| is_meant(*goal, *cause));
         meant.map(|((goal, cause), partitions)| format!("{goal}: {cause}{partitions}.")).collect()
     }

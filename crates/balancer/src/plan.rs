@@ -2,9 +2,9 @@
 
 use crate::{
     BalancerMode,
-    even::{self, LoadKind, BalanceScope},
+    even::{self, BalanceScope, LoadKind},
     model::ClusterModel,
-    obstacles::{BlockingCause, BalancerGoal, Obstacles},
+    obstacles::{BalancerGoal, BlockingCause, Obstacles},
     repair,
     status::BrokerState,
 };

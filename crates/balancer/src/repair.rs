@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 
 use crate::{
-    MoveReason, BalancerSettings,
+    BalancerSettings, MoveReason,
     directories::{limit_bytes, relief_order, target_bytes},
     model::{ClusterModel, PartitionRole},
-    obstacles::{BlockingCause, BalancerGoal},
+    obstacles::{BalancerGoal, BlockingCause},
     status::BrokerState,
 };
 
@@ -28,7 +28,8 @@ pub(crate) fn lower_factors(model: &mut ClusterModel<'_>) {
                     .iter()
                     .filter(|other| model.brokers[**other].rack == broker.rack)
                     .count();
-                let counts = (model.topic_of(at).count(PartitionRole::Replica, it), broker.load.replicas);
+                let counts =
+                    (model.topic_of(at).count(PartitionRole::Replica, it), broker.load.replicas);
                 (!is_in_sync(it), broker.is_decommissioned, rack_mates, model.rank(at, it), counts)
             });
             staying.retain(|it| Some(*it) != surplus);
@@ -178,7 +179,9 @@ pub(crate) fn relieve_disks(model: &mut ClusterModel<'_>) {
             let near = (border.saturating_sub(1)..=border).filter(|it| *it < candidates.len());
             let Some(best) = near.min_by_key(|it| relief_order(size(candidates[*it]), excess))
             else {
-                model.obstacles.note(BalancerGoal::DiskLimit(model.brokers[from].id), BlockingCause::NoRoom);
+                model
+                    .obstacles
+                    .note(BalancerGoal::DiskLimit(model.brokers[from].id), BlockingCause::NoRoom);
                 break;
             };
             let at = candidates.remove(best);
@@ -268,14 +271,20 @@ fn copy_to_leader_rack(model: &mut ClusterModel<'_>, at: usize) {
 
 /// Returns a target in a rack with as few other replicas as any broker could offer. The move waits for such a broker, and takes no worse
 /// rack.
-fn target_in_best_rack(model: &ClusterModel<'_>, at: usize, from: Option<usize>) -> Result<usize, BlockingCause> {
+fn target_in_best_rack(
+    model: &ClusterModel<'_>,
+    at: usize,
+    from: Option<usize>,
+) -> Result<usize, BlockingCause> {
     let replicas = &model.partitions[at].replicas;
     let possible = || {
         (0..model.brokers.len())
             .filter(|it| model.brokers[*it].may_be_target() && !replicas.contains(it))
     };
-    let mates_min =
-        possible().map(|to| model.rack_mates(at, to, from)).min().ok_or(BlockingCause::TooFewBrokers)?;
+    let mates_min = possible()
+        .map(|to| model.rack_mates(at, to, from))
+        .min()
+        .ok_or(BlockingCause::TooFewBrokers)?;
     check_idle(model, at)?;
     let is_in_best_rack = |to: usize| model.rack_mates(at, to, from) == mates_min;
     best_target(model, at, from, limit_bytes, is_in_best_rack).ok_or_else(|| {

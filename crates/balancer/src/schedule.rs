@@ -81,7 +81,12 @@ pub(crate) fn startable(
 }
 
 impl<'a> MoveSlots<'a> {
-    fn take(&mut self, model: &ClusterModel<'_>, image: &ClusterImage, planned: &'a ReplicaMove) -> Option<()> {
+    fn take(
+        &mut self,
+        model: &ClusterModel<'_>,
+        image: &ClusterImage,
+        planned: &'a ReplicaMove,
+    ) -> Option<()> {
         let info = image.topic_by_id(planned.topic_id)?.partitions.get(&planned.index)?;
         let changes_leader = match planned.added() {
             Some(_) => !planned.after.contains(&info.leader),

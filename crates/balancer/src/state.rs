@@ -9,21 +9,16 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use cluster::{ClusterImage, PartitionKey};
 
 use crate::{
-    BalancerActions,
-    BalancerMode,
-    ReplicaMove,
-    MoveReason,
-    BalancerSettings,
-    checks,
+    BalancerActions, BalancerMode, BalancerSettings, MoveReason, ReplicaMove, checks,
     even::{self, LoadKind},
     load::LoadReports,
-    model::{ModelBroker, ClusterModel},
-    obstacles::{BlockingCause, BalancerGoal},
+    model::{ClusterModel, ModelBroker},
+    obstacles::{BalancerGoal, BlockingCause},
     plan::{BalanceTrigger, PlanOutcome, plan},
     schedule,
     sizes::RecentSizes,
-    status::{BrokerState, BalancerCall, BalancerStatus},
-    tasks::{self, Decommission, OwnMove, BalancerTasks, TaskUpdate},
+    status::{BalancerCall, BalancerStatus, BrokerState},
+    tasks::{self, BalancerTasks, Decommission, OwnMove, TaskUpdate},
 };
 
 /// The time for which the balancer leaves a partition where an operator has put it. It also counts its own copies over this time.
@@ -125,7 +120,9 @@ impl Balancer {
                     || partitions.any(|it| it.replicas.contains(id))
             }
         });
-        settings.mode != BalancerMode::Off || tasks != BalancerTasks::default() || settings.pins_leaders(image)
+        settings.mode != BalancerMode::Off
+            || tasks != BalancerTasks::default()
+            || settings.pins_leaders(image)
     }
 
     /// Notes that an operator has reassigned the partition, or has cancelled its move. For an hour the balancer moves it only for repairs.
@@ -163,12 +160,14 @@ impl Balancer {
         if is_balanced || !is_balancing {
             self.elections.clear();
         }
-        self.begun =
-            outcome.balanced.filter(|_| !is_balanced && input.settings.mode == BalancerMode::Continuous);
+        self.begun = outcome
+            .balanced
+            .filter(|_| !is_balanced && input.settings.mode == BalancerMode::Continuous);
 
         let mut updates = finished(&model, input.image, &tasks);
-        updates
-            .extend((tasks.is_balance_requested && is_balanced).then_some(TaskUpdate::Balance(false)));
+        updates.extend(
+            (tasks.is_balance_requested && is_balanced).then_some(TaskUpdate::Balance(false)),
+        );
         let is_gone = |it: &&ModelBroker<'_>| {
             it.is_decommissioned && it.present.replicas == 0 && input.ended.contains(&it.id)
         };
@@ -193,7 +192,11 @@ impl Balancer {
     }
 
     /// Returns the changes of a client's call, and the status once they are decided. An error is a message for the client.
-    pub fn call(&mut self, input: BalancerInput<'_>, call: &BalancerCall) -> Result<BalancerRound, String> {
+    pub fn call(
+        &mut self,
+        input: BalancerInput<'_>,
+        call: &BalancerCall,
+    ) -> Result<BalancerRound, String> {
         self.observe(input.image, input.settings, input.now);
         let mut tasks = BalancerTasks::of(input.image);
         let actions = checks::apply(input, call, &mut tasks)?;
@@ -221,7 +224,8 @@ impl Balancer {
             moves_max,
         );
         // The following sentences block no goal, so a round leaves them out of the log and the metric.
-        if matches!(call, BalancerCall::Plan { .. } | BalancerCall::Execute) && !model.obstacles.blocks(BalancerGoal::Even)
+        if matches!(call, BalancerCall::Plan { .. } | BalancerCall::Execute)
+            && !model.obstacles.blocks(BalancerGoal::Even)
         {
             status.obstacles.extend(even::why_counts_differ(&model));
         }
@@ -233,7 +237,12 @@ impl Balancer {
         Ok(BalancerRound { actions, status })
     }
 
-    fn plan<'a>(&self, input: BalancerInput<'a>, tasks: &BalancerTasks, sizes: &RecentSizes) -> (ClusterModel<'a>, PlanOutcome) {
+    fn plan<'a>(
+        &self,
+        input: BalancerInput<'a>,
+        tasks: &BalancerTasks,
+        sizes: &RecentSizes,
+    ) -> (ClusterModel<'a>, PlanOutcome) {
         let is_dead = |id: i32| {
             let is_registered = input.image.brokers.contains_key(&id);
             let timeout_ms = input.settings.broker_failure_ms;
@@ -271,7 +280,12 @@ impl Balancer {
         (model, outcome)
     }
 
-    fn note_load(&mut self, input: BalancerInput<'_>, model: &ClusterModel<'_>, outcome: &PlanOutcome) {
+    fn note_load(
+        &mut self,
+        input: BalancerInput<'_>,
+        model: &ClusterModel<'_>,
+        outcome: &PlanOutcome,
+    ) {
         if input.settings.mode == BalancerMode::Continuous || outcome.balanced.is_some() {
             for (at, partition) in model.partitions.iter().enumerate() {
                 self.sizes.record(model.key_of(at), partition.size_bytes);
@@ -331,7 +345,10 @@ fn is_election(planned: &ReplicaMove) -> bool {
 }
 
 /// Returns the balancer's reassignments that are in progress.
-pub(crate) fn in_progress<'a>(image: &ClusterImage, tasks: &'a BalancerTasks) -> Vec<(PartitionKey, &'a OwnMove)> {
+pub(crate) fn in_progress<'a>(
+    image: &ClusterImage,
+    tasks: &'a BalancerTasks,
+) -> Vec<(PartitionKey, &'a OwnMove)> {
     let moves = tasks.moves.iter().filter(|(key, _)| tasks::own_move(image, **key).is_some());
     moves.map(|(key, own)| (*key, own)).collect()
 }
@@ -348,12 +365,15 @@ fn copying<'a>(image: &ClusterImage, tasks: &'a BalancerTasks) -> Vec<(Partition
 }
 
 /// Returns the updates that remove the moves, factors and decommissions that are done, or whose topic or broker is gone.
-fn finished(model: &ClusterModel<'_>, image: &ClusterImage, tasks: &BalancerTasks) -> Vec<TaskUpdate> {
+fn finished(
+    model: &ClusterModel<'_>,
+    image: &ClusterImage,
+    tasks: &BalancerTasks,
+) -> Vec<TaskUpdate> {
     let moves = tasks.moves.keys().filter(|key| tasks::own_move(image, **key).is_none());
-    let planned = model
-        .moves
-        .iter()
-        .filter(|it| it.reason == MoveReason::Leaders || it.reason == MoveReason::ReplicationFactor);
+    let planned = model.moves.iter().filter(|it| {
+        it.reason == MoveReason::Leaders || it.reason == MoveReason::ReplicationFactor
+    });
     let planned: BTreeSet<_> = planned.map(|it| it.topic_id).collect();
     let factors = tasks.factors.iter().filter(|(id, factor)| {
         let mut partitions =

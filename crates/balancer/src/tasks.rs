@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use cluster::{RegisteredBroker, ClusterImage, PartitionInfo, PartitionKey, ResourceKind};
+use cluster::{ClusterImage, PartitionInfo, PartitionKey, RegisteredBroker, ResourceKind};
 use protocol::records::metadata::ConfigRecord;
 use uuid::Uuid;
 
-use crate::{ReplicaMove, MoveReason, settings::items};
+use crate::{MoveReason, ReplicaMove, settings::items};
 
 const BALANCE: &str = "sordini:balance";
 const DECOMMISSIONS: &str = "sordini:decommissions";

@@ -39,7 +39,7 @@ use security::acl::list::AclIndex;
 use uuid::Uuid;
 
 pub use self::{
-    broker::{RegisteredBroker, ListenerEndpoint},
+    broker::{ListenerEndpoint, RegisteredBroker},
     map::{MapDifference, PersistentMap},
     min_isr::MinIsr,
     replay::ReplayError,
@@ -47,11 +47,14 @@ pub use self::{
     tables::PlainTables,
     tiering::is_tiered,
     topic::{
-        LOST_DIRECTORY, NO_LEADER, NewTopic, PartitionInfo, PartitionKey, Topic, UNASSIGNED_DIRECTORY,
-        is_assigned, may_be_online,
+        LOST_DIRECTORY, NO_LEADER, NewTopic, PartitionInfo, PartitionKey, Topic,
+        UNASSIGNED_DIRECTORY, is_assigned, may_be_online,
     },
 };
-use self::{deletions::TopicRemovals, mirrors::MirrorTables, replay::MetadataTransaction, tables::ImageTables};
+use self::{
+    deletions::TopicRemovals, mirrors::MirrorTables, replay::MetadataTransaction,
+    tables::ImageTables,
+};
 pub use self::{
     deletions::{EndedTransaction, TopicRemoval, TopicUndelete},
     tiering::{TieringEnd, enables_tiering},

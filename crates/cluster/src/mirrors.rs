@@ -117,7 +117,10 @@ impl Mirror {
     /// Whether the mirror is to copy the source's topic of this name. The last rule that matches decides, so a stopped topic does not
     /// return after its deletion, until the operator starts it again.
     pub fn selects(&self, topic: &str) -> bool {
-        matches!(self.rules.iter().rfind(|it| it.pattern().matches(topic)), Some(MirrorRule::Start(_)))
+        matches!(
+            self.rules.iter().rfind(|it| it.pattern().matches(topic)),
+            Some(MirrorRule::Start(_))
+        )
     }
 
     /// Returns the time from before which the copy needs no tombstone and no marker. A recovery point from before the copy's start says

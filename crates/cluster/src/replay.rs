@@ -13,8 +13,9 @@ use protocol::records::{
 use uuid::Uuid;
 
 use crate::{
-    RegisteredBroker, ClusterImage, METADATA_VERSION, PartitionInfo, QuotaEntity, ConfigResource, ResourceKind,
-    TieringEnd, Topic, TopicRemoval, acls, metric_name, mirrors::MirrorTables, tiering,
+    ClusterImage, ConfigResource, METADATA_VERSION, PartitionInfo, QuotaEntity, RegisteredBroker,
+    ResourceKind, TieringEnd, Topic, TopicRemoval, acls, metric_name, mirrors::MirrorTables,
+    tiering,
 };
 
 /// A record does not fit the image, so the log differs from what the controller wrote.

@@ -27,20 +27,20 @@ use protocol::{program::Part, records::metadata::UserScramCredentialRecord};
 use storage::{directory::Directory, disk::Disk};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
-use self::proposer::{ProposerMessage, Proposal};
+use self::proposer::{Proposal, ProposerMessage};
 pub use self::{
     fetch::MetadataFetchResult,
     membership::{NewVoter, VoterState},
 };
 use crate::{
     decisions::{
-        DecisionContext, Decision, configs::ConfigRules, disks, features::SupportedLevels, recovery,
-        topics::TopicDefaults,
+        Decision, DecisionContext, configs::ConfigRules, disks, features::SupportedLevels,
+        recovery, topics::TopicDefaults,
     },
     error::Error,
     metadata::{
-        ControllerLocator, ImageChannel, ControllerLocation,
-        log::{MetadataRetention, MetadataLog},
+        ControllerLocation, ControllerLocator, ImageChannel,
+        log::{MetadataLog, MetadataRetention},
         snapshot::SnapshotId,
     },
     quorum::{node::QuorumLeader, opening, raft::QuorumFailure, voters::QuorumHandle},
@@ -253,10 +253,12 @@ impl Controller {
                 let leader_id = leader.borrow_and_update().id;
                 let fetched_from = observed.borrow_and_update().clone().map(|it| it.address);
                 let location = match leader_id {
-                    Some(id) if id == voters.node.id => is_active.then_some(ControllerLocation::Here),
-                    id => {
-                        fetched_from.or_else(|| voters.membership.address_of(id?)).map(ControllerLocation::At)
+                    Some(id) if id == voters.node.id => {
+                        is_active.then_some(ControllerLocation::Here)
                     }
+                    id => fetched_from
+                        .or_else(|| voters.membership.address_of(id?))
+                        .map(ControllerLocation::At),
                 };
                 locations.send_if_modified(|known| {
                     let is_changed = *known != location;
@@ -289,7 +291,9 @@ impl Controller {
         let leader = *self.shared.voters.watch_leader().borrow();
         let observed = self.shared.voters.observer.leader();
         let leader = match observed {
-            Some(it) if leader.epoch <= it.epoch => QuorumLeader { id: Some(it.id), epoch: it.epoch },
+            Some(it) if leader.epoch <= it.epoch => {
+                QuorumLeader { id: Some(it.id), epoch: it.epoch }
+            }
             _ => leader,
         };
         // A leader that is not active yet may still have committed entries to apply.

@@ -38,7 +38,7 @@ use rand::{RngExt, rngs::SmallRng};
 use uuid::Uuid;
 
 use self::configs::ConfigRules;
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// The inputs of a decision, apart from the request.
 pub struct DecisionContext<'a> {

@@ -15,10 +15,10 @@ pub mod snapshot;
 mod status;
 pub(crate) mod tail;
 
-pub use active::{ControllerLocator, ControllerLocation};
+pub use active::{ControllerLocation, ControllerLocator};
 pub use controllers::ControllerAddress;
 pub(crate) use controllers::split_address;
 pub use follower::{FollowedMetadata, FollowerSetup, FollowerTask, cluster_at, cluster_id, follow};
 pub(crate) use follower::{MetadataFetcher, ObservedLeader};
 pub use images::ImageChannel;
-pub use status::{QuorumMonitor, RaftRole, QuorumStatus};
+pub use status::{QuorumMonitor, QuorumStatus, RaftRole};

@@ -25,7 +25,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster::{RegisteredBroker, ClusterImage, ListenerEndpoint};
+use cluster::{ClusterImage, ListenerEndpoint, RegisteredBroker};
 use config::Config;
 use controller::{
     active::Controller,
@@ -35,7 +35,7 @@ use controller::{
         recovery::IntactLogs,
         sessions::{BrokerHeartbeat, BrokerSessions, HeartbeatStep, IdSuccession},
     },
-    error::{RefusalCause, ChangeRefusal},
+    error::{ChangeRefusal, RefusalCause},
 };
 use network::{clock, stream::ConnectionSecurity};
 use parking_lot::{Mutex, MutexGuard};
@@ -168,7 +168,11 @@ impl ActiveController {
     }
 
     /// Whether the process `next` may take over the id of the broker `known`.
-    async fn may_take_id(&self, known: &RegisteredBroker, next: &BrokerRegistration) -> Result<bool, Error> {
+    async fn may_take_id(
+        &self,
+        known: &RegisteredBroker,
+        next: &BrokerRegistration,
+    ) -> Result<bool, Error> {
         let succession = || -> Result<IdSuccession, Error> {
             Ok(self.sessions()?.succession(known, next, clock::steady_now()))
         };
@@ -226,7 +230,9 @@ impl ActiveController {
             let mut sessions = self.sessions()?;
             sessions.note_heartbeat(&heartbeat, clock::steady_now());
             match sessions.step(&image, broker, &heartbeat) {
-                HeartbeatStep::Stop if redirects && broker.is_active() => HeartbeatStep::BeginShutdown,
+                HeartbeatStep::Stop if redirects && broker.is_active() => {
+                    HeartbeatStep::BeginShutdown
+                }
                 HeartbeatStep::Stop if redirects && !broker.fenced => HeartbeatStep::Stay,
                 step => step,
             }

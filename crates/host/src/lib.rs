@@ -35,7 +35,7 @@ use replication::{
     partitions::{MissingPartition, Partitions},
 };
 use security::{
-    acl::access::{RequestAccess, NodeAuthorizer},
+    acl::access::{NodeAuthorizer, RequestAccess},
     principal::Principal,
 };
 use tokio::sync::watch;
@@ -43,7 +43,7 @@ use tokio::sync::watch;
 pub use self::{
     contact::ControllerContact,
     disk_reads::DiskReads,
-    link::{BACKOFF, CONTROLLER_TIMEOUT, ChangeMirror, ForwardOutcome, ControllerLink},
+    link::{BACKOFF, CONTROLLER_TIMEOUT, ChangeMirror, ControllerLink, ForwardOutcome},
     stop_signal::FatalFailure,
 };
 use self::{producer_ids::ProducerIds, router::Router};

@@ -15,9 +15,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use controller::{
     active::Controller,
     decisions::{
-        directories::DirectoryAssignment, leader_epochs::EpochRaise, producer_ids::ProducerIdBlock, topics::NewTopic,
+        directories::DirectoryAssignment, leader_epochs::EpochRaise, producer_ids::ProducerIdBlock,
+        topics::NewTopic,
     },
-    error::{Error, RefusalCause, ChangeRefusal},
+    error::{ChangeRefusal, Error, RefusalCause},
     metadata::ControllerLocation,
     quorum::voters::QuorumHandle,
 };
@@ -195,7 +196,10 @@ impl ControllerLink {
     }
 
     /// Gives a partition that this broker leads a later leader epoch.
-    pub async fn raise_leader_epoch(&self, raise: EpochRaise) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn raise_leader_epoch(
+        &self,
+        raise: EpochRaise,
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         let partition = alter_partition_request::PartitionData::default()
             .with_partition_index(raise.index)
             .with_unknown_tagged_field(
@@ -287,7 +291,12 @@ impl ControllerLink {
     }
 
     /// Forwards a client's request unchanged.
-    pub async fn forward(&self, location: &ControllerLocation, request: Bytes, ctx: &Context) -> ForwardOutcome {
+    pub async fn forward(
+        &self,
+        location: &ControllerLocation,
+        request: Bytes,
+        ctx: &Context,
+    ) -> ForwardOutcome {
         let principal = principal::encode(ctx.principal.kind(), ctx.principal.name());
         let address = match ctx.peer {
             IpAddr::V4(it) => Bytes::copy_from_slice(&it.octets()),

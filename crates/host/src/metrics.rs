@@ -28,11 +28,11 @@ use std::{
 pub use histogram::{Histogram, QuantileWindow};
 pub use list::Metric;
 pub use listeners::{ListenerMetrics, SoftwareToken};
-pub use process::ProcessUsage;
 use parking_lot::Mutex;
+pub use process::ProcessUsage;
 use protocol::api::ApiKey;
 pub use rate::RecentRate;
-pub use requests::{ApiMetrics, ServedRequest, RequestStages};
+pub use requests::{ApiMetrics, RequestStages, ServedRequest};
 pub use scrape::Scrape;
 pub use topics::{TopicCounters, TrafficTotals};
 

@@ -62,7 +62,9 @@ impl Host {
             // The sender outlives this call, so this does not fail.
             let _ = blocks.subscribe().wait_for(|block| block.is_wanted).await;
             match self.allocate_producer_ids().await {
-                Ok(left) => blocks.send_modify(|block| *block = RemainingIds { left, is_wanted: false }),
+                Ok(left) => {
+                    blocks.send_modify(|block| *block = RemainingIds { left, is_wanted: false })
+                }
                 Err(err) => {
                     if self.should_log_fault("no producer ids") {
                         warn!(%err, "the controller gives no producer ids: new idempotent and transactional producers wait");

@@ -33,7 +33,12 @@ pub trait ReplayedState {
     fn skip_to(&self, leader: &LeaderClient<'_>, start: i64);
 
     /// Starts the state over, because the log now ends at `end` and has lost records that were applied.
-    fn reset(&self, leader: &LeaderClient<'_>, next: i64, end: i64) -> impl Future<Output = ()> + Send;
+    fn reset(
+        &self,
+        leader: &LeaderClient<'_>,
+        next: i64,
+        end: i64,
+    ) -> impl Future<Output = ()> + Send;
 }
 
 /// A reader of one partition, at which concurrent callers take turns and share their reads.

@@ -7,7 +7,7 @@ mod node_client;
 pub mod quotas;
 
 pub use self::{
-    context::{Context, ListenerRole, ClientSoftware},
+    context::{ClientSoftware, Context, ListenerRole},
     error::Error,
     node_client::NodeClient,
 };

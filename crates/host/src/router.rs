@@ -21,7 +21,7 @@ use std::{
 use bytes::Bytes;
 use cluster::ClusterImage;
 use config::Config;
-use controller::metadata::{ControllerLocator, ImageChannel, ControllerLocation};
+use controller::metadata::{ControllerLocation, ControllerLocator, ImageChannel};
 use network::{
     backoff,
     peer::{self, Peer},
@@ -196,7 +196,9 @@ impl Router {
         let (pool, address) = match route {
             Route::Leader(leader) => (&self.brokers, self.address_of(leader.id)),
             Route::Broker(id) => (&self.brokers, self.address_of(id)),
-            Route::Controller(ControllerLocation::At(address)) => (&self.controllers, Some(address.clone())),
+            Route::Controller(ControllerLocation::At(address)) => {
+                (&self.controllers, Some(address.clone()))
+            }
             Route::Voter(address) => (&self.controllers, Some(address.to_owned())),
             Route::Controller(ControllerLocation::Here) => (&self.controllers, None),
         };

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use cluster::{ClusterImage, ResourceKind};
 use controller::{
     decisions::{mirrors, topics::NewTopic},
-    error::{Error, RefusalCause, ChangeRefusal},
+    error::{ChangeRefusal, Error, RefusalCause},
 };
 use futures_util::FutureExt;
 use network::task;
@@ -17,7 +17,7 @@ use crate::{
     controller::{internal_topics, warnings},
     request::{
         self,
-        audit::{self, AuditCaller, ResourceChange, AuditOutcome},
+        audit::{self, AuditCaller, AuditOutcome, ResourceChange},
     },
 };
 
@@ -85,7 +85,9 @@ impl Host {
     pub async fn create_topic(&self, topic: NewTopic) -> Result<(), ChangeRefusal> {
         let outcomes = self.create_topics(vec![topic], &audit::component("broker")).await;
         match outcomes.into_iter().flatten().next() {
-            Some(Err(refusal)) if refusal.reason != RefusalCause::TopicAlreadyExists => Err(refusal),
+            Some(Err(refusal)) if refusal.reason != RefusalCause::TopicAlreadyExists => {
+                Err(refusal)
+            }
             _ => Ok(()),
         }
     }
@@ -104,7 +106,11 @@ impl Host {
 
     /// Works like [`Self::create_missing`], and returns when this broker has applied the topics that were not refused, or after a short
     /// timeout.
-    pub async fn create_missing_and_wait(self: &Arc<Self>, names: Vec<String>, caller: AuditCaller) {
+    pub async fn create_missing_and_wait(
+        self: &Arc<Self>,
+        names: Vec<String>,
+        caller: AuditCaller,
+    ) {
         let applied = async {
             let creation = self.create_missing(names, caller)?;
             // Without an active controller, each request would hold up the writes to other topics on its connection.
@@ -147,7 +153,11 @@ impl Host {
         (!topics.is_empty()).then(|| task::spawn(Arc::clone(self).create_and_log(topics, caller)))
     }
 
-    async fn create_and_log(self: Arc<Self>, topics: Vec<NewTopic>, caller: AuditCaller) -> Vec<String> {
+    async fn create_and_log(
+        self: Arc<Self>,
+        topics: Vec<NewTopic>,
+        caller: AuditCaller,
+    ) -> Vec<String> {
         let outcomes = self.create_topics(topics.clone(), &caller).await;
         let outcomes = outcomes.unwrap_or_else(|err| {
             warn!(%err, "topics cannot be created automatically");

@@ -6,7 +6,7 @@
 use super::samples;
 use crate::{
     MoveReason,
-    model::{ModelBroker, ClusterModel, ModelPartition, PartitionRole},
+    model::{ClusterModel, ModelBroker, ModelPartition, PartitionRole},
 };
 
 const MIB: f64 = (1 << 20) as f64;
@@ -90,12 +90,24 @@ impl LoadMeasure {
     }
 
     /// Whether a move of the partition makes this measure no worse.
-    pub(super) fn tolerates(&self, model: &ClusterModel<'_>, at: usize, from: usize, to: usize) -> bool {
+    pub(super) fn tolerates(
+        &self,
+        model: &ClusterModel<'_>,
+        at: usize,
+        from: usize,
+        to: usize,
+    ) -> bool {
         self.cost(model, self.shifted(model, at, from, to), from, to)
             <= self.cost(model, 0.0, from, to)
     }
 
-    pub(super) fn is_improved(&self, model: &ClusterModel<'_>, at: usize, from: usize, to: usize) -> bool {
+    pub(super) fn is_improved(
+        &self,
+        model: &ClusterModel<'_>,
+        at: usize,
+        from: usize,
+        to: usize,
+    ) -> bool {
         self.cost(model, self.shifted(model, at, from, to), from, to)
             < self.cost(model, 0.0, from, to)
     }

@@ -4,14 +4,14 @@ use std::collections::{BTreeSet, HashMap};
 
 use cluster::{ClusterImage, PartitionKey};
 
-use super::{ModelBroker, ClusterModel, ModelPartition, BrokerSpace, ModelTopic};
+use super::{BrokerSpace, ClusterModel, ModelBroker, ModelPartition, ModelTopic};
 use crate::{
     BalancerInput,
     directories::limit_bytes,
     load::{self, DiskLoad, LoadReports, WriteRate},
     obstacles::Obstacles,
     sizes::RecentSizes,
-    status::{BrokerState, BrokerLoad},
+    status::{BrokerLoad, BrokerState},
     tasks::BalancerTasks,
 };
 
@@ -151,7 +151,11 @@ impl<'a> ClusterModel<'a> {
 }
 
 /// The registered brokers, and those that only partitions name.
-fn brokers<'a>(input: BalancerInput<'a>, tasks: &BalancerTasks, is_dead: impl Fn(i32) -> bool) -> Vec<ModelBroker<'a>> {
+fn brokers<'a>(
+    input: BalancerInput<'a>,
+    tasks: &BalancerTasks,
+    is_dead: impl Fn(i32) -> bool,
+) -> Vec<ModelBroker<'a>> {
     let image = input.image;
     let partitions = image.topics().flat_map(|topic| topic.partitions.values());
     let unregistered =

@@ -6,12 +6,9 @@ use cluster::PartitionKey;
 
 use super::copying;
 use crate::{
-    BalancerInput,
-    LEADER_RACKS,
-    ReplicaMove,
-    BalancerSettings,
+    BalancerInput, BalancerSettings, LEADER_RACKS, ReplicaMove,
     model::ClusterModel,
-    status::{BrokerStatus, BrokerLoad, MoveProgress, BalancerStatus},
+    status::{BalancerStatus, BrokerLoad, BrokerStatus, MoveProgress},
     tasks::BalancerTasks,
 };
 
@@ -57,7 +54,11 @@ pub(super) fn status(
     }
 }
 
-fn moving(model: &ClusterModel<'_>, input: BalancerInput<'_>, tasks: &BalancerTasks) -> Vec<MoveProgress> {
+fn moving(
+    model: &ClusterModel<'_>,
+    input: BalancerInput<'_>,
+    tasks: &BalancerTasks,
+) -> Vec<MoveProgress> {
     let own: HashMap<PartitionKey, _> = copying(input.image, tasks).into_iter().collect();
     let partitions = model.partitions.iter().filter(|it| it.info.is_reassigning());
     let moving = partitions.filter_map(|partition| {

@@ -6,15 +6,9 @@ use std::{
 };
 
 use balancer::{
-    BalancerActions,
-    Balancer,
-    BalancerInput,
-    BalancerMode,
-    ReplicaMove,
-    MoveReason,
-    BalancerRound,
-    BalancerSettings,
-    load::{DiskLoad, FEATURE, LoadReport, ReplicaLoad, LoadReports, WriteRate},
+    Balancer, BalancerActions, BalancerInput, BalancerMode, BalancerRound, BalancerSettings,
+    MoveReason, ReplicaMove,
+    load::{DiskLoad, FEATURE, LoadReport, LoadReports, ReplicaLoad, WriteRate},
     status::{BalancerCall, BalancerStatus},
     tasks::{self, OwnMove, TaskUpdate},
 };
@@ -209,8 +203,10 @@ impl Cluster {
 
     pub(crate) fn reports(&self) -> LoadReports {
         let disks = self.disks.iter().filter(|(id, _)| self.image.is_active(**id));
-        let disk = |total_bytes| DiskLoad { total_bytes, takes_replicas: true, ..Disk::default() };
-        let mut disks: BTreeMap<i32, DiskLoad> = disks.map(|(id, total)| (*id, disk(*total))).collect();
+        let disk =
+            |total_bytes| DiskLoad { total_bytes, takes_replicas: true, ..DiskLoad::default() };
+        let mut disks: BTreeMap<i32, DiskLoad> =
+            disks.map(|(id, total)| (*id, disk(*total))).collect();
         for (key, partition) in self.partitions() {
             let (size_bytes, bytes_per_second) = self.loads[&key];
             let write_rate = WriteRate { bytes_per_second, measured_ms: u32::MAX };

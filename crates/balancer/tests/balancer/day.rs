@@ -1,6 +1,6 @@
 //! The mode `continuous` over hours, under a load that swings but does not shift.
 
-use balancer::{Balancer, BalancerMode, ReplicaMove, MoveReason};
+use balancer::{Balancer, BalancerMode, MoveReason, ReplicaMove};
 use cluster::PartitionKey;
 
 use crate::{
@@ -34,7 +34,12 @@ impl Hot {
 }
 
 /// Lets time pass, with one round in each step, and returns the moves. A copy takes a step.
-fn run(cluster: &mut Cluster, hot: &[Hot], random: &mut Random, duration_ms: i64) -> Vec<ReplicaMove> {
+fn run(
+    cluster: &mut Cluster,
+    hot: &[Hot],
+    random: &mut Random,
+    duration_ms: i64,
+) -> Vec<ReplicaMove> {
     let mut moves = Vec::new();
     for _ in 0..duration_ms / STEP_MS {
         cluster.now += STEP_MS;

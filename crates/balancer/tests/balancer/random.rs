@@ -106,7 +106,9 @@ fn a_balancing_ends_and_breaks_no_rule_and_leaves_nothing_for_a_second() {
         let factor = usize::try_from(random.between(1, 3)).unwrap();
         let changes = !leaves
             && random.one_in(4)
-            && cluster.call(BalancerCall::SetFactor { topics: vec!["t0".to_owned()], factor }).is_ok();
+            && cluster
+                .call(BalancerCall::SetFactor { topics: vec!["t0".to_owned()], factor })
+                .is_ok();
         cluster.balance();
 
         let second = cluster.plan();
@@ -125,7 +127,8 @@ fn a_balancing_ends_and_breaks_no_rule_and_leaves_nothing_for_a_second() {
         );
         // A new controller does not know which partitions have moved lately.
         if cluster.image.brokers.values().all(|it| it.is_active()) {
-            (cluster.balancer, cluster.settings.mode) = (Balancer::default(), BalancerMode::Continuous);
+            (cluster.balancer, cluster.settings.mode) =
+                (Balancer::default(), BalancerMode::Continuous);
             assert_eq!(cluster.settle(), []);
             cluster.now += 15 * MINUTE_MS;
             assert_eq!(cluster.settle(), []);
@@ -196,7 +199,8 @@ fn a_plan_for_100_brokers_and_200_000_partitions_evens_them_out() {
         status
     };
     assert_eq!(time("no work", BalancerCall::Describe).planned_count, 0);
-    let emptied = time("a decommission", BalancerCall::Decommission { id: 1, ignores_racks: false });
+    let emptied =
+        time("a decommission", BalancerCall::Decommission { id: 1, ignores_racks: false });
     assert_eq!(emptied.broker(1).unwrap().after.replicas, 0);
     let brokers = time("ten empty brokers", BalancerCall::Plan { moves_max: 0 }).brokers;
     assert!(spread_percent(brokers.iter().map(|it| it.after.size_bytes)) <= 10.0);

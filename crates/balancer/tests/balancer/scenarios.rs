@@ -1,7 +1,7 @@
 //! One goal or one trap in each test.
 
 use balancer::{
-    Balancer, BalancerMode, ReplicaMove, MoveReason, TopicPattern, check_leader_racks, directories,
+    Balancer, BalancerMode, MoveReason, ReplicaMove, TopicPattern, check_leader_racks, directories,
     load::{DiskLoad, FEATURE, LoadReport, ReplicaLoad, WriteRate},
     status::{BalancerCall, BalancerStatus},
     tasks::{BalancerTasks, TaskUpdate},
@@ -96,8 +96,8 @@ fn an_old_report_does_not_repeat_moves() {
     let mut cluster = loaded(4);
     let old = cluster.reports();
     cluster.balance();
-    let plan =
-        cluster.with(&old, |balancer, input| balancer.call(input, &BalancerCall::Plan { moves_max: 9 }));
+    let plan = cluster
+        .with(&old, |balancer, input| balancer.call(input, &BalancerCall::Plan { moves_max: 9 }));
     assert_eq!(plan.unwrap().status.planned, []);
 }
 
@@ -167,7 +167,10 @@ fn a_cancellation_restores_the_replicas_and_leaves_no_task() {
         assert_ne!(cluster.round().actions.start, []);
         cluster.call(end).unwrap();
         assert_eq!(cluster.settle(), []);
-        assert_eq!((replicas(&cluster), BalancerTasks::of(&cluster.image)), (before, BalancerTasks::default()));
+        assert_eq!(
+            (replicas(&cluster), BalancerTasks::of(&cluster.image)),
+            (before, BalancerTasks::default())
+        );
     }
 }
 
@@ -383,7 +386,8 @@ fn a_move_that_cannot_end_is_named_or_cancelled() {
 fn the_room_on_a_cordoned_disk_does_not_count() {
     let mut cluster = Cluster::new(&["", ""]);
     cluster.stripe("t", 6, 1, 1, 100 * GIB);
-    let disk = |takes_replicas| DiskLoad { total_bytes: 500 * GIB, takes_replicas, ..Disk::default() };
+    let disk =
+        |takes_replicas| DiskLoad { total_bytes: 500 * GIB, takes_replicas, ..DiskLoad::default() };
     let mut reports = cluster.reports();
     reports.insert(2, LoadReport::new(vec![disk(true), disk(false)]).into());
     let refused = cluster.with(&reports, |balancer, input| balancer.call(input, &decommission(1)));
@@ -463,7 +467,10 @@ fn after_a_rolling_restart_the_real_leaders_are_shown_and_a_balancing_elects() {
     let leaders = |status: BalancerStatus| {
         Vec::from_iter(status.brokers.iter().map(|it| (it.now.leaders, it.after.leaders)))
     };
-    assert_eq!(leaders(cluster.call(BalancerCall::Describe).unwrap()), [(200, 200), (100, 100), (0, 0)]);
+    assert_eq!(
+        leaders(cluster.call(BalancerCall::Describe).unwrap()),
+        [(200, 200), (100, 100), (0, 0)]
+    );
     assert_eq!(leaders(cluster.plan()), [(200, 100), (100, 100), (0, 100)]);
     assert!(cluster.balance().iter().all(|it| it.before == it.after));
     assert_eq!(leaders(cluster.plan()), [(100, 100); 3]);

@@ -17,7 +17,7 @@ use protocol::records::metadata::{ConfigRecord, MetadataRecord};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
-use super::{CopyMark, Mirror, MirrorState, MirrorTables, MirroredTopic, MirrorRule};
+use super::{CopyMark, Mirror, MirrorRule, MirrorState, MirrorTables, MirroredTopic};
 use crate::ResourceKind;
 
 const RESOURCE: &str = "sordini:mirrors";

@@ -35,7 +35,8 @@ pub enum MirrorRule {
 impl MirrorPattern {
     /// Compiles a pattern. An error is a sentence that says which expression is invalid, and why.
     pub fn new(include: &str, exclude: Option<&str>) -> Result<Self, String> {
-        PatternSource { include: include.to_owned(), exclude: exclude.map(str::to_owned) }.try_into()
+        PatternSource { include: include.to_owned(), exclude: exclude.map(str::to_owned) }
+            .try_into()
     }
 
     pub fn include(&self) -> &str {

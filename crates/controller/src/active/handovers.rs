@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use super::Controller;
 use crate::{
     decisions::{
-        DecisionContext, Decision,
+        Decision, DecisionContext,
         handovers::{self, ByLeader, PartitionIds, TIMEOUT},
     },
     error::Error,
@@ -63,8 +63,11 @@ impl Controller {
             let drained = drained_by_leader(&guards);
             let is_late = !guards.is_empty() && deadline <= Instant::now();
             let attempt = self.propose(move |ctx| {
-                let mut ctx =
-                    DecisionContext { rng: &mut *ctx.rng, drained: is_late.then_some(&drained), ..*ctx };
+                let mut ctx = DecisionContext {
+                    rng: &mut *ctx.rng,
+                    drained: is_late.then_some(&drained),
+                    ..*ctx
+                };
                 let (records, response) = decide(&mut ctx).into_parts();
                 let needed = handovers::needed_by(ctx.image, &records, &drained);
                 if needed.is_empty() || is_late {

@@ -22,13 +22,13 @@ use uuid::Uuid;
 
 use super::{
     Controller,
-    proposer::{VoterChange, ProposerMessage},
+    proposer::{ProposerMessage, VoterChange},
 };
 use crate::{
     active::voter_records::{SINCE, SUPPORTED},
     blocking::blocking,
-    decisions::features::{UpgradeType, KRAFT_VERSION, FeatureUpdate},
-    error::{Error, RefusalCause, ChangeRefusal},
+    decisions::features::{FeatureUpdate, KRAFT_VERSION, UpgradeType},
+    error::{ChangeRefusal, Error, RefusalCause},
     metadata::split_address,
     quorum::{
         membership::voter_set::address_of,
@@ -183,7 +183,11 @@ impl Controller {
         added
     }
 
-    async fn add_and_promote(&self, node: VoterNode, deadline: Instant) -> Result<(), VoterChangeError> {
+    async fn add_and_promote(
+        &self,
+        node: VoterNode,
+        deadline: Instant,
+    ) -> Result<(), VoterChangeError> {
         let id = node.voter_id;
         let directory = node.voter_directory_id;
         self.change(VoterChange::AddLearner(node.clone())).await?;
@@ -315,7 +319,11 @@ impl Controller {
         }
     }
 
-    async fn upgrade(&self, update: &FeatureUpdate, validate_only: bool) -> Result<(), VoterChangeError> {
+    async fn upgrade(
+        &self,
+        update: &FeatureUpdate,
+        validate_only: bool,
+    ) -> Result<(), VoterChangeError> {
         let _changing = self.begin_change()?;
         let image = self.image();
         let level = update.level;
@@ -417,7 +425,9 @@ impl Controller {
             self.voters().membership.others().into_iter().map(describe).collect();
         let mut responding = vec![node(self.shared.node_id, self.voters().node.directory_id())];
         for (id, described) in described.join_all().await {
-            if let Ok(NodeDescription { directory, state: ReportedState::Member { .. } }) = described {
+            if let Ok(NodeDescription { directory, state: ReportedState::Member { .. } }) =
+                described
+            {
                 responding.push(node(id, directory));
             }
         }

@@ -27,10 +27,19 @@ use uuid::Uuid;
 pub(super) use self::changes::VoterChange;
 use super::{ControllerConfig, activation};
 use crate::{
-    decisions::{DecisionContext, Decision, recovery::unclean_elections},
+    decisions::{Decision, DecisionContext, recovery::unclean_elections},
     error::Error,
-    metadata::{ImageChannel, batches::{record_batch, replay}, log::MetadataLog},
-    quorum::{log::CloseSignal, node::QuorumLeader, raft::fatal, types::{ApplyResult, EntryBatches, Raft, TypeConfig}},
+    metadata::{
+        ImageChannel,
+        batches::{record_batch, replay},
+        log::MetadataLog,
+    },
+    quorum::{
+        log::CloseSignal,
+        node::QuorumLeader,
+        raft::fatal,
+        types::{ApplyResult, EntryBatches, Raft, TypeConfig},
+    },
 };
 
 /// An entry of this size takes no further proposals.
@@ -206,7 +215,9 @@ impl Proposer {
                 // Every handle is gone.
                 None => break,
                 Some(ProposerMessage::Stop(stopped)) => self.stopping = Some(stopped),
-                Some(ProposerMessage::Propose(first)) if is_active => next = self.propose(first).await,
+                Some(ProposerMessage::Propose(first)) if is_active => {
+                    next = self.propose(first).await
+                }
                 Some(ProposerMessage::Change(change, caller)) if is_active => {
                     drop(caller.send(self.change(change).await))
                 }
@@ -427,7 +438,13 @@ pub(super) struct EntryDraft {
 
 impl EntryDraft {
     fn new(image: &ClusterImage, epoch: i32, now: i64) -> EntryDraft {
-        EntryDraft { image: image.clone(), epoch, now, bytes: BytesMut::new(), unclean_elections: 0 }
+        EntryDraft {
+            image: image.clone(),
+            epoch,
+            now,
+            bytes: BytesMut::new(),
+            unclean_elections: 0,
+        }
     }
 
     /// Adds records as one batch: all of them or, if they cannot be replayed, none.

@@ -31,7 +31,7 @@ use super::{ControllerConfig, activation};
 use crate::{
     active::voter_records,
     decisions::controllers::REGISTRATION_SINCE,
-    metadata::{ControllerLocator, ImageChannel, ControllerLocation},
+    metadata::{ControllerLocation, ControllerLocator, ImageChannel},
     quorum::voters::QuorumHandle,
 };
 
@@ -86,7 +86,8 @@ impl Registrar {
             voter_sets.mark_unchanged();
             let image = images.borrow_and_update().clone();
             has_warned = has_warned || self.warn_of_other_directory(&image);
-            let (ControllerLocation::At(address), Some(step)) = (&location, self.next_step(&image)) else {
+            let (ControllerLocation::At(address), Some(step)) = (&location, self.next_step(&image))
+            else {
                 tokio::select! {
                     Ok(()) = images.changed() => (),
                     Ok(()) = voter_sets.changed() => (),
@@ -99,10 +100,15 @@ impl Registrar {
             let backoff = backoff::delay(BACKOFF, BACKOFF_MAX, failures);
             match sent {
                 Ok(()) => (),
-                Err(why) if backoff == BACKOFF_MAX && matches!(step, RegistrationStep::Remove(_) | RegistrationStep::Add) => warn!(
-                    why,
-                    "this controller cannot join the voters (controller.quorum.auto.join.enable)"
-                ),
+                Err(why)
+                    if backoff == BACKOFF_MAX
+                        && matches!(step, RegistrationStep::Remove(_) | RegistrationStep::Add) =>
+                {
+                    warn!(
+                        why,
+                        "this controller cannot join the voters (controller.quorum.auto.join.enable)"
+                    )
+                }
                 Err(why) => debug!(?step, why, "a request to the active controller has failed"),
             }
             tokio::select! {
@@ -161,7 +167,12 @@ impl Registrar {
     }
 
     /// Sends the request for `step`. The error is the reason for a failure.
-    async fn send(&self, address: &str, step: RegistrationStep, image: &ClusterImage) -> Result<(), String> {
+    async fn send(
+        &self,
+        address: &str,
+        step: RegistrationStep,
+        image: &ClusterImage,
+    ) -> Result<(), String> {
         let caller =
             self.voters.node.security.caller(&format!("sordini-controller-{}", self.own.voter_id));
         let mut peer =

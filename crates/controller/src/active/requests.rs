@@ -20,10 +20,10 @@ use crate::{
         controllers,
         directories::{self, DirectoryAssignment},
         disks,
-        features::{self, KRAFT_VERSION, FeatureUpdate},
+        features::{self, FeatureUpdate, KRAFT_VERSION},
         isr::{self, IsrProposal, LeaderAndIsr},
         leader_epochs,
-        leaders::{self, ElectionType, ElectionTargets, TopicElectionResult},
+        leaders::{self, ElectionTargets, ElectionType, TopicElectionResult},
         mirrors::{self, MirrorChange},
         preferred_leaders,
         producer_ids::{self, ProducerIdBlock},
@@ -31,11 +31,11 @@ use crate::{
         reassignments::{self, Reassignment},
         recovery::{self, BrokerReport, IntactLogs, LogReports},
         scram,
-        tokens::{self, TokenLifetimes, NewToken},
+        tokens::{self, NewToken, TokenLifetimes},
         topics::{self, CreatedTopic, DeletedTopic, MorePartitions, NewTopic, TopicRef},
         undelete::{self, plan::UndeletePlan},
     },
-    error::{Error, RefusalCause, ChangeRefusal},
+    error::{ChangeRefusal, Error, RefusalCause},
 };
 
 impl Controller {
@@ -59,14 +59,20 @@ impl Controller {
         self.propose(move |ctx| topics::delete(ctx.image, &topics)).await
     }
 
-    pub async fn undelete_topic(&self, plan: UndeletePlan) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn undelete_topic(
+        &self,
+        plan: UndeletePlan,
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         self.propose(move |ctx| {
             undelete::decide(ctx.image, ctx.rules.static_topic_limits(), &plan, clock::now())
         })
         .await
     }
 
-    pub async fn change_mirror(&self, change: MirrorChange) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn change_mirror(
+        &self,
+        change: MirrorChange,
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         let image = self.image();
         let growing = match &change {
             MirrorChange::AddTopic { name, .. } => Some(name.as_str()),
@@ -114,7 +120,10 @@ impl Controller {
 
     /// Refuses new partitions when most of the reserve of the metadata's disk is used, so that topics can still be deleted. Internal topics
     /// are exempt.
-    fn refuse_if_full<'a>(&self, mut topics: impl Iterator<Item = &'a str>) -> Option<ChangeRefusal> {
+    fn refuse_if_full<'a>(
+        &self,
+        mut topics: impl Iterator<Item = &'a str>,
+    ) -> Option<ChangeRefusal> {
         let disk = self.shared.log.disk();
         topics.find(|name| disk.class_of(&format!("{name}-0")) == LogClass::Records)?;
         let file_system = disk.file_system(self.shared.log.dir())?;
@@ -123,7 +132,10 @@ impl Controller {
             .then(|| ChangeRefusal::new(RefusalCause::PolicyViolation, message))
     }
 
-    pub async fn create_acls(&self, wanted: Vec<Acl>) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
+    pub async fn create_acls(
+        &self,
+        wanted: Vec<Acl>,
+    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
         self.propose(move |ctx| acls::create(ctx, &wanted)).await
     }
 
@@ -228,15 +240,27 @@ impl Controller {
         self.propose(move |ctx| controllers::unregister(ctx.image, ctx.node_id, id)).await
     }
 
-    pub async fn unfence_broker(&self, id: i32, epoch: i64) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn unfence_broker(
+        &self,
+        id: i32,
+        epoch: i64,
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         self.propose(move |ctx| brokers::unfence(ctx, id, epoch)).await
     }
 
-    pub async fn fence_broker(&self, id: i32, epoch: i64) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn fence_broker(
+        &self,
+        id: i32,
+        epoch: i64,
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         self.propose(move |ctx| brokers::fence(ctx, id, epoch)).await
     }
 
-    pub async fn fence_witnessed(&self, id: i32, epoch: i64) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn fence_witnessed(
+        &self,
+        id: i32,
+        epoch: i64,
+    ) -> Result<Result<(), ChangeRefusal>, Error> {
         self.propose(move |ctx| brokers::fence_witnessed(ctx, id, epoch)).await
     }
 

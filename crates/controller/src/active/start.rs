@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::{
     Controller, ControllerConfig, ControllerState,
-    proposer::{ProposerMessage, Proposer},
+    proposer::{Proposer, ProposerMessage},
     registration::Registrar,
 };
 use crate::{

@@ -3,7 +3,7 @@
 use protocol::program::Part;
 
 use super::Controller;
-use crate::metadata::{RaftRole, QuorumStatus};
+use crate::metadata::{QuorumStatus, RaftRole};
 
 impl Controller {
     /// This node's state in the quorum.

@@ -9,8 +9,8 @@ use protocol::records::metadata::{MetadataRecord, RemoveAccessControlEntryRecord
 use security::acl::{Acl, CLUSTER_NAME, PatternType, Permission, ResourceType, filter::AclFilter};
 use uuid::Uuid;
 
-use super::{DecisionContext, Decision, random_uuid};
-use crate::error::{RefusalCause, ChangeRefusal};
+use super::{Decision, DecisionContext, random_uuid};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// The largest number of ACLs that one request may create or delete.
 const CHANGES_MAX: usize = 10_000;

@@ -7,15 +7,14 @@
 //! replication factor is lowered.
 
 use balancer::{
-    BalancerActions,
-    ReplicaMove,
+    BalancerActions, ReplicaMove,
     tasks::{self, Decommission, OwnMove, TaskUpdate},
 };
 use cluster::PartitionKey;
 use protocol::records::metadata::MetadataRecord;
 
 use super::{
-    DecisionContext, Decision, brokers, disks, handovers, partition_change::PartitionChange,
+    Decision, DecisionContext, brokers, disks, handovers, partition_change::PartitionChange,
     topic_policy::TopicPolicy,
 };
 use crate::error::ChangeRefusal;
@@ -92,7 +91,8 @@ fn start(
         chosen,
         ..change
     };
-    let marker = OwnMove::of(planned).map(|own| record_of(&TaskUpdate::Move(planned.key(), Some(own))));
+    let marker =
+        OwnMove::of(planned).map(|own| record_of(&TaskUpdate::Move(planned.key(), Some(own))));
     let record = change.record().filter(|it| handovers::allows(ctx, it))?;
     Some([record.into()].into_iter().chain(marker).collect())
 }
@@ -106,8 +106,12 @@ fn cancel(ctx: &DecisionContext<'_>, key: PartitionKey) -> Option<Vec<MetadataRe
     {
         return None;
     }
-    let change =
-        PartitionChange { replicas: own.before, adding: Vec::new(), removing: Vec::new(), ..change };
+    let change = PartitionChange {
+        replicas: own.before,
+        adding: Vec::new(),
+        removing: Vec::new(),
+        ..change
+    };
     let record = change.record().filter(|it| handovers::allows(ctx, it))?;
     Some(vec![record.into(), record_of(&TaskUpdate::Move(key, None))])
 }
@@ -128,7 +132,10 @@ fn unregister(ctx: &DecisionContext<'_>, id: i32) -> Option<Vec<MetadataRecord>>
 }
 
 /// Begins a change of the partition, or returns `None` if the partition is gone.
-fn change_of<'a>(ctx: &'a DecisionContext<'a>, (topic_id, index): PartitionKey) -> Option<PartitionChange<'a>> {
+fn change_of<'a>(
+    ctx: &'a DecisionContext<'a>,
+    (topic_id, index): PartitionKey,
+) -> Option<PartitionChange<'a>> {
     let topic = ctx.image.topic_by_id(topic_id)?;
     let partition = topic.partitions.get(&index)?;
     Some(PartitionChange::of(ctx, topic, index, partition))

@@ -3,7 +3,7 @@
 //! A broker registers at every start, with a new incarnation id. Its broker epoch is the offset of the first record of that decision. A
 //! newly registered broker is fenced, and serves no clients, until it reports that it has caught up with the metadata log.
 
-use cluster::{RegisteredBroker, ClusterImage, ListenerEndpoint, METADATA_VERSION};
+use cluster::{ClusterImage, ListenerEndpoint, METADATA_VERSION, RegisteredBroker};
 use protocol::records::metadata::{
     BrokerFeature, BrokerRegistrationChangeRecord, MetadataRecord, RegisterBrokerRecord,
     UnregisterBrokerRecord,
@@ -12,11 +12,11 @@ use storage::properties::encode_uuid;
 use uuid::Uuid;
 
 use super::{
-    DecisionContext, Decision,
+    Decision, DecisionContext,
     leaders::{self, BrokerRestart},
     recovery::{self, IntactLogs},
 };
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// Directory ids below this value are reserved.
 const RESERVED_DIRECTORIES: u128 = 100;
@@ -208,12 +208,19 @@ fn replay(image: &mut ClusterImage, records: &[MetadataRecord]) {
 }
 
 /// Returns a context that differs from `ctx` only in its image.
-fn with_image<'a>(image: &'a ClusterImage, ctx: &'a mut DecisionContext<'_>) -> DecisionContext<'a> {
+fn with_image<'a>(
+    image: &'a ClusterImage,
+    ctx: &'a mut DecisionContext<'_>,
+) -> DecisionContext<'a> {
     DecisionContext { image, rng: &mut *ctx.rng, ..*ctx }
 }
 
 /// Unfences a broker, and elects leaders for the partitions that were waiting for it.
-pub(crate) fn unfence(ctx: &DecisionContext<'_>, id: i32, epoch: i64) -> Decision<Result<(), ChangeRefusal>> {
+pub(crate) fn unfence(
+    ctx: &DecisionContext<'_>,
+    id: i32,
+    epoch: i64,
+) -> Decision<Result<(), ChangeRefusal>> {
     Decision::all_or_nothing(|records| {
         if check_epoch(ctx.image, id, epoch)?.fenced {
             records.push(fencing(id, epoch, UNFENCE));
@@ -225,7 +232,11 @@ pub(crate) fn unfence(ctx: &DecisionContext<'_>, id: i32, epoch: i64) -> Decisio
 
 /// Fences a broker, and moves its leaderships to other replicas. A broker that is already fenced leaves the ISRs in which it has stayed
 /// since its restart.
-pub(crate) fn fence(ctx: &DecisionContext<'_>, id: i32, epoch: i64) -> Decision<Result<(), ChangeRefusal>> {
+pub(crate) fn fence(
+    ctx: &DecisionContext<'_>,
+    id: i32,
+    epoch: i64,
+) -> Decision<Result<(), ChangeRefusal>> {
     Decision::all_or_nothing(|records| {
         let broker = check_epoch(ctx.image, id, epoch)?;
         records.extend(leaders::after_fencing_or_shutdown(ctx, id));
@@ -277,7 +288,10 @@ pub(crate) fn begin_controlled_shutdown(
 }
 
 /// Unregisters a broker that will not return.
-pub(crate) fn unregister(ctx: &DecisionContext<'_>, id: i32) -> Decision<Result<(), ChangeRefusal>> {
+pub(crate) fn unregister(
+    ctx: &DecisionContext<'_>,
+    id: i32,
+) -> Decision<Result<(), ChangeRefusal>> {
     let Some(broker) = ctx.image.brokers.get(&id) else {
         return Decision::refused_for(
             RefusalCause::BrokerIdNotRegistered,
@@ -301,7 +315,11 @@ pub(crate) fn unregister(ctx: &DecisionContext<'_>, id: i32) -> Decision<Result<
 }
 
 /// Checks that a broker's request comes from its registered incarnation, and returns that registration.
-pub(super) fn check_epoch(image: &ClusterImage, id: i32, epoch: i64) -> Result<&RegisteredBroker, ChangeRefusal> {
+pub(super) fn check_epoch(
+    image: &ClusterImage,
+    id: i32,
+    epoch: i64,
+) -> Result<&RegisteredBroker, ChangeRefusal> {
     let stale = |message: String| Err(ChangeRefusal::new(RefusalCause::StaleBrokerEpoch, message));
     match image.brokers.get(&id) {
         None => stale(format!("No broker registration found for broker id {id}")),

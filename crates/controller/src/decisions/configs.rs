@@ -17,7 +17,7 @@ use cluster::{
 use protocol::records::metadata::{ClearElrRecord, ConfigRecord, MetadataRecord};
 
 use super::{Decision, features::ELIGIBLE_LEADER_REPLICAS, partition_change::unchanged, recovery};
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// The longest value that fits a record, in bytes.
 pub(super) const VALUE_MAX: usize = 32_767;
@@ -397,7 +397,10 @@ fn check_exists(image: &ClusterImage, resource: &ConfigResource) -> Result<(), C
             if image.brokers.contains_key(&id) || image.controllers.contains_key(&id) {
                 return Ok(());
             }
-            Err(ChangeRefusal::new(RefusalCause::BrokerIdNotRegistered, format!("No node with id {id} found.")))
+            Err(ChangeRefusal::new(
+                RefusalCause::BrokerIdNotRegistered,
+                format!("No node with id {id} found."),
+            ))
         }
         _ => Ok(()),
     }

@@ -11,7 +11,7 @@ use protocol::records::metadata::{
 };
 
 use super::Decision;
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// The first metadata.version with registrations, 3.7-IV0.
 pub(crate) const REGISTRATION_SINCE: i16 = 15;

@@ -9,7 +9,7 @@ use cluster::{ClusterImage, METADATA_VERSION, UNASSIGNED_DIRECTORY};
 use protocol::records::metadata::{BrokerRegistrationChangeRecord, MetadataRecord};
 use uuid::Uuid;
 
-use super::{DecisionContext, Decision, brokers, leaders};
+use super::{Decision, DecisionContext, brokers, leaders};
 use crate::error::ChangeRefusal;
 
 /// The first metadata.version with directory ids, 3.7-IV2.

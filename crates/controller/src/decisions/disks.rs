@@ -16,7 +16,7 @@ use cluster::{PartitionInfo, PartitionKey, Topic};
 use protocol::records::metadata::PartitionChangeRecord;
 use uuid::Uuid;
 
-use super::{DecisionContext, Decision, brokers, leaders, partition_change::PartitionChange};
+use super::{Decision, DecisionContext, brokers, leaders, partition_change::PartitionChange};
 use crate::error::ChangeRefusal;
 
 /// A report names at most this many directories, and as many damaged logs.
@@ -66,7 +66,8 @@ impl DiskHealthReport {
 
     /// Encodes the value of `tag::DAMAGED_LOGS`, which has the topic id and the index of each damaged log. Returns `None` if there is none.
     pub fn encode_damaged(&self) -> Option<Bytes> {
-        let entry = |(id, index): &PartitionKey| id.into_bytes().into_iter().chain(index.to_be_bytes());
+        let entry =
+            |(id, index): &PartitionKey| id.into_bytes().into_iter().chain(index.to_be_bytes());
         (!self.damaged.is_empty()).then(|| self.damaged.iter().flat_map(entry).collect())
     }
 
@@ -84,7 +85,8 @@ impl DiskHealthReport {
     pub(crate) fn has_unhealthy(&self) -> bool {
         let mut states = self.states.values();
         !self.damaged.is_empty()
-            || states.any(|it| matches!(it, DiskState::Full | DiskState::CannotLead | DiskState::Hung))
+            || states
+                .any(|it| matches!(it, DiskState::Full | DiskState::CannotLead | DiskState::Hung))
     }
 
     /// Encodes the value of `tag::DISK_REPORT`, which has each directory's id and a byte for its state.

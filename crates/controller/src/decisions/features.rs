@@ -8,8 +8,8 @@ pub(crate) use cluster::ELIGIBLE_LEADER_REPLICAS;
 use cluster::{ClusterImage, METADATA_VERSION};
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
-use super::{DecisionContext, Decision, configs};
-use crate::error::{RefusalCause, ChangeRefusal};
+use super::{Decision, DecisionContext, configs};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// The minimum and maximum level that this node supports, by feature name.
 pub type SupportedLevels = BTreeMap<String, (i16, i16)>;
@@ -124,7 +124,11 @@ fn check(
     Ok(())
 }
 
-fn check_metadata_version(current: i16, level: i16, direction: UpgradeType) -> Result<(), ChangeRefusal> {
+fn check_metadata_version(
+    current: i16,
+    level: i16,
+    direction: UpgradeType,
+) -> Result<(), ChangeRefusal> {
     let between = |version: &i16| level < *version && *version <= current;
     if METADATA_CHANGED.iter().any(between) {
         let why = match direction {

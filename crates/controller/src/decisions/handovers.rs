@@ -24,7 +24,7 @@ use protocol::records::metadata::{
 use uuid::Uuid;
 
 use super::DecisionContext;
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 pub const FEATURE: &str = "sordini.handover";
 

@@ -8,12 +8,12 @@ use protocol::records::metadata::MetadataRecord;
 use uuid::Uuid;
 
 use super::{
-    DecisionContext, Decision, brokers,
+    Decision, DecisionContext, brokers,
     disks::{DiskReports, DiskState, blocks_writes, state_of},
     handovers,
     partition_change::PartitionChange,
 };
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// The ISR that the leader of a partition proposes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,8 +65,10 @@ pub fn alter(
         let (topic, partition) = check(ctx.image, broker_id, proposal)?;
         let mut joining =
             proposal.isr.iter().map(|it| it.broker_id).filter(|id| !partition.isr.contains(id));
-        let has_enough =
-            || PartitionChange::of(ctx, topic, proposal.index, partition).min_isr() < proposal.isr.len();
+        let has_enough = || {
+            PartitionChange::of(ctx, topic, proposal.index, partition).min_isr()
+                < proposal.isr.len()
+        };
         if joining.any(|id| {
             state_of(reports, partition, id) == DiskState::Hung
                 || blocks_writes(reports, partition, id) && has_enough()
@@ -76,7 +78,7 @@ pub fn alter(
         let change = PartitionChange {
             isr: proposal.isr.iter().map(|member| member.broker_id).collect(),
             recovered: !proposal.recovering,
-            ..Change::of(ctx, topic, proposal.index, partition)
+            ..PartitionChange::of(ctx, topic, proposal.index, partition)
         };
         let mut updated = PartitionInfo::clone(partition);
         if let Some(change) = change.unclean_if_configured().record() {

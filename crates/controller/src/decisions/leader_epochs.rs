@@ -8,7 +8,7 @@ use protocol::records::metadata::{MetadataRecord, PartitionRecord};
 use uuid::Uuid;
 
 use super::{Decision, brokers};
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// The highest epoch that a request may name. It leaves room for the elections of a cluster's lifetime.
 const EPOCH_MAX: i32 = 1 << 30;
@@ -30,7 +30,8 @@ pub fn raise(image: &ClusterImage, raise: EpochRaise) -> Decision<Result<(), Cha
         brokers::check_epoch(image, raise.broker_id, raise.broker_epoch)?;
         let topic = image.topic_by_id(raise.topic_id);
         let partition = topic.and_then(|it| it.partitions.get(&raise.index));
-        let partition = partition.ok_or_else(|| ChangeRefusal::bare(RefusalCause::UnknownTopicOrPartition))?;
+        let partition =
+            partition.ok_or_else(|| ChangeRefusal::bare(RefusalCause::UnknownTopicOrPartition))?;
         if partition.leader != raise.broker_id {
             return Err(ChangeRefusal::bare(RefusalCause::FencedLeaderEpoch));
         }

@@ -18,11 +18,11 @@ use uuid::Uuid;
 
 pub use super::partition_change::ElectionType;
 use super::{
-    DecisionContext, Decision, handovers,
+    Decision, DecisionContext, handovers,
     partition_change::{PartitionChange, allows_unclean, unchanged},
-    recovery::{IntactLogs, RecordLoss, LogReports, compares_logs, is_in_isr_or_elr, last_resort},
+    recovery::{IntactLogs, LogReports, RecordLoss, compares_logs, is_in_isr_or_elr, last_resort},
 };
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// The partitions to elect leaders for, by topic name. `None` stands for all partitions.
 pub type ElectionTargets = Option<Vec<(String, Vec<i32>)>>;
@@ -97,7 +97,7 @@ fn elect_one(
     if is_not_needed {
         return Err(ChangeRefusal::bare(RefusalCause::ElectionNotNeeded));
     }
-    let change = PartitionChange { election, ..Change::of(ctx, topic, index, partition) };
+    let change = PartitionChange { election, ..PartitionChange::of(ctx, topic, index, partition) };
     // No topic forbids the election of a named replica, because the operator has seen which records it loses.
     if let Some(id) = replica.filter(|id| !change.is_alive(*id)) {
         let why = format!("Broker {id} is not active, or has no online replica of this partition.");
@@ -120,7 +120,9 @@ fn elect_one(
     record.ok_or_else(|| {
         ChangeRefusal::bare(match election {
             ElectionType::Preferred => RefusalCause::PreferredLeaderNotAvailable,
-            ElectionType::Unclean | ElectionType::Online => RefusalCause::EligibleLeadersNotAvailable,
+            ElectionType::Unclean | ElectionType::Online => {
+                RefusalCause::EligibleLeadersNotAvailable
+            }
         })
     })
 }
@@ -164,14 +166,20 @@ pub(super) fn after_unfencing(ctx: &DecisionContext<'_>, broker: i32) -> Vec<Met
         if partition.has_leader() {
             return None;
         }
-        PartitionChange { unfencing: Some(broker), ..Change::of(ctx, topic, index, partition) }
-            .unclean_if_configured()
-            .record()
+        PartitionChange {
+            unfencing: Some(broker),
+            ..PartitionChange::of(ctx, topic, index, partition)
+        }
+        .unclean_if_configured()
+        .record()
     })
 }
 
 /// Removes `broker` from every ISR, and moves its leaderships, when it is fenced or starts a controlled shutdown.
-pub(super) fn after_fencing_or_shutdown(ctx: &DecisionContext<'_>, broker: i32) -> Vec<MetadataRecord> {
+pub(super) fn after_fencing_or_shutdown(
+    ctx: &DecisionContext<'_>,
+    broker: i32,
+) -> Vec<MetadataRecord> {
     changes(ctx, |topic, index, partition| {
         if !partition.isr.contains(&broker) {
             return None;
@@ -188,8 +196,8 @@ pub(super) fn needed_by<'a>(ctx: &DecisionContext<'a>, broker: i32) -> Option<(&
     let mut topics = topics.filter(|topic| allows_unclean(ctx, topic));
     topics.find_map(|topic| {
         let mut partitions = topic.partitions.iter();
-        let (index, _) =
-            partitions.find(|(index, it)| PartitionChange::of(ctx, topic, **index, it).needs(broker))?;
+        let (index, _) = partitions
+            .find(|(index, it)| PartitionChange::of(ctx, topic, **index, it).needs(broker))?;
         Some((&*topic.name, *index))
     })
 }
@@ -215,7 +223,10 @@ pub(super) struct BrokerRestart<'a> {
 /// lets consumers detect the truncation.
 ///
 /// A broker that stays fenced gives up its leaderships. It still has them if no controller noticed that its previous process had exited.
-pub(super) fn after_restart(ctx: &DecisionContext<'_>, restart: BrokerRestart<'_>) -> Vec<MetadataRecord> {
+pub(super) fn after_restart(
+    ctx: &DecisionContext<'_>,
+    restart: BrokerRestart<'_>,
+) -> Vec<MetadataRecord> {
     let broker = restart.broker;
     let last = ctx.image.brokers.get(&broker).map(|it| (it.epoch, it.incarnation_id));
     changes(ctx, |topic, index, partition| {
@@ -234,7 +245,10 @@ pub(super) fn after_restart(ctx: &DecisionContext<'_>, restart: BrokerRestart<'_
         if has_lost && (change.compares_logs || !is_last) && is_candidate(&change, broker) {
             return disqualify(change, broker, loss);
         }
-        if loss == RecordLoss::Unverified && change.compares_logs && is_in_isr_or_elr(partition, broker) {
+        if loss == RecordLoss::Unverified
+            && change.compares_logs
+            && is_in_isr_or_elr(partition, broker)
+        {
             change.last_known.push(broker);
             return change.record();
         }
@@ -270,7 +284,11 @@ fn is_candidate(change: &PartitionChange<'_>, broker: i32) -> bool {
 }
 
 /// Removes `broker`, which may have lost records, from the ISR and the ELR.
-fn disqualify(change: PartitionChange<'_>, broker: i32, loss: RecordLoss) -> Option<PartitionChangeRecord> {
+fn disqualify(
+    change: PartitionChange<'_>,
+    broker: i32,
+    loss: RecordLoss,
+) -> Option<PartitionChangeRecord> {
     let lost = Some((broker, loss));
     leave_isr(PartitionChange { lost, ..change }, broker)
 }
@@ -322,7 +340,7 @@ pub(super) fn after_assignment(
             directories[at] = *directory;
             let change = PartitionChange {
                 directories: Some(directories),
-                ..Change::of(ctx, topic, *index, partition)
+                ..PartitionChange::of(ctx, topic, *index, partition)
             };
             records
                 .extend(assigned(change, broker, *directory).map(MetadataRecord::PartitionChange));
@@ -332,7 +350,11 @@ pub(super) fn after_assignment(
 }
 
 /// The change to a partition whose replica on `broker` is now in `directory`.
-fn assigned(mut change: PartitionChange<'_>, broker: i32, directory: Uuid) -> Option<PartitionChangeRecord> {
+fn assigned(
+    mut change: PartitionChange<'_>,
+    broker: i32,
+    directory: Uuid,
+) -> Option<PartitionChangeRecord> {
     let online = &change.ctx.image.brokers.get(&broker)?.log_dirs;
     if !may_be_online(directory, online) {
         change.isr = without(&change.isr, broker);

@@ -12,9 +12,10 @@ mod tests;
 use std::collections::BTreeMap;
 
 use cluster::{
-    ClusterImage, Configs, ConfigResource, Topic,
+    ClusterImage, ConfigResource, Configs, Topic,
     mirrors::{
-        MirrorConnection, MirrorEntry, FEATURE, CopyMark, Mirror, MirrorState, MirroredTopic, MirrorPattern, MirrorRule,
+        CopyMark, FEATURE, Mirror, MirrorConnection, MirrorEntry, MirrorPattern, MirrorRule,
+        MirrorState, MirroredTopic,
     },
 };
 use protocol::records::metadata::{MetadataRecord, PartitionRecord};
@@ -22,12 +23,12 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{
-    DecisionContext, Decision,
+    Decision, DecisionContext,
     configs::{self, ConfigOperation, OperationKind, VALUE_MAX},
     topic_policy::TopicPolicy,
-    topics::{self, TopicDefaults, MorePartitions, NewTopic},
+    topics::{self, MorePartitions, NewTopic, TopicDefaults},
 };
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// The largest number of partitions that one mirror may copy at a time, so that one batch can stop them all.
 pub const PARTITIONS_MAX: usize = 20_000;
@@ -208,7 +209,11 @@ fn create(image: &ClusterImage, name: &str, connection: &MirrorConnection) -> Re
     })
 }
 
-fn setting_changes(mirror: &str, old: &MirrorConnection, new: &MirrorConnection) -> Vec<MetadataRecord> {
+fn setting_changes(
+    mirror: &str,
+    old: &MirrorConnection,
+    new: &MirrorConnection,
+) -> Vec<MetadataRecord> {
     let removed = old.keys().filter(|key| !new.contains_key(*key));
     let changed = new.keys().filter(|key| old.get(*key) != new.get(*key));
     let entries = removed.chain(changed).map(|key| MirrorEntry::Setting {
@@ -230,7 +235,10 @@ fn start(
     let (mut records, mut added) = (Vec::new(), 0);
     for takeover in takeovers {
         let topic = image.topic_by_id(takeover.topic_id).ok_or_else(|| {
-            ChangeRefusal::new(RefusalCause::UnknownTopicId, "A topic was deleted while it was compared.")
+            ChangeRefusal::new(
+                RefusalCause::UnknownTopicId,
+                "A topic was deleted while it was compared.",
+            )
         })?;
         if !is_copy(image, &topic.name, mirror, takeover.source_topic_id) {
             check_takeover(image, topic, &pattern, takeover)?;
@@ -263,7 +271,9 @@ fn check_takeover(
     let name = &topic.name;
     check_not_mirroring(image, name, "get another source")?;
     if !pattern.matches(name) {
-        return Err(ChangeRefusal::invalid_request(format!("Topic '{name}' does not match {pattern}.")));
+        return Err(ChangeRefusal::invalid_request(format!(
+            "Topic '{name}' does not match {pattern}."
+        )));
     }
     if !topic.partitions.values().map(|it| &it.leader_epoch).eq(&takeover.leader_epochs) {
         let why = format!(
@@ -302,7 +312,8 @@ fn add_rule(mirror: &Mirror, rule: MirrorRule) -> Result<Option<MetadataRecord>,
     rules.retain(|it| !matches!(it, MirrorRule::Start(earlier) if earlier.include() == include));
     rules.retain(|it| !rule.pattern().covers(it.pattern()));
     rules.push(rule);
-    let rules = Vec::from_iter(rules.into_iter().skip_while(|it| matches!(it, MirrorRule::Stop(_))));
+    let rules =
+        Vec::from_iter(rules.into_iter().skip_while(|it| matches!(it, MirrorRule::Stop(_))));
     let record = MirrorEntry::Mirror { name: &mirror.name, rules: Some(&rules) }.record();
     if record.value.as_ref().is_some_and(|it| VALUE_MAX < it.len()) {
         let why = format!(
@@ -348,7 +359,10 @@ fn add_topic(
     }
     // CreateTopics would take -1 for the default.
     let Ok(count) = usize::try_from(new.partition_count) else {
-        return Err(ChangeRefusal::new(RefusalCause::InvalidPartitions, "The partition count is negative."));
+        return Err(ChangeRefusal::new(
+            RefusalCause::InvalidPartitions,
+            "The partition count is negative.",
+        ));
     };
     check_nodes(ctx.image)?;
     check_size(ctx.image, &mirror.name, count)?;
@@ -378,7 +392,8 @@ fn grow(ctx: &mut DecisionContext<'_>, topic_id: Uuid, count: i32) -> Records {
 
 fn configure(ctx: &DecisionContext<'_>, topic_id: Uuid, configs: Configs) -> Records {
     let (entry, _) = find_copy(ctx.image, topic_id)?;
-    let set = |(name, value)| ConfigOperation { name, kind: OperationKind::Set, value: Some(value) };
+    let set =
+        |(name, value)| ConfigOperation { name, kind: OperationKind::Set, value: Some(value) };
     let change = (ConfigResource::topic(&entry.name), configs.into_iter().map(set).collect());
     let (records, outcomes) = configs::alter(ctx.image, ctx.rules, &[change], false).into_parts();
     outcomes.into_iter().collect::<Result<(), _>>().map(|()| records)
@@ -393,7 +408,10 @@ fn set_mark(
 ) -> Records {
     let (entry, topic) = find_copy(image, topic_id)?;
     if topic.partitions.get(&index).is_none_or(|it| it.leader_epoch != leader_epoch) {
-        return Err(ChangeRefusal::new(RefusalCause::FencedLeaderEpoch, "The partition has a new leader."));
+        return Err(ChangeRefusal::new(
+            RefusalCause::FencedLeaderEpoch,
+            "The partition has a new leader.",
+        ));
     }
     let mark = match (entry.marks.get(&index), mark) {
         (Some(CopyMark::Failed(_)), _) | (Some(_), CopyMark::Incomplete) => return Ok(Vec::new()),
@@ -404,12 +422,16 @@ fn set_mark(
 }
 
 fn find<'a>(image: &'a ClusterImage, name: &str) -> Result<&'a Mirror, ChangeRefusal> {
-    let missing =
-        || ChangeRefusal::new(RefusalCause::ResourceNotFound, format!("There is no mirror '{name}'."));
+    let missing = || {
+        ChangeRefusal::new(RefusalCause::ResourceNotFound, format!("There is no mirror '{name}'."))
+    };
     image.mirror(name).map(|it| &**it).ok_or_else(missing)
 }
 
-fn find_copy(image: &ClusterImage, topic_id: Uuid) -> Result<(&MirroredTopic, &Topic), ChangeRefusal> {
+fn find_copy(
+    image: &ClusterImage,
+    topic_id: Uuid,
+) -> Result<(&MirroredTopic, &Topic), ChangeRefusal> {
     let entry = image.mirrored_topic(topic_id).filter(|it| it.is_mirroring());
     let found = entry.zip(image.topic_by_id(topic_id)).map(|(entry, topic)| (&**entry, &**topic));
     found.ok_or_else(|| ChangeRefusal::invalid_request("No mirror copies the topic now."))

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use balancer::tasks::is_decommissioned;
-use cluster::{RegisteredBroker, ClusterImage};
+use cluster::{ClusterImage, RegisteredBroker};
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::SliceRandom};
 
 /// The replication factor of a topic without one, if the cluster has that many brokers.

@@ -6,7 +6,7 @@
 use protocol::records::metadata::{MetadataRecord, PartitionChangeRecord};
 
 use super::{
-    DecisionContext, Decision,
+    Decision, DecisionContext,
     disks::{DiskReports, may_take_lead},
     handovers,
     leaders::ElectionType,

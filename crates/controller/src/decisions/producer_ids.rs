@@ -4,7 +4,7 @@ use cluster::ClusterImage;
 use protocol::records::metadata::{MetadataRecord, ProducerIdsRecord};
 
 use super::{Decision, brokers};
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 pub(crate) const BLOCK_SIZE: i64 = 1000;
 

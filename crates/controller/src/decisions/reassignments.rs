@@ -6,10 +6,10 @@
 use cluster::{PartitionInfo, Topic};
 
 use super::{
-    DecisionContext, Decision, handovers, leaders::ElectionType, partition_change::PartitionChange,
+    Decision, DecisionContext, handovers, leaders::ElectionType, partition_change::PartitionChange,
     topic_policy::TopicPolicy, topics,
 };
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// The target replicas of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +30,8 @@ pub fn alter(
     let mut records = Vec::new();
     let mut alter = |reassignment: &Reassignment| {
         let (topic, partition) = find(ctx, reassignment)?;
-        let change = PartitionChange::of(ctx, topic, reassignment.index, partition).unclean_if_configured();
+        let change =
+            PartitionChange::of(ctx, topic, reassignment.index, partition).unclean_if_configured();
         let change = match &reassignment.replicas {
             Some(replicas) => start(change, replicas, may_change_factor, &policy)?,
             None => cancel(change)?,

@@ -29,11 +29,11 @@ use uuid::Uuid;
 
 pub use self::{
     log_end::LogEnd,
-    reports::{BrokerReport, ReplicaLogReport, LogReports},
+    reports::{BrokerReport, LogReports, ReplicaLogReport},
 };
 use super::{
-    DecisionContext, Decision,
-    partition_change::{PartitionChange, ElectionType, unchanged},
+    Decision, DecisionContext,
+    partition_change::{ElectionType, PartitionChange, unchanged},
 };
 
 /// A broker that registers this feature reports its logs. No controller finalizes it.

@@ -14,11 +14,11 @@ use protocol::records::metadata::{
 };
 use security::{
     principal::Principal,
-    sasl::scram::{ScramCredential, ScramHash, ITERATIONS},
+    sasl::scram::{ITERATIONS, ScramCredential, ScramHash},
 };
 
 use super::{Decision, tokens};
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// The first metadata version with SCRAM records.
 const METADATA_VERSION_FOR_SCRAM: i16 = 11;
@@ -49,7 +49,10 @@ impl std::fmt::Debug for NewCredential {
 /// The result for each user.
 pub type AlterationResults = Vec<(String, Result<(), ChangeRefusal>)>;
 
-pub(crate) fn alter(image: &ClusterImage, changes: &[CredentialChange]) -> Decision<AlterationResults> {
+pub(crate) fn alter(
+    image: &ClusterImage,
+    changes: &[CredentialChange],
+) -> Decision<AlterationResults> {
     let mut decided: Vec<(&str, Result<MetadataRecord, ChangeRefusal>)> = Vec::new();
     let mut indexes: BTreeMap<&str, usize> = BTreeMap::new();
     let (deletions, others): (Vec<_>, Vec<_>) = changes.iter().partition(|it| it.new.is_none());
@@ -104,8 +107,12 @@ fn token_removals(image: &ClusterImage, records: &[MetadataRecord]) -> Vec<Metad
     owned.map(tokens::removal).collect()
 }
 
-fn record(image: &ClusterImage, change: &CredentialChange) -> Result<MetadataRecord, ChangeRefusal> {
-    let unacceptable = |why: &str| Err(ChangeRefusal::new(RefusalCause::UnacceptableCredential, why));
+fn record(
+    image: &ClusterImage,
+    change: &CredentialChange,
+) -> Result<MetadataRecord, ChangeRefusal> {
+    let unacceptable =
+        |why: &str| Err(ChangeRefusal::new(RefusalCause::UnacceptableCredential, why));
     if image.feature(METADATA_VERSION) < METADATA_VERSION_FOR_SCRAM {
         let why = "The current metadata.version does not support SCRAM";
         return Err(ChangeRefusal::new(RefusalCause::UnsupportedVersion, why));
@@ -114,7 +121,8 @@ fn record(image: &ClusterImage, change: &CredentialChange) -> Result<MetadataRec
         return unacceptable("Username must not be empty");
     }
     let hash = ScramHash::from_code(change.mechanism);
-    let unknown = || ChangeRefusal::new(RefusalCause::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
+    let unknown =
+        || ChangeRefusal::new(RefusalCause::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
     let hash = hash.ok_or_else(unknown)?;
     let Some(new) = &change.new else {
         let key = (change.user.clone(), change.mechanism);
@@ -135,7 +143,8 @@ fn record(image: &ClusterImage, change: &CredentialChange) -> Result<MetadataRec
         return unacceptable("Too many iterations");
     }
     let salt = new.salt.to_vec();
-    let credential = ScramCredential::of_salted_password(hash, &new.salted_password, salt, iterations);
+    let credential =
+        ScramCredential::of_salted_password(hash, &new.salted_password, salt, iterations);
     Ok(MetadataRecord::UserScramCredential(credential_record(&change.user, hash, credential)))
 }
 
@@ -189,7 +198,8 @@ mod tests {
     }
 
     fn reasons(altered: &AlterationResults) -> Vec<(&str, Option<RefusalCause>)> {
-        let reason = |result: &Result<(), ChangeRefusal>| result.as_ref().err().map(|err| err.reason);
+        let reason =
+            |result: &Result<(), ChangeRefusal>| result.as_ref().err().map(|err| err.reason);
         altered.iter().map(|(user, result)| (user.as_str(), reason(result))).collect()
     }
 
@@ -251,7 +261,8 @@ mod tests {
         let MetadataRecord::UserScramCredential(record) = &records[1] else {
             panic!("{records:?}");
         };
-        let want = ScramCredential::new(ScramHash::Sha256, &Secret::new("geheim"), b"salt".to_vec(), 4096);
+        let want =
+            ScramCredential::new(ScramHash::Sha256, &Secret::new("geheim"), b"salt".to_vec(), 4096);
         assert_eq!(*record, credential_record("a", ScramHash::Sha256, want));
     }
 }

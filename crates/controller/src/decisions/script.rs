@@ -44,29 +44,30 @@
 use std::collections::BTreeMap;
 
 use ::balancer::{BalancerActions, ReplicaMove, tasks};
-use cluster::{ClusterImage, PartitionKey, ConfigResource, ResourceKind, settings::TopicLimits};
+use cluster::{ClusterImage, ConfigResource, PartitionKey, ResourceKind, settings::TopicLimits};
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 use rand::{SeedableRng, rngs::SmallRng};
 use uuid::Uuid;
 
 use super::{
-    DecisionContext,
-    Decision,
-    balancer,
+    Decision, DecisionContext, balancer,
     brokers::{self, BrokerRegistration, SupportedFeature},
-    configs::{self, ConfigRules, ConfigOperation, OperationKind},
+    configs::{self, ConfigOperation, ConfigRules, OperationKind},
     directories::{self, DirectoryAssignment},
     disks,
-    features::{self, UpgradeType, SupportedLevels, FeatureUpdate},
-    isr::{self, IsrProposal, IsrMember},
+    features::{self, FeatureUpdate, SupportedLevels, UpgradeType},
+    isr::{self, IsrMember, IsrProposal},
     leaders::{self, ElectionType},
-    preferred_leaders,
-    producer_ids,
+    preferred_leaders, producer_ids,
     reassignments::{self, Reassignment},
-    recovery::{self, BrokerReport, IntactLogs, LogEnd, ReplicaLogReport, LogReports, description::{self, LeaderlessPartition}, unclean_elections},
-    topics::{self, TopicDefaults, MorePartitions, NewTopic, TopicRef},
+    recovery::{
+        self, BrokerReport, IntactLogs, LogEnd, LogReports, ReplicaLogReport,
+        description::{self, LeaderlessPartition},
+        unclean_elections,
+    },
+    topics::{self, MorePartitions, NewTopic, TopicDefaults, TopicRef},
 };
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 const CLUSTER: &str = "cluster";
 
@@ -196,7 +197,8 @@ impl Cluster {
                         brokers::register(ctx, None, &registration, None).into_parts();
                     (
                         records,
-                        response.map_or_else(|it| refused(ChangeRefusal::bare(it.reason)), |_| ok()),
+                        response
+                            .map_or_else(|it| refused(ChangeRefusal::bare(it.reason)), |_| ok()),
                     )
                 })
             }
@@ -339,7 +341,7 @@ impl Cluster {
                         partition_epoch: info.partition_epoch,
                         before: info.replicas.clone(),
                         after: list(to),
-                        reason: ::balancer::Reason::Other,
+                        reason: ::balancer::MoveReason::Other,
                         size_bytes: 0,
                     }),
                 }
@@ -348,7 +350,7 @@ impl Cluster {
             ["factor", topic, factor] => {
                 let id = self.image.topic(topic).unwrap().id;
                 let updates = vec![tasks::TaskUpdate::Factor(id, Some(number(factor)))];
-                self.carry_out(BalancerActions { updates, ..Actions::default() })
+                self.carry_out(BalancerActions { updates, ..BalancerActions::default() })
             }
             ["replicas", target] => {
                 let (topic, index) = partition(target);
@@ -424,7 +426,8 @@ impl Cluster {
 
     fn carry_out(&mut self, actions: BalancerActions) -> String {
         let reports = self.disks.clone();
-        let show = |done: BalancerActions| if done.is_empty() { "dropped".to_owned() } else { ok() };
+        let show =
+            |done: BalancerActions| if done.is_empty() { "dropped".to_owned() } else { ok() };
         self.decide(|ctx| shown(balancer::decide(ctx, actions, &reports), show))
     }
 
@@ -461,7 +464,8 @@ impl Cluster {
         let (topic, index) = partition(target);
         let topic = self.image.topic(&topic).unwrap();
         let reports = self.reports.as_ref().unwrap();
-        let replicas = LeaderlessPartition::of(&self.image, reports, topic, index).unwrap().replicas;
+        let replicas =
+            LeaderlessPartition::of(&self.image, reports, topic, index).unwrap().replicas;
         let shown = replicas.iter().filter_map(|it| Some((it, it.log?)));
         let shown = shown.map(|(it, log)| {
             format!("{} {} {} -{}", it.broker_id, it.state, log.end_offset, log.given_up)
@@ -510,7 +514,12 @@ impl Cluster {
     }
 
     /// `more` is the broker's rack, or its directories as `dirs=1,2`.
-    fn registration(&mut self, id: i32, previous_epoch: i64, more: Option<&str>) -> BrokerRegistration {
+    fn registration(
+        &mut self,
+        id: i32,
+        previous_epoch: i64,
+        more: Option<&str>,
+    ) -> BrokerRegistration {
         self.incarnations += 1;
         let dirs = more.and_then(|more| more.strip_prefix("dirs="));
         let rack = more.filter(|_| dirs.is_none());
@@ -648,7 +657,10 @@ fn supported() -> SupportedLevels {
 }
 
 /// Registers a broker, and replaces any existing registration of its id.
-fn register(ctx: &mut DecisionContext<'_>, registration: &BrokerRegistration) -> Decision<Result<i64, ChangeRefusal>> {
+fn register(
+    ctx: &mut DecisionContext<'_>,
+    registration: &BrokerRegistration,
+) -> Decision<Result<i64, ChangeRefusal>> {
     let known = ctx.image.brokers.get(&registration.broker_id);
     brokers::register(ctx, known.map(|it| it.epoch), registration, None)
 }

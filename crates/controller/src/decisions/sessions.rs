@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster::{RegisteredBroker, ClusterImage, PartitionInfo};
+use cluster::{ClusterImage, PartitionInfo, RegisteredBroker};
 
 use super::brokers::BrokerRegistration;
 
@@ -145,7 +145,12 @@ impl BrokerSessions {
     }
 
     /// Decides whether `next` may replace `known`. A broker without a session, such as the controller's own, keeps its id.
-    pub fn succession(&self, known: &RegisteredBroker, next: &BrokerRegistration, now: i64) -> IdSuccession {
+    pub fn succession(
+        &self,
+        known: &RegisteredBroker,
+        next: &BrokerRegistration,
+        now: i64,
+    ) -> IdSuccession {
         let Some(process) = self.process(known.id, known.epoch, now) else {
             return IdSuccession::Refused;
         };
@@ -207,7 +212,12 @@ impl BrokerSessions {
     }
 
     /// The state change for `heartbeat`. `broker` is the sender's registration.
-    pub fn step(&self, image: &ClusterImage, broker: &RegisteredBroker, heartbeat: &BrokerHeartbeat) -> HeartbeatStep {
+    pub fn step(
+        &self,
+        image: &ClusterImage,
+        broker: &RegisteredBroker,
+        heartbeat: &BrokerHeartbeat,
+    ) -> HeartbeatStep {
         let leads = || {
             let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
             partitions.any(|partition| partition.leader == broker.id)
@@ -216,11 +226,17 @@ impl BrokerSessions {
         let has_requested_shutdown = session.is_some_and(|it| it.wants_shutdown);
         match (broker.fenced, broker.in_controlled_shutdown) {
             (true, _) if heartbeat.wants_shutdown || has_requested_shutdown => HeartbeatStep::Stop,
-            (true, _) if !heartbeat.wants_fence && self.has_caught_up(broker.id) => HeartbeatStep::Unfence,
+            (true, _) if !heartbeat.wants_fence && self.has_caught_up(broker.id) => {
+                HeartbeatStep::Unfence
+            }
             (true, _) => HeartbeatStep::Stay,
-            (false, true) if leads() || !self.others_applied(image, broker.id) => HeartbeatStep::Stay,
+            (false, true) if leads() || !self.others_applied(image, broker.id) => {
+                HeartbeatStep::Stay
+            }
             (false, true) => HeartbeatStep::Stop,
-            (false, false) if heartbeat.wants_fence && heartbeat.wants_shutdown => HeartbeatStep::Stop,
+            (false, false) if heartbeat.wants_fence && heartbeat.wants_shutdown => {
+                HeartbeatStep::Stop
+            }
             (false, false) if heartbeat.wants_fence => HeartbeatStep::Fence,
             (false, false) if !heartbeat.wants_shutdown => HeartbeatStep::Stay,
             (false, false) if leads() => HeartbeatStep::BeginShutdown,
@@ -332,7 +348,12 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(image: &ClusterImage, sessions: &mut BrokerSessions, heartbeat: BrokerHeartbeat, want: HeartbeatStep) {
+    fn check(
+        image: &ClusterImage,
+        sessions: &mut BrokerSessions,
+        heartbeat: BrokerHeartbeat,
+        want: HeartbeatStep,
+    ) {
         sessions.note_heartbeat(&heartbeat, 0);
         let broker = &image.brokers[&1];
         assert_eq!(sessions.step(image, broker, &heartbeat), want, "{heartbeat:?}");

@@ -7,7 +7,7 @@ use protocol::records::metadata::{
 };
 
 use super::Decision;
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// The first metadata version with delegation token records.
 const METADATA_VERSION_FOR_TOKENS: i16 = 14;
@@ -59,7 +59,9 @@ pub(crate) fn renew(
     now: i64,
 ) -> Decision<Result<i64, ChangeRefusal>> {
     let token = match find_token(image, id) {
-        Ok(token) if has_expired(token, now) => Err(ChangeRefusal::bare(RefusalCause::DelegationTokenExpired)),
+        Ok(token) if has_expired(token, now) => {
+            Err(ChangeRefusal::bare(RefusalCause::DelegationTokenExpired))
+        }
         found => found.and_then(|token| check_owner_or_renewer(token, principal)),
     };
     let period = capped(period_ms, lifetimes.until_renewed);
@@ -105,7 +107,10 @@ pub fn is_owner_or_renewer(token: &DelegationTokenRecord, principal: &str) -> bo
     token.owner == principal || token.renewers.iter().any(|renewer| renewer == principal)
 }
 
-fn find_token<'a>(image: &'a ClusterImage, id: &str) -> Result<&'a DelegationTokenRecord, ChangeRefusal> {
+fn find_token<'a>(
+    image: &'a ClusterImage,
+    id: &str,
+) -> Result<&'a DelegationTokenRecord, ChangeRefusal> {
     let token = image.tokens().get(id);
     token.ok_or_else(|| ChangeRefusal::bare(RefusalCause::DelegationTokenNotFound))
 }

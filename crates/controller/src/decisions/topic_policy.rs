@@ -6,13 +6,13 @@
 //! - The limits are checked last, like Apache Kafka's `CreateTopicPolicy`: an invalid request gets its own error.
 
 use cluster::{
-    ClusterImage, PartitionInfo, ConfigResource,
+    ClusterImage, ConfigResource, PartitionInfo,
     settings::{MAX_PARTITIONS, MIN_REPLICATION_FACTOR, TopicLimits},
 };
 use protocol::records::metadata::MetadataRecord;
 
 use super::DecisionContext;
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// The limits that are in force during one decision.
 pub(super) struct TopicPolicy {
@@ -43,7 +43,11 @@ impl TopicPolicy {
     }
 
     /// Checks the partitions that `records` give `topic`, and counts them if they are allowed.
-    pub(super) fn admit(&mut self, topic: &str, records: &[MetadataRecord]) -> Result<(), ChangeRefusal> {
+    pub(super) fn admit(
+        &mut self,
+        topic: &str,
+        records: &[MetadataRecord],
+    ) -> Result<(), ChangeRefusal> {
         let exempt = self.limits.internal_topics.get(topic).copied().unwrap_or(0);
         let TopicLimits { max_partitions: max, min_replication_factor: min, .. } = self.limits;
         let factors = records.iter().filter_map(|record| match record {

@@ -14,16 +14,12 @@ use rand::rngs::SmallRng;
 use uuid::Uuid;
 
 use super::{
-    DecisionContext,
-    Decision,
+    Decision, DecisionContext,
     configs::{self, ConfigOperation},
-    directories,
-    mirrors,
-    placement,
-    random_uuid,
+    directories, mirrors, placement, random_uuid,
     topic_policy::TopicPolicy,
 };
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// The longest topic name that still fits into a directory name `NAME-PARTITION`.
 const NAME_MAX: usize = 249;
@@ -142,7 +138,10 @@ fn create_one(
     Ok((created, records))
 }
 
-fn creation_configs(ctx: &DecisionContext<'_>, topic: &NewTopic) -> Result<Vec<MetadataRecord>, ChangeRefusal> {
+fn creation_configs(
+    ctx: &DecisionContext<'_>,
+    topic: &NewTopic,
+) -> Result<Vec<MetadataRecord>, ChangeRefusal> {
     let nulls: Vec<&str> = topic
         .configs
         .iter()
@@ -242,7 +241,10 @@ fn place(
         .collect()
 }
 
-fn manual_placements(image: &ClusterImage, topic: &NewTopic) -> Result<Vec<ReplicaPlacement>, ChangeRefusal> {
+fn manual_placements(
+    image: &ClusterImage,
+    topic: &NewTopic,
+) -> Result<Vec<ReplicaPlacement>, ChangeRefusal> {
     if topic.replication_factor != -1 {
         return Err(ChangeRefusal::invalid_request(
             "A manual partition assignment was specified, but replication factor was not set to -1.",
@@ -445,8 +447,9 @@ pub(super) fn grow(
     more: &MorePartitions,
 ) -> Result<Vec<MetadataRecord>, ChangeRefusal> {
     let image = ctx.image;
-    let topic: &Topic =
-        image.topic(&more.topic).ok_or_else(|| ChangeRefusal::bare(RefusalCause::UnknownTopicOrPartition))?;
+    let topic: &Topic = image
+        .topic(&more.topic)
+        .ok_or_else(|| ChangeRefusal::bare(RefusalCause::UnknownTopicOrPartition))?;
     let have = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     if more.count == have {
         return Err(ChangeRefusal::new(

@@ -7,13 +7,14 @@ pub mod plan;
 
 use balancer::tasks::is_decommissioned;
 use cluster::{
-    RegisteredBroker, ClusterImage, EndedTransaction, ResourceKind, TopicUndelete, settings::TopicLimits,
+    ClusterImage, EndedTransaction, RegisteredBroker, ResourceKind, TopicUndelete,
+    settings::TopicLimits,
 };
 use protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord};
 
-use self::plan::{TopicDeletion, CopyHolder, LastState, UndeletePlan};
+use self::plan::{CopyHolder, LastState, TopicDeletion, UndeletePlan};
 use super::{Decision, directories, topic_policy::TopicPolicy, topics};
-use crate::error::{RefusalCause, ChangeRefusal};
+use crate::error::{ChangeRefusal, RefusalCause};
 
 /// Creates the deleted topic again. A plan that was already applied succeeds again, and writes nothing.
 pub fn decide(
@@ -40,7 +41,10 @@ pub fn decide(
 pub fn check(image: &ClusterImage, deletion: &TopicDeletion) -> Result<(), ChangeRefusal> {
     let name = &deletion.topic;
     if let Some(why) = topics::why_invalid(name) {
-        return Err(ChangeRefusal::new(RefusalCause::InvalidTopic, format!("Topic name is invalid: {why}")));
+        return Err(ChangeRefusal::new(
+            RefusalCause::InvalidTopic,
+            format!("Topic name is invalid: {why}"),
+        ));
     }
     if is_outdated(image, deletion) {
         let why = format!("Topic '{name}' has been undeleted since this deletion.");
@@ -71,9 +75,16 @@ pub fn is_outdated(image: &ClusterImage, deletion: &TopicDeletion) -> bool {
         || image.removal(id).is_some_and(|it| deletion.offset < it.offset)
 }
 
-fn records(image: &ClusterImage, plan: &UndeletePlan, now: i64) -> Result<Vec<MetadataRecord>, ChangeRefusal> {
+fn records(
+    image: &ClusterImage,
+    plan: &UndeletePlan,
+    now: i64,
+) -> Result<Vec<MetadataRecord>, ChangeRefusal> {
     let retriable = |why: String| {
-        ChangeRefusal::new(RefusalCause::RequestTimedOut, format!("{why} Nothing was changed: try again."))
+        ChangeRefusal::new(
+            RefusalCause::RequestTimedOut,
+            format!("{why} Nothing was changed: try again."),
+        )
     };
     if plan.deadline < now {
         return Err(retriable(
@@ -111,7 +122,9 @@ fn records(image: &ClusterImage, plan: &UndeletePlan, now: i64) -> Result<Vec<Me
         if (isr.is_empty() && !plan.partial.contains(index))
             || isr.iter().any(|it| !state.replicas.contains(&it.broker_id))
         {
-            return Err(ChangeRefusal::invalid_request(format!("Partition {index} has no valid ISR.")));
+            return Err(ChangeRefusal::invalid_request(format!(
+                "Partition {index} has no valid ISR."
+            )));
         }
         let has_left = |holder: &&CopyHolder| {
             let broker = image.brokers.get(&holder.broker_id);

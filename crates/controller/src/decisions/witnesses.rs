@@ -17,9 +17,9 @@ mod tests;
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes};
-use cluster::{RegisteredBroker, ClusterImage};
+use cluster::{ClusterImage, RegisteredBroker};
 
-pub use crate::wait::{TIMER_POLL_MS, ResponseTimer};
+pub use crate::wait::{ResponseTimer, TIMER_POLL_MS};
 
 /// A broker that registers this feature has witnesses, and is a witness. No controller finalizes it.
 pub const FEATURE: &str = "sordini.witness";
@@ -174,7 +174,12 @@ impl WitnessEvidence {
     }
 
     /// The brokers that the active controller, on node `controller_id`, should fence now.
-    pub fn verdicts(&self, image: &ClusterImage, controller_id: i32, now: i64) -> Vec<WitnessVerdict> {
+    pub fn verdicts(
+        &self,
+        image: &ClusterImage,
+        controller_id: i32,
+        now: i64,
+    ) -> Vec<WitnessVerdict> {
         let mut suspects: Vec<i32> = self.by_pair.keys().map(|(id, _)| *id).collect();
         suspects.dedup();
         let verdict_on = |id| self.verdict_on(image, id, controller_id, now);

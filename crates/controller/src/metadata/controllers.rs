@@ -32,8 +32,18 @@ pub struct ControllerAddress {
 }
 
 impl KnownControllers {
-    pub(super) fn new(configured: Vec<ControllerAddress>, listener: Option<String>) -> KnownControllers {
-        KnownControllers { configured, listener, leader: None, last: None, unresponsive: None, turn: 0 }
+    pub(super) fn new(
+        configured: Vec<ControllerAddress>,
+        listener: Option<String>,
+    ) -> KnownControllers {
+        KnownControllers {
+            configured,
+            listener,
+            leader: None,
+            last: None,
+            unresponsive: None,
+            turn: 0,
+        }
     }
 
     /// Records the leader that a response names.
@@ -100,7 +110,8 @@ impl KnownControllers {
             Some((voter.voter_id, &endpoint.host, endpoint.port))
         });
         for (id, host, port) in registered.chain(voters) {
-            let found = ControllerAddress { id: Some(id), address: host_and_port(host, port.into()) };
+            let found =
+                ControllerAddress { id: Some(id), address: host_and_port(host, port.into()) };
             match known.iter_mut().find(|it| it.address == found.address) {
                 Some(configured) => *configured = found,
                 None => known.push(found),
@@ -200,12 +211,17 @@ mod tests {
     }
 
     fn controllers(configured: &[&str]) -> KnownControllers {
-        let address = |address: &&str| ControllerAddress { id: None, address: (*address).to_owned() };
+        let address =
+            |address: &&str| ControllerAddress { id: None, address: (*address).to_owned() };
         let configured = configured.iter().map(address).collect();
         KnownControllers::new(configured, Some("CONTROLLER".to_owned()))
     }
 
-    fn tried(controllers: &mut KnownControllers, image: &ClusterImage, times: usize) -> Vec<String> {
+    fn tried(
+        controllers: &mut KnownControllers,
+        image: &ClusterImage,
+        times: usize,
+    ) -> Vec<String> {
         let next = (0..times).filter_map(|_| controllers.next(image));
         next.collect()
     }

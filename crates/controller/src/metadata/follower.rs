@@ -31,9 +31,9 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{
-    active::{ControllerLocator, ControllerLocation},
+    active::{ControllerLocation, ControllerLocator},
     controllers::{ControllerAddress, KnownControllers},
-    copy::{MetadataCopy, FetchStep},
+    copy::{FetchStep, MetadataCopy},
     images::ImageChannel,
     log::{TOPIC, TOPIC_ID},
     snapshot::{SnapshotId, snapshot_damage, snapshot_image},
@@ -298,7 +298,11 @@ impl LeaderSearch {
 
 impl MetadataFetcher {
     /// Continues after the newest image in `images`, and publishes new images there.
-    fn new(setup: FollowerSetup, images: Arc<ImageChannel>, monitor: QuorumMonitor) -> MetadataFetcher {
+    fn new(
+        setup: FollowerSetup,
+        images: Arc<ImageChannel>,
+        monitor: QuorumMonitor,
+    ) -> MetadataFetcher {
         MetadataFetcher {
             hides_id_from_kafka: false,
             controllers: KnownControllers::new(setup.controllers.clone(), setup.listener.clone()),
@@ -327,7 +331,8 @@ impl MetadataFetcher {
     /// The controller that has served the last Fetch, if this node has caught up with it.
     pub(crate) fn observed(&self) -> Option<ObservedLeader> {
         let peer = self.connection.as_ref()?;
-        let is_active = *self.active.borrow() == Some(ControllerLocation::At(peer.address().to_owned()));
+        let is_active =
+            *self.active.borrow() == Some(ControllerLocation::At(peer.address().to_owned()));
         let leader = self.copy.leader();
         (is_active && self.copy.is_current()).then(|| ObservedLeader {
             id: leader.id,

@@ -96,7 +96,7 @@ mod tests {
         faulty::{Fault, FaultyDisk},
         metadata::{
             batches::leader_change,
-            log::{MetadataRetention, LOG_NAME, MetadataLog},
+            log::{LOG_NAME, MetadataLog, MetadataRetention},
             snapshot::SnapshotFile,
         },
     };

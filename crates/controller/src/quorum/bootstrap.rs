@@ -20,7 +20,7 @@ use super::{
     membership::MembershipState,
     network::{
         client::QuorumClient,
-        message::{ReportedState, RequestBody, QuorumResponse, VoterStatus},
+        message::{QuorumResponse, ReportedState, RequestBody, VoterStatus},
         peers::QuorumPeers,
     },
     node::{LocalNode, NodeState},

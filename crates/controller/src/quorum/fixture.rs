@@ -17,7 +17,7 @@ use super::{
 };
 use crate::metadata::{
     ImageChannel,
-    log::{MetadataRetention, MetadataLog},
+    log::{MetadataLog, MetadataRetention},
 };
 
 pub(crate) struct Fixture {
@@ -65,7 +65,8 @@ impl Fixture {
         let log = Arc::new(log);
         let images = Arc::new(ImageChannel::new(Arc::new(ClusterImage::empty(CLUSTER))));
         Fixture {
-            state: MetadataStateMachine::open(images.clone(), log.clone(), raft_log.clone(), true).unwrap(),
+            state: MetadataStateMachine::open(images.clone(), log.clone(), raft_log.clone(), true)
+                .unwrap(),
             log,
             images,
             setup,

@@ -102,7 +102,11 @@ async fn wait_for_raft_log(
 }
 
 /// Checks that every other node has an address. In a static quorum, only the configuration has them.
-fn check_addresses(setup: &QuorumSetup, journal: &RaftLog, state: &MetadataStateMachine) -> Result<(), Error> {
+fn check_addresses(
+    setup: &QuorumSetup,
+    journal: &RaftLog,
+    state: &MetadataStateMachine,
+) -> Result<(), Error> {
     let voters = &setup.voters;
     let voter_set =
         VoterSet::new(&voters.node.settings, &journal.membership(), state.image().voter_nodes());

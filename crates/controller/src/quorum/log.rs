@@ -45,7 +45,8 @@ use self::{record::JournalRecord, state::JournalState};
 use super::{
     identity::KnownIdentities,
     types::{
-        Entry, LogId, Membership, NodeId, MetadataPosition, StoredMembership, TypeConfig, Vote, log_id,
+        Entry, LogId, Membership, MetadataPosition, NodeId, StoredMembership, TypeConfig, Vote,
+        log_id,
     },
 };
 use crate::{blocking::blocking, error::Error};
@@ -162,8 +163,11 @@ impl RaftLog {
         base: &LogBase,
         vote: &Vote,
     ) -> Result<OpenedLog, Error> {
-        let mut records =
-            vec![JournalRecord::Owner(owner.to_owned()), JournalRecord::Vote(*vote), JournalRecord::Base(base.clone())];
+        let mut records = vec![
+            JournalRecord::Owner(owner.to_owned()),
+            JournalRecord::Vote(*vote),
+            JournalRecord::Base(base.clone()),
+        ];
         records.extend(base.applied.map(JournalRecord::Purge));
         RaftLog::create(disk, dir, &records)
     }
@@ -185,7 +189,11 @@ impl RaftLog {
         Ok(())
     }
 
-    fn create(disk: Arc<dyn Disk>, dir: &Path, records: &[JournalRecord]) -> Result<OpenedLog, Error> {
+    fn create(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        records: &[JournalRecord],
+    ) -> Result<OpenedLog, Error> {
         let path = dir.join(JOURNAL);
         let records: Vec<Vec<u8>> = records.iter().map(JournalRecord::encode).collect();
         let state = JournalState::create(&*disk, &path, &records)?;

@@ -11,7 +11,7 @@ use tracing::warn;
 use super::{election::RaftElection, membership::MembershipState, node::LocalNode, types::LogId};
 use crate::{
     error::Error,
-    metadata::{ControllerAddress, ImageChannel, MetadataFetcher, ObservedLeader, FollowerSetup},
+    metadata::{ControllerAddress, FollowerSetup, ImageChannel, MetadataFetcher, ObservedLeader},
 };
 
 pub(crate) struct QuorumObserver {
@@ -124,7 +124,8 @@ impl QuorumObserver {
         let known = known.map(|(id, address)| (address, Some(id)));
         let bootstrap = settings.bootstrap_servers.iter().map(|it| (it.clone(), None));
         let addresses: BTreeMap<String, Option<i32>> = bootstrap.chain(known).collect();
-        let controllers = addresses.into_iter().map(|(address, id)| ControllerAddress { id, address });
+        let controllers =
+            addresses.into_iter().map(|(address, id)| ControllerAddress { id, address });
         FollowerSetup {
             node_id: node.id,
             cluster_id: images.current().cluster_id.to_string(),

@@ -43,7 +43,7 @@ use crate::{
     error::Error,
     metadata::{
         batches::{abort_transaction, replay},
-        log::{MetadataRetention, LOG_NAME, MetadataLog, TOPIC_ID, log_settings},
+        log::{LOG_NAME, MetadataLog, MetadataRetention, TOPIC_ID, log_settings},
         snapshot::{BOOTSTRAP, SnapshotFile},
     },
 };
@@ -85,8 +85,11 @@ impl fmt::Display for FoundMetadata {
 /// Inspects `log_dir` without changing it.
 pub fn opening(disk: &dyn Disk, log_dir: &Path) -> Result<FoundMetadata, Error> {
     let root = list(disk, log_dir)?;
-    let if_empty =
-        if root.iter().any(|name| name == BOOTSTRAP) { FoundMetadata::Formatted } else { FoundMetadata::New };
+    let if_empty = if root.iter().any(|name| name == BOOTSTRAP) {
+        FoundMetadata::Formatted
+    } else {
+        FoundMetadata::New
+    };
     if root.iter().all(|name| name != LOG_NAME) {
         return Ok(if_empty);
     }
@@ -252,7 +255,10 @@ pub(super) fn open_log(
 }
 
 /// Returns when a controller without metadata may proceed, either to start a new cluster or to get the metadata from the other voters.
-async fn check_empty_start(setup: &QuorumSetup, directories: &[Arc<Directory>]) -> Result<(), Error> {
+async fn check_empty_start(
+    setup: &QuorumSetup,
+    directories: &[Arc<Directory>],
+) -> Result<(), Error> {
     if !setup.voters.membership.voter_set().is_voter(setup.node_id) {
         return Ok(());
     }
@@ -289,7 +295,10 @@ async fn check_empty_start(setup: &QuorumSetup, directories: &[Arc<Directory>]) 
 
 /// Creates the Raft log of a node without metadata, for a new cluster or from the other voters' status. Returns `None` if the node is not a
 /// voter.
-async fn create_raft_log(setup: &QuorumSetup, log: &MetadataLog) -> Result<Option<OpenedLog>, Error> {
+async fn create_raft_log(
+    setup: &QuorumSetup,
+    log: &MetadataLog,
+) -> Result<Option<OpenedLog>, Error> {
     let voters = &setup.voters;
     let node_id = setup.node_id;
     let disk = setup.disk.clone();
@@ -353,8 +362,10 @@ fn expand(log: &MetadataLog, journal: &RaftLog, membership: Membership) -> Resul
     let end = journal.end(&base, log.end_offset())?;
     log.truncate(end.end_offset)?;
     log.flush()?;
-    journal
-        .restart_after(&LogBase { membership: StoredMembership::new(end.applied, membership), ..end })
+    journal.restart_after(&LogBase {
+        membership: StoredMembership::new(end.applied, membership),
+        ..end
+    })
 }
 
 /// Resumes with the Raft log, unless Apache Kafka has written to the metadata log since sordini last ran.
@@ -584,7 +595,8 @@ fn take_over_alone(
         .map_err(|_| Error::Setup("the metadata log to take over is empty".to_owned()))?;
     let epoch = |epoch: i32| u64::try_from(epoch).unwrap_or(0);
     let applied = Some(log_id(epoch(image.epoch), index));
-    let base = LogBase { applied, membership: StoredMembership::new(applied, membership), end_offset };
+    let base =
+        LogBase { applied, membership: StoredMembership::new(applied, membership), end_offset };
     // The vote is not marked as committed, so sordini first leads in the next term.
     let last_term = epoch(image.epoch.max(log.latest_epoch())).max(term.unwrap_or(0));
     let vote = Vote::new(last_term, setup.node_id);

@@ -31,7 +31,11 @@ pub enum QuorumFailure {
 }
 
 /// Starts Raft. A node that is the only voter leads when this returns.
-pub(crate) async fn start(voters: &QuorumHandle, log: RaftLog, state: MetadataStateMachine) -> Result<Raft, Error> {
+pub(crate) async fn start(
+    voters: &QuorumHandle,
+    log: RaftLog,
+    state: MetadataStateMachine,
+) -> Result<Raft, Error> {
     let config = config(voters);
     log.forget_leader();
     let node_id = voters.node.id;

@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use cluster::{ClusterImage, NO_LEADER, ConfigResource, ResourceKind};
+use cluster::{ClusterImage, ConfigResource, NO_LEADER, ResourceKind};
 use network::clock::now;
 use protocol::{
     address::host_and_port,
@@ -214,7 +214,8 @@ impl RecoveryPlan {
             identity::LogIdentity { generation: generation - 1, directory: uuid::Uuid::nil() };
         let own = identity::LogIdentity { generation, directory: directory.id() };
         let ids = self.membership.voter_ids().chain(self.former.iter().copied());
-        let mut table: identity::IdentityTable = ids.take(TABLE_MAX - 1).map(|id| (id, unknown)).collect();
+        let mut table: identity::IdentityTable =
+            ids.take(TABLE_MAX - 1).map(|id| (id, unknown)).collect();
         table.insert(identity.node_id, own);
         KnownIdentities { own: Some(own), table }.write(&**disk, &dir)?;
         let owner = owner(identity.node_id, &identity.cluster_id);

@@ -21,7 +21,9 @@ use parking_lot::Mutex;
 
 use super::{
     log::{LogBase, RaftLog, error_chain},
-    types::{ApplyResult, EntryBatches, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig},
+    types::{
+        ApplyResult, EntryBatches, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
+    },
 };
 use crate::{
     blocking::blocking,

@@ -14,8 +14,12 @@ use super::{
     log::RaftLog,
     membership::MembershipState,
     migration::inherited::InheritedQuorum,
-    network::{client::QuorumClient, message::MalformedRpc, peers::QuorumPeers, server::QuorumServer},
-    node::{QuorumLeader, LocalNode, RaftMember, NodeState, QuorumSettings, RaftTimeouts, WaitingVoter},
+    network::{
+        client::QuorumClient, message::MalformedRpc, peers::QuorumPeers, server::QuorumServer,
+    },
+    node::{
+        LocalNode, NodeState, QuorumLeader, QuorumSettings, RaftMember, RaftTimeouts, WaitingVoter,
+    },
     observer::QuorumObserver,
     snapshot::SnapshotTransfer,
     types::{Membership, Raft},
@@ -51,8 +55,13 @@ impl QuorumHandle {
         timeouts: RaftTimeouts,
         security: &ConnectionSecurity,
     ) -> Result<Self, Error> {
-        let settings =
-            QuorumSettings { node_id, cluster_id, voters: addresses, timeouts, ..Settings::default() };
+        let settings = QuorumSettings {
+            node_id,
+            cluster_id,
+            voters: addresses,
+            timeouts,
+            ..QuorumSettings::default()
+        };
         Self::with(settings, security)
     }
 

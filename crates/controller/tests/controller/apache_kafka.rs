@@ -8,7 +8,8 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use cluster::ClusterImage;
 use controller::metadata::{
-    self, ControllerLocator, ControllerAddress, FollowedMetadata, ImageChannel, ControllerLocation, FollowerSetup,
+    self, ControllerAddress, ControllerLocation, ControllerLocator, FollowedMetadata,
+    FollowerSetup, ImageChannel,
 };
 use kafka_protocol::{
     messages::{
@@ -198,7 +199,8 @@ impl Quorum {
 
     /// Returns the setup of a broker that is told of these controllers, as by `controller.quorum.bootstrap.servers`.
     fn setup(&self, known: &[i32]) -> FollowerSetup {
-        let address = |id: &i32| ControllerAddress { id: None, address: self.addresses[id].to_string() };
+        let address =
+            |id: &i32| ControllerAddress { id: None, address: self.addresses[id].to_string() };
         FollowerSetup {
             node_id: BROKER,
             cluster_id: CLUSTER_ID.to_owned(),

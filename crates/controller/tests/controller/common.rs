@@ -19,14 +19,14 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use cluster::{ClusterImage, ListenerEndpoint, ConfigResource, ResourceKind};
+use cluster::{ClusterImage, ConfigResource, ListenerEndpoint, ResourceKind};
 use controller::{
     active::{Controller, ControllerConfig, NewVoter},
     decisions::{
-        configs::{ConfigRules, ConfigOperation, OperationKind},
+        configs::{ConfigOperation, ConfigRules, OperationKind},
         topics::TopicDefaults,
     },
-    error::{Error, ChangeRefusal},
+    error::{ChangeRefusal, Error},
     metadata::log::MetadataRetention,
     quorum::{
         network::KEYS,
@@ -172,7 +172,8 @@ impl Cluster {
         });
         let own = self.addresses[&id];
         let addresses = addresses.iter().map(|(id, it)| (*id, it.to_string()));
-        let mut settings = QuorumSettings { node_id: id, timeouts: self.timeouts, ..Settings::default() };
+        let mut settings =
+            QuorumSettings { node_id: id, timeouts: self.timeouts, ..QuorumSettings::default() };
         match &self.initial[..] {
             [] => settings.voters = addresses.collect(),
             initial => {
@@ -504,7 +505,11 @@ fn formatted(id: i32) -> (TempDir, Uuid) {
 }
 
 pub(crate) fn set(name: &str, value: &str) -> ConfigOperation {
-    ConfigOperation { name: name.to_owned(), kind: OperationKind::Set, value: Some(value.to_owned()) }
+    ConfigOperation {
+        name: name.to_owned(),
+        kind: OperationKind::Set,
+        value: Some(value.to_owned()),
+    }
 }
 
 pub(crate) fn find(image: &ClusterImage, name: &str) -> Option<String> {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use cluster::ConfigResource;
 use controller::{
     active::{Controller, NewVoter},
-    error::{RefusalCause, ChangeRefusal},
+    error::{ChangeRefusal, RefusalCause},
 };
 use protocol::program::Part;
 use tokio::task::JoinSet;

@@ -7,15 +7,15 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use cluster::{ClusterImage, ListenerEndpoint, ConfigResource, ResourceKind};
+use cluster::{ClusterImage, ConfigResource, ListenerEndpoint, ResourceKind};
 use controller::{
     active::{Controller, ControllerConfig},
     decisions::{
         brokers::{BrokerRegistration, SupportedFeature},
         configs::ConfigRules,
-        topics::{TopicDefaults, NewTopic},
+        topics::{NewTopic, TopicDefaults},
     },
-    error::{Error, ChangeRefusal},
+    error::{ChangeRefusal, Error},
     metadata::log::MetadataRetention,
     quorum::{
         node::RaftTimeouts,
@@ -690,7 +690,12 @@ fn features() -> BTreeMap<String, i16> {
 }
 
 fn endpoint(name: &str, port: u16) -> ListenerEndpoint {
-    ListenerEndpoint { name: name.to_owned(), host: "localhost".to_owned(), port, security_protocol: 0 }
+    ListenerEndpoint {
+        name: name.to_owned(),
+        host: "localhost".to_owned(),
+        port,
+        security_protocol: 0,
+    }
 }
 
 fn now() -> i64 {

@@ -6,11 +6,11 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use cluster::{ListenerEndpoint, ConfigResource, ResourceKind};
+use cluster::{ConfigResource, ListenerEndpoint, ResourceKind};
 use controller::{
     active::{Controller, ControllerConfig, NewVoter},
     decisions::{configs::ConfigRules, topics::TopicDefaults},
-    error::{Error, ChangeRefusal},
+    error::{ChangeRefusal, Error},
     metadata::log::MetadataRetention,
     quorum::{node::QuorumSettings, voters::QuorumHandle},
 };

@@ -345,7 +345,7 @@ impl World {
         }
         let (mounted, disk) = self.node(id, |it| (it.mounted, it.disks[it.mounted].0.copy()));
         self.say(&format!("node {id} starts on disk {mounted}"));
-        let mut settings = QuorumSettings { node_id: id, ..Settings::default() };
+        let mut settings = QuorumSettings { node_id: id, ..QuorumSettings::default() };
         if self.is_dynamic {
             settings.bootstrap_servers = self.ids().map(process::address).collect();
             let first = |id| process::voter(id, self.node(id, |node| node.disks[0].1)).into();

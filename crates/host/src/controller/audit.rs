@@ -5,17 +5,18 @@ use std::collections::BTreeMap;
 use balancer::BalancerActions;
 use controller::{
     decisions::leaders::ElectionType,
-    error::{Error, ChangeRefusal},
+    error::{ChangeRefusal, Error},
 };
 use uuid::Uuid;
 
 use super::ActiveController;
-use crate::request::audit::{self, ResourceChange, AuditOutcome};
+use crate::request::audit::{self, AuditOutcome, ResourceChange};
 
 impl ActiveController {
     /// Elects the leaders that are due, and logs them. Returns whether there may be more.
     pub(super) async fn elect_due_leaders(&self, election: ElectionType) -> Result<bool, Error> {
-        let kind = if matches!(election, ElectionType::Preferred) { "preferred" } else { "unclean" };
+        let kind =
+            if matches!(election, ElectionType::Preferred) { "preferred" } else { "unclean" };
         let (elected, has_more) = self.decisions().elect_due_leaders(election).await?;
         let mut topics: BTreeMap<Uuid, Vec<String>> = BTreeMap::new();
         for it in elected {
@@ -25,7 +26,11 @@ impl ActiveController {
         for (id, values) in topics {
             let resource = self.topic_name(id);
             let change = topic_change("ElectLeaders", &resource, &values);
-            self.audit_log.record(&audit::component("controller"), change, &AuditOutcome::Succeeded);
+            self.audit_log.record(
+                &audit::component("controller"),
+                change,
+                &AuditOutcome::Succeeded,
+            );
         }
         Ok(has_more)
     }
@@ -86,6 +91,10 @@ impl ActiveController {
     }
 }
 
-fn topic_change<'a>(operation: &'a str, resource: &'a str, values: &'a [String]) -> ResourceChange<'a> {
+fn topic_change<'a>(
+    operation: &'a str,
+    resource: &'a str,
+    values: &'a [String],
+) -> ResourceChange<'a> {
     ResourceChange { operation, resource_type: "topic", resource, values }
 }

@@ -22,8 +22,11 @@ pub struct FencingHistory {
 
 impl FencingCause {
     /// An example of each variant.
-    pub const ALL: [FencingCause; 3] =
-        [FencingCause::ProcessEnded, FencingCause::SessionExpired, FencingCause::Witnessed(Vec::new())];
+    pub const ALL: [FencingCause; 3] = [
+        FencingCause::ProcessEnded,
+        FencingCause::SessionExpired,
+        FencingCause::Witnessed(Vec::new()),
+    ];
 
     pub fn label(&self) -> &'static str {
         match self {

@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster::{RegisteredBroker, ClusterImage, ListenerEndpoint};
+use cluster::{ClusterImage, ListenerEndpoint, RegisteredBroker};
 use controller::active::Controller;
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::warn;
@@ -133,11 +133,15 @@ impl AddressSearch {
 /// The endpoints that no other broker has registered. A shared one, such as `localhost:9092`, may lead to the wrong process.
 ///
 /// So may a loopback address of a broker that has others: in a container it leads to this controller's own listeners.
-pub(super) fn own_endpoints(image: &ClusterImage, broker: &RegisteredBroker) -> Vec<ListenerEndpoint> {
+pub(super) fn own_endpoints(
+    image: &ClusterImage,
+    broker: &RegisteredBroker,
+) -> Vec<ListenerEndpoint> {
     let others = image.brokers.values().filter(|it| it.id != broker.id);
     let others = others.flat_map(|it| &it.endpoints);
-    let is_own =
-        |own: &&ListenerEndpoint| others.clone().all(|it| (it.port, &it.host) != (own.port, &own.host));
+    let is_own = |own: &&ListenerEndpoint| {
+        others.clone().all(|it| (it.port, &it.host) != (own.port, &own.host))
+    };
     let is_loopback = |it: &ListenerEndpoint| {
         it.host == "localhost" || it.host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
     };

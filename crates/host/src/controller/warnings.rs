@@ -7,8 +7,8 @@ use config::Config;
 use protocol::topic_name;
 
 use super::internal_topics::{
-    OFFSETS_REPLICATION_FACTOR, InternalReplicas, SHARE_STATE_REPLICATION_FACTOR, STATE_LOG_MIN_ISR,
-    STATE_LOG_REPLICATION_FACTOR,
+    InternalReplicas, OFFSETS_REPLICATION_FACTOR, SHARE_STATE_REPLICATION_FACTOR,
+    STATE_LOG_MIN_ISR, STATE_LOG_REPLICATION_FACTOR,
 };
 
 /// The largest number of topics that a warning names.

@@ -1,10 +1,6 @@
 //! A broker's call that changes a mirror, with both of its sides.
 
-use client::{
-    BrokerError,
-    own_call::OwnRequest,
-    own_calls,
-};
+use client::{BrokerError, own_call::OwnRequest, own_calls};
 use controller::{active::Controller, decisions::mirrors::MirrorChange, error::Error};
 
 use super::{
@@ -20,7 +16,10 @@ own_calls! {
 
 impl ControllerLink {
     /// Returns when the change is committed, and in this node's image unless that is far behind.
-    pub async fn change_mirror(&self, change: MirrorChange) -> Result<Result<(), BrokerError>, Error> {
+    pub async fn change_mirror(
+        &self,
+        change: MirrorChange,
+    ) -> Result<Result<(), BrokerError>, Error> {
         let offset = match self.call(OwnRequest::from(ChangeMirror { change })).await? {
             Ok(offset) => offset,
             Err(refusal) => return Ok(Err(refusal)),

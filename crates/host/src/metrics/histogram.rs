@@ -171,7 +171,11 @@ mod tests {
         assert_eq!(histogram.sum(), 19);
     }
 
-    fn median(window: &mut QuantileWindow, histogram: &Histogram, turn: bool) -> (Option<u64>, u64) {
+    fn median(
+        window: &mut QuantileWindow,
+        histogram: &Histogram,
+        turn: bool,
+    ) -> (Option<u64>, u64) {
         let shown = window.summarize(&HistogramSnapshot::of([histogram]), [0.5], turn);
         (shown.quantiles.map(|[median]| median), shown.count)
     }

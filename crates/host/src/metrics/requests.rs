@@ -14,7 +14,9 @@ use std::{
 use kafka_protocol::ResponseError;
 use protocol::api::{ApiKey, OWN_CALLS};
 
-use super::{Histogram, Scrape, QuantileWindow, histogram::HistogramSnapshot, list, micros, rate::RecentRate};
+use super::{
+    Histogram, QuantileWindow, Scrape, histogram::HistogramSnapshot, list, micros, rate::RecentRate,
+};
 
 /// A bound above every API key of Kafka.
 const KAFKA_API_COUNT: usize = 128;
@@ -221,7 +223,8 @@ fn scrape_sum(to: &mut Scrape<'_>, name: &str, apis: &[&ApiMetrics]) {
         }
     }
     let labels = [("request", name)];
-    let sum = |of: fn(&ApiMetrics) -> &Histogram| HistogramSnapshot::of(apis.iter().map(|api| of(api)));
+    let sum =
+        |of: fn(&ApiMetrics) -> &Histogram| HistogramSnapshot::of(apis.iter().map(|api| of(api)));
     for (metric, times) in [
         (&list::TOTAL_TIME, sum(|api| &api.total_time)),
         (&list::REQUEST_QUEUE_TIME, sum(|api| &api.request_queue_time)),

@@ -281,7 +281,12 @@ impl<'a> Scrape<'a> {
 }
 
 impl PendingSeries {
-    fn new(metric: &'static Metric, labels: &[(&str, &str)], value: f64, line: String) -> PendingSeries {
+    fn new(
+        metric: &'static Metric,
+        labels: &[(&str, &str)],
+        value: f64,
+        line: String,
+    ) -> PendingSeries {
         let label = |&(name, value): &(&str, &str)| Label::new(name.to_owned(), doubled(value));
         PendingSeries {
             metric,
@@ -325,7 +330,11 @@ fn recorder_holds(metric: &Metric, value: f64) -> bool {
     match metric.kind {
         MetricKind::Gauge => true,
         // A time is a whole number only by chance, and its series would then change its place in the text.
-        MetricKind::Counter if matches!(metric.unit, MetricUnit::Seconds | MetricUnit::Milliseconds) => false,
+        MetricKind::Counter
+            if matches!(metric.unit, MetricUnit::Seconds | MetricUnit::Milliseconds) =>
+        {
+            false
+        }
         MetricKind::Counter => value.fract() == 0.0 && (0.0..u64::MAX as f64).contains(&value),
         MetricKind::Summary => false,
     }

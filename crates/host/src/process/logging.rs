@@ -33,7 +33,8 @@ use tracing_subscriber::{
 const DEFAULT: &str = "info,openraft=off,object_store=warn,sordini::audit=info";
 
 /// The state of the logging. It is global, as that of `tracing` is.
-static CURRENT: LazyLock<Mutex<LoggingState>> = LazyLock::new(|| Mutex::new(LoggingState::of(DEFAULT.to_owned())));
+static CURRENT: LazyLock<Mutex<LoggingState>> =
+    LazyLock::new(|| Mutex::new(LoggingState::of(DEFAULT.to_owned())));
 
 struct LoggingState {
     /// The filter from the environment, in the syntax of `tracing`. It may hold more than levels.
@@ -76,7 +77,7 @@ pub fn init() {
             builder.init();
             Box::new(move |filter| _ = handle.reload(filter))
         };
-    *log() = LoggingState { reload: Some(reload), ..Log::of(filter) };
+    *log() = LoggingState { reload: Some(reload), ..LoggingState::of(filter) };
     if let Some(refused) = refused {
         tracing::warn!("{refused}, logging at level info");
     }

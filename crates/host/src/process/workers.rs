@@ -114,8 +114,10 @@ fn watch(runtime: &Handle, queue: &Arc<RunQueue>) {
 
 fn record_delays(queue: &RunQueue, due: Instant, now: Instant) {
     let mut delays = DELAYS.lock();
-    let delays =
-        delays.get_or_insert(SchedulingDelays { task: PeakDuration::new(now), watchdog: PeakDuration::new(now) });
+    let delays = delays.get_or_insert(SchedulingDelays {
+        task: PeakDuration::new(now),
+        watchdog: PeakDuration::new(now),
+    });
     delays.task.record(queue.take_longest_delay(), now);
     delays.watchdog.record(now - due, now);
 }

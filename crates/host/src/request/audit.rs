@@ -174,7 +174,12 @@ fn cut(text: &str, size_max: usize) -> String {
 }
 
 /// A change has several entries only if its values need them. A refusal always has one, of bounded size.
-fn entries(caller: &AuditCaller, change: ResourceChange<'_>, outcome: &AuditOutcome, now: i64) -> Vec<AuditEntry> {
+fn entries(
+    caller: &AuditCaller,
+    change: ResourceChange<'_>,
+    outcome: &AuditOutcome,
+    now: i64,
+) -> Vec<AuditEntry> {
     let is_refused = matches!(outcome, AuditOutcome::Refused(_));
     let mut lines = Vec::new();
     let mut line = String::new();
@@ -224,7 +229,8 @@ mod tests {
     use super::*;
 
     fn lines(values: &[String], outcome: &AuditOutcome) -> Vec<String> {
-        let change = ResourceChange { operation: "A", resource_type: "topic", resource: "t", values };
+        let change =
+            ResourceChange { operation: "A", resource_type: "topic", resource: "t", values };
         let entries = entries(&component("test"), change, outcome, 0);
         entries.into_iter().map(|entry| entry.values).collect()
     }

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use coordinator::group::request::{GroupClient, ClientRequest};
+use coordinator::group::request::{ClientRequest, GroupClient};
 use kafka_protocol::{messages::ApiVersionsRequest, protocol::StrBytes};
 use protocol::api::{ApiKey, versions};
 use security::{acl::access::RequestAccess, principal::Principal};

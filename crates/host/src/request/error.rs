@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use controller::error::{RefusalCause, ChangeRefusal};
+use controller::error::{ChangeRefusal, RefusalCause};
 use protocol::{
     batch::BatchError,
     error::ErrorCode,

@@ -15,7 +15,10 @@ mod usage;
 use std::{
     collections::BTreeMap,
     net::IpAddr,
-    sync::{Arc, atomic::{AtomicBool, Ordering::Relaxed}},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -27,7 +30,10 @@ use network::clock;
 use parking_lot::Mutex;
 use security::{
     principal::Principal,
-    quotas::{buckets::QuotaBuckets, key::QuotaKey, rate::SampledRate, rules::QuotaRules, tokens::TokenBucket},
+    quotas::{
+        buckets::QuotaBuckets, key::QuotaKey, rate::SampledRate, rules::QuotaRules,
+        tokens::TokenBucket,
+    },
 };
 
 use self::stats::ThrottleStats;

@@ -49,7 +49,8 @@ impl Multiplexers {
 
     /// Returns the attempt to connect that is under way or still holds, or else a new one.
     fn attempt(&self, address: &str) -> Arc<OnceCell<ConnectOutcome>> {
-        let holds = |attempt: &OnceCell<ConnectOutcome>| attempt.get().is_none_or(ConnectOutcome::holds);
+        let holds =
+            |attempt: &OnceCell<ConnectOutcome>| attempt.get().is_none_or(ConnectOutcome::holds);
         let mut attempts = self.attempts.lock();
         if let Some(attempt) = attempts.get(address).filter(|it| holds(it)) {
             return Arc::clone(attempt);

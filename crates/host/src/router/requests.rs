@@ -29,7 +29,11 @@ impl<C: OwnCall> Outbound for OwnRequest<C> {
     const NEWEST: i16 = own_call::VERSION;
     const TIMEOUT: Duration = Duration::from_secs(30);
 
-    fn refusal_by(&self, node: Route<'_>, versions: &ApiVersionsResponse) -> Option<Self::Response> {
+    fn refusal_by(
+        &self,
+        node: Route<'_>,
+        versions: &ApiVersionsResponse,
+    ) -> Option<Self::Response> {
         check_served(C::KEY, versions, node).err().map(Err)
     }
 }
@@ -39,7 +43,11 @@ impl Outbound for codec::EnvelopeRequest {
     const TIMEOUT: Duration = Duration::from_secs(30);
 
     /// The controller would reject the whole envelope, and the client would see only a closed connection.
-    fn refusal_by(&self, node: Route<'_>, versions: &ApiVersionsResponse) -> Option<Self::Response> {
+    fn refusal_by(
+        &self,
+        node: Route<'_>,
+        versions: &ApiVersionsResponse,
+    ) -> Option<Self::Response> {
         let (key, _) = request::peek(&self.request_data).filter(|(key, _)| key.is_own_call())?;
         let refusal = check_served(key, versions, node).err()?;
         let request = request::check(self.request_data.clone()).ok()?;

@@ -230,7 +230,8 @@ struct Cluster {
 impl Cluster {
     /// A cluster of one broker, whose mirror selects all topics and has these, with their partition counts.
     fn mirroring(topics: &[(&str, i32)]) -> Self {
-        let mut cluster = Self { image: ClusterImage::empty("cluster"), rng: SmallRng::seed_from_u64(7) };
+        let mut cluster =
+            Self { image: ClusterImage::empty("cluster"), rng: SmallRng::seed_from_u64(7) };
         let features = vec![BrokerFeature { name: FEATURE.to_owned(), ..Default::default() }];
         let broker =
             RegisterBrokerRecord { broker_id: 1, features, fenced: false, ..Default::default() };
@@ -249,7 +250,10 @@ impl Cluster {
         outcome
     }
 
-    fn try_change(&mut self, change: MirrorChange) -> (Vec<MetadataRecord>, Result<(), RefusalCause>) {
+    fn try_change(
+        &mut self,
+        change: MirrorChange,
+    ) -> (Vec<MetadataRecord>, Result<(), RefusalCause>) {
         let change = serde_json::from_slice(&serde_json::to_vec(&change).unwrap()).unwrap();
         self.decide(|ctx| {
             let (records, outcome) = decide(ctx, DEFAULTS, &[], change, NOW).into_parts();

@@ -44,7 +44,12 @@ pub struct DescribedLog {
 
 impl LeaderlessPartition {
     /// Describes a partition, or returns `None` if it does not exist or has a leader.
-    pub fn of(image: &ClusterImage, reports: &LogReports, topic: &Topic, index: i32) -> Option<Self> {
+    pub fn of(
+        image: &ClusterImage,
+        reports: &LogReports,
+        topic: &Topic,
+        index: i32,
+    ) -> Option<Self> {
         let partition = topic.partitions.get(&index).filter(|it| !it.has_leader())?;
         let logs = reports.compare(image, topic, index, partition);
         let waits_for = match logs.leader() {

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{
     LogEnd, awaits_sync,
-    comparison::{ReplicaComparison, RecoveryWait},
+    comparison::{RecoveryWait, ReplicaComparison},
     wants_reports,
 };
 
@@ -166,7 +166,10 @@ impl BrokerReport {
     }
 }
 
-fn find<'a>(image: &'a ClusterImage, key: &PartitionKey) -> Option<(&'a Topic, i32, &'a PartitionInfo)> {
+fn find<'a>(
+    image: &'a ClusterImage,
+    key: &PartitionKey,
+) -> Option<(&'a Topic, i32, &'a PartitionInfo)> {
     let topic = image.topic_by_id(key.0)?;
     Some((topic, key.1, topic.partitions.get(&key.1)?))
 }

@@ -32,7 +32,7 @@ use crate::{
         observer::QuorumObserver,
         types::NodeId,
     },
-    wait::{TIMER_POLL_MS, ResponseTimer},
+    wait::{ResponseTimer, TIMER_POLL_MS},
 };
 
 /// The timeout of a new connection to the leader, with its first request, and the pause before the next attempt.
@@ -70,7 +70,11 @@ enum WaitOutcome {
 }
 
 impl CampaignTask {
-    pub(crate) fn new(election: &Arc<RaftElection>, observer: &Arc<QuorumObserver>, member: RaftMember) -> Self {
+    pub(crate) fn new(
+        election: &Arc<RaftElection>,
+        observer: &Arc<QuorumObserver>,
+        member: RaftMember,
+    ) -> Self {
         Self { election: election.clone(), observer: observer.clone(), member, attempts: 0 }
     }
 

@@ -21,8 +21,8 @@ use crate::{
     blocking::blocking,
     error::Error,
     quorum::{
-        log::error_chain, membership::MembershipState, network::peers::QuorumPeers, node::LocalNode,
-        types::NodeId,
+        log::error_chain, membership::MembershipState, network::peers::QuorumPeers,
+        node::LocalNode, types::NodeId,
     },
 };
 

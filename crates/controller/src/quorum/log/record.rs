@@ -6,7 +6,7 @@ use openraft::EntryPayload;
 use super::{LogBase, damaged};
 use crate::{
     error::Error,
-    quorum::types::{EntryBatches, Entry, LogId, Membership, Payload, Vote, log_id},
+    quorum::types::{Entry, EntryBatches, LogId, Membership, Payload, Vote, log_id},
 };
 
 pub(super) const OWNER: u8 = b'i';

@@ -112,7 +112,9 @@ impl JournalContent {
                         "a vote in epoch {term} would follow one in epoch {voted}"
                     ));
                 }
-                JournalRecord::Truncate(index) if committed.is_some_and(|it| *index <= it.index) => {
+                JournalRecord::Truncate(index)
+                    if committed.is_some_and(|it| *index <= it.index) =>
+                {
                     return Err(format!("the committed entry {index} would be removed"));
                 }
                 _ => (),
@@ -179,7 +181,8 @@ impl JournalState {
         let mut result = Ok(());
         let journal = Journal::open(disk, path, |place, bytes| {
             if result.is_ok() {
-                result = JournalRecord::decode(&bytes).and_then(|record| content.replay(record, place));
+                result =
+                    JournalRecord::decode(&bytes).and_then(|record| content.replay(record, place));
             }
         });
         let journal = journal.map_err(|err| match err {
@@ -255,7 +258,10 @@ mod tests {
     #[test]
     fn a_record_that_breaks_an_invariant_is_not_written() {
         let entry = |term, index| {
-            JournalRecord::Entry(Entry { log_id: log_id(term, index), payload: EntryPayload::Blank })
+            JournalRecord::Entry(Entry {
+                log_id: log_id(term, index),
+                payload: EntryPayload::Blank,
+            })
         };
         let disk = storage::disk::real();
         let dir = tempfile::tempdir().unwrap();

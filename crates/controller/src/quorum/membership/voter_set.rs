@@ -92,8 +92,10 @@ mod tests {
 
     #[test]
     fn addresses_come_from_the_membership_then_the_configuration_then_the_metadata() {
-        let settings =
-            QuorumSettings { voters: [(1, "file:1".to_owned())].into(), ..Settings::default() };
+        let settings = QuorumSettings {
+            voters: [(1, "file:1".to_owned())].into(),
+            ..QuorumSettings::default()
+        };
         let recorded = [1, 2].map(|voter_id| VoterNode {
             voter_id,
             endpoints: vec![VoterEndpoint {

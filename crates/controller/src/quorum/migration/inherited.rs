@@ -23,7 +23,7 @@ use crate::{
     },
     quorum::{
         log::{LogBase, OpenedLog, RaftLog, RaftLogStart, owner},
-        types::{LogId, Membership, NodeId, MetadataPosition, StoredMembership, Vote, log_id},
+        types::{LogId, Membership, MetadataPosition, NodeId, StoredMembership, Vote, log_id},
     },
 };
 
@@ -198,7 +198,10 @@ impl InheritedQuorum {
     /// Discards an observer's log, because the leader is adding this node.
     pub(crate) fn replace_as_learner(&self, committed: LogId) -> Result<Option<OpenedLog>, Error> {
         let mut vote_state = self.vote_state.lock();
-        vote_state.take().map(|own| self.discard_log(own, RaftLogStart::Learner(committed))).transpose()
+        vote_state
+            .take()
+            .map(|own| self.discard_log(own, RaftLogStart::Learner(committed)))
+            .transpose()
     }
 
     fn discard_log(&self, own: VoteState, start: RaftLogStart) -> Result<OpenedLog, Error> {
@@ -240,5 +243,6 @@ fn position(epoch: i32, end_offset: i64) -> MetadataPosition {
 
 /// The end of a log that has exactly the records up to `base`.
 pub(crate) fn position_of(base: &LogBase) -> Option<MetadataPosition> {
-    base.applied.map(|id| MetadataPosition { epoch: id.leader_id.term, end_offset: base.end_offset })
+    base.applied
+        .map(|id| MetadataPosition { epoch: id.leader_id.term, end_offset: base.end_offset })
 }

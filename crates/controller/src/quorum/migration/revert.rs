@@ -18,12 +18,13 @@ use crate::{
     metadata::{
         ImageChannel,
         batches::{leader_change, replay},
-        log::{MetadataRetention, LOG_NAME, MetadataLog},
+        log::{LOG_NAME, MetadataLog, MetadataRetention},
     },
     quorum::{
         log::{RaftLog, owner},
         opening::{
-            FoundMetadata, REVERTING, check_not_recovering, check_owner, is_foreign, open_log, opening,
+            FoundMetadata, REVERTING, check_not_recovering, check_owner, is_foreign, open_log,
+            opening,
         },
         state_machine::MetadataStateMachine,
         types::{NodeId, Vote},

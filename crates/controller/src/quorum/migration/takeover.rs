@@ -35,7 +35,7 @@ use crate::{
         log::{LogBase, OpenedLog},
         membership::voter_set::VoterSet,
         network::message::ReportedState,
-        types::{LogId, NodeId, MetadataPosition, Snapshot, SnapshotMeta, Vote},
+        types::{LogId, MetadataPosition, NodeId, Snapshot, SnapshotMeta, Vote},
         voters::QuorumHandle,
     },
 };
@@ -103,7 +103,9 @@ pub(crate) async fn run(
         let journal = match next {
             TakeoverStep::Wait => None,
             // This node now has the same log as the other candidate, which is about to finish.
-            TakeoverStep::Campaign(_) if followed_at.is_some_and(|at| at.elapsed() < BACKOFF) => None,
+            TakeoverStep::Campaign(_) if followed_at.is_some_and(|at| at.elapsed() < BACKOFF) => {
+                None
+            }
             TakeoverStep::Campaign(highest) => {
                 known = None;
                 let journal = campaign(
@@ -194,7 +196,11 @@ fn next_step(
         }
     }
     let waits = |id| id == own_id || matches!(others.get(&id), Some(ReportedState::Waiting { .. }));
-    if is_newest && voter_set.is_majority(waits) { TakeoverStep::Campaign(highest) } else { TakeoverStep::Wait }
+    if is_newest && voter_set.is_majority(waits) {
+        TakeoverStep::Campaign(highest)
+    } else {
+        TakeoverStep::Wait
+    }
 }
 
 /// Runs steps 1 to 3 of the takeover, and returns the new Raft log. Returns `None` if no majority has taken part to the end.
@@ -356,7 +362,10 @@ mod tests {
             voters: None,
             log: Some(Box::new(MemberLog { last, position, base: base(begins) })),
         };
-        assert_eq!(step_of(2, [(1, member(OWN, at(8, 120)))]), TakeoverStep::ContinueAfter(base(OWN)));
+        assert_eq!(
+            step_of(2, [(1, member(OWN, at(8, 120)))]),
+            TakeoverStep::ContinueAfter(base(OWN))
+        );
         assert_eq!(step_of(2, [(1, member(at(7, 90), OWN))]), TakeoverStep::Replace(last, OWN));
         assert_eq!(step_of(2, [(1, member(at(7, 90), at(7, 99)))]), TakeoverStep::Wait);
     }

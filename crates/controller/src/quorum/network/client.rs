@@ -6,17 +6,17 @@ use tracing::{info, warn};
 
 use super::{
     message::{
-        AppendOutcome, NodeDescription, QuorumRequest, RequestBody, RequestHeader, QuorumResponse, ResponseBody,
-        VoterStatus,
+        AppendOutcome, NodeDescription, QuorumRequest, QuorumResponse, RequestBody, RequestHeader,
+        ResponseBody, VoterStatus,
     },
-    peers::{PeerConnection, QuorumPeers, Reachability, PeerProgram},
+    peers::{PeerConnection, PeerProgram, QuorumPeers, Reachability},
     validation,
 };
 use crate::quorum::{
     identity::store::IdentityStore,
     membership::MembershipState,
-    node::{LocalNode, RaftMember, NodeState, WaitingVoter},
-    types::{NodeId, MetadataPosition, Snapshot, Vote},
+    node::{LocalNode, NodeState, RaftMember, WaitingVoter},
+    types::{MetadataPosition, NodeId, Snapshot, Vote},
 };
 
 /// The sender of this node's requests to other controllers.

@@ -35,7 +35,7 @@ use self::fields::*;
 use crate::quorum::{
     identity::KnownIdentities,
     log::LogBase,
-    types::{LogId, NodeId, MetadataPosition, StoredMembership, TypeConfig, Vote},
+    types::{LogId, MetadataPosition, NodeId, StoredMembership, TypeConfig, Vote},
 };
 
 /// The supported versions, which are the same for all keys.

@@ -169,7 +169,11 @@ impl RpcTarget {
     /// Waits until `last` is committed if the node is a learner, which gets only committed entries. While the voters change, a candidate
     /// can need the vote of a node that takes itself for a learner. With the longest log, that node would neither vote nor campaign, and no
     /// leader would be elected.
-    async fn wait_until_sendable(&self, member: &RaftMember, last: Option<LogId>) -> io::Result<()> {
+    async fn wait_until_sendable(
+        &self,
+        member: &RaftMember,
+        last: Option<LogId>,
+    ) -> io::Result<()> {
         // The voter set follows the Raft log a moment later.
         if member.log.membership().voter_ids().any(|id| id == self.id) {
             return Ok(());

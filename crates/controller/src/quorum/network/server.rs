@@ -8,8 +8,9 @@ use tracing::warn;
 
 use super::{
     message::{
-        self, AppendOutcome, NodeDescription, MalformedRpc, MemberLog, ReportedState, QuorumRequest,
-        RequestBody, QuorumResponse, ResponseBody, ResponseHeader, SnapshotChunk, VoterStatus,
+        self, AppendOutcome, MalformedRpc, MemberLog, NodeDescription, QuorumRequest,
+        QuorumResponse, ReportedState, RequestBody, ResponseBody, ResponseHeader, SnapshotChunk,
+        VoterStatus,
     },
     peers::QuorumPeers,
     validation,
@@ -21,7 +22,7 @@ use crate::{
         election::RaftElection,
         identity::store::IdentityStore,
         membership::MembershipState,
-        node::{LocalNode, RaftMember, NodeState, WaitingVoter},
+        node::{LocalNode, NodeState, RaftMember, WaitingVoter},
         observer::QuorumObserver,
         types::{NodeId, TypeConfig, Vote},
     },
@@ -334,7 +335,12 @@ impl QuorumServer {
     }
 
     /// Notes the contact with a leader. Refuses a second leader of the same term.
-    fn accept_leader(&self, member: &RaftMember, sender: NodeId, vote: &Vote) -> Result<(), String> {
+    fn accept_leader(
+        &self,
+        member: &RaftMember,
+        sender: NodeId,
+        vote: &Vote,
+    ) -> Result<(), String> {
         let known = member.vote();
         let term = known.leader_id.term;
         let leader = known.leader_id.voted_for;

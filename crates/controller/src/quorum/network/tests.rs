@@ -20,9 +20,9 @@ use uuid::Uuid;
 
 use super::{
     message::{
-        AppendOutcome, DecodedResponse, NodeDescription, ENTRIES_MAX, MemberLog, PreVoteRequest,
-        ReportedState, QuorumRequest, RequestBody, RequestHeader, QuorumResponse, ResponseBody, ResponseHeader,
-        SnapshotChunk, VERSIONS, VoterStatus, common_version, sending_leader,
+        AppendOutcome, DecodedResponse, ENTRIES_MAX, MemberLog, NodeDescription, PreVoteRequest,
+        QuorumRequest, QuorumResponse, ReportedState, RequestBody, RequestHeader, ResponseBody,
+        ResponseHeader, SnapshotChunk, VERSIONS, VoterStatus, common_version, sending_leader,
     },
     peers::PeerProgram,
     validation::{check_request, commit_within, is_plausible_term},
@@ -34,8 +34,8 @@ use crate::quorum::{
     log::LogBase,
     node::RaftTimeouts,
     types::{
-        EntryBatches, Entry, LogId, NO_VOTE, MetadataPosition, StoredMembership, Vote, dynamic_membership,
-        log_id, membership_of,
+        Entry, EntryBatches, LogId, MetadataPosition, NO_VOTE, StoredMembership, Vote,
+        dynamic_membership, log_id, membership_of,
     },
     voters::QuorumHandle,
 };
@@ -437,7 +437,10 @@ fn response_from(sender: i32, cluster_id: &str, body: ResponseBody) -> QuorumRes
     QuorumResponse { header, body }
 }
 
-fn with_header(mut request: QuorumRequest, change: impl FnOnce(&mut RequestHeader)) -> QuorumRequest {
+fn with_header(
+    mut request: QuorumRequest,
+    change: impl FnOnce(&mut RequestHeader),
+) -> QuorumRequest {
     change(&mut request.header);
     request
 }

@@ -8,7 +8,7 @@
 
 use controller::decisions::{
     handovers::PartitionIds,
-    isr::{IsrProposal, LeaderAndIsr, IsrMember},
+    isr::{IsrMember, IsrProposal, LeaderAndIsr},
     leader_epochs::EpochRaise,
 };
 use kafka_protocol::messages::{
@@ -103,11 +103,12 @@ fn refused(err: &Error) -> AlterPartitionResponse {
 }
 
 fn proposal(topic_id: Uuid, requested: &alter_partition_request::PartitionData) -> IsrProposal {
-    let with_epochs = requested
-        .new_isr_with_epochs
-        .iter()
-        .map(|member| IsrMember { broker_id: member.broker_id.0, broker_epoch: member.broker_epoch });
-    let without = requested.new_isr.iter().map(|id| IsrMember { broker_id: id.0, broker_epoch: -1 });
+    let with_epochs = requested.new_isr_with_epochs.iter().map(|member| IsrMember {
+        broker_id: member.broker_id.0,
+        broker_epoch: member.broker_epoch,
+    });
+    let without =
+        requested.new_isr.iter().map(|id| IsrMember { broker_id: id.0, broker_epoch: -1 });
     IsrProposal {
         topic_id,
         index: requested.partition_index,

@@ -30,8 +30,14 @@ pub enum LogLevel {
 impl LogLevel {
     /// Returns the level with this name, or `None` if a client may set no such level.
     pub fn parse(name: &str) -> Option<LogLevel> {
-        let settable =
-            [LogLevel::Fatal, LogLevel::Error, LogLevel::Warn, LogLevel::Info, LogLevel::Debug, LogLevel::Trace];
+        let settable = [
+            LogLevel::Fatal,
+            LogLevel::Error,
+            LogLevel::Warn,
+            LogLevel::Info,
+            LogLevel::Debug,
+            LogLevel::Trace,
+        ];
         settable.into_iter().find(|level| level.name() == name)
     }
 

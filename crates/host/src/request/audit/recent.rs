@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use console::reports::audit::{ENTRIES_MAX, AuditEntry};
+use console::reports::audit::{AuditEntry, ENTRIES_MAX};
 
 /// The operation, the outcome, and whether a client has requested the change.
 type Class = (String, &'static str, bool);

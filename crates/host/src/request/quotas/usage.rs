@@ -13,7 +13,7 @@ use std::{
 
 use security::quotas::key::QuotaKey;
 
-use super::{QuotaClient, ClientQuotas};
+use super::{ClientQuotas, QuotaClient};
 
 pub struct QuotaUsage {
     quotas: Arc<ClientQuotas>,

@@ -6,7 +6,7 @@
 
 use bytes::Buf;
 
-use super::database::{RocksDbContent, RANGE_DELETION, slice};
+use super::database::{RANGE_DELETION, RocksDbContent, slice};
 
 const BLOCK: usize = 32 << 10;
 const HEADER: usize = 7;

@@ -6,13 +6,13 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
 use uuid::Uuid;
 
-use super::{NodeDescription, MalformedRpc, MemberLog, ReportedState, VOTERS_MAX};
+use super::{MalformedRpc, MemberLog, NodeDescription, ReportedState, VOTERS_MAX};
 use crate::quorum::{
     identity::KnownIdentities,
     log::LogBase,
     types::{
-        EntryBatches, Entry, LogId, Membership, NodeId, MetadataPosition, StoredMembership, Vote, log_id,
-        nodes_at,
+        Entry, EntryBatches, LogId, Membership, MetadataPosition, NodeId, StoredMembership, Vote,
+        log_id, nodes_at,
     },
 };
 
@@ -98,7 +98,9 @@ pub(super) fn description(body: &mut Bytes) -> Result<NodeDescription, Malformed
 }
 
 pub(super) fn identities(body: &mut Bytes) -> Result<Arc<KnownIdentities>, MalformedRpc> {
-    KnownIdentities::decode(body).map(Arc::new).ok_or_else(|| MalformedRpc::new("invalid identities"))
+    KnownIdentities::decode(body)
+        .map(Arc::new)
+        .ok_or_else(|| MalformedRpc::new("invalid identities"))
 }
 
 pub(super) fn put_position(out: &mut BytesMut, position: MetadataPosition) {
@@ -209,7 +211,8 @@ pub(super) fn put_text(out: &mut BytesMut, text: &str) {
 pub(super) fn text(body: &mut Bytes) -> Result<String, MalformedRpc> {
     let size = usize::from(body.try_get_u16()?);
     let text = take(body, size)?;
-    let text = str::from_utf8(&text).map_err(|_| MalformedRpc::new("a string that is not UTF-8"))?;
+    let text =
+        str::from_utf8(&text).map_err(|_| MalformedRpc::new("a string that is not UTF-8"))?;
     Ok(text.to_owned())
 }
 
