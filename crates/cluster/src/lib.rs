@@ -15,13 +15,13 @@
 pub mod acls;
 mod broker;
 mod deletions;
+mod growths;
 mod map;
 pub mod min_isr;
 pub mod mirrors;
 mod replay;
 mod resource;
 pub mod settings;
-mod tables;
 pub mod throttle;
 mod tiering;
 mod topic;
@@ -33,33 +33,29 @@ use std::{
 
 use protocol::records::{
     control::{KRaftVersionRecord, VoterNode, VotersRecord},
-    metadata::{ProducerIdsRecord, RegisterControllerRecord},
+    metadata::{
+        DelegationTokenRecord, ProducerIdsRecord, RegisterControllerRecord,
+        UserScramCredentialRecord,
+    },
 };
 use security::acl::list::AclIndex;
 use uuid::Uuid;
 
 pub use self::{
     broker::{ListenerEndpoint, RegisteredBroker},
+    deletions::{EndedTransaction, TopicRemoval, TopicUndelete},
+    growths::TopicGrowth,
     map::{MapDifference, PersistentMap},
     min_isr::MinIsr,
     replay::ReplayError,
     resource::{ConfigResource, ResourceKind},
-    tables::PlainTables,
-    tiering::is_tiered,
+    tiering::{TieringEnd, enables_tiering, is_tiered},
     topic::{
-        LOST_DIRECTORY, NO_LEADER, NewTopic, PartitionInfo, PartitionKey, Topic,
-        UNASSIGNED_DIRECTORY, is_assigned, may_be_online,
+        LEADER_UNCHANGED, LOST_DIRECTORY, NO_LEADER, NewTopic, PartitionInfo, PartitionKey,
+        RECOVERED, RECOVERING, Topic, UNASSIGNED_DIRECTORY, is_assigned, may_be_online,
     },
 };
-use self::{
-    deletions::TopicRemovals, mirrors::MirrorTables, replay::MetadataTransaction,
-    tables::ImageTables,
-};
-pub use self::{
-    deletions::{EndedTransaction, TopicRemoval, TopicUndelete},
-    tiering::{TieringEnd, enables_tiering},
-    topic::{LEADER_UNCHANGED, RECOVERED, RECOVERING},
-};
+use self::{deletions::TopicRemovals, growths::TopicGrowths, mirrors::MirrorTables, replay::MetadataTransaction};
 
 /// The feature that says which metadata records may be written.
 pub const METADATA_VERSION: &str = "metadata.version";
@@ -84,7 +80,9 @@ pub struct ClusterImage {
     /// The newest allocation of a block of producer ids. Its `next_producer_id` is the first id of the next block.
     pub producer_ids: Option<ProducerIdsRecord>,
     pub acls: Arc<AclIndex>,
-    tables: ImageTables,
+    quotas: PersistentMap<QuotaEntity, BTreeMap<String, f64>>,
+    credentials: PersistentMap<(String, i8), UserScramCredentialRecord>,
+    tokens: PersistentMap<String, DelegationTokenRecord>,
     topics: PersistentMap<Uuid, Arc<Topic>>,
     topic_ids: PersistentMap<Arc<str>, Uuid>,
     /// The number of partitions in all topics. Clients can make the controller read it with each request, so it is not counted each time.
@@ -97,6 +95,7 @@ pub struct ClusterImage {
     /// The ids of the topics whose tiering has ended, with the reasons, oldest first.
     tiering_ends: Arc<VecDeque<(Uuid, TieringEnd)>>,
     removals: TopicRemovals,
+    growths: TopicGrowths,
     mirror_tables: Arc<MirrorTables>,
     /// The state of a dynamic quorum (`kraft.version` 1), from control records.
     pub quorum: Option<Arc<QuorumRecords>>,
@@ -129,7 +128,9 @@ impl ClusterImage {
             features: BTreeMap::new(),
             producer_ids: None,
             acls: Arc::default(),
-            tables: ImageTables::default(),
+            quotas: PersistentMap::default(),
+            credentials: PersistentMap::default(),
+            tokens: PersistentMap::default(),
             topics: PersistentMap::default(),
             topic_ids: PersistentMap::default(),
             partition_count: 0,
@@ -138,6 +139,7 @@ impl ClusterImage {
             transaction: None,
             tiering_ends: Arc::default(),
             removals: TopicRemovals::default(),
+            growths: TopicGrowths::default(),
             mirror_tables: Arc::default(),
             quorum: None,
             snapshot_end: 0,
@@ -205,6 +207,15 @@ impl ClusterImage {
         self.topic(topic)?.partitions.get(&index)
     }
 
+    pub fn partition_by_key(&self, (id, index): PartitionKey) -> Option<&Arc<PartitionInfo>> {
+        self.topic_by_id(id)?.partitions.get(&index)
+    }
+
+    /// Returns the partitions of all topics.
+    pub fn partitions(&self) -> impl Iterator<Item = &Arc<PartitionInfo>> {
+        self.topics().flat_map(|topic| topic.partitions.values())
+    }
+
     /// The config overrides of one resource, if it has any. Defaults are not included.
     pub fn config(&self, kind: ResourceKind, name: &str) -> Option<&Arc<Configs>> {
         let name = name.to_owned();
@@ -224,6 +235,21 @@ impl ClusterImage {
     /// Returns every resource that has overrides, with those overrides.
     pub fn configs(&self) -> impl Iterator<Item = (&ConfigResource, &Arc<Configs>)> {
         self.configs.iter()
+    }
+
+    /// Returns the client quotas of each entity, by the name of the quota.
+    pub fn quotas(&self) -> &PersistentMap<QuotaEntity, BTreeMap<String, f64>> {
+        &self.quotas
+    }
+
+    /// Returns the SCRAM credentials, by user name and mechanism.
+    pub fn credentials(&self) -> &PersistentMap<(String, i8), UserScramCredentialRecord> {
+        &self.credentials
+    }
+
+    /// Returns the delegation tokens, by id.
+    pub fn tokens(&self) -> &PersistentMap<String, DelegationTokenRecord> {
+        &self.tokens
     }
 
     /// Returns the first id of the next block of producer ids.

@@ -7,14 +7,14 @@ use protocol::records::{
     control::ControlRecord,
     metadata::{
         ClientQuotaRecord, ConfigRecord, EntityData, FeatureLevelRecord, MetadataRecord,
-        TopicRecord,
+        PartitionRecord, TopicRecord,
     },
 };
 use uuid::Uuid;
 
 use crate::{
     ClusterImage, ConfigResource, METADATA_VERSION, PartitionInfo, QuotaEntity, RegisteredBroker,
-    ResourceKind, TieringEnd, Topic, TopicRemoval, acls, metric_name, mirrors::MirrorTables,
+    ResourceKind, TieringEnd, Topic, TopicGrowth, TopicRemoval, acls, metric_name, mirrors::MirrorTables,
     tiering,
 };
 
@@ -105,16 +105,11 @@ impl ClusterImage {
         }
         for (resource, configs) in self.configs() {
             for (name, value) in &**configs {
-                records.push(MetadataRecord::Config(ConfigRecord {
-                    resource_type: resource.kind.id(),
-                    resource_name: resource.name.clone(),
-                    name: name.clone(),
-                    value: Some(value.clone()),
-                }));
+                records.push(resource.record(name, Some(value.clone())).into());
             }
         }
         records.extend(self.mirror_tables.records());
-        for (entity, limits) in self.quotas().iter() {
+        for (entity, limits) in self.quotas.iter() {
             for (key, value) in limits {
                 let entity = entity.iter().map(|(entity_type, entity_name)| EntityData {
                     entity_type: entity_type.clone(),
@@ -133,9 +128,9 @@ impl ClusterImage {
         records.extend(acls.map(|(id, acl)| {
             MetadataRecord::AccessControlEntry(acls::record(Uuid::from_u128(id), acl))
         }));
-        let scram = self.credentials().values().cloned();
+        let scram = self.credentials.values().cloned();
         records.extend(scram.map(MetadataRecord::UserScramCredential));
-        let tokens = self.tokens().values().cloned();
+        let tokens = self.tokens.values().cloned();
         records.extend(tokens.map(MetadataRecord::DelegationToken));
         records
     }
@@ -166,11 +161,7 @@ impl ClusterImage {
             }
             R::Topic(r) => self.add_topic(&r.name, r.topic_id),
             R::RemoveTopic(r) => self.remove_topic(r.topic_id, offset),
-            R::Partition(r) => self.change_topic(r.topic_id, |topic| {
-                let partition = PartitionInfo::from(r);
-                topic.partitions.insert(r.partition_id, Arc::new(partition));
-                None
-            }),
+            R::Partition(r) => self.set_partition(r),
             R::PartitionChange(r) => self.change_topic(r.topic_id, |topic| {
                 match topic.partitions.get_mut(&r.partition_id) {
                     Some(partition) => {
@@ -203,7 +194,7 @@ impl ClusterImage {
                     .iter()
                     .map(|e| (e.entity_type.clone(), e.entity_name.clone()))
                     .collect();
-                let quotas = &mut self.tables.shared_mut().quotas;
+                let quotas = &mut self.quotas;
                 let limits = quotas.or_default(entity.clone());
                 if r.remove {
                     limits.remove(&r.key);
@@ -224,22 +215,19 @@ impl ClusterImage {
                 None
             }
             R::UserScramCredential(r) => {
-                self.tables
-                    .shared_mut()
-                    .credentials
-                    .insert((r.name.clone(), r.mechanism), r.clone());
+                self.credentials.insert((r.name.clone(), r.mechanism), r.clone());
                 None
             }
             R::RemoveUserScramCredential(r) => {
-                self.tables.shared_mut().credentials.remove(&(r.name.clone(), r.mechanism));
+                self.credentials.remove(&(r.name.clone(), r.mechanism));
                 None
             }
             R::DelegationToken(r) => {
-                self.tables.shared_mut().tokens.insert(r.token_id.clone(), r.clone());
+                self.tokens.insert(r.token_id.clone(), r.clone());
                 None
             }
             R::RemoveDelegationToken(r) => {
-                self.tables.shared_mut().tokens.remove(&r.token_id);
+                self.tokens.remove(&r.token_id);
                 None
             }
             // Old logs have a ZooKeeper migration record, which has no effect.
@@ -274,6 +262,7 @@ impl ClusterImage {
             return Some(format!("a second topic {name}"));
         }
         self.removals.forget(id);
+        self.growths.note_topic(id, self.timestamp);
         if self.undeleted(id).is_some() {
             self.resume_tiering(id);
         }
@@ -284,6 +273,20 @@ impl ClusterImage {
         }
         self.topics.insert(id, Arc::new(Topic { id, name, partitions: BTreeMap::new() }));
         None
+    }
+
+    fn set_partition(&mut self, record: &PartitionRecord) -> Option<String> {
+        let (topic_id, index) = (record.topic_id, record.partition_id);
+        if let Some(topic) = self.topics.get(&topic_id)
+            && !topic.partitions.contains_key(&index)
+        {
+            let (old_count, timestamp) = (topic.partitions.len(), self.timestamp);
+            self.growths.note_partition(TopicGrowth { topic_id, old_count, timestamp });
+        }
+        self.change_topic(topic_id, |topic| {
+            topic.partitions.insert(index, Arc::new(PartitionInfo::from(record)));
+            None
+        })
     }
 
     fn remove_topic(&mut self, id: Uuid, offset: i64) -> Option<String> {

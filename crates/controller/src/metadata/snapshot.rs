@@ -394,6 +394,8 @@ fn decode(bytes: &Bytes, cluster_id: &str) -> Option<ClusterImage> {
         return None;
     };
     let mut image = ClusterImage::empty(cluster_id);
+    // All batches count as written at one time, or a topic that spans two of them would seem to have grown.
+    image.timestamp = i64::MAX;
     // Apache Kafka writes the voters into the header's batch.
     for batch in &batches {
         replay(&mut image, batch, batch.header().base_offset, 0).ok()?;

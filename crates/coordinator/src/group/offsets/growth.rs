@@ -3,6 +3,7 @@
 //! - A group that reads the whole topic gets offset 0 in each new partition. In Apache Kafka it has no offset there, so by default it
 //!   skips the records that are written before it notices the partition.
 //! - Fetches return such an offset before it is written. A client's own commit always wins.
+//! - A coordinator that has just loaded its log takes over the growths that the last one may have missed.
 //! - A mirror copies the offsets of its topics, and a share group initializes its new partitions itself.
 
 use std::sync::Arc;
@@ -18,24 +19,33 @@ use super::{
 };
 use crate::Env;
 
+/// A coordinator that has written so long after a growth had seen it. The margin covers late metadata, and clocks that differ.
+const SEEN_AFTER_MS: i64 = 60_000;
+
 impl GroupCoordinator {
     /// Finds the partitions that were added since the last call, and schedules the commit of their first offsets.
     pub(in crate::group) fn note_growth(&mut self, env: &Env<'_>) {
-        if self.offsets.seen.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, env.image)) {
-            return;
-        }
-        let Some(before) = self.offsets.seen.replace(Arc::clone(env.image)) else {
-            return;
-        };
+        let image = env.image;
+        let before = self.offsets.seen.replace(Arc::clone(image));
         if self.groups.is_empty() {
             return;
         }
-        for topic in env.image.topics_changed_since(&before) {
-            if let Some(old) = before.topic_by_id(topic.id)
-                && (1..topic.partitions.len()).contains(&old.partitions.len())
-                && !env.image.mirrored_topic(topic.id).is_some_and(|it| it.is_mirroring())
-            {
-                self.add_first_offsets(old, topic, env);
+        match before {
+            Some(before) if Arc::ptr_eq(&before, image) => (),
+            Some(before) => {
+                for topic in image.topics_changed_since(&before) {
+                    if let Some(old) = before.topic_by_id(topic.id) {
+                        self.add_first_offsets(topic, old.partitions.len(), env);
+                    }
+                }
+            }
+            None => {
+                let seen_until = self.record_timestamp.saturating_sub(SEEN_AFTER_MS);
+                for growth in image.growths().filter(|it| seen_until < it.timestamp) {
+                    if let Some(topic) = image.topic_by_id(growth.topic_id) {
+                        self.add_first_offsets(topic, growth.old_count, env);
+                    }
+                }
             }
         }
     }
@@ -92,12 +102,17 @@ impl GroupCoordinator {
         })
     }
 
-    fn add_first_offsets(&mut self, old: &Topic, grown: &Topic, env: &Env<'_>) {
-        let readers = self.groups.iter().filter(|(id, group)| self.reads_whole(id, group, old));
+    fn add_first_offsets(&mut self, grown: &Topic, old_count: usize, env: &Env<'_>) {
+        if !(1..grown.partitions.len()).contains(&old_count)
+            || env.image.mirrored_topic(grown.id).is_some_and(|it| it.is_mirroring())
+        {
+            return;
+        }
+        let readers =
+            self.groups.iter().filter(|(id, group)| self.reads_whole(id, group, grown, old_count));
         let readers: Vec<Arc<str>> = readers.map(|(id, _)| Arc::clone(id)).collect();
         for group_id in &readers {
-            let added = grown.partitions.keys().filter(|index| !old.partitions.contains_key(index));
-            for index in added {
+            for index in grown.partitions.keys().skip(old_count) {
                 let first = CommittedOffset::new(*index, first_offset(grown.id, env), -1);
                 self.offsets.unwritten.put(group_id, &grown.name, first);
             }
@@ -107,7 +122,8 @@ impl GroupCoordinator {
         }
     }
 
-    fn reads_whole(&self, group_id: &str, group: &Group, topic: &Topic) -> bool {
+    /// Returns whether the group reads the first `count` partitions of the topic.
+    fn reads_whole(&self, group_id: &str, group: &Group, topic: &Topic, count: usize) -> bool {
         let offsets = &self.offsets;
         let tables = [&offsets.committed, &offsets.unwritten];
         let known = tables.map(|all| all.group(group_id).and_then(|it| it.get(&*topic.name)));
@@ -120,7 +136,7 @@ impl GroupCoordinator {
                 has_any() || group.subscribed_topics().any(|name| name == &*topic.name)
             }
             // Its consumers assign their own partitions.
-            Group::Classic(_) => topic.partitions.keys().all(|index| {
+            Group::Classic(_) => topic.partitions.keys().take(count).all(|index| {
                 known().filter_map(|partitions| table::find(partitions, *index)).any(is_own)
             }),
             Group::Consumer(group) => has_any() || group.is_known_to_read(&topic.name),

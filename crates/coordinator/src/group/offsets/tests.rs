@@ -59,6 +59,8 @@ struct World {
     log: Vec<Entry>,
     /// The records written since the test last read this.
     written: String,
+    /// The timestamp of the log's last record.
+    written_at: i64,
     /// The next append fails.
     fails: bool,
     /// The size limit of one append.
@@ -105,6 +107,7 @@ impl World {
             now: 1_000_000,
             log: Vec::new(),
             written: String::new(),
+            written_at: 0,
             fails: false,
             records_bytes_max: usize::MAX,
             member_id: String::new(),
@@ -156,6 +159,7 @@ impl World {
         }
         for record in append.into_iter().filter(|_| written.is_ok()) {
             note(&mut self.written, &record);
+            self.written_at = self.now;
             let (key, value) = GroupCoordinator::encoded(&record).unwrap();
             self.log.push(Entry::Record(key, value, producer));
             let offset = i64::try_from(self.log.len()).expect("a short log");
@@ -174,6 +178,7 @@ impl World {
     /// The machine that another broker would make of the log.
     fn reload(&mut self) {
         self.machine = GroupCoordinator::default();
+        self.machine.set_record_timestamp(self.written_at);
         for (offset, entry) in (1..).zip(self.log.clone()) {
             replay(&mut self.machine, entry, offset);
         }
@@ -219,6 +224,7 @@ impl World {
             records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
         }
         let mut image = (*self.image).clone();
+        image.timestamp = self.now;
         for record in records {
             let offset = image.offset + 1;
             image.replay(offset, &record).expect("a record that fits");
@@ -240,6 +246,12 @@ impl World {
         match (*verb, words) {
             ("topic", [name, count]) => {
                 self.set_topic(name, count.parse().expect("a count"));
+                self.wait(0);
+                String::new()
+            }
+            ("topic-while-moving", [name, count]) => {
+                self.set_topic(name, count.parse().expect("a count"));
+                self.reload();
                 self.wait(0);
                 String::new()
             }

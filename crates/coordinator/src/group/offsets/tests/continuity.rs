@@ -28,6 +28,19 @@ fn a_group_without_members_reads_the_whole_topic_only_with_an_offset_for_each_pa
 }
 
 #[test]
+fn a_coordinator_that_moves_while_a_topic_grows_misses_no_partition() {
+    check(
+        "commit g t-0=1 t-1=1 t-2=1    = ok | g:t-0=1 g:t-1=1 g:t-2=1
+         wait 1                        =
+         topic-while-moving t 5        = | g:t-3=0 g:t-4=0
+         wait 60000                    =
+         commit late t-0=1 t-1=1 t-2=1 = ok | late:t-0=1 late:t-1=1 late:t-2=1
+         reload                        =
+         fetch late t-3                = t-3=-1",
+    );
+}
+
+#[test]
 fn offsets_return_with_their_topic() {
     check(
         "commit g u-0=2 = ok | g:u-0=2
