@@ -31,6 +31,7 @@ use controller::{
     decisions::{
         brokers::BrokerRegistration,
         disks,
+        leader_epochs::EpochRaise,
         recovery::{BrokerReport, IntactLogs},
     },
     error::{Error, RefusalCause, ChangeRefusal},
@@ -242,6 +243,28 @@ impl Broker {
         }
         self.wait_for_registration(|own| !own.fenced).await;
         Ok(Ok(()))
+    }
+
+    /// Gives a new leader epoch to each log that was cut while a single node was stopped, because a clean restart of such a node begins
+    /// none. The new epoch tells consumers and share groups that other records now have the lost offsets.
+    pub(crate) async fn raise_epochs_of_cut_logs(&self) -> Result<(), Error> {
+        if !self.link().is_alone() {
+            return Ok(());
+        }
+        for partition in self.partitions().all().iter().filter(|it| it.log().has_lost_end()) {
+            let raise = EpochRaise {
+                broker_id: self.node_id(),
+                broker_epoch: self.epoch(),
+                topic_id: partition.name().topic_id,
+                index: partition.name().index,
+                above: partition.leadership().leader_epoch,
+            };
+            // The controller refuses if this node does not lead. Its election then begins a new epoch anyway.
+            if self.link().raise_leader_epoch(raise).await?.is_ok() {
+                self.partitions().wait_for_metadata_offset(self.image().offset).await;
+            }
+        }
+        Ok(())
     }
 
     /// Whether the image has this broker as fenced, or not at all.

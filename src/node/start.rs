@@ -314,6 +314,7 @@ async fn join_cluster(
     if broker.fixed_config().is_broker {
         health.enter(Phase::Fenced);
         broker.may_serve().await??;
+        broker.raise_epochs_of_cut_logs().await?;
         for directory in broker.partitions().directories() {
             directory.note_serving()?;
         }

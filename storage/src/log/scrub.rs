@@ -81,8 +81,10 @@ impl SegmentFindings {
 /// The losses and repairs of a log since it was opened.
 #[derive(Debug, Default)]
 pub(super) struct DamageCounters {
-    /// The log's end offset was below its recovery point when it was opened, and the scrub has not counted that loss yet.
+    /// The log's end offset was below its recovery point when it was opened.
     has_lost_end: AtomicBool,
+    /// The scrub has counted that loss.
+    is_lost_end_counted: AtomicBool,
     repair_count: AtomicU64,
 }
 
@@ -91,8 +93,12 @@ impl DamageCounters {
         self.has_lost_end.store(true, Ordering::Relaxed);
     }
 
+    pub(super) fn has_lost_end(&self) -> bool {
+        self.has_lost_end.load(Ordering::Relaxed)
+    }
+
     pub(super) fn take_lost_end(&self) -> bool {
-        self.has_lost_end.swap(false, Ordering::Relaxed)
+        self.has_lost_end() && !self.is_lost_end_counted.swap(true, Ordering::Relaxed)
     }
 
     pub(super) fn note_repair(&self) {

@@ -171,6 +171,20 @@ fn a_share_group_gets_all_new_records_of_a_log_that_has_lost_its_tail() {
 }
 
 #[test]
+fn a_share_group_gets_all_new_records_of_a_log_that_was_cut_after_a_clean_stop() {
+    simulate(|| {
+        let cluster = Cluster::start(ONE);
+        connect(1).create_topic("t", 1);
+        check_lost_tail(cluster, |cluster| {
+            stop(cluster, 1);
+            let volume = volume(cluster, 1);
+            volume.cut(&volume.files("t-0", "log")[0], Some(batch(&["v"]).len()));
+            cluster.nodes.get_mut(&1).unwrap().start();
+        });
+    });
+}
+
+#[test]
 fn records_are_not_deleted_while_too_few_replicas_are_in_sync() {
     simulate(|| {
         let cluster = Cluster::start(Roles { brokers: &[1, 2], controllers: &[3] });

@@ -1,4 +1,4 @@
-//! The rewind of a share group whose partition has lost its tail, by an unclean election or a power cut.
+//! The rewind of a share group whose partition has lost its tail, by an unclean election, a power cut or a file that was cut.
 //!
 //! New records take the offsets of the lost ones, and the group would skip them. The stored state names the leader epoch that wrote it.
 //! If it reaches beyond the end of that epoch, the group begins anew there, or at its first unfinished record if that is earlier.
@@ -33,9 +33,11 @@ pub(super) async fn rewind_if_truncated(shares: &ShareService, share: &OpenShare
     let batches: Vec<StoredRange> = state.batches.iter().filter_map(persister::stored).collect();
     let records = SharePartition::restore(state.start_offset, &batches);
     let log = share.partition.log();
-    // Apache Kafka and earlier releases store a reset of the offsets with epoch 0. After a power cut, a loss is the likelier cause.
+    // Apache Kafka and earlier releases store a reset of the offsets with epoch 0.
+    // If the log may have lost records, that is the likelier cause.
     let has_lost_power = share.partition.location().directory.shutdown() == ShutdownKind::PowerLost;
-    let may_be_reset = stored_epoch <= 0 && batches.is_empty() && !has_lost_power;
+    let may_be_cut = has_lost_power || log.has_lost_end();
+    let may_be_reset = stored_epoch <= 0 && batches.is_empty() && !may_be_cut;
     let end = match log.end_offset_for_epoch(stored_epoch) {
         (_, end @ 0..) if !may_be_reset => end,
         _ => log.end_offset(),

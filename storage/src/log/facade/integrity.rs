@@ -79,7 +79,12 @@ impl Log {
         HoleDetector::new(self).report_lost_start();
     }
 
-    /// Returns `true` once if the log's end offset was below its recovery point when it was opened.
+    /// Returns whether the log's end offset was below its recovery point when it was opened.
+    pub fn has_lost_end(&self) -> bool {
+        self.damage.has_lost_end()
+    }
+
+    /// Works like [`Self::has_lost_end`], but returns `true` only once.
     pub fn take_lost_end(&self) -> bool {
         self.damage.take_lost_end()
     }
