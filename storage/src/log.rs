@@ -233,6 +233,7 @@ impl Log {
             LogWriter::lock_unchecked(&log).adopt_unflushed_segments();
         }
         if log.settings().tiering.is_some() {
+            TieredLog::new(&log).write_marker();
             LogWriter::lock_unchecked(&log).report_start_offset();
         }
         if epochs_changed {

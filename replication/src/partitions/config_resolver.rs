@@ -59,12 +59,6 @@ impl ConfigResolver {
         image.default_min_isr(self.node_id, self.static_min_isr)
     }
 
-    /// Whether this broker can serve tiered topics.
-    pub(super) fn has_remote_storage(&self) -> bool {
-        let tiered = [(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned())].into();
-        self.log_settings(&tiered).tiering.is_some()
-    }
-
     /// Whether the topic is [tiered](super::tiered), and this broker has no tiered storage.
     pub(super) fn lacks_tiering_for(&self, image: &ClusterImage, topic: &Topic) -> bool {
         let overrides = image.config(ResourceKind::Topic, &topic.name);

@@ -5,7 +5,6 @@
 //!   The order matters, because a removed log, a restored log and a new log can have the same name.
 
 use std::{
-    cell::LazyCell,
     collections::{HashMap, HashSet},
     sync::Arc,
     thread,
@@ -383,7 +382,6 @@ impl<'a> ImageApplication<'a> {
         let mut openings = Vec::new();
         let mut log_counts = directories.log_counts();
         let mut settings_of = configs.for_image(image);
-        let has_remote_storage = LazyCell::new(|| configs.has_remote_storage());
         for topic in changed {
             let local = self.replicas.topic_by_id(topic.id);
             let settings = settings_of(&topic.name);
@@ -434,7 +432,6 @@ impl<'a> ImageApplication<'a> {
                     leadership: leadership(info, &settings),
                     mirror_phase: MirrorPhase::of(image, topic.id, index),
                     ended_transactions: image.ended_transactions(topic.id, index),
-                    has_remote_storage: *has_remote_storage,
                 });
             }
         }

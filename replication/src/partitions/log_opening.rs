@@ -31,8 +31,6 @@ pub(super) struct LogOpening {
     /// The partition was new at an earlier attempt, which found no room.
     pub(super) was_postponed: bool,
     pub(super) ended_transactions: Vec<EndedTransaction>,
-    /// This broker can serve tiered topics.
-    pub(super) has_remote_storage: bool,
 }
 
 /// The outcome of a [`LogOpening`].
@@ -146,9 +144,6 @@ impl LogOpening {
             set_topic_id(directory, &name, self.name.topic_id)?;
         }
         match self.leadership.replicas.len() {
-            // On a broker with tiered storage, missing oldest segments do not count as lost. They may be in remote storage although the
-            // topic is not tiered in the metadata, which may come from a backup. A compacted log was never tiered.
-            _ if self.has_remote_storage && !self.settings.log.compact => (),
             1 => log.report_lost_start(),
             _ => log.restore_lost_start(now)?,
         }

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::Log;
+use super::{Log, tiered::TieredLog};
 use crate::{
     error::{Error, HOLE},
     index::IndexEntry,
@@ -128,9 +128,9 @@ impl<'a> HoleDetector<'a> {
         if self.log.settings().tiering.is_some() {
             return None;
         }
-        let view = self.log.view();
-        let (_, epoch_start) = *view.epochs().entries().first()?;
-        (epoch_start < view.start_offset()).then_some(epoch_start..view.start_offset())
+        let (_, epoch_start) = *self.log.view().epochs().entries().first()?;
+        let lost = epoch_start..self.log.start_offset();
+        (!lost.is_empty() && !TieredLog::new(self.log).has_marker()).then_some(lost)
     }
 }
 

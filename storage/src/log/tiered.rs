@@ -28,6 +28,10 @@ use crate::{
     segment::{ActiveSegment, Segment},
 };
 
+/// An empty file in the folder of a tiered log. It explains the missing oldest segments if the log is opened with metadata from a backup,
+/// in which its topic is not tiered.
+const MARKER_FILE: &str = "sordini-tiered";
+
 /// A segment on this disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LocalSegment {
@@ -219,8 +223,22 @@ impl<'a> TieredLog<'a> {
     pub(super) fn apply_tiering_change(&self) -> Result<(), Error> {
         if self.log.settings().tiering.is_none() {
             self.log.delete_records(self.log.local_start_offset())?;
+            self.log.folder.remove(MARKER_FILE)?;
+        } else {
+            self.write_marker();
         }
         self.log.writer()?.report_start_offset();
         Ok(())
+    }
+
+    /// A failure is ignored, because a tiered log on a full disk must open and free space. The next start tries again.
+    pub(super) fn write_marker(&self) {
+        let folder = &self.log.folder;
+        let _ = folder.disk().open(&folder.path(MARKER_FILE), OpenMode::Create);
+    }
+
+    pub(super) fn has_marker(&self) -> bool {
+        let folder = &self.log.folder;
+        folder.disk().open_to_read(&folder.path(MARKER_FILE)).is_ok()
     }
 }

@@ -63,6 +63,23 @@ fn local_retention_deletes_only_copied_segments_and_the_start_stays_over_a_resta
 }
 
 #[test]
+fn segments_in_remote_storage_do_not_count_as_lost_under_settings_from_before_the_tiering() {
+    let dir = tempfile::tempdir().unwrap();
+    let opened = directory(dir.path());
+    let log = opened.load_log("t-0", small(), NOW).unwrap();
+    let bases = fill(&log);
+    log.set_settings(tiered());
+    assert_eq!(log.retain_copied(600, bases[2] - 1, NOW).unwrap(), 1);
+    opened.close(1).unwrap();
+    drop((log, opened));
+
+    let log = directory(dir.path()).load_log("t-0", small(), NOW).unwrap();
+    log.restore_lost_start(NOW).unwrap();
+    log.set_settings(tiered());
+    assert_eq!(starts(&log), (0, bases[1]));
+}
+
+#[test]
 fn a_crash_leaves_no_gap_where_deleted_segments_were_never_copied() {
     let (disk, root) = (FaultyDisk::new(0, Path::new("/data")), Path::new("/data"));
     let open = || Directory::open(disk.disk(), root, &identity(), 64, NOW).unwrap();
