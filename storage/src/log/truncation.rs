@@ -1,6 +1,9 @@
 //! The removal of a log's newest records, which the leader does not have.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use super::{
     Log, holes::HoleDetector, producer_snapshots::SnapshotFile, read::LogReader, retention,
@@ -143,6 +146,7 @@ impl<'a> Truncation<'a> {
         writer.recount_unflushed_bytes();
         writer.unload_producers(end_offset)?;
         writer.write_epochs()?;
+        log.demanded_end.fetch_min(end_offset, Relaxed);
         log.marks.note_truncated(end_offset, &log.settings())?;
         if ends_in_gap {
             log.marks.note_compacted(end_offset, 0, &log.settings())?;
@@ -208,6 +212,7 @@ impl<'a> Truncation<'a> {
         // would then wait for it and refuse that producer's later batches.
         writer.producer_state_mut().discard_in_flight();
         writer.write_epochs()?;
+        log.demanded_end.store(0, Relaxed);
         log.marks.note_truncated(new_start, &log.settings())?;
         // The checkpoints are written at once, because a restart with an old start offset above the new end would delete the records that
         // are appended next.

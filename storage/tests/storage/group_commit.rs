@@ -71,6 +71,18 @@ fn journal_files(disk: &FaultyDisk) -> usize {
 }
 
 #[test]
+fn records_that_replace_truncated_ones_do_not_inherit_their_demand_for_a_flush() {
+    let directory = open(&FaultyDisk::new(0, Path::new(ROOT)));
+    let log = directory.load_log("t-0", LogSettings::default(), NOW).unwrap();
+    ["a", "b", "c"].iter().for_each(|value| append(&log, value));
+    log.demand_flush(3);
+    log.truncate(1, NOW).unwrap();
+    log.flush().unwrap();
+    append(&log, "d");
+    assert!(!log.awaits_flush());
+}
+
+#[test]
 fn one_sync_makes_many_logs_durable() {
     let disk = FaultyDisk::new(1, Path::new(ROOT));
     let directory = open(&disk);
