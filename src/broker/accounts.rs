@@ -1,8 +1,8 @@
 //! The SCRAM accounts and delegation tokens that clients authenticate with.
 //!
-//! A connection is closed when its user has no SCRAM credential left or, if it has used a token, no token. A new password closes nothing.
+//! A connection is closed when its user has no SCRAM credential left, or when the token that it has used is ended. A new password closes nothing.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use cluster::ClusterImage;
 use config::Sasl;
@@ -27,14 +27,16 @@ const CLOSE_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub(crate) enum RequiredAccount {
     Scram(Principal),
-    TokenOwner(Principal),
+    /// The delegation token with this id.
+    Token(String),
 }
 
 /// The identity of a client whose credentials are valid.
 #[derive(Debug)]
 pub(crate) struct Identity {
     pub(crate) principal: Principal,
-    pub(crate) by_token: bool,
+    /// The id of the delegation token that the client has used, if any.
+    pub(crate) token_id: Option<String>,
     pub(crate) expires_at: Option<i64>,
 }
 
@@ -44,7 +46,7 @@ impl Identity {
     }
 
     pub(crate) fn of(principal: Principal) -> Self {
-        Self { principal, by_token: false, expires_at: None }
+        Self { principal, token_id: None, expires_at: None }
     }
 }
 
@@ -58,15 +60,11 @@ pub(crate) enum Accounts<'a> {
 
 impl RequiredAccount {
     pub(crate) fn exists_in(&self, image: &ClusterImage) -> bool {
-        self.exists(image, |owner| image.tokens().values().any(|token| token.owner == owner))
-    }
-
-    fn exists(&self, image: &ClusterImage, has_token: impl FnOnce(&str) -> bool) -> bool {
         match self {
             Self::Scram(user) => scram::ScramHash::ALL.iter().any(|hash| {
                 image.credentials().contains_key(&(user.name().to_owned(), hash.code()))
             }),
-            Self::TokenOwner(owner) => has_token(owner.as_str()),
+            Self::Token(id) => image.tokens().get(id).is_some(),
         }
     }
 }
@@ -119,7 +117,7 @@ impl<'a> Accounts<'a> {
         }
         let identity = Identity {
             principal: Principal::parse(&token.owner)?,
-            by_token: true,
+            token_id: Some(id.to_owned()),
             expires_at: Some(token.expiration_timestamp.min(token.max_timestamp)),
         };
         Some((identity, key))
@@ -165,9 +163,7 @@ fn has_removals(before: &ClusterImage, after: &ClusterImage) -> bool {
 }
 
 fn close_connections(broker: &Broker, image: &ClusterImage) {
-    let owners: HashSet<&str> = image.tokens().values().map(|it| it.owner.as_str()).collect();
-    let is_removed = |it: &RequiredAccount| !it.exists(image, |owner| owners.contains(owner));
-    let count = broker.connections.abort_accounts(is_removed);
+    let count = broker.connections.abort_accounts(|account| !account.exists_in(image));
     if 0 < count {
         info!(count, "closed the connections of removed accounts and delegation tokens");
     }

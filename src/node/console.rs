@@ -37,7 +37,7 @@ async fn log_in(
     };
     Some(Login {
         principal: identity.principal,
-        by_token: identity.by_token,
+        by_token: identity.token_id.is_some(),
         is_valid: Box::new(is_valid),
     })
 }

@@ -306,7 +306,11 @@ impl Connection {
         self.drain_outbox().await?;
         let (response, refusal_reason) = match step {
             AuthenticationStep::Serve => return Ok(()),
-            AuthenticationStep::Respond(response) => (response, None),
+            // The client may have gone on with another token.
+            AuthenticationStep::Respond(response) if self.require_account() => (response, None),
+            AuthenticationStep::Respond(_) => {
+                return Err(CloseReason::ByBroker("its account has been removed".to_owned()));
+            }
             AuthenticationStep::Refused(response, reason) => (response, Some(reason)),
             AuthenticationStep::Close(reason) => {
                 self.activity.record_failed_authentication("SASL", &reason);

@@ -34,8 +34,7 @@ use crate::common::{
 
 const JAAS: &str =
     "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"geheim\";";
-const UNSECURED: &str =
-    "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
+const UNSECURED: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredValidatorPrincipalClaimName=sub;";
 
 const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
 const ILLEGAL_SASL_STATE: i16 = 34;
@@ -383,15 +382,22 @@ fn a_removed_account_loses_its_connections_and_tokens_and_a_changed_password_doe
         .with_owner_principal_name(None)
         .with_owner_principal_type(None)
         .with_max_lifetime_ms(-1);
-    let token = alice.call(3, &wanted);
-    let by_token = SaslCredentials::Scram {
-        hash: ScramHash::Sha256,
-        user: token.token_id.to_string(),
-        password: Secret::new(security::token::to_text(&token.hmac)),
-        by_token: true,
-    };
-    let mut program = client(&broker);
-    log_in(&mut program, &by_token).expect("a login by token");
+    let [(mut program, by_token, _), (mut leaked, _, hmac)] = [(); 2].map(|()| {
+        let token = alice.call(3, &wanted);
+        let by_token = SaslCredentials::Scram {
+            hash: ScramHash::Sha256,
+            user: token.token_id.to_string(),
+            password: Secret::new(security::token::to_text(&token.hmac)),
+            by_token: true,
+        };
+        let mut program = client(&broker);
+        log_in(&mut program, &by_token).expect("a login by token");
+        (program, by_token, token.hmac)
+    });
+    let ending = ExpireDelegationTokenRequest::default().with_hmac(hmac);
+    assert_eq!(alice.call(2, &ending.with_expiry_time_period_ms(-1)).error_code, 0);
+    until(|| leaked.try_call(13, &MetadataRequest::default()).is_err());
+    is_served(&mut program);
 
     create_account(&broker, "bob", "anders");
     let gone = ScramCredentialDeletion::default().with_name("alice".into()).with_mechanism(1);

@@ -1,7 +1,7 @@
 //! Settings for validating clients' tokens (OAUTHBEARER).
 //!
-//! If neither the address of an issuer's keys nor a class is named, tokens are unsigned, as in Kafka. An address without a class
-//! is enough here, whereas Kafka would still accept a token that any client can make.
+//! Tokens are unsigned only if the class for them or one of their options is named. The address of an issuer's keys is enough to require
+//! signatures. In both respects Kafka is laxer: it accepts a token that any client can make, unless a class says otherwise.
 
 use std::sync::Arc;
 
@@ -84,6 +84,16 @@ pub(super) fn users(read: &mut Reader<'_>, listener: &str, entry: &JaasEntry) ->
     if is_signed {
         let issuer = read.of_mechanism(listener, MECHANISM.name(), |read| issuer(read, entry));
         return Some(Users::Signed(Arc::new(issuer?)));
+    }
+    let names_class =
+        read.of_mechanism(listener, MECHANISM.name(), |read| read.own_text(HANDLER).is_some());
+    if !names_class && !entry.options().any(|(name, _)| name.starts_with("unsecured")) {
+        let why = format!(
+            "would let any client authenticate as any user. Set {URL}. For unsigned tokens in a test, add the option \
+             unsecuredValidatorPrincipalClaimName=sub"
+        );
+        read.refuse_jaas(listener, MECHANISM, &why);
+        return None;
     }
     match UnsecuredValidator::of(Some(entry)) {
         Ok(unsecured) => Some(Users::Unsecured(unsecured)),
@@ -190,7 +200,7 @@ mod tests {
             assert_eq!(check(&[(URL, "file:/keys"), (&handler, class)]), Ok(1));
         }
         assert_eq!(check(&[(URL, "file:/keys")]), Ok(1));
-        assert_eq!(check(&[]), Ok(0));
+        assert!(check(&[]).is_err_and(|it| it.contains("any client authenticate as any user")));
         assert_eq!(check(&[(&handler, &format!("{PACKAGE}{UNSECURED}"))]), Ok(0));
     }
 

@@ -649,7 +649,7 @@ pub(super) static BROKER: &[Key] = keys! {
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms": Long = "100", Any, ReadOnly;
         "The first pause between attempts to fetch the issuer's keys.";
     "sasl.oauthbearer.jwks.endpoint.url": String = null, Any, ReadOnly;
-        "Where the issuer's keys (JWKS) are fetched from. Without it, OAUTHBEARER accepts unsigned tokens.";
+        "Where the issuer's keys (JWKS) are fetched from.";
     "sasl.oauthbearer.jwt.retriever.class": Class = "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever", Any, ReadOnly;
         "Only Apache Kafka's default, and its classes for client credentials and for files, are accepted.";
     "sasl.oauthbearer.jwt.validator.class": Class = "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", Any, ReadOnly;

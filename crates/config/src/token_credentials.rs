@@ -189,7 +189,9 @@ mod tests {
 
     /// The user as which a node authenticates at other brokers, or the error.
     fn check(options: &str, settings: &[(&str, &str)]) -> Result<Option<String>, String> {
-        let module = format!("{PACKAGE}OAuthBearerLoginModule required {options};");
+        let module = format!(
+            "{PACKAGE}OAuthBearerLoginModule required unsecuredValidatorPrincipalClaimName=sub {options};"
+        );
         let own = [
             ("node.id", "1"),
             ("process.roles", "broker,controller"),

@@ -8,9 +8,9 @@ use network::clock;
 use security::{
     principal::Principal,
     sasl::{
-        AuthenticationRefusal, Mechanism, gssapi,
-        oauthbearer::{self, Claims, Invalid},
-        scram::{self, Credential},
+        AuthenticationRefusal, SaslMechanism, gssapi,
+        oauthbearer::{self, TokenClaims, InvalidToken},
+        scram::{self, ScramCredential},
         shown,
     },
 };
@@ -21,9 +21,9 @@ use crate::broker::accounts::{Accounts, Identity};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::server) struct AuthenticatedUser {
     pub(in crate::server) principal: Principal,
-    pub(in crate::server) mechanism: Mechanism,
-    /// The client has authenticated with a delegation token.
-    pub(in crate::server) by_token: bool,
+    pub(in crate::server) mechanism: SaslMechanism,
+    /// The id of the delegation token that the client has used, if any.
+    pub(in crate::server) token_id: Option<String>,
     /// The end of the session, in milliseconds since the epoch. `None` if the session lasts as long as the connection.
     pub(in crate::server) session_end_ms: Option<i64>,
 }
@@ -35,11 +35,11 @@ pub(in crate::server) enum SaslExchange {
     #[default]
     Handshake,
     /// The first message of this mechanism.
-    FirstMessage(Mechanism),
+    FirstMessage(SaslMechanism),
     /// SCRAM's client-final message, which has the proof of this user's password.
     ScramFinalMessage {
-        server: scram::Server,
-        hash: scram::Hash,
+        server: scram::ScramServer,
+        hash: scram::ScramHash,
         user: String,
         /// `None` if the user does not exist.
         identity: Option<Identity>,
@@ -47,7 +47,7 @@ pub(in crate::server) enum SaslExchange {
     /// The client's acknowledgement that it has read why its OAuth token is refused.
     OAuthErrorAcknowledgement(AuthenticationRefusal),
     /// A further message of a Kerberos exchange.
-    Kerberos(Box<gssapi::Server>),
+    Kerberos(Box<gssapi::GssapiServer>),
 }
 
 /// The result of evaluating one SASL message.
@@ -57,10 +57,10 @@ pub(in crate::server) enum ExchangeOutcome {
     Continue(Vec<u8>),
     /// The client has authenticated. The broker sends this last message.
     Authenticated(AuthenticatedUser, Vec<u8>),
-    Refused(Mechanism, AuthenticationRefusal),
+    Refused(SaslMechanism, AuthenticationRefusal),
     /// The broker closes the connection without a response, and logs this reason. The client then retries, and does not conclude that its
     /// credentials are wrong.
-    CloseConnection(Mechanism, String),
+    CloseConnection(SaslMechanism, String),
 }
 
 impl SaslExchange {
@@ -70,19 +70,19 @@ impl SaslExchange {
         name: &str,
         sasl: &Sasl,
     ) -> Result<(), ()> {
-        let offered = Mechanism::parse(name).filter(|it| sasl.mechanisms.contains_key(it));
+        let offered = SaslMechanism::parse(name).filter(|it| sasl.mechanisms.contains_key(it));
         *self = Self::FirstMessage(offered.ok_or(())?);
         Ok(())
     }
 
     /// Returns the mechanism, once the client has chosen it.
-    pub(in crate::server) fn mechanism(&self) -> Option<Mechanism> {
+    pub(in crate::server) fn mechanism(&self) -> Option<SaslMechanism> {
         match self {
             Self::Handshake => None,
             Self::FirstMessage(mechanism) => Some(*mechanism),
-            Self::ScramFinalMessage { hash, .. } => Some(Mechanism::Scram(*hash)),
-            Self::OAuthErrorAcknowledgement(_) => Some(Mechanism::OAuthBearer),
-            Self::Kerberos(_) => Some(Mechanism::Gssapi),
+            Self::ScramFinalMessage { hash, .. } => Some(SaslMechanism::Scram(*hash)),
+            Self::OAuthErrorAcknowledgement(_) => Some(SaslMechanism::OAuthBearer),
+            Self::Kerberos(_) => Some(SaslMechanism::Gssapi),
         }
     }
 
@@ -127,7 +127,7 @@ impl SaslExchange {
                 let authenticated = AuthenticatedUser {
                     principal: identity.principal,
                     mechanism,
-                    by_token: identity.by_token,
+                    token_id: identity.token_id,
                     session_end_ms: session_end_ms(now_ms, offer.session_max, identity.expires_at),
                 };
                 ExchangeOutcome::Authenticated(authenticated, response)
@@ -143,9 +143,9 @@ impl SaslExchange {
     /// meanwhile.
     fn evaluate_kerberos(
         &mut self,
-        server_in_progress: Option<Box<gssapi::Server>>,
+        server_in_progress: Option<Box<gssapi::GssapiServer>>,
         message: &[u8],
-        service: &gssapi::Service,
+        service: &gssapi::KerberosService,
     ) -> Result<MechanismStep, AuthenticationRefusal> {
         let result = block_in_place(|| {
             let mut server = match server_in_progress {
@@ -163,15 +163,15 @@ impl SaslExchange {
             Ok((_, gssapi::ServerStep::Done(user))) => {
                 Ok(MechanismStep::Authenticated(Identity::user(&user), Vec::new()))
             }
-            Err(gssapi::Failure::Temporary(reason)) => Ok(MechanismStep::CloseConnection(reason)),
-            Err(gssapi::Failure::Refused(refusal)) => Err(refusal),
+            Err(gssapi::GssapiRefusal::Temporary(reason)) => Ok(MechanismStep::CloseConnection(reason)),
+            Err(gssapi::GssapiRefusal::Refused(refusal)) => Err(refusal),
         }
     }
 
     fn evaluate_first_message(
         &mut self,
         message: &[u8],
-        mechanism: Mechanism,
+        mechanism: SaslMechanism,
         offer: &Offer,
         accounts: Accounts<'_>,
         now_ms: i64,
@@ -181,7 +181,7 @@ impl SaslExchange {
                 let user = accounts.check(message)?;
                 Ok(MechanismStep::Authenticated(Identity::user(&user), Vec::new()))
             }
-            (Users::InMetadata, Mechanism::Scram(hash)) => {
+            (Users::InMetadata, SaslMechanism::Scram(hash)) => {
                 let client_first = scram::ClientFirst::parse(message)?;
                 let account = if client_first.by_token {
                     accounts.token(hash, &client_first.user, now_ms)
@@ -195,13 +195,13 @@ impl SaslExchange {
                     // An unknown token gets a made-up credential that is salted as real tokens are. The credential for an unknown user
                     // (`decoy`) has another salt, which would reveal that the token does not exist.
                     None if client_first.by_token => {
-                        (None, Credential::salted_by_name(hash, &client_first.user, None))
+                        (None, ScramCredential::salted_by_name(hash, &client_first.user, None))
                     }
                     None => (None, accounts.decoy(hash, &client_first.user)),
                 };
                 let nonce = scram::new_nonce();
                 let (server, response) =
-                    scram::Server::begin(hash, &client_first, credential, &nonce);
+                    scram::ScramServer::begin(hash, &client_first, credential, &nonce);
                 *self = Self::ScramFinalMessage { server, hash, user: client_first.user, identity };
                 Ok(MechanismStep::Continue(response))
             }
@@ -221,9 +221,9 @@ impl SaslExchange {
     fn evaluate_oauth(
         &mut self,
         message: &[u8],
-        validate: impl FnOnce(&str) -> Result<Claims, Invalid>,
+        validate: impl FnOnce(&str) -> Result<TokenClaims, InvalidToken>,
     ) -> Result<MechanismStep, AuthenticationRefusal> {
-        let message = oauthbearer::Message::parse(message)?;
+        let message = oauthbearer::BearerMessage::parse(message)?;
         match validate(&message.token) {
             Ok(claims) => {
                 message.check_user(&claims)?;
@@ -236,7 +236,7 @@ impl SaslExchange {
             Err(invalid) => {
                 let error_json = invalid.json();
                 *self = Self::OAuthErrorAcknowledgement(AuthenticationRefusal {
-                    told: Some(error_json.clone()),
+                    client_message: Some(error_json.clone()),
                     reason: invalid.reason,
                 });
                 Ok(MechanismStep::Continue(error_json.into_bytes()))

@@ -13,7 +13,7 @@ use std::{
 use config::{Sasl, Users};
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use protocol::{error::ErrorCode, request::RequestBody};
-use security::sasl::{AuthenticationRefusal, Mechanism};
+use security::sasl::{AuthenticationRefusal, SaslMechanism};
 
 use super::{
     AuthenticatedUser, ExchangeOutcome, SaslExchange, authenticate_response, handshake_response,
@@ -54,7 +54,7 @@ impl SaslSession {
     }
 
     pub(in crate::server) fn uses_delegation_token(&self) -> bool {
-        self.user.by_token
+        self.user.token_id.is_some()
     }
 
     /// Returns the source of users against which the client has authenticated.
@@ -64,12 +64,11 @@ impl SaslSession {
 
     /// Returns the client's account, if it is one in the metadata.
     pub(in crate::server) fn account(&self) -> Option<RequiredAccount> {
-        let principal = self.user.principal.clone();
-        match self.user.mechanism {
-            Mechanism::Scram(_) if self.user.by_token => {
-                Some(RequiredAccount::TokenOwner(principal))
+        match (&self.user.token_id, self.user.mechanism) {
+            (Some(id), _) => Some(RequiredAccount::Token(id.clone())),
+            (None, SaslMechanism::Scram(_)) => {
+                Some(RequiredAccount::Scram(self.user.principal.clone()))
             }
-            Mechanism::Scram(_) => Some(RequiredAccount::Scram(principal)),
             _ => None,
         }
     }
@@ -152,13 +151,13 @@ impl SaslSession {
                     AuthenticationRefusal::telling(&client_message),
                 )
             }
-            ExchangeOutcome::Refused(mechanism, AuthenticationRefusal { told: None, reason }) => {
+            ExchangeOutcome::Refused(mechanism, AuthenticationRefusal { client_message: None, reason }) => {
                 let client_message = Some(format!(
                     "Authentication failed during re-authentication due to invalid credentials with SASL mechanism {mechanism}"
                 ));
                 ExchangeOutcome::Refused(
                     mechanism,
-                    AuthenticationRefusal { told: client_message, reason },
+                    AuthenticationRefusal { client_message, reason },
                 )
             }
             other => other,
@@ -203,7 +202,7 @@ mod tests {
             };
             assert_eq!(
                 (user.mechanism, user.session_end_ms),
-                (Mechanism::Plain, Some(NOW + 10_000))
+                (SaslMechanism::Plain, Some(NOW + 10_000))
             );
             let started_at = Instant::now();
             Self { session: SaslSession::new(sasl, user), started_at }
@@ -266,7 +265,7 @@ mod tests {
     fn a_client_is_told_that_its_reauthentication_was_refused() {
         let refusal = AuthenticationRefusal::silently("a wrong password");
         let outcome = ExchangeOutcome::Refused(
-            Mechanism::Scram(security::sasl::scram::Hash::Sha256),
+            SaslMechanism::Scram(security::sasl::scram::ScramHash::Sha256),
             refusal,
         );
         let ExchangeOutcome::Refused(mechanism, refusal) =

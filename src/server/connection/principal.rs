@@ -25,7 +25,7 @@ const NOT_A_NODE: &str = "a peer acts as a node, but its principal is not this n
                           is a node, add its principal to super.users of every node";
 
 impl Connection {
-    /// Makes the connection end with its SCRAM account or its tokens. Returns `false` if they were removed during the authentication.
+    /// Makes the connection end with its SCRAM account or its token. Returns `false` if that was removed during the authentication.
     pub(super) fn require_account(&self) -> bool {
         // Nodes keep their connections, so that the operator can still create their account again.
         let account = self.session.as_ref().and_then(|session| session.account());

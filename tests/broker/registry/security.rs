@@ -39,7 +39,7 @@ pub(crate) const SASL: [(&str, &str); 7] = [
     ),
     (
         "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config",
-        "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
+        "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredValidatorPrincipalClaimName=sub;",
     ),
     ("connection.failed.authentication.delay.ms", "0"),
 ];

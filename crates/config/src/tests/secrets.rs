@@ -71,7 +71,7 @@ fn the_lines_of_a_pasted_key_are_not_shown_as_unknown_keys() {
 fn a_password_inside_of_another_value_is_not_shown() {
     let of_tokens = "sasl.enabled.mechanisms=OAUTHBEARER
         listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=\
-        org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;
+        org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredValidatorPrincipalClaimName=sub;
         listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class=\
         org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler\x20
         sasl.oauthbearer.jwks.endpoint.url=http://user:geheim@127.0.0.1/keys";
@@ -141,7 +141,7 @@ fn a_valid_but_probably_unintended_setting_is_a_warning() {
         "ssl.client.auth=required",
         "sasl.enabled.mechanisms=OAUTHBEARER",
         "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=\
-         org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
+         org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredValidatorPrincipalClaimName=sub;",
     ];
     let config = with_sasl(&lines, &[]).expect("a configuration");
     let warnings = config.warnings().join("\n");
