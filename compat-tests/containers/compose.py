@@ -21,12 +21,11 @@ REPLACED = (IMAGE, "apache/kafka", "confluentinc/cp-kafka", "confluentinc/conflu
 
 
 def cluster(file: pathlib.Path, directory: str = "/var/lib/kafka/data", port: int = 19092) -> str:
-    """A topic with three replicas is read and written after its leader is killed. Returns the brokers' addresses."""
+    """A topic gets three replicas by default, and is read and written after its leader is killed. Returns the brokers' addresses."""
     services = up(file)
     names, servers = list(services), addresses(services)
     wait_for(lambda: holds(kcat("-L", servers=servers), "3 brokers"))
-    compose("exec", "-T", names[0], "kafka-topics.sh", "--bootstrap-server", f"{names[0]}:{port}",
-            "--create", "--topic", "orders", "--replication-factor", "3")
+    compose("exec", "-T", names[0], "kafka-topics.sh", "--bootstrap-server", f"{names[0]}:{port}", "--create", "--topic", "orders")
     kcat("-t", "orders", "-P", input="before\n", servers=servers)
     for name in names:
         wait_for(partial(stores, name, directory, "before"))

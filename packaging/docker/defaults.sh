@@ -26,12 +26,12 @@ has_listener() {
     [[ $(setting LISTENERS ADVERTISED_LISTENERS) =~ (^|[ ,])$1:// ]]
 }
 
-# Both images do this, so their clusters may have fewer than three brokers. Three voters that are brokers can do better.
+# Both images do this, so their clusters may have fewer than three brokers. The topics get more replicas once three brokers run.
 unreplicate_internal_topics() {
     [[ $quorum != *,*,* || $(setting PROCESS_ROLES) == broker ]] || return 0
     lacks DEFAULT_REPLICATION_FACTOR OFFSETS_TOPIC_REPLICATION_FACTOR || [ "$(setting OFFSETS_TOPIC_REPLICATION_FACTOR)" = 1 ] || return 0
     for name in OFFSETS_TOPIC_REPLICATION_FACTOR {TRANSACTION_STATE_LOG,SHARE_COORDINATOR_STATE_TOPIC}_{REPLICATION_FACTOR,MIN_ISR}; do
-        default "$name" 1
+        export "SORDINI_DEFAULT_$name=1"
     done
 }
 

@@ -239,10 +239,11 @@ fn a_node_that_was_alone_becomes_one_of_three() {
         client.call(3, &request).error_code == 0
     });
 
-    cluster.start(2);
-    cluster.start(3);
+    let any_disk = ["sordini.balancer.disk.max.percent=100"];
+    cluster.start_but(2, &any_disk);
+    cluster.start_but(3, &any_disk);
     cluster.kill(1);
-    cluster.start(1);
+    cluster.start_but(1, &any_disk);
     cluster.until("three brokers serve", 3, |client| brokers(client) == [1, 2, 3]);
     let mut client = cluster.client(1);
     assert_eq!(cluster_id(&mut client), id);
@@ -251,7 +252,11 @@ fn a_node_that_was_alone_becomes_one_of_three() {
     let records = values(records.expect("records"));
     assert_eq!(records, [(0, "a".to_owned()), (1, "b".to_owned())]);
 
-    cluster.until_told(&[1, 2, 3], "only one replica of __consumer_offsets:");
+    cluster.until("the offsets have three replicas", 1, |client| {
+        let topics = client.call(9, &MetadataRequest::default().with_topics(None)).topics;
+        let offsets = topics.iter().filter(|it| it.is_internal).flat_map(|it| &it.partitions);
+        offsets.filter(|it| it.isr_nodes.len() == 3).count() == 50
+    });
 
     // The others have the metadata as well, and do not need the first one any more.
     cluster.until("every controller has everything", 1, have_voters_caught_up);

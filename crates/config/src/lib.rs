@@ -338,6 +338,11 @@ impl Config {
         self.settings.is_set(name)
     }
 
+    /// Returns whether the user has set this static key. A default of sordini or of the image does not count.
+    pub fn is_chosen(&self, name: &str) -> bool {
+        self.settings.is_chosen(name)
+    }
+
     /// Does the configuration name no other controller than this node? A single bootstrap server may be its own address. Voters may
     /// have been added to the running quorum all the same.
     pub fn is_whole_quorum(&self) -> bool {

@@ -151,6 +151,15 @@ impl Settings {
         self.set_value(name).is_some()
     }
 
+    /// Returns whether the user has set a key that is not dynamic. A default of sordini or of the image does not count.
+    pub(super) fn is_chosen(&self, name: &str) -> bool {
+        self.fixed.get(name).is_some_and(|setting| match &setting.origin {
+            Origin::BuiltIn => false,
+            Origin::Environment(variable) => !variable.starts_with(DEFAULT_PREFIX),
+            Origin::File { .. } | Origin::Override | Origin::Dynamic => true,
+        })
+    }
+
     /// Returns the keys of all layers, in no order.
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
         let dynamic = self.cluster.keys().chain(self.broker.keys());

@@ -50,6 +50,9 @@ const INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_s
 /// Within that range, the time is this many times as long as the last round.
 const INTERVAL_FACTOR: u32 = 200;
 
+/// If the internal topics cannot get more replicas, the first round after this time tries again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
 /// The capacity of the queue of calls. Further calls wait in their handlers.
 const CALLS_MAX: usize = 16;
 
@@ -72,6 +75,9 @@ struct BalancerRunner<'a> {
     /// The cluster's dynamic configs, and the controller's configuration with them applied.
     config: (Configs, Arc<Config>),
     logged: LoggedObstacles,
+    /// The internal topics for which this controller has requested more replicas. It does so only once, so that an operator can cancel that.
+    replicated: HashSet<Arc<str>>,
+    refused_at: Option<Instant>,
 }
 
 impl ActiveController {
@@ -112,6 +118,8 @@ impl ActiveController {
             balancer: Balancer::default(),
             config: (Configs::new(), Arc::new(self.fixed_config.clone())),
             logged: LoggedObstacles::default(),
+            replicated: HashSet::new(),
+            refused_at: None,
         };
         loop {
             images.mark_unchanged();
@@ -174,6 +182,7 @@ impl BalancerRunner<'_> {
     /// Runs one round. Returns how long its planning took, or `None` if the balancer has no work.
     async fn round(&mut self) -> Option<Duration> {
         let controller = self.controller;
+        self.replicate_internal_topics().await;
         let (image, config) = self.follow();
         if !self.balancer.observe(&image, &config.balancer, clock::steady_now()) {
             *controller.balancing.status.lock() = None;
@@ -201,6 +210,25 @@ impl BalancerRunner<'_> {
             }
         }
         Some(took)
+    }
+
+    /// The internal topics of a single node have one replica. Without more, all groups of the grown cluster would depend on one disk.
+    async fn replicate_internal_topics(&mut self) {
+        let image = self.controller.image();
+        let mut outgrown = internal_topics::outgrown(&self.controller.fixed_config, &image);
+        outgrown.retain(|it| !self.replicated.contains(&it.name));
+        if outgrown.is_empty() || self.refused_at.is_some_and(|at| at.elapsed() < RETRY_INTERVAL) {
+            return;
+        }
+        self.controller.loads.wait(&image, FRESH_MS).await;
+        let topics = outgrown.iter().map(|it| it.name.to_string()).collect();
+        match self.call(BalancerCall::SetFactor { topics, factor: internal_topics::SAFE_FACTOR }).await {
+            Ok(_) => self.replicated.extend(outgrown.iter().map(|it| Arc::clone(&it.name))),
+            Err(err) => {
+                self.refused_at = Some(Instant::now());
+                warn!(%err, "cannot give the internal topics three replicas");
+            }
+        }
     }
 
     async fn call(&mut self, call: BalancerCall) -> Result<BalancerStatus, Error> {

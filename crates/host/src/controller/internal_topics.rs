@@ -2,7 +2,9 @@
 //!
 //! Kafka gives them three replicas unless told otherwise. A node that is the whole cluster can hold one, and a topic that
 //! cannot be made leaves every group and every transactional producer waiting. So the keys default to 1 there, unless the node's
-//! configuration shows that other brokers are to come: a topic keeps the replicas that it was created with.
+//! configuration shows that other brokers are to come. Once the cluster has three brokers, the topics get three replicas.
+
+use std::sync::Arc;
 
 use cluster::{ClusterImage, ResourceKind, Topic};
 use config::{Config, InternalTopic};
@@ -16,6 +18,9 @@ pub(crate) const STATE_LOG_MIN_ISR: &str = "transaction.state.log.min.isr";
 pub(crate) const SHARE_STATE_REPLICATION_FACTOR: &str =
     "share.coordinator.state.topic.replication.factor";
 const SHARE_STATE_MIN_ISR: &str = "share.coordinator.state.topic.min.isr";
+
+/// The replication factor that survives the loss of any one broker.
+pub(super) const SAFE_FACTOR: usize = 3;
 
 /// The replication factors of the internal topics, and their `min.insync.replicas`.
 #[derive(Debug, PartialEq, Eq)]
@@ -31,35 +36,21 @@ impl InternalReplicas {
     pub fn of(config: &Config, image: &ClusterImage) -> InternalReplicas {
         let is_alone = is_whole_cluster(config, image);
         let is_left_out = |key| is_alone && !config.is_set(key);
-        let groups = &config.groups;
-        let transactions = &config.transactions;
-        let share = &config.share;
+        let value = |key, configured: i16| if is_left_out(key) { 1 } else { configured };
+        let (groups, transactions, share) = (&config.groups, &config.transactions, &config.share);
+        let min_isr = transactions.state_log_min_isr;
         InternalReplicas {
-            offsets: if is_left_out(OFFSETS_REPLICATION_FACTOR) {
-                1
-            } else {
-                groups.offsets_topic_replication_factor
-            },
-            state_log: if is_left_out(STATE_LOG_REPLICATION_FACTOR) {
-                1
-            } else {
-                transactions.state_log_replication_factor
-            },
-            state_log_min_isr: if is_left_out(STATE_LOG_MIN_ISR) {
-                1
-            } else {
-                transactions.state_log_min_isr
-            },
-            share_state: if is_left_out(SHARE_STATE_REPLICATION_FACTOR) {
-                1
-            } else {
-                share.state_topic_replication_factor
-            },
-            share_state_min_isr: if is_left_out(SHARE_STATE_MIN_ISR) {
-                1
-            } else {
-                share.state_topic_min_isr
-            },
+            offsets: value(OFFSETS_REPLICATION_FACTOR, groups.offsets_topic_replication_factor),
+            state_log: value(
+                STATE_LOG_REPLICATION_FACTOR,
+                transactions.state_log_replication_factor,
+            ),
+            state_log_min_isr: if is_left_out(STATE_LOG_MIN_ISR) { 1 } else { min_isr },
+            share_state: value(
+                SHARE_STATE_REPLICATION_FACTOR,
+                share.state_topic_replication_factor,
+            ),
+            share_state_min_isr: value(SHARE_STATE_MIN_ISR, share.state_topic_min_isr),
         }
     }
 }
@@ -99,6 +90,30 @@ pub(crate) fn unreplicated(config: &Config, image: &ClusterImage) -> Option<Stri
     let mut names: Vec<&str> = topics.map(|topic| &*topic.name).collect();
     names.sort_unstable();
     (1 < image.brokers.len() && !names.is_empty()).then(|| names.join(", "))
+}
+
+/// Returns the internal topics that have one replica only by default, if the cluster has the brokers for [`SAFE_FACTOR`]. A controller that
+/// is no broker finds none, because it does not know what the brokers' files have set.
+pub(super) fn outgrown<'a>(config: &Config, image: &'a ClusterImage) -> Vec<&'a Arc<Topic>> {
+    if !config.is_broker || image.brokers.values().filter(|it| it.is_active()).count() < SAFE_FACTOR
+    {
+        return Vec::new();
+    }
+    let is_automatic = |kind| match kind {
+        InternalTopic::Offsets | InternalTopic::Schemas => {
+            !config.is_chosen(OFFSETS_REPLICATION_FACTOR)
+        }
+        InternalTopic::Transactions => !config.is_chosen(STATE_LOG_REPLICATION_FACTOR),
+        InternalTopic::ShareState => !config.is_chosen(SHARE_STATE_REPLICATION_FACTOR),
+        InternalTopic::RemoteLogMetadata => {
+            config.tiering.as_ref().is_some_and(|it| it.metadata_replication_factor.is_none())
+        }
+    };
+    let topics = config.balancer.internal_topics.iter().filter_map(|name| image.topic(name));
+    topics
+        .filter(|topic| config.internal_topic(&topic.name).is_some_and(is_automatic))
+        .filter(|topic| topic.partitions.values().all(|it| it.replicas.len() == 1))
+        .collect()
 }
 
 /// Returns the `min.insync.replicas` to which an internal topic should be raised from 1. That is the value with which it would be created
