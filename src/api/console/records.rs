@@ -126,10 +126,8 @@ async fn step(
     query.hits_max = query.hits_max.min(HITS_MAX);
     let mut scanned =
         ScanReport { spans: std::mem::take(&mut query.spans), ..ScanReport::default() };
-    let turn =
-        timeout(WAIT_MAX, call.broker.services.scans.acquire(&call.ctx.principal, call.ctx.peer))
-            .await;
-    if let Ok(turn) = turn {
+    let turn = call.broker.services.scans.acquire(&call.ctx.principal, call.ctx.peer);
+    if let Ok(turn) = timeout(WAIT_MAX, turn).await {
         // Regular expressions can take long to compile.
         let filter = block_in_place(|| RecordFilter::parse(&query.filter));
         let filter = filter.map_err(|err| QueryError::Failed(err.to_string()))?;

@@ -6,7 +6,7 @@ mod own_view;
 mod refusals;
 mod survey;
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeSet};
 
 use axum::{Router, routing::get};
 use maud::{Html, html};
@@ -250,8 +250,5 @@ fn first_and_rest(texts: Vec<String>) -> Sentence {
 }
 
 fn distinct(texts: impl Iterator<Item = String>) -> Vec<String> {
-    let mut texts: Vec<String> = texts.filter(|text| !text.is_empty()).collect();
-    texts.sort_unstable();
-    texts.dedup();
-    texts
+    Vec::from_iter(BTreeSet::from_iter(texts.filter(|text| !text.is_empty())))
 }

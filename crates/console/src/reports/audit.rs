@@ -11,7 +11,6 @@ pub const ENTRIES_MAX: usize = 1000;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AuditQuery;
 
-/// One line of the audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEntry {
     /// The time of the change, in milliseconds since the epoch.

@@ -94,7 +94,6 @@ pub enum EventKind {
     },
 }
 
-/// The client that an event is about.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct EventClient {
     /// The client id, which is empty if the client has sent none yet.

@@ -72,7 +72,6 @@ pub enum Severity {
     Lasting,
 }
 
-/// The resource that a refused request was about.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RefusedResource {
     /// The resource has no name, or the user may not see it.

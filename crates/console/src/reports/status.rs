@@ -39,7 +39,6 @@ pub struct NodeStatus {
     pub is_registry_unread: bool,
 }
 
-/// A log directory.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DirectoryReport {

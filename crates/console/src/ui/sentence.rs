@@ -47,7 +47,6 @@ pub(crate) enum TextStyle {
     Strong,
     Emphasis,
     Muted,
-    /// A link to this URL.
     Link(String),
     /// A time, with its exact value in ISO 8601.
     Time(String),

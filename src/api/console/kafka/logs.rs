@@ -31,7 +31,7 @@ const READ_COMMITTED: i8 = 1;
 type PartitionOffsets = BTreeMap<(String, i32), i64>;
 
 /// The result of one Fetch from a broker of Apache Kafka.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(in crate::api::console) struct KafkaRead {
     pub(in crate::api::console) bytes: Bytes,
     pub(in crate::api::console) high_watermark: i64,
@@ -90,13 +90,8 @@ pub(in crate::api::console) async fn of_topic(
             tiered: None,
         })
     });
-    Ok(TopicLogs {
-        led: led.collect(),
-        size_bytes: call
-            .describe_cluster()
-            .is_ok()
-            .then(|| sizes.into_values().fold(0, u64::saturating_add)),
-    })
+    let total = sizes.values().copied().fold(0, u64::saturating_add);
+    Ok(TopicLogs { led: led.collect(), size_bytes: call.describe_cluster().ok().map(|()| total) })
 }
 
 /// Reports the offsets of the logs. It reads no record, so it knows neither ages nor markers.
@@ -146,7 +141,8 @@ impl KafkaBroker {
         if data.error_code == ErrorCode::OffsetOutOfRange.code() {
             let starts = self.offsets(&[(topic, index)].into(), EARLIEST, READ_UNCOMMITTED).await?;
             let start = starts.into_values().next().filter(|start| offset < *start);
-            return Ok(start.map_or_else(|| Ok(KafkaRead::beyond_end(offset)), Err));
+            let beyond_end = KafkaRead { high_watermark: offset, ..KafkaRead::default() };
+            return Ok(start.map_or(Ok(beyond_end), Err));
         }
         self.check(data.error_code)?;
         let aborted = data.aborted_transactions.into_iter().flatten();
@@ -194,15 +190,6 @@ impl KafkaBroker {
 }
 
 impl KafkaRead {
-    fn beyond_end(offset: i64) -> Self {
-        Self {
-            bytes: Bytes::new(),
-            high_watermark: offset,
-            last_stable_offset: offset,
-            aborted: Vec::new(),
-        }
-    }
-
     /// Sets the outcome of the hits of transactions. Kafka does not tell it beyond the last stable offset, so those count as open.
     pub(in crate::api::console) fn mark_transactions(&self, hits: &mut [SearchHit]) {
         let mut markers = BTreeSet::new();

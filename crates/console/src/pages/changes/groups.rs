@@ -56,7 +56,6 @@ pub(super) const DELETE: ChangeKind = ChangeKind {
     plan: |cx, form| Box::pin(delete(cx, form)),
 };
 
-/// A group without members.
 struct EmptyGroup {
     offsets: Offsets,
     /// The input topics of a streams group. Its other offsets are those of its own topics.
@@ -72,7 +71,6 @@ enum ResetTarget {
     Shift(i64),
 }
 
-/// The reset of one partition.
 struct PartitionReset {
     old: Option<i64>,
     new: i64,

@@ -113,13 +113,7 @@ pub(crate) fn table(cx: &PageCx, disks: Vec<Disk<'_>>) -> Html {
         .column("File system", |it| or_dash(it.used_share().map(ui::meter)))
         .number("Free", |it| {
             let space = it.directory.space;
-            or_dash(space.map(|it| {
-                format!(
-                    "{} of {}",
-                    fmt::bytes(it.usable_bytes),
-                    fmt::bytes(it.total_bytes)
-                )
-            }))
+            or_dash(space.map(|it| format!("{} of {}", fmt::bytes(it.usable_bytes), fmt::bytes(it.total_bytes))))
         })
         .sorted_by(|it| it.directory.space.map(|it| it.usable_bytes))
         .number("Growth", |it| growth(it.trend))

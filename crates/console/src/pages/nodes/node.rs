@@ -1,5 +1,7 @@
 //! One node: its findings, disks, charts and listeners, and its settings.
 
+use std::collections::BTreeSet;
+
 use cluster::ListenerEndpoint;
 use maud::{Html, html};
 use security::acl::Operation;
@@ -184,12 +186,11 @@ fn listeners(cx: &PageCx, id: i32, status: Option<&NodeStatus>) -> Html {
         cx.image().brokers.get(&id).map(|it| it.endpoints.clone()).unwrap_or_default();
     let certificates = status.map_or(&[][..], |it| &it.certificates[..]);
     // A controller's listener may have a certificate, and is not advertised to clients.
-    let mut names: Vec<&str> = endpoints.iter().map(|it| &*it.name).collect();
+    let mut names: BTreeSet<&str> = endpoints.iter().map(|it| &*it.name).collect();
     names.extend(certificates.iter().map(|(name, _)| &**name));
-    names.sort_unstable();
-    names.dedup();
     let endpoint = |name: &str| endpoints.iter().find(|it| it.name == name);
-    Table::new(cx, "listeners", names)
+    let expiry = |name: &str| certificates.iter().find(|(other, _)| other == name);
+    Table::new(cx, "listeners", Vec::from_iter(names))
         .column("Listener", |name| name.to_string())
         .column("Advertised address", |name| {
             or_dash(endpoint(name).map(|it| html! { span.mono { (it.address()) } }))
@@ -198,13 +199,6 @@ fn listeners(cx: &PageCx, id: i32, status: Option<&NodeStatus>) -> Html {
             let code = endpoint(name).and_then(|it| usize::try_from(it.security_protocol).ok());
             or_dash(code.and_then(|code| PROTOCOLS.get(code).copied()))
         })
-        .column("Certificate expires", |name| {
-            or_dash(
-                certificates
-                    .iter()
-                    .find(|(other, _)| other == name)
-                    .map(|(_, end)| fmt::time(*end)),
-            )
-        })
+        .column("Certificate expires", |name| or_dash(expiry(name).map(|(_, end)| fmt::time(*end))))
         .render()
 }

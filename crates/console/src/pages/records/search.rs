@@ -328,11 +328,8 @@ impl RecordSearch {
         queries: Vec<(i32, Vec<i32>, ScanQuery)>,
     ) -> PageResult<Vec<ScanReport>> {
         let chosen = |param| {
-            DECODERS
-                .iter()
-                .find(|it| it.0 == self.cx.params.get(param))
-                .map(|it| it.1)
-                .unwrap_or_default()
+            let named = DECODERS.iter().find(|it| it.0 == self.cx.params.get(param));
+            named.map(|it| it.1).unwrap_or_default()
         };
         let decoders = Decoders { key: chosen("key_as"), value: chosen("value_as") };
         let queries = queries.into_iter().map(|(leader, partitions, scan)| {

@@ -29,7 +29,6 @@ pub(crate) struct HealthSummary {
     pub(crate) by_node: BTreeMap<i32, NodeShare>,
 }
 
-/// A node's share of the partitions.
 #[derive(Debug, Default)]
 pub(crate) struct NodeShare {
     pub(crate) replicas: usize,

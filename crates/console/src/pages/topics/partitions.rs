@@ -58,11 +58,7 @@ pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
         .column("Replicas", |row| nodes(&row.info.replicas))
         .column("Not in the ISR", |row| {
             let replicas = row.info.replicas.iter().copied();
-            nodes(
-                &replicas
-                    .filter(|id| !row.info.isr.contains(id))
-                    .collect::<Vec<_>>(),
-            )
+            nodes(&Vec::from_iter(replicas.filter(|id| !row.info.isr.contains(id))))
         })
         .number("Start offset", |row| {
             or_dash(row.log.map(|it| fmt::count(it.start_offset)))

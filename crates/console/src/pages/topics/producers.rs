@@ -22,7 +22,6 @@ use crate::{
 /// The most partitions whose producers are on one page. A partition may remember thousands.
 const PARTITIONS_MAX: usize = 200;
 
-/// A producer's state in a partition.
 type ProducerRow = (i32, ProducerState);
 
 pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
