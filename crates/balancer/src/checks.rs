@@ -40,9 +40,8 @@ pub(crate) fn apply(
     let image = input.image;
     let mut actions = BalancerActions::default();
     let moves = |tasks: &BalancerTasks, is_meant: &dyn Fn(&OwnMove, &[i32]) -> bool| {
-        let meant = in_progress(image, tasks).into_iter().filter(|((topic_id, index), own)| {
-            let partition = image.topic_by_id(*topic_id).and_then(|it| it.partitions.get(index));
-            partition.is_some_and(|it| is_meant(own, &it.removing_replicas))
+        let meant = in_progress(image, tasks).into_iter().filter(|(key, own)| {
+            image.partition_by_key(*key).is_some_and(|it| is_meant(own, &it.removing_replicas))
         });
         meant.map(|(key, _)| key).collect()
     };
@@ -131,10 +130,9 @@ pub(crate) fn check_plan(
 
 /// Whether the broker's decommission has finished, and no undeleted partition has brought back a replica on it.
 fn has_left(image: &ClusterImage, tasks: &BalancerTasks, id: i32) -> bool {
-    let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
     matches!(tasks.decommissions.get(&id), Some(Decommission::Done(_)))
         && !image.brokers.contains_key(&id)
-        && !partitions.any(|it| it.replicas.contains(&id))
+        && !image.partitions().any(|it| it.replicas.contains(&id))
 }
 
 /// Checks that the topic can have this replication factor, and returns its id.

@@ -87,7 +87,7 @@ impl<'a> MoveSlots<'a> {
         image: &ClusterImage,
         planned: &'a ReplicaMove,
     ) -> Option<()> {
-        let info = image.topic_by_id(planned.topic_id)?.partitions.get(&planned.index)?;
+        let info = image.partition_by_key(planned.key())?;
         let changes_leader = match planned.added() {
             Some(_) => !planned.after.contains(&info.leader),
             None => planned.after.first() != Some(&info.leader),

@@ -114,10 +114,9 @@ impl Balancer {
             None => *task == Decommission::Draining,
             // An empty broker may run for ever, as a controller.
             Some(broker) => {
-                let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
                 broker.fenced
                     || !task.holds_for(Some(broker))
-                    || partitions.any(|it| it.replicas.contains(id))
+                    || image.partitions().any(|it| it.replicas.contains(id))
             }
         });
         settings.mode != BalancerMode::Off
@@ -357,10 +356,7 @@ pub(crate) fn in_progress<'a>(
 /// progress. Only an operator cancels them, because the target's part of the log may be all that is left.
 fn copying<'a>(image: &ClusterImage, tasks: &'a BalancerTasks) -> Vec<(PartitionKey, &'a OwnMove)> {
     let mut moves = in_progress(image, tasks);
-    moves.retain(|((topic_id, index), _)| {
-        let partition = image.topic_by_id(*topic_id).and_then(|it| it.partitions.get(index));
-        partition.is_some_and(|it| it.has_leader())
-    });
+    moves.retain(|(key, _)| image.partition_by_key(*key).is_some_and(|it| it.has_leader()));
     moves
 }
 

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use cluster::{ClusterImage, PartitionInfo, PartitionKey, RegisteredBroker, ResourceKind};
+use cluster::{
+    ClusterImage, ConfigResource, PartitionInfo, PartitionKey, RegisteredBroker, ResourceKind,
+};
 use protocol::records::metadata::ConfigRecord;
 use uuid::Uuid;
 
@@ -90,8 +92,7 @@ pub fn is_decommissioned(image: &ClusterImage, id: i32) -> bool {
 /// Returns the partition's reassignment, if one is in progress and the balancer has started it.
 pub fn own_move(image: &ClusterImage, key: PartitionKey) -> Option<OwnMove> {
     let own = OwnMove::parse(entry(image, MOVES, &name_of(key))?)?;
-    let partition = image.topic_by_id(key.0)?.partitions.get(&key.1)?;
-    own.is_in_progress(partition).then_some(own)
+    own.is_in_progress(image.partition_by_key(key)?).then_some(own)
 }
 
 impl Decommission {
@@ -167,12 +168,7 @@ impl TaskUpdate {
             }
             Self::Move(key, own) => (MOVES, name_of(*key), own.as_ref().map(OwnMove::value)),
         };
-        ConfigRecord {
-            resource_type: ResourceKind::Topic.id(),
-            resource_name: kind.to_owned(),
-            name,
-            value,
-        }
+        ConfigResource::topic(kind).record(&name, value)
     }
 }
 

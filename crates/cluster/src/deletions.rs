@@ -11,7 +11,7 @@ use std::sync::Arc;
 use protocol::records::metadata::ConfigRecord;
 use uuid::Uuid;
 
-use crate::{ClusterImage, Configs, PersistentMap, ResourceKind, Topic};
+use crate::{ClusterImage, ConfigResource, Configs, PersistentMap, ResourceKind, Topic};
 
 /// The name of the topic whose configs are the marks. It cannot exist, because no topic's name has a colon.
 const MARKS: &str = "sordini:undeleted";
@@ -108,7 +108,7 @@ impl ClusterImage {
     /// The records that remove the marks of a topic's partitions.
     pub fn partition_mark_removals(&self, topic_id: Uuid) -> impl Iterator<Item = ConfigRecord> {
         self.marks(format!("{topic_id}:"))
-            .map(move |(name, _)| mark(format!("{topic_id}:{name}"), None))
+            .map(move |(name, _)| mark(&format!("{topic_id}:{name}"), None))
     }
 
     /// Returns the marks whose names begin with `prefix`, as the rest of the name and the value.
@@ -130,12 +130,12 @@ impl ClusterImage {
 impl TopicUndelete {
     /// The record that makes [`ClusterImage::undeleted`] return this.
     pub fn record(self, topic_id: Uuid) -> ConfigRecord {
-        mark(topic_id.to_string(), Some(format!("{},{}", self.offset, self.partition_count)))
+        mark(&topic_id.to_string(), Some(format!("{},{}", self.offset, self.partition_count)))
     }
 
     /// The record that makes [`ClusterImage::is_partly_undeleted`] true.
     pub fn partial_record(topic_id: Uuid, index: i32) -> ConfigRecord {
-        mark(format!("{topic_id}:{index}:{PARTIAL}"), Some("true".to_owned()))
+        mark(&format!("{topic_id}:{index}:{PARTIAL}"), Some("true".to_owned()))
     }
 }
 
@@ -143,17 +143,12 @@ impl EndedTransaction {
     /// The record that makes [`ClusterImage::ended_transactions`] return this.
     pub fn record(self, topic_id: Uuid, index: i32) -> ConfigRecord {
         let name = format!("{topic_id}:{index}:{}:{}", self.producer_id, self.first_offset);
-        mark(name, Some(if self.is_committed { COMMIT } else { "abort" }.to_owned()))
+        mark(&name, Some(if self.is_committed { COMMIT } else { "abort" }.to_owned()))
     }
 }
 
-fn mark(name: String, value: Option<String>) -> ConfigRecord {
-    ConfigRecord {
-        resource_type: ResourceKind::Topic.id(),
-        resource_name: MARKS.to_owned(),
-        name,
-        value,
-    }
+fn mark(name: &str, value: Option<String>) -> ConfigRecord {
+    ConfigResource::topic(MARKS).record(name, value)
 }
 
 impl TopicRemovals {

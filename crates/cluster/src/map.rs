@@ -1,6 +1,6 @@
 //! A sorted map whose copies share their entries.
 
-use std::{borrow::Borrow, cmp::Ordering, collections::BTreeMap, fmt};
+use std::{borrow::Borrow, cmp::Ordering, fmt};
 
 use immutable_chunkmap::map::{self, NodeRef};
 
@@ -86,10 +86,6 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
     {
         self.tree.get_or_default_cow(key)
     }
-
-    pub(crate) fn to_btree_map(&self) -> BTreeMap<K, V> {
-        self.iter().map(|(key, value)| (key.clone(), value.clone())).collect()
-    }
 }
 
 impl<K: Ord + Clone, V: Clone> Default for PersistentMap<K, V> {
@@ -101,12 +97,6 @@ impl<K: Ord + Clone, V: Clone> Default for PersistentMap<K, V> {
 impl<K: Ord + Clone + fmt::Debug, V: Clone + fmt::Debug> fmt::Debug for PersistentMap<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()
-    }
-}
-
-impl<K: Ord + Clone, V: Clone> From<BTreeMap<K, V>> for PersistentMap<K, V> {
-    fn from(entries: BTreeMap<K, V>) -> Self {
-        Self { tree: entries.into_iter().collect() }
     }
 }
 
@@ -187,7 +177,10 @@ fn next_unshared<'a, K: Ord + Clone, V: Clone>(
 
 #[cfg(test)]
 mod tests {
-    use std::{cell::Cell, collections::BTreeSet};
+    use std::{
+        cell::Cell,
+        collections::{BTreeMap, BTreeSet},
+    };
 
     use proptest::{
         prelude::RngExt,
@@ -217,8 +210,8 @@ mod tests {
                     assert_eq!(map.insert(key, value), model.insert(key, value));
                 }
             }
-            assert_eq!(map.to_btree_map(), model);
-            assert_eq!(before.to_btree_map(), model_before);
+            assert!(map.iter().eq(&model));
+            assert!(before.iter().eq(&model_before));
             assert_eq!(map.len(), model.len());
             let keys: BTreeSet<_> = model.keys().chain(model_before.keys()).collect();
             let keys = keys.into_iter();

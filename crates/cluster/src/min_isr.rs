@@ -9,7 +9,9 @@
 
 use protocol::records::metadata::ConfigRecord;
 
-use crate::{ClusterImage, Configs, ELIGIBLE_LEADER_REPLICAS, PartitionInfo, ResourceKind};
+use crate::{
+    ClusterImage, ConfigResource, Configs, ELIGIBLE_LEADER_REPLICAS, PartitionInfo, ResourceKind,
+};
 
 pub const KEY: &str = "min.insync.replicas";
 
@@ -104,12 +106,7 @@ impl ClusterImage {
 
 /// The record that marks `value` as the operator's choice for all brokers.
 pub fn mark(value: Option<String>) -> ConfigRecord {
-    ConfigRecord {
-        resource_type: ResourceKind::Topic.id(),
-        resource_name: MARK.0.to_owned(),
-        name: MARK.1.to_owned(),
-        value,
-    }
+    ConfigResource::topic(MARK.0).record(MARK.1, value)
 }
 
 fn count_in(configs: &Configs) -> Option<usize> {

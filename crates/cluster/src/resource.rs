@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use protocol::records::metadata::ConfigRecord;
+
 /// The owner of a set of configs. Resources are ordered by kind first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigResource {
@@ -30,6 +32,12 @@ impl ConfigResource {
     /// The cluster-wide default, which applies to each broker without an override.
     pub fn all_brokers() -> ConfigResource {
         ConfigResource { kind: ResourceKind::Broker, name: String::new() }
+    }
+
+    /// Returns the record that sets one config of this resource. A value of `None` removes it.
+    pub fn record(&self, name: &str, value: Option<String>) -> ConfigRecord {
+        let resource_name = self.name.clone();
+        ConfigRecord { resource_type: self.kind.id(), resource_name, name: name.to_owned(), value }
     }
 }
 

@@ -38,7 +38,7 @@ use rand::{RngExt, rngs::SmallRng};
 use uuid::Uuid;
 
 use self::configs::ConfigRules;
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 /// The inputs of a decision, apart from the request.
 pub struct DecisionContext<'a> {
@@ -57,10 +57,10 @@ pub struct Decision<T> {
     pub response: T,
 }
 
-impl<T> Decision<Result<T, ChangeRefusal>> {
+impl<T> Decision<ChangeOutcome<T>> {
     /// Runs `decide`, which adds the records and returns the response. A refusal drops the records added so far.
     pub(crate) fn all_or_nothing(
-        decide: impl FnOnce(&mut Vec<MetadataRecord>) -> Result<T, ChangeRefusal>,
+        decide: impl FnOnce(&mut Vec<MetadataRecord>) -> ChangeOutcome<T>,
     ) -> Self {
         let mut records = Vec::new();
         match decide(&mut records) {

@@ -38,6 +38,12 @@ pub enum Error {
     Io { op: &'static str, path: PathBuf, source: io::Error },
 }
 
+/// The result of one part of a request, which the controller accepts or refuses.
+pub type ChangeOutcome<T = ()> = Result<T, ChangeRefusal>;
+
+/// The controller's decision on a request, or the error that has kept it from deciding.
+pub type ProposalResult<T = ()> = Result<ChangeOutcome<T>, Error>;
+
 /// The controller's refusal of one part of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeRefusal {

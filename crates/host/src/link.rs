@@ -18,7 +18,7 @@ use controller::{
         directories::DirectoryAssignment, leader_epochs::EpochRaise, producer_ids::ProducerIdBlock,
         topics::NewTopic,
     },
-    error::{ChangeRefusal, Error, RefusalCause},
+    error::{ChangeOutcome, ChangeRefusal, Error, ProposalResult, RefusalCause},
     metadata::ControllerLocation,
     quorum::voters::QuorumHandle,
 };
@@ -184,7 +184,7 @@ impl ControllerLink {
         &self,
         id: i32,
         epoch: i64,
-    ) -> Result<Result<ProducerIdBlock, ChangeRefusal>, Error> {
+    ) -> ProposalResult<ProducerIdBlock> {
         let request = AllocateProducerIdsRequest::default()
             .with_broker_id(BrokerId(id))
             .with_broker_epoch(epoch);
@@ -196,10 +196,7 @@ impl ControllerLink {
     }
 
     /// Gives a partition that this broker leads a later leader epoch.
-    pub async fn raise_leader_epoch(
-        &self,
-        raise: EpochRaise,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn raise_leader_epoch(&self, raise: EpochRaise) -> ProposalResult {
         let partition = alter_partition_request::PartitionData::default()
             .with_partition_index(raise.index)
             .with_unknown_tagged_field(
@@ -224,7 +221,7 @@ impl ControllerLink {
         id: i32,
         epoch: i64,
         places: Vec<DirectoryAssignment>,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    ) -> ProposalResult {
         // Apache Kafka's brokers send no more at a time, because its controllers limit the records of one decision.
         const PLACES_MAX: usize = 2250;
         for places in places.chunks(PLACES_MAX) {
@@ -240,7 +237,7 @@ impl ControllerLink {
         id: i32,
         epoch: i64,
         places: &[DirectoryAssignment],
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    ) -> ProposalResult {
         let directories = places.iter().map(|place| {
             let partition = PartitionData::default().with_partition_index(place.index);
             let topic =
@@ -259,7 +256,7 @@ impl ControllerLink {
     pub(super) async fn create_topics(
         &self,
         topics: Vec<NewTopic>,
-    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
+    ) -> Result<Vec<ChangeOutcome>, Error> {
         if self.is_alone() {
             let created = self.decisions()?.create_topics(topics, false).await?;
             return Ok(created.into_iter().map(|it| it.map(|_| ())).collect());
@@ -352,7 +349,7 @@ fn is_not_controller<R: ControllerRequest>(response: &R::Response) -> bool {
 }
 
 /// Converts an error code into a result. The refusal has no message, because the response has none.
-fn refused(code: i16) -> Result<(), ChangeRefusal> {
+fn refused(code: i16) -> ChangeOutcome {
     let reason = match ErrorCode::try_from_code(code) {
         None if code == 0 => return Ok(()),
         Some(ErrorCode::StaleBrokerEpoch) => RefusalCause::StaleBrokerEpoch,

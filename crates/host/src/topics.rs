@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use cluster::{ClusterImage, ResourceKind};
 use controller::{
     decisions::{mirrors, topics::NewTopic},
-    error::{ChangeRefusal, Error, RefusalCause},
+    error::{ChangeOutcome, ChangeRefusal, Error, RefusalCause},
 };
 use futures_util::FutureExt;
 use network::task;
@@ -30,7 +30,7 @@ impl Host {
         &self,
         topics: Vec<NewTopic>,
         caller: &AuditCaller,
-    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
+    ) -> Result<Vec<ChangeOutcome>, Error> {
         let created = Box::pin(self.create_unless_mirrored(&topics)).await;
         for (at, topic) in topics.iter().enumerate() {
             let outcome = match created.as_ref().map(|outcomes| outcomes.get(at)) {
@@ -61,7 +61,7 @@ impl Host {
     async fn create_unless_mirrored(
         &self,
         topics: &[NewTopic],
-    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
+    ) -> Result<Vec<ChangeOutcome>, Error> {
         let image = self.image();
         let check = |it: &NewTopic| mirrors::check_not_selected(&image, &it.name);
         let checks = Vec::from_iter(topics.iter().map(check));
@@ -82,7 +82,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the controller refuses the topic for another reason than that it exists.
-    pub async fn create_topic(&self, topic: NewTopic) -> Result<(), ChangeRefusal> {
+    pub async fn create_topic(&self, topic: NewTopic) -> ChangeOutcome {
         let outcomes = self.create_topics(vec![topic], &audit::component("broker")).await;
         match outcomes.into_iter().flatten().next() {
             Some(Err(refusal)) if refusal.reason != RefusalCause::TopicAlreadyExists => {
@@ -93,7 +93,7 @@ impl Host {
     }
 
     /// Works like [`Self::create_topic`], for an internal topic that the image lacks.
-    pub async fn create_internal_topic(&self, name: &str) -> Result<(), ChangeRefusal> {
+    pub async fn create_internal_topic(&self, name: &str) -> ChangeOutcome {
         if self.image().topic(name).is_some() {
             return Ok(());
         }

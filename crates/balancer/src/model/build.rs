@@ -157,10 +157,8 @@ fn brokers<'a>(
     is_dead: impl Fn(i32) -> bool,
 ) -> Vec<ModelBroker<'a>> {
     let image = input.image;
-    let partitions = image.topics().flat_map(|topic| topic.partitions.values());
-    let unregistered =
-        partitions.flat_map(|it| &it.replicas).filter(|id| !image.brokers.contains_key(id));
-    let ids: BTreeSet<i32> = image.brokers.keys().chain(unregistered).copied().collect();
+    let with_replicas = image.partitions().flat_map(|it| &it.replicas);
+    let ids: BTreeSet<i32> = image.brokers.keys().chain(with_replicas).copied().collect();
     let broker = |id: i32| {
         let registered = image.brokers.get(&id).map(|it| &**it);
         let report = input.reports.get(&id);

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
 use super::{CopyMark, Mirror, MirrorRule, MirrorState, MirrorTables, MirroredTopic};
-use crate::ResourceKind;
+use crate::{ConfigResource, ResourceKind};
 
 const RESOURCE: &str = "sordini:mirrors";
 
@@ -90,8 +90,7 @@ impl MirrorEntry<'_> {
                 (format!("topic:{topic_id}:{index}"), mark.map(to_json))
             }
         };
-        let resource_name = RESOURCE.to_owned();
-        ConfigRecord { resource_type: ResourceKind::Topic.id(), resource_name, name, value }
+        ConfigResource::topic(RESOURCE).record(&name, value)
     }
 }
 

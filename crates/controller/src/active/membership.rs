@@ -28,7 +28,7 @@ use crate::{
     active::voter_records::{SINCE, SUPPORTED},
     blocking::blocking,
     decisions::features::{FeatureUpdate, KRAFT_VERSION, UpgradeType},
-    error::{ChangeRefusal, Error, RefusalCause},
+    error::{ChangeRefusal, Error, ProposalResult, RefusalCause},
     metadata::split_address,
     quorum::{
         membership::voter_set::address_of,
@@ -76,11 +76,7 @@ enum VoterChangeError {
 impl Controller {
     /// Adds a voter. The node must be running as an observer. It is refused with [`RefusalCause::RequestTimedOut`] unless it catches up
     /// within `timeout`.
-    pub async fn add_voter(
-        &self,
-        voter: NewVoter,
-        timeout: Duration,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn add_voter(&self, voter: NewVoter, timeout: Duration) -> ProposalResult {
         let this = self.clone();
         let deadline = Instant::now() + timeout;
         run_to_completion(async move { this.add(voter.into(), deadline).await }).await
@@ -88,17 +84,13 @@ impl Controller {
 
     /// Removes a voter. If that is the active controller, it only resigns and fails with [`Error::NotController`]. The caller must then
     /// repeat the request at the successor.
-    pub async fn remove_voter(
-        &self,
-        id: i32,
-        directory: Uuid,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn remove_voter(&self, id: i32, directory: Uuid) -> ProposalResult {
         let this = self.clone();
         run_to_completion(async move { this.remove(id, directory).await }).await
     }
 
     /// Records a voter's endpoints. Its directory id may change only if the voter has rejoined with that directory by itself.
-    pub async fn update_voter(&self, voter: NewVoter) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn update_voter(&self, voter: NewVoter) -> ProposalResult {
         let this = self.clone();
         run_to_completion(async move { this.update(voter.into()).await }).await
     }
@@ -108,7 +100,7 @@ impl Controller {
         &self,
         update: FeatureUpdate,
         validate_only: bool,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    ) -> ProposalResult {
         let this = self.clone();
         run_to_completion(async move { this.upgrade(&update, validate_only).await }).await
     }
@@ -168,10 +160,8 @@ impl Controller {
             return refuse(RefusalCause::DuplicateVoter, why);
         }
         if VOTERS_MAX <= ids.len() {
-            return refuse(
-                RefusalCause::InvalidRequest,
-                format!("A quorum has at most {VOTERS_MAX} voters."),
-            );
+            let why = format!("A quorum has at most {VOTERS_MAX} voters.");
+            return refuse(RefusalCause::InvalidRequest, why);
         }
         voters.membership.forget(id);
         voters.peers.set_address(id, &address);
@@ -296,10 +286,8 @@ impl Controller {
         let range = &node.k_raft_version_feature;
         let level = image.kraft_version();
         if !(range.min_supported_version..=range.max_supported_version).contains(&level) {
-            return refuse(
-                RefusalCause::InvalidRequest,
-                format!("Node {id} does not support kraft.version {level}."),
-            );
+            let why = format!("Node {id} does not support kraft.version {level}.");
+            return refuse(RefusalCause::InvalidRequest, why);
         }
         let known = image.voter(id).map_or(Uuid::nil(), |it| it.voter_directory_id);
         let is_voter = self.voters().membership.voter_set().is_voter(id)
@@ -307,10 +295,8 @@ impl Controller {
                 || known == node.voter_directory_id
                 || self.has_raft_log_in(id, node.voter_directory_id).await);
         if !is_voter {
-            return refuse(
-                RefusalCause::VoterNotFound,
-                format!("Node {id} with this directory id is not a voter."),
-            );
+            let why = format!("Node {id} with this directory id is not a voter.");
+            return refuse(RefusalCause::VoterNotFound, why);
         }
         if level == 0 || image.voter(id) == Some(&node) {
             Ok(())
@@ -328,10 +314,8 @@ impl Controller {
         let image = self.image();
         let level = update.level;
         let invalid = |why: &str| {
-            refuse(
-                RefusalCause::InvalidUpdateVersion,
-                format!("Invalid update version {level} for feature {KRAFT_VERSION}. {why}"),
-            )
+            let why = format!("Invalid update version {level} for feature {KRAFT_VERSION}. {why}");
+            refuse(RefusalCause::InvalidUpdateVersion, why)
         };
         let lacks_it = |features: &BTreeMap<String, (i16, i16)>| {
             features.get(KRAFT_VERSION).is_none_or(|(_, max)| *max < level)
@@ -399,12 +383,10 @@ impl Controller {
             Some(address) if 0 <= node.voter_id && !node.voter_directory_id.is_nil() => Ok(address),
             _ => {
                 let listener = settings.listener.as_deref().unwrap_or_default();
-                refuse(
-                    RefusalCause::InvalidRequest,
-                    format!(
-                        "A voter needs an id, a directory id, and an endpoint of the listener {listener}."
-                    ),
-                )
+                let why = format!(
+                    "A voter needs an id, a directory id, and an endpoint of the listener {listener}."
+                );
+                refuse(RefusalCause::InvalidRequest, why)
             }
         }
     }
@@ -482,7 +464,7 @@ fn check_observer(
 /// Runs a change to completion, even if the caller gives up.
 async fn run_to_completion(
     change: impl Future<Output = Result<(), VoterChangeError>> + Send + 'static,
-) -> Result<Result<(), ChangeRefusal>, Error> {
+) -> ProposalResult {
     match task::spawn(change).await.map_err(|_| Error::Stopped)? {
         Ok(()) => Ok(Ok(())),
         Err(VoterChangeError::Refused(refusal)) => Ok(Err(refusal)),

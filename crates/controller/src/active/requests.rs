@@ -35,7 +35,7 @@ use crate::{
         topics::{self, CreatedTopic, DeletedTopic, MorePartitions, NewTopic, TopicRef},
         undelete::{self, plan::UndeletePlan},
     },
-    error::{ChangeRefusal, Error, RefusalCause},
+    error::{ChangeOutcome, ChangeRefusal, Error, ProposalResult, RefusalCause},
 };
 
 impl Controller {
@@ -43,7 +43,7 @@ impl Controller {
         &self,
         topics: Vec<NewTopic>,
         validate_only: bool,
-    ) -> Result<Vec<Result<CreatedTopic, ChangeRefusal>>, Error> {
+    ) -> Result<Vec<ChangeOutcome<CreatedTopic>>, Error> {
         if let Some(refusal) = self.refuse_if_full(topics.iter().map(|it| &*it.name)) {
             return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
         }
@@ -55,24 +55,18 @@ impl Controller {
     pub async fn delete_topics(
         &self,
         topics: Vec<TopicRef>,
-    ) -> Result<Vec<Result<DeletedTopic, ChangeRefusal>>, Error> {
+    ) -> Result<Vec<ChangeOutcome<DeletedTopic>>, Error> {
         self.propose(move |ctx| topics::delete(ctx.image, &topics)).await
     }
 
-    pub async fn undelete_topic(
-        &self,
-        plan: UndeletePlan,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn undelete_topic(&self, plan: UndeletePlan) -> ProposalResult {
         self.propose(move |ctx| {
             undelete::decide(ctx.image, ctx.rules.static_topic_limits(), &plan, clock::now())
         })
         .await
     }
 
-    pub async fn change_mirror(
-        &self,
-        change: MirrorChange,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn change_mirror(&self, change: MirrorChange) -> ProposalResult {
         let image = self.image();
         let growing = match &change {
             MirrorChange::AddTopic { name, .. } => Some(name.as_str()),
@@ -93,7 +87,7 @@ impl Controller {
         id: i32,
         epoch: i64,
         report: disks::DiskHealthReport,
-    ) -> Result<Result<usize, ChangeRefusal>, Error> {
+    ) -> ProposalResult<usize> {
         let has_unhealthy = report.has_unhealthy();
         let reports = {
             let (mut reports, image) = (self.shared.disks.lock(), self.image());
@@ -111,7 +105,7 @@ impl Controller {
         &self,
         topics: Vec<MorePartitions>,
         validate_only: bool,
-    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
+    ) -> Result<Vec<ChangeOutcome>, Error> {
         if let Some(refusal) = self.refuse_if_full(topics.iter().map(|it| &*it.topic)) {
             return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
         }
@@ -132,18 +126,12 @@ impl Controller {
             .then(|| ChangeRefusal::new(RefusalCause::PolicyViolation, message))
     }
 
-    pub async fn create_acls(
-        &self,
-        wanted: Vec<Acl>,
-    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
+    pub async fn create_acls(&self, wanted: Vec<Acl>) -> Result<Vec<ChangeOutcome>, Error> {
         self.propose(move |ctx| acls::create(ctx, &wanted)).await
     }
 
     /// Deletes the ACLs that each filter matches, and returns them.
-    pub async fn delete_acls(
-        &self,
-        filters: Vec<AclFilter>,
-    ) -> Result<Result<Vec<Vec<Arc<Acl>>>, ChangeRefusal>, Error> {
+    pub async fn delete_acls(&self, filters: Vec<AclFilter>) -> ProposalResult<Vec<Vec<Arc<Acl>>>> {
         self.propose(move |ctx| acls::delete(ctx, &filters)).await
     }
 
@@ -152,7 +140,7 @@ impl Controller {
         &self,
         changes: Vec<(ConfigResource, Vec<ConfigOperation>)>,
         validate_only: bool,
-    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
+    ) -> Result<Vec<ChangeOutcome>, Error> {
         self.propose(move |ctx| configs::alter(ctx.image, ctx.rules, &changes, validate_only)).await
     }
 
@@ -161,17 +149,16 @@ impl Controller {
         &self,
         changes: Vec<(ConfigResource, ConfigReplacement)>,
         validate_only: bool,
-    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
+    ) -> Result<Vec<ChangeOutcome>, Error> {
         self.propose(move |ctx| configs::replace(ctx.image, ctx.rules, &changes, validate_only))
             .await
     }
 
-    /// Sets and removes client quotas.
     pub async fn alter_client_quotas(
         &self,
         alterations: Vec<quotas::QuotaAlteration>,
         validate_only: bool,
-    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
+    ) -> Result<Vec<ChangeOutcome>, Error> {
         self.propose(move |ctx| quotas::alter(ctx.image, &alterations, validate_only)).await
     }
 
@@ -181,7 +168,7 @@ impl Controller {
         replaced: Option<i64>,
         registration: BrokerRegistration,
         intact: Option<IntactLogs>,
-    ) -> Result<Result<i64, ChangeRefusal>, Error> {
+    ) -> ProposalResult<i64> {
         self.propose(move |ctx| brokers::register(ctx, replaced, &registration, intact.as_ref()))
             .await
     }
@@ -223,7 +210,7 @@ impl Controller {
         Ok(deletions)
     }
 
-    pub async fn unregister_broker(&self, id: i32) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn unregister_broker(&self, id: i32) -> ProposalResult {
         self.propose(move |ctx| brokers::unregister(ctx, id)).await
     }
 
@@ -231,36 +218,24 @@ impl Controller {
     pub async fn register_controller(
         &self,
         registration: RegisterControllerRecord,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    ) -> ProposalResult {
         self.propose(move |ctx| controllers::register(ctx.image, registration)).await
     }
 
     /// Removes the registration of a controller other than the active one. Its vote is not affected.
-    pub async fn unregister_controller(&self, id: i32) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn unregister_controller(&self, id: i32) -> ProposalResult {
         self.propose(move |ctx| controllers::unregister(ctx.image, ctx.node_id, id)).await
     }
 
-    pub async fn unfence_broker(
-        &self,
-        id: i32,
-        epoch: i64,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn unfence_broker(&self, id: i32, epoch: i64) -> ProposalResult {
         self.propose(move |ctx| brokers::unfence(ctx, id, epoch)).await
     }
 
-    pub async fn fence_broker(
-        &self,
-        id: i32,
-        epoch: i64,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn fence_broker(&self, id: i32, epoch: i64) -> ProposalResult {
         self.propose(move |ctx| brokers::fence(ctx, id, epoch)).await
     }
 
-    pub async fn fence_witnessed(
-        &self,
-        id: i32,
-        epoch: i64,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn fence_witnessed(&self, id: i32, epoch: i64) -> ProposalResult {
         self.propose(move |ctx| brokers::fence_witnessed(ctx, id, epoch)).await
     }
 
@@ -270,7 +245,7 @@ impl Controller {
         broker_id: i32,
         broker_epoch: i64,
         assignments: Vec<DirectoryAssignment>,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    ) -> ProposalResult {
         self.propose(move |ctx| directories::assign(ctx, broker_id, broker_epoch, &assignments))
             .await
     }
@@ -281,7 +256,7 @@ impl Controller {
         broker_id: i32,
         broker_epoch: i64,
         online: Vec<uuid::Uuid>,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    ) -> ProposalResult {
         self.propose(move |ctx| directories::fail(ctx, broker_id, broker_epoch, &online)).await
     }
 
@@ -291,16 +266,12 @@ impl Controller {
         broker_id: i32,
         broker_epoch: i64,
         cordoned: Vec<uuid::Uuid>,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    ) -> ProposalResult {
         self.propose(move |ctx| directories::cordon(ctx, broker_id, broker_epoch, &cordoned)).await
     }
 
     /// Moves the broker's leaderships to other brokers. Returns the metadata offset at which they have moved.
-    pub async fn begin_controlled_shutdown(
-        &self,
-        id: i32,
-        epoch: i64,
-    ) -> Result<Result<i64, ChangeRefusal>, Error> {
+    pub async fn begin_controlled_shutdown(&self, id: i32, epoch: i64) -> ProposalResult<i64> {
         self.propose_with_handovers(move |ctx| brokers::begin_controlled_shutdown(ctx, id, epoch))
             .await
     }
@@ -309,7 +280,7 @@ impl Controller {
         &self,
         broker_id: i32,
         broker_epoch: i64,
-    ) -> Result<Result<ProducerIdBlock, ChangeRefusal>, Error> {
+    ) -> ProposalResult<ProducerIdBlock> {
         self.propose(move |ctx| producer_ids::allocate(ctx.image, broker_id, broker_epoch)).await
     }
 
@@ -319,7 +290,7 @@ impl Controller {
         broker_id: i32,
         broker_epoch: i64,
         proposals: Vec<IsrProposal>,
-    ) -> Result<Result<Vec<Result<LeaderAndIsr, ChangeRefusal>>, ChangeRefusal>, Error> {
+    ) -> ProposalResult<Vec<ChangeOutcome<LeaderAndIsr>>> {
         let reports = Arc::clone(&self.shared.disks);
         self.propose_with_handovers(move |ctx| {
             isr::alter(ctx, broker_id, broker_epoch, &proposals, &reports.lock())
@@ -327,10 +298,7 @@ impl Controller {
         .await
     }
 
-    pub async fn raise_leader_epoch(
-        &self,
-        raise: leader_epochs::EpochRaise,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    pub async fn raise_leader_epoch(&self, raise: leader_epochs::EpochRaise) -> ProposalResult {
         self.propose(move |ctx| leader_epochs::raise(ctx.image, raise)).await
     }
 
@@ -353,7 +321,7 @@ impl Controller {
         &self,
         reassignments: Vec<Reassignment>,
         may_change_factor: bool,
-    ) -> Result<Vec<Result<(), ChangeRefusal>>, Error> {
+    ) -> Result<Vec<ChangeOutcome>, Error> {
         self.propose_with_handovers(move |ctx| {
             reassignments::alter(ctx, &reassignments, may_change_factor)
         })
@@ -364,7 +332,7 @@ impl Controller {
     pub async fn apply_balancing(
         &self,
         actions: BalancerActions,
-    ) -> Result<Result<BalancerActions, ChangeRefusal>, Error> {
+    ) -> ProposalResult<BalancerActions> {
         let reports = Arc::clone(&self.shared.disks);
         self.propose_with_handovers(move |ctx| {
             balancer::decide(ctx, actions.clone(), &reports.lock())
@@ -376,7 +344,7 @@ impl Controller {
         &self,
         mut updates: Vec<FeatureUpdate>,
         validate_only: bool,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    ) -> ProposalResult {
         let Some(kraft) = updates.extract_if(.., |it| it.feature == KRAFT_VERSION).last() else {
             return self.finalize(updates, validate_only).await;
         };
@@ -390,16 +358,11 @@ impl Controller {
         }
     }
 
-    async fn finalize(
-        &self,
-        updates: Vec<FeatureUpdate>,
-        validate_only: bool,
-    ) -> Result<Result<(), ChangeRefusal>, Error> {
+    async fn finalize(&self, updates: Vec<FeatureUpdate>, validate_only: bool) -> ProposalResult {
         let supported = self.shared.supported_features.clone();
         self.propose(move |ctx| features::finalize(ctx, &supported, &updates, validate_only)).await
     }
 
-    /// Changes the SCRAM credentials of users.
     pub async fn alter_scram_credentials(
         &self,
         changes: Vec<scram::CredentialChange>,
@@ -412,7 +375,7 @@ impl Controller {
         new: NewToken,
         lifetimes: TokenLifetimes,
         now: i64,
-    ) -> Result<Result<DelegationTokenRecord, ChangeRefusal>, Error> {
+    ) -> ProposalResult<DelegationTokenRecord> {
         self.propose(move |ctx| tokens::create(ctx.image, &new, lifetimes, now)).await
     }
 
@@ -424,7 +387,7 @@ impl Controller {
         period_ms: i64,
         lifetimes: TokenLifetimes,
         now: i64,
-    ) -> Result<Result<i64, ChangeRefusal>, Error> {
+    ) -> ProposalResult<i64> {
         self.propose(move |ctx| {
             tokens::renew(ctx.image, &id, &principal, period_ms, lifetimes, now)
         })
@@ -438,7 +401,7 @@ impl Controller {
         principal: String,
         period_ms: i64,
         now: i64,
-    ) -> Result<Result<i64, ChangeRefusal>, Error> {
+    ) -> ProposalResult<i64> {
         self.propose(move |ctx| tokens::expire(ctx.image, &id, &principal, period_ms, now)).await
     }
 

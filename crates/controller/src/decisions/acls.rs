@@ -10,7 +10,7 @@ use security::acl::{Acl, CLUSTER_NAME, PatternType, Permission, ResourceType, fi
 use uuid::Uuid;
 
 use super::{Decision, DecisionContext, random_uuid};
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 /// The largest number of ACLs that one request may create or delete.
 const CHANGES_MAX: usize = 10_000;
@@ -21,7 +21,7 @@ const METADATA_VERSION_FOR_CIDR: i16 = 32;
 pub(crate) fn create(
     ctx: &mut DecisionContext<'_>,
     requested: &[Acl],
-) -> Decision<Vec<Result<(), ChangeRefusal>>> {
+) -> Decision<Vec<ChangeOutcome>> {
     let supports_cidr = METADATA_VERSION_FOR_CIDR <= ctx.image.feature(METADATA_VERSION);
     let mut known = (*ctx.image.acls).clone();
     let mut records = Vec::new();
@@ -48,7 +48,7 @@ pub(crate) fn create(
 pub(crate) fn delete(
     ctx: &DecisionContext<'_>,
     filters: &[AclFilter],
-) -> Decision<Result<Vec<Vec<Arc<Acl>>>, ChangeRefusal>> {
+) -> Decision<ChangeOutcome<Vec<Vec<Arc<Acl>>>>> {
     for filter in filters {
         let unknown = if filter.pattern_type.name() == "UNKNOWN"
             || filter.resource_type.name() == "UNKNOWN"
@@ -82,7 +82,7 @@ pub(crate) fn delete(
     Decision::accepted(removed.into_iter().map(record).collect(), response)
 }
 
-fn check(acl: &Acl, supports_cidr: bool) -> Result<(), ChangeRefusal> {
+fn check(acl: &Acl, supports_cidr: bool) -> ChangeOutcome {
     let invalid = |why: String| Err(ChangeRefusal::invalid_request(why));
     if acl.resource_type == ResourceType::CLUSTER && &*acl.name != CLUSTER_NAME {
         return invalid(format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}"));

@@ -17,7 +17,7 @@ use super::{
     Decision, DecisionContext, brokers, disks, handovers, partition_change::PartitionChange,
     topic_policy::TopicPolicy,
 };
-use crate::error::ChangeRefusal;
+use crate::error::ChangeOutcome;
 
 /// Decides the records for the balancer's actions, and returns the actions that are carried out. `reports` are the brokers' disk reports.
 ///
@@ -26,7 +26,7 @@ pub(crate) fn decide(
     ctx: &DecisionContext<'_>,
     mut actions: BalancerActions,
     reports: &disks::DiskReports,
-) -> Decision<Result<BalancerActions, ChangeRefusal>> {
+) -> Decision<ChangeOutcome<BalancerActions>> {
     if let Err(refusal) = check_factors(ctx, &actions.updates) {
         return Decision::refused(Err(refusal));
     }
@@ -40,7 +40,7 @@ pub(crate) fn decide(
     Decision::accepted(records, actions)
 }
 
-fn check_factors(ctx: &DecisionContext<'_>, updates: &[TaskUpdate]) -> Result<(), ChangeRefusal> {
+fn check_factors(ctx: &DecisionContext<'_>, updates: &[TaskUpdate]) -> ChangeOutcome {
     let policy = TopicPolicy::of(ctx);
     for update in updates {
         if let TaskUpdate::Factor(id, Some(factor)) = update
@@ -119,8 +119,9 @@ fn cancel(ctx: &DecisionContext<'_>, key: PartitionKey) -> Option<Vec<MetadataRe
 fn unregister(ctx: &DecisionContext<'_>, id: i32) -> Option<Vec<MetadataRecord>> {
     let image = ctx.image;
     let broker = image.brokers.get(&id).filter(|it| it.fenced)?;
-    let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
-    if !tasks::is_decommissioned(image, id) || partitions.any(|it| it.replicas.contains(&id)) {
+    if !tasks::is_decommissioned(image, id)
+        || image.partitions().any(|it| it.replicas.contains(&id))
+    {
         return None;
     }
     let (mut records, response) = brokers::unregister(ctx, id).into_parts();

@@ -16,7 +16,7 @@ use super::{
     leaders::{self, BrokerRestart},
     recovery::{self, IntactLogs},
 };
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 /// Directory ids below this value are reserved.
 const RESERVED_DIRECTORIES: u128 = 100;
@@ -61,7 +61,7 @@ pub fn register(
     replaced: Option<i64>,
     registration: &BrokerRegistration,
     intact: Option<&IntactLogs>,
-) -> Decision<Result<i64, ChangeRefusal>> {
+) -> Decision<ChangeOutcome<i64>> {
     let known = ctx.image.brokers.get(&registration.broker_id);
     let is_rival = |known: &RegisteredBroker| {
         Some(known.epoch) != replaced && known.incarnation_id != registration.incarnation_id
@@ -77,23 +77,19 @@ pub fn register(
 
 /// The refusal of a process whose id belongs to a live broker, in Apache Kafka's words.
 pub fn duplicate() -> ChangeRefusal {
-    ChangeRefusal::new(
-        RefusalCause::DuplicateBrokerRegistration,
-        "Another broker is registered with that broker id. If the broker was recently restarted this should self-resolve once the \
-         heartbeat manager expires the broker's session.",
-    )
+    let why = "Another broker is registered with that broker id. If the broker was recently restarted this should self-resolve once the \
+        heartbeat manager expires the broker's session.";
+    ChangeRefusal::new(RefusalCause::DuplicateBrokerRegistration, why)
 }
 
-fn check(image: &ClusterImage, registration: &BrokerRegistration) -> Result<(), ChangeRefusal> {
+fn check(image: &ClusterImage, registration: &BrokerRegistration) -> ChangeOutcome {
     let invalid = |message: String| ChangeRefusal::new(RefusalCause::InvalidRegistration, message);
     if *registration.cluster_id != *image.cluster_id {
-        return Err(ChangeRefusal::new(
-            RefusalCause::InconsistentClusterId,
-            format!(
-                "Expected cluster ID {}, but got cluster ID {}",
-                image.cluster_id, registration.cluster_id
-            ),
-        ));
+        let why = format!(
+            "Expected cluster ID {}, but got cluster ID {}",
+            image.cluster_id, registration.cluster_id
+        );
+        return Err(ChangeRefusal::new(RefusalCause::InconsistentClusterId, why));
     }
     if registration.log_dirs.is_empty() {
         return Err(invalid("No directories specified in request".to_owned()));
@@ -132,14 +128,12 @@ fn check(image: &ClusterImage, registration: &BrokerRegistration) -> Result<(), 
         let (min, max) =
             registration.feature(name).map_or((0, 0), |feature| (feature.min, feature.max));
         if !(min..=max).contains(finalized) {
-            return Err(ChangeRefusal::new(
-                RefusalCause::UnsupportedVersion,
-                format!(
-                    "Unable to register because the broker does not support finalized version \
-                     {finalized} of {name}. The broker wants a version between {min} and {max}, \
-                     inclusive."
-                ),
-            ));
+            let why = format!(
+                "Unable to register because the broker does not support finalized version \
+                 {finalized} of {name}. The broker wants a version between {min} and {max}, \
+                 inclusive."
+            );
+            return Err(ChangeRefusal::new(RefusalCause::UnsupportedVersion, why));
         }
     }
     Ok(())
@@ -149,7 +143,7 @@ fn accept(
     ctx: &mut DecisionContext<'_>,
     registration: &BrokerRegistration,
     intact: Option<&IntactLogs>,
-) -> Decision<Result<i64, ChangeRefusal>> {
+) -> Decision<ChangeOutcome<i64>> {
     let id = registration.broker_id;
     let before = ctx.image.brokers.get(&id);
     let amended = before.filter(|broker| broker.incarnation_id == registration.incarnation_id);
@@ -216,11 +210,7 @@ fn with_image<'a>(
 }
 
 /// Unfences a broker, and elects leaders for the partitions that were waiting for it.
-pub(crate) fn unfence(
-    ctx: &DecisionContext<'_>,
-    id: i32,
-    epoch: i64,
-) -> Decision<Result<(), ChangeRefusal>> {
+pub(crate) fn unfence(ctx: &DecisionContext<'_>, id: i32, epoch: i64) -> Decision<ChangeOutcome> {
     Decision::all_or_nothing(|records| {
         if check_epoch(ctx.image, id, epoch)?.fenced {
             records.push(fencing(id, epoch, UNFENCE));
@@ -232,11 +222,7 @@ pub(crate) fn unfence(
 
 /// Fences a broker, and moves its leaderships to other replicas. A broker that is already fenced leaves the ISRs in which it has stayed
 /// since its restart.
-pub(crate) fn fence(
-    ctx: &DecisionContext<'_>,
-    id: i32,
-    epoch: i64,
-) -> Decision<Result<(), ChangeRefusal>> {
+pub(crate) fn fence(ctx: &DecisionContext<'_>, id: i32, epoch: i64) -> Decision<ChangeOutcome> {
     Decision::all_or_nothing(|records| {
         let broker = check_epoch(ctx.image, id, epoch)?;
         records.extend(leaders::after_fencing_or_shutdown(ctx, id));
@@ -255,14 +241,13 @@ pub(crate) fn fence_witnessed(
     ctx: &DecisionContext<'_>,
     id: i32,
     epoch: i64,
-) -> Decision<Result<(), ChangeRefusal>> {
+) -> Decision<ChangeOutcome> {
     let Some((topic, index)) = leaders::needed_by(ctx, id) else {
         return fence(ctx, id, epoch);
     };
-    Decision::refused_for(
-        RefusalCause::EligibleLeadersNotAvailable,
-        format!("{topic}-{index} allows unclean elections, and has too few other in-sync replicas"),
-    )
+    let why =
+        format!("{topic}-{index} allows unclean elections, and has too few other in-sync replicas");
+    Decision::refused_for(RefusalCause::EligibleLeadersNotAvailable, why)
 }
 
 /// Starts a controlled shutdown: the broker's leaderships move to other replicas. Returns the offset at which the move is complete.
@@ -270,7 +255,7 @@ pub(crate) fn begin_controlled_shutdown(
     ctx: &DecisionContext<'_>,
     id: i32,
     epoch: i64,
-) -> Decision<Result<i64, ChangeRefusal>> {
+) -> Decision<ChangeOutcome<i64>> {
     Decision::all_or_nothing(|records| {
         if !check_epoch(ctx.image, id, epoch)?.in_controlled_shutdown {
             let change = BrokerRegistrationChangeRecord {
@@ -288,23 +273,16 @@ pub(crate) fn begin_controlled_shutdown(
 }
 
 /// Unregisters a broker that will not return.
-pub(crate) fn unregister(
-    ctx: &DecisionContext<'_>,
-    id: i32,
-) -> Decision<Result<(), ChangeRefusal>> {
+pub(crate) fn unregister(ctx: &DecisionContext<'_>, id: i32) -> Decision<ChangeOutcome> {
     let Some(broker) = ctx.image.brokers.get(&id) else {
-        return Decision::refused_for(
-            RefusalCause::BrokerIdNotRegistered,
-            format!("Broker ID {id} is not currently registered"),
-        );
+        let why = format!("Broker ID {id} is not currently registered");
+        return Decision::refused_for(RefusalCause::BrokerIdNotRegistered, why);
     };
     // This process is both broker and controller. Unregistering its running broker could leave no broker to serve, and the broker would not
     // notice. Apache Kafka's controller accepts the request, because its broker runs separately and reports the error.
     if id == ctx.node_id && !broker.fenced {
-        return Decision::refused_for(
-            RefusalCause::InvalidRequest,
-            format!("Broker {id} is running. Only a stopped broker can be unregistered"),
-        );
+        let why = format!("Broker {id} is running. Only a stopped broker can be unregistered");
+        return Decision::refused_for(RefusalCause::InvalidRequest, why);
     }
     let mut records = leaders::after_unregistration(ctx, id);
     records.push(MetadataRecord::UnregisterBroker(UnregisterBrokerRecord {
@@ -319,7 +297,7 @@ pub(super) fn check_epoch(
     image: &ClusterImage,
     id: i32,
     epoch: i64,
-) -> Result<&RegisteredBroker, ChangeRefusal> {
+) -> ChangeOutcome<&RegisteredBroker> {
     let stale = |message: String| Err(ChangeRefusal::new(RefusalCause::StaleBrokerEpoch, message));
     match image.brokers.get(&id) {
         None => stale(format!("No broker registration found for broker id {id}")),

@@ -17,7 +17,7 @@ use cluster::{
 use protocol::records::metadata::{ClearElrRecord, ConfigRecord, MetadataRecord};
 
 use super::{Decision, features::ELIGIBLE_LEADER_REPLICAS, partition_change::unchanged, recovery};
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 /// The longest value that fits a record, in bytes.
 pub(super) const VALUE_MAX: usize = 32_767;
@@ -30,7 +30,7 @@ pub trait ConfigRules: Send + Sync {
         resource: &ConfigResource,
         proposed: &BTreeMap<String, String>,
         existing: &BTreeMap<String, String>,
-    ) -> Result<(), ChangeRefusal>;
+    ) -> ChangeOutcome;
 
     /// Whether the config holds a list, to which values can be added.
     fn is_list(&self, kind: ResourceKind, name: &str) -> bool;
@@ -86,7 +86,7 @@ pub fn alter(
     rules: &dyn ConfigRules,
     changes: &[(ConfigResource, Vec<ConfigOperation>)],
     validate_only: bool,
-) -> Decision<Vec<Result<(), ChangeRefusal>>> {
+) -> Decision<Vec<ChangeOutcome>> {
     decide(image, changes, validate_only, |resource, operations| {
         let mut records = apply_operations(image, rules, resource, operations)?;
         check(image, rules, resource, &records)?;
@@ -102,7 +102,7 @@ pub(crate) fn replace(
     rules: &dyn ConfigRules,
     changes: &[(ConfigResource, ConfigReplacement)],
     validate_only: bool,
-) -> Decision<Vec<Result<(), ChangeRefusal>>> {
+) -> Decision<Vec<ChangeOutcome>> {
     decide(image, changes, validate_only, |resource, configs| {
         let current = overrides(image, resource);
         let mut records: Vec<ConfigRecord> = configs
@@ -110,10 +110,10 @@ pub(crate) fn replace(
             .filter(|(name, value)| {
                 current.get(name) != value.as_ref() || resource.kind == ResourceKind::Broker
             })
-            .map(|(name, value)| record(resource, name, value.clone()))
+            .map(|(name, value)| resource.record(name, value.clone()))
             .collect();
         let dropped = current.keys().filter(|name| configs.iter().all(|(named, _)| named != *name));
-        records.extend(dropped.map(|name| record(resource, name, None)));
+        records.extend(dropped.map(|name| resource.record(name, None)));
         check(image, rules, resource, &records)?;
         check_exists(image, resource)?;
         // AlterConfigs must repeat each value that it keeps, so only a changed value counts as the operator's choice.
@@ -135,7 +135,7 @@ pub(super) fn records_for_new(
     rules: &dyn ConfigRules,
     resource: &ConfigResource,
     operations: &[ConfigOperation],
-) -> Result<Vec<MetadataRecord>, ChangeRefusal> {
+) -> ChangeOutcome<Vec<MetadataRecord>> {
     let records = apply_operations(image, rules, resource, operations)?;
     check(image, rules, resource, &records)?;
     Ok(with_elr_clearing(image, records))
@@ -157,12 +157,12 @@ pub(crate) fn unify_min_isr(image: &ClusterImage, rules: &dyn ConfigRules) -> Ve
     if !overrides(image, &cluster_wide).contains_key(MIN_INSYNC_REPLICAS) {
         let value = rules.static_value(MIN_INSYNC_REPLICAS);
         let value = value.unwrap_or_else(|| "1".to_owned());
-        records.push(record(&cluster_wide, MIN_INSYNC_REPLICAS, Some(value)).into());
+        records.push(cluster_wide.record(MIN_INSYNC_REPLICAS, Some(value)).into());
     }
     for (resource, configs) in image.configs() {
         let is_one_broker = resource.kind == ResourceKind::Broker && *resource != cluster_wide;
         if is_one_broker && configs.contains_key(MIN_INSYNC_REPLICAS) {
-            records.push(record(resource, MIN_INSYNC_REPLICAS, None).into());
+            records.push(resource.record(MIN_INSYNC_REPLICAS, None).into());
         }
     }
     // Replicas may have joined the ELR under another value, or before the feature was last disabled.
@@ -192,8 +192,7 @@ fn with_elr_clearing(image: &ClusterImage, configs: Vec<ConfigRecord>) -> Vec<Me
 
 /// Clears the ELR of all topics. Returns no records if every ELR is empty: the metadata version may then lack `ClearElrRecord`.
 pub(super) fn clear_all_elr(image: &ClusterImage) -> Vec<MetadataRecord> {
-    let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
-    if partitions.any(|it| !it.eligible_leader_replicas.is_empty()) {
+    if image.partitions().any(|it| !it.eligible_leader_replicas.is_empty()) {
         clear_eligible(image, "")
     } else {
         Vec::new()
@@ -252,8 +251,8 @@ fn decide<T>(
     image: &ClusterImage,
     changes: &[(ConfigResource, Vec<T>)],
     validate_only: bool,
-    alter: impl Fn(&ConfigResource, &[T]) -> Result<Vec<ConfigRecord>, ChangeRefusal>,
-) -> Decision<Vec<Result<(), ChangeRefusal>>> {
+    alter: impl Fn(&ConfigResource, &[T]) -> ChangeOutcome<Vec<ConfigRecord>>,
+) -> Decision<Vec<ChangeOutcome>> {
     let mut configs = Vec::new();
     let response = changes
         .iter()
@@ -271,7 +270,7 @@ fn apply_operations(
     rules: &dyn ConfigRules,
     resource: &ConfigResource,
     operations: &[ConfigOperation],
-) -> Result<Vec<ConfigRecord>, ChangeRefusal> {
+) -> ChangeOutcome<Vec<ConfigRecord>> {
     let current = overrides(image, resource);
     let mut records = Vec::new();
     for ConfigOperation { name, kind, value } in operations {
@@ -285,10 +284,8 @@ fn apply_operations(
                         OperationKind::Append => "APPEND",
                         _ => "SUBTRACT",
                     };
-                    return Err(ChangeRefusal::new(
-                        RefusalCause::InvalidConfig,
-                        format!("Can't {verb} to key {name} because its type is not LIST."),
-                    ));
+                    let why = format!("Can't {verb} to key {name} because its type is not LIST.");
+                    return Err(ChangeRefusal::new(RefusalCause::InvalidConfig, why));
                 }
                 let base = old
                     .cloned()
@@ -298,7 +295,7 @@ fn apply_operations(
             }
         };
         if old != new.as_ref() || resource.kind == ResourceKind::Broker {
-            records.push(record(resource, name, new));
+            records.push(resource.record(name, new));
         }
     }
     Ok(records)
@@ -332,7 +329,7 @@ fn check(
     rules: &dyn ConfigRules,
     resource: &ConfigResource,
     records: &[ConfigRecord],
-) -> Result<(), ChangeRefusal> {
+) -> ChangeOutcome {
     let existing = overrides(image, resource);
     let mut proposed = existing.clone();
     for record in records {
@@ -349,7 +346,7 @@ fn check_record(
     image: &ClusterImage,
     resource: &ConfigResource,
     record: &ConfigRecord,
-) -> Result<(), ChangeRefusal> {
+) -> ChangeOutcome {
     let invalid = |message: &str| Err(ChangeRefusal::new(RefusalCause::InvalidConfig, message));
     if resource.kind == ResourceKind::Broker
         && record.name == MIN_INSYNC_REPLICAS
@@ -384,7 +381,7 @@ fn check_record(
 
 /// Checks that the resource exists. This check comes last, as in Apache Kafka: an invalid value for an unknown topic is reported as an
 /// invalid value.
-fn check_exists(image: &ClusterImage, resource: &ConfigResource) -> Result<(), ChangeRefusal> {
+fn check_exists(image: &ClusterImage, resource: &ConfigResource) -> ChangeOutcome {
     match resource.kind {
         ResourceKind::Topic if image.topic(&resource.name).is_none() => Err(ChangeRefusal::new(
             RefusalCause::UnknownTopicOrPartition,
@@ -397,10 +394,8 @@ fn check_exists(image: &ClusterImage, resource: &ConfigResource) -> Result<(), C
             if image.brokers.contains_key(&id) || image.controllers.contains_key(&id) {
                 return Ok(());
             }
-            Err(ChangeRefusal::new(
-                RefusalCause::BrokerIdNotRegistered,
-                format!("No node with id {id} found."),
-            ))
+            let why = format!("No node with id {id} found.");
+            Err(ChangeRefusal::new(RefusalCause::BrokerIdNotRegistered, why))
         }
         _ => Ok(()),
     }
@@ -408,15 +403,6 @@ fn check_exists(image: &ClusterImage, resource: &ConfigResource) -> Result<(), C
 
 fn overrides(image: &ClusterImage, resource: &ConfigResource) -> BTreeMap<String, String> {
     image.configs_of(resource).map(|configs| BTreeMap::clone(configs)).unwrap_or_default()
-}
-
-fn record(resource: &ConfigResource, name: &str, value: Option<String>) -> ConfigRecord {
-    ConfigRecord {
-        resource_type: resource.kind.id(),
-        resource_name: resource.name.clone(),
-        name: name.to_owned(),
-        value,
-    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use protocol::records::metadata::{
 };
 
 use super::Decision;
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, RefusalCause};
 
 /// The first metadata.version with registrations, 3.7-IV0.
 pub(crate) const REGISTRATION_SINCE: i16 = 15;
@@ -25,35 +25,27 @@ const SECURITY_PROTOCOLS: RangeInclusive<i16> = 0..=3;
 pub(crate) fn register(
     image: &ClusterImage,
     registration: RegisterControllerRecord,
-) -> Decision<Result<(), ChangeRefusal>> {
+) -> Decision<ChangeOutcome> {
     let id = registration.controller_id;
     if image.feature(METADATA_VERSION) < REGISTRATION_SINCE {
         let why = "The current MetadataVersion is too old to support controller registrations.";
         return Decision::refused_for(RefusalCause::UnsupportedVersion, why);
     }
     if id < 0 {
-        return Decision::refused_for(
-            RefusalCause::InvalidRequest,
-            format!("Controller ID {id} is negative."),
-        );
+        let why = format!("Controller ID {id} is negative.");
+        return Decision::refused_for(RefusalCause::InvalidRequest, why);
     }
     let mut protocols = registration.end_points.iter().map(|it| it.security_protocol);
     if let Some(unknown) = protocols.find(|it| !SECURITY_PROTOCOLS.contains(it)) {
-        return Decision::refused_for(
-            RefusalCause::InvalidRequest,
-            format!("Unknown security protocol {unknown}."),
-        );
+        let why = format!("Unknown security protocol {unknown}.");
+        return Decision::refused_for(RefusalCause::InvalidRequest, why);
     }
     let is_known = image.controllers.get(&id).is_some_and(|known| **known == registration);
     let record = (!is_known).then_some(MetadataRecord::RegisterController(registration));
     Decision::accepted(record.into_iter().collect(), ())
 }
 
-pub(crate) fn unregister(
-    image: &ClusterImage,
-    active_id: i32,
-    id: i32,
-) -> Decision<Result<(), ChangeRefusal>> {
+pub(crate) fn unregister(image: &ClusterImage, active_id: i32, id: i32) -> Decision<ChangeOutcome> {
     if id == active_id {
         let why = "Controller cannot unregister itself while it is active.";
         return Decision::refused_for(RefusalCause::InvalidRequest, why);

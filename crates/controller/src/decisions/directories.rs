@@ -10,7 +10,7 @@ use protocol::records::metadata::{BrokerRegistrationChangeRecord, MetadataRecord
 use uuid::Uuid;
 
 use super::{Decision, DecisionContext, brokers, leaders};
-use crate::error::ChangeRefusal;
+use crate::error::ChangeOutcome;
 
 /// The first metadata.version with directory ids, 3.7-IV2.
 const METADATA_VERSION_FOR_DIRECTORIES: i16 = 17;
@@ -40,7 +40,7 @@ pub fn assign(
     broker: i32,
     epoch: i64,
     assignments: &[DirectoryAssignment],
-) -> Decision<Result<(), ChangeRefusal>> {
+) -> Decision<ChangeOutcome> {
     Decision::all_or_nothing(|records| {
         brokers::check_epoch(ctx.image, broker, epoch)?;
         let mut by_topic: HashMap<Uuid, BTreeMap<i32, Uuid>> = HashMap::new();
@@ -61,7 +61,7 @@ pub fn fail(
     broker: i32,
     epoch: i64,
     online: &[Uuid],
-) -> Decision<Result<(), ChangeRefusal>> {
+) -> Decision<ChangeOutcome> {
     Decision::all_or_nothing(|records| {
         let known = brokers::check_epoch(ctx.image, broker, epoch)?;
         if known.log_dirs != online && has_directory_ids(ctx.image) {
@@ -84,7 +84,7 @@ pub(crate) fn cordon(
     broker: i32,
     epoch: i64,
     cordoned: &[Uuid],
-) -> Decision<Result<(), ChangeRefusal>> {
+) -> Decision<ChangeOutcome> {
     Decision::all_or_nothing(|records| {
         let known = brokers::check_epoch(ctx.image, broker, epoch)?;
         let is_supported = METADATA_VERSION_FOR_CORDONS <= ctx.image.feature(METADATA_VERSION);

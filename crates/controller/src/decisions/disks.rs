@@ -17,7 +17,7 @@ use protocol::records::metadata::PartitionChangeRecord;
 use uuid::Uuid;
 
 use super::{Decision, DecisionContext, brokers, leaders, partition_change::PartitionChange};
-use crate::error::ChangeRefusal;
+use crate::error::ChangeOutcome;
 
 /// A report names at most this many directories, and as many damaged logs.
 const ENTRIES_MAX: usize = 1024;
@@ -130,7 +130,7 @@ pub(crate) fn relieve(
     broker: i32,
     epoch: i64,
     reports: &DiskReports,
-) -> Decision<Result<usize, ChangeRefusal>> {
+) -> Decision<ChangeOutcome<usize>> {
     Decision::all_or_nothing(|records| {
         brokers::check_epoch(ctx.image, broker, epoch)?;
         records.extend(leaders::changes(ctx, |topic, index, partition| {

@@ -9,7 +9,7 @@ use cluster::{ClusterImage, METADATA_VERSION};
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
 use super::{Decision, DecisionContext, configs};
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 /// The minimum and maximum level that this node supports, by feature name.
 pub type SupportedLevels = BTreeMap<String, (i16, i16)>;
@@ -42,7 +42,7 @@ pub(crate) fn finalize(
     supported: &SupportedLevels,
     updates: &[FeatureUpdate],
     validate_only: bool,
-) -> Decision<Result<(), ChangeRefusal>> {
+) -> Decision<ChangeOutcome> {
     let mut decision = update(ctx.image, supported, ctx.node_id, updates, validate_only);
     let eligible = updates.iter().rfind(|it| it.feature == ELIGIBLE_LEADER_REPLICAS);
     if let Some(update) = eligible.filter(|_| !decision.records.is_empty()) {
@@ -63,7 +63,7 @@ pub(crate) fn update(
     node_id: i32,
     updates: &[FeatureUpdate],
     validate_only: bool,
-) -> Decision<Result<(), ChangeRefusal>> {
+) -> Decision<ChangeOutcome> {
     let mut proposed = image.features.clone();
     for update in updates {
         proposed.insert(update.feature.clone(), update.level);
@@ -87,7 +87,7 @@ fn check(
     node_id: i32,
     update: &FeatureUpdate,
     proposed: &BTreeMap<String, i16>,
-) -> Result<(), ChangeRefusal> {
+) -> ChangeOutcome {
     let FeatureUpdate { feature, level, direction } = update;
     let current = image.feature(feature);
     let invalid = |why: &str| {
@@ -124,11 +124,7 @@ fn check(
     Ok(())
 }
 
-fn check_metadata_version(
-    current: i16,
-    level: i16,
-    direction: UpgradeType,
-) -> Result<(), ChangeRefusal> {
+fn check_metadata_version(current: i16, level: i16, direction: UpgradeType) -> ChangeOutcome {
     let between = |version: &i16| level < *version && *version <= current;
     if METADATA_CHANGED.iter().any(between) {
         let why = match direction {
@@ -140,10 +136,9 @@ fn check_metadata_version(
                  information."
             }
         };
-        return Err(ChangeRefusal::new(
-            RefusalCause::InvalidUpdateVersion,
-            format!("Unsupported metadata.version downgrade from {current} to {level}. {why}"),
-        ));
+        let why =
+            format!("Unsupported metadata.version downgrade from {current} to {level}. {why}");
+        return Err(ChangeRefusal::new(RefusalCause::InvalidUpdateVersion, why));
     }
     Ok(())
 }

@@ -73,9 +73,8 @@ fn undrained_leader(
     change: &PartitionChangeRecord,
     drained: &ByLeader,
 ) -> Option<i32> {
-    let partition = image.topic_by_id(change.topic_id)?.partitions.get(&change.partition_id)?;
-    let leader = image.brokers.get(&partition.leader)?;
     let id = (change.topic_id, change.partition_id);
+    let leader = image.brokers.get(&image.partition_by_key(id)?.leader)?;
     let is_replaced = 0 <= change.leader && change.leader != leader.id;
     let is_drained = drained.get(&leader.id).is_some_and(|it| it.contains(&id));
     (is_replaced && !is_drained && leader.features.contains_key(FEATURE)).then_some(leader.id)

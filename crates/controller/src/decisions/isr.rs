@@ -13,7 +13,7 @@ use super::{
     handovers,
     partition_change::PartitionChange,
 };
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 /// The ISR that the leader of a partition proposes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub fn alter(
     broker_epoch: i64,
     proposals: &[IsrProposal],
     reports: &DiskReports,
-) -> Decision<Result<Vec<Result<LeaderAndIsr, ChangeRefusal>>, ChangeRefusal>> {
+) -> Decision<ChangeOutcome<Vec<ChangeOutcome<LeaderAndIsr>>>> {
     if let Err(refusal) = brokers::check_epoch(ctx.image, broker_id, broker_epoch) {
         return Decision::refused(Err(refusal));
     }
@@ -108,7 +108,7 @@ fn check<'a>(
     image: &'a ClusterImage,
     broker_id: i32,
     proposal: &IsrProposal,
-) -> Result<(&'a Topic, &'a PartitionInfo), ChangeRefusal> {
+) -> ChangeOutcome<(&'a Topic, &'a PartitionInfo)> {
     let topic = image
         .topic_by_id(proposal.topic_id)
         .ok_or_else(|| ChangeRefusal::bare(RefusalCause::UnknownTopicId))?;

@@ -8,7 +8,7 @@ use protocol::records::metadata::{MetadataRecord, PartitionRecord};
 use uuid::Uuid;
 
 use super::{Decision, brokers};
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 /// The highest epoch that a request may name. It leaves room for the elections of a cluster's lifetime.
 const EPOCH_MAX: i32 = 1 << 30;
@@ -25,11 +25,10 @@ pub struct EpochRaise {
 }
 
 /// Raises the partition's leader epoch above `raise.above`. A repeated request succeeds, and writes nothing.
-pub fn raise(image: &ClusterImage, raise: EpochRaise) -> Decision<Result<(), ChangeRefusal>> {
+pub fn raise(image: &ClusterImage, raise: EpochRaise) -> Decision<ChangeOutcome> {
     Decision::all_or_nothing(|records| {
         brokers::check_epoch(image, raise.broker_id, raise.broker_epoch)?;
-        let topic = image.topic_by_id(raise.topic_id);
-        let partition = topic.and_then(|it| it.partitions.get(&raise.index));
+        let partition = image.partition_by_key((raise.topic_id, raise.index));
         let partition =
             partition.ok_or_else(|| ChangeRefusal::bare(RefusalCause::UnknownTopicOrPartition))?;
         if partition.leader != raise.broker_id {

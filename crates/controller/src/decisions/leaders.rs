@@ -22,7 +22,7 @@ use super::{
     partition_change::{PartitionChange, allows_unclean, unchanged},
     recovery::{IntactLogs, LogReports, RecordLoss, compares_logs, is_in_isr_or_elr, last_resort},
 };
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 /// The partitions to elect leaders for, by topic name. `None` stands for all partitions.
 pub type ElectionTargets = Option<Vec<(String, Vec<i32>)>>;
@@ -30,7 +30,7 @@ pub type ElectionTargets = Option<Vec<(String, Vec<i32>)>>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicElectionResult {
     pub topic: String,
-    pub partitions: Vec<(i32, Result<(), ChangeRefusal>)>,
+    pub partitions: Vec<(i32, ChangeOutcome)>,
 }
 
 /// Elects leaders for ElectLeaders. Without `targets`, the response omits the partitions that need no election.
@@ -83,7 +83,7 @@ fn elect_one(
     replica: Option<i32>,
     reports: &LogReports,
     (name, index): (&str, i32),
-) -> Result<PartitionChangeRecord, ChangeRefusal> {
+) -> ChangeOutcome<PartitionChangeRecord> {
     let unknown = |message| ChangeRefusal::new(RefusalCause::UnknownTopicOrPartition, message);
     let topic = ctx.image.topic(name).ok_or_else(|| unknown(format!("No such topic as {name}")))?;
     let partition = topic

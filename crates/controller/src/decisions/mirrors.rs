@@ -28,7 +28,7 @@ use super::{
     topic_policy::TopicPolicy,
     topics::{self, MorePartitions, NewTopic, TopicDefaults},
 };
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 /// The largest number of partitions that one mirror may copy at a time, so that one batch can stop them all.
 pub const PARTITIONS_MAX: usize = 20_000;
@@ -103,7 +103,7 @@ pub struct TopicTakeover {
     pub complete_at_ms: i64,
 }
 
-type Records = Result<Vec<MetadataRecord>, ChangeRefusal>;
+type Records = ChangeOutcome<Vec<MetadataRecord>>;
 
 pub fn decide(
     ctx: &mut DecisionContext<'_>,
@@ -111,11 +111,48 @@ pub fn decide(
     voters: &[i32],
     change: MirrorChange,
     now: i64,
-) -> Decision<Result<(), ChangeRefusal>> {
-    match records(ctx, defaults, voters, change, now) {
-        Ok(records) => Decision::accepted(records, ()),
-        Err(refusal) => Decision::refused(Err(refusal)),
-    }
+) -> Decision<ChangeOutcome> {
+    let image = ctx.image;
+    Decision::all_or_nothing(|records| {
+        *records = match change {
+            MirrorChange::Create { mirror, connection } => create(image, &mirror, &connection),
+            MirrorChange::Start { mirror, pattern, takeovers } => {
+                start(image, find(image, &mirror)?, pattern, &takeovers, now)
+            }
+            MirrorChange::Stop { mirror, pattern } => {
+                stop(image, find(image, &mirror)?, pattern, now)
+            }
+            MirrorChange::Delete { mirror } => delete(image, find(image, &mirror)?),
+            MirrorChange::AddTopic {
+                mirror,
+                name,
+                source_topic_id,
+                partition_count,
+                replication_factor,
+                configs,
+            } => {
+                let configs =
+                    configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
+                let assignments = Vec::new();
+                let new =
+                    NewTopic { name, partition_count, replication_factor, assignments, configs };
+                add_topic(ctx, defaults, voters, find(image, &mirror)?, new, source_topic_id, now)
+            }
+            MirrorChange::Grow { topic_id, partition_count } => {
+                grow(ctx, topic_id, partition_count)
+            }
+            MirrorChange::Configure { topic_id, configs } => configure(ctx, topic_id, configs),
+            MirrorChange::Mark { topic_id, index, leader_epoch, mark } => {
+                set_mark(image, topic_id, index, leader_epoch, mark)
+            }
+            MirrorChange::RecoveryPoint { mirror, at_ms } => {
+                let is_later = find(image, &mirror)?.recovery_point_ms < Some(at_ms);
+                let entry = MirrorEntry::RecoveryPoint { mirror: &mirror, at_ms: Some(at_ms) };
+                Ok(Vec::from_iter(is_later.then(|| entry.into())))
+            }
+        }?;
+        Ok(())
+    })
 }
 
 /// Refuses a client's change of a topic that a mirror copies. `action` completes "It cannot".
@@ -123,7 +160,7 @@ pub(super) fn check_not_mirroring(
     image: &ClusterImage,
     topic: &str,
     action: &str,
-) -> Result<(), ChangeRefusal> {
+) -> ChangeOutcome {
     image.mirroring_topic(topic).map_or(Ok(()), |it| {
         Err(ChangeRefusal::invalid_request(format!(
             "Topic '{topic}' is a copy that mirror '{}' writes. It cannot {action} until `sordini cluster-mirrors --stop` has stopped it.",
@@ -133,7 +170,7 @@ pub(super) fn check_not_mirroring(
 }
 
 /// Refuses to create a topic on demand if a mirror selects its name. A client that starts early would otherwise take the copy's name.
-pub fn check_not_selected(image: &ClusterImage, topic: &str) -> Result<(), ChangeRefusal> {
+pub fn check_not_selected(image: &ClusterImage, topic: &str) -> ChangeOutcome {
     let mirror = image.mirrors().find(|it| it.selects(topic) && image.topic(topic).is_none());
     mirror.map_or(Ok(()), |it| {
         let why = format!(
@@ -147,47 +184,6 @@ pub fn check_not_selected(image: &ClusterImage, topic: &str) -> Result<(), Chang
 /// Returns the name of any mirror that copies a topic now.
 pub(super) fn any_copying(image: &ClusterImage) -> Option<&str> {
     image.mirrors().map(|it| &*it.name).find(|name| copies(image, name).next().is_some())
-}
-
-fn records(
-    ctx: &mut DecisionContext<'_>,
-    defaults: TopicDefaults,
-    voters: &[i32],
-    change: MirrorChange,
-    now: i64,
-) -> Records {
-    let image = ctx.image;
-    match change {
-        MirrorChange::Create { mirror, connection } => create(image, &mirror, &connection),
-        MirrorChange::Start { mirror, pattern, takeovers } => {
-            start(image, find(image, &mirror)?, pattern, &takeovers, now)
-        }
-        MirrorChange::Stop { mirror, pattern } => stop(image, find(image, &mirror)?, pattern, now),
-        MirrorChange::Delete { mirror } => delete(image, find(image, &mirror)?),
-        MirrorChange::AddTopic {
-            mirror,
-            name,
-            source_topic_id,
-            partition_count,
-            replication_factor,
-            configs,
-        } => {
-            let configs = configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
-            let assignments = Vec::new();
-            let new = NewTopic { name, partition_count, replication_factor, assignments, configs };
-            add_topic(ctx, defaults, voters, find(image, &mirror)?, new, source_topic_id, now)
-        }
-        MirrorChange::Grow { topic_id, partition_count } => grow(ctx, topic_id, partition_count),
-        MirrorChange::Configure { topic_id, configs } => configure(ctx, topic_id, configs),
-        MirrorChange::Mark { topic_id, index, leader_epoch, mark } => {
-            set_mark(image, topic_id, index, leader_epoch, mark)
-        }
-        MirrorChange::RecoveryPoint { mirror, at_ms } => {
-            let is_later = find(image, &mirror)?.recovery_point_ms < Some(at_ms);
-            let entry = MirrorEntry::RecoveryPoint { mirror: &mirror, at_ms: Some(at_ms) };
-            Ok(Vec::from_iter(is_later.then(|| entry.into())))
-        }
-    }
 }
 
 fn create(image: &ClusterImage, name: &str, connection: &MirrorConnection) -> Records {
@@ -235,10 +231,8 @@ fn start(
     let (mut records, mut added) = (Vec::new(), 0);
     for takeover in takeovers {
         let topic = image.topic_by_id(takeover.topic_id).ok_or_else(|| {
-            ChangeRefusal::new(
-                RefusalCause::UnknownTopicId,
-                "A topic was deleted while it was compared.",
-            )
+            let why = "A topic was deleted while it was compared.";
+            ChangeRefusal::new(RefusalCause::UnknownTopicId, why)
         })?;
         if !is_copy(image, &topic.name, mirror, takeover.source_topic_id) {
             check_takeover(image, topic, &pattern, takeover)?;
@@ -267,7 +261,7 @@ fn check_takeover(
     topic: &Topic,
     pattern: &MirrorPattern,
     takeover: &TopicTakeover,
-) -> Result<(), ChangeRefusal> {
+) -> ChangeOutcome {
     let name = &topic.name;
     check_not_mirroring(image, name, "get another source")?;
     if !pattern.matches(name) {
@@ -306,7 +300,7 @@ fn stop(image: &ClusterImage, mirror: &Mirror, pattern: MirrorPattern, now: i64)
 /// Appends a rule, and drops the rules that no longer decide anything. A stop of `.*` leaves none, so it is never refused.
 ///
 /// A start replaces an earlier start of the same expression, or the earlier one would still select the topics that are excluded now.
-fn add_rule(mirror: &Mirror, rule: MirrorRule) -> Result<Option<MetadataRecord>, ChangeRefusal> {
+fn add_rule(mirror: &Mirror, rule: MirrorRule) -> ChangeOutcome<Option<MetadataRecord>> {
     let mut rules = mirror.rules.clone();
     let include = rule.pattern().include();
     rules.retain(|it| !matches!(it, MirrorRule::Start(earlier) if earlier.include() == include));
@@ -359,10 +353,8 @@ fn add_topic(
     }
     // CreateTopics would take -1 for the default.
     let Ok(count) = usize::try_from(new.partition_count) else {
-        return Err(ChangeRefusal::new(
-            RefusalCause::InvalidPartitions,
-            "The partition count is negative.",
-        ));
+        let why = "The partition count is negative.";
+        return Err(ChangeRefusal::new(RefusalCause::InvalidPartitions, why));
     };
     check_nodes(ctx.image)?;
     check_size(ctx.image, &mirror.name, count)?;
@@ -408,10 +400,8 @@ fn set_mark(
 ) -> Records {
     let (entry, topic) = find_copy(image, topic_id)?;
     if topic.partitions.get(&index).is_none_or(|it| it.leader_epoch != leader_epoch) {
-        return Err(ChangeRefusal::new(
-            RefusalCause::FencedLeaderEpoch,
-            "The partition has a new leader.",
-        ));
+        let why = "The partition has a new leader.";
+        return Err(ChangeRefusal::new(RefusalCause::FencedLeaderEpoch, why));
     }
     let mark = match (entry.marks.get(&index), mark) {
         (Some(CopyMark::Failed(_)), _) | (Some(_), CopyMark::Incomplete) => return Ok(Vec::new()),
@@ -421,17 +411,14 @@ fn set_mark(
     Ok(vec![MirrorEntry::Mark { topic_id, index, mark: Some(&mark) }.into()])
 }
 
-fn find<'a>(image: &'a ClusterImage, name: &str) -> Result<&'a Mirror, ChangeRefusal> {
+fn find<'a>(image: &'a ClusterImage, name: &str) -> ChangeOutcome<&'a Mirror> {
     let missing = || {
         ChangeRefusal::new(RefusalCause::ResourceNotFound, format!("There is no mirror '{name}'."))
     };
     image.mirror(name).map(|it| &**it).ok_or_else(missing)
 }
 
-fn find_copy(
-    image: &ClusterImage,
-    topic_id: Uuid,
-) -> Result<(&MirroredTopic, &Topic), ChangeRefusal> {
+fn find_copy(image: &ClusterImage, topic_id: Uuid) -> ChangeOutcome<(&MirroredTopic, &Topic)> {
     let entry = image.mirrored_topic(topic_id).filter(|it| it.is_mirroring());
     let found = entry.zip(image.topic_by_id(topic_id)).map(|(entry, topic)| (&**entry, &**topic));
     found.ok_or_else(|| ChangeRefusal::invalid_request("No mirror copies the topic now."))
@@ -485,7 +472,7 @@ fn epoch_records(topic: &Topic, leader_epoch: i32) -> impl Iterator<Item = Metad
     })
 }
 
-fn check_size(image: &ClusterImage, mirror: &str, added: usize) -> Result<(), ChangeRefusal> {
+fn check_size(image: &ClusterImage, mirror: &str, added: usize) -> ChangeOutcome {
     let count: usize = copies(image, mirror).map(|(_, topic)| topic.partitions.len()).sum();
     if PARTITIONS_MAX < count + added {
         let why = format!(
@@ -498,7 +485,7 @@ fn check_size(image: &ClusterImage, mirror: &str, added: usize) -> Result<(), Ch
 }
 
 /// Refuses while a node does not know mirrors. A fenced broker counts too, because it can return without registering again.
-fn check_nodes(image: &ClusterImage) -> Result<(), ChangeRefusal> {
+fn check_nodes(image: &ClusterImage) -> ChangeOutcome {
     let brokers = image.brokers.values().filter(|it| !it.features.contains_key(FEATURE));
     // A controller's registration outlives its membership in a dynamic quorum.
     let votes = |id| image.voter_nodes().is_empty() || image.voter(id).is_some();

@@ -449,6 +449,6 @@ pub(super) fn unchanged(topic_id: Uuid, partition_id: i32) -> PartitionChangeRec
 }
 
 /// Returns the `ids` that are not in `others`.
-fn difference(ids: &[i32], others: &[i32]) -> impl Iterator<Item = i32> {
+pub(super) fn difference(ids: &[i32], others: &[i32]) -> impl Iterator<Item = i32> {
     ids.iter().copied().filter(|id| !others.contains(id))
 }

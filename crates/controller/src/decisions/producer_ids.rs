@@ -4,7 +4,7 @@ use cluster::ClusterImage;
 use protocol::records::metadata::{MetadataRecord, ProducerIdsRecord};
 
 use super::{Decision, brokers};
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 pub(crate) const BLOCK_SIZE: i64 = 1000;
 
@@ -19,16 +19,14 @@ pub(crate) fn allocate(
     image: &ClusterImage,
     broker_id: i32,
     broker_epoch: i64,
-) -> Decision<Result<ProducerIdBlock, ChangeRefusal>> {
+) -> Decision<ChangeOutcome<ProducerIdBlock>> {
     Decision::all_or_nothing(|records| {
         brokers::check_epoch(image, broker_id, broker_epoch)?;
         let first = image.next_producer_id();
         let next_producer_id = first.checked_add(BLOCK_SIZE).ok_or_else(|| {
-            ChangeRefusal::new(
-                RefusalCause::UnknownServerError,
-                "Exhausted all producerIds as the next block's end producerId has exceeded the \
-                 int64 type limit",
-            )
+            let why = "Exhausted all producerIds as the next block's end producerId has exceeded the \
+                int64 type limit";
+            ChangeRefusal::new(RefusalCause::UnknownServerError, why)
         })?;
         records.push(MetadataRecord::ProducerIds(ProducerIdsRecord {
             broker_id,

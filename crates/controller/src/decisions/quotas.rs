@@ -9,7 +9,7 @@ use protocol::records::metadata::{ClientQuotaRecord, EntityData, MetadataRecord}
 use security::quotas::key::{CLIENT_ID, IP, QuotaKey, USER};
 
 use super::Decision;
-use crate::error::ChangeRefusal;
+use crate::error::{ChangeOutcome, ChangeRefusal};
 
 /// The largest distance between the value of an integer quota and an integer.
 const TOLERANCE: f64 = 1e-6;
@@ -29,7 +29,7 @@ pub fn alter(
     image: &ClusterImage,
     alterations: &[QuotaAlteration],
     validate_only: bool,
-) -> Decision<Vec<Result<(), ChangeRefusal>>> {
+) -> Decision<Vec<ChangeOutcome>> {
     let mut records = Vec::new();
     let mut seen = BTreeSet::new();
     let response = alterations.iter().map(|QuotaAlteration { entity, limits }| {
@@ -73,7 +73,7 @@ fn changes(
     })
 }
 
-fn check(entity: &QuotaEntity, limits: &[(String, Option<f64>)]) -> Result<(), ChangeRefusal> {
+fn check(entity: &QuotaEntity, limits: &[(String, Option<f64>)]) -> ChangeOutcome {
     check_entity(entity)?;
     let is_address = entity.contains_key(IP);
     let mut keys = BTreeSet::new();
@@ -90,7 +90,7 @@ fn check(entity: &QuotaEntity, limits: &[(String, Option<f64>)]) -> Result<(), C
     Ok(())
 }
 
-fn check_entity(entity: &QuotaEntity) -> Result<(), ChangeRefusal> {
+fn check_entity(entity: &QuotaEntity) -> ChangeOutcome {
     if entity.is_empty() {
         return Err(invalid("Invalid empty client quota entity"));
     }
@@ -113,7 +113,7 @@ fn check_entity(entity: &QuotaEntity) -> Result<(), ChangeRefusal> {
     }
 }
 
-fn check_limit(key: QuotaKey, limit: f64) -> Result<(), ChangeRefusal> {
+fn check_limit(key: QuotaKey, limit: f64) -> ChangeOutcome {
     let name = key.name();
     let refuse = |why: String| Err(invalid(why));
     if !limit.is_finite() {
@@ -237,9 +237,10 @@ mod tests {
     #[test]
     fn only_what_changes_is_written() {
         let mut image = ClusterImage::empty("c");
-        let entity = alteration("user=a client-id=*", "").entity.into_iter().collect();
-        let limits = BTreeMap::from([("producer_byte_rate".to_owned(), 5.0)]);
-        image.client_quotas = BTreeMap::from([(entity, limits)]).into();
+        let first = [alteration("user=a client-id=*", "producer_byte_rate=5")];
+        for record in alter(&image, &first, false).records {
+            image.replay(0, &record).unwrap();
+        }
         let records = |limits: &str, validate_only| {
             let request = [alteration("user=a client-id=*", limits)];
             alter(&image, &request, validate_only).records.len()

@@ -6,10 +6,13 @@
 use cluster::{PartitionInfo, Topic};
 
 use super::{
-    Decision, DecisionContext, handovers, leaders::ElectionType, partition_change::PartitionChange,
-    topic_policy::TopicPolicy, topics,
+    Decision, DecisionContext, handovers,
+    leaders::ElectionType,
+    partition_change::{PartitionChange, difference},
+    topic_policy::TopicPolicy,
+    topics,
 };
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 /// The target replicas of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,7 +28,7 @@ pub fn alter(
     ctx: &DecisionContext<'_>,
     reassignments: &[Reassignment],
     may_change_factor: bool,
-) -> Decision<Vec<Result<(), ChangeRefusal>>> {
+) -> Decision<Vec<ChangeOutcome>> {
     let policy = TopicPolicy::of(ctx);
     let mut records = Vec::new();
     let mut alter = |reassignment: &Reassignment| {
@@ -50,7 +53,7 @@ pub fn alter(
 fn find<'a>(
     ctx: &DecisionContext<'a>,
     reassignment: &Reassignment,
-) -> Result<(&'a Topic, &'a PartitionInfo), ChangeRefusal> {
+) -> ChangeOutcome<(&'a Topic, &'a PartitionInfo)> {
     let unknown = |message| ChangeRefusal::new(RefusalCause::UnknownTopicOrPartition, message);
     let Reassignment { topic: name, index, .. } = reassignment;
     let topic = ctx
@@ -69,20 +72,18 @@ fn start<'a>(
     target: &[i32],
     may_change_factor: bool,
     policy: &TopicPolicy,
-) -> Result<PartitionChange<'a>, ChangeRefusal> {
+) -> ChangeOutcome<PartitionChange<'a>> {
     let partition = change.partition;
     topics::check_replicas(change.ctx.image, target)?;
     let factor = partition.factor_after_reassignment();
     if !may_change_factor && factor != target.len() {
-        return Err(ChangeRefusal::new(
-            RefusalCause::InvalidReplicationFactor,
-            format!("The replication factor is changed from {factor} to {}", target.len()),
-        ));
+        let why = format!("The replication factor is changed from {factor} to {}", target.len());
+        return Err(ChangeRefusal::new(RefusalCause::InvalidReplicationFactor, why));
     }
-    let mut adding = difference(target, &partition.replicas);
+    let mut adding = Vec::from_iter(difference(target, &partition.replicas));
     topics::check_not_decommissioned(change.ctx.image, &adding)?;
     policy.check_factor(&change.topic.name, partition, target.len())?;
-    let mut removing = difference(&partition.replicas, target);
+    let mut removing = Vec::from_iter(difference(&partition.replicas, target));
     adding.sort_unstable();
     removing.sort_unstable();
     // A target that adds no replica keeps those additions of an earlier reassignment that it contains. Any others would be both added and
@@ -94,13 +95,13 @@ fn start<'a>(
     Ok(PartitionChange { replicas: [target, &removing].concat(), adding, removing, ..change })
 }
 
-fn cancel(change: PartitionChange<'_>) -> Result<PartitionChange<'_>, ChangeRefusal> {
+fn cancel(change: PartitionChange<'_>) -> ChangeOutcome<PartitionChange<'_>> {
     let partition = change.partition;
     if !partition.is_reassigning() {
         return Err(ChangeRefusal::bare(RefusalCause::NoReassignmentInProgress));
     }
-    let replicas = difference(&partition.replicas, &partition.adding_replicas);
-    let isr = difference(&partition.isr, &partition.adding_replicas);
+    let replicas = Vec::from_iter(difference(&partition.replicas, &partition.adding_replicas));
+    let isr = Vec::from_iter(difference(&partition.isr, &partition.adding_replicas));
     if replicas.is_empty() {
         return Err(topics::invalid_assignment(
             "Invalid replica assignment: addingReplicas contains all replicas.",
@@ -114,12 +115,6 @@ fn cancel(change: PartitionChange<'_>) -> Result<PartitionChange<'_>, ChangeRefu
         )));
     }
     Ok(PartitionChange { isr, replicas, adding: Vec::new(), removing: Vec::new(), ..change })
-}
-
-/// Returns the `ids` that are not in `others`.
-fn difference(ids: &[i32], others: &[i32]) -> Vec<i32> {
-    let left = ids.iter().filter(|id| !others.contains(id));
-    left.copied().collect()
 }
 
 #[cfg(test)]

@@ -228,8 +228,7 @@ pub(crate) fn unclean_elections(before: &ClusterImage, records: &[MetadataRecord
         let MetadataRecord::PartitionChange(change) = record else {
             return None;
         };
-        let topic = before.topic_by_id(change.topic_id)?;
-        let partition = topic.partitions.get(&change.partition_id)?;
+        let partition = before.partition_by_key((change.topic_id, change.partition_id))?;
         let recovers = change.leader_recovery_state == RECOVERING || partition.leader_recovering;
         Some(0 <= change.leader && recovers && !is_in_isr_or_elr(partition, change.leader))
     };

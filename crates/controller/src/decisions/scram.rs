@@ -18,7 +18,7 @@ use security::{
 };
 
 use super::{Decision, tokens};
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 /// The first metadata version with SCRAM records.
 const METADATA_VERSION_FOR_SCRAM: i16 = 11;
@@ -47,13 +47,13 @@ impl std::fmt::Debug for NewCredential {
 }
 
 /// The result for each user.
-pub type AlterationResults = Vec<(String, Result<(), ChangeRefusal>)>;
+pub type AlterationResults = Vec<(String, ChangeOutcome)>;
 
 pub(crate) fn alter(
     image: &ClusterImage,
     changes: &[CredentialChange],
 ) -> Decision<AlterationResults> {
-    let mut decided: Vec<(&str, Result<MetadataRecord, ChangeRefusal>)> = Vec::new();
+    let mut decided: Vec<(&str, ChangeOutcome<MetadataRecord>)> = Vec::new();
     let mut indexes: BTreeMap<&str, usize> = BTreeMap::new();
     let (deletions, others): (Vec<_>, Vec<_>) = changes.iter().partition(|it| it.new.is_none());
     for change in deletions.into_iter().chain(others) {
@@ -107,10 +107,7 @@ fn token_removals(image: &ClusterImage, records: &[MetadataRecord]) -> Vec<Metad
     owned.map(tokens::removal).collect()
 }
 
-fn record(
-    image: &ClusterImage,
-    change: &CredentialChange,
-) -> Result<MetadataRecord, ChangeRefusal> {
+fn record(image: &ClusterImage, change: &CredentialChange) -> ChangeOutcome<MetadataRecord> {
     let unacceptable =
         |why: &str| Err(ChangeRefusal::new(RefusalCause::UnacceptableCredential, why));
     if image.feature(METADATA_VERSION) < METADATA_VERSION_FOR_SCRAM {

@@ -218,10 +218,7 @@ impl BrokerSessions {
         broker: &RegisteredBroker,
         heartbeat: &BrokerHeartbeat,
     ) -> HeartbeatStep {
-        let leads = || {
-            let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
-            partitions.any(|partition| partition.leader == broker.id)
-        };
+        let leads = || image.partitions().any(|partition| partition.leader == broker.id);
         let session = self.brokers.get(&broker.id);
         let has_requested_shutdown = session.is_some_and(|it| it.wants_shutdown);
         match (broker.fenced, broker.in_controlled_shutdown) {
@@ -272,9 +269,9 @@ impl BrokerSessions {
     pub fn expired(&self, image: &ClusterImage, now: i64) -> Option<(i32, i64)> {
         let is_due = |id: i32, session: &BrokerSession| {
             let broker = image.brokers.get(&id);
-            let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
             self.timeout_ms <= now - session.last_contact_at
-                && broker.is_some_and(|it| !it.fenced || partitions.any(|it| waits_for(it, id)))
+                && broker
+                    .is_some_and(|it| !it.fenced || image.partitions().any(|it| waits_for(it, id)))
         };
         self.brokers
             .iter()

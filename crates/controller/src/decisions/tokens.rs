@@ -7,7 +7,7 @@ use protocol::records::metadata::{
 };
 
 use super::Decision;
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 /// The first metadata version with delegation token records.
 const METADATA_VERSION_FOR_TOKENS: i16 = 14;
@@ -31,7 +31,7 @@ pub(crate) fn create(
     new: &NewToken,
     lifetimes: TokenLifetimes,
     now: i64,
-) -> Decision<Result<DelegationTokenRecord, ChangeRefusal>> {
+) -> Decision<ChangeOutcome<DelegationTokenRecord>> {
     if image.feature(METADATA_VERSION) < METADATA_VERSION_FOR_TOKENS {
         return Decision::refused(Err(ChangeRefusal::bare(RefusalCause::UnsupportedVersion)));
     }
@@ -57,18 +57,14 @@ pub(crate) fn renew(
     period_ms: i64,
     lifetimes: TokenLifetimes,
     now: i64,
-) -> Decision<Result<i64, ChangeRefusal>> {
-    let token = match find_token(image, id) {
-        Ok(token) if has_expired(token, now) => {
-            Err(ChangeRefusal::bare(RefusalCause::DelegationTokenExpired))
-        }
-        found => found.and_then(|token| check_owner_or_renewer(token, principal)),
-    };
-    let period = capped(period_ms, lifetimes.until_renewed);
-    token.map_or_else(
-        |err| Decision::refused(Err(err)),
-        |token| expire_at(token, now.saturating_add(period)),
-    )
+) -> Decision<ChangeOutcome<i64>> {
+    Decision::all_or_nothing(|records| {
+        let token = find_token(image, id)?;
+        check_not_expired(token, now)?;
+        check_owner_or_renewer(token, principal)?;
+        let period_ms = capped(period_ms, lifetimes.until_renewed);
+        Ok(expire_at(records, token, now.saturating_add(period_ms)))
+    })
 }
 
 /// Makes a token expire after `period_ms`. A negative period removes the token at once.
@@ -78,16 +74,17 @@ pub(crate) fn expire(
     principal: &str,
     period_ms: i64,
     now: i64,
-) -> Decision<Result<i64, ChangeRefusal>> {
-    let token = find_token(image, id).and_then(|token| check_owner_or_renewer(token, principal));
-    match token {
-        Err(refusal) => Decision::refused(Err(refusal)),
-        Ok(token) if period_ms < 0 => Decision::accepted(vec![removal(token)], now),
-        Ok(token) if has_expired(token, now) => {
-            Decision::refused(Err(ChangeRefusal::bare(RefusalCause::DelegationTokenExpired)))
+) -> Decision<ChangeOutcome<i64>> {
+    Decision::all_or_nothing(|records| {
+        let token = find_token(image, id)?;
+        check_owner_or_renewer(token, principal)?;
+        if period_ms < 0 {
+            records.push(removal(token));
+            return Ok(now);
         }
-        Ok(token) => expire_at(token, now.saturating_add(period_ms)),
-    }
+        check_not_expired(token, now)?;
+        Ok(expire_at(records, token, now.saturating_add(period_ms)))
+    })
 }
 
 /// Removes expired tokens. The response is their count.
@@ -107,32 +104,26 @@ pub fn is_owner_or_renewer(token: &DelegationTokenRecord, principal: &str) -> bo
     token.owner == principal || token.renewers.iter().any(|renewer| renewer == principal)
 }
 
-fn find_token<'a>(
-    image: &'a ClusterImage,
-    id: &str,
-) -> Result<&'a DelegationTokenRecord, ChangeRefusal> {
+fn find_token<'a>(image: &'a ClusterImage, id: &str) -> ChangeOutcome<&'a DelegationTokenRecord> {
     let token = image.tokens().get(id);
     token.ok_or_else(|| ChangeRefusal::bare(RefusalCause::DelegationTokenNotFound))
 }
 
-fn check_owner_or_renewer<'a>(
-    token: &'a DelegationTokenRecord,
-    principal: &str,
-) -> Result<&'a DelegationTokenRecord, ChangeRefusal> {
-    if is_owner_or_renewer(token, principal) {
-        Ok(token)
-    } else {
-        Err(ChangeRefusal::bare(RefusalCause::DelegationTokenOwnerMismatch))
-    }
+fn check_owner_or_renewer(token: &DelegationTokenRecord, principal: &str) -> ChangeOutcome {
+    let mismatch = ChangeRefusal::bare(RefusalCause::DelegationTokenOwnerMismatch);
+    is_owner_or_renewer(token, principal).ok_or(mismatch)
 }
 
-fn expire_at(token: &DelegationTokenRecord, at: i64) -> Decision<Result<i64, ChangeRefusal>> {
+fn check_not_expired(token: &DelegationTokenRecord, now: i64) -> ChangeOutcome {
+    (!has_expired(token, now)).ok_or(ChangeRefusal::bare(RefusalCause::DelegationTokenExpired))
+}
+
+/// Adds the record that makes the token expire at `at`, or at the end of its lifetime if that is earlier. Returns that time.
+fn expire_at(records: &mut Vec<MetadataRecord>, token: &DelegationTokenRecord, at: i64) -> i64 {
     let expiration_timestamp = at.min(token.max_timestamp);
-    let record = MetadataRecord::DelegationToken(DelegationTokenRecord {
-        expiration_timestamp,
-        ..token.clone()
-    });
-    Decision::accepted(vec![record], expiration_timestamp)
+    let record = DelegationTokenRecord { expiration_timestamp, ..token.clone() };
+    records.push(MetadataRecord::DelegationToken(record));
+    expiration_timestamp
 }
 
 pub(super) fn removal(token: &DelegationTokenRecord) -> MetadataRecord {
@@ -185,7 +176,7 @@ mod tests {
     #[test]
     fn renewal_extends_a_token_up_to_its_max_lifetime() {
         let mut image = image();
-        let token = image.delegation_tokens["t"].clone();
+        let token = image.tokens().get("t").unwrap().clone();
         assert_eq!((token.expiration_timestamp, token.max_timestamp), (NOW + 100, NOW + 150));
         assert!(!has_expired(&token, NOW + 100) && has_expired(&token, NOW + 101));
         let renewed = renew(&image, "t", "User:bob", -1, LIFETIMES, NOW + 20);
@@ -195,7 +186,7 @@ mod tests {
         assert_eq!(remove_expired(&image, NOW + 150).response, 0);
         let swept = remove_expired(&image, NOW + 151);
         assert_eq!(apply(&mut image, swept), 1);
-        assert!(image.delegation_tokens.is_empty());
+        assert!(image.tokens().is_empty());
     }
 
     #[test]
@@ -220,6 +211,6 @@ mod tests {
         assert_eq!(reason(apply(&mut image, shortened)), Ok(NOW + 5));
         let ended = expire(&image, "t", "User:alice", -1, late);
         assert_eq!(reason(apply(&mut image, ended)), Ok(late));
-        assert!(image.delegation_tokens.is_empty());
+        assert!(image.tokens().is_empty());
     }
 }

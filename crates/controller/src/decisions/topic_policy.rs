@@ -12,7 +12,7 @@ use cluster::{
 use protocol::records::metadata::MetadataRecord;
 
 use super::DecisionContext;
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 /// The limits that are in force during one decision.
 pub(super) struct TopicPolicy {
@@ -43,11 +43,7 @@ impl TopicPolicy {
     }
 
     /// Checks the partitions that `records` give `topic`, and counts them if they are allowed.
-    pub(super) fn admit(
-        &mut self,
-        topic: &str,
-        records: &[MetadataRecord],
-    ) -> Result<(), ChangeRefusal> {
+    pub(super) fn admit(&mut self, topic: &str, records: &[MetadataRecord]) -> ChangeOutcome {
         let exempt = self.limits.internal_topics.get(topic).copied().unwrap_or(0);
         let TopicLimits { max_partitions: max, min_replication_factor: min, .. } = self.limits;
         let factors = records.iter().filter_map(|record| match record {
@@ -77,7 +73,7 @@ impl TopicPolicy {
         topic: &str,
         partition: &PartitionInfo,
         factor: usize,
-    ) -> Result<(), ChangeRefusal> {
+    ) -> ChangeOutcome {
         // A reassignment in progress may be replaced by one that keeps its target's factor, or by one that ends like its cancellation.
         let original = partition.replicas.len().saturating_sub(partition.adding_replicas.len());
         let current = original.min(partition.factor_after_reassignment());

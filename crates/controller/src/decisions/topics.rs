@@ -19,7 +19,7 @@ use super::{
     directories, mirrors, placement, random_uuid,
     topic_policy::TopicPolicy,
 };
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 /// The longest topic name that still fits into a directory name `NAME-PARTITION`.
 const NAME_MAX: usize = 249;
@@ -76,7 +76,7 @@ pub fn create(
     voters: &[i32],
     topics: &[NewTopic],
     validate_only: bool,
-) -> Decision<Vec<Result<CreatedTopic, ChangeRefusal>>> {
+) -> Decision<Vec<ChangeOutcome<CreatedTopic>>> {
     let requested = topics.iter().map(|topic| match topic.partition_count {
         _ if !topic.assignments.is_empty() => size(topic.assignments.len()),
         -1 => i64::from(defaults.partition_count),
@@ -111,7 +111,7 @@ fn create_one(
     defaults: TopicDefaults,
     voters: &[i32],
     topic: &NewTopic,
-) -> Result<(CreatedTopic, Vec<MetadataRecord>), ChangeRefusal> {
+) -> ChangeOutcome<(CreatedTopic, Vec<MetadataRecord>)> {
     let configs = creation_configs(ctx, topic)?;
     let partitions = if topic.assignments.is_empty() {
         automatic_placements(ctx, defaults, voters, topic)?
@@ -141,7 +141,7 @@ fn create_one(
 fn creation_configs(
     ctx: &DecisionContext<'_>,
     topic: &NewTopic,
-) -> Result<Vec<MetadataRecord>, ChangeRefusal> {
+) -> ChangeOutcome<Vec<MetadataRecord>> {
     let nulls: Vec<&str> = topic
         .configs
         .iter()
@@ -149,10 +149,8 @@ fn creation_configs(
         .map(|(name, _)| name.as_str())
         .collect();
     if !nulls.is_empty() {
-        return Err(ChangeRefusal::new(
-            RefusalCause::InvalidConfig,
-            format!("Null value not supported for topic configs: {}", nulls.join(",")),
-        ));
+        let why = format!("Null value not supported for topic configs: {}", nulls.join(","));
+        return Err(ChangeRefusal::new(RefusalCause::InvalidConfig, why));
     }
     let operations: Vec<ConfigOperation> = topic
         .configs
@@ -180,24 +178,20 @@ fn automatic_placements(
     defaults: TopicDefaults,
     voters: &[i32],
     topic: &NewTopic,
-) -> Result<Vec<ReplicaPlacement>, ChangeRefusal> {
+) -> ChangeOutcome<Vec<ReplicaPlacement>> {
     let chosen_factor = match topic.replication_factor {
         -1 => defaults.replication_factor,
         i16::MIN..=0 => {
-            return Err(ChangeRefusal::new(
-                RefusalCause::InvalidReplicationFactor,
-                "Replication factor must be larger than 0, or -1 to use the default value.",
-            ));
+            let why = "Replication factor must be larger than 0, or -1 to use the default value.";
+            return Err(ChangeRefusal::new(RefusalCause::InvalidReplicationFactor, why));
         }
         factor => Some(factor),
     };
     let count = match topic.partition_count {
         -1 => defaults.partition_count,
         i32::MIN..=0 => {
-            return Err(ChangeRefusal::new(
-                RefusalCause::InvalidPartitions,
-                "Number of partitions was set to an invalid non-positive value.",
-            ));
+            let why = "Number of partitions was set to an invalid non-positive value.";
+            return Err(ChangeRefusal::new(RefusalCause::InvalidPartitions, why));
         }
         count => count,
     };
@@ -224,7 +218,7 @@ fn place(
     rng: &mut SmallRng,
     count: i32,
     factor: i16,
-) -> Result<Vec<ReplicaPlacement>, ChangeRefusal> {
+) -> ChangeOutcome<Vec<ReplicaPlacement>> {
     let unable = |why: String| ChangeRefusal::new(RefusalCause::InvalidReplicationFactor, why);
     let assignments = placement::place(image, rng, count, factor).map_err(unable)?;
     assignments
@@ -244,7 +238,7 @@ fn place(
 fn manual_placements(
     image: &ClusterImage,
     topic: &NewTopic,
-) -> Result<Vec<ReplicaPlacement>, ChangeRefusal> {
+) -> ChangeOutcome<Vec<ReplicaPlacement>> {
     if topic.replication_factor != -1 {
         return Err(ChangeRefusal::invalid_request(
             "A manual partition assignment was specified, but replication factor was not set to -1.",
@@ -276,7 +270,7 @@ fn manual_placements(
 }
 
 /// Checks a manual assignment of one partition. The result does not depend on which brokers are fenced.
-pub(super) fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(), ChangeRefusal> {
+pub(super) fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> ChangeOutcome {
     if replicas.is_empty() {
         return Err(invalid_assignment(
             "The manual partition assignment includes an empty replica list.",
@@ -312,7 +306,7 @@ pub(super) fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(
 pub(super) fn check_not_decommissioned(
     image: &ClusterImage,
     new_replicas: &[i32],
-) -> Result<(), ChangeRefusal> {
+) -> ChangeOutcome {
     match new_replicas.iter().find(|id| balancer::tasks::is_decommissioned(image, **id)) {
         None => Ok(()),
         Some(id) => Err(invalid_assignment(format!(
@@ -326,7 +320,7 @@ fn assign(
     index: i32,
     replicas: &[i32],
     factor: Option<usize>,
-) -> Result<ReplicaPlacement, ChangeRefusal> {
+) -> ChangeOutcome<ReplicaPlacement> {
     check_replicas(image, replicas)?;
     check_not_decommissioned(image, replicas)?;
     if let Some(factor) = factor
@@ -389,7 +383,7 @@ fn replication_factor(placement: Option<&ReplicaPlacement>) -> i16 {
 pub fn delete(
     image: &ClusterImage,
     topics: &[TopicRef],
-) -> Decision<Vec<Result<DeletedTopic, ChangeRefusal>>> {
+) -> Decision<Vec<ChangeOutcome<DeletedTopic>>> {
     let mut records = Vec::new();
     let mut removed = BTreeSet::new();
     let response = topics
@@ -414,7 +408,7 @@ pub(crate) fn create_partitions(
     ctx: &mut DecisionContext<'_>,
     topics: &[MorePartitions],
     validate_only: bool,
-) -> Decision<Vec<Result<(), ChangeRefusal>>> {
+) -> Decision<Vec<ChangeOutcome>> {
     let requested = topics.iter().map(|more| {
         let have = ctx.image.topic(&more.topic);
         let have = have.map_or(i64::MAX, |topic| size(topic.partitions.len()));
@@ -445,26 +439,22 @@ pub(crate) fn create_partitions(
 pub(super) fn grow(
     ctx: &mut DecisionContext<'_>,
     more: &MorePartitions,
-) -> Result<Vec<MetadataRecord>, ChangeRefusal> {
+) -> ChangeOutcome<Vec<MetadataRecord>> {
     let image = ctx.image;
     let topic: &Topic = image
         .topic(&more.topic)
         .ok_or_else(|| ChangeRefusal::bare(RefusalCause::UnknownTopicOrPartition))?;
     let have = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     if more.count == have {
-        return Err(ChangeRefusal::new(
-            RefusalCause::InvalidPartitions,
-            format!("Topic already has {have} partition(s)."),
-        ));
+        let why = format!("Topic already has {have} partition(s).");
+        return Err(ChangeRefusal::new(RefusalCause::InvalidPartitions, why));
     }
     if more.count < have {
-        return Err(ChangeRefusal::new(
-            RefusalCause::InvalidPartitions,
-            format!(
-                "The topic {} currently has {have} partition(s); {} would not be an increase.",
-                more.topic, more.count
-            ),
-        ));
+        let why = format!(
+            "The topic {} currently has {have} partition(s); {} would not be an increase.",
+            more.topic, more.count
+        );
+        return Err(ChangeRefusal::new(RefusalCause::InvalidPartitions, why));
     }
     let additional = more.count - have;
     if let Some(assignments) = &more.assignments
@@ -495,11 +485,7 @@ fn size(count: usize) -> i64 {
 }
 
 /// Checks a topic name against the existing topics, and against the names that its request has `taken`. Adds the name to those.
-fn check_name(
-    image: &ClusterImage,
-    taken: &mut BTreeSet<String>,
-    name: &str,
-) -> Result<(), ChangeRefusal> {
+fn check_name(image: &ClusterImage, taken: &mut BTreeSet<String>, name: &str) -> ChangeOutcome {
     if !taken.insert(name.to_owned()) {
         return Err(ChangeRefusal::invalid_request("Duplicate topic name."));
     }
@@ -508,10 +494,8 @@ fn check_name(
         return Err(invalid(format!("Topic name is invalid: {why}")));
     }
     if image.topic(name).is_some() {
-        return Err(ChangeRefusal::new(
-            RefusalCause::TopicAlreadyExists,
-            format!("Topic '{name}' already exists."),
-        ));
+        let why = format!("Topic '{name}' already exists.");
+        return Err(ChangeRefusal::new(RefusalCause::TopicAlreadyExists, why));
     }
     let earlier = taken.iter().map(String::as_str);
     if let Some(why) = why_directories_collide(image, earlier, name) {

@@ -7,14 +7,14 @@ pub mod plan;
 
 use balancer::tasks::is_decommissioned;
 use cluster::{
-    ClusterImage, EndedTransaction, RegisteredBroker, ResourceKind, TopicUndelete,
+    ClusterImage, ConfigResource, EndedTransaction, RegisteredBroker, TopicUndelete,
     settings::TopicLimits,
 };
-use protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord};
+use protocol::records::metadata::{MetadataRecord, PartitionRecord, TopicRecord};
 
 use self::plan::{CopyHolder, LastState, TopicDeletion, UndeletePlan};
 use super::{Decision, directories, topic_policy::TopicPolicy, topics};
-use crate::error::{ChangeRefusal, RefusalCause};
+use crate::error::{ChangeOutcome, ChangeRefusal, RefusalCause};
 
 /// Creates the deleted topic again. A plan that was already applied succeeds again, and writes nothing.
 pub fn decide(
@@ -22,7 +22,7 @@ pub fn decide(
     static_limits: TopicLimits,
     plan: &UndeletePlan,
     now: i64,
-) -> Decision<Result<(), ChangeRefusal>> {
+) -> Decision<ChangeOutcome> {
     let deletion = &plan.deletion;
     let is_undeleted =
         image.undeleted(deletion.topic_id).is_some_and(|it| it.offset == deletion.offset);
@@ -38,13 +38,11 @@ pub fn decide(
 }
 
 /// Checks that the current metadata allows the topic to be undeleted.
-pub fn check(image: &ClusterImage, deletion: &TopicDeletion) -> Result<(), ChangeRefusal> {
+pub fn check(image: &ClusterImage, deletion: &TopicDeletion) -> ChangeOutcome {
     let name = &deletion.topic;
     if let Some(why) = topics::why_invalid(name) {
-        return Err(ChangeRefusal::new(
-            RefusalCause::InvalidTopic,
-            format!("Topic name is invalid: {why}"),
-        ));
+        let why = format!("Topic name is invalid: {why}");
+        return Err(ChangeRefusal::new(RefusalCause::InvalidTopic, why));
     }
     if is_outdated(image, deletion) {
         let why = format!("Topic '{name}' has been undeleted since this deletion.");
@@ -79,12 +77,10 @@ fn records(
     image: &ClusterImage,
     plan: &UndeletePlan,
     now: i64,
-) -> Result<Vec<MetadataRecord>, ChangeRefusal> {
+) -> ChangeOutcome<Vec<MetadataRecord>> {
     let retriable = |why: String| {
-        ChangeRefusal::new(
-            RefusalCause::RequestTimedOut,
-            format!("{why} Nothing was changed: try again."),
-        )
+        let why = format!("{why} Nothing was changed: try again.");
+        ChangeRefusal::new(RefusalCause::RequestTimedOut, why)
     };
     if plan.deadline < now {
         return Err(retriable(
@@ -109,14 +105,9 @@ fn records(
     let mut records =
         Vec::from_iter(marks.chain([mark.record(*topic_id)]).map(MetadataRecord::Config));
     records.push(MetadataRecord::Topic(TopicRecord { name: topic.clone(), topic_id: *topic_id }));
-    records.extend(plan.deletion.configs.iter().map(|(name, value)| {
-        MetadataRecord::Config(ConfigRecord {
-            resource_type: ResourceKind::Topic.id(),
-            resource_name: topic.clone(),
-            name: name.clone(),
-            value: Some(value.clone()),
-        })
-    }));
+    for (name, value) in &plan.deletion.configs {
+        records.push(ConfigResource::topic(topic).record(name, Some(value.clone())).into());
+    }
     for (index, state) in &plan.deletion.partitions {
         let isr = plan.isrs.get(index).map_or(&[][..], Vec::as_slice);
         if (isr.is_empty() && !plan.partial.contains(index))
@@ -150,7 +141,7 @@ fn partition(
     index: i32,
     state: &LastState,
     isr: &[CopyHolder],
-) -> Result<PartitionRecord, ChangeRefusal> {
+) -> ChangeOutcome<PartitionRecord> {
     let holder = |id: i32| isr.iter().find(|it| it.broker_id == id);
     let mut replicas = state.replicas.clone();
     replicas.retain(|id| !state.adding_replicas.contains(id) || holder(*id).is_some());

@@ -11,13 +11,13 @@ use std::{
     sync::Arc,
 };
 
-use cluster::{ClusterImage, ConfigResource, NO_LEADER, ResourceKind};
+use cluster::{ClusterImage, ConfigResource, NO_LEADER};
 use network::clock::now;
 use protocol::{
     address::host_and_port,
     records::{
         control::{ControlRecord, VoterNode, VotersRecord},
-        metadata::{ConfigRecord, MetadataRecord, ProducerIdsRecord},
+        metadata::{MetadataRecord, ProducerIdsRecord},
     },
 };
 use storage::{
@@ -292,12 +292,8 @@ fn jump_ahead(source: &ClusterImage, round: u8) -> Result<ClusterImage, Error> {
         ..source.producer_ids.clone().unwrap_or_default()
     }));
     if source.topic(REMOTE_METADATA_TOPIC).is_some() {
-        records.push(MetadataRecord::Config(ConfigRecord {
-            resource_type: ResourceKind::Broker.id(),
-            resource_name: String::new(),
-            name: KEEP_REMOTE_SEGMENTS.to_owned(),
-            value: Some("true".to_owned()),
-        }));
+        let value = Some("true".to_owned());
+        records.push(ConfigResource::all_brokers().record(KEEP_REMOTE_SEGMENTS, value).into());
     }
     let mut image = ClusterImage::empty(&source.cluster_id);
     for record in &records {

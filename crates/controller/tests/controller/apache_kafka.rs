@@ -71,10 +71,7 @@ async fn a_broker_that_is_told_of_one_controller_finds_the_active_one_and_its_me
     let topic = image.topic("t").expect("the topic");
     assert_eq!(topic.partitions.len(), 4);
     assert_eq!(image.feature("metadata.version"), 33);
-    assert_eq!(
-        (image.acls.len(), image.client_quotas.len(), image.scram_credentials.len()),
-        (1, 1, 1)
-    );
+    assert_eq!((image.acls.len(), image.quotas().len(), image.credentials().len()), (1, 1, 1));
     assert!(image.topic("txn-commit").is_none());
     assert_eq!(active.location().await, quorum.location(2));
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use balancer::BalancerActions;
 use controller::{
     decisions::leaders::ElectionType,
-    error::{ChangeRefusal, Error},
+    error::{Error, ProposalResult},
 };
 use uuid::Uuid;
 
@@ -39,7 +39,7 @@ impl ActiveController {
     pub(super) async fn apply_balancing(
         &self,
         actions: BalancerActions,
-    ) -> Result<Result<BalancerActions, ChangeRefusal>, Error> {
+    ) -> ProposalResult<BalancerActions> {
         let applied = self.decisions().apply_balancing(actions.clone()).await;
         match &applied {
             Ok(Ok(applied)) => self.record_balancing(applied, &AuditOutcome::Succeeded),

@@ -104,15 +104,9 @@ fn names(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, Error> {
 }
 
 fn load(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, Error> {
-    let file = disk.open_to_read(path).map_err(|err| Error::io("open", path, err))?;
-    let read = || {
-        let size = usize::try_from(file.size()?).map_err(io::Error::other)?;
-        let mut bytes = vec![0; size];
-        let count = file.read_at(&mut bytes, 0)?;
-        bytes.truncate(count);
-        Ok(bytes)
-    };
-    read().map_err(|err| Error::io("read", path, err))
+    let read = storage::checkpoint::read(disk, path);
+    let bytes = read.and_then(|it| it.ok_or_else(|| io::ErrorKind::NotFound.into()));
+    bytes.map_err(|err| Error::io("read", path, err))
 }
 
 #[cfg(test)]

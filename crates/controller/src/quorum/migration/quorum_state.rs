@@ -5,7 +5,7 @@
 //! While one of several voters has a Raft log, its vote and its acknowledged entries are there, and its metadata log may lag. The file is
 //! then sealed: it has a version that Apache Kafka refuses, and is otherwise unchanged.
 
-use std::{io, path::Path};
+use std::path::Path;
 
 use serde_json::{Map, Value, json};
 use storage::disk::Disk;
@@ -124,17 +124,7 @@ fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Map<String, Value>>, Error
 
 /// Reads a whole small file, or returns `None` if it does not exist.
 pub(crate) fn read_file(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, Error> {
-    let read = || -> io::Result<Vec<u8>> {
-        let file = disk.open_to_read(path)?;
-        let mut bytes = vec![0; usize::try_from(file.size()?).unwrap_or(0)];
-        let read = file.read_at(&mut bytes, 0)?;
-        bytes.truncate(read);
-        Ok(bytes)
-    };
-    match read() {
-        Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).map_err(|err| Error::io("read", path, err)),
-    }
+    storage::checkpoint::read(disk, path).map_err(|err| Error::io("read", path, err))
 }
 
 fn write(disk: &dyn Disk, dir: &Path, state: &Value) -> Result<(), Error> {
