@@ -5,10 +5,8 @@ use std::{
     sync::Arc,
 };
 
-use cluster::{ClusterImage, PartitionInfo, Topic};
-use controller::decisions::recovery::{
-    BrokerReport, Key, ReplicaLogReport, awaits_sync, wants_reports,
-};
+use cluster::{ClusterImage, PartitionInfo, PartitionKey, Topic};
+use controller::decisions::recovery::{BrokerReport, ReplicaLogReport, awaits_sync, wants_reports};
 use storage::lock_order::{RankedMutex, ranks};
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -25,7 +23,7 @@ pub(super) struct RecoveryReports {
     /// The topics with a partition that [wants reports](wants_reports). Receivers are also woken when there is more to report.
     topic_ids: watch::Sender<BTreeSet<Uuid>>,
     /// For each partition that [awaits a sync](awaits_sync), the partition epoch in which this broker has synced its log.
-    synced_epochs: RankedMutex<BTreeMap<Key, i32>, { ranks::SYNCED_EPOCHS }>,
+    synced_epochs: RankedMutex<BTreeMap<PartitionKey, i32>, { ranks::SYNCED_EPOCHS }>,
 }
 
 impl RecoveryReports {
@@ -115,7 +113,7 @@ impl RecoveryReports {
     fn reported_replicas<'a>(
         &self,
         replicas: &'a ReplicaMap,
-    ) -> impl Iterator<Item = (Key, &'a ReplicaState, &'a PartitionInfo)> {
+    ) -> impl Iterator<Item = (PartitionKey, &'a ReplicaState, &'a PartitionInfo)> {
         let ids = self.topic_ids.borrow().clone();
         ids.into_iter().filter_map(|id| replicas.topic_by_id(id)).flat_map(|topic| {
             topic.states().filter_map(|(index, state)| {

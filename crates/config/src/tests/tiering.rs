@@ -272,7 +272,7 @@ fn the_brokers_defaults_must_fit_each_other_when_they_change() {
             ),
         ),
     ] {
-        let want = want.map_or(Ok(()), crate::check::dynamic);
+        let want = want.map_or(Ok(()), crate::error::invalid_dynamic);
         assert_eq!(
             config.check_broker_defaults(&values(settings), &BTreeMap::new()),
             want,
