@@ -5,7 +5,7 @@ mod realm;
 
 use realm::{Realm, entry, within};
 use security::sasl::{
-    gssapi::{KerberosError, GssapiRefusal, KerberosCredentials, ServerStep, KerberosService},
+    gssapi::{GssError, GssapiRefusal, KerberosCredentials, ServerStep, KerberosService},
     kerberos::KerberosNameRules,
 };
 
@@ -37,7 +37,7 @@ fn log_in(credentials: &KerberosCredentials, service: &KerberosService) -> Resul
     }
 }
 
-fn said(err: KerberosError) -> String {
+fn said(err: GssError) -> String {
     format!("client: {err}")
 }
 

@@ -38,7 +38,7 @@ use self::{
     store::StoreClient,
     upload::{UploadPacer, UploadSource},
 };
-use crate::segment::{PartitionId, RemoteLogSegment};
+use crate::segment::{PartitionId, RemoteSegment};
 
 /// The most objects that one call of [`Bucket::list`] returns.
 const LISTED_MAX: usize = 1000;
@@ -138,7 +138,7 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Unavailable`], also if the local file is short or unreadable. [`Self::delete`] removes what is left.
-    pub async fn upload(&self, segment: &RemoteLogSegment, files: SegmentUpload) -> Result<(), Error> {
+    pub async fn upload(&self, segment: &RemoteSegment, files: SegmentUpload) -> Result<(), Error> {
         let (log, files) = files.split();
         upload::upload(&self.0, segment, files, UploadSource::File(log), None).await
     }
@@ -147,7 +147,7 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Damaged`] if the local file is damaged or short. The text names the offset, and no manifest is written.
-    pub async fn upload_checked(&self, segment: &RemoteLogSegment, files: SegmentUpload) -> Result<(), Error> {
+    pub async fn upload_checked(&self, segment: &RemoteSegment, files: SegmentUpload) -> Result<(), Error> {
         let ((log, files), checker) = (files.split(), Some(BatchChecker::new(segment)));
         upload::upload(&self.0, segment, files, UploadSource::File(log), checker).await
     }
@@ -158,7 +158,7 @@ impl Bucket {
     /// It also returns the stream's error unchanged, and [`Error::Damaged`] if the pieces do not add up to `segment.size_bytes`.
     pub async fn upload_stream(
         &self,
-        segment: &RemoteLogSegment,
+        segment: &RemoteSegment,
         files: IndexFiles,
         log: impl Stream<Item = Result<Bytes, Error>> + Send,
     ) -> Result<(), Error> {
@@ -167,13 +167,13 @@ impl Bucket {
     }
 
     /// Whether the segment's manifest exists, bypassing the cache. It is `false` only if the store says for certain that it is missing.
-    pub async fn has_manifest(&self, segment: &RemoteLogSegment) -> Result<bool, Error> {
+    pub async fn has_manifest(&self, segment: &RemoteSegment) -> Result<bool, Error> {
         let names = self.0.layout.names(segment)?;
         Ok(self.0.store.size(&names.manifest).await?.is_some())
     }
 
     /// Deletes the segment's objects. A missing object is no error, but a missing bucket is.
-    pub async fn delete(&self, segment: &RemoteLogSegment) -> Result<(), Error> {
+    pub async fn delete(&self, segment: &RemoteSegment) -> Result<(), Error> {
         // No object can have an invalid name.
         if let Ok(names) = self.0.layout.names(segment) {
             // The manifest goes first: while it exists, the segment is whole.
@@ -193,7 +193,7 @@ impl Bucket {
     /// If the first batch cannot be read. A failure at a later one only ends the result.
     pub async fn read(
         &self,
-        segment: &RemoteLogSegment,
+        segment: &RemoteSegment,
         offset: i64,
         end: i64,
         max_bytes: usize,
@@ -203,7 +203,7 @@ impl Bucket {
     }
 
     /// Returns the aborted transactions whose markers are in the segment, in the order of their markers.
-    pub async fn aborted(&self, segment: &RemoteLogSegment) -> Result<Arc<[AbortedTxn]>, Error> {
+    pub async fn aborted(&self, segment: &RemoteSegment) -> Result<Arc<[AbortedTxn]>, Error> {
         if segment.txn_index_empty {
             return Ok(Arc::default());
         }
@@ -214,7 +214,7 @@ impl Bucket {
     /// Returns the first record among `offsets` whose timestamp is `timestamp` or later, if any.
     pub async fn find_timestamp(
         &self,
-        segment: &RemoteLogSegment,
+        segment: &RemoteSegment,
         timestamp: i64,
         offsets: Range<i64>,
     ) -> Result<Option<TimestampOffset>, Error> {
@@ -223,7 +223,7 @@ impl Bucket {
     }
 
     /// Downloads the segment's producer snapshot and leader epochs, which are not cached.
-    pub async fn aux_state(&self, segment: &RemoteLogSegment) -> Result<AuxState, Error> {
+    pub async fn aux_state(&self, segment: &RemoteSegment) -> Result<AuxState, Error> {
         let file = |file| indexes::uncached(&self.0, segment, file);
         let files =
             tokio::try_join!(file(IndexFile::ProducerSnapshot), file(IndexFile::LeaderEpochs));
@@ -283,7 +283,7 @@ impl BucketInner {
     /// them again, and so sees a repair.
     fn forget_if_damaged<T>(
         &self,
-        segment: &RemoteLogSegment,
+        segment: &RemoteSegment,
         result: Result<T, Error>,
     ) -> Result<T, Error> {
         if let Err(Error::Damaged(_)) = result {

@@ -14,7 +14,7 @@ mod model;
 
 use crate::{
     lineage::Lineage,
-    segment::{RemoteLogSegment, SegmentState},
+    segment::{RemoteSegment, SegmentState},
 };
 
 /// The leader's verdict on a segment whose copy or deletion has not finished.
@@ -28,7 +28,7 @@ pub enum DeletionVerdict {
 /// Decides whether to delete the segment. `copied_end` is the end of the chain of finished copies that begins at the segment's start, or at
 /// `start_offset` if that is later.
 pub fn of_unfinished(
-    segment: &RemoteLogSegment,
+    segment: &RemoteSegment,
     lineage: &Lineage,
     start_offset: i64,
     copied_end: i64,

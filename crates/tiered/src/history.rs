@@ -13,31 +13,31 @@ use protocol::batch::BatchHeader;
 use storage::checkpoint::parse_epochs;
 use uuid::Uuid;
 
-use crate::{lineage::Lineage, segment::RemoteLogSegment};
+use crate::{lineage::Lineage, segment::RemoteSegment};
 
 /// One version of a partition's records, up to the end of the segment `last`.
 #[derive(Debug, Clone)]
-pub struct PartitionHistory {
+pub struct LogHistory {
     pub lineage: Lineage,
     /// The segments with any of its records, by start offset. The end of one may belong to another history.
-    pub segments: Vec<RemoteLogSegment>,
-    pub last: RemoteLogSegment,
+    pub segments: Vec<RemoteSegment>,
+    pub last: RemoteSegment,
 }
 
 /// Two segments that have the same leader epoch at the last offset that both have.
 #[derive(Debug, Clone, Copy)]
 pub struct SegmentOverlap<'a> {
     /// The two segments, in the order of their uploads.
-    pub segments: [&'a RemoteLogSegment; 2],
+    pub segments: [&'a RemoteSegment; 2],
     pub offset: i64,
 }
 
-impl PartitionHistory {
+impl LogHistory {
     /// Builds the history that ends with `last`, which is among `all`. `epoch_file` is its leader epoch file, and may be empty. `conflicts`
     /// are the [`overlaps`] whose segments have different batches.
     pub fn of(
-        last: &RemoteLogSegment,
-        all: &[RemoteLogSegment],
+        last: &RemoteSegment,
+        all: &[RemoteSegment],
         conflicts: &[SegmentOverlap<'_>],
         epoch_file: &[u8],
     ) -> Self {
@@ -49,7 +49,7 @@ impl PartitionHistory {
             })
             .collect();
         let earlier = all.iter().filter(|it| rank(it) <= rank(last) && !excluded.contains(&it.id));
-        let mut segments: Vec<RemoteLogSegment> = earlier.cloned().collect();
+        let mut segments: Vec<RemoteSegment> = earlier.cloned().collect();
         let lineage = lineage(last, &segments, epoch_file);
         segments.retain(|it| !lineage.shared(it).is_empty());
         segments.sort_by_key(|it| it.start_offset);
@@ -57,18 +57,18 @@ impl PartitionHistory {
     }
 
     /// Returns the segments that have no record of another history, by start offset.
-    pub fn whole(&self) -> impl Iterator<Item = &RemoteLogSegment> {
+    pub fn whole(&self) -> impl Iterator<Item = &RemoteSegment> {
         self.segments.iter().filter(|it| self.lineage.has(it))
     }
 }
 
 /// Returns the segment with the highest leader epoch, and among those the highest offset.
-pub(crate) fn newest<'a>(segments: impl IntoIterator<Item = &'a RemoteLogSegment>) -> Option<&'a RemoteLogSegment> {
+pub(crate) fn newest<'a>(segments: impl IntoIterator<Item = &'a RemoteSegment>) -> Option<&'a RemoteSegment> {
     segments.into_iter().max_by_key(|it| rank(it))
 }
 
-pub(crate) fn overlaps(segments: &[RemoteLogSegment]) -> Vec<SegmentOverlap<'_>> {
-    let mut sorted: Vec<&RemoteLogSegment> = segments.iter().collect();
+pub(crate) fn overlaps(segments: &[RemoteSegment]) -> Vec<SegmentOverlap<'_>> {
+    let mut sorted: Vec<&RemoteSegment> = segments.iter().collect();
     sorted.sort_by_key(|it| it.start_offset);
     let mut overlaps = Vec::new();
     for (at, one) in sorted.iter().enumerate() {
@@ -100,7 +100,7 @@ pub fn is_same_batch(one: Option<BatchHeader>, other: Option<BatchHeader>) -> Op
 
 /// Returns the ranges within `offsets` that no segment covers. The segments must ascend by start offset.
 pub fn gaps<'a>(
-    segments: impl Iterator<Item = &'a RemoteLogSegment>,
+    segments: impl Iterator<Item = &'a RemoteSegment>,
     offsets: &Range<i64>,
 ) -> Vec<Range<i64>> {
     let mut gaps = Vec::new();
@@ -114,17 +114,17 @@ pub fn gaps<'a>(
     gaps
 }
 
-fn rank(segment: &RemoteLogSegment) -> (Option<i32>, i64, Uuid) {
+fn rank(segment: &RemoteSegment) -> (Option<i32>, i64, Uuid) {
     let epoch = segment.epoch_at(segment.end_offset);
     (epoch, segment.end_offset, segment.id)
 }
 
-fn upload_order(segment: &RemoteLogSegment) -> (i64, Uuid) {
+fn upload_order(segment: &RemoteSegment) -> (i64, Uuid) {
     (segment.event_timestamp_ms, segment.id)
 }
 
 /// Returns the leader epochs before the end of `last`, as far back as its epoch file and the other segments have them.
-fn lineage(last: &RemoteLogSegment, segments: &[RemoteLogSegment], epoch_file: &[u8]) -> Lineage {
+fn lineage(last: &RemoteSegment, segments: &[RemoteSegment], epoch_file: &[u8]) -> Lineage {
     let mut lineage = Lineage {
         epochs: parse_epochs(epoch_file).unwrap_or_default(),
         end_offset: last.next_offset(),
@@ -163,14 +163,14 @@ mod tests {
     fn two_runs_in_one_epoch_keep_their_own_segments() {
         // The backup ends at 10. The lost run has come to 40, and the restored one to 30.
         let starts = [0, 10, 20, 30, 10, 20].into_iter().zip(1..);
-        let all = Vec::from_iter(starts.map(|(start, time)| RemoteLogSegment {
+        let all = Vec::from_iter(starts.map(|(start, time)| RemoteSegment {
             id: Uuid::from_u128(time),
             event_timestamp_ms: time.try_into().unwrap(),
             ..segment(&[(0, start)], start + 10)
         }));
         let conflicts = overlaps(&all);
         let ids = |last: usize| {
-            let history = PartitionHistory::of(&all[last], &all, &conflicts, b"");
+            let history = LogHistory::of(&all[last], &all, &conflicts, b"");
             Vec::from_iter(history.whole().map(|it| it.id.as_u128()))
         };
         assert_eq!((ids(3), ids(5)), (vec![1, 2, 3, 4], vec![1, 5, 6]));

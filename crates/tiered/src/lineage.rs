@@ -7,7 +7,7 @@
 
 use std::ops::Range;
 
-use crate::segment::{RemoteLogSegment, SegmentState};
+use crate::segment::{RemoteSegment, SegmentState};
 
 /// The history of a replica's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct Lineage {
 
 impl Lineage {
     /// Returns the offsets of a finished segment that hold this log's records. They are its first ones, and may be none.
-    pub fn shared(&self, segment: &RemoteLogSegment) -> Range<i64> {
+    pub fn shared(&self, segment: &RemoteSegment) -> Range<i64> {
         let ends = spans(&segment.epochs, segment.next_offset()).filter_map(|(epoch, theirs)| {
             let at = self.epochs.binary_search_by_key(&epoch, |it| it.0).ok()?;
             let (_, ours) = spans(&self.epochs[at..], self.end_offset).next()?;
@@ -32,14 +32,14 @@ impl Lineage {
     }
 
     /// Whether the segment is finished, and all of it is this log's. Only such a segment counts as a copy.
-    pub fn has(&self, segment: &RemoteLogSegment) -> bool {
+    pub fn has(&self, segment: &RemoteSegment) -> bool {
         let shared = self.shared(segment);
         !shared.is_empty() && shared.end == segment.next_offset()
     }
 
     /// Returns the end of the copied offsets, which was `end`, after adding a segment that leaves no gap. Segments must come by ascending
     /// end.
-    pub fn extend(&self, end: i64, segment: &RemoteLogSegment) -> i64 {
+    pub fn extend(&self, end: i64, segment: &RemoteSegment) -> i64 {
         if segment.start_offset <= end && self.has(segment) {
             end.max(segment.next_offset())
         } else {
@@ -48,7 +48,7 @@ impl Lineage {
     }
 
     /// Whether the segment has records of a later leader than any that this log knows.
-    pub(crate) fn is_before(&self, segment: &RemoteLogSegment) -> bool {
+    pub(crate) fn is_before(&self, segment: &RemoteSegment) -> bool {
         self.epochs.last().map(|it| it.0) < segment.epochs.last().map(|it| it.0)
     }
 
@@ -72,7 +72,7 @@ impl Lineage {
     /// Returns the epochs before the known ones, as far back as `segments` have them. Segments must come by ascending end.
     ///
     /// If two histories lead up to the known one, the later leader's holds.
-    pub fn earlier_epochs(&self, mut segments: Vec<RemoteLogSegment>) -> Vec<(i32, i64)> {
+    pub fn earlier_epochs(&self, mut segments: Vec<RemoteSegment>) -> Vec<(i32, i64)> {
         let Some(&(mut epoch, mut offset)) = self.epochs.first() else {
             return Vec::new();
         };
@@ -112,8 +112,8 @@ pub(crate) mod tests {
     use crate::segment::PartitionId;
 
     /// A finished segment of 100 bytes that ends before `next_offset`.
-    pub(crate) fn segment(epochs: &[(i32, i64)], next_offset: i64) -> RemoteLogSegment {
-        RemoteLogSegment {
+    pub(crate) fn segment(epochs: &[(i32, i64)], next_offset: i64) -> RemoteSegment {
+        RemoteSegment {
             partition: PartitionId { topic_id: Uuid::nil(), index: 0 },
             topic: "t".to_owned(),
             id: Uuid::nil(),
@@ -160,7 +160,7 @@ pub(crate) mod tests {
     #[test]
     fn only_finished_segments_without_a_gap_count_as_copied() {
         let log = lineage(&[(0, 0)], 100);
-        let unfinished = RemoteLogSegment { state: SegmentState::CopyStarted, ..segment(&[(0, 25)], 40) };
+        let unfinished = RemoteSegment { state: SegmentState::CopyStarted, ..segment(&[(0, 25)], 40) };
         let segments = [
             segment(&[(0, 0)], 10),
             segment(&[(0, 15)], 20),

@@ -18,14 +18,14 @@ use protocol::{
 use uuid::Uuid;
 
 pub use self::catalog::SegmentCatalog;
-use crate::segment::{PartitionId, RemoteLogSegment, SegmentState};
+use crate::segment::{PartitionId, RemoteSegment, SegmentState};
 
 pub const TOPIC: &str = "__remote_log_metadata";
 
 /// The change that a record makes to a segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum SegmentChange {
-    Add(RemoteLogSegment),
+    Add(RemoteSegment),
     Update(SegmentUpdate),
 }
 
@@ -54,12 +54,12 @@ pub fn partition_of(partition: PartitionId, partition_count: i32) -> i32 {
 ///
 /// # Panics
 /// If the topic's name is longer than 32,767 bytes. No valid name is.
-pub fn started(segment: &RemoteLogSegment) -> Bytes {
+pub fn started(segment: &RemoteSegment) -> Bytes {
     encode(segment, SegmentState::CopyStarted)
 }
 
 /// Returns the value of the record that gives `segment` a new state. `now` is in ms since the epoch. Panics as [`started`] does.
-pub fn updated(segment: &RemoteLogSegment, state: SegmentState, broker_id: i32, now: i64) -> Bytes {
+pub fn updated(segment: &RemoteSegment, state: SegmentState, broker_id: i32, now: i64) -> Bytes {
     let record = RemoteLogSegmentMetadataUpdateRecord {
         remote_log_segment_id: record_id(segment),
         broker_id,
@@ -73,14 +73,14 @@ pub fn updated(segment: &RemoteLogSegment, state: SegmentState, broker_id: i32, 
 
 /// Returns the values of the records about a whole segment that was found in the bucket. They keep the time of its upload, which tells its
 /// [history](crate::history). In one batch, they show no unfinished copy. Panics as [`started`] does.
-pub fn found(segment: &RemoteLogSegment) -> [Bytes; 2] {
+pub fn found(segment: &RemoteSegment) -> [Bytes; 2] {
     let broker_id = segment.broker_id;
     let time = segment.event_timestamp_ms;
     [started(segment), updated(segment, SegmentState::CopyFinished, broker_id, time)]
 }
 
 /// Encodes all of a segment's metadata, with `state`. The value decodes as [`SegmentChange::Add`].
-pub(crate) fn encode(segment: &RemoteLogSegment, state: SegmentState) -> Bytes {
+pub(crate) fn encode(segment: &RemoteSegment, state: SegmentState) -> Bytes {
     let epochs = segment.epochs.iter();
     let epochs = epochs.map(|&(leader_epoch, offset)| SegmentLeaderEpoch { leader_epoch, offset });
     let record = RemoteLogSegmentMetadataRecord {
@@ -127,7 +127,7 @@ impl SegmentChange {
 
     /// Changes `known`, which is `None` before the copy starts and after the deletion finishes. A change that is not allowed
     /// leaves it as it is, and the error says why.
-    pub(crate) fn apply(self, known: &mut Option<RemoteLogSegment>) -> Result<(), String> {
+    pub(crate) fn apply(self, known: &mut Option<RemoteSegment>) -> Result<(), String> {
         use SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
         let update = match self {
             SegmentChange::Add(segment) if segment.state == CopyStarted => {
@@ -165,7 +165,7 @@ impl SegmentChange {
     }
 }
 
-fn segment(record: RemoteLogSegmentMetadataRecord) -> Result<RemoteLogSegment, String> {
+fn segment(record: RemoteLogSegmentMetadataRecord) -> Result<RemoteSegment, String> {
     let start_offset = record.start_offset;
     let end_offset = record.end_offset;
     if start_offset < 0 || end_offset < start_offset || end_offset == i64::MAX {
@@ -180,7 +180,7 @@ fn segment(record: RemoteLogSegmentMetadataRecord) -> Result<RemoteLogSegment, S
     // Apache Kafka reads the epochs into a sorted map.
     let epochs = record.segment_leader_epochs.iter();
     let epochs: BTreeMap<i32, i64> = epochs.map(|it| (it.leader_epoch, it.offset)).collect();
-    Ok(RemoteLogSegment {
+    Ok(RemoteSegment {
         partition: partition(&id),
         topic: id.topic_id_partition.name,
         id: id.id,
@@ -216,7 +216,7 @@ fn partition(id: &RemoteLogSegmentId) -> PartitionId {
     PartitionId { topic_id: id.topic_id_partition.id, index: id.topic_id_partition.partition }
 }
 
-fn record_id(segment: &RemoteLogSegment) -> RemoteLogSegmentId {
+fn record_id(segment: &RemoteSegment) -> RemoteLogSegmentId {
     RemoteLogSegmentId {
         topic_id_partition: TopicIdPartition {
             name: segment.topic.clone(),
@@ -244,8 +244,8 @@ mod tests {
         records.map(|record| record.unwrap().value.unwrap()).collect()
     }
 
-    fn sample() -> RemoteLogSegment {
-        RemoteLogSegment {
+    fn sample() -> RemoteSegment {
+        RemoteSegment {
             partition: PartitionId {
                 topic_id: Uuid::from_u64_pair((-5i64).cast_unsigned(), 77),
                 index: 3,
@@ -275,7 +275,7 @@ mod tests {
                 let change = SegmentChange::decode(value.clone()).unwrap().unwrap();
                 let (partition, id) = change.subject();
                 assert_eq!(partition_of(partition, 7), metadata_partition);
-                let known: &mut Option<RemoteLogSegment> = segments.entry(id).or_default();
+                let known: &mut Option<RemoteSegment> = segments.entry(id).or_default();
                 let ours = match &change {
                     SegmentChange::Add(segment) => started(segment),
                     SegmentChange::Update(it) => updated(
@@ -295,7 +295,7 @@ mod tests {
     fn each_type_of_record_is_as_kafka_serializes_it() {
         let values = values("remote-types");
         assert_eq!(SegmentChange::decode(values[0].clone()), Ok(Some(SegmentChange::Add(sample()))));
-        assert_eq!(started(&RemoteLogSegment { state: SegmentState::CopyFinished, ..sample() }), values[0]);
+        assert_eq!(started(&RemoteSegment { state: SegmentState::CopyFinished, ..sample() }), values[0]);
         assert_eq!(updated(&sample(), SegmentState::CopyFinished, 3, 1_700_000_000_002), values[1]);
         assert_eq!(SegmentChange::decode(values[2].clone()), Ok(None));
         assert_eq!(SegmentChange::decode(values[3].clone()), Ok(None));

@@ -26,8 +26,8 @@ use uuid::Uuid;
 pub use self::indexer::SegmentIndexer;
 use crate::{
     bucket::IndexFiles,
-    history::PartitionHistory,
-    segment::{RemoteLogSegment, SegmentState},
+    history::LogHistory,
+    segment::{RemoteSegment, SegmentState},
 };
 
 /// The config of a topic that is being restored. It refuses every write, and followers do not check the size of batches.
@@ -39,7 +39,7 @@ const LEADER_EPOCH: Range<usize> = 12..16;
 /// A segment of the history that is restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChainLink {
-    pub source: RemoteLogSegment,
+    pub source: RemoteSegment,
     /// The offset after the last one that is copied. Later records of the segment belong to another history.
     pub next_offset: i64,
     /// The transactions to abort after the segment. The caller fills them in before a gap, and at the end.
@@ -64,7 +64,7 @@ pub struct RestoreTarget<'a> {
 #[derive(Debug, Clone)]
 pub struct RestoredSegment<'a> {
     /// The segment's metadata. Its size is the source's, which is too large if the link is cut.
-    pub segment: RemoteLogSegment,
+    pub segment: RemoteSegment,
     pub content: RestoredContent<'a>,
     log_start_offset: i64,
     is_last: bool,
@@ -81,7 +81,7 @@ pub enum RestoredContent<'a> {
 }
 
 /// Returns the fewest segments that hold all offsets of the history, ascending. They may overlap, and leave gaps.
-pub fn chain(history: &PartitionHistory) -> Vec<ChainLink> {
+pub fn chain(history: &LogHistory) -> Vec<ChainLink> {
     let links = history.segments.iter().map(|source| ChainLink {
         next_offset: history.lineage.shared(source).end,
         source: source.clone(),
@@ -243,7 +243,7 @@ impl RestoredSegment<'_> {
 }
 
 /// Returns the segment after `previous` that aborts these transactions.
-fn markers(previous: &RemoteLogSegment, open: &[OpenTransaction]) -> (RemoteLogSegment, RestoredContent<'static>) {
+fn markers(previous: &RemoteSegment, open: &[OpenTransaction]) -> (RemoteSegment, RestoredContent<'static>) {
     let (key, value) = ControlRecord::Abort(EndTxnMarker { coordinator_epoch: 0 }).encode();
     let mut batches = Vec::new();
     let mut txn_index = Vec::new();
@@ -269,7 +269,7 @@ fn markers(previous: &RemoteLogSegment, open: &[OpenTransaction]) -> (RemoteLogS
         };
         txn_index.extend(aborted.encode());
     }
-    let segment = RemoteLogSegment {
+    let segment = RemoteSegment {
         start_offset,
         end_offset,
         epochs: vec![(0, start_offset)],
@@ -297,9 +297,9 @@ mod tests {
 
     /// Returns the chain of the history with the highest leader epoch.
     #[allow(clippy::needless_pass_by_value)]
-    fn chain(segments: Vec<RemoteLogSegment>, epoch_file: &[u8]) -> Vec<ChainLink> {
+    fn chain(segments: Vec<RemoteSegment>, epoch_file: &[u8]) -> Vec<ChainLink> {
         let last = history::newest(&segments).unwrap();
-        super::chain(&PartitionHistory::of(last, &segments, &[], epoch_file))
+        super::chain(&LogHistory::of(last, &segments, &[], epoch_file))
     }
 
     fn offsets(chain: &[ChainLink]) -> Vec<Range<i64>> {

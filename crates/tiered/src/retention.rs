@@ -6,7 +6,7 @@ use storage::config::LogSettings;
 
 use crate::{
     lineage::Lineage,
-    segment::{RemoteLogSegment, SegmentState},
+    segment::{RemoteSegment, SegmentState},
 };
 
 /// One pass of retention over a partition's segments, by ascending end.
@@ -25,7 +25,7 @@ pub struct RemoteRetention<'a> {
 
 impl RemoteRetention<'_> {
     /// Decides whether the next segment is deleted. Returns `Break` if it and all later ones stay.
-    pub fn deletes(&mut self, segment: &RemoteLogSegment) -> ControlFlow<(), bool> {
+    pub fn deletes(&mut self, segment: &RemoteSegment) -> ControlFlow<(), bool> {
         // A leader that has not heard of its successor must leave that one's copies alone.
         if segment.state != SegmentState::CopyFinished || self.lineage.is_before(segment) {
             return ControlFlow::Continue(false);
@@ -59,7 +59,7 @@ mod tests {
     /// The ends of the deleted segments, and the new start offset. The time is 100, and a segment's timestamp is its end.
     fn check(
         lineage: &Lineage,
-        segments: &[RemoteLogSegment],
+        segments: &[RemoteSegment],
         start_offset: i64,
         (retention_ms, retention_bytes): (i64, i64),
     ) -> (Vec<i64>, i64) {
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn overlapping_and_failed_copies_do_not_stop_retention() {
-        let failed = RemoteLogSegment { state: SegmentState::CopyStarted, ..segment(&[(0, 0)], 9) };
+        let failed = RemoteSegment { state: SegmentState::CopyStarted, ..segment(&[(0, 0)], 9) };
         let segments =
             [failed, segment(&[(0, 0)], 10), segment(&[(0, 5)], 20), segment(&[(0, 20)], 30)];
         assert_eq!(check(&lineage(&[(0, 0)], 45), &segments, 0, (75, -1)), (vec![10, 20], 20));

@@ -22,7 +22,7 @@ pub enum SegmentState {
 
 /// One copy of a segment. Another attempt to copy the same records has another id.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RemoteLogSegment {
+pub struct RemoteSegment {
     pub partition: PartitionId,
     pub topic: String,
     pub id: Uuid,
@@ -46,7 +46,7 @@ pub struct RemoteLogSegment {
     pub state: SegmentState,
 }
 
-impl RemoteLogSegment {
+impl RemoteSegment {
     /// Returns the offset after the segment's last one.
     pub fn next_offset(&self) -> i64 {
         self.end_offset.saturating_add(1)

@@ -10,9 +10,9 @@ use network::clock;
 use protocol::error::ErrorCode;
 use replication::{partition::Partition, replica::follower::PartitionRequest};
 use storage::log::LogState;
-use tiered::segment::{RemoteLogSegment, SegmentState};
+use tiered::segment::{RemoteSegment, SegmentState};
 
-use super::{Error, TieringTask, Tiering, id_of, stats::RemoteOperation};
+use super::{Error, TieringTask, Tiering, id_of, stats::RemoteCall};
 
 impl Tiering {
     pub(super) fn serve_followers(&self) {
@@ -29,7 +29,7 @@ impl Tiering {
                 let begun = tiering.begin_at_tier(&partition, fetched).await;
                 tiering.remote.stats.count(
                     &partition.name().topic,
-                    RemoteOperation::BuildState,
+                    RemoteCall::BuildState,
                     begun.as_ref().map(|()| 0),
                 );
                 tiering.check("begin the replica after the remote segments", &partition, begun);
@@ -86,7 +86,7 @@ impl Tiering {
         partition: &Partition,
         leader: &LeaderClient<'_>,
         offset: i64,
-    ) -> Result<RemoteLogSegment, Error> {
+    ) -> Result<RemoteSegment, Error> {
         let id = id_of(partition);
         let index = self.current_index(id).await?;
         let candidates =

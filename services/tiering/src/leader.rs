@@ -11,7 +11,7 @@ use tiered::{
     index::RemoteIndex,
     lineage::Lineage,
     retention::RemoteRetention,
-    segment::{PartitionId, RemoteLogSegment, SegmentState},
+    segment::{PartitionId, RemoteSegment, SegmentState},
 };
 
 use super::{
@@ -30,9 +30,9 @@ struct RoundPlan {
     leader_epoch: i32,
     lineage: Lineage,
     /// Segments that have expired, and those whose deletion has begun.
-    to_delete: Vec<RemoteLogSegment>,
+    to_delete: Vec<RemoteSegment>,
     /// Unfinished copies whose records are in finished ones. They are deleted unless they have a manifest.
-    replaced: Vec<RemoteLogSegment>,
+    replaced: Vec<RemoteSegment>,
     /// How many of `to_delete` are failed copies that must be repeated.
     failed_copies: usize,
     to_copy: Vec<LocalSegment>,
@@ -221,7 +221,7 @@ fn verdict(
     index: &RemoteIndex,
     lineage: &Lineage,
     start_offset: i64,
-    unfinished: &RemoteLogSegment,
+    unfinished: &RemoteSegment,
 ) -> Result<DeletionVerdict, Error> {
     let mut copied_end = unfinished.start_offset.max(start_offset);
     if unfinished.state == SegmentState::CopyStarted {

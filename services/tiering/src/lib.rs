@@ -58,7 +58,7 @@ use tiered::{
     bucket::{self, Bucket},
     index::{self, RemoteIndex},
     lineage::Lineage,
-    segment::{PartitionId, RemoteLogSegment},
+    segment::{PartitionId, RemoteSegment},
 };
 use tokio::sync::Semaphore;
 use tracing::{error, warn};
@@ -273,7 +273,7 @@ impl Tiering {
         partition: PartitionId,
         offset: i64,
         max: usize,
-    ) -> Result<Vec<RemoteLogSegment>, Error> {
+    ) -> Result<Vec<RemoteSegment>, Error> {
         let index = self.remote.index();
         let scan = move || {
             let mut segments = Vec::new();

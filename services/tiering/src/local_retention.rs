@@ -11,7 +11,7 @@ use replication::partition::Partition;
 use tiered::{
     history,
     index::RemoteIndex,
-    segment::{RemoteLogSegment, SegmentState},
+    segment::{RemoteSegment, SegmentState},
 };
 
 use super::{Error, TieringTask, Tiering, batch_at, copied_end, id_of, lineage_of};
@@ -63,7 +63,7 @@ impl Tiering {
 
     /// Checks that the copy has this log's records. After a restore from a backup, a segment of the lost records can have the same offsets
     /// and leader epochs as this log.
-    async fn check_origin(&self, copy: &RemoteLogSegment, partition: &Partition) -> Result<(), Error> {
+    async fn check_origin(&self, copy: &RemoteSegment, partition: &Partition) -> Result<(), Error> {
         if copy.broker_id == self.host.node_id() && self.remote.opened_at <= copy.event_timestamp_ms
         {
             return Ok(());
@@ -81,7 +81,7 @@ impl Tiering {
         }
     }
 
-    async fn why_missing(&self, copy: &RemoteLogSegment) -> Result<Error, Error> {
+    async fn why_missing(&self, copy: &RemoteSegment) -> Result<Error, Error> {
         if self.state_of(copy).await? != Some(SegmentState::CopyFinished) {
             return Ok(Error::Superseded);
         }

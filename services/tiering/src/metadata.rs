@@ -19,7 +19,7 @@ use protocol::{
 use tiered::{
     index::RemoteIndex,
     metadata::{self, TOPIC},
-    segment::{PartitionId, RemoteLogSegment, SegmentState},
+    segment::{PartitionId, RemoteSegment, SegmentState},
 };
 use tracing::warn;
 
@@ -77,7 +77,7 @@ impl Tiering {
     }
 
     /// Returns the committed state of a segment, or `None` if it is unknown or its deletion has finished.
-    pub(super) async fn state_of(&self, segment: &RemoteLogSegment) -> Result<Option<SegmentState>, Error> {
+    pub(super) async fn state_of(&self, segment: &RemoteSegment) -> Result<Option<SegmentState>, Error> {
         let partition = segment.partition;
         let id = segment.id;
         let index = self.current_index(partition).await?;
@@ -120,14 +120,14 @@ impl Tiering {
     }
 
     /// Commits a new segment, and reads it back.
-    pub(super) async fn record_start(&self, segment: &RemoteLogSegment) -> Result<(), Error> {
+    pub(super) async fn record_start(&self, segment: &RemoteSegment) -> Result<(), Error> {
         let values = [metadata::started(segment)];
         self.retry(|| self.write(segment.partition, &values)).await?;
         self.current_index(segment.partition).await.map(drop)
     }
 
     /// Commits the new state of segments of one partition, and reads it back. The index drops a change that is not allowed.
-    pub(super) async fn record(&self, segments: &[RemoteLogSegment], state: SegmentState) -> Result<(), Error> {
+    pub(super) async fn record(&self, segments: &[RemoteSegment], state: SegmentState) -> Result<(), Error> {
         let Some(first) = segments.first() else {
             return Ok(());
         };
@@ -137,7 +137,7 @@ impl Tiering {
     }
 
     /// Commits whole segments of one partition that were found in the bucket, the newest last, and reads them back.
-    pub(super) async fn record_found(&self, segments: &[&RemoteLogSegment]) -> Result<(), Error> {
+    pub(super) async fn record_found(&self, segments: &[&RemoteSegment]) -> Result<(), Error> {
         for batch in segments.chunks(BATCH_MAX) {
             let values = Vec::from_iter(batch.iter().flat_map(|it| metadata::found(it)));
             self.retry(|| self.write(batch[0].partition, &values)).await?;
@@ -150,7 +150,7 @@ impl Tiering {
     pub(super) async fn record_at_once(
         &self,
         id: PartitionId,
-        segments: &[RemoteLogSegment],
+        segments: &[RemoteSegment],
         state: SegmentState,
     ) -> Result<(), Error> {
         Ok(self.write(id, &self.updates(segments, state)).await?)
@@ -178,7 +178,7 @@ impl Tiering {
         Ok(self.partition_count()?)
     }
 
-    fn updates(&self, segments: &[RemoteLogSegment], state: SegmentState) -> Vec<Bytes> {
+    fn updates(&self, segments: &[RemoteSegment], state: SegmentState) -> Vec<Bytes> {
         let updated =
             |segment| metadata::updated(segment, state, self.host.node_id(), clock::now());
         segments.iter().map(updated).collect()

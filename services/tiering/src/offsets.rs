@@ -9,7 +9,7 @@ use storage::log::TimestampOffset;
 use tiered::{
     index::RemoteIndex,
     lineage::Lineage,
-    segment::{PartitionId, RemoteLogSegment},
+    segment::{PartitionId, RemoteSegment},
 };
 
 use super::{Error, Tiering, copied_end, id_of, lineage_of, stop_if};
@@ -107,7 +107,7 @@ fn next_candidate(
     lineage: &Lineage,
     timestamp: i64,
     offsets: Range<i64>,
-) -> Result<(i64, Option<(RemoteLogSegment, i64)>), Error> {
+) -> Result<(i64, Option<(RemoteSegment, i64)>), Error> {
     let mut next = offsets.start;
     let mut candidate = None;
     index.scan(id, next, |segment| {

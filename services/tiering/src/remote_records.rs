@@ -13,10 +13,10 @@ use storage::aborted::AbortedTxn;
 use tiered::{
     index::RemoteIndex,
     lineage::Lineage,
-    segment::{PartitionId, RemoteLogSegment},
+    segment::{PartitionId, RemoteSegment},
 };
 
-use super::{Error, RemoteRead, Tiering, id_of, lineage_of, stats::RemoteOperation, stop_if};
+use super::{Error, RemoteRead, Tiering, id_of, lineage_of, stats::RemoteCall, stop_if};
 
 /// The size limit of a read, unless the first batch is larger. It bounds the memory of pending reads.
 const READ_MAX_BYTES: usize = 1 << 20;
@@ -65,7 +65,7 @@ impl Tiering {
             return Err(Error::NoSegment(wanted.offset));
         }
         let size = read.as_ref().map(|it| it.bytes.len() as u64);
-        self.remote.stats.count(&partition.name().topic, RemoteOperation::Fetch, size);
+        self.remote.stats.count(&partition.name().topic, RemoteCall::Fetch, size);
         match size {
             Ok(size) => {
                 limits
@@ -141,7 +141,7 @@ impl Tiering {
         &self,
         partition: &Partition,
         offset: i64,
-    ) -> Result<(RemoteLogSegment, i64), Error> {
+    ) -> Result<(RemoteSegment, i64), Error> {
         let id = id_of(partition);
         let lineage = self.lineage_from(partition, offset).await?;
         let find = |index: Arc<RemoteIndex>| {
@@ -168,7 +168,7 @@ impl Tiering {
     async fn aborted(
         &self,
         partition: &Partition,
-        first: RemoteLogSegment,
+        first: RemoteSegment,
         from: i64,
         to: i64,
     ) -> Result<Vec<AbortedTxn>, Error> {
@@ -217,7 +217,7 @@ fn with_aborted(
     id: PartitionId,
     lineage: &Lineage,
     offsets: Range<i64>,
-) -> Result<Vec<RemoteLogSegment>, Error> {
+) -> Result<Vec<RemoteSegment>, Error> {
     let mut segments = Vec::new();
     index.scan_with_aborted(id, offsets.start, |segment| {
         let shared = lineage.shared(&segment);

@@ -8,7 +8,7 @@ use protocol::error::ErrorCode;
 use replication::partition::Partition;
 use tiered::{
     bucket::{self, IndexFiles, SegmentUpload},
-    segment::RemoteLogSegment,
+    segment::RemoteSegment,
 };
 use tracing::{error, warn};
 
@@ -22,7 +22,7 @@ impl Tiering {
     pub(super) async fn upload_from_follower(
         &self,
         partition: &Partition,
-        segment: &RemoteLogSegment,
+        segment: &RemoteSegment,
         local: SegmentUpload,
         damage: &str,
     ) -> Result<(), Error> {
@@ -67,7 +67,7 @@ impl Tiering {
     fn batches_of<'a>(
         &'a self,
         follower: i32,
-        segment: &'a RemoteLogSegment,
+        segment: &'a RemoteSegment,
     ) -> impl Stream<Item = Result<Bytes, bucket::Error>> + Send + 'a {
         let fetches = stream::try_unfold(segment.start_offset, move |offset| async move {
             if segment.end_offset < offset {

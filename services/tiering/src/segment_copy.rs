@@ -12,12 +12,12 @@ use storage::log::{LocalSegment, SegmentFiles};
 use tiered::{
     bucket::{self, SegmentUpload},
     lineage::Lineage,
-    segment::{RemoteLogSegment, SegmentState},
+    segment::{RemoteSegment, SegmentState},
 };
 use tracing::info;
 use uuid::Uuid;
 
-use super::{Error, Tiering, id_of, stats::RemoteOperation};
+use super::{Error, Tiering, id_of, stats::RemoteCall};
 
 impl Tiering {
     /// Copies a sealed segment of a partition that this broker leads in `leader_epoch`.
@@ -35,7 +35,7 @@ impl Tiering {
 
         let copied = self.upload(partition, leader_epoch, lineage, *local).await;
         let size = copied.as_ref().map(|()| local.size_bytes);
-        self.remote.stats.count(&partition.name().topic, RemoteOperation::Copy, size);
+        self.remote.stats.count(&partition.name().topic, RemoteCall::Copy, size);
         copied
     }
 
@@ -54,7 +54,7 @@ impl Tiering {
         check_wanted()?;
         let log = partition.log();
         let files = self.blocking(move || Ok(log.segment_files(&local, clock::now())?)).await?;
-        let segment = RemoteLogSegment {
+        let segment = RemoteSegment {
             partition: id_of(partition),
             topic: partition.name().topic.to_string(),
             id: Uuid::new_v4(),
@@ -104,7 +104,7 @@ impl Tiering {
     }
 
     /// Begins the deletion of a copy for which this process has sent no COPY_SEGMENT_FINISHED.
-    async fn abandon(&self, segment: &RemoteLogSegment) -> Result<(), Error> {
+    async fn abandon(&self, segment: &RemoteSegment) -> Result<(), Error> {
         match self.state_of(segment).await? {
             Some(SegmentState::CopyStarted) => {
                 self.record(slice::from_ref(segment), SegmentState::DeleteStarted).await

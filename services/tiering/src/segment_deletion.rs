@@ -1,16 +1,16 @@
 //! The deletion of remote segments: DELETE_SEGMENT_STARTED, the objects, DELETE_SEGMENT_FINISHED.
 
-use tiered::segment::{RemoteLogSegment, SegmentState};
+use tiered::segment::{RemoteSegment, SegmentState};
 use tracing::info;
 
-use super::{Error, Tiering, stats::RemoteOperation};
+use super::{Error, Tiering, stats::RemoteCall};
 
 /// The most segments whose state changes go into one record batch.
 pub(super) const BATCH_MAX: usize = 100;
 
 impl Tiering {
     /// Deletes at most [`BATCH_MAX`] segments of one partition, in their order.
-    pub(super) async fn delete(&self, segments: &[RemoteLogSegment]) -> Result<(), Error> {
+    pub(super) async fn delete(&self, segments: &[RemoteSegment]) -> Result<(), Error> {
         if segments.is_empty() {
             return Ok(());
         }
@@ -32,9 +32,9 @@ impl Tiering {
         deleted
     }
 
-    async fn delete_objects(&self, segment: &RemoteLogSegment) -> Result<(), Error> {
+    async fn delete_objects(&self, segment: &RemoteSegment) -> Result<(), Error> {
         let deleted = self.remote.bucket.delete(segment).await.map_err(Error::from);
-        self.remote.stats.count(&segment.topic, RemoteOperation::Delete, deleted.as_ref().map(|()| 0));
+        self.remote.stats.count(&segment.topic, RemoteCall::Delete, deleted.as_ref().map(|()| 0));
         deleted?;
         info!(
             partition = %format_args!("{}-{}", segment.topic, segment.partition.index),

@@ -8,7 +8,7 @@ use tiered::segment::PartitionId;
 use super::Error;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RemoteOperation {
+pub enum RemoteCall {
     Copy,
     Fetch,
     Delete,
@@ -24,7 +24,7 @@ pub struct OperationCounts {
     pub bytes: u64,
 }
 
-/// The counts of all operations, indexed by [`RemoteOperation`].
+/// The counts of all operations, indexed by [`RemoteCall`].
 pub type AllCounts = [OperationCounts; 4];
 
 /// The state of a partition at its leader's last round.
@@ -53,7 +53,7 @@ pub struct TieringStats {
 
 impl TieringStats {
     /// Counts an operation and its bytes, unless it was superseded, for example by a change of leader.
-    pub(super) fn count(&self, topic: &str, operation: RemoteOperation, outcome: Result<u64, &Error>) {
+    pub(super) fn count(&self, topic: &str, operation: RemoteCall, outcome: Result<u64, &Error>) {
         if let Err(Error::Superseded) = outcome {
             return;
         }

@@ -42,7 +42,7 @@ pub enum StartError {
     /// The keys for Kerberos authentication cannot be used.
     Keys {
         listener: String,
-        source: gssapi::KerberosError,
+        source: gssapi::GssError,
     },
     /// The bucket's settings, or the index of remote segments, cannot be used.
     Tiering(String),

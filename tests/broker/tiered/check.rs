@@ -29,7 +29,7 @@ pub(super) const SUFFIXES: [&str; 3] = [LOG, INDEXES, MANIFEST];
 
 /// A copy of a segment whose deletion has not finished.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct RemoteSegment {
+pub(super) struct CheckedSegment {
     pub(super) start_offset: i64,
     pub(super) next_offset: i64,
     pub(super) is_finished: bool,
@@ -100,7 +100,7 @@ impl Cluster {
     }
 
     /// Such a copy stays until retention passes it. Its broker has ended between the manifest and COPY_SEGMENT_FINISHED.
-    fn is_whole_but_unfinished(&self, segment: &RemoteSegment) -> bool {
+    fn is_whole_but_unfinished(&self, segment: &CheckedSegment) -> bool {
         let exists = |suffix: &&str| self.path_of(&segment.key(suffix)).exists();
         !segment.is_finished && !segment.is_being_deleted && SUFFIXES.iter().all(exists)
     }
@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     /// The segments of all topics with this name, by ascending start.
-    pub(super) fn remote_segments(&self, topic: &str) -> Vec<RemoteSegment> {
+    pub(super) fn remote_segments(&self, topic: &str) -> Vec<CheckedSegment> {
         let mut segments = BTreeMap::new();
         for record in self.metadata() {
             match record {
@@ -125,7 +125,7 @@ impl Cluster {
                     let id = it.remote_log_segment_id;
                     let (of, start_offset) = (id.topic_id_partition, it.start_offset);
                     let dir = format!("{}-{}/{}", of.name, encode_uuid(of.id), of.partition);
-                    let segment = RemoteSegment {
+                    let segment = CheckedSegment {
                         start_offset,
                         next_offset: it.end_offset + 1,
                         is_finished: false,
@@ -183,7 +183,7 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn records_in(&self, segment: &RemoteSegment) -> Vec<Record> {
+    fn records_in(&self, segment: &CheckedSegment) -> Vec<Record> {
         let [log, ..] = SUFFIXES.map(|suffix| {
             let key = segment.key(suffix);
             fs::read(self.path_of(&key)).unwrap_or_else(|err| panic!("{key}: {err}"))
@@ -192,7 +192,7 @@ impl Cluster {
     }
 }
 
-impl RemoteSegment {
+impl CheckedSegment {
     pub(super) fn key(&self, suffix: &str) -> String {
         format!("{}{suffix}", self.name)
     }

@@ -20,7 +20,7 @@ use storage::{
 use tempfile::NamedTempFile;
 use tiered::{
     metadata::{self, TOPIC as METADATA_TOPIC},
-    segment::{PartitionId, RemoteLogSegment, SegmentState},
+    segment::{PartitionId, RemoteSegment, SegmentState},
 };
 use uuid::Uuid;
 
@@ -616,7 +616,7 @@ impl Cluster {
     }
 
     /// Writes one batch to the metadata partition of this segment.
-    fn append_metadata(&self, segment: &RemoteLogSegment, values: &[Bytes]) {
+    fn append_metadata(&self, segment: &RemoteSegment, values: &[Bytes]) {
         let mut batch = BatchBuilder::new();
         for value in values {
             batch.push(0, None, Some(value), &[]);
@@ -627,7 +627,7 @@ impl Cluster {
     }
 
     /// What the manifests in the bucket say of the segments of a topic, by start offset.
-    pub(super) fn segments_in_bucket(&self, topic: &str) -> Vec<RemoteLogSegment> {
+    pub(super) fn segments_in_bucket(&self, topic: &str) -> Vec<RemoteSegment> {
         let describe = |key: &String| {
             let manifest: Value =
                 serde_json::from_slice(&fs::read(self.path_of(key)).unwrap()).unwrap();
@@ -647,7 +647,7 @@ impl Cluster {
             .collect()
     }
 
-    pub(super) fn record_finished(&self, segments: &[RemoteLogSegment]) {
+    pub(super) fn record_finished(&self, segments: &[RemoteSegment]) {
         let values = segments.iter().flat_map(|it| {
             [metadata::started(it), metadata::updated(it, SegmentState::CopyFinished, 1, 0)]
         });
@@ -655,7 +655,7 @@ impl Cluster {
     }
 
     /// Copies the objects of the segment of `t` at this position under another id. Returns the copy, and its key without a suffix.
-    fn duplicate(&self, at: usize) -> (RemoteLogSegment, String) {
+    fn duplicate(&self, at: usize) -> (RemoteSegment, String) {
         let (name, id) = (self.remote_segments("t").remove(at).name, Uuid::new_v4());
         let old = &name[name.len() - 22..];
         let stem = name.replace(old, &encode_uuid(id));
@@ -670,7 +670,7 @@ impl Cluster {
     }
 
     /// As [`old_segment`], for a topic of the cluster.
-    fn segment(&self, topic: &str, epoch: i32, offsets: Range<i64>) -> RemoteLogSegment {
+    fn segment(&self, topic: &str, epoch: i32, offsets: Range<i64>) -> RemoteSegment {
         let mut segment = old_segment(epoch, offsets);
         (segment.topic, segment.partition.topic_id) =
             (topic.to_owned(), self.describe(1, topic).topic_id);
@@ -735,8 +735,8 @@ fn restore_from(root: &Path, options: &str) -> (NamedTempFile, String) {
 }
 
 /// A segment of the topic `t` with [`OLD_ID`], which has one [`batch`] for each offset.
-fn old_segment(epoch: i32, offsets: Range<i64>) -> RemoteLogSegment {
-    RemoteLogSegment {
+fn old_segment(epoch: i32, offsets: Range<i64>) -> RemoteSegment {
+    RemoteSegment {
         partition: PartitionId { topic_id: OLD_ID, index: 0 },
         topic: "t".to_owned(),
         id: Uuid::new_v4(),
@@ -760,7 +760,7 @@ fn batch(epoch: i32, offset: i64) -> Bytes {
 }
 
 /// Writes the objects of an [`old_segment`] as the plug-in does, and returns their key without a suffix.
-fn plant(root: &Path, segment: &RemoteLogSegment) -> String {
+fn plant(root: &Path, segment: &RemoteSegment) -> String {
     let (epoch, start) = segment.epochs[0];
     let log: Vec<u8> =
         (start..segment.next_offset()).flat_map(|offset| batch(epoch, offset)).collect();

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{
     RestCall, Error, CompatibilityLevel, RestOperation, RestReply,
     proposal::ProposedSchema,
-    route::{SchemaBody, VersionSelector},
+    route::{SchemaBody, VersionRef},
 };
 use crate::{
     json_schema,
@@ -24,14 +24,14 @@ impl<'a> RestCall<'a> {
     pub(super) fn check(
         &self,
         name: &'a str,
-        selector: Option<VersionSelector>,
+        selector: Option<VersionRef>,
         body: &SchemaBody,
     ) -> Result<RestReply, Error> {
         self.authorize(RestOperation::Describe, name)?;
         let only = match selector {
             None => None,
-            Some(VersionSelector::Latest) => self.state.latest(name),
-            Some(VersionSelector::Number(number)) => {
+            Some(VersionRef::Latest) => self.state.latest(name),
+            Some(VersionRef::Number(number)) => {
                 let version = self.state.version(name, number).filter(|it| !it.is_deleted);
                 Some(version.ok_or_else(|| Error::version_not_found(number))?)
             }

@@ -1,6 +1,6 @@
 //! Soft and hard deletes of subjects and versions, and the deletion of contexts (pure).
 
-use super::{RestCall, Error, RestOperation, RestReply, error::RestCode, route::VersionSelector};
+use super::{RestCall, Error, RestOperation, RestReply, error::RestCode, route::VersionRef};
 use crate::{
     record::{
         SubjectItem, RegistryKey, RegistryRecord,
@@ -46,15 +46,15 @@ impl<'a> RestCall<'a> {
         batch.reply(numbers)
     }
 
-    pub(super) fn delete_version(&self, name: &'a str, selector: VersionSelector) -> Result<RestReply, Error> {
+    pub(super) fn delete_version(&self, name: &'a str, selector: VersionRef) -> Result<RestReply, Error> {
         self.authorize(RestOperation::Delete, name)?;
         self.check_writable(name)?;
         if self.state.versions(name).next().is_none() {
             return Err(Error::subject_not_found(name));
         }
         let version = match selector {
-            VersionSelector::Latest => self.state.versions(name).rfind(|it| self.is_affected(it)),
-            VersionSelector::Number(number) => self.state.version(name, number),
+            VersionRef::Latest => self.state.versions(name).rfind(|it| self.is_affected(it)),
+            VersionRef::Number(number) => self.state.version(name, number),
         };
         let version = version.ok_or_else(|| Error::version_not_found(selector))?;
         let number = version.number;

@@ -10,7 +10,7 @@ use md5::{Digest, Md5};
 use super::{
     RestCall, Error, RestOperation,
     error::RestCode,
-    route::{SchemaBody, VersionSelector},
+    route::{SchemaBody, VersionRef},
 };
 use crate::{
     record::{
@@ -120,8 +120,8 @@ impl<'a> ProposedSchema<'a> {
         let is_wanted = |version: &SubjectVersion| {
             let number = match body.version {
                 None => version.number,
-                Some(VersionSelector::Number(number)) => number,
-                Some(VersionSelector::Latest) => latest.map_or(0, |it| it.number),
+                Some(VersionRef::Number(number)) => number,
+                Some(VersionRef::Latest) => latest.map_or(0, |it| it.number),
             };
             !version.is_deleted
                 && version.number == number
@@ -139,7 +139,7 @@ impl<'a> ProposedSchema<'a> {
         let named = self.content.property(metadata::VERSION).map(str::to_owned);
         let is_named =
             |version: &SubjectVersion| named.as_ref().is_none_or(|it| *it == version.number.to_string());
-        let is_numbered = self.inherit(latest) || matches!(body.version, Some(VersionSelector::Latest));
+        let is_numbered = self.inherit(latest) || matches!(body.version, Some(VersionRef::Latest));
         let version = self.find(|it| is_wanted(it) && is_named(it))?;
         if is_numbered && version.is_none() {
             let number = self.next_version()?.to_string();

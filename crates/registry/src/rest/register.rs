@@ -4,7 +4,7 @@ use super::{
     RestCall, Error, RestOperation, RestReply,
     error::RestCode,
     proposal::ProposedSchema,
-    route::{SchemaBody, VersionSelector},
+    route::{SchemaBody, VersionRef},
     settings::{check_name, invalid_subject, wrong_mode},
 };
 use crate::{
@@ -87,7 +87,7 @@ impl<'a> RestCall<'a> {
         let content = &proposal.content;
         let context = subject::context(name);
         let number = proposal.next_version()?;
-        if matches!(body.version, Some(VersionSelector::Number(wanted)) if wanted != number) {
+        if matches!(body.version, Some(VersionRef::Number(wanted)) if wanted != number) {
             return Err(Error::invalid_schema(format_args!(
                 "Version is not one more than previous version: the next is {number}"
             )));
@@ -158,8 +158,8 @@ impl<'a> RestCall<'a> {
             ))
         })?;
         let number = match body.version {
-            Some(VersionSelector::Number(number)) => number,
-            Some(VersionSelector::Latest) | None => proposal.next_version()?,
+            Some(VersionRef::Number(number)) => number,
+            Some(VersionRef::Latest) | None => proposal.next_version()?,
         };
         if let Some(old) = self.state.version(name, number)
             && old.schema.id.number != id

@@ -39,15 +39,15 @@ pub(super) enum RestRoute {
 #[derive(Debug)]
 pub(super) enum SubjectRoute {
     Versions,
-    Version(VersionSelector),
-    Text(VersionSelector),
-    ReferencedBy(VersionSelector),
+    Version(VersionRef),
+    Text(VersionRef),
+    ReferencedBy(VersionRef),
     WithMetadata,
     LookUp(SchemaBody),
     Register(SchemaBody),
-    Check(Option<VersionSelector>, SchemaBody),
+    Check(Option<VersionRef>, SchemaBody),
     Delete,
-    DeleteVersion(VersionSelector),
+    DeleteVersion(VersionRef),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -68,7 +68,7 @@ pub(super) enum SchemaView {
 
 /// The version in a path.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum VersionSelector {
+pub(super) enum VersionRef {
     Latest,
     Number(i32),
 }
@@ -96,7 +96,7 @@ pub(super) struct SchemaBody {
     /// The id to import the schema with. It is never negative.
     pub(super) id: Option<i32>,
     /// The requested version. `Latest` is -1, which here stands for the next version.
-    pub(super) version: Option<VersionSelector>,
+    pub(super) version: Option<VersionRef>,
 }
 
 pub(super) fn parse(request: &http::Request<Bytes>) -> Result<(RestRoute, RestQuery), Error> {
@@ -139,7 +139,7 @@ fn route(
             if method != "POST" {
                 return Err(wrong_method());
             }
-            let version = version.first().map(|it| VersionSelector::parse(it)).transpose()?;
+            let version = version.first().map(|it| VersionRef::parse(it)).transpose()?;
             let route = SubjectRoute::Check(version, SchemaBody::parse(body()?)?);
             return Ok(RestRoute::Subject(query.qualify(name), route));
         }
@@ -201,11 +201,11 @@ fn subject_route(
         ("GET", ["metadata"]) => SubjectRoute::WithMetadata,
         ("GET", ["versions"]) => SubjectRoute::Versions,
         ("POST", ["versions"]) => SubjectRoute::Register(SchemaBody::parse(body()?)?),
-        ("GET", ["versions", it]) => SubjectRoute::Version(VersionSelector::parse(it)?),
-        ("DELETE", ["versions", it]) => SubjectRoute::DeleteVersion(VersionSelector::parse(it)?),
-        ("GET", ["versions", it, "schema"]) => SubjectRoute::Text(VersionSelector::parse(it)?),
+        ("GET", ["versions", it]) => SubjectRoute::Version(VersionRef::parse(it)?),
+        ("DELETE", ["versions", it]) => SubjectRoute::DeleteVersion(VersionRef::parse(it)?),
+        ("GET", ["versions", it, "schema"]) => SubjectRoute::Text(VersionRef::parse(it)?),
         ("GET", ["versions", it, "referencedby"]) => {
-            SubjectRoute::ReferencedBy(VersionSelector::parse(it)?)
+            SubjectRoute::ReferencedBy(VersionRef::parse(it)?)
         }
         (
             _,
@@ -288,12 +288,12 @@ impl SchemaBody {
         Ok(Self {
             content,
             id: id.filter(|id| 0 <= *id),
-            version: version.map(|it| VersionSelector::parse(&it)).transpose()?,
+            version: version.map(|it| VersionRef::parse(&it)).transpose()?,
         })
     }
 }
 
-impl VersionSelector {
+impl VersionRef {
     fn parse(text: &str) -> Result<Self, Error> {
         match text.parse() {
             Ok(number @ 1..) => Ok(Self::Number(number)),
@@ -307,7 +307,7 @@ impl VersionSelector {
     }
 }
 
-impl fmt::Display for VersionSelector {
+impl fmt::Display for VersionRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Latest => f.write_str("latest"),

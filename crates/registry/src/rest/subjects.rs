@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{RestCall, Error, RestOperation, RestReply, query::ContextScope, route::VersionSelector};
+use super::{RestCall, Error, RestOperation, RestReply, query::ContextScope, route::VersionRef};
 use crate::{
     record::subject,
     state::{Subject, SubjectVersion},
@@ -48,19 +48,19 @@ impl<'a> RestCall<'a> {
         Ok(self.page(self.subject(name)?.versions().filter_map(listed)))
     }
 
-    pub(super) fn version(&self, name: &str, selector: VersionSelector) -> Result<RestReply, Error> {
+    pub(super) fn version(&self, name: &str, selector: VersionRef) -> Result<RestReply, Error> {
         let entry =
             self.in_any_context(name, |name| self.entry(name, self.select(name, selector)?));
         entry.map(RestReply::of)
     }
 
-    pub(super) fn version_text(&self, name: &str, selector: VersionSelector) -> Result<RestReply, Error> {
+    pub(super) fn version_text(&self, name: &str, selector: VersionRef) -> Result<RestReply, Error> {
         let text =
             self.in_any_context(name, |name| self.text(&self.select(name, selector)?.schema));
         text.map(RestReply::text)
     }
 
-    pub(super) fn referenced_by(&self, name: &str, selector: VersionSelector) -> Result<RestReply, Error> {
+    pub(super) fn referenced_by(&self, name: &str, selector: VersionRef) -> Result<RestReply, Error> {
         let referrers = self.state.referrers(name, self.select(name, selector)?.number);
         let referrers = referrers.filter(|id| {
             let mut uses = self.state.uses(id);
@@ -110,13 +110,13 @@ impl<'a> RestCall<'a> {
     }
 
     /// Authorizes reading the version, then finds it.
-    fn select(&self, name: &str, selector: VersionSelector) -> Result<&'a SubjectVersion, Error> {
+    fn select(&self, name: &str, selector: VersionRef) -> Result<&'a SubjectVersion, Error> {
         let version = match selector {
-            VersionSelector::Latest => {
+            VersionRef::Latest => {
                 self.authorize(RestOperation::Describe, name)?;
                 self.subject(name)?.versions().rfind(|it| self.query.sees(it))
             }
-            VersionSelector::Number(number) => {
+            VersionRef::Number(number) => {
                 self.authorize_version(name, number)?;
                 self.subject(name)?;
                 self.state.version(name, number).filter(|it| self.query.sees(it))

@@ -91,7 +91,7 @@ pub struct AccessDenial<'a> {
 
 /// Why a permission is checked, which decides the level of its line in the authorizer's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum CheckPurpose {
+enum CheckKind {
     /// The client has requested exactly this access.
     Access,
     /// The check only filters: a response leaves out the resources that the client may not see.
@@ -180,60 +180,60 @@ impl RequestAccess {
     }
 
     pub fn topic(&self, operation: Operation, name: &str) -> Result<(), NotAuthorized> {
-        let may = self.may(CheckPurpose::Access, operation, ResourceType::TOPIC, name);
+        let may = self.may(CheckKind::Access, operation, ResourceType::TOPIC, name);
         may.ok_or(NotAuthorized(ErrorCode::TopicAuthorizationFailed))
     }
 
     pub fn group(&self, operation: Operation, id: &str) -> Result<(), NotAuthorized> {
-        let may = self.may(CheckPurpose::Access, operation, ResourceType::GROUP, id);
+        let may = self.may(CheckKind::Access, operation, ResourceType::GROUP, id);
         may.ok_or(NotAuthorized(ErrorCode::GroupAuthorizationFailed))
     }
 
     pub fn transactional_id(&self, operation: Operation, id: &str) -> Result<(), NotAuthorized> {
         let kind = ResourceType::TRANSACTIONAL_ID;
-        let may = self.may(CheckPurpose::Access, operation, kind, id);
+        let may = self.may(CheckKind::Access, operation, kind, id);
         may.ok_or(NotAuthorized(ErrorCode::TransactionalIdAuthorizationFailed))
     }
 
     pub fn cluster(&self, operation: Operation) -> Result<(), NotAuthorized> {
-        let may = self.may(CheckPurpose::Access, operation, ResourceType::CLUSTER, CLUSTER_NAME);
+        let may = self.may(CheckKind::Access, operation, ResourceType::CLUSTER, CLUSTER_NAME);
         may.ok_or(NotAuthorized(ErrorCode::ClusterAuthorizationFailed))
     }
 
     /// Like [`Self::cluster`], for callers that accept another permission too. A denial is neither an error nor logged as one.
     pub fn has_cluster(&self, operation: Operation) -> bool {
-        self.may(CheckPurpose::Choice, operation, ResourceType::CLUSTER, CLUSTER_NAME)
+        self.may(CheckKind::Choice, operation, ResourceType::CLUSTER, CLUSTER_NAME)
     }
 
     /// Whether a topic, a group or a transactional id that the client did not request by name belongs in a response.
     pub fn sees_topic(&self, name: &str) -> bool {
-        self.may(CheckPurpose::Choice, Operation::DESCRIBE, ResourceType::TOPIC, name)
+        self.may(CheckKind::Choice, Operation::DESCRIBE, ResourceType::TOPIC, name)
     }
 
     pub fn sees_group(&self, id: &str) -> bool {
-        self.may(CheckPurpose::Choice, Operation::DESCRIBE, ResourceType::GROUP, id)
+        self.may(CheckKind::Choice, Operation::DESCRIBE, ResourceType::GROUP, id)
     }
 
     pub fn sees_transactional_id(&self, id: &str) -> bool {
         let kind = ResourceType::TRANSACTIONAL_ID;
-        self.may(CheckPurpose::Choice, Operation::DESCRIBE, kind, id)
+        self.may(CheckKind::Choice, Operation::DESCRIBE, kind, id)
     }
 
     /// Whether the client may perform the operation on the delegation tokens of another user.
     pub fn allows_on_user(&self, operation: Operation, user: &Principal) -> bool {
-        self.may(CheckPurpose::Access, operation, ResourceType::USER, user.as_str())
+        self.may(CheckKind::Access, operation, ResourceType::USER, user.as_str())
     }
 
     /// Whether a delegation token belongs in a response.
     pub fn sees_token(&self, id: &str) -> bool {
         let kind = ResourceType::DELEGATION_TOKEN;
-        self.may(CheckPurpose::Choice, Operation::DESCRIBE, kind, id)
+        self.may(CheckKind::Choice, Operation::DESCRIBE, kind, id)
     }
 
     /// Whether the client may see the configs of a topic that it creates.
     pub fn sees_configs(&self, topic: &str) -> bool {
         let operation = Operation::DESCRIBE_CONFIGS;
-        self.may(CheckPurpose::Choice, operation, ResourceType::TOPIC, topic)
+        self.may(CheckKind::Choice, operation, ResourceType::TOPIC, topic)
     }
 
     /// Checks that the client may create this topic, by a permission on the cluster or on the topic.
@@ -267,14 +267,14 @@ impl RequestAccess {
             return all;
         }
         let codes = (0i8..31).filter(|code| all & (1 << code) != 0);
-        let allowed = codes.filter(|code| self.may(CheckPurpose::Choice, Operation(*code), kind, name));
+        let allowed = codes.filter(|code| self.may(CheckKind::Choice, Operation(*code), kind, name));
         allowed.fold(0, |bits, code| bits | 1 << code)
     }
 
-    fn may(&self, purpose: CheckPurpose, operation: Operation, kind: ResourceType, name: &str) -> bool {
+    fn may(&self, check: CheckKind, operation: Operation, kind: ResourceType, name: &str) -> bool {
         match &self.0 {
             None => true,
-            Some(requester) => requester.may(purpose, operation, kind, name),
+            Some(requester) => requester.may(check, operation, kind, name),
         }
     }
 }
@@ -284,16 +284,16 @@ impl AccessContext {
         ClientIdentity { principal: &self.principal, host: self.host }
     }
 
-    fn may(&self, purpose: CheckPurpose, operation: Operation, kind: ResourceType, name: &str) -> bool {
+    fn may(&self, check: CheckKind, operation: Operation, kind: ResourceType, name: &str) -> bool {
         let NodeAuthorizer { rules, allowed, denied, .. } = &*self.authorization;
         let rule = rules.decide(&self.acls, self.client(), operation, kind, name);
         let is_allowed = rule.allows();
         let count = if is_allowed { allowed } else { denied };
         count.fetch_add(1, Relaxed);
-        let level = match (purpose, is_allowed) {
-            (CheckPurpose::Access, false) => DecisionLevel::Denied,
-            (CheckPurpose::Access, true) => DecisionLevel::Allowed,
-            (CheckPurpose::Choice, _) => DecisionLevel::Filtered,
+        let level = match (check, is_allowed) {
+            (CheckKind::Access, false) => DecisionLevel::Denied,
+            (CheckKind::Access, true) => DecisionLevel::Allowed,
+            (CheckKind::Choice, _) => DecisionLevel::Filtered,
         };
         if level == DecisionLevel::Denied
             && let Some(observer) = &self.observer

@@ -51,7 +51,7 @@ pub trait TokenSource: fmt::Debug + Send + Sync {
 #[derive(Debug, thiserror::Error)]
 pub enum SaslClientError {
     #[error(transparent)]
-    Scram(scram::ScramClientError),
+    Scram(scram::ScramError),
     /// The server has refused the token, with this reason.
     #[error("the server refuses the token: {0}")]
     Token(String),
@@ -59,7 +59,7 @@ pub enum SaslClientError {
     #[error("{0}")]
     Issuer(String),
     #[error(transparent)]
-    Kerberos(gssapi::KerberosError),
+    Kerberos(gssapi::GssError),
     /// The server has sent data after the last step of the exchange.
     #[error("the server's response is malformed")]
     Unexpected,

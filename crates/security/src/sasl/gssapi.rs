@@ -102,7 +102,7 @@ pub struct GssapiClient {
 /// An error of the Kerberos library.
 #[derive(Debug, thiserror::Error)]
 #[error("{reason}")]
-pub struct KerberosError {
+pub struct GssError {
     reason: String,
     is_temporary: bool,
     keytab: Option<String>,
@@ -156,9 +156,9 @@ impl KerberosService {
     }
 
     /// Checks that the keytab has usable keys for the principal.
-    pub fn check(&self) -> Result<(), KerberosError> {
+    pub fn check(&self) -> Result<(), GssError> {
         let keytab = self.keys.keytab.clone().or_else(|| std::env::var("KRB5_KTNAME").ok());
-        GssContext::accept(&self.keys).map(drop).map_err(|err| KerberosError { keytab, ..err })
+        GssContext::accept(&self.keys).map(drop).map_err(|err| GssError { keytab, ..err })
     }
 
     /// Returns the user that the rules make of the service's own principal.
@@ -246,7 +246,7 @@ impl KerberosCredentials {
     }
 
     /// Begins an authentication to `host`, and returns its state and the first message.
-    pub fn begin(&self, host: &str) -> Result<(GssapiClient, Vec<u8>), KerberosError> {
+    pub fn begin(&self, host: &str) -> Result<(GssapiClient, Vec<u8>), GssError> {
         let mut context = GssContext::initiate(&self.tickets, &self.service, host)?;
         let token = context.step(None)?;
         let client = GssapiClient { context, has_chosen: false };
@@ -256,7 +256,7 @@ impl KerberosCredentials {
 
 impl GssapiClient {
     /// Returns the next message to send, or `None` once this side is authenticated.
-    pub fn handle_response(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, KerberosError> {
+    pub fn handle_response(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, GssError> {
         if !self.context.is_complete() {
             return self.context.step(Some(message)).map(Some);
         }
@@ -264,19 +264,19 @@ impl GssapiClient {
             return if message.is_empty() {
                 Ok(None)
             } else {
-                Err(KerberosError::new("the server's last response is malformed"))
+                Err(GssError::new("the server's last response is malformed"))
             };
         }
         let offer = self.context.unwrap(message)?;
         if offer.first().is_none_or(|layers| layers & NO_LAYER == 0) {
-            return Err(KerberosError::new("the server wants a layer over the connection"));
+            return Err(GssError::new("the server wants a layer over the connection"));
         }
         self.has_chosen = true;
         self.context.wrap(&[NO_LAYER, 0, 0, 0]).map(Some)
     }
 }
 
-impl KerberosError {
+impl GssError {
     pub fn keytab(&self) -> Option<&std::path::Path> {
         let name = self.keytab.as_deref()?;
         Some(name.trim_prefix("FILE:").as_ref())
@@ -286,8 +286,8 @@ impl KerberosError {
     }
 }
 
-impl From<KerberosError> for GssapiRefusal {
-    fn from(err: KerberosError) -> Self {
+impl From<GssError> for GssapiRefusal {
+    fn from(err: GssError) -> Self {
         if err.is_temporary {
             Self::Temporary(err.reason)
         } else {

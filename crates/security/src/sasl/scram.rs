@@ -317,7 +317,7 @@ pub(crate) struct ExpectedSignature(String);
 
 /// Why the client's side of an authentication has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum ScramClientError {
+pub enum ScramError {
     #[error("the server's response is malformed")]
     Malformed,
     #[error("the server's response belongs to another exchange")]
@@ -350,23 +350,23 @@ impl ScramClient {
     }
 
     /// Takes the server's first message. Returns the signature to expect from the server, and the message with the client's proof.
-    pub(crate) fn prove(self, message: &[u8]) -> Result<(ExpectedSignature, Vec<u8>), ScramClientError> {
-        let response = std::str::from_utf8(message).map_err(|_| ScramClientError::Malformed)?;
+    pub(crate) fn prove(self, message: &[u8]) -> Result<(ExpectedSignature, Vec<u8>), ScramError> {
+        let response = std::str::from_utf8(message).map_err(|_| ScramError::Malformed)?;
         let mut fields = response.split(',');
         let mut next = |name| {
             let field = fields.next().and_then(|field| field.strip_prefix(name));
-            field.ok_or(ScramClientError::Malformed)
+            field.ok_or(ScramError::Malformed)
         };
         let nonce = next("r=")?;
         let salt = STANDARD.decode(next("s=")?);
-        let salt = salt.map_err(|_| ScramClientError::Malformed)?;
+        let salt = salt.map_err(|_| ScramError::Malformed)?;
         let iterations = next("i=")?.parse();
-        let iterations: u32 = iterations.map_err(|_| ScramClientError::Malformed)?;
+        let iterations: u32 = iterations.map_err(|_| ScramError::Malformed)?;
         if !nonce.starts_with(&self.nonce) || nonce == self.nonce {
-            return Err(ScramClientError::Nonce);
+            return Err(ScramError::Nonce);
         }
         if !(*ITERATIONS.start()..=ITERATIONS_MAX).contains(&iterations) {
-            return Err(ScramClientError::Iterations(iterations));
+            return Err(ScramError::Iterations(iterations));
         }
         let salted = self.hash.salted_password(&self.password, &salt, iterations);
         let signed = format!("c=biws,r={nonce}");
@@ -384,9 +384,9 @@ impl ScramClient {
 
 impl ExpectedSignature {
     /// Checks the server's last message.
-    pub(crate) fn verify(&self, message: &[u8]) -> Result<(), ScramClientError> {
+    pub(crate) fn verify(&self, message: &[u8]) -> Result<(), ScramError> {
         constant_time::verify_slices_are_equal(self.0.as_bytes(), message)
-            .map_err(|_| ScramClientError::Signature)
+            .map_err(|_| ScramError::Signature)
     }
 }
 
@@ -437,7 +437,7 @@ mod tests {
         );
         let signature = b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
         assert_eq!(expected.verify(signature), Ok(()));
-        assert_eq!(expected.verify(b"v=AAAA"), Err(ScramClientError::Signature));
+        assert_eq!(expected.verify(b"v=AAAA"), Err(ScramError::Signature));
     }
 
     #[test]

@@ -7,13 +7,13 @@ use std::fmt;
 use protocol::batch::{BatchHeader, HEADER_SIZE};
 
 use super::{Error, to_usize};
-use crate::segment::RemoteLogSegment;
+use crate::segment::RemoteSegment;
 
 /// Where the bytes under a batch's CRC begin.
 const CRC_START: usize = 21;
 
 pub(super) struct BatchChecker {
-    segment: RemoteLogSegment,
+    segment: RemoteSegment,
     /// The position at which the current batch begins.
     position: u64,
     /// The offset after the previous batch.
@@ -34,7 +34,7 @@ struct BatchBody {
 }
 
 impl BatchChecker {
-    pub(super) fn new(segment: &RemoteLogSegment) -> BatchChecker {
+    pub(super) fn new(segment: &RemoteSegment) -> BatchChecker {
         BatchChecker {
             segment: segment.clone(),
             position: 0,

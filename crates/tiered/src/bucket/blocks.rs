@@ -13,7 +13,7 @@ use super::{
     Error, BucketInner,
     cache::{CachedValue, CacheKey, CachedPart, EntryPromise},
     to_usize,
-    manifest::{CompressedChunks, Manifest},
+    manifest::{ChunkTable, Manifest},
     names::ObjectName,
     settings::StoreKind,
     store::TransferKind,
@@ -144,7 +144,7 @@ impl LogObject {
 
     async fn download_compressed(
         &self,
-        chunks: &CompressedChunks,
+        chunks: &ChunkTable,
         range: Range<u64>,
         run: &mut BlockRun,
     ) -> Result<(), Error> {

@@ -36,20 +36,20 @@ impl BucketSettings {
 
 impl StoreAccess {
     /// Collects the options without sending a request. It reads the file of GCS credentials, if there is one.
-    pub(super) fn new(settings: &BucketSettings, variables: EnvLookup<'_>) -> Result<StoreAccess, String> {
-        let variables = &|name: &str| {
-            let value = variables(name)?.trim().to_owned();
+    pub(super) fn new(settings: &BucketSettings, env: EnvLookup<'_>) -> Result<StoreAccess, String> {
+        let env = &|name: &str| {
+            let value = env(name)?.trim().to_owned();
             (!value.is_empty()).then_some(value)
         };
         let mut access = StoreAccess::default();
         match settings.kind {
             StoreKind::Directory => {}
             StoreKind::S3 => {
-                access.s3_location(settings, variables)?;
-                access.s3_credentials(settings, variables)?;
+                access.s3_location(settings, env)?;
+                access.s3_credentials(settings, env)?;
             }
-            StoreKind::Gcs => access.gcs(settings, variables)?,
-            StoreKind::Azure => access.azure(settings, variables)?,
+            StoreKind::Gcs => access.gcs(settings, env)?,
+            StoreKind::Azure => access.azure(settings, env)?,
         }
         // The library panics at a value that cannot be in a header.
         let is_printable = |secret: &String| secret.bytes().all(|it| (b' '..=b'~').contains(&it));
@@ -63,10 +63,10 @@ impl StoreAccess {
         }
     }
 
-    fn s3_location(&mut self, settings: &BucketSettings, variables: EnvLookup<'_>) -> Result<(), String> {
+    fn s3_location(&mut self, settings: &BucketSettings, env: EnvLookup<'_>) -> Result<(), String> {
         let either = |key, names: [&str; 2]| {
             let set = settings.text(key).map(str::to_owned);
-            set.or_else(|| names.into_iter().find_map(variables))
+            set.or_else(|| names.into_iter().find_map(env))
         };
         let bucket = settings.text(key::S3_BUCKET).unwrap_or_default();
         let region = either(key::S3_REGION, ["AWS_REGION", "AWS_DEFAULT_REGION"]);
@@ -101,12 +101,12 @@ impl StoreAccess {
     fn s3_credentials(
         &mut self,
         settings: &BucketSettings,
-        variables: EnvLookup<'_>,
+        env: EnvLookup<'_>,
     ) -> Result<(), String> {
         let may_use = |provider| {
             [Some(AwsProvider::Chain), Some(provider)].contains(&settings.aws_provider())
         };
-        let both = |first, second| variables(first).zip(variables(second));
+        let both = |first, second| env(first).zip(env(second));
         if let Some(id) = settings.text(key::AWS_KEY_ID) {
             self.source = format!("{} and {}", full_key(key::AWS_KEY_ID), full_key(key::AWS_SECRET));
             self.set_secret("access_key_id", Some(id));
@@ -118,15 +118,15 @@ impl StoreAccess {
             self.source = "the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY".into();
             self.set_secret("access_key_id", Some(id));
             self.set_secret("secret_access_key", Some(secret));
-            self.set_secret("token", variables("AWS_SESSION_TOKEN"));
+            self.set_secret("token", env("AWS_SESSION_TOKEN"));
         } else if may_use(AwsProvider::WebIdentity)
             && let Some((file, role)) = both("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN")
         {
             self.source = "the variables AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN".into();
             self.set("web_identity_token_file", Some(file));
             self.set("role_arn", Some(role));
-            self.set("role_session_name", variables("AWS_ROLE_SESSION_NAME"));
-            let sts = variables("AWS_ENDPOINT_URL_STS");
+            self.set("role_session_name", env("AWS_ROLE_SESSION_NAME"));
+            let sts = env("AWS_ENDPOINT_URL_STS");
             let sts = endpoint(sts, "the variable AWS_ENDPOINT_URL_STS")?;
             self.set("endpoint_url_sts", sts);
         } else {
@@ -136,7 +136,7 @@ impl StoreAccess {
                 full_key(key::AWS_SECRET)
             );
             self.use_machine_identity(settings, &missing)?;
-            let relative = variables("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
+            let relative = env("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
             let pod = both(
                 "AWS_CONTAINER_CREDENTIALS_FULL_URI",
                 "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
@@ -154,11 +154,11 @@ impl StoreAccess {
         Ok(())
     }
 
-    fn gcs(&mut self, settings: &BucketSettings, variables: EnvLookup<'_>) -> Result<(), String> {
+    fn gcs(&mut self, settings: &BucketSettings, env: EnvLookup<'_>) -> Result<(), String> {
         self.set("bucket", settings.text(key::GCS_BUCKET));
         let url = settings.text(key::GCS_ENDPOINT);
         self.set("base_url", url.map(|url| url.trim_end_matches('/')));
-        let of_gcloud = variables("HOME")
+        let of_gcloud = env("HOME")
             .map(|home| format!("{home}/.config/gcloud/application_default_credentials.json"));
         let (source, path) = if let Some(json) = settings.text(key::GCS_JSON) {
             self.source = full_key(key::GCS_JSON);
@@ -171,7 +171,7 @@ impl StoreAccess {
             self.set("skip_signature", Some("true"));
             self.set("bearer_token", Some(""));
             return Ok(());
-        } else if let Some(path) = variables("GOOGLE_APPLICATION_CREDENTIALS") {
+        } else if let Some(path) = env("GOOGLE_APPLICATION_CREDENTIALS") {
             ("the variable GOOGLE_APPLICATION_CREDENTIALS".into(), path)
         } else if let Some(path) = of_gcloud.filter(|path| Path::new(path).exists()) {
             (path.clone(), path)
@@ -212,10 +212,10 @@ impl StoreAccess {
         Ok(())
     }
 
-    fn azure(&mut self, settings: &BucketSettings, variables: EnvLookup<'_>) -> Result<(), String> {
+    fn azure(&mut self, settings: &BucketSettings, env: EnvLookup<'_>) -> Result<(), String> {
         self.set("container_name", settings.text(key::AZURE_CONTAINER));
         let set = |key| settings.text(key).map(str::to_owned);
-        let any = |names: &[&str]| names.iter().copied().find_map(variables);
+        let any = |names: &[&str]| names.iter().copied().find_map(env);
         let mut account = set(key::AZURE_ACCOUNT);
         let mut url = set(key::AZURE_ENDPOINT);
         let mut access_key = set(key::AZURE_KEY);
@@ -226,10 +226,10 @@ impl StoreAccess {
             (_, Some(_), _) => full_key(key::AZURE_KEY),
             (.., Some(_)) => full_key(key::AZURE_SAS),
             _ => {
-                connection = variables("AZURE_STORAGE_CONNECTION_STRING")
+                connection = env("AZURE_STORAGE_CONNECTION_STRING")
                     .filter(|_| account.is_none() && url.is_none());
                 access_key = any(&["AZURE_STORAGE_KEY", "AZURE_STORAGE_ACCOUNT_KEY"]);
-                sas = variables("AZURE_STORAGE_SAS_TOKEN");
+                sas = env("AZURE_STORAGE_SAS_TOKEN");
                 "the AZURE_ variables".into()
             }
         };
@@ -258,9 +258,9 @@ impl StoreAccess {
         self.set("account_name", Some(account));
         self.set("endpoint", url);
 
-        let application = variables("AZURE_CLIENT_ID").zip(variables("AZURE_TENANT_ID"));
-        let token_file = variables("AZURE_FEDERATED_TOKEN_FILE");
-        let client_secret = variables("AZURE_CLIENT_SECRET");
+        let application = env("AZURE_CLIENT_ID").zip(env("AZURE_TENANT_ID"));
+        let token_file = env("AZURE_FEDERATED_TOKEN_FILE");
+        let client_secret = env("AZURE_CLIENT_SECRET");
         let credential_type = if access_key.is_some() {
             self.set_secret("access_key", access_key);
             "access_key"
@@ -280,7 +280,7 @@ impl StoreAccess {
         } else if let Some((client, tenant)) = application
             && (token_file.is_some() || client_secret.is_some())
         {
-            let authority = variables("AZURE_AUTHORITY_HOST");
+            let authority = env("AZURE_AUTHORITY_HOST");
             let authority = endpoint(authority, "the variable AZURE_AUTHORITY_HOST")?;
             self.set("authority_host", authority);
             self.set("client_id", Some(client));
@@ -296,8 +296,8 @@ impl StoreAccess {
                 full_key(key::AZURE_CONNECTION)
             );
             self.use_machine_identity(settings, &missing)?;
-            self.set("client_id", variables("AZURE_CLIENT_ID"));
-            self.set("msi_endpoint", variables("IDENTITY_ENDPOINT"));
+            self.set("client_id", env("AZURE_CLIENT_ID"));
+            self.set("msi_endpoint", env("IDENTITY_ENDPOINT"));
             "managed_identity"
         };
         self.set("credential_type", Some(credential_type));

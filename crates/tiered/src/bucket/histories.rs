@@ -6,14 +6,14 @@ use protocol::batch::BatchHeader;
 
 use super::{Bucket, Error, indexes, manifest::IndexFile};
 use crate::{
-    history::{self, PartitionHistory},
-    segment::RemoteLogSegment,
+    history::{self, LogHistory},
+    segment::RemoteSegment,
 };
 
 impl Bucket {
     /// Returns the histories of one partition's finished segments, the one with the latest upload first. Damage is no error: leader epochs
     /// alone then decide.
-    pub async fn histories(&self, segments: &[RemoteLogSegment]) -> Result<Vec<PartitionHistory>, Error> {
+    pub async fn histories(&self, segments: &[RemoteSegment]) -> Result<Vec<LogHistory>, Error> {
         let mut conflicts = Vec::new();
         for overlap in history::overlaps(segments) {
             let [one, other] = overlap.segments;
@@ -29,7 +29,7 @@ impl Bucket {
         {
             let epoch_file = indexes::uncached(&self.0, last, IndexFile::LeaderEpochs).await;
             let epoch_file = unless_damaged(self.0.forget_if_damaged(last, epoch_file))?;
-            let history = PartitionHistory::of(last, segments, &conflicts, &epoch_file.unwrap_or_default());
+            let history = LogHistory::of(last, segments, &conflicts, &epoch_file.unwrap_or_default());
             assigned.extend(history.whole().chain([last]).map(|it| it.id));
             histories.push(history);
         }
@@ -40,7 +40,7 @@ impl Bucket {
     /// Returns the header of the batch that holds `offset` or follows it, or `None` if the segment has none or is damaged there.
     pub async fn batch_at(
         &self,
-        segment: &RemoteLogSegment,
+        segment: &RemoteSegment,
         offset: i64,
     ) -> Result<Option<BatchHeader>, Error> {
         let bytes = unless_damaged(self.read(segment, offset, i64::MAX, 1).await)?;

@@ -18,7 +18,7 @@ use super::{
     manifest::{self, IndexFile, Manifest},
     names::ObjectName,
 };
-use crate::segment::RemoteLogSegment;
+use crate::segment::RemoteSegment;
 
 /// The most entries of an index that are kept: one for each 128 KiB of a segment of 1 GiB.
 const ENTRIES_MAX: usize = 8192;
@@ -28,9 +28,9 @@ const MANIFEST_ESTIMATE: usize = 16 << 10;
 
 pub(super) async fn manifest(
     shared: &Arc<BucketInner>,
-    segment: &RemoteLogSegment,
+    segment: &RemoteSegment,
 ) -> Result<Arc<CachedValue<Manifest>>, Error> {
-    let load = |shared: Arc<BucketInner>, segment: RemoteLogSegment| async move {
+    let load = |shared: Arc<BucketInner>, segment: RemoteSegment| async move {
         let name = shared.layout.names(&segment)?.manifest;
         let bytes = shared.store.whole(&name, manifest::SIZE_MAX).await?;
         let manifest =
@@ -43,10 +43,10 @@ pub(super) async fn manifest(
 /// Returns the offset and the position of the last index entry whose batches all lie below `offset`, if any.
 pub(super) async fn entry_below(
     shared: &Arc<BucketInner>,
-    segment: &RemoteLogSegment,
+    segment: &RemoteSegment,
     offset: i64,
 ) -> Result<Option<(i64, u64)>, Error> {
-    let decode = |bytes: &[u8], _: &RemoteLogSegment| Some(thinned::<OffsetEntry>(decode_ascending(bytes)));
+    let decode = |bytes: &[u8], _: &RemoteSegment| Some(thinned::<OffsetEntry>(decode_ascending(bytes)));
     let entries = entries(shared, segment, CachedPart::Offsets, IndexFile::Offsets, decode).await?;
     let offset_of = |entry: &OffsetEntry| absolute(segment, entry.relative_offset);
     let count = entries.partition_point(|entry| offset_of(entry) < offset);
@@ -60,10 +60,10 @@ pub(super) async fn entry_below(
 /// Returns an offset up to which all records are older than `timestamp`, or `None` if the time index has none.
 pub(super) async fn offset_older_than(
     shared: &Arc<BucketInner>,
-    segment: &RemoteLogSegment,
+    segment: &RemoteSegment,
     timestamp: i64,
 ) -> Result<Option<i64>, Error> {
-    let decode = |bytes: &[u8], _: &RemoteLogSegment| Some(thinned::<TimeEntry>(decode_ascending(bytes)));
+    let decode = |bytes: &[u8], _: &RemoteSegment| Some(thinned::<TimeEntry>(decode_ascending(bytes)));
     let entries = entries(shared, segment, CachedPart::Times, IndexFile::Times, decode).await?;
     let count = entries.partition_point(|entry| entry.timestamp < timestamp);
     let older = entries[..count].iter().rev();
@@ -73,10 +73,10 @@ pub(super) async fn offset_older_than(
 
 pub(super) async fn aborted(
     shared: &Arc<BucketInner>,
-    segment: &RemoteLogSegment,
+    segment: &RemoteSegment,
 ) -> Result<Arc<[AbortedTxn]>, Error> {
     // A lost entry would show aborted records to consumers, so every entry must be valid.
-    let decode = |bytes: &[u8], segment: &RemoteLogSegment| {
+    let decode = |bytes: &[u8], segment: &RemoteSegment| {
         let entries = aborted::decode_all(bytes);
         let offsets = segment.start_offset..=segment.end_offset;
         let is_whole = entries.len() * aborted::ENTRY_SIZE == bytes.len();
@@ -89,7 +89,7 @@ pub(super) async fn aborted(
 
 pub(super) async fn uncached(
     shared: &Arc<BucketInner>,
-    segment: &RemoteLogSegment,
+    segment: &RemoteSegment,
     file: IndexFile,
 ) -> Result<Bytes, Error> {
     let manifest = manifest(shared, segment).await?;
@@ -99,16 +99,16 @@ pub(super) async fn uncached(
 
 async fn entries<E: Send + Sync + 'static>(
     shared: &Arc<BucketInner>,
-    segment: &RemoteLogSegment,
+    segment: &RemoteSegment,
     part: CachedPart,
     file: IndexFile,
-    decode: impl FnOnce(&[u8], &RemoteLogSegment) -> Option<Arc<[E]>> + Send + 'static,
+    decode: impl FnOnce(&[u8], &RemoteSegment) -> Option<Arc<[E]>> + Send + 'static,
 ) -> Result<Arc<CachedValue<Arc<[E]>>>, Error> {
     let manifest = manifest(shared, segment).await?;
     let range = &manifest.file(file).range;
     // The file and its entries are in memory together for a moment.
     let estimate = 2 * to_usize(range.end - range.start);
-    let load = |shared: Arc<BucketInner>, segment: RemoteLogSegment| async move {
+    let load = |shared: Arc<BucketInner>, segment: RemoteSegment| async move {
         let name = shared.layout.names(&segment)?.indexes;
         let bytes = download(&shared, &name, &manifest, file).await?;
         let entries = decode(&bytes, &segment)
@@ -121,10 +121,10 @@ async fn entries<E: Send + Sync + 'static>(
 /// Returns a part from the cache, or else from `load`, which also returns its size in memory. The load goes on if the caller is dropped.
 async fn cached<T, F>(
     shared: &Arc<BucketInner>,
-    segment: &RemoteLogSegment,
+    segment: &RemoteSegment,
     part: CachedPart,
     estimate: usize,
-    load: impl FnOnce(Arc<BucketInner>, RemoteLogSegment) -> F,
+    load: impl FnOnce(Arc<BucketInner>, RemoteSegment) -> F,
 ) -> Result<Arc<CachedValue<T>>, Error>
 where
     T: Send + Sync + 'static,
@@ -165,6 +165,6 @@ fn thinned<E>(entries: Vec<E>) -> Arc<[E]> {
     entries.into_iter().step_by(step).collect()
 }
 
-fn absolute(segment: &RemoteLogSegment, relative_offset: i32) -> i64 {
+fn absolute(segment: &RemoteSegment, relative_offset: i32) -> i64 {
     segment.start_offset.saturating_add(relative_offset.into())
 }

@@ -18,7 +18,7 @@ use super::{
     manifest::{self, IndexFile, Manifest},
     names::{self, ObjectNames},
 };
-use crate::segment::{PartitionId, RemoteLogSegment, SegmentState};
+use crate::segment::{PartitionId, RemoteSegment, SegmentState};
 
 /// The size of the pieces of [`Bucket::batches`], unless one batch is larger.
 const PIECE_SIZE: usize = 1 << 20;
@@ -27,7 +27,7 @@ const PIECE_SIZE: usize = 1 << 20;
 #[derive(Debug)]
 pub struct ListedSegment {
     /// Only the fields that decide the objects' names are filled in.
-    pub(super) named: RemoteLogSegment,
+    pub(super) named: RemoteSegment,
     pub(super) names: ObjectNames,
     /// The sizes of the log, the indexes and the manifest. `None` if the object was not found.
     sizes: [Option<u64>; 3],
@@ -92,7 +92,7 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Damaged`] unless the three objects exist, with the sizes that the manifest gives.
-    pub async fn describe(&self, listed: &ListedSegment) -> Result<RemoteLogSegment, Error> {
+    pub async fn describe(&self, listed: &ListedSegment) -> Result<RemoteSegment, Error> {
         let name = &listed.names.manifest;
         let bytes = self.0.store.whole(name, manifest::SIZE_MAX).await?;
         let described = manifest::describe(&bytes, &listed.named);
@@ -104,7 +104,7 @@ impl Bucket {
     /// Checks the segment's manifest, and the sizes of its other objects. `listed` saves the requests for the sizes.
     pub async fn check_objects(
         &self,
-        segment: &RemoteLogSegment,
+        segment: &RemoteSegment,
         listed: Option<&ListedSegment>,
     ) -> Result<(), Error> {
         let name = self.0.layout.names(segment)?.manifest;
@@ -115,7 +115,7 @@ impl Bucket {
     }
 
     /// Reads and checks all batches and index files of the segment.
-    pub async fn check_contents(&self, segment: &RemoteLogSegment) -> Result<(), Error> {
+    pub async fn check_contents(&self, segment: &RemoteSegment) -> Result<(), Error> {
         let names = self.0.layout.names(segment)?;
         let files = self.check_index_files(segment).await?;
         let entries = decode_ascending::<OffsetEntry>(&files.offset_index).into_iter();
@@ -145,7 +145,7 @@ impl Bucket {
 
     /// Downloads and checks the index files. A damaged transaction index would show aborted records, and the plug-in's manifest has no
     /// checksum for it.
-    pub(super) async fn check_index_files(&self, segment: &RemoteLogSegment) -> Result<IndexFiles, Error> {
+    pub(super) async fn check_index_files(&self, segment: &RemoteSegment) -> Result<IndexFiles, Error> {
         let files = self.index_files(segment).await?;
         let name = self.0.layout.names(segment)?.indexes;
         decode_snapshot(&files.producer_snapshot).map_err(|why| Error::damaged(&name, why))?;
@@ -154,7 +154,7 @@ impl Bucket {
     }
 
     /// Returns all index files of the segment, from one download.
-    pub async fn index_files(&self, segment: &RemoteLogSegment) -> Result<IndexFiles, Error> {
+    pub async fn index_files(&self, segment: &RemoteSegment) -> Result<IndexFiles, Error> {
         let manifest = indexes::manifest(&self.0, segment).await?;
         let name = self.0.layout.names(segment)?.indexes;
         let size = manifest.indexes_size;
@@ -180,7 +180,7 @@ impl Bucket {
     /// Returns the segment's checked batches below the offset `end`, in pieces of whole batches.
     pub fn batches<'a>(
         &'a self,
-        segment: &'a RemoteLogSegment,
+        segment: &'a RemoteSegment,
         end: i64,
     ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'a {
         stream::try_unfold(segment.start_offset, move |offset| async move {
@@ -207,7 +207,7 @@ impl Bucket {
 
     async fn check_sizes(
         &self,
-        segment: &RemoteLogSegment,
+        segment: &RemoteSegment,
         manifest: &Manifest,
         listed: Option<&ListedSegment>,
     ) -> Result<(), Error> {
@@ -287,10 +287,10 @@ fn headers(mut bytes: &[u8]) -> impl Iterator<Item = BatchHeader> {
 }
 
 /// Returns a segment with only the fields that an object's name has, or `None` for another form of name. `key` lacks the key prefix.
-fn named_by(key: &str) -> Option<RemoteLogSegment> {
+fn named_by(key: &str) -> Option<RemoteSegment> {
     let (topic, partition, file) = names::parse_directory(key)?;
     let (start_offset, id) = names::parse(file)?;
-    Some(RemoteLogSegment {
+    Some(RemoteSegment {
         partition,
         topic: topic.to_owned(),
         id,

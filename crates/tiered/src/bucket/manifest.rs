@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use storage::properties::encode_uuid;
 
-use crate::segment::RemoteLogSegment;
+use crate::segment::RemoteSegment;
 
 /// The largest manifest that is read. One of 1 KiB is usual.
 pub(super) const SIZE_MAX: u64 = 1 << 20;
@@ -41,7 +41,7 @@ const FIELDS: [&str; 5] = ["offset", "timestamp", "producerSnapshot", "leaderEpo
 #[derive(Debug)]
 pub(super) struct Manifest {
     /// `None` if the log is not compressed.
-    pub(super) chunks: Option<CompressedChunks>,
+    pub(super) chunks: Option<ChunkTable>,
     /// The size of the `.indexes` object.
     pub(super) indexes_size: u64,
     files: [IndexExtent; 5],
@@ -49,7 +49,7 @@ pub(super) struct Manifest {
 
 /// The layout of a compressed log, which is a sequence of zstd frames, one for each chunk of the original.
 #[derive(Debug)]
-pub(super) struct CompressedChunks {
+pub(super) struct ChunkTable {
     /// The size of each chunk but the last, before compression. It is positive.
     pub(super) original_size: u64,
     /// Where each frame begins, and then the object's size.
@@ -122,11 +122,11 @@ struct DescribedSegment {
 
 /// Returns the segment that a manifest describes. `named` has the fields that are in the manifest's name. Fails as [`Manifest::decode`]
 /// does.
-pub(super) fn describe(bytes: &[u8], named: &RemoteLogSegment) -> Result<(RemoteLogSegment, Manifest), String> {
+pub(super) fn describe(bytes: &[u8], named: &RemoteSegment) -> Result<(RemoteSegment, Manifest), String> {
     let description: DescribingManifest = serde_json::from_slice(bytes)
         .map_err(|err| format!("it does not describe its segment, at column {}", err.column()))?;
     let stored = description.remote_log_segment_metadata;
-    let mut segment = RemoteLogSegment {
+    let mut segment = RemoteSegment {
         end_offset: stored.end_offset,
         broker_id: stored.broker_id,
         max_timestamp_ms: stored.max_timestamp_ms,
@@ -152,7 +152,7 @@ pub(super) fn describe(bytes: &[u8], named: &RemoteLogSegment) -> Result<(Remote
 }
 
 /// Encodes the manifest of an uncompressed log. `files` are in the order of [`IndexFile`].
-pub(super) fn encode(segment: &RemoteLogSegment, chunk_size: u64, files: &[Option<Bytes>; 5]) -> Bytes {
+pub(super) fn encode(segment: &RemoteSegment, chunk_size: u64, files: &[Option<Bytes>; 5]) -> Bytes {
     let mut extents = json!({});
     let mut crcs = json!({});
     let mut position = 0;
@@ -198,7 +198,7 @@ pub(super) fn encode(segment: &RemoteLogSegment, chunk_size: u64, files: &[Optio
 
 impl Manifest {
     /// Decodes the manifest of this segment. An error says why the bytes are not that, and quotes none of them.
-    pub(super) fn decode(bytes: &[u8], segment: &RemoteLogSegment) -> Result<Manifest, String> {
+    pub(super) fn decode(bytes: &[u8], segment: &RemoteSegment) -> Result<Manifest, String> {
         let stored: StoredManifest = serde_json::from_slice(bytes)
             .map_err(|err| format!("it is no manifest, at column {}", err.column()))?;
         let index = &stored.chunk_index;
@@ -221,7 +221,7 @@ impl Manifest {
         }
         let chunks = match (stored.compression, &index.transformed_chunks) {
             (false, None) => None,
-            _ => Some(CompressedChunks::decode(index).ok_or("its list of compressed chunks is invalid")?),
+            _ => Some(ChunkTable::decode(index).ok_or("its list of compressed chunks is invalid")?),
         };
         let crcs = metadata.as_ref().and_then(|it| it.index_crc32c.as_ref());
         let mut files: [IndexExtent; 5] = Default::default();
@@ -252,10 +252,10 @@ impl Manifest {
     }
 }
 
-impl CompressedChunks {
+impl ChunkTable {
     /// The sizes are base64 of zstd of: their count (4 bytes), the smallest (4), a width (1), each size but the last minus the
     /// smallest, and the last size (4). A single size follows the count directly.
-    fn decode(index: &ChunkIndex) -> Option<CompressedChunks> {
+    fn decode(index: &ChunkIndex) -> Option<ChunkTable> {
         let packed = STANDARD.decode(index.transformed_chunks.as_ref()?).ok()?;
         let sizes = zstd::bulk::decompress(&packed, 4 * CHUNK_COUNT_MAX + 9).ok()?;
         let mut sizes = &sizes[..];
@@ -281,6 +281,6 @@ impl CompressedChunks {
         }
         positions
             .is_sorted_by(|a, b| a < b)
-            .then_some(CompressedChunks { original_size: original_size.into(), positions })
+            .then_some(ChunkTable { original_size: original_size.into(), positions })
     }
 }

@@ -15,7 +15,7 @@ use super::{
     Error, BucketSettings,
     settings::{KEY_PREFIX, KEY_PREFIX_MASK, is_object_name},
 };
-use crate::segment::{PartitionId, RemoteLogSegment};
+use crate::segment::{PartitionId, RemoteSegment};
 
 /// The length of an encoded topic id.
 const ID_SIZE: usize = 22;
@@ -55,7 +55,7 @@ impl KeyLayout {
 
     /// Returns the names of a segment's objects. The plug-in's custom metadata overrides the prefix and the rest. Custom metadata of
     /// another form is ignored.
-    pub(super) fn names(&self, segment: &RemoteLogSegment) -> Result<ObjectNames, Error> {
+    pub(super) fn names(&self, segment: &RemoteSegment) -> Result<ObjectNames, Error> {
         let custom = segment.custom_metadata.as_deref().unwrap_or_default();
         let prefix = custom_field(custom, PREFIX_TAG).unwrap_or(&self.prefix);
         let stem = match custom_field(custom, KEY_TAG) {

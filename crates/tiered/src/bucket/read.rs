@@ -20,7 +20,7 @@ use super::{
     cursors::{ReadCursor, BatchStart},
     to_usize, indexes,
 };
-use crate::segment::RemoteLogSegment;
+use crate::segment::RemoteSegment;
 
 const HEADER: u64 = HEADER_SIZE as u64;
 
@@ -36,7 +36,7 @@ const FIRST_STREAK: u64 = 1 << 20;
 /// A copy of a range of the log. It grows at its end.
 struct LogWindow<'a> {
     log: &'a Arc<LogObject>,
-    segment: &'a RemoteLogSegment,
+    segment: &'a RemoteSegment,
     start: u64,
     bytes: Vec<u8>,
     /// The size to which the window is filled, even if fewer bytes are requested.
@@ -49,7 +49,7 @@ struct LogWindow<'a> {
 
 pub(super) async fn read(
     shared: &Arc<BucketInner>,
-    segment: &RemoteLogSegment,
+    segment: &RemoteSegment,
     offsets: Range<i64>,
     max_bytes: usize,
 ) -> Result<Bytes, Error> {
@@ -100,7 +100,7 @@ pub(super) async fn read(
 
 pub(super) async fn find_timestamp(
     shared: &Arc<BucketInner>,
-    segment: &RemoteLogSegment,
+    segment: &RemoteSegment,
     timestamp: i64,
     offsets: Range<i64>,
 ) -> Result<Option<TimestampOffset>, Error> {
@@ -145,7 +145,7 @@ pub(super) async fn find_timestamp(
 }
 
 /// Returns the cursor of the read that this one continues, or a new one.
-async fn cursor(shared: &Arc<BucketInner>, segment: &RemoteLogSegment, offset: i64) -> Result<ReadCursor, Error> {
+async fn cursor(shared: &Arc<BucketInner>, segment: &RemoteSegment, offset: i64) -> Result<ReadCursor, Error> {
     if let Some(cursor) = shared.cursors.find(segment.id, offset) {
         return Ok(cursor);
     }
@@ -170,7 +170,7 @@ async fn cursor(shared: &Arc<BucketInner>, segment: &RemoteLogSegment, offset: i
 }
 
 impl<'a> LogWindow<'a> {
-    fn new(log: &'a Arc<LogObject>, segment: &'a RemoteLogSegment, start: u64) -> LogWindow<'a> {
+    fn new(log: &'a Arc<LogObject>, segment: &'a RemoteSegment, start: u64) -> LogWindow<'a> {
         LogWindow { log, segment, start, bytes: Vec::new(), goal: 0, horizon: 0, block: None }
     }
 

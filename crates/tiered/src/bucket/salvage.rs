@@ -6,9 +6,9 @@ use protocol::batch::{Batch, BatchHeader, HEADER_SIZE};
 
 use super::{
     Bucket, Error, ListedSegment, to_usize,
-    manifest::{self, CompressedChunks, OFFSET_MAX},
+    manifest::{self, ChunkTable, OFFSET_MAX},
 };
-use crate::segment::RemoteLogSegment;
+use crate::segment::RemoteSegment;
 
 /// The size of one download from a plain log.
 const PIECE_SIZE: u64 = 4 << 20;
@@ -18,7 +18,7 @@ struct SalvageReader<'a> {
     bucket: &'a Bucket,
     listed: &'a ListedSegment,
     /// `None` if the log is not compressed.
-    chunks: Option<CompressedChunks>,
+    chunks: Option<ChunkTable>,
     object_size: u64,
     piece_count: usize,
     /// The downloaded bytes after the last batch.
@@ -33,11 +33,11 @@ impl Bucket {
     pub async fn examine(
         &self,
         listed: &ListedSegment,
-        may_end_early: impl FnOnce(&RemoteLogSegment) -> bool,
-    ) -> Result<RemoteLogSegment, Error> {
+        may_end_early: impl FnOnce(&RemoteSegment) -> bool,
+    ) -> Result<RemoteSegment, Error> {
         let segment = self.describe(listed).await?;
         self.check_index_files(&segment).await?;
-        let unbounded = RemoteLogSegment { end_offset: OFFSET_MAX, ..segment.clone() };
+        let unbounded = RemoteSegment { end_offset: OFFSET_MAX, ..segment.clone() };
         let last = self.read(&unbounded, segment.end_offset, i64::MAX, 1).await?;
         let beyond = self.read(&unbounded, segment.next_offset(), i64::MAX, 1).await?;
         self.0.forget(segment.id);
@@ -52,7 +52,7 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Damaged`] if the log is missing, empty, short or altered.
-    pub async fn describe_by_batches(&self, listed: &ListedSegment) -> Result<RemoteLogSegment, Error> {
+    pub async fn describe_by_batches(&self, listed: &ListedSegment) -> Result<RemoteSegment, Error> {
         let mut segment = listed.named.clone();
         let mut batches = std::pin::pin!(self.batches_without_index(listed, i64::MAX));
         while let Some(batch) = batches.try_next().await? {
@@ -97,7 +97,7 @@ impl Bucket {
     async fn readable_manifest(
         &self,
         listed: &ListedSegment,
-    ) -> Result<Option<(RemoteLogSegment, Option<CompressedChunks>)>, Error> {
+    ) -> Result<Option<(RemoteSegment, Option<ChunkTable>)>, Error> {
         let bytes = match self.0.store.whole(&listed.names.manifest, manifest::SIZE_MAX).await {
             Err(Error::Damaged(_)) => return Ok(None),
             bytes => bytes?,

@@ -59,13 +59,13 @@ struct StoreTimeout {
     setting: &'static str,
 }
 
-type StoreFuture<'a, T> = BoxFuture<'a, Result<T, StoreFailure>>;
+type StoreFuture<'a, T> = BoxFuture<'a, Result<T, StoreFault>>;
 
 trait StoreBackend: Send + Sync {
     /// Returns the key of the setting that says where the store is.
     fn setting(&self) -> &'static str;
     /// Begins to download `range`, which must not be empty, or with `None` the whole object.
-    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, ObjectDownload>;
+    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, ObjectBody>;
     fn size<'a>(&'a self, key: &'a str) -> StoreFuture<'a, u64>;
     /// Reads an object that should have `size` bytes, past every cache that can be bypassed. Notes its progress.
     fn digest<'a>(&'a self, key: &'a str, size: u64) -> StoreFuture<'a, ObjectDigest>;
@@ -73,9 +73,9 @@ trait StoreBackend: Send + Sync {
     fn multipart<'a>(&'a self, key: &'a str) -> StoreFuture<'a, Box<dyn PartWriter>>;
     fn delete<'a>(&'a self, key: &'a str) -> StoreFuture<'a, ()>;
     /// Lists the names in a directory, without the directory's own name.
-    fn list(&self, directory: &str) -> BoxStream<'static, Result<String, StoreFailure>>;
+    fn list(&self, directory: &str) -> BoxStream<'static, Result<String, StoreFault>>;
     /// Lists the keys that begin with `prefix`, with their objects' sizes.
-    fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), StoreFailure>>;
+    fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), StoreFault>>;
 }
 
 /// A backend's upload in parts. Each call returns the checksum that the store has computed for the part or the object, if it reports one.
@@ -86,12 +86,12 @@ trait PartWriter: Send {
     fn abort(&mut self) -> StoreFuture<'_, ()>;
 }
 
-struct ObjectDownload {
+struct ObjectBody {
     object_size: u64,
-    body: BoxStream<'static, Result<Bytes, StoreFailure>>,
+    body: BoxStream<'static, Result<Bytes, StoreFault>>,
 }
 
-enum StoreFailure {
+enum StoreFault {
     /// The bucket exists, and the object does not.
     Missing,
     Damaged(String),
@@ -128,8 +128,8 @@ impl StoreClient {
     pub(super) async fn check(&self, directory: &ObjectName) -> Result<(), Error> {
         let mut names = self.backend.list(directory.key());
         match self.deadline.limit(names.try_next()).await {
-            Ok(_) | Err(StoreFailure::Missing) => Ok(()),
-            Err(StoreFailure::Damaged(why) | StoreFailure::Other(why)) => {
+            Ok(_) | Err(StoreFault::Missing) => Ok(()),
+            Err(StoreFault::Damaged(why) | StoreFault::Other(why)) => {
                 Err(Error::Unavailable(format!("the bucket cannot be used: {why}")))
             }
         }
@@ -139,7 +139,7 @@ impl StoreClient {
     pub(super) async fn size(&self, name: &ObjectName) -> Result<Option<u64>, Error> {
         let request = async {
             match self.backend.get(name.key(), None).await {
-                Err(StoreFailure::Missing) => Ok(None),
+                Err(StoreFault::Missing) => Ok(None),
                 download => Ok(Some(download?.object_size)),
             }
         };
@@ -155,7 +155,7 @@ impl StoreClient {
             while let Some(piece) = download.body.try_next().await? {
                 self.note_download();
                 if (bytes.len() + piece.len()) as u64 > size_max {
-                    return Err(StoreFailure::Damaged(format!("it has over {size_max} bytes")));
+                    return Err(StoreFault::Damaged(format!("it has over {size_max} bytes")));
                 }
                 bytes.extend_from_slice(&piece);
             }
@@ -199,12 +199,12 @@ impl StoreClient {
         let request = async {
             let mut download = self.backend.get(name.key(), Some(range)).await?;
             if download.object_size != object_size {
-                return Err(StoreFailure::Damaged(format!(
+                return Err(StoreFault::Damaged(format!(
                     "it has {} bytes, and its manifest says {object_size}",
                     download.object_size
                 )));
             }
-            let wrong_size = || StoreFailure::Other("the response is not as long as its range".into());
+            let wrong_size = || StoreFault::Other("the response is not as long as its range".into());
             while let Some(piece) = download.body.try_next().await? {
                 self.note_download();
                 let rest = missing.checked_sub(piece.len() as u64);
@@ -243,7 +243,7 @@ impl StoreClient {
             if read.checksum() == written.checksum() {
                 Ok(())
             } else {
-                Err(StoreFailure::Damaged("it was read back with other bytes than were written".into()))
+                Err(StoreFault::Damaged("it was read back with other bytes than were written".into()))
             }
         };
         self.deadline.other("verify", name, request).await
@@ -271,7 +271,7 @@ impl StoreClient {
     pub(super) async fn delete(&self, name: &ObjectName) -> Result<(), Error> {
         let request = async {
             match self.backend.delete(name.key()).await {
-                Err(StoreFailure::Missing) => Ok(()),
+                Err(StoreFault::Missing) => Ok(()),
                 result => result,
             }
         };
@@ -343,12 +343,12 @@ impl StoreTimeout {
     async fn read<T>(
         self,
         name: &ObjectName,
-        request: impl Future<Output = Result<T, StoreFailure>>,
+        request: impl Future<Output = Result<T, StoreFault>>,
     ) -> Result<T, Error> {
         self.limit(request).await.map_err(|failure| match failure {
-            StoreFailure::Missing => Error::Damaged(format!("the object {name} is missing")),
-            StoreFailure::Damaged(why) => Error::damaged(name, why),
-            StoreFailure::Other(why) => Error::Unavailable(format!("cannot read {name}: {why}")),
+            StoreFault::Missing => Error::Damaged(format!("the object {name} is missing")),
+            StoreFault::Damaged(why) => Error::damaged(name, why),
+            StoreFault::Other(why) => Error::Unavailable(format!("cannot read {name}: {why}")),
         })
     }
 
@@ -356,12 +356,12 @@ impl StoreTimeout {
         self,
         verb: &str,
         name: impl fmt::Display,
-        request: impl Future<Output = Result<T, StoreFailure>>,
+        request: impl Future<Output = Result<T, StoreFault>>,
     ) -> Result<T, Error> {
         self.limit(request).await.map_err(|failure| {
             let why = match failure {
-                StoreFailure::Missing => with_hint("it was not found", self.setting),
-                StoreFailure::Damaged(why) | StoreFailure::Other(why) => why,
+                StoreFault::Missing => with_hint("it was not found", self.setting),
+                StoreFault::Damaged(why) | StoreFault::Other(why) => why,
             };
             Error::Unavailable(format!("cannot {verb} {name}: {why}"))
         })
@@ -369,10 +369,10 @@ impl StoreTimeout {
 
     async fn limit<T>(
         self,
-        request: impl Future<Output = Result<T, StoreFailure>>,
-    ) -> Result<T, StoreFailure> {
+        request: impl Future<Output = Result<T, StoreFault>>,
+    ) -> Result<T, StoreFault> {
         let result = progress::limit(self.timeout, request).await;
-        result.unwrap_or_else(|| Err(StoreFailure::Other(self.timed_out())))
+        result.unwrap_or_else(|| Err(StoreFault::Other(self.timed_out())))
     }
 
     fn timed_out(self) -> String {
@@ -380,11 +380,11 @@ impl StoreTimeout {
     }
 }
 
-fn check_size(found: u64, written: u64) -> Result<(), StoreFailure> {
+fn check_size(found: u64, written: u64) -> Result<(), StoreFault> {
     if found == written {
         Ok(())
     } else {
-        Err(StoreFailure::Damaged(format!("it has {found} bytes, and {written} were written")))
+        Err(StoreFault::Damaged(format!("it has {found} bytes, and {written} were written")))
     }
 }
 

@@ -22,7 +22,7 @@ use super::{
     to_usize, manifest,
     names::{ObjectName, ObjectNames},
 };
-use crate::segment::RemoteLogSegment;
+use crate::segment::RemoteSegment;
 
 /// The size of a part, which is the smallest that S3 takes. The largest segment has 410 parts.
 pub(super) const PART_SIZE: u64 = 5 << 20;
@@ -63,7 +63,7 @@ struct PartReader<'a> {
 
 pub(super) async fn upload(
     shared: &BucketInner,
-    segment: &RemoteLogSegment,
+    segment: &RemoteSegment,
     files: IndexFiles,
     source: UploadSource<'_>,
     checker: Option<BatchChecker>,

@@ -15,7 +15,7 @@ use crate::{
     lineage::{Lineage, tests::segment},
     metadata::{self, SegmentChange},
     retention::RemoteRetention,
-    segment::{RemoteLogSegment, SegmentState},
+    segment::{RemoteSegment, SegmentState},
 };
 
 /// The two replicas roll after this many records, so their copies overlap.
@@ -60,7 +60,7 @@ enum Step {
 /// A round that copies or deletes one segment.
 #[derive(Debug, Clone)]
 struct Round {
-    segment: RemoteLogSegment,
+    segment: RemoteSegment,
     steps: VecDeque<Step>,
 }
 
@@ -70,14 +70,14 @@ struct Cluster {
     start_offset: i64,
     local_starts: [i64; 2],
     leader: usize,
-    segments: BTreeMap<Uuid, RemoteLogSegment>,
+    segments: BTreeMap<Uuid, RemoteSegment>,
     uncommitted: Vec<SegmentChange>,
     rounds: Vec<Round>,
 }
 
 #[derive(Debug, Default)]
 struct Bucket {
-    records: BTreeMap<Uuid, RemoteLogSegment>,
+    records: BTreeMap<Uuid, RemoteSegment>,
     manifests: BTreeSet<Uuid>,
 }
 
@@ -230,7 +230,7 @@ impl World {
     }
 
     fn first_lost(&self) -> Option<i64> {
-        let is_usable = |it: &&RemoteLogSegment| {
+        let is_usable = |it: &&RemoteSegment| {
             let is_named = self.real.state_of(it) == Some(SegmentState::CopyFinished);
             self.bucket.manifests.contains(&it.id) && (is_named || !self.has_its_metadata)
         };
@@ -257,11 +257,11 @@ impl Cluster {
         self.leader = 1 - self.leader;
     }
 
-    fn state_of(&self, segment: &RemoteLogSegment) -> Option<SegmentState> {
+    fn state_of(&self, segment: &RemoteSegment) -> Option<SegmentState> {
         self.segments.get(&segment.id).map(|it| it.state)
     }
 
-    fn by_end(&self) -> Vec<&RemoteLogSegment> {
+    fn by_end(&self) -> Vec<&RemoteSegment> {
         let mut segments: Vec<_> = self.segments.values().collect();
         segments.sort_by_key(|it| it.end_offset);
         segments
@@ -316,7 +316,7 @@ impl Cluster {
             self.copied_end(self.local_starts[self.leader].max(self.start_offset)) / size * size;
         let offsets =
             Some(base_offset..base_offset + size).filter(|it| it.end <= self.lineage.end_offset)?;
-        let segment = RemoteLogSegment {
+        let segment = RemoteSegment {
             id,
             max_timestamp_ms: offsets.end - 1,
             ..segment(&self.lineage.epochs_of(offsets.clone()), offsets.end)

@@ -23,7 +23,7 @@ use uuid::Uuid;
 use super::{Error, RemoteSummary};
 use crate::{
     metadata::{self, SegmentChange},
-    segment::{PartitionId, RemoteLogSegment, SegmentState},
+    segment::{PartitionId, RemoteSegment, SegmentState},
 };
 
 const END_OFFSETS: u8 = b'i';
@@ -72,7 +72,7 @@ pub(super) struct PendingRows<'a> {
     stored_offset: i64,
     next_offset: i64,
     /// Each segment as it is stored, and as it is after the records.
-    segments: BTreeMap<(PartitionId, Uuid), (Option<RemoteLogSegment>, Option<RemoteLogSegment>)>,
+    segments: BTreeMap<(PartitionId, Uuid), (Option<RemoteSegment>, Option<RemoteSegment>)>,
     summaries: BTreeMap<PartitionId, RemoteSummary>,
     size_bytes: usize,
 }
@@ -198,7 +198,7 @@ pub(super) fn scan(
     table: SegmentTable,
     partition: PartitionId,
     offset: i64,
-    visit: &mut dyn FnMut(RemoteLogSegment) -> ControlFlow<()>,
+    visit: &mut dyn FnMut(RemoteSegment) -> ControlFlow<()>,
 ) -> Result<(), Error> {
     // No end offset is negative, and a negative one would sort last.
     let from = segment_key(table, partition, offset.max(0), Uuid::nil());
@@ -211,7 +211,7 @@ pub(super) fn segment(
     rows: &dyn RowSnapshot,
     partition: PartitionId,
     id: Uuid,
-) -> Result<Option<RemoteLogSegment>, Error> {
+) -> Result<Option<RemoteSegment>, Error> {
     let Some(end_offset) = offset_at(rows, &id_key(partition, id))? else {
         return Ok(None);
     };
@@ -242,7 +242,7 @@ pub(super) fn summaries(rows: &dyn RowSnapshot) -> Result<Vec<RemoteSummary>, Er
 }
 
 /// Adds a segment's change of state to the totals. Returns `None` if they overflow or underflow, which means damage.
-fn count(summary: &mut RemoteSummary, before: Option<SegmentState>, after: Option<&RemoteLogSegment>) -> Option<()> {
+fn count(summary: &mut RemoteSummary, before: Option<SegmentState>, after: Option<&RemoteSegment>) -> Option<()> {
     let Some(segment) = after else {
         summary.count = summary.count.checked_sub(1)?;
         return Some(());
@@ -263,8 +263,8 @@ fn count(summary: &mut RemoteSummary, before: Option<SegmentState>, after: Optio
     Some(())
 }
 
-fn rows_of(segment: &RemoteLogSegment) -> BTreeMap<Vec<u8>, Bytes> {
-    let RemoteLogSegment { partition, end_offset, id, state, .. } = *segment;
+fn rows_of(segment: &RemoteSegment) -> BTreeMap<Vec<u8>, Bytes> {
+    let RemoteSegment { partition, end_offset, id, state, .. } = *segment;
     let value = metadata::encode(segment, state);
     let mut rows = BTreeMap::from([(id_key(partition, id), encode_offset(end_offset))]);
     for (table, has_row) in [
@@ -301,7 +301,7 @@ fn id_key(partition: PartitionId, id: Uuid) -> Vec<u8> {
     key
 }
 
-fn decode_segment(table: SegmentTable, key: &[u8], value: Bytes) -> Result<RemoteLogSegment, Error> {
+fn decode_segment(table: SegmentTable, key: &[u8], value: Bytes) -> Result<RemoteSegment, Error> {
     match SegmentChange::decode(value) {
         Ok(Some(SegmentChange::Add(it)))
             if key == segment_key(table, it.partition, it.end_offset, it.id) =>

@@ -79,9 +79,9 @@ impl RowSnapshot for Rows {
 }
 
 /// The segment of the offsets from `10 * number`.
-fn segment(number: u32) -> RemoteLogSegment {
+fn segment(number: u32) -> RemoteSegment {
     let start_offset = 10 * i64::from(number);
-    RemoteLogSegment {
+    RemoteSegment {
         partition: PARTITION,
         topic: "orders".to_owned(),
         id: Uuid::from_u128(
@@ -117,7 +117,7 @@ fn copy(index: &RemoteIndex, numbers: std::ops::Range<u32>) -> Result<(), Error>
     index.apply(SOURCE, 0, &[batch(base_offset, values)])
 }
 
-fn scanned(index: &RemoteIndex, partition: PartitionId, offset: i64) -> Result<Vec<RemoteLogSegment>, Error> {
+fn scanned(index: &RemoteIndex, partition: PartitionId, offset: i64) -> Result<Vec<RemoteSegment>, Error> {
     let mut segments = Vec::new();
     index.scan(partition, offset, |segment| {
         segments.push(segment);
@@ -192,7 +192,7 @@ fn concurrent_calls_count_each_segment_once() {
 #[test]
 fn a_damaged_row_is_an_error_and_never_a_panic() {
     let whole = Memory::default();
-    let first = RemoteLogSegment { txn_index_empty: false, ..segment(0) };
+    let first = RemoteSegment { txn_index_empty: false, ..segment(0) };
     whole.index().apply(SOURCE, 0, &[batch(0, [started(&first)])]).unwrap();
     let rows = whole.rows.lock().clone();
     assert_eq!(rows.len(), 6);

@@ -9,11 +9,11 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::SegmentChange;
-use crate::segment::{RemoteLogSegment, SegmentState};
+use crate::segment::{RemoteSegment, SegmentState};
 
 #[derive(Debug, Default)]
 pub struct SegmentCatalog {
-    segments: HashMap<Uuid, RemoteLogSegment>,
+    segments: HashMap<Uuid, RemoteSegment>,
     deleted: HashSet<Uuid>,
 }
 
@@ -36,12 +36,12 @@ impl SegmentCatalog {
     }
 
     /// Returns a segment, or `None` if it is unknown or its deletion has finished.
-    pub fn segment(&self, id: Uuid) -> Option<&RemoteLogSegment> {
+    pub fn segment(&self, id: Uuid) -> Option<&RemoteSegment> {
         self.segments.get(&id)
     }
 
     /// Returns all segments, in no order.
-    pub fn segments(&self) -> impl Iterator<Item = &RemoteLogSegment> {
+    pub fn segments(&self) -> impl Iterator<Item = &RemoteSegment> {
         self.segments.values()
     }
 

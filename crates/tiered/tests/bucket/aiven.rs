@@ -10,7 +10,7 @@ use protocol::batch::Batch;
 use storage::aborted::AbortedTxn;
 use tiered::{
     bucket::{Bucket, BucketSettings},
-    segment::{PartitionId, RemoteLogSegment, SegmentState},
+    segment::{PartitionId, RemoteSegment, SegmentState},
 };
 use uuid::Uuid;
 
@@ -31,7 +31,7 @@ async fn compressed_objects_are_read() {
     check(&segment("compressed", topic_id, id)).await;
 }
 
-async fn check(segment: &RemoteLogSegment) {
+async fn check(segment: &RemoteSegment) {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/bucket/aiven");
     let keys = BTreeMap::from([("storage.root".to_owned(), root.to_owned())]);
     let settings = BucketSettings::parse(None, &keys).expect("valid settings");
@@ -69,8 +69,8 @@ async fn check(segment: &RemoteLogSegment) {
     assert_eq!(snapshot[2..6], crc32c::crc32c(&snapshot[6..]).to_be_bytes());
 }
 
-fn segment(topic: &str, topic_id: u128, id: u128) -> RemoteLogSegment {
-    RemoteLogSegment {
+fn segment(topic: &str, topic_id: u128, id: u128) -> RemoteSegment {
+    RemoteSegment {
         partition: PartitionId { topic_id: Uuid::from_u128(topic_id), index: 0 },
         topic: topic.to_owned(),
         id: Uuid::from_u128(id),

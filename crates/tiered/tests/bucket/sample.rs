@@ -14,7 +14,7 @@ use storage::{
 };
 use tiered::{
     bucket::{Bucket, Error, SegmentUpload},
-    segment::{PartitionId, RemoteLogSegment, SegmentState},
+    segment::{PartitionId, RemoteSegment, SegmentState},
 };
 use uuid::Uuid;
 
@@ -35,7 +35,7 @@ pub(crate) struct Shape {
 
 #[derive(Clone)]
 pub(crate) struct Sample {
-    pub(crate) segment: RemoteLogSegment,
+    pub(crate) segment: RemoteSegment,
     pub(crate) log: Bytes,
     pub(crate) batches: Vec<(Range<usize>, BatchHeader)>,
     pub(crate) aborted: Vec<AbortedTxn>,
@@ -92,7 +92,7 @@ impl Sample {
             last_offset: offset - 1,
             last_stable_offset: offset,
         });
-        let segment = RemoteLogSegment {
+        let segment = RemoteSegment {
             partition: PartitionId { topic_id: Uuid::from_u128(1), index: 7 },
             topic: "my-topic.a".into(),
             id: Uuid::new_v4(),

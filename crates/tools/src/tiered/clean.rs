@@ -12,15 +12,15 @@ use clap::Args;
 use storage::properties::encode_uuid;
 use tiered::{
     bucket::ListedSegment,
-    segment::{RemoteLogSegment, SegmentState},
+    segment::{RemoteSegment, SegmentState},
 };
 use uuid::Uuid;
 
 use self::verdict::{DeletionCandidate, DeletionRules, DeletionVerdict};
 use super::{
     CommonOptions, TieredSession, conclude, counted,
-    histories::{LogComparison, BucketHistories, compare_with_log},
-    parse_id, or_damage,
+    histories::{BucketHistories, LogComparison, compare_with_log},
+    or_damage, parse_id,
     survey::{SegmentsByOffset, offsets_of},
     topic_names,
 };
@@ -232,19 +232,22 @@ async fn evidence(
     candidates: &[DeletionCandidate<'_>],
     histories: BucketHistories,
 ) -> Result<CopyEvidence, ToolError> {
-    let is_own = |it: &&RemoteLogSegment| histories.foreign_history_of(it.id).is_none();
+    let is_own = |it: &&RemoteSegment| histories.foreign_history_of(it.id).is_none();
     let mut same = Vec::new();
     for segment in candidates.iter().filter_map(DeletionCandidate::segment).filter(is_own) {
-        if session.cluster.survey.is_tiered(segment) && compare_with_log(session, segment).await? == LogComparison::Same {
+        if session.cluster.survey.is_tiered(segment)
+            && compare_with_log(session, segment).await? == LogComparison::Same
+        {
             same.push(segment);
         }
     }
     let TieredSession { cluster, bucket, progress, .. } = session;
     let copies = SegmentsByOffset::new(cluster.survey.segments_in_use().into_iter().filter(is_own));
     let needed = same.iter().flat_map(|it| copies.overlapping(it.partition, &offsets_of(it)));
-    let needed: HashMap<Uuid, &RemoteLogSegment> = needed.map(|it| (it.id, it)).collect();
-    let check =
-        async |it: &&RemoteLogSegment| Ok(or_damage(bucket.check_contents(it).await)?.ok().map(|()| it.id));
+    let needed: HashMap<Uuid, &RemoteSegment> = needed.map(|it| (it.id, it)).collect();
+    let check = async |it: &&RemoteSegment| {
+        Ok(or_damage(bucket.check_contents(it).await)?.ok().map(|()| it.id))
+    };
     let whole = progress
         .each("Checking other copies", &Vec::from_iter(needed.into_values()), check)
         .await?;
@@ -265,7 +268,7 @@ async fn delete(
         DeletionCandidate::Recorded(segment) => Some(segment),
         DeletionCandidate::Objects(..) => None,
     });
-    let recorded: Vec<&RemoteLogSegment> = recorded.collect();
+    let recorded: Vec<&RemoteSegment> = recorded.collect();
     cluster.record(&recorded, SegmentState::DeleteStarted).await?;
     let delete = async |it: &&DeletionCandidate<'_>| match it {
         DeletionCandidate::Objects(listed, _) => bucket.delete_listed(listed).await,

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use client::{
-    Client, EARLIEST, Error, FETCH_BY_NAME, LATEST, PartitionFetch, BrokerError, describe_configs_request, fetch_request,
-    fetched_partitions, leaderless, metadata_request, refused, topic_name, unknown_partition,
+    BrokerError, Client, EARLIEST, Error, FETCH_BY_NAME, LATEST, PartitionFetch,
+    describe_configs_request, fetch_request, fetched_partitions, leaderless, metadata_request,
+    refused, topic_name, unknown_partition,
 };
 use kafka_protocol::messages::{
     ProduceRequest,
@@ -20,13 +21,13 @@ use tiered::{
     bucket::ListedSegment,
     metadata::{self, TOPIC},
     restoring::NO_WRITES,
-    segment::{PartitionId, RemoteLogSegment, SegmentState},
+    segment::{PartitionId, RemoteSegment, SegmentState},
 };
 
 use super::{
     ENABLE,
     progress::ProgressReporter,
-    survey::{LogOffsets, TieringSurvey, SurveyedTopic},
+    survey::{LogOffsets, SurveyedTopic, TieringSurvey},
 };
 use crate::{ToolError, configs::ConfigResourceType};
 
@@ -114,13 +115,14 @@ impl TieredCluster {
             return Ok(());
         }
         drop(all);
-        self.survey.deleted = match self.client.retry(async |client| client.deleted_topics().await).await {
-            // Apache Kafka keeps none.
-            Err(Error::Refused(refusal)) if refusal.code == ErrorCode::UnsupportedVersion => {
-                HashMap::new()
-            }
-            deleted => deleted?.into_iter().map(|it| (it.topic_id, it.name)).collect(),
-        };
+        self.survey.deleted =
+            match self.client.retry(async |client| client.deleted_topics().await).await {
+                // Apache Kafka keeps none.
+                Err(Error::Refused(refusal)) if refusal.code == ErrorCode::UnsupportedVersion => {
+                    HashMap::new()
+                }
+                deleted => deleted?.into_iter().map(|it| (it.topic_id, it.name)).collect(),
+            };
         Ok(())
     }
 
@@ -198,12 +200,12 @@ impl TieredCluster {
     /// sees.
     pub(super) async fn record_finished(
         &mut self,
-        mut segments: Vec<&RemoteLogSegment>,
+        mut segments: Vec<&RemoteSegment>,
         progress: &mut ProgressReporter<'_>,
     ) -> Result<(), ToolError> {
         segments.sort_by_key(|it| (it.partition, -it.end_offset));
         // Brokers ignore the first record for a segment that they know.
-        let values = |it: &RemoteLogSegment| metadata::found(it).into();
+        let values = |it: &RemoteSegment| metadata::found(it).into();
         let mut done = 0;
         let on_written = |count| {
             done += count;
@@ -215,21 +217,22 @@ impl TieredCluster {
     /// Commits a step of the segments' deletion.
     pub(super) async fn record(
         &mut self,
-        segments: &[&RemoteLogSegment],
+        segments: &[&RemoteSegment],
         state: SegmentState,
     ) -> Result<(), ToolError> {
-        let values = |it: &RemoteLogSegment| vec![metadata::updated(it, state, it.broker_id, clock::now())];
+        let values =
+            |it: &RemoteSegment| vec![metadata::updated(it, state, it.broker_id, clock::now())];
         self.write(segments, values, drop).await
     }
 
     async fn write(
         &mut self,
-        segments: &[&RemoteLogSegment],
-        values: impl Fn(&RemoteLogSegment) -> Vec<Bytes>,
+        segments: &[&RemoteSegment],
+        values: impl Fn(&RemoteSegment) -> Vec<Bytes>,
         mut on_written: impl FnMut(usize),
     ) -> Result<(), ToolError> {
         let partition_count = self.metadata_topic().await?.partition_count;
-        let mut by_partition: BTreeMap<i32, Vec<&RemoteLogSegment>> = BTreeMap::new();
+        let mut by_partition: BTreeMap<i32, Vec<&RemoteSegment>> = BTreeMap::new();
         for segment in segments {
             let index = metadata::partition_of(segment.partition, partition_count);
             by_partition.entry(index).or_default().push(segment);
@@ -249,7 +252,8 @@ impl TieredCluster {
                 }
                 let Some(batch) = builder.build() else { break };
                 // A repeated record changes nothing, so a batch may be sent twice.
-                let written = self.client.retry(async |client| produce(client, index, &batch).await).await;
+                let written =
+                    self.client.retry(async |client| produce(client, index, &batch).await).await;
                 written.map_err(|err| metadata_failure("write to", index, &err))?;
                 on_written(count);
             }
@@ -258,13 +262,17 @@ impl TieredCluster {
     }
 
     /// Reads all that was committed before the call into the catalog.
-    async fn read_metadata(&mut self, progress: &mut ProgressReporter<'_>) -> Result<(), ToolError> {
+    async fn read_metadata(
+        &mut self,
+        progress: &mut ProgressReporter<'_>,
+    ) -> Result<(), ToolError> {
         let topic = self.metadata_topic().await?;
         let mut bounds = Vec::new();
         for time in [EARLIEST, LATEST] {
             let wanted =
                 topic.partitions().map(|it| ((TOPIC.to_owned(), it.index), time)).collect();
-            bounds.push(self.client.retry(async |client| client.list_offsets(&wanted).await).await?);
+            bounds
+                .push(self.client.retry(async |client| client.list_offsets(&wanted).await).await?);
         }
         for (((_, index), start), end) in bounds[0].iter().zip(bounds[1].values()) {
             let failed = |err: Error| metadata_failure("read", *index, &err);
@@ -277,7 +285,8 @@ impl TieredCluster {
                 return Err(changed());
             }
             while offset < end {
-                let batches = self.client
+                let batches = self
+                    .client
                     .retry(async |client| fetch(client, TOPIC, *index, offset, FETCH_SIZE).await)
                     .await;
                 for batch in batches.map_err(failed)? {
@@ -338,10 +347,14 @@ impl TieredCluster {
             client.take_leaderless(&mut wanted).await?;
             client.list_offsets(&wanted).await
         };
-        let offsets = self.client.retry(list).await?.into_iter().filter_map(|((name, index), listed)| {
-            let topic_id = topics.get(&name)?.id;
-            Some((PartitionId { topic_id, index }, listed.ok().filter(|it| 0 <= it.offset)?.offset))
-        });
+        let offsets =
+            self.client.retry(list).await?.into_iter().filter_map(|((name, index), listed)| {
+                let topic_id = topics.get(&name)?.id;
+                Some((
+                    PartitionId { topic_id, index },
+                    listed.ok().filter(|it| 0 <= it.offset)?.offset,
+                ))
+            });
         Ok(offsets.collect())
     }
 }
@@ -372,7 +385,8 @@ async fn topics(
     }
     let described = Vec::from_iter(topics.keys().filter(|name| *name != TOPIC));
     let keys = [TIERED.0, NO_WRITES.0];
-    let request = describe_configs_request(ConfigResourceType::Topic.resource(), &described, Some(&keys));
+    let request =
+        describe_configs_request(ConfigResourceType::Topic.resource(), &described, Some(&keys));
     if request.resources.is_empty() {
         return Ok(topics);
     }

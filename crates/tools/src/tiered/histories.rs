@@ -10,8 +10,8 @@ use std::{
 use storage::properties::encode_uuid;
 use tiered::{
     bucket::ListedSegment,
-    history::{self, PartitionHistory},
-    segment::{PartitionId, RemoteLogSegment, SegmentState},
+    history::{self, LogHistory},
+    segment::{PartitionId, RemoteSegment, SegmentState},
 };
 use uuid::Uuid;
 
@@ -24,7 +24,7 @@ use crate::{ToolError, table};
 pub(super) struct BucketHistories {
     /// The segments that lie under the cluster's topics and have no metadata, by id. Each is described by its manifest, or has the reason
     /// why it is not whole.
-    pub(super) unrecorded: HashMap<Uuid, Result<RemoteLogSegment, String>>,
+    pub(super) unrecorded: HashMap<Uuid, Result<RemoteSegment, String>>,
     pub(super) others: Vec<ForeignHistory>,
     /// The ids of the segments in `others`, each with its position there.
     foreign: HashMap<Uuid, usize>,
@@ -33,7 +33,7 @@ pub(super) struct BucketHistories {
 /// Segments whose records the log does not have. The id of any of them names them all.
 pub(super) struct ForeignHistory {
     /// At least one segment, in the order of the start offsets.
-    pub(super) segments: Vec<RemoteLogSegment>,
+    pub(super) segments: Vec<RemoteSegment>,
     /// The segments have no metadata, and lie below the log start offset.
     pub(super) is_before_start: bool,
 }
@@ -48,7 +48,7 @@ pub(super) enum LogComparison {
 }
 
 /// Displays the offsets, the size and the age of segments that ascend by start offset.
-pub(super) struct HistoryExtent<'a>(pub(super) &'a [RemoteLogSegment]);
+pub(super) struct HistoryExtent<'a>(pub(super) &'a [RemoteSegment]);
 
 impl BucketHistories {
     /// Compares the `listed` segments with the cluster's logs. The cluster must have been surveyed after the listing.
@@ -72,16 +72,17 @@ impl BucketHistories {
         let complete: HashSet<Uuid> =
             listed.iter().filter(|it| it.is_complete()).map(ListedSegment::id).collect();
         let recorded = survey.segments().into_iter();
-        let recorded =
-            recorded.filter(|it| it.state == SegmentState::CopyFinished || complete.contains(&it.id));
-        let mut partitions: BTreeMap<(String, PartitionId), Vec<RemoteLogSegment>> = BTreeMap::new();
+        let recorded = recorded
+            .filter(|it| it.state == SegmentState::CopyFinished || complete.contains(&it.id));
+        let mut partitions: BTreeMap<(String, PartitionId), Vec<RemoteSegment>> = BTreeMap::new();
         for segment in recorded.chain(histories.unrecorded.values().flatten()) {
             let is_served = survey
                 .topic(&segment.topic, segment.partition)
                 .is_some_and(|it| it.is_tiered && !it.is_being_restored)
                 && survey.bounds.contains_key(&segment.partition);
             if is_served && !survey.catalog.is_deleted(segment.id) {
-                let finished = RemoteLogSegment { state: SegmentState::CopyFinished, ..segment.clone() };
+                let finished =
+                    RemoteSegment { state: SegmentState::CopyFinished, ..segment.clone() };
                 partitions
                     .entry((segment.topic.clone(), segment.partition))
                     .or_default()
@@ -107,10 +108,13 @@ impl BucketHistories {
 }
 
 /// Returns the parts of `all` that the log does not have. `all` are the histories of one partition, the latest first.
-async fn others(session: &mut TieredSession<'_>, all: &[PartitionHistory]) -> Result<Vec<ForeignHistory>, ToolError> {
+async fn others(
+    session: &mut TieredSession<'_>,
+    all: &[LogHistory],
+) -> Result<Vec<ForeignHistory>, ToolError> {
     let mut compared = Vec::new();
     for history in all {
-        let mut segments: Vec<&RemoteLogSegment> = history.whole().collect();
+        let mut segments: Vec<&RemoteSegment> = history.whole().collect();
         segments.sort_by_key(|it| it.end_offset);
         let fit = compare_with_log(session, &history.last).await?;
         // A history that has left the log never returns to it, so a bisection finds the place.
@@ -139,13 +143,15 @@ async fn others(session: &mut TieredSession<'_>, all: &[PartitionHistory]) -> Re
     let survey = &session.cluster.survey;
     let mut taken: HashSet<Uuid> = own.iter().map(|it| it.id).collect();
     let is_in_use =
-        |it: &RemoteLogSegment| survey.catalog.segment(it.id).is_some_and(|it| survey.is_in_use(it));
-    let is_unrecorded_before_start = |it: &&RemoteLogSegment| {
+        |it: &RemoteSegment| survey.catalog.segment(it.id).is_some_and(|it| survey.is_in_use(it));
+    let is_unrecorded_before_start = |it: &&RemoteSegment| {
         survey.catalog.segment(it.id).is_none()
             && it.end_offset < survey.bounds[&it.partition].start
     };
-    let mut others =
-        Vec::from_iter(ForeignHistory::of(own.iter().copied().filter(is_unrecorded_before_start), true));
+    let mut others = Vec::from_iter(ForeignHistory::of(
+        own.iter().copied().filter(is_unrecorded_before_start),
+        true,
+    ));
     for (_, shared, segments) in &compared {
         let (shared, differing) = segments.split_at(*shared);
         let foreign = shared.iter().filter(|it| !is_in_use(it)).chain(differing);
@@ -154,7 +160,10 @@ async fn others(session: &mut TieredSession<'_>, all: &[PartitionHistory]) -> Re
     Ok(others)
 }
 
-pub(super) async fn compare_with_log(session: &mut TieredSession<'_>, segment: &RemoteLogSegment) -> Result<LogComparison, ToolError> {
+pub(super) async fn compare_with_log(
+    session: &mut TieredSession<'_>,
+    segment: &RemoteSegment,
+) -> Result<LogComparison, ToolError> {
     let survey = &session.cluster.survey;
     let offset = segment.end_offset;
     // An empty log goes on after any history that gets metadata.
@@ -195,8 +204,11 @@ pub(super) async fn compare_with_log(session: &mut TieredSession<'_>, segment: &
 }
 
 impl ForeignHistory {
-    fn of<'a>(segments: impl Iterator<Item = &'a RemoteLogSegment>, is_before_start: bool) -> Option<Self> {
-        let mut segments: Vec<RemoteLogSegment> = segments.cloned().collect();
+    fn of<'a>(
+        segments: impl Iterator<Item = &'a RemoteSegment>,
+        is_before_start: bool,
+    ) -> Option<Self> {
+        let mut segments: Vec<RemoteSegment> = segments.cloned().collect();
         segments.sort_by_key(|it| it.start_offset);
         (!segments.is_empty()).then_some(Self { segments, is_before_start })
     }
@@ -224,7 +236,7 @@ impl fmt::Display for ForeignHistory {
 impl fmt::Display for HistoryExtent<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let start = self.0.first().map_or(0, |it| it.start_offset);
-        let end = self.0.iter().map(RemoteLogSegment::next_offset).max().unwrap_or(0);
+        let end = self.0.iter().map(RemoteSegment::next_offset).max().unwrap_or(0);
         let uploaded_at = self.0.iter().map(|it| it.event_timestamp_ms).max();
         let records = counted(record_count(self.0), "record");
         let segments = counted(self.0.len(), "segment");
@@ -238,7 +250,7 @@ impl fmt::Display for HistoryExtent<'_> {
 }
 
 /// Counts the distinct offsets in the segments of one history, which must ascend by start offset.
-pub(super) fn record_count<'a>(segments: impl IntoIterator<Item = &'a RemoteLogSegment>) -> usize {
+pub(super) fn record_count<'a>(segments: impl IntoIterator<Item = &'a RemoteSegment>) -> usize {
     let mut end = 0;
     let new = segments.into_iter().map(offsets_of).map(|it| {
         let start = it.start.max(end);

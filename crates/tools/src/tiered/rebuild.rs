@@ -7,13 +7,13 @@ use std::collections::HashSet;
 use clap::Args;
 use tiered::{
     bucket::ListedSegment,
-    segment::{RemoteLogSegment, SegmentState},
+    segment::{RemoteSegment, SegmentState},
 };
 
 use super::{
-    CommonOptions, TieredSession, conclude, counted,
+    CommonOptions, TieredSession, conclude, counted, format_offsets,
     histories::BucketHistories,
-    format_offsets, or_damage,
+    or_damage,
     survey::{SegmentsByOffset, TieringSurvey, offsets_of},
     topic_names,
 };
@@ -34,7 +34,10 @@ pub(super) struct RebuildOptions {
     execute: bool,
 }
 
-pub(super) async fn run(options: RebuildOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(
+    options: RebuildOptions,
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     let topic = options.topic.as_deref();
     let mut session = options.common.open(topic, console).await?;
     let listed = session.survey_bucket(options.key_prefix.as_deref(), topic).await?;
@@ -57,7 +60,7 @@ pub(super) async fn run(options: RebuildOptions, console: &mut ToolConsole) -> R
     }
     // No broker has vouched for these objects, so all of their bytes are checked.
     let unfinished = needed_unfinished(&cluster.survey, &listed);
-    let check = async |it: &&RemoteLogSegment| or_damage(bucket.check_contents(it).await);
+    let check = async |it: &&RemoteSegment| or_damage(bucket.check_contents(it).await);
     let checked = progress.each("Checking unfinished copies", &unfinished, check).await?;
     for (segment, checked) in unfinished.into_iter().zip(checked) {
         match checked {
@@ -69,7 +72,7 @@ pub(super) async fn run(options: RebuildOptions, console: &mut ToolConsole) -> R
 
     cluster.refresh(topic_names(&listed), &mut progress).await?;
     let bounds = &cluster.survey.bounds;
-    let is_expired = |it: &&RemoteLogSegment| {
+    let is_expired = |it: &&RemoteSegment| {
         bounds.get(&it.partition).is_some_and(|bounds| it.end_offset < bounds.start)
     };
     let expired_count = segments.iter().filter(is_expired).count();
@@ -79,7 +82,7 @@ pub(super) async fn run(options: RebuildOptions, console: &mut ToolConsole) -> R
             counted(expired_count, "segment")
         ))?;
     }
-    let is_unrecorded = |it: &RemoteLogSegment| cluster.survey.catalog.segment(it.id).is_none();
+    let is_unrecorded = |it: &RemoteSegment| cluster.survey.catalog.segment(it.id).is_none();
     let others = histories
         .others
         .iter()
@@ -87,7 +90,9 @@ pub(super) async fn run(options: RebuildOptions, console: &mut ToolConsole) -> R
     problems.extend(others.map(|it| {
         format!("SKIPPED {it}. `sordini tiered restore --as --history` copies them to a new topic")
     }));
-    segments.retain(|it| is_wanted(&cluster.survey, it) && histories.foreign_history_of(it.id).is_none());
+    segments.retain(|it| {
+        is_wanted(&cluster.survey, it) && histories.foreign_history_of(it.id).is_none()
+    });
     segments.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     for line in summary(&segments).iter().chain(&problems) {
         progress.line(line)?;
@@ -138,7 +143,10 @@ fn without_metadata<'a>(
 }
 
 /// Returns the unfinished copies with offsets that neither the leader's disk nor a finished segment has.
-fn needed_unfinished<'a>(survey: &'a TieringSurvey, listed: &[ListedSegment]) -> Vec<&'a RemoteLogSegment> {
+fn needed_unfinished<'a>(
+    survey: &'a TieringSurvey,
+    listed: &[ListedSegment],
+) -> Vec<&'a RemoteSegment> {
     let complete: HashSet<_> =
         listed.iter().filter(|it| it.is_complete()).map(ListedSegment::id).collect();
     let finished = survey.segments_in_use().into_iter();
@@ -158,7 +166,7 @@ fn needed_unfinished<'a>(survey: &'a TieringSurvey, listed: &[ListedSegment]) ->
     segments
 }
 
-fn is_wanted(survey: &TieringSurvey, segment: &RemoteLogSegment) -> bool {
+fn is_wanted(survey: &TieringSurvey, segment: &RemoteSegment) -> bool {
     let known = survey.catalog.segment(segment.id);
     let bounds = survey.bounds.get(&segment.partition);
     survey.is_tiered(segment)
@@ -168,10 +176,10 @@ fn is_wanted(survey: &TieringSurvey, segment: &RemoteLogSegment) -> bool {
 }
 
 /// Returns a line for each partition. `segments` are sorted by partition.
-fn summary(segments: &[RemoteLogSegment]) -> Vec<String> {
-    let line = |all: &[RemoteLogSegment]| {
+fn summary(segments: &[RemoteSegment]) -> Vec<String> {
+    let line = |all: &[RemoteSegment]| {
         let start = all.iter().map(|it| it.start_offset).min().unwrap_or(0);
-        let end = all.iter().map(RemoteLogSegment::next_offset).max().unwrap_or(0);
+        let end = all.iter().map(RemoteSegment::next_offset).max().unwrap_or(0);
         let name = &all[0].topic;
         let index = all[0].partition.index;
         let count = counted(all.len(), "segment");

@@ -29,8 +29,8 @@ use kafka_protocol::messages::{
 };
 use tiered::{
     bucket::{self, Bucket, ListedSegment},
-    restoring::{self, RestoredContent, NO_WRITES, RestoredSegment, RestoreTarget},
-    segment::RemoteLogSegment,
+    restoring::{self, NO_WRITES, RestoreTarget, RestoredContent, RestoredSegment},
+    segment::RemoteSegment,
 };
 use uuid::Uuid;
 
@@ -38,8 +38,8 @@ use self::plan::RestorePlan;
 use super::{
     CommonOptions, ENABLE, TieredSession, check_name,
     cluster::TIERED,
-    conclude, counted, parse_id, open_bucket,
-    survey::{TieringSurvey, SurveyedTopic},
+    conclude, counted, open_bucket, parse_id,
+    survey::{SurveyedTopic, TieringSurvey},
 };
 use crate::{
     ToolError,
@@ -107,7 +107,10 @@ enum RestoreStage {
     Complete,
 }
 
-pub(super) async fn run(options: RestoreOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(
+    options: RestoreOptions,
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     check_name(&options.topic)?;
     let name = options.new_name.as_deref().unwrap_or(&options.topic);
     let mut session = options.common.open(Some(name), console).await?;
@@ -142,7 +145,9 @@ pub(super) async fn run(options: RestoreOptions, console: &mut ToolConsole) -> R
         return conclude(plan.problem_count());
     }
     let (topic, segments) = match stage {
-        RestoreStage::Recording(topic) => (topic, copied_segments(&mut session, name, topic).await?),
+        RestoreStage::Recording(topic) => {
+            (topic, copied_segments(&mut session, name, topic).await?)
+        }
         _ => {
             let topic = until_empty_and_closed(&mut session, name).await?;
             (topic, copy_all(&mut session, &source, &plan, name, topic).await?)
@@ -237,7 +242,10 @@ async fn create(
 }
 
 /// Waits until each partition of the new topic has a leader, and checks that none has a record.
-async fn until_empty_and_closed(session: &mut TieredSession<'_>, name: &str) -> Result<SurveyedTopic, ToolError> {
+async fn until_empty_and_closed(
+    session: &mut TieredSession<'_>,
+    name: &str,
+) -> Result<SurveyedTopic, ToolError> {
     let deadline = Instant::now() + BEGIN_TIMEOUT;
     loop {
         refresh(session).await?;
@@ -269,7 +277,7 @@ async fn copy_all(
     plan: &RestorePlan<'_>,
     name: &str,
     topic: SurveyedTopic,
-) -> Result<Vec<RemoteLogSegment>, ToolError> {
+) -> Result<Vec<RemoteSegment>, ToolError> {
     let target = RestoreTarget { topic: name, topic_id: topic.id };
     let mut wanted: Vec<RestoredSegment<'_>> =
         plan.chains.values().flat_map(|it| restoring::restored(it, target)).collect();
@@ -318,7 +326,7 @@ async fn copy(
     target: &Bucket,
     plan: &RestorePlan<'_>,
     restored: &RestoredSegment<'_>,
-) -> Result<RemoteLogSegment, bucket::Error> {
+) -> Result<RemoteSegment, bucket::Error> {
     let mut segment = restored.segment.clone();
     match &restored.content {
         RestoredContent::Markers { batches, .. } => {
@@ -355,7 +363,7 @@ async fn copied_segments(
     session: &mut TieredSession<'_>,
     name: &str,
     topic: SurveyedTopic,
-) -> Result<Vec<RemoteLogSegment>, ToolError> {
+) -> Result<Vec<RemoteSegment>, ToolError> {
     let listed = objects_of(session, name, topic).await?;
     let describe = async |it: &ListedSegment| session.bucket.describe(it).await;
     session.progress.each("Reading manifests", &listed, describe).await
@@ -376,7 +384,7 @@ async fn record(
     session: &mut TieredSession<'_>,
     name: &str,
     topic: SurveyedTopic,
-    segments: &[RemoteLogSegment],
+    segments: &[RemoteSegment],
 ) -> Result<(), ToolError> {
     let catalog = &session.cluster.survey.catalog;
     let missing =

@@ -8,7 +8,7 @@ use std::{
 use tiered::{
     history,
     metadata::SegmentCatalog,
-    segment::{PartitionId, RemoteLogSegment, SegmentState},
+    segment::{PartitionId, RemoteSegment, SegmentState},
 };
 use uuid::Uuid;
 
@@ -49,7 +49,7 @@ pub(super) struct SegmentsByOffset<'a>(HashMap<PartitionId, Vec<SegmentWithReach
 
 /// A segment in a list that ascends by start offset.
 struct SegmentWithReach<'a> {
-    segment: &'a RemoteLogSegment,
+    segment: &'a RemoteSegment,
     /// The highest next offset of this segment and the ones before it.
     reach: i64,
 }
@@ -60,27 +60,29 @@ impl TieringSurvey {
         self.topics.get(name).filter(|it| it.id == partition.topic_id)
     }
 
-    pub(super) fn is_tiered(&self, segment: &RemoteLogSegment) -> bool {
+    pub(super) fn is_tiered(&self, segment: &RemoteSegment) -> bool {
         self.topic(&segment.topic, segment.partition).is_some_and(|it| it.is_tiered)
     }
 
     /// Returns the segments of the surveyed topic names, by topic, partition and start offset.
-    pub(super) fn segments(&self) -> Vec<&RemoteLogSegment> {
-        let is_surveyed = |it: &&RemoteLogSegment| self.only.as_ref().is_none_or(|only| *only == it.topic);
-        let mut segments: Vec<&RemoteLogSegment> = self.catalog.segments().filter(is_surveyed).collect();
+    pub(super) fn segments(&self) -> Vec<&RemoteSegment> {
+        let is_surveyed =
+            |it: &&RemoteSegment| self.only.as_ref().is_none_or(|only| *only == it.topic);
+        let mut segments: Vec<&RemoteSegment> =
+            self.catalog.segments().filter(is_surveyed).collect();
         segments.sort_unstable_by_key(|it| (&it.topic, it.partition, it.start_offset, it.id));
         segments
     }
 
     /// Whether consumers can get records from the segment.
-    pub(super) fn is_in_use(&self, segment: &RemoteLogSegment) -> bool {
+    pub(super) fn is_in_use(&self, segment: &RemoteSegment) -> bool {
         let start = self.bounds.get(&segment.partition).map_or(0, |it| it.start);
         segment.state == SegmentState::CopyFinished
             && self.is_tiered(segment)
             && start <= segment.end_offset
     }
 
-    pub(super) fn segments_in_use(&self) -> Vec<&RemoteLogSegment> {
+    pub(super) fn segments_in_use(&self) -> Vec<&RemoteSegment> {
         let mut segments = self.segments();
         segments.retain(|it| self.is_in_use(it));
         segments
@@ -108,7 +110,7 @@ impl LogOffsets {
 
 impl<'a> SegmentsByOffset<'a> {
     /// Indexes `segments`, which must be in the order of [`TieringSurvey::segments`].
-    pub(super) fn new(segments: impl IntoIterator<Item = &'a RemoteLogSegment>) -> Self {
+    pub(super) fn new(segments: impl IntoIterator<Item = &'a RemoteSegment>) -> Self {
         let mut partitions: HashMap<PartitionId, Vec<SegmentWithReach<'a>>> = HashMap::new();
         for segment in segments {
             let entries = partitions.entry(segment.partition).or_default();
@@ -123,7 +125,7 @@ impl<'a> SegmentsByOffset<'a> {
         &self,
         partition: PartitionId,
         offsets: &Range<i64>,
-    ) -> impl Iterator<Item = &'a RemoteLogSegment> + use<'a, '_> {
+    ) -> impl Iterator<Item = &'a RemoteSegment> + use<'a, '_> {
         let Range { start, end } = *offsets;
         let entries = self.0.get(&partition).map_or(&[][..], Vec::as_slice);
         let entries = &entries[entries.partition_point(|it| it.reach <= start)..];
@@ -137,6 +139,6 @@ impl<'a> SegmentsByOffset<'a> {
     }
 }
 
-pub(super) fn offsets_of(segment: &RemoteLogSegment) -> Range<i64> {
+pub(super) fn offsets_of(segment: &RemoteSegment) -> Range<i64> {
     segment.start_offset..segment.next_offset()
 }

@@ -10,13 +10,13 @@ use serde_json::{Value, json};
 use storage::properties::encode_uuid;
 use tiered::{
     bucket::ListedSegment,
-    segment::{RemoteLogSegment, SegmentState},
+    segment::{RemoteSegment, SegmentState},
 };
 
 use super::{
-    CommonOptions, TieredSession, conclude, counted,
+    CommonOptions, TieredSession, conclude, counted, format_offsets,
     histories::BucketHistories,
-    format_offsets, or_damage,
+    or_damage,
     survey::{SegmentsByOffset, TieringSurvey, offsets_of},
     topic_names,
 };
@@ -46,7 +46,10 @@ struct VerifyFinding<'a> {
     message: String,
 }
 
-pub(super) async fn run(options: VerifyOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(
+    options: VerifyOptions,
+    console: &mut ToolConsole,
+) -> Result<(), ToolError> {
     options.json.apply(console);
     let topic = options.topic.as_deref();
     let mut session = options.common.open(topic, console).await?;
@@ -56,7 +59,7 @@ pub(super) async fn run(options: VerifyOptions, console: &mut ToolConsole) -> Re
 
     let by_id: HashMap<_, _> = listed.iter().map(|it| (it.id(), it)).collect();
     let in_use = cluster.survey.segments_in_use();
-    let check = async |segment: &&RemoteLogSegment| {
+    let check = async |segment: &&RemoteSegment| {
         let mut checked = bucket.check_objects(segment, by_id.get(&segment.id).copied()).await;
         if checked.is_ok() && options.read_records {
             checked = bucket.check_contents(segment).await;
@@ -72,11 +75,17 @@ pub(super) async fn run(options: VerifyOptions, console: &mut ToolConsole) -> Re
         if let Some(it) = survey.catalog.segment(*id).filter(|it| survey.is_in_use(it)) {
             let (topic, index) = (it.topic.as_str(), it.partition.index);
             let message = format!("{topic}-{index}, {}: {why}", format_offsets(&offsets_of(it)));
-            problems.push(VerifyFinding { kind: "DAMAGED", topic, partition: Some(index), message });
+            problems.push(VerifyFinding {
+                kind: "DAMAGED",
+                topic,
+                partition: Some(index),
+                message,
+            });
         }
     }
-    let unknown =
-        listed.iter().filter(|it| is_unknown(survey, it) && histories.foreign_history_of(it.id()).is_none());
+    let unknown = listed
+        .iter()
+        .filter(|it| is_unknown(survey, it) && histories.foreign_history_of(it.id()).is_none());
     let (deleted, mut unknown): (Vec<_>, Vec<_>) =
         unknown.partition(|it| survey.catalog.is_deleted(it.id()));
     // The deletion of these segments may have finished after the listing.
@@ -135,12 +144,17 @@ fn is_unknown(survey: &TieringSurvey, listed: &ListedSegment) -> bool {
     topic.is_some_and(|it| !it.is_being_restored) && survey.catalog.segment(listed.id()).is_none()
 }
 
-fn partition_problems<'a>(survey: &'a TieringSurvey, histories: &BucketHistories) -> Vec<VerifyFinding<'a>> {
+fn partition_problems<'a>(
+    survey: &'a TieringSurvey,
+    histories: &BucketHistories,
+) -> Vec<VerifyFinding<'a>> {
     let own = survey.segments_in_use().into_iter();
-    let copies = SegmentsByOffset::new(own.filter(|it| histories.foreign_history_of(it.id).is_none()));
+    let copies =
+        SegmentsByOffset::new(own.filter(|it| histories.foreign_history_of(it.id).is_none()));
     let mut problems = Vec::new();
     for (name, topic) in survey.topics.iter().filter(|(_, it)| it.is_tiered) {
-        let finding = |kind, partition, message| VerifyFinding { kind, topic: name, partition, message };
+        let finding =
+            |kind, partition, message| VerifyFinding { kind, topic: name, partition, message };
         if topic.is_being_restored {
             let message = format!(
                 "{name}: the topic refuses writes until `sordini tiered restore` has completed"
@@ -158,8 +172,10 @@ fn partition_problems<'a>(survey: &'a TieringSurvey, histories: &BucketHistories
             };
             let gaps = copies.gaps(id, &(bounds.start..bounds.local_start));
             problems.extend(gaps.iter().map(|gap| {
-                let message =
-                    format!("{name}-{index}: no segment in the metadata has the {}", format_offsets(gap));
+                let message = format!(
+                    "{name}-{index}: no segment in the metadata has the {}",
+                    format_offsets(gap)
+                );
                 finding("GAP", Some(index), message)
             }));
         }

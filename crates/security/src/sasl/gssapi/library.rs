@@ -18,7 +18,7 @@ use libgssapi_sys::{
     gss_key_value_element_desc, gss_key_value_set_desc, gss_name_t, gss_release_name,
 };
 
-use super::{KerberosError, KeytabPrincipal, TicketSource};
+use super::{GssError, KeytabPrincipal, TicketSource};
 
 pub(super) const IS_PRESENT: bool = true;
 
@@ -34,7 +34,7 @@ pub(super) enum GssContext {
     Client(ClientCtx),
 }
 
-impl From<Status> for KerberosError {
+impl From<Status> for GssError {
     fn from(status: Status) -> Self {
         Self {
             reason: status.to_string(),
@@ -46,7 +46,7 @@ impl From<Status> for KerberosError {
 
 impl GssContext {
     /// Creates the context that authenticates a client to the owner of these keys.
-    pub(super) fn accept(keys: &KeytabPrincipal) -> Result<Self, KerberosError> {
+    pub(super) fn accept(keys: &KeytabPrincipal) -> Result<Self, GssError> {
         let keytab = keys.keytab.as_deref().map(|path| ("keytab", path));
         let store: Vec<_> = keytab.into_iter().collect();
         let credentials = acquire(Some(&keys.principal), GSS_C_ACCEPT, &store)?;
@@ -54,7 +54,7 @@ impl GssContext {
     }
 
     /// Creates the context for authenticating to a service on another host.
-    pub(super) fn initiate(tickets: &TicketSource, service: &str, host: &str) -> Result<Self, KerberosError> {
+    pub(super) fn initiate(tickets: &TicketSource, service: &str, host: &str) -> Result<Self, GssError> {
         let credentials = match tickets {
             TicketSource::ByKeys(KeytabPrincipal { keytab, principal }) => {
                 // Tickets are kept in memory, and renewed by the keys.
@@ -77,7 +77,7 @@ impl GssContext {
     }
 
     /// Takes the other side's token, and returns the token to send back, which may be empty.
-    pub(super) fn step(&mut self, token: Option<&[u8]>) -> Result<Vec<u8>, KerberosError> {
+    pub(super) fn step(&mut self, token: Option<&[u8]>) -> Result<Vec<u8>, GssError> {
         let token = match self {
             Self::Server(context) => context.step(token.unwrap_or_default(), None)?,
             Self::Client(context) => context.step(token, None)?,
@@ -93,7 +93,7 @@ impl GssContext {
     }
 
     /// Signs a message.
-    pub(super) fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, KerberosError> {
+    pub(super) fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, GssError> {
         let wrapped = match self {
             Self::Server(context) => context.wrap(false, message)?,
             Self::Client(context) => context.wrap(false, message)?,
@@ -101,7 +101,7 @@ impl GssContext {
         Ok(wrapped.to_vec())
     }
 
-    pub(super) fn unwrap(&mut self, message: &[u8]) -> Result<Vec<u8>, KerberosError> {
+    pub(super) fn unwrap(&mut self, message: &[u8]) -> Result<Vec<u8>, GssError> {
         let unwrapped = match self {
             Self::Server(context) => context.unwrap(message)?,
             Self::Client(context) => context.unwrap(message)?,
@@ -110,7 +110,7 @@ impl GssContext {
     }
 
     /// Returns the principal in the client's ticket.
-    pub(super) fn client(&self) -> Result<String, KerberosError> {
+    pub(super) fn client(&self) -> Result<String, GssError> {
         let name = match self {
             Self::Server(context) => context.source_name()?,
             Self::Client(context) => context.source_name()?,
@@ -137,20 +137,20 @@ fn describe(oid: &Oid<'static>) -> gss_OID_desc {
     }
 }
 
-fn checked(major: u32, minor: u32) -> Result<(), KerberosError> {
+fn checked(major: u32, minor: u32) -> Result<(), GssError> {
     match major {
         GSS_S_COMPLETE => Ok(()),
-        _ => Err(KerberosError::from(Status { major: MajorFlags::from_bits_retain(major), minor })),
+        _ => Err(GssError::from(Status { major: MajorFlags::from_bits_retain(major), minor })),
     }
 }
 
 /// Acquires Kerberos credentials. `store` says where they are, by the keys that MIT Kerberos defines.
-fn acquire(principal: Option<&str>, usage: u32, store: &[(&str, &str)]) -> Result<Cred, KerberosError> {
+fn acquire(principal: Option<&str>, usage: u32, store: &[(&str, &str)]) -> Result<Cred, GssError> {
     let text = |text: &str| {
-        CString::new(text).map_err(|_| KerberosError::new(format!("{text:?} has a zero byte")))
+        CString::new(text).map_err(|_| GssError::new(format!("{text:?} has a zero byte")))
     };
     let pairs = store.iter().map(|(key, value)| Ok((text(key)?, text(value)?)));
-    let pairs = pairs.collect::<Result<Vec<_>, KerberosError>>()?;
+    let pairs = pairs.collect::<Result<Vec<_>, GssError>>()?;
     let elements = pairs.iter().map(|(key, value)| gss_key_value_element_desc {
         key: key.as_ptr(),
         value: value.as_ptr(),
@@ -188,7 +188,7 @@ fn acquire(principal: Option<&str>, usage: u32, store: &[(&str, &str)]) -> Resul
 struct RawName(gss_name_t);
 
 impl RawName {
-    fn new(principal: &str) -> Result<Self, KerberosError> {
+    fn new(principal: &str) -> Result<Self, GssError> {
         let mut text = gss_buffer_desc {
             length: principal.len(),
             value: principal.as_ptr().cast_mut().cast(),

@@ -1,6 +1,6 @@
 //! The stand-in for the system's Kerberos library, in a build without it. Every attempt to create a context fails.
 
-use super::{KerberosError, KeytabPrincipal, TicketSource};
+use super::{GssError, KeytabPrincipal, TicketSource};
 
 pub(super) const IS_PRESENT: bool = false;
 
@@ -8,20 +8,20 @@ pub(super) const IS_PRESENT: bool = false;
 #[derive(Debug)]
 pub(super) enum GssContext {}
 
-fn missing<T>() -> Result<T, KerberosError> {
-    Err(KerberosError::new("this program is built without Kerberos"))
+fn missing<T>() -> Result<T, GssError> {
+    Err(GssError::new("this program is built without Kerberos"))
 }
 
 impl GssContext {
-    pub(super) fn accept(_: &KeytabPrincipal) -> Result<Self, KerberosError> {
+    pub(super) fn accept(_: &KeytabPrincipal) -> Result<Self, GssError> {
         missing()
     }
 
-    pub(super) fn initiate(_: &TicketSource, _: &str, _: &str) -> Result<Self, KerberosError> {
+    pub(super) fn initiate(_: &TicketSource, _: &str, _: &str) -> Result<Self, GssError> {
         missing()
     }
 
-    pub(super) fn step(&mut self, _: Option<&[u8]>) -> Result<Vec<u8>, KerberosError> {
+    pub(super) fn step(&mut self, _: Option<&[u8]>) -> Result<Vec<u8>, GssError> {
         match *self {}
     }
 
@@ -29,15 +29,15 @@ impl GssContext {
         match *self {}
     }
 
-    pub(super) fn wrap(&mut self, _: &[u8]) -> Result<Vec<u8>, KerberosError> {
+    pub(super) fn wrap(&mut self, _: &[u8]) -> Result<Vec<u8>, GssError> {
         match *self {}
     }
 
-    pub(super) fn unwrap(&mut self, _: &[u8]) -> Result<Vec<u8>, KerberosError> {
+    pub(super) fn unwrap(&mut self, _: &[u8]) -> Result<Vec<u8>, GssError> {
         match *self {}
     }
 
-    pub(super) fn client(&self) -> Result<String, KerberosError> {
+    pub(super) fn client(&self) -> Result<String, GssError> {
         match *self {}
     }
 }

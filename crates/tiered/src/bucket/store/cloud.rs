@@ -24,7 +24,7 @@ use object_store::{
 };
 
 use self::sender::LargeBodySender;
-use super::{StoreBackend, ObjectDownload, StoreFailure, PartWriter, StoreFuture, check_size};
+use super::{StoreBackend, ObjectBody, StoreFault, PartWriter, StoreFuture, check_size};
 use crate::bucket::{
     BucketSettings,
     checksum::{Checksum, ObjectDigest},
@@ -104,7 +104,7 @@ impl CloudStore {
         &self,
         key: &str,
         send: impl FnOnce(Path) -> F,
-    ) -> Result<T, StoreFailure>
+    ) -> Result<T, StoreFault>
     where
         F: Future<Output = object_store::Result<T>>,
     {
@@ -122,15 +122,15 @@ impl CloudStore {
                 return Err(self.explainer.failure(&err));
             }
         }
-        Err(StoreFailure::Missing)
+        Err(StoreFault::Missing)
     }
 
-    async fn download(&self, key: &str, options: GetOptions) -> Result<ObjectDownload, StoreFailure> {
+    async fn download(&self, key: &str, options: GetOptions) -> Result<ObjectBody, StoreFault> {
         let get = |path| async move { self.store.get_opts(&path, options).await };
         let result = self.request_existing(key, get).await?;
         let object_size = result.meta.size;
         let body = result.into_stream().map_err(self.explainer.explain()).boxed();
-        Ok(ObjectDownload { object_size, body })
+        Ok(ObjectBody { object_size, body })
     }
 }
 
@@ -191,7 +191,7 @@ impl StoreBackend for CloudStore {
         self.explainer.endpoint_setting
     }
 
-    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, ObjectDownload> {
+    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, ObjectBody> {
         Box::pin(self.download(key, GetOptions::new().with_range(range)))
     }
 
@@ -242,7 +242,7 @@ impl StoreBackend for CloudStore {
         Box::pin(self.request_existing(key, delete))
     }
 
-    fn list(&self, directory: &str) -> BoxStream<'static, Result<String, StoreFailure>> {
+    fn list(&self, directory: &str) -> BoxStream<'static, Result<String, StoreFault>> {
         let objects = match Path::parse(directory) {
             Ok(path) => self.store.list(Some(&path)),
             Err(err) => stream::iter([Err(err.into())]).boxed(),
@@ -255,7 +255,7 @@ impl StoreBackend for CloudStore {
         names.map_err(self.explainer.explain()).boxed()
     }
 
-    fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), StoreFailure>> {
+    fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), StoreFault>> {
         let first = Some(PaginatedListOptions::default());
         let pages = stream::try_unfold(first, move |options| async move {
             let Some(options) = options else {
@@ -321,12 +321,12 @@ impl ErrorExplainer {
         }
     }
 
-    fn explain(self: &Arc<Self>) -> impl Fn(object_store::Error) -> StoreFailure + Send + use<> {
+    fn explain(self: &Arc<Self>) -> impl Fn(object_store::Error) -> StoreFault + Send + use<> {
         let this = Arc::clone(self);
         move |err| this.failure(&err)
     }
 
-    fn failure(&self, err: &object_store::Error) -> StoreFailure {
+    fn failure(&self, err: &object_store::Error) -> StoreFault {
         if let object_store::Error::InvalidPath { source } = err {
             return self.foreign_key(source);
         }
@@ -340,10 +340,10 @@ impl ErrorExplainer {
         // Any web server has a page for 404, and that says nothing about the object.
         let has_no_object = ["NoSuchKey", "BlobNotFound"].contains(&code);
         if is_not_found && has_no_object && !has_no_bucket {
-            return StoreFailure::Missing;
+            return StoreFault::Missing;
         }
         if status.starts_with("416") {
-            return StoreFailure::Damaged("it is shorter than its manifest says".into());
+            return StoreFault::Damaged("it is shorter than its manifest says".into());
         }
         let is_s3 = self.kind == StoreKind::S3;
         let hint = if has_no_bucket || code == "InvalidBucketName" {
@@ -361,17 +361,17 @@ impl ErrorExplainer {
         } else {
             format!("the server of {}", full_key(self.bucket_setting))
         };
-        StoreFailure::Other(format!("{} (check {hint})", shortened(&self.cause(err))))
+        StoreFault::Other(format!("{} (check {hint})", shortened(&self.cause(err))))
     }
 
     /// Returns the failure for a key that is not a valid path. The library refuses its whole page of a listing, so it cannot be skipped.
-    fn foreign_key(&self, err: &PathError) -> StoreFailure {
+    fn foreign_key(&self, err: &PathError) -> StoreFault {
         let key = match err {
             PathError::EmptySegment { path } | PathError::BadSegment { path, .. } => path.clone(),
             err => err.to_string(),
         };
         let key: String = self.hidden(key).chars().take(REASON_MAX).collect();
-        StoreFailure::Other(format!(
+        StoreFault::Other(format!(
             "the key {key:?} is not sordini's, and a key with `//` or a control character ends a listing. Rename that object, or add \
              --topic, which lists only the keys of one topic"
         ))

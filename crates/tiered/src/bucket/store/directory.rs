@@ -25,7 +25,7 @@ use storage::disk::{DIRECTORY_MODE, FILE_MODE};
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::{
-    StoreBackend, ObjectDownload, StoreFailure, PartWriter, StoreFuture,
+    StoreBackend, ObjectBody, StoreFault, PartWriter, StoreFuture,
     progress::{ProgressClock, buffer_time},
     with_hint,
 };
@@ -106,11 +106,11 @@ impl DirectoryStore {
             let done = spawn_blocking(move || {
                 let _thread = thread;
                 work(&root).map_err(|err| match err.kind() {
-                    ErrorKind::NotFound if root.is_dir() => StoreFailure::Missing,
-                    _ => StoreFailure::Other(with_hint(&format!("{}: {err}", root.display()), ROOT)),
+                    ErrorKind::NotFound if root.is_dir() => StoreFault::Missing,
+                    _ => StoreFault::Other(with_hint(&format!("{}: {err}", root.display()), ROOT)),
                 })
             });
-            done.await.map_err(|err| StoreFailure::Other(err.to_string()))?
+            done.await.map_err(|err| StoreFault::Other(err.to_string()))?
         })
     }
 
@@ -135,7 +135,7 @@ impl StoreBackend for DirectoryStore {
     }
 
     /// The body's pieces are blocks, which the cache keeps as they are.
-    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, ObjectDownload> {
+    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, ObjectBody> {
         let path = path_of(&self.root, key);
         let open = self.run(move |_| {
             let file = File::open(path)?;
@@ -155,7 +155,7 @@ impl StoreBackend for DirectoryStore {
                 })
             });
             let body = body.boxed();
-            Ok(ObjectDownload { object_size, body })
+            Ok(ObjectBody { object_size, body })
         })
     }
 
@@ -209,7 +209,7 @@ impl StoreBackend for DirectoryStore {
         self.run(move |root| remove(root, &path))
     }
 
-    fn list(&self, directory: &str) -> BoxStream<'static, Result<String, StoreFailure>> {
+    fn list(&self, directory: &str) -> BoxStream<'static, Result<String, StoreFault>> {
         let this = self.clone();
         let path = path_of(&self.root, directory);
         let pages = stream::try_unfold(None, move |entries: Option<fs::ReadDir>| {
@@ -231,7 +231,7 @@ impl StoreBackend for DirectoryStore {
         pages.try_flatten().boxed()
     }
 
-    fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), StoreFailure>> {
+    fn list_all<'a>(&'a self, prefix: &'a str) -> BoxStream<'a, Result<(String, u64), StoreFault>> {
         let first = prefix.rfind('/').map_or("", |end| &prefix[..=end]);
         let walk = DirectoryWalk {
             prefix: prefix.to_owned(),

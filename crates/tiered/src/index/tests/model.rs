@@ -23,7 +23,7 @@ type Step = (usize, u8, usize, u8);
 
 #[derive(Default)]
 struct Model {
-    segments: Vec<RemoteLogSegment>,
+    segments: Vec<RemoteSegment>,
     /// Has each partition that ever had a segment.
     deleted_ends: BTreeMap<PartitionId, i64>,
 }
@@ -31,7 +31,7 @@ struct Model {
 impl Model {
     /// Applies the step, and returns its record.
     fn step(&mut self, (partition, id, kind, other): Step) -> Bytes {
-        let new = RemoteLogSegment {
+        let new = RemoteSegment {
             partition: PARTITIONS[partition],
             id: Uuid::from_u128(id.into()),
             size_bytes: other.into(),
@@ -74,7 +74,7 @@ impl Model {
             let mut all = self.segments.clone();
             all.retain(|it| it.partition == partition);
             all.sort_by_key(|it| (it.end_offset, it.id));
-            let only = |keep: &dyn Fn(&RemoteLogSegment) -> bool| -> Vec<RemoteLogSegment> {
+            let only = |keep: &dyn Fn(&RemoteSegment) -> bool| -> Vec<RemoteSegment> {
                 all.iter().filter(|it| keep(it)).cloned().collect()
             };
             for offset in [-1, 9, 10, 39, 40] {

@@ -5,23 +5,23 @@ use std::{collections::BTreeMap, fmt};
 use storage::properties::encode_uuid;
 use tiered::{
     bucket::ListedSegment,
-    segment::{PartitionId, RemoteLogSegment},
+    segment::{PartitionId, RemoteSegment},
 };
 use uuid::Uuid;
 
 use super::{CopyEvidence, NamedObjects};
 use crate::tiered::{
-    histories::{self, BucketHistories},
     format_offsets,
+    histories::{self, BucketHistories},
     survey::{SegmentsByOffset, TieringSurvey, offsets_of},
 };
 
 /// A segment that may be unused, so that `clean` considers deleting it.
 pub(super) enum DeletionCandidate<'a> {
     /// Objects without metadata, with the metadata in their manifest if they are whole.
-    Objects(&'a ListedSegment, Option<RemoteLogSegment>),
+    Objects(&'a ListedSegment, Option<RemoteSegment>),
     /// A segment in the metadata that is of another history, or whose topic is unknown or not tiered.
-    Recorded(RemoteLogSegment),
+    Recorded(RemoteSegment),
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -79,7 +79,10 @@ impl<'a> DeletionRules<'a> {
             DeletionVerdict::Delete("its topic id is named")
         } else if other.is_some_and(|it| {
             named.history.iter().any(|id| {
-                self.evidence.histories.foreign_history_of(*id).is_some_and(|named| std::ptr::eq(named, it))
+                self.evidence
+                    .histories
+                    .foreign_history_of(*id)
+                    .is_some_and(|named| std::ptr::eq(named, it))
             })
         }) {
             DeletionVerdict::Delete("its history is named")
@@ -95,11 +98,14 @@ impl<'a> DeletionRules<'a> {
         let name = candidate.topic();
         let partition = candidate.partition();
         let topic_id = encode_uuid(partition.topic_id);
-        let keep_topic = |why: &str| DeletionVerdict::Keep(format!("{name} with the id {topic_id}: {why}"));
+        let keep_topic =
+            |why: &str| DeletionVerdict::Keep(format!("{name} with the id {topic_id}: {why}"));
         let by_topic_id = "Its segments may be the only copy. `restore` copies them, and `clean --topic-id` deletes them";
         match (candidate, survey.topic(name, partition)) {
             // The brokers delete these by themselves, so they are no problem.
-            _ if survey.deleted.contains_key(&partition.topic_id) => return DeletionVerdict::Ignore,
+            _ if survey.deleted.contains_key(&partition.topic_id) => {
+                return DeletionVerdict::Ignore;
+            }
             (_, None) => {
                 return keep_topic(&format!("the cluster has no such topic. {by_topic_id}"));
             }
@@ -152,8 +158,11 @@ impl<'a> DeletionRules<'a> {
 
 /// Counts the records of the candidates. Offsets that several segments of one history have count once, and segments that are not whole do
 /// not count.
-pub(super) fn record_count(candidates: &[&DeletionCandidate<'_>], histories: &BucketHistories) -> usize {
-    let mut groups: BTreeMap<_, Vec<&RemoteLogSegment>> = BTreeMap::new();
+pub(super) fn record_count(
+    candidates: &[&DeletionCandidate<'_>],
+    histories: &BucketHistories,
+) -> usize {
+    let mut groups: BTreeMap<_, Vec<&RemoteSegment>> = BTreeMap::new();
     for segment in candidates.iter().filter_map(|it| it.segment()) {
         let history = histories.foreign_history_of(segment.id).map(|it| it.segments[0].id);
         groups.entry((segment.partition, history)).or_default().push(segment);
@@ -173,7 +182,7 @@ impl DeletionCandidate<'_> {
         }
     }
 
-    pub(super) fn segment(&self) -> Option<&RemoteLogSegment> {
+    pub(super) fn segment(&self) -> Option<&RemoteSegment> {
         match self {
             Self::Objects(_, segment) => segment.as_ref(),
             Self::Recorded(segment) => Some(segment),
@@ -198,7 +207,9 @@ impl DeletionCandidate<'_> {
 impl fmt::Display for DeletionCandidate<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Objects(listed, Some(it)) => write!(f, "{listed}, {}", format_offsets(&offsets_of(it))),
+            Self::Objects(listed, Some(it)) => {
+                write!(f, "{listed}, {}", format_offsets(&offsets_of(it)))
+            }
             Self::Objects(listed, None) => write!(
                 f,
                 "{listed}, {} bytes of records that cannot be counted",

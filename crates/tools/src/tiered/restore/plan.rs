@@ -6,9 +6,9 @@ use futures_util::TryStreamExt;
 use storage::properties::encode_uuid;
 use tiered::{
     bucket::{self, Bucket, IndexFiles, ListedSegment},
-    history::PartitionHistory,
-    restoring::{self, SegmentIndexer, ChainLink, OpenTransaction},
-    segment::RemoteLogSegment,
+    history::LogHistory,
+    restoring::{self, ChainLink, OpenTransaction, SegmentIndexer},
+    segment::RemoteSegment,
 };
 use uuid::Uuid;
 
@@ -17,7 +17,8 @@ use crate::{
     ToolError,
     table::{self, TableCell, growing},
     tiered::{
-        counted, histories::HistoryExtent, format_offsets, or_damage, progress::ProgressReporter, store_failure, format_time,
+        counted, format_offsets, format_time, histories::HistoryExtent, or_damage,
+        progress::ProgressReporter, store_failure,
     },
 };
 
@@ -44,9 +45,9 @@ enum PlanRemark {
 
 /// The condition in which a listed segment was found.
 enum SegmentCondition {
-    Whole(RemoteLogSegment),
+    Whole(RemoteSegment),
     /// The segment's batches are whole. The text says what else is wrong.
-    Salvaged(RemoteLogSegment, String),
+    Salvaged(RemoteSegment, String),
     Damaged(String),
 }
 
@@ -147,23 +148,26 @@ impl<'a> RestorePlan<'a> {
     fn choose<'h>(
         &mut self,
         index: i32,
-        histories: &'h [PartitionHistory],
+        histories: &'h [LogHistory],
         ids: &mut Vec<Uuid>,
-    ) -> Option<&'h PartitionHistory> {
+    ) -> Option<&'h LogHistory> {
         let named = histories.iter().enumerate().find_map(|(at, history)| {
             let position = history.whole().find_map(|it| ids.iter().position(|id| *id == it.id))?;
             Some((at, ids.remove(position)))
         });
         let chosen = named.map_or(0, |(at, _)| at);
         let mut counts: HashMap<Uuid, usize> = HashMap::new();
-        for segment in histories.iter().flat_map(PartitionHistory::whole) {
+        for segment in histories.iter().flat_map(LogHistory::whole) {
             *counts.entry(segment.id).or_default() += 1;
         }
         for (at, history) in histories.iter().enumerate().filter(|_| 1 < histories.len()) {
             let id = history.whole().find(|it| counts[&it.id] == 1).unwrap_or(&history.last).id;
             let fate = if at == chosen { "is restored" } else { "is left out" };
-            let text =
-                format!("the history {} {fate}: {}", encode_uuid(id), HistoryExtent(&history.segments));
+            let text = format!(
+                "the history {} {fate}: {}",
+                encode_uuid(id),
+                HistoryExtent(&history.segments)
+            );
             let is_problem = at != chosen && named.is_none();
             self.remarks.push((index, PlanRemark::History { text, is_problem }));
         }
@@ -239,7 +243,7 @@ async fn examine(
     starts: &BTreeSet<(i32, i64)>,
     reads_records: bool,
 ) -> Result<SegmentCondition, bucket::Error> {
-    let may_end_early = |it: &RemoteLogSegment| {
+    let may_end_early = |it: &RemoteSegment| {
         let index = it.partition.index;
         starts.range((index, it.start_offset + 1)..).next() == Some(&(index, it.next_offset()))
     };
