@@ -18,7 +18,7 @@ mod sample;
 use get_size2::GetSize;
 
 pub use self::logical::number_of_time;
-use self::model::{NamedBody, AvroKind, AvroModel};
+use self::model::{AvroKind, AvroModel, NamedBody};
 use self::parser::ParseChecks;
 use self::printer::PrintForm;
 use crate::json::{Json, output::JsonStyle};
@@ -70,11 +70,7 @@ impl AvroSchema {
     }
 
     /// Returns up to 100 reasons why this schema cannot read data of `writer`. Fails if `steps` run out, or the types nest too deep.
-    pub fn incompatibilities(
-        &self,
-        writer: &Self,
-        steps: &mut u64,
-    ) -> Result<Vec<String>> {
+    pub fn incompatibilities(&self, writer: &Self, steps: &mut u64) -> Result<Vec<String>> {
         compatibility::compare(&self.model, &writer.model, steps)
     }
 

@@ -13,7 +13,10 @@ use std::{fmt, ops::Deref};
 use prost::encoding::{decode_varint, encode_varint};
 use uuid::Uuid;
 
-use crate::{schema::SchemaType, source::{InvalidInput, Result}};
+use crate::{
+    schema::SchemaType,
+    source::{InvalidInput, Result},
+};
 
 const MAGIC_ID: u8 = 0;
 const MAGIC_GUID: u8 = 1;

@@ -11,7 +11,7 @@ use std::fmt::{self, Write};
 
 use get_size2::GetSize;
 
-use self::tape::{JsonTape, TapeValue, JsonView};
+use self::tape::{JsonTape, JsonView, TapeValue};
 use crate::source::Result;
 
 /// The most arrays and objects within each other. Debezium's schemas have about 30. Code that

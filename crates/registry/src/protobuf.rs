@@ -82,11 +82,7 @@ impl ProtobufSchema {
     }
 
     /// Returns up to 100 reasons why this schema cannot read data of `writer`. Fails if `steps` run out.
-    pub fn incompatibilities(
-        &self,
-        writer: &Self,
-        steps: &mut u64,
-    ) -> Result<Vec<String>> {
+    pub fn incompatibilities(&self, writer: &Self, steps: &mut u64) -> Result<Vec<String>> {
         compare::schemas(self, writer, steps)
     }
 
@@ -178,8 +174,9 @@ impl ProtobufSchema {
     }
 
     fn message(&self, indexes: &[u32]) -> Result<ScopeId> {
-        let missing =
-            || InvalidInput::new(format_args!("the schema has no message at the indexes {indexes:?}"));
+        let missing = || {
+            InvalidInput::new(format_args!("the schema has no message at the indexes {indexes:?}"))
+        };
         self.types.at(indexes).ok_or_else(missing)
     }
 

@@ -20,7 +20,10 @@ use self::{
     content::SchemaContent,
     fields::{JsonFields, ToJson},
 };
-use crate::{json::Json, source::{InvalidInput, Result}};
+use crate::{
+    json::Json,
+    source::{InvalidInput, Result},
+};
 
 /// A record to append. Without a value it is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -100,9 +103,9 @@ impl RegistryKey {
             "MODE" => Self::Item(name, SubjectItem::Mode),
             "DELETE_SUBJECT" => Self::DeleteSubject(name),
             "CLEAR_SUBJECT" => Self::ClearSubject(name),
-            "CONTEXT" => {
-                Self::Context(subject::context_named(&fields.required("context", JsonFields::string)?))
-            }
+            "CONTEXT" => Self::Context(subject::context_named(
+                &fields.required("context", JsonFields::string)?,
+            )),
             "NOOP" => {
                 let (context, rest) = subject::split(&name);
                 let id = rest.strip_prefix(RETIRED).and_then(|id| id.parse().ok());
@@ -148,7 +151,13 @@ pub(crate) fn context_fields(context: &str) -> JsonFields {
 
 impl SchemaValue {
     pub(crate) fn new(id: i32, content: SchemaContent) -> Self {
-        Self { id, guid: content.guid(), content, is_deleted: false, unknown: JsonFields::default() }
+        Self {
+            id,
+            guid: content.guid(),
+            content,
+            is_deleted: false,
+            unknown: JsonFields::default(),
+        }
     }
 
     pub(crate) fn parse(mut fields: JsonFields) -> Result<Self> {
@@ -180,6 +189,9 @@ impl SchemaValue {
             .and(self.content.fields())
             .with("deleted", self.is_deleted)
             .and(self.unknown);
-        RegistryRecord::new(&RegistryKey::Item(subject.into(), SubjectItem::Version(version)), &value)
+        RegistryRecord::new(
+            &RegistryKey::Item(subject.into(), SubjectItem::Version(version)),
+            &value,
+        )
     }
 }

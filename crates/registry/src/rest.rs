@@ -29,7 +29,7 @@ pub use self::{
 use self::{
     media::MediaType,
     query::RestQuery,
-    route::{SettingAction, RestRoute, SubjectRoute},
+    route::{RestRoute, SettingAction, SubjectRoute},
 };
 pub use crate::record::config::CompatibilityLevel;
 use crate::{
@@ -104,7 +104,10 @@ impl RestRequest {
     }
 
     /// Returns the name, the subject or context, and the parameters of the change that the request makes, or `None` for a read.
-    pub fn change<'a>(&'a self, state: &'a RegistryState) -> Option<(&'static str, &'a str, Vec<String>)> {
+    pub fn change<'a>(
+        &'a self,
+        state: &'a RegistryState,
+    ) -> Option<(&'static str, &'a str, Vec<String>)> {
         let mut parameters = Vec::new();
         let (operation, name) = match &self.route {
             RestRoute::Subject(name, route) => {
@@ -178,7 +181,12 @@ impl RestRequest {
     }
 
     /// Decides any request, on a state that has caught up. It may parse and compare schemas, so it may take seconds.
-    pub fn decide(&self, state: &RegistryState, server: &ServerInfo, authorizer: &dyn RestAuthorizer) -> RestDecision {
+    pub fn decide(
+        &self,
+        state: &RegistryState,
+        server: &ServerInfo,
+        authorizer: &dyn RestAuthorizer,
+    ) -> RestDecision {
         match self.call(state, server, authorizer).dispatch(&self.route) {
             Ok(RestReply { records, body }) => {
                 let status = match self.route {

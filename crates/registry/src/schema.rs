@@ -74,7 +74,9 @@ impl ParsedSchema {
                 schema.check_rules()?;
                 Self::Protobuf(schema.into())
             }
-            SchemaType::Json => Self::Json(json_schema::JsonSchema::parse(text, references)?.into()),
+            SchemaType::Json => {
+                Self::Json(json_schema::JsonSchema::parse(text, references)?.into())
+            }
         })
     }
 
@@ -86,7 +88,9 @@ impl ParsedSchema {
         references: &[SchemaSource<'_>],
     ) -> Result<Self> {
         match format {
-            SchemaType::Avro => Ok(Self::Avro(avro::AvroSchema::parse_stored(text, references)?.into())),
+            SchemaType::Avro => {
+                Ok(Self::Avro(avro::AvroSchema::parse_stored(text, references)?.into()))
+            }
             SchemaType::Protobuf => {
                 Ok(Self::Protobuf(protobuf::ProtobufSchema::parse(text, references)?.into()))
             }

@@ -15,12 +15,12 @@ use std::{
 use uuid::Uuid;
 
 use self::{
-    cache::{SchemaCache, ParsedSlot},
+    cache::{ParsedSlot, SchemaCache},
     map::{LargeMap, SharedMap, SharedSet},
 };
 use crate::{
     record::{
-        SubjectItem, SchemaValue,
+        SchemaValue, SubjectItem,
         config::{SubjectConfig, SubjectMode},
         content::SchemaContent,
         fields::JsonFields,
@@ -296,7 +296,10 @@ impl RegistryState {
     }
 
     /// Returns the versions that have an id, by subject and then by number.
-    pub(crate) fn uses(&self, id: &ContextualId) -> impl Iterator<Item = (&str, &SubjectVersion)> + use<'_> {
+    pub(crate) fn uses(
+        &self,
+        id: &ContextualId,
+    ) -> impl Iterator<Item = (&str, &SubjectVersion)> + use<'_> {
         let registration = self.registration(&id.context, id.number);
         let subjects = registration.into_iter().flat_map(|it| it.versions.iter());
         subjects.flat_map(move |(name, numbers)| {

@@ -79,7 +79,12 @@ struct KnownSchema<'a> {
 }
 
 impl<'a> RecordValidator<'a> {
-    pub fn new(state: &'a RegistryState, topic: &'a str, validation: Validation, effort: CheckEffort) -> Self {
+    pub fn new(
+        state: &'a RegistryState,
+        topic: &'a str,
+        validation: Validation,
+        effort: CheckEffort,
+    ) -> Self {
         let of = |part, check: Option<Check>| {
             check.map(|check| PartValidator {
                 state,
@@ -91,7 +96,10 @@ impl<'a> RecordValidator<'a> {
                 last: None,
             })
         };
-        Self { key: of(RecordPart::Key, validation.key), value: of(RecordPart::Value, validation.value) }
+        Self {
+            key: of(RecordPart::Key, validation.key),
+            value: of(RecordPart::Value, validation.value),
+        }
     }
 
     /// Makes the schemas of keys or values a contract, if `is_contract` holds for that part.
@@ -167,7 +175,11 @@ impl<'a> PartValidator<'a> {
         })
     }
 
-    fn parsed(&self, id: SchemaId, stored: &StoredSchema) -> Result<Arc<ParsedSchema>, RecordFault> {
+    fn parsed(
+        &self,
+        id: SchemaId,
+        stored: &StoredSchema,
+    ) -> Result<Arc<ParsedSchema>, RecordFault> {
         let parsed = match self.effort {
             CheckEffort::Quick => stored.cached().ok_or(RecordFault::Costly)?,
             CheckEffort::Unlimited => self.state.parsed(stored),
@@ -209,7 +221,9 @@ impl<'a> PartValidator<'a> {
             _ => Some(schema.validate(&indexes, payload)),
         };
         verdict.ok_or(RecordFault::Costly)?.map_err(|err| {
-            self.invalid(InvalidInput::new(format_args!("the payload does not fit schema {id}: {err}")))
+            self.invalid(InvalidInput::new(format_args!(
+                "the payload does not fit schema {id}: {err}"
+            )))
         })
     }
 

@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn a_password_may_have_a_colon() {
-        let password = HttpCredentials::Password { user: "a".to_owned(), password: Secret::new("b:c") };
+        let password =
+            HttpCredentials::Password { user: "a".to_owned(), password: Secret::new("b:c") };
         assert_eq!(HttpCredentials::parse("basic  YTpiOmM="), Some(password));
         let token = HttpCredentials::Token(Secret::new("t"));
         assert_eq!(HttpCredentials::parse("Bearer t"), Some(token));

@@ -28,7 +28,7 @@ use storage::{aborted::AbortedTxn, disk::File, log::TimestampOffset};
 use uuid::Uuid;
 
 pub use self::inventory::ListedSegment;
-pub use self::settings::{InvalidBucketSetting, BucketSettings};
+pub use self::settings::{BucketSettings, InvalidBucketSetting};
 use self::{
     batches::BatchChecker,
     cache::DownloadCache,
@@ -147,7 +147,11 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Damaged`] if the local file is damaged or short. The text names the offset, and no manifest is written.
-    pub async fn upload_checked(&self, segment: &RemoteSegment, files: SegmentUpload) -> Result<(), Error> {
+    pub async fn upload_checked(
+        &self,
+        segment: &RemoteSegment,
+        files: SegmentUpload,
+    ) -> Result<(), Error> {
         let ((log, files), checker) = (files.split(), Some(BatchChecker::new(segment)));
         upload::upload(&self.0, segment, files, UploadSource::File(log), checker).await
     }

@@ -38,7 +38,9 @@ pub fn of_unfinished(
         // A leader that has not heard of its successor must leave that one's copies alone.
         SegmentState::CopyStarted if lineage.is_before(segment) => DeletionVerdict::Keep,
         SegmentState::CopyStarted if segment.end_offset < start_offset => DeletionVerdict::Delete,
-        SegmentState::CopyStarted if segment.end_offset < copied_end => DeletionVerdict::DeleteUnlessItHasManifest,
+        SegmentState::CopyStarted if segment.end_offset < copied_end => {
+            DeletionVerdict::DeleteUnlessItHasManifest
+        }
         _ => DeletionVerdict::Keep,
     }
 }

@@ -63,7 +63,9 @@ impl LogHistory {
 }
 
 /// Returns the segment with the highest leader epoch, and among those the highest offset.
-pub(crate) fn newest<'a>(segments: impl IntoIterator<Item = &'a RemoteSegment>) -> Option<&'a RemoteSegment> {
+pub(crate) fn newest<'a>(
+    segments: impl IntoIterator<Item = &'a RemoteSegment>,
+) -> Option<&'a RemoteSegment> {
     segments.into_iter().max_by_key(|it| rank(it))
 }
 

@@ -14,8 +14,7 @@ mod rows;
 mod tests;
 
 use std::{
-    fmt,
-    mem,
+    fmt, mem,
     ops::ControlFlow,
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, Ordering},
@@ -110,7 +109,10 @@ impl RemoteIndex {
     /// Creates an empty index of bounded size that uses no disk. [`RemoteIndex::rebuild`] tries `dir` again.
     pub fn in_memory(dir: &Path) -> Result<RemoteIndex, Error> {
         #[cfg(feature = "stores")]
-        return Ok(RemoteIndex { is_in_memory: true, ..RemoteIndex::new(dir, rocks::in_memory()?) });
+        return Ok(RemoteIndex {
+            is_in_memory: true,
+            ..RemoteIndex::new(dir, rocks::in_memory()?)
+        });
         #[cfg(not(feature = "stores"))]
         RemoteIndex::create(dir)
     }
@@ -236,7 +238,11 @@ impl RemoteIndex {
     }
 
     /// Returns a segment, or `None` if it is unknown or its deletion has finished.
-    pub fn segment(&self, partition: PartitionId, id: Uuid) -> Result<Option<RemoteSegment>, Error> {
+    pub fn segment(
+        &self,
+        partition: PartitionId,
+        id: Uuid,
+    ) -> Result<Option<RemoteSegment>, Error> {
         self.with(|store| rows::segment(&*store.snapshot(), partition, id))
     }
 

@@ -160,7 +160,8 @@ pub(crate) mod tests {
     #[test]
     fn only_finished_segments_without_a_gap_count_as_copied() {
         let log = lineage(&[(0, 0)], 100);
-        let unfinished = RemoteSegment { state: SegmentState::CopyStarted, ..segment(&[(0, 25)], 40) };
+        let unfinished =
+            RemoteSegment { state: SegmentState::CopyStarted, ..segment(&[(0, 25)], 40) };
         let segments = [
             segment(&[(0, 0)], 10),
             segment(&[(0, 15)], 20),

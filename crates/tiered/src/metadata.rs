@@ -294,8 +294,14 @@ mod tests {
     #[test]
     fn each_type_of_record_is_as_kafka_serializes_it() {
         let values = values("remote-types");
-        assert_eq!(SegmentChange::decode(values[0].clone()), Ok(Some(SegmentChange::Add(sample()))));
-        assert_eq!(started(&RemoteSegment { state: SegmentState::CopyFinished, ..sample() }), values[0]);
+        assert_eq!(
+            SegmentChange::decode(values[0].clone()),
+            Ok(Some(SegmentChange::Add(sample())))
+        );
+        assert_eq!(
+            started(&RemoteSegment { state: SegmentState::CopyFinished, ..sample() }),
+            values[0]
+        );
         assert_eq!(updated(&sample(), SegmentState::CopyFinished, 3, 1_700_000_000_002), values[1]);
         assert_eq!(SegmentChange::decode(values[2].clone()), Ok(None));
         assert_eq!(SegmentChange::decode(values[3].clone()), Ok(None));

@@ -243,7 +243,10 @@ impl RestoredSegment<'_> {
 }
 
 /// Returns the segment after `previous` that aborts these transactions.
-fn markers(previous: &RemoteSegment, open: &[OpenTransaction]) -> (RemoteSegment, RestoredContent<'static>) {
+fn markers(
+    previous: &RemoteSegment,
+    open: &[OpenTransaction],
+) -> (RemoteSegment, RestoredContent<'static>) {
     let (key, value) = ControlRecord::Abort(EndTxnMarker { coordinator_epoch: 0 }).encode();
     let mut batches = Vec::new();
     let mut txn_index = Vec::new();
@@ -293,7 +296,8 @@ mod tests {
     use super::*;
     use crate::{history, lineage::tests::segment};
 
-    const TARGET: RestoreTarget<'static> = RestoreTarget { topic: "new", topic_id: Uuid::from_u128(7 << 64 | 7) };
+    const TARGET: RestoreTarget<'static> =
+        RestoreTarget { topic: "new", topic_id: Uuid::from_u128(7 << 64 | 7) };
 
     /// Returns the chain of the history with the highest leader epoch.
     #[allow(clippy::needless_pass_by_value)]

@@ -12,7 +12,7 @@ use replication::{partition::Partition, replica::follower::PartitionRequest};
 use storage::log::LogState;
 use tiered::segment::{RemoteSegment, SegmentState};
 
-use super::{Error, TieringTask, Tiering, id_of, stats::RemoteCall};
+use super::{Error, Tiering, TieringTask, id_of, stats::RemoteCall};
 
 impl Tiering {
     pub(super) fn serve_followers(&self) {
@@ -89,17 +89,16 @@ impl Tiering {
     ) -> Result<RemoteSegment, Error> {
         let id = id_of(partition);
         let index = self.current_index(id).await?;
-        let candidates =
-            self.blocking(move || {
-                let mut found = Vec::new();
-                index.scan(id, offset, |it| {
-                    found.extend(Some(it).filter(|it| {
-                        it.start_offset <= offset + 1 && it.state == SegmentState::CopyFinished
-                    }));
-                    ControlFlow::Continue(())
-                })?;
-                Ok(found)
-            });
+        let candidates = self.blocking(move || {
+            let mut found = Vec::new();
+            index.scan(id, offset, |it| {
+                found.extend(Some(it).filter(|it| {
+                    it.start_offset <= offset + 1 && it.state == SegmentState::CopyFinished
+                }));
+                ControlFlow::Continue(())
+            })?;
+            Ok(found)
+        });
         for segment in candidates.await? {
             let Some(epoch) = segment.epoch_at(segment.end_offset) else {
                 continue;

@@ -151,7 +151,11 @@ impl CopyBacklog {
 }
 
 /// Plans a round. Raises the log start offset, durably, before the round deletes segments below it. Blocks.
-fn plan(index: &RemoteIndex, partition: &Arc<Partition>, leader_epoch: i32) -> Result<RoundPlan, Error> {
+fn plan(
+    index: &RemoteIndex,
+    partition: &Arc<Partition>,
+    leader_epoch: i32,
+) -> Result<RoundPlan, Error> {
     let id = id_of(partition);
     let log = partition.log();
     let backlog = CopyBacklog::of(index, partition, &log)?;

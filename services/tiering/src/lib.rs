@@ -64,7 +64,10 @@ use tokio::sync::Semaphore;
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use self::{limits::TieringLimits, metadata::ReplayedIndex, pending_reads::PendingReads, stats::TieringStats};
+use self::{
+    limits::TieringLimits, metadata::ReplayedIndex, pending_reads::PendingReads,
+    stats::TieringStats,
+};
 pub use self::{
     offsets::offset_for_timestamp, pending_reads::RemoteRead, remote_records::RemoteRecords,
 };

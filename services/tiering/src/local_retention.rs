@@ -14,7 +14,7 @@ use tiered::{
     segment::{RemoteSegment, SegmentState},
 };
 
-use super::{Error, TieringTask, Tiering, batch_at, copied_end, id_of, lineage_of};
+use super::{Error, Tiering, TieringTask, batch_at, copied_end, id_of, lineage_of};
 
 impl Tiering {
     /// Applies local retention every `log.retention.check.interval.ms`. Never returns.
@@ -36,7 +36,11 @@ impl Tiering {
     }
 
     /// Advances the offset below which the partition's copies were found in the bucket.
-    async fn find_copies(&self, index: Arc<RemoteIndex>, partition: &Partition) -> Result<(), Error> {
+    async fn find_copies(
+        &self,
+        index: Arc<RemoteIndex>,
+        partition: &Partition,
+    ) -> Result<(), Error> {
         let id = id_of(partition);
         let log = partition.log();
         let mut end = self.found_end(partition).max(log.local_start_offset());

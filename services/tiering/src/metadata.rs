@@ -77,7 +77,10 @@ impl Tiering {
     }
 
     /// Returns the committed state of a segment, or `None` if it is unknown or its deletion has finished.
-    pub(super) async fn state_of(&self, segment: &RemoteSegment) -> Result<Option<SegmentState>, Error> {
+    pub(super) async fn state_of(
+        &self,
+        segment: &RemoteSegment,
+    ) -> Result<Option<SegmentState>, Error> {
         let partition = segment.partition;
         let id = segment.id;
         let index = self.current_index(partition).await?;
@@ -127,7 +130,11 @@ impl Tiering {
     }
 
     /// Commits the new state of segments of one partition, and reads it back. The index drops a change that is not allowed.
-    pub(super) async fn record(&self, segments: &[RemoteSegment], state: SegmentState) -> Result<(), Error> {
+    pub(super) async fn record(
+        &self,
+        segments: &[RemoteSegment],
+        state: SegmentState,
+    ) -> Result<(), Error> {
         let Some(first) = segments.first() else {
             return Ok(());
         };
@@ -246,7 +253,11 @@ impl ReplayedState for IndexReplica<'_> {
         self.apply(leader, Vec::new()).await
     }
 
-    async fn apply(&self, leader: &LeaderClient<'_>, batches: Vec<Batch>) -> Result<i64, MetadataFailure> {
+    async fn apply(
+        &self,
+        leader: &LeaderClient<'_>,
+        batches: Vec<Batch>,
+    ) -> Result<i64, MetadataFailure> {
         let index = Arc::clone(&self.index);
         let topic_id = leader.topic_id;
         let partition = leader.index;

@@ -66,8 +66,11 @@ pub(super) fn is_due(partition: &Partition) -> bool {
 impl Tiering {
     /// Returns when the log's end is confirmed, or another broker leads.
     pub(super) async fn resume(self, partition: Arc<Partition>) {
-        let comparison =
-            BucketComparison { tiering: &self, partition: &partition, is_behind: AtomicBool::new(false) };
+        let comparison = BucketComparison {
+            tiering: &self,
+            partition: &partition,
+            is_behind: AtomicBool::new(false),
+        };
         let mut attempts = pin!(comparison.repeat());
         let mut count = self.remote.comparison_count.load(Relaxed);
         // The time counts from the last comparison that has ended on this broker, because all partitions share the bucket.
@@ -166,7 +169,11 @@ impl BucketComparison<'_> {
 
     /// Returns the whole segments in the bucket that the metadata lacks and that may reach the local log, and whether the metadata has one
     /// beyond the log's end. Either source alone can show that the log is behind, so neither waits for the other.
-    async fn survey(&self, lineage: &Lineage, lists: bool) -> Result<(Vec<RemoteSegment>, bool), Error> {
+    async fn survey(
+        &self,
+        lineage: &Lineage,
+        lists: bool,
+    ) -> Result<(Vec<RemoteSegment>, bool), Error> {
         let bucket = &self.tiering.remote.bucket;
         let name = self.partition.name();
         let local_start = self.partition.log().local_start_offset();
@@ -231,11 +238,19 @@ impl BucketComparison<'_> {
         let partition = listed.partition();
         let id = listed.id();
         let find = move || Ok(index.segment(partition, id)?);
-        Ok(self.tiering.blocking(find).await?.is_some_and(|it| it.state != SegmentState::CopyStarted))
+        Ok(self
+            .tiering
+            .blocking(find)
+            .await?
+            .is_some_and(|it| it.state != SegmentState::CopyStarted))
     }
 
     /// Whether the history continues this log: it has the log's last batch, and all local records from the history's own start on.
-    async fn is_beginning_of(&self, history: &LogHistory, lineage: &Lineage) -> Result<bool, Error> {
+    async fn is_beginning_of(
+        &self,
+        history: &LogHistory,
+        lineage: &Lineage,
+    ) -> Result<bool, Error> {
         let log = self.partition.log();
         let offset = lineage.end_offset - 1;
         let theirs = &history.lineage;

@@ -110,7 +110,9 @@ impl Tiering {
                 self.record(slice::from_ref(segment), SegmentState::DeleteStarted).await
             }
             // Another broker deletes the segment, and misses the objects that have arrived later.
-            None | Some(SegmentState::DeleteStarted) => Ok(self.remote.bucket.delete(segment).await?),
+            None | Some(SegmentState::DeleteStarted) => {
+                Ok(self.remote.bucket.delete(segment).await?)
+            }
             Some(SegmentState::CopyFinished | SegmentState::DeleteFinished) => Ok(()),
         }
     }

@@ -31,7 +31,7 @@ use tiered::{
 use tracing::{info, warn};
 use uuid::Uuid;
 
-use super::{Error, TieringTask, Tiering, id_of, segment_deletion::BATCH_MAX, stop_if};
+use super::{Error, Tiering, TieringTask, id_of, segment_deletion::BATCH_MAX, stop_if};
 
 /// A restore that still runs may add objects for this long after the deletion of its topic, in milliseconds.
 const RESTORE_LINGER_MS: i64 = 10 * 60 * 1000;
@@ -102,7 +102,8 @@ impl Tiering {
         let mut from = 0;
         while let Some(end) = self.recorded_end(&self.host.image(), id) {
             let index = self.current_index(id).await?;
-            let is_due = move |it: &RemoteSegment| it.state != SegmentState::DeleteStarted && ends(end, it);
+            let is_due =
+                move |it: &RemoteSegment| it.state != SegmentState::DeleteStarted && ends(end, it);
             let segments = self.blocking(move || next_batch(&index, id, from, is_due)).await?;
             let Some(last) = segments.last() else {
                 break;

@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::fmt::{self, Write};
 
 use super::bounds::{DEPTH_MAX, cost, too_deep};
-use super::model::{NamedBody, NamedType, AvroField, AvroKind, AvroModel, AvroType};
+use super::model::{AvroField, AvroKind, AvroModel, AvroType, NamedBody, NamedType};
 use crate::source::{InvalidInput, Result, spend};
 
 const MESSAGES_MAX: usize = 100;
@@ -83,8 +83,12 @@ impl AvroComparison<'_> {
             }
             (AvroKind::Union(branches), _) => Ok(self.any_branch(branches, writer)?
                 || self.differs("", AvroMismatch::Branch(keywords.1))),
-            (AvroKind::Array(reader), AvroKind::Array(writer)) => self.inside("/items", reader, writer),
-            (AvroKind::Map(reader), AvroKind::Map(writer)) => self.inside("/values", reader, writer),
+            (AvroKind::Array(reader), AvroKind::Array(writer)) => {
+                self.inside("/items", reader, writer)
+            }
+            (AvroKind::Map(reader), AvroKind::Map(writer)) => {
+                self.inside("/values", reader, writer)
+            }
             (AvroKind::Named(reader), AvroKind::Named(writer)) if keywords.0 == keywords.1 => {
                 self.named(*reader, *writer)
             }
@@ -133,20 +137,23 @@ impl AvroComparison<'_> {
 
         // A verdict from a try has left no messages, so a report cannot use it.
         let key = |mode| (reader_index, writer_index, mode);
-        let known =
-            [ReportMode::Report, self.mode].into_iter().find_map(|mode| self.verdicts.get(&key(mode)));
+        let known = [ReportMode::Report, self.mode]
+            .into_iter()
+            .find_map(|mode| self.verdicts.get(&key(mode)));
         if let Some(verdict) = known {
             return Ok(*verdict);
         }
         self.verdicts.insert(key(self.mode), true);
         let mut verdict = has_name || self.differs("/name", AvroMismatch::Name(writer.name.full()));
         verdict &= match (&reader.body, &writer.body) {
-            (NamedBody::Record { fields: reader, .. }, NamedBody::Record { fields: writer, .. }) => {
-                self.fields(reader, writer)?
-            }
-            (NamedBody::Enum { symbols: reader, default: None }, NamedBody::Enum { symbols: writer, .. }) => {
-                self.symbols(reader, writer)?
-            }
+            (
+                NamedBody::Record { fields: reader, .. },
+                NamedBody::Record { fields: writer, .. },
+            ) => self.fields(reader, writer)?,
+            (
+                NamedBody::Enum { symbols: reader, default: None },
+                NamedBody::Enum { symbols: writer, .. },
+            ) => self.symbols(reader, writer)?,
             (NamedBody::Fixed { size: reader }, NamedBody::Fixed { size: writer }) => {
                 reader == writer || self.differs("/size", AvroMismatch::Size(*reader, *writer))
             }

@@ -9,9 +9,9 @@ use std::io::Write;
 use super::bounds::DEPTH_MAX;
 use super::fault::AvroFault;
 use super::logical::LogicalType;
-use super::model::{NamedBody, NamedType, AvroField, AvroKind, AvroModel, AvroType};
+use super::model::{AvroField, AvroKind, AvroModel, AvroType, NamedBody, NamedType};
 use super::number;
-use crate::json::output::{JsonStyle, BoundedText};
+use crate::json::output::{BoundedText, JsonStyle};
 use crate::json::{Json, Quoted};
 use crate::source::{InvalidInput, Result, spend};
 
@@ -52,8 +52,8 @@ fn decode<O: JsonSink>(model: &AvroModel, payload: &[u8], style: JsonStyle, sink
         sink,
     };
     if model.is_bare() {
-        let logical =
-            LogicalType::of(&model.root, &model.definitions).filter(|_| style == JsonStyle::Readable);
+        let logical = LogicalType::of(&model.root, &model.definitions)
+            .filter(|_| style == JsonStyle::Readable);
         match logical.and_then(|it| it.of_bytes(payload)) {
             Some(json) => decoder.sink.write(json)?,
             None => decoder.sink.write(Latin1Json(payload))?,

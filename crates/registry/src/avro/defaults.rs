@@ -5,9 +5,12 @@
 use std::collections::HashMap;
 
 use super::bounds::{DEPTH_MAX, cost, too_deep};
-use super::model::{NamedBody, NamedType, AvroField, AvroKind, AvroType};
+use super::model::{AvroField, AvroKind, AvroType, NamedBody, NamedType};
 use super::number;
-use crate::{json::Json, source::{InvalidInput, Result, spend}};
+use crate::{
+    json::Json,
+    source::{InvalidInput, Result, spend},
+};
 
 /// The most steps for all defaults of a schema. A default is tried on each branch of a union, and takes missing fields from others.
 const STEPS_MAX: u64 = 1_000_000;
@@ -133,7 +136,9 @@ impl<'a> DefaultsChecker<'a> {
             (AvroKind::Map(item), Json::Object(members)) => {
                 self.all_fit(members.iter().map(|(_, value)| value), item, depth + 1)?
             }
-            (AvroKind::Union(branches), _) => self.first_fitting(value, branches, depth + 1)?.is_some(),
+            (AvroKind::Union(branches), _) => {
+                self.first_fitting(value, branches, depth + 1)?.is_some()
+            }
             (AvroKind::Named(index), _) => match &definitions[*index].body {
                 NamedBody::Record { fields, .. } => self.fits_record(value, fields, depth + 1)?,
                 NamedBody::Enum { .. } | NamedBody::Fixed { .. } => value.as_str().is_some(),
@@ -170,12 +175,7 @@ impl<'a> DefaultsChecker<'a> {
         Ok(None)
     }
 
-    fn fits_record(
-        &mut self,
-        value: &Json,
-        fields: &[AvroField],
-        depth: usize,
-    ) -> Result<bool> {
+    fn fits_record(&mut self, value: &Json, fields: &[AvroField], depth: usize) -> Result<bool> {
         let Some(members) = value.as_object() else {
             return Ok(false);
         };
@@ -195,6 +195,7 @@ impl<'a> DefaultsChecker<'a> {
 
     fn spend(&mut self, cost: usize) -> Result<()> {
         let is_paid = spend(&mut self.steps, cost);
-        is_paid.ok_or_else(|| InvalidInput::new("the schema's defaults take too many steps to check"))
+        is_paid
+            .ok_or_else(|| InvalidInput::new("the schema's defaults take too many steps to check"))
     }
 }

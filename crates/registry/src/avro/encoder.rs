@@ -5,7 +5,7 @@ use std::{collections::HashMap, str::FromStr};
 use super::bounds::{DEPTH_MAX, cost};
 use super::fault::AvroFault;
 use super::logical::LogicalType;
-use super::model::{NamedBody, NamedType, AvroField, AvroKind, AvroModel, AvroType};
+use super::model::{AvroField, AvroKind, AvroModel, AvroType, NamedBody, NamedType};
 use super::number;
 use crate::json::{Json, output::JsonStyle};
 use crate::source::{Result, spend};
@@ -42,8 +42,8 @@ pub(super) fn from_json(model: &AvroModel, text: &str, style: JsonStyle) -> Resu
     };
     let json = Json::parse(text)?;
     if model.is_bare() {
-        let logical =
-            LogicalType::of(&model.root, &model.definitions).filter(|_| style == JsonStyle::Readable);
+        let logical = LogicalType::of(&model.root, &model.definitions)
+            .filter(|_| style == JsonStyle::Readable);
         let underlying = logical.map(|it| it.underlying(&json)).transpose()?.flatten();
         if let Some(bytes) = underlying.as_ref().unwrap_or(&json).as_str().and_then(latin1) {
             return Ok(bytes);
@@ -71,7 +71,8 @@ impl AvroEncoder<'_> {
             (AvroKind::Array(item), Json::Array(items)) => self.array(items, item, origin),
             (AvroKind::Map(item), Json::Object(members)) => self.map(members, item, origin),
             (AvroKind::Union(branches), _) => self.union(json, branches, origin),
-            (AvroKind::Named(index), Json::Object(members)) => match &self.definitions[*index].body {
+            (AvroKind::Named(index), Json::Object(members)) => match &self.definitions[*index].body
+            {
                 NamedBody::Record { fields, .. } => self.record(members, fields, origin),
                 _ => self.scalar(json, &ty.kind),
             },
@@ -87,7 +88,9 @@ impl AvroEncoder<'_> {
         match (kind, json) {
             (AvroKind::Null, Json::Null) => {}
             (AvroKind::Boolean, Json::Bool(value)) => self.payload.push(u8::from(*value)),
-            (AvroKind::Int, _) => self.long(number::integer::<i32>(json).ok_or_else(mismatch)?.into()),
+            (AvroKind::Int, _) => {
+                self.long(number::integer::<i32>(json).ok_or_else(mismatch)?.into())
+            }
             (AvroKind::Long, _) => self.long(number::integer(json).ok_or_else(mismatch)?),
             (AvroKind::Float, _) => {
                 self.payload.extend(float::<f32>(json).ok_or_else(mismatch)?.to_le_bytes())
@@ -95,7 +98,9 @@ impl AvroEncoder<'_> {
             (AvroKind::Double, _) => {
                 self.payload.extend(float::<f64>(json).ok_or_else(mismatch)?.to_le_bytes())
             }
-            (AvroKind::Bytes, Json::String(text)) => self.bytes(&latin1(text).ok_or_else(mismatch)?),
+            (AvroKind::Bytes, Json::String(text)) => {
+                self.bytes(&latin1(text).ok_or_else(mismatch)?)
+            }
             (AvroKind::String, Json::String(text)) => self.bytes(text.as_bytes()),
             (AvroKind::Named(index), Json::String(text)) => match &definitions[*index].body {
                 NamedBody::Enum { symbols, .. } => {

@@ -7,7 +7,7 @@ use chrono::{DateTime, NaiveDate, NaiveTime, Timelike};
 use uuid::Uuid;
 
 use super::fault::AvroFault;
-use super::model::{NamedBody, NamedType, AvroKind, AvroType};
+use super::model::{AvroKind, AvroType, NamedBody, NamedType};
 use super::number;
 use crate::json::Json;
 

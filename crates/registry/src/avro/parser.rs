@@ -6,7 +6,9 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::Hash;
 
-use super::model::{NamedBody, NamedType, AvroField, AvroKind, AvroModel, FullName, Properties, AvroType};
+use super::model::{
+    AvroField, AvroKind, AvroModel, AvroType, FullName, NamedBody, NamedType, Properties,
+};
 use super::{defaults, number};
 use crate::json::{Json, Quoted};
 use crate::source::{InvalidInput, Result, SchemaSource, spend};
@@ -110,7 +112,8 @@ impl AvroParser {
         }
         let qualified = self.qualify(name, namespace)?;
         // A short name also finds a type without a namespace.
-        let known = self.indexes.get(&qualified).or_else(|| self.indexes.get(&FullName::new(name, "")));
+        let known =
+            self.indexes.get(&qualified).or_else(|| self.indexes.get(&FullName::new(name, "")));
         Ok(AvroKind::Named(known.copied().unwrap_or_else(|| self.declare(&qualified))))
     }
 
@@ -330,10 +333,7 @@ fn distinct<T: Clone + Eq + Hash>(mut items: Vec<T>) -> Vec<T> {
     items
 }
 
-fn check_distinct<'a>(
-    mut names: impl Iterator<Item = &'a str>,
-    reason: &str,
-) -> Result<()> {
+fn check_distinct<'a>(mut names: impl Iterator<Item = &'a str>, reason: &str) -> Result<()> {
     let mut seen = HashSet::new();
     names.find(|name| !seen.insert(*name)).map_or(Ok(()), |name| Err(invalid(reason, name)))
 }

@@ -4,7 +4,9 @@
 
 use super::bounds::too_deep;
 use super::defaults::DefaultsChecker;
-use super::model::{NamedBody, NamedType, AvroField, AvroKind, AvroModel, FullName, Properties, AvroType};
+use super::model::{
+    AvroField, AvroKind, AvroModel, AvroType, FullName, NamedBody, NamedType, Properties,
+};
 use super::number;
 use crate::json::{DEPTH_MAX, Json};
 use crate::source::Result;
@@ -37,7 +39,8 @@ pub(super) fn print(model: &AvroModel, form: PrintForm) -> Result<String> {
     for index in &model.referenced {
         is_known[*index] = form != PrintForm::Resolved;
     }
-    let mut printer = AvroPrinter { definitions, form, is_known, defaults: DefaultsChecker::new(definitions) };
+    let mut printer =
+        AvroPrinter { definitions, form, is_known, defaults: DefaultsChecker::new(definitions) };
     Ok(printer.ty(&model.root, "", 0)?.to_string())
 }
 
@@ -77,7 +80,8 @@ impl AvroPrinter<'_> {
             _ => AvroKind::Named(index).keyword(self.definitions),
         };
         let namespace = name.namespace();
-        let doc = doc.as_deref().filter(|doc| !doc.is_empty() || self.form != PrintForm::Normalized);
+        let doc =
+            doc.as_deref().filter(|doc| !doc.is_empty() || self.form != PrintForm::Normalized);
 
         let mut object = ObjectBuilder::default();
         object.add("type", string(keyword));

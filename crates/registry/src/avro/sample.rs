@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::logical::LogicalType;
-use super::model::{NamedBody, NamedType, AvroKind, AvroModel, AvroType};
+use super::model::{AvroKind, AvroModel, AvroType, NamedBody, NamedType};
 use crate::{json::Json, sample::SampleBounds};
 
 pub(super) fn of(model: &AvroModel) -> Option<Json> {
@@ -41,11 +41,7 @@ fn value(ty: &AvroType, types: &[NamedType], bounds: &mut SampleBounds) -> Optio
 }
 
 /// Returns a sample of a union. Null says least about a type, so it is the last choice.
-fn union(
-    branches: &[AvroType],
-    types: &[NamedType],
-    bounds: &mut SampleBounds,
-) -> Option<Json> {
+fn union(branches: &[AvroType], types: &[NamedType], bounds: &mut SampleBounds) -> Option<Json> {
     let mut has_null = false;
     for branch in branches {
         if matches!(branch.kind, AvroKind::Null) {

@@ -17,7 +17,8 @@ fn json(text: &str) -> String {
 fn parse_all(texts: &[impl AsRef<str>]) -> Result<AvroSchema, InvalidInput> {
     let texts: Vec<_> = texts.iter().map(|text| json(text.as_ref())).collect();
     let (text, references) = texts.split_last().unwrap();
-    let references: Vec<_> = references.iter().map(|text| SchemaSource { name: "other", text }).collect();
+    let references: Vec<_> =
+        references.iter().map(|text| SchemaSource { name: "other", text }).collect();
     AvroSchema::parse(text, &references)
 }
 

@@ -121,8 +121,10 @@ impl<'a> TapeValue<'a> {
     #[inline(always)]
     pub(crate) fn view(self) -> JsonView<'a> {
         let text = |span| self.text(span);
-        let items =
-            |list: ListToken| TapeItems { next: self.at(self.index + 1), count: list.count as usize };
+        let items = |list: ListToken| TapeItems {
+            next: self.at(self.index + 1),
+            count: list.count as usize,
+        };
         match self.tape.tokens[self.index] {
             TapeToken::Null => JsonView::Null,
             TapeToken::Bool(value) => JsonView::Bool(value),
@@ -314,7 +316,8 @@ impl<'a> TapeParser<'a> {
         }
         self.at += 1;
         list.end = narrow(self.tokens.len());
-        self.tokens[index] = if is_object { TapeToken::Object(list) } else { TapeToken::Array(list) };
+        self.tokens[index] =
+            if is_object { TapeToken::Object(list) } else { TapeToken::Array(list) };
         Ok(())
     }
 

@@ -9,8 +9,8 @@ use std::ops::Deref;
 
 use get_size2::GetSize;
 
-use super::resolver::{Draft, Location, RefResolver};
 use super::pattern;
+use super::resolver::{Draft, Location, RefResolver};
 use crate::json::Json;
 use crate::source::{InvalidInput, Result, SchemaSource};
 
@@ -434,7 +434,12 @@ impl<'a> GraphBuilder<'a> {
         }
     }
 
-    fn dependencies(&mut self, node: &mut SchemaNode, at: Location<'a>, value: &'a Json) -> Option<()> {
+    fn dependencies(
+        &mut self,
+        node: &mut SchemaNode,
+        at: Location<'a>,
+        value: &'a Json,
+    ) -> Option<()> {
         let members = value.as_object()?.iter();
         let (lists, schemas): (Vec<_>, Vec<_>) = members.partition(|it| it.1.as_array().is_some());
         let required = Operand::NamesByName(names_by_name(lists.into_iter())?);

@@ -11,10 +11,13 @@ mod rules;
 
 use get_size2::GetSize;
 
-use self::evaluation::{PayloadCheck, CheckError};
+use self::evaluation::{CheckError, PayloadCheck};
 use self::rules::CompiledRules;
 use super::{graph::SchemaGraph, steps::Steps};
-use crate::{json::tape::JsonTape, source::{InvalidInput, Result}};
+use crate::{
+    json::tape::JsonTape,
+    source::{InvalidInput, Result},
+};
 
 /// The most values and names in a payload. A payload of 4 MB cannot have more.
 const TOKENS_MAX: usize = 2_000_000;

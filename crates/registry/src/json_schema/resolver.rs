@@ -5,7 +5,10 @@ use std::{collections::HashMap, ptr};
 use fluent_uri::{Uri, UriRef};
 use percent_encoding::percent_decode_str;
 
-use crate::{json::Json, source::{InvalidInput, Result}};
+use crate::{
+    json::Json,
+    source::{InvalidInput, Result},
+};
 
 /// The most bytes of a URI. Each `$ref` and `$id` is joined to a base, so a long base would cost quadratic time.
 const URI_SIZE_MAX: usize = 2048;
@@ -113,11 +116,7 @@ impl<'a> RefResolver<'a> {
         Location { json, resource }
     }
 
-    pub(super) fn resolve(
-        &mut self,
-        from: Location<'a>,
-        reference: &str,
-    ) -> Result<Location<'a>> {
+    pub(super) fn resolve(&mut self, from: Location<'a>, reference: &str) -> Result<Location<'a>> {
         let (name, fragment) = reference.split_once('#').unwrap_or((reference, ""));
         let fragment = percent_decode_str(fragment).decode_utf8_lossy();
         let target = match self.resource(from.resource, name) {

@@ -1,6 +1,6 @@
 //! A sample value, with every property. It follows types, enums, formats and lower bounds. It can break other keywords, such as `pattern`.
 
-use super::graph::{NodeKey, Subschema, JsonType};
+use super::graph::{JsonType, NodeKey, Subschema};
 use crate::{json::Json, sample::SampleBounds};
 
 /// A sample of each format that the empty string does not satisfy.
@@ -67,7 +67,9 @@ fn of_type(ty: JsonType, schema: Subschema<'_>, bounds: &mut SampleBounds) -> Op
     Some(match ty {
         JsonType::Null => Json::Null,
         JsonType::Boolean => Json::Bool(false),
-        JsonType::Integer | JsonType::Number => Json::Number(bounds.text(&number(ty, schema).to_string())?),
+        JsonType::Integer | JsonType::Number => {
+            Json::Number(bounds.text(&number(ty, schema).to_string())?)
+        }
         JsonType::String => {
             let format = schema.scalar("format").and_then(Json::as_str);
             bounds.spend(count("minLength"))?;

@@ -111,8 +111,9 @@ const EDITIONS: &str = "
 pub(super) fn file(path: &str) -> Option<Arc<ProtoFile>> {
     static FILES: LazyLock<HashMap<String, Arc<ProtoFile>>> = LazyLock::new(|| {
         let pool = DescriptorPool::global();
-        let of_library =
-            pool.files().map(|it| (it.name().to_owned(), compiled(&it, Some(&TypeTree::default()))));
+        let of_library = pool
+            .files()
+            .map(|it| (it.name().to_owned(), compiled(&it, Some(&TypeTree::default()))));
         let google = GOOGLE_TYPES.map(|(name, text)| {
             (format!("google/type/{name}.proto"), format!("package google.type; {text}"))
         });

@@ -7,7 +7,7 @@ use std::fmt::Display;
 
 use super::ProtobufSchema;
 use super::syntax::{Label, Scalar};
-use super::types::{LinkedField, ScopeId, FieldKind, Presence, ScopeRole, TypeScope, TypeTree};
+use super::types::{FieldKind, LinkedField, Presence, ScopeId, ScopeRole, TypeScope, TypeTree};
 use super::wire::WireType;
 use crate::source::{self, InvalidInput, Result};
 
@@ -148,7 +148,9 @@ impl ProtoComparison<'_> {
         }
         for (name, origin) in new.oneofs.iter().zip(origins) {
             match origin {
-                (2.., _) => self.report(ProtoChange::SeveralMovedToOneof, format_args!("{path}/{name}")),
+                (2.., _) => {
+                    self.report(ProtoChange::SeveralMovedToOneof, format_args!("{path}/{name}"))
+                }
                 (1, 1..) => {
                     self.report(ProtoChange::MovedToExistingOneof, format_args!("{path}/{name}"))
                 }

@@ -1,6 +1,6 @@
 //! The features of Protobuf's editions that decide which payloads are valid. In proto2 and proto3 the syntax decides them.
 
-use super::syntax::{ProtoFile, OptionKey, Label, OptionDecl, ProtoSyntax, OptionValue};
+use super::syntax::{Label, OptionDecl, OptionKey, OptionValue, ProtoFile, ProtoSyntax};
 
 /// The features that hold for a declaration: its own, or else those of the declarations around it.
 #[derive(Debug, Clone, Copy)]
@@ -28,7 +28,8 @@ impl FeatureSet {
 
     /// Returns the features of a declaration within this one, which has these options.
     pub(super) fn with(mut self, options: &[OptionDecl]) -> Self {
-        let is_features = |key: &OptionKey| matches!(key, OptionKey::Field(name) if name == "features");
+        let is_features =
+            |key: &OptionKey| matches!(key, OptionKey::Field(name) if name == "features");
         for option in options {
             match (&option.path[..], &option.value) {
                 _ if !self.is_edition || !is_features(&option.path[0]) => {}

@@ -12,7 +12,7 @@ use super::descriptor;
 use super::syntax::ProtoFile;
 use super::types::TypeTree;
 use super::validate::{DEPTH_MAX, TOO_DEEP};
-use crate::json::output::{JsonStyle, BoundedText};
+use crate::json::output::{BoundedText, JsonStyle};
 use crate::source::{InvalidInput, Result};
 
 /// Default values are left out if a payload's messages declare more fields than this in all. An empty message takes two bytes.
@@ -41,7 +41,8 @@ pub(super) fn to_json(
     style: JsonStyle,
 ) -> Result<String> {
     let message = DynamicMessage::decode(descriptor, payload).map_err(InvalidInput::new)?;
-    let has_defaults = declared_fields(&message, 1)? <= DECLARED_MAX && style == JsonStyle::Readable;
+    let has_defaults =
+        declared_fields(&message, 1)? <= DECLARED_MAX && style == JsonStyle::Readable;
     let mut text = BoundedText::of(payload);
     let options = SerializeOptions::new().skip_default_fields(!has_defaults);
     let written =

@@ -7,8 +7,8 @@ use std::mem::take;
 
 use super::options::{self, OptionTarget};
 use super::syntax::{
-    FieldBlock, EnumDecl, FieldDecl, ProtoFile, OptionKey, Label, MessageDecl, Reservation, OptionDecl, ProtoSyntax, FieldType, OptionValue,
-    camel_case, scalar,
+    EnumDecl, FieldBlock, FieldDecl, FieldType, Label, MessageDecl, OptionDecl, OptionKey,
+    OptionValue, ProtoFile, ProtoSyntax, Reservation, camel_case, scalar,
 };
 use super::types::{ScopeId, TypeTree};
 
@@ -73,8 +73,9 @@ impl ScopeNormalizer<'_> {
 
     /// Replaces each entry message that `map<>` would imply.
     fn fold_maps(self, message: &mut MessageDecl) {
-        let is_bare =
-            |it: &&MessageDecl| it.messages.is_empty() && it.enums.is_empty() && it.extends.is_empty();
+        let is_bare = |it: &&MessageDecl| {
+            it.messages.is_empty() && it.enums.is_empty() && it.extends.is_empty()
+        };
         let entries = message.messages.iter().filter(is_bare).filter_map(|it| {
             let (key, value) = it.as_map_entry()?;
             Some((it.name.clone(), Some(FieldType::Map(key.to_owned(), value.to_owned()))))

@@ -4,8 +4,10 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use super::builtin;
-use super::syntax::{OptionKey, NAME_SIZE_MAX, NESTING_MAX, Scalar, OptionDecl, OptionValue, integer};
-use super::types::{LinkedField, ScopeId, FieldKind, Presence, ScopeRole, TypeTree};
+use super::syntax::{
+    NAME_SIZE_MAX, NESTING_MAX, OptionDecl, OptionKey, OptionValue, Scalar, integer,
+};
+use super::types::{FieldKind, LinkedField, Presence, ScopeId, ScopeRole, TypeTree};
 use super::wire::{self, Datum, Malformed, WireType};
 
 /// The kind of declaration that has the options.
@@ -68,7 +70,12 @@ pub(super) fn encode(
 }
 
 /// Returns why an option cannot be encoded, or `None` if it can.
-pub(super) fn misfit(types: &TypeTree, scope: ScopeId, target: OptionTarget, option: &OptionDecl) -> Option<Misfit> {
+pub(super) fn misfit(
+    types: &TypeTree,
+    scope: ScopeId,
+    target: OptionTarget,
+    option: &OptionDecl,
+) -> Option<Misfit> {
     OptionEncoder::option(types, scope, target, option).err()
 }
 
@@ -83,7 +90,8 @@ pub(super) fn decode(
         return Ok(options);
     }
     let budget = Cell::new(EXPANSION_MAX * bytes.len() + 2 * NAME_SIZE_MAX);
-    let is_custom = |field: &LinkedField| field.is_extension || target.is_extensible(types, &field.name);
+    let is_custom =
+        |field: &LinkedField| field.is_extension || target.is_extensible(types, &field.name);
     for (types, are_custom) in [(builtin::standard_options(), false), (types, true)] {
         let Some(message) = types.by_full_name(&target.message_name()) else {
             continue;
@@ -92,8 +100,9 @@ pub(super) fn decode(
         let is_wanted =
             |field: &LinkedField| is_custom(field) == are_custom && field.number != UNINTERPRETED;
         for (key, values) in decoder.entries(message, bytes, 0, &is_wanted)? {
-            options
-                .extend(values.into_iter().map(|value| OptionDecl { path: vec![key.clone()], value }));
+            options.extend(
+                values.into_iter().map(|value| OptionDecl { path: vec![key.clone()], value }),
+            );
         }
     }
     Ok(options)
@@ -119,7 +128,9 @@ impl OptionEncoder<'_> {
     ) -> Encoded {
         let encoder = match option.path.first() {
             Some(OptionKey::Extension(_)) => OptionEncoder { types, scope },
-            Some(OptionKey::Field(name)) if target.is_extensible(types, name) => OptionEncoder { types, scope },
+            Some(OptionKey::Field(name)) if target.is_extensible(types, name) => {
+                OptionEncoder { types, scope }
+            }
             _ => OptionEncoder { types: builtin::standard_options(), scope: 0 },
         };
         let message = encoder.types.by_full_name(&target.message_name());
@@ -315,7 +326,9 @@ impl OptionDecoder<'_> {
     fn value(&self, field: &LinkedField, datum: &Datum<'_>, depth: usize) -> Decoded<OptionValue> {
         self.spend(&field.name)?;
         Ok(match field.kind {
-            FieldKind::Scalar(Scalar::String | Scalar::Bytes) => OptionValue::Text(datum.bytes.to_vec()),
+            FieldKind::Scalar(Scalar::String | Scalar::Bytes) => {
+                OptionValue::Text(datum.bytes.to_vec())
+            }
             FieldKind::Scalar(scalar) => OptionValue::Word(word_of(scalar, datum.bits)),
             FieldKind::Enum(id) => match self.types[id].field(low(datum.bits).cast_signed()) {
                 Some(constant) => {

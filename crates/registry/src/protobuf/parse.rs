@@ -2,9 +2,9 @@
 
 use super::lexer::ProtoLexer;
 use super::syntax::{
-    RpcArgument, FieldBlock, EnumConstant, EnumDecl, FIELD_NUMBER_MAX, FieldDecl, ProtoFile, ImportKind, OptionKey, Label,
-    MessageDecl, MethodDecl, NESTING_MAX, Reservation, ServiceDecl, OptionDecl, ProtoSyntax, FieldType, OptionValue, Visibility,
-    is_identifier,
+    EnumConstant, EnumDecl, FIELD_NUMBER_MAX, FieldBlock, FieldDecl, FieldType, ImportKind, Label,
+    MessageDecl, MethodDecl, NESTING_MAX, OptionDecl, OptionKey, OptionValue, ProtoFile,
+    ProtoSyntax, Reservation, RpcArgument, ServiceDecl, Visibility, is_identifier,
 };
 use crate::source::Result;
 
@@ -356,10 +356,7 @@ impl ProtoParser<'_> {
     }
 
     /// Reads the items after a `[`, and the `]`.
-    fn list<T>(
-        &mut self,
-        item: impl Fn(&mut Self) -> Result<T>,
-    ) -> Result<Vec<T>> {
+    fn list<T>(&mut self, item: impl Fn(&mut Self) -> Result<T>) -> Result<Vec<T>> {
         let mut items = Vec::new();
         while !self.tokens.accept("]") {
             items.push(item(self)?);
@@ -370,10 +367,7 @@ impl ProtoParser<'_> {
         Ok(items)
     }
 
-    fn separated<T>(
-        &mut self,
-        item: impl Fn(&mut Self) -> Result<T>,
-    ) -> Result<Vec<T>> {
+    fn separated<T>(&mut self, item: impl Fn(&mut Self) -> Result<T>) -> Result<Vec<T>> {
         let mut items = vec![item(self)?];
         while self.tokens.accept(",") {
             items.push(item(self)?);

@@ -3,8 +3,9 @@
 //! A schema's GUID is a hash of this text: a change of one space gives the same schema another GUID.
 
 use super::syntax::{
-    RpcArgument, FieldBlock, EnumDecl, FIELD_NUMBER_MAX, FieldDecl, ProtoFile, ImportKind, OptionKey, Label, MessageDecl, MethodDecl,
-    Reservation, ServiceDecl, OptionDecl, ProtoSyntax, FieldType, OptionValue, Visibility, is_identifier,
+    EnumDecl, FIELD_NUMBER_MAX, FieldBlock, FieldDecl, FieldType, ImportKind, Label, MessageDecl,
+    MethodDecl, OptionDecl, OptionKey, OptionValue, ProtoFile, ProtoSyntax, Reservation,
+    RpcArgument, ServiceDecl, Visibility, is_identifier,
 };
 
 pub(super) fn file(file: &ProtoFile) -> String {

@@ -7,8 +7,11 @@ use std::fmt::Display;
 
 use super::features::FeatureSet;
 use super::options::{self, Misfit, OptionTarget};
-use super::syntax::{EnumDecl, FieldDecl, ProtoFile, OptionKey, MessageDecl, Reservation, Scalar, OptionDecl, OptionValue};
-use super::types::{ScopeId, FieldKind, TypeTree};
+use super::syntax::{
+    EnumDecl, FieldDecl, MessageDecl, OptionDecl, OptionKey, OptionValue, ProtoFile, Reservation,
+    Scalar,
+};
+use super::types::{FieldKind, ScopeId, TypeTree};
 use super::wire::WireType;
 use crate::source::{InvalidInput, Result};
 
@@ -133,7 +136,9 @@ impl ScopeChecker<'_> {
                 value if option.is("default") => {
                     (has_default && self.is_of(kind, value), "default")
                 }
-                value if option.is("json_name") => (matches!(value, OptionValue::Text(_)), "json_name"),
+                value if option.is("json_name") => {
+                    (matches!(value, OptionValue::Text(_)), "json_name")
+                }
                 OptionValue::Word(word) if option.is("packed") => {
                     (is_packable || word != "true", "packed")
                 }
@@ -154,7 +159,9 @@ impl ScopeChecker<'_> {
             // Confluent's printer leaves out the quotes around a default of bytes.
             (FieldKind::Scalar(Scalar::Bytes), OptionValue::Word(_)) => true,
             (FieldKind::Scalar(scalar), OptionValue::Word(word)) => options::is_value(scalar, word),
-            (FieldKind::Enum(id), OptionValue::Word(word)) => self.types[id].field_named(word).is_some(),
+            (FieldKind::Enum(id), OptionValue::Word(word)) => {
+                self.types[id].field_named(word).is_some()
+            }
             _ => false,
         }
     }
@@ -162,7 +169,8 @@ impl ScopeChecker<'_> {
     fn enumeration(self, item: &EnumDecl) -> Result<()> {
         let inside = Self { id: self.types.child(self.id, &item.name), ..self };
         self.options(OptionTarget::Enum, &item.options)?;
-        let is_true = |it: &OptionDecl| matches!(&it.value, OptionValue::Word(word) if word == "true");
+        let is_true =
+            |it: &OptionDecl| matches!(&it.value, OptionValue::Word(word) if word == "true");
         let has_aliases = item.options.iter().any(|it| it.is("allow_alias") && is_true(it));
         let excluded = inside.excluded(item.reserved.iter())?;
         let mut numbers = HashSet::new();

@@ -213,7 +213,8 @@ impl MessageDecl {
         let [key, value] = &self.fields[..] else {
             return None;
         };
-        let (FieldType::Named(key_type), FieldType::Named(value_type)) = (&key.ty, &value.ty) else {
+        let (FieldType::Named(key_type), FieldType::Named(value_type)) = (&key.ty, &value.ty)
+        else {
             return None;
         };
         let is_plain = |it: &FieldDecl| matches!(it.label, None | Some(Label::Optional));
@@ -226,7 +227,8 @@ impl MessageDecl {
     }
 
     pub(super) fn claims_map_entry(&self) -> bool {
-        let is_false = |it: &OptionDecl| matches!(&it.value, OptionValue::Word(word) if word == "false");
+        let is_false =
+            |it: &OptionDecl| matches!(&it.value, OptionValue::Word(word) if word == "false");
         self.options.iter().any(|it| it.is("map_entry") && !is_false(it))
     }
 }

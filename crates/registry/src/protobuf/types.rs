@@ -7,7 +7,9 @@ use std::ops::Index;
 use get_size2::GetSize;
 
 use super::features::FeatureSet;
-use super::syntax::{self, FieldDecl, ProtoFile, Label, MessageDecl, NAME_SIZE_MAX, Reservation, Scalar, FieldType};
+use super::syntax::{
+    self, FieldDecl, FieldType, Label, MessageDecl, NAME_SIZE_MAX, ProtoFile, Reservation, Scalar,
+};
 use crate::source::{InvalidInput, Result};
 
 /// The index of a scope in a [`TypeTree`].
@@ -120,7 +122,8 @@ impl TypeTree {
 
     /// Returns the messages of the first file, at every depth.
     pub(super) fn own_messages(&self) -> impl Iterator<Item = ScopeId> {
-        (0..self.scopes.len()).filter(|&id| self[id].file == 0 && self[id].role == ScopeRole::Message)
+        (0..self.scopes.len())
+            .filter(|&id| self[id].file == 0 && self[id].role == ScopeRole::Message)
     }
 
     /// Returns each message of the first file that a record can have, with its index among its siblings, sorted by name.
@@ -192,7 +195,11 @@ impl TypeTree {
     }
 
     /// Returns the extension that `name` means in `scope`, with the extended message.
-    pub(super) fn resolve_extension(&self, scope: ScopeId, name: &str) -> Option<&(ScopeId, LinkedField)> {
+    pub(super) fn resolve_extension(
+        &self,
+        scope: ScopeId,
+        name: &str,
+    ) -> Option<&(ScopeId, LinkedField)> {
         self.search(scope, name, |outer, name| {
             let (path, last) = name.rsplit_once('.').unwrap_or(("", name));
             self[self.descend(outer, path)?].extensions.get(last)
@@ -215,7 +222,12 @@ impl TypeTree {
     }
 
     /// Tries `scope`, then each scope around it. A leading dot skips to the root.
-    fn search<T>(&self, scope: ScopeId, name: &str, find: impl Fn(ScopeId, &str) -> Option<T>) -> Option<T> {
+    fn search<T>(
+        &self,
+        scope: ScopeId,
+        name: &str,
+        find: impl Fn(ScopeId, &str) -> Option<T>,
+    ) -> Option<T> {
         let (start, name) = name.strip_prefix('.').map_or((scope, name), |name| (ROOT, name));
         self.outwards(start).find_map(|id| find(id, name))
     }
@@ -230,7 +242,8 @@ impl TypeTree {
 
     fn declare(&mut self, scope: ScopeId, body: &MessageDecl, file: usize) -> Result<()> {
         for message in body.nested() {
-            let role = if message.claims_map_entry() { ScopeRole::MapEntry } else { ScopeRole::Message };
+            let role =
+                if message.claims_map_entry() { ScopeRole::MapEntry } else { ScopeRole::Message };
             let id = self.add(scope, &message.name, role, file)?;
             if role == ScopeRole::MapEntry && message.as_map_entry().is_none() {
                 let name = &self[id].name;
@@ -284,13 +297,9 @@ impl TypeTree {
     }
 
     /// Returns the kind as the wire has it. The entries and the values of a map always have a length.
-    fn wire_kind(
-        &self,
-        scope: ScopeId,
-        field: &FieldDecl,
-        outer: FeatureSet,
-    ) -> Result<FieldKind> {
-        let is_in_map = |id: ScopeId| [scope, id].iter().any(|it| self[*it].role == ScopeRole::MapEntry);
+    fn wire_kind(&self, scope: ScopeId, field: &FieldDecl, outer: FeatureSet) -> Result<FieldKind> {
+        let is_in_map =
+            |id: ScopeId| [scope, id].iter().any(|it| self[*it].role == ScopeRole::MapEntry);
         let is_delimited = outer.with(&field.options).is_delimited;
         Ok(match self.kind_of(scope, field)? {
             FieldKind::Message(id) if is_delimited && !is_in_map(id) => FieldKind::Group(id),

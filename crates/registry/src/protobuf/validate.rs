@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::syntax::Scalar;
-use super::types::{LinkedField, ScopeId, FieldKind, Presence, TypeScope, TypeTree};
+use super::types::{FieldKind, LinkedField, Presence, ScopeId, TypeScope, TypeTree};
 use super::wire::{self, Datum, Malformed, WireType};
 use crate::source::{InvalidInput, Result};
 
@@ -56,10 +56,10 @@ fn message<'a>(
     if present.count() == scope.required_count {
         return Ok(());
     }
-    let is_missing =
-        |it: &&LinkedField| matches!(it.presence, Presence::Required(rank) if !present.contains(rank));
+    let is_missing = |it: &&LinkedField| matches!(it.presence, Presence::Required(rank) if !present.contains(rank));
     let missing = scope.fields.iter().find(is_missing);
-    missing.map_or(Ok(()), |field| Err(FieldFault::from("a required field is missing").within(field)))
+    missing
+        .map_or(Ok(()), |field| Err(FieldFault::from("a required field is missing").within(field)))
 }
 
 fn value<'a>(

@@ -32,7 +32,9 @@ impl WireType {
         match kind {
             FieldKind::Scalar(Scalar::Double | Scalar::Fixed64 | Scalar::Sfixed64) => Self::Fixed64,
             FieldKind::Scalar(Scalar::Float | Scalar::Fixed32 | Scalar::Sfixed32) => Self::Fixed32,
-            FieldKind::Scalar(Scalar::String | Scalar::Bytes) | FieldKind::Message(_) => Self::Delimited,
+            FieldKind::Scalar(Scalar::String | Scalar::Bytes) | FieldKind::Message(_) => {
+                Self::Delimited
+            }
             FieldKind::Scalar(_) | FieldKind::Enum(_) => Self::Varint,
             FieldKind::Group(_) => Self::Group,
         }

@@ -4,7 +4,10 @@
 
 use std::str::FromStr;
 
-use crate::{json::Json, source::{InvalidInput, Result}};
+use crate::{
+    json::Json,
+    source::{InvalidInput, Result},
+};
 
 /// The most JSON values and names in a request's body, and in a record that a request makes. A thousand references have 7,000.
 const VALUES_MAX: usize = 20_000;

@@ -10,7 +10,10 @@ use super::{
     fields::{self, JsonFields, OpaqueFields, ToJson},
     metadata::names,
 };
-use crate::{json::Json, source::{InvalidInput, Result}};
+use crate::{
+    json::Json,
+    source::{InvalidInput, Result},
+};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RuleSet {

@@ -8,7 +8,7 @@ use std::collections::{HashSet, VecDeque};
 
 use protocol::schema_validation::Validation;
 
-use super::{RestCall, Error, error::RestCode};
+use super::{Error, RestCall, error::RestCode};
 use crate::{
     framing::RecordPart,
     record::subject,
@@ -72,7 +72,9 @@ impl<'a> RestCall<'a> {
             return Ok(());
         }
         Err(RestCode::Forbidden.because(match resource {
-            RestResource::Cluster => format!("User is denied operation {operation:?} on the cluster"),
+            RestResource::Cluster => {
+                format!("User is denied operation {operation:?} on the cluster")
+            }
             RestResource::Topic(_) => {
                 format!("User is denied operation {operation:?} on Subject: {name}")
             }
@@ -84,10 +86,12 @@ impl<'a> RestCall<'a> {
     }
 
     pub(super) fn is_contract(&self, name: &str) -> bool {
-        [(RecordPart::Key, "-key"), (RecordPart::Value, "-value")].into_iter().any(|(part, suffix)| {
-            let topic = name.strip_suffix(suffix);
-            topic.is_some_and(|topic| self.authorizer.is_contract(topic, part))
-        })
+        [(RecordPart::Key, "-key"), (RecordPart::Value, "-value")].into_iter().any(
+            |(part, suffix)| {
+                let topic = name.strip_suffix(suffix);
+                topic.is_some_and(|topic| self.authorizer.is_contract(topic, part))
+            },
+        )
     }
 
     /// Authorizes reading one version, which need not exist.
@@ -98,12 +102,17 @@ impl<'a> RestCall<'a> {
     }
 
     /// Authorizes reading a schema that `ids` stand for. The refusal names no subject.
-    pub(super) fn authorize_schema(&self, ids: &[&'a StoredSchema]) -> Result<ReadGrant<'a>, Error> {
+    pub(super) fn authorize_schema(
+        &self,
+        ids: &[&'a StoredSchema],
+    ) -> Result<ReadGrant<'a>, Error> {
         let grant = self.grant(ids);
         let first = || Some(self.state.uses(&ids.first()?.id).next()?.0);
         let audited = grant.as_ref().map(|it| it.through).or_else(first);
-        let is_allowed = audited.is_some_and(|it| self.authorize(RestOperation::Describe, it).is_ok());
-        let denied = || RestCode::Forbidden.because("User is denied operation Describe on the schema");
+        let is_allowed =
+            audited.is_some_and(|it| self.authorize(RestOperation::Describe, it).is_ok());
+        let denied =
+            || RestCode::Forbidden.because("User is denied operation Describe on the schema");
         grant.filter(|_| is_allowed).ok_or_else(denied)
     }
 

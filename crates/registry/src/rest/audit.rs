@@ -5,8 +5,8 @@
 use std::fmt;
 
 use super::{
-    RestAuthorizer, RestCall, CompatibilityLevel, RestOperation, RestResource, ServerInfo, compatibility::STEPS_MAX, query::RestQuery,
-    route::SchemaBody,
+    CompatibilityLevel, RestAuthorizer, RestCall, RestOperation, RestResource, ServerInfo,
+    compatibility::STEPS_MAX, query::RestQuery, route::SchemaBody,
 };
 use crate::{
     json_schema::CompatibilityPolicy,
@@ -38,7 +38,8 @@ pub fn findings(state: &RegistryState) -> Vec<AuditFinding> {
         compatibility: CompatibilityLevel::Backward,
         records_size_max: 0,
     };
-    let call = RestCall { state, server: &server, authorizer: &AllowAll, query: &RestQuery::default() };
+    let call =
+        RestCall { state, server: &server, authorizer: &AllowAll, query: &RestQuery::default() };
     let mut findings = Vec::new();
     for (name, subject) in state.subjects() {
         for version in subject.versions() {
@@ -93,7 +94,12 @@ impl RestCall<'_> {
     }
 
     /// Checks that a next version is possible. It would be compared with this one, and keep most of the latest one's text.
-    fn evolves(&self, name: &str, version: &SubjectVersion, schema: &ParsedSchema) -> Result<(), String> {
+    fn evolves(
+        &self,
+        name: &str,
+        version: &SubjectVersion,
+        schema: &ParsedSchema,
+    ) -> Result<(), String> {
         let config = self.state.config(name);
         let is_latest = self.state.latest(name).is_some_and(|it| it.number == version.number);
         if is_latest && config.validates_new_schemas() {

@@ -3,10 +3,10 @@
 //! A batch also writes what keeps the state the same after compaction: tombstones for records that only another record hides, and a
 //! record for each id that is retired.
 
-use super::{RestCall, Error, RestReply, error::RestCode};
+use super::{Error, RestCall, RestReply, error::RestCode};
 use crate::{
     record::{
-        SubjectItem, RegistryKey, RegistryRecord,
+        RegistryKey, RegistryRecord, SubjectItem,
         fields::{JsonFields, ToJson},
         subject,
     },

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    RestCall, Error, CompatibilityLevel, RestOperation, RestReply,
+    CompatibilityLevel, Error, RestCall, RestOperation, RestReply,
     proposal::ProposedSchema,
     route::{SchemaBody, VersionRef},
 };
@@ -106,10 +106,12 @@ impl<'a> RestCall<'a> {
     ) -> Vec<&'b SubjectVersion> {
         let count = match level {
             CompatibilityLevel::None => 0,
-            CompatibilityLevel::Backward | CompatibilityLevel::Forward | CompatibilityLevel::Full => 1,
-            CompatibilityLevel::BackwardTransitive | CompatibilityLevel::ForwardTransitive | CompatibilityLevel::FullTransitive => {
-                usize::MAX
-            }
+            CompatibilityLevel::Backward
+            | CompatibilityLevel::Forward
+            | CompatibilityLevel::Full => 1,
+            CompatibilityLevel::BackwardTransitive
+            | CompatibilityLevel::ForwardTransitive
+            | CompatibilityLevel::FullTransitive => usize::MAX,
         };
         let group = proposal.config.group.as_deref();
         let own_group = group.and_then(|name| proposal.content.property(name));
@@ -124,11 +126,21 @@ impl<'a> RestCall<'a> {
 }
 
 fn is_backward(level: CompatibilityLevel) -> bool {
-    !matches!(level, CompatibilityLevel::None | CompatibilityLevel::Forward | CompatibilityLevel::ForwardTransitive)
+    !matches!(
+        level,
+        CompatibilityLevel::None
+            | CompatibilityLevel::Forward
+            | CompatibilityLevel::ForwardTransitive
+    )
 }
 
 fn is_forward(level: CompatibilityLevel) -> bool {
-    !matches!(level, CompatibilityLevel::None | CompatibilityLevel::Backward | CompatibilityLevel::BackwardTransitive)
+    !matches!(
+        level,
+        CompatibilityLevel::None
+            | CompatibilityLevel::Backward
+            | CompatibilityLevel::BackwardTransitive
+    )
 }
 
 /// Returns the violations of `validateFields`: a reserved name must stay reserved, and no field may have it.

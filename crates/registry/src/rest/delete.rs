@@ -1,9 +1,9 @@
 //! Soft and hard deletes of subjects and versions, and the deletion of contexts (pure).
 
-use super::{RestCall, Error, RestOperation, RestReply, error::RestCode, route::VersionRef};
+use super::{Error, RestCall, RestOperation, RestReply, error::RestCode, route::VersionRef};
 use crate::{
     record::{
-        SubjectItem, RegistryKey, RegistryRecord,
+        RegistryKey, RegistryRecord, SubjectItem,
         fields::{JsonFields, ToJson},
         subject,
     },
@@ -46,7 +46,11 @@ impl<'a> RestCall<'a> {
         batch.reply(numbers)
     }
 
-    pub(super) fn delete_version(&self, name: &'a str, selector: VersionRef) -> Result<RestReply, Error> {
+    pub(super) fn delete_version(
+        &self,
+        name: &'a str,
+        selector: VersionRef,
+    ) -> Result<RestReply, Error> {
         self.authorize(RestOperation::Delete, name)?;
         self.check_writable(name)?;
         if self.state.versions(name).next().is_none() {

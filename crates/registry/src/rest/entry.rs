@@ -1,6 +1,6 @@
 //! A version of a subject, as responses show it (pure).
 
-use super::{RestCall, Error};
+use super::{Error, RestCall};
 use crate::{
     json::Json,
     record::{fields::JsonFields, subject},

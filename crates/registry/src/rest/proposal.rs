@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use md5::{Digest, Md5};
 
 use super::{
-    RestCall, Error, RestOperation,
+    Error, RestCall, RestOperation,
     error::RestCode,
     route::{SchemaBody, VersionRef},
 };
@@ -20,11 +20,11 @@ use crate::{
         rules::RuleSet,
         subject,
     },
-    schema::{SchemaType, ParsedSchema},
+    schema::{ParsedSchema, SchemaType},
     source::InvalidInput,
     state::{
-        TextDigests, RegistryState, StoredSchema, SubjectVersion,
-        references::{self, COUNT_MAX, BoundedParser},
+        RegistryState, StoredSchema, SubjectVersion, TextDigests,
+        references::{self, BoundedParser, COUNT_MAX},
     },
 };
 
@@ -52,7 +52,11 @@ enum TextForm {
 
 impl<'a> RestCall<'a> {
     /// Builds the proposal from a body. One without a text stands for the latest schema, with other metadata or rules.
-    pub(super) fn proposal(&self, subject: &'a str, body: &SchemaBody) -> Result<ProposedSchema<'a>, Error> {
+    pub(super) fn proposal(
+        &self,
+        subject: &'a str,
+        body: &SchemaBody,
+    ) -> Result<ProposedSchema<'a>, Error> {
         let mut content = body.content.clone();
         if content.text.trim().is_empty() {
             let is_update = content.metadata.is_some() || content.rules.is_some();
@@ -115,7 +119,10 @@ impl<'a> ProposedSchema<'a> {
     }
 
     /// Returns the live version that makes the registration needless, if any. Adds the metadata and rules that a new version gets.
-    pub(super) fn find_registered(&mut self, body: &SchemaBody) -> Result<Option<&'a SubjectVersion>, Error> {
+    pub(super) fn find_registered(
+        &mut self,
+        body: &SchemaBody,
+    ) -> Result<Option<&'a SubjectVersion>, Error> {
         let latest = self.state.latest(self.subject);
         let is_wanted = |version: &SubjectVersion| {
             let number = match body.version {
@@ -137,8 +144,9 @@ impl<'a> ProposedSchema<'a> {
             return Ok(Some(version));
         }
         let named = self.content.property(metadata::VERSION).map(str::to_owned);
-        let is_named =
-            |version: &SubjectVersion| named.as_ref().is_none_or(|it| *it == version.number.to_string());
+        let is_named = |version: &SubjectVersion| {
+            named.as_ref().is_none_or(|it| *it == version.number.to_string())
+        };
         let is_numbered = self.inherit(latest) || matches!(body.version, Some(VersionRef::Latest));
         let version = self.find(|it| is_wanted(it) && is_named(it))?;
         if is_numbered && version.is_none() {
@@ -264,7 +272,8 @@ impl<'a> ProposedSchema<'a> {
             return Ok(digests.as_deref());
         }
         // Clients retry this code, and the digests so far are kept.
-        let busy = || RestCode::Timeout.because("The versions of the subject are still being indexed");
+        let busy =
+            || RestCode::Timeout.because("The versions of the subject are still being indexed");
         let digests = self.parser.parse(stored).ok_or_else(busy)?.ok().map(|schema| {
             let has_references = !stored.content.references.is_empty();
             let resolved = has_references.then(|| schema.formatted("resolved").ok()?);

@@ -1,7 +1,7 @@
 //! Registering a schema under a subject, and looking one up (pure).
 
 use super::{
-    RestCall, Error, RestOperation, RestReply,
+    Error, RestCall, RestOperation, RestReply,
     error::RestCode,
     proposal::ProposedSchema,
     route::{SchemaBody, VersionRef},
@@ -10,8 +10,8 @@ use super::{
 use crate::{
     json::Json,
     record::{
-        self, SubjectItem, RegistryKey, RegistryRecord, SchemaValue, config::SubjectMode, content::SchemaContent, fields::JsonFields,
-        subject,
+        self, RegistryKey, RegistryRecord, SchemaValue, SubjectItem, config::SubjectMode,
+        content::SchemaContent, fields::JsonFields, subject,
     },
     state::{SubjectVersion, references},
     validation::subjects,
@@ -82,7 +82,11 @@ impl<'a> RestCall<'a> {
     }
 
     /// Returns the number and the value of a new version. A schema that the context has, even soft-deleted, keeps its id.
-    fn admit(&self, proposal: &ProposedSchema<'_>, body: &SchemaBody) -> Result<(i32, SchemaValue), Error> {
+    fn admit(
+        &self,
+        proposal: &ProposedSchema<'_>,
+        body: &SchemaBody,
+    ) -> Result<(i32, SchemaValue), Error> {
         let name = proposal.subject;
         let content = &proposal.content;
         let context = subject::context(name);
@@ -117,7 +121,8 @@ impl<'a> RestCall<'a> {
             return Ok((number, known.value()));
         }
         let id = self.state.highest_id(context).checked_add(1);
-        let id = id.ok_or_else(|| RestCode::NotPermitted.because("The context has used up its ids"))?;
+        let id =
+            id.ok_or_else(|| RestCode::NotPermitted.because("The context has used up its ids"))?;
         Ok((number, SchemaValue::new(id, content.clone())))
     }
 
@@ -135,7 +140,9 @@ impl<'a> RestCall<'a> {
                 .because(format_args!("An imported id must be at most {IMPORTED_ID_MAX}")));
         }
         // All later ids of the context are above this one. That is for an administrator to decide, and not for the owner of one subject.
-        if self.state.highest_id(context) < id - 1 && self.state.mode(context) != SubjectMode::Import {
+        if self.state.highest_id(context) < id - 1
+            && self.state.mode(context) != SubjectMode::Import
+        {
             self.authorize(RestOperation::AlterConfigs, context).map_err(|denied| {
                 denied.and(
                     "An import that skips ids needs it, unless the whole context is in import mode",

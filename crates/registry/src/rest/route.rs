@@ -7,7 +7,7 @@ use http::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
 use uuid::Uuid;
 
-use super::{Error, CompatibilityLevel, error::RestCode, media, query::RestQuery};
+use super::{CompatibilityLevel, Error, error::RestCode, media, query::RestQuery};
 use crate::{
     json::Json,
     record::{
@@ -220,7 +220,10 @@ fn subject_route(
     })
 }
 
-fn action<T>(method: &str, value: impl Fn() -> Result<T, Error>) -> Result<SettingAction<T>, Error> {
+fn action<T>(
+    method: &str,
+    value: impl Fn() -> Result<T, Error>,
+) -> Result<SettingAction<T>, Error> {
     match method {
         "GET" => Ok(SettingAction::Get),
         "PUT" => value().map(SettingAction::Put),
@@ -234,9 +237,10 @@ fn config(mut fields: JsonFields) -> Result<Box<ConfigChange>, Error> {
     let removed = fields.nulls().filter(|name| *name != SubjectConfig::LEVEL);
     let removed = removed.map(str::to_owned).collect();
     let level = fields.string("compatibility").map_err(Error::bad_request)?;
-    let level = level.map(|name| name.parse::<CompatibilityLevel>()).transpose().map_err(|reason| {
-        RestCode::InvalidLevel.because(format_args!("Invalid compatibility level: {reason}"))
-    })?;
+    let level =
+        level.map(|name| name.parse::<CompatibilityLevel>()).transpose().map_err(|reason| {
+            RestCode::InvalidLevel.because(format_args!("Invalid compatibility level: {reason}"))
+        })?;
     // As at Confluent, a PUT ignores the name that GET gives the level.
     fields.set(SubjectConfig::LEVEL, Json::Null);
     let config = SubjectConfig::take(&mut fields).map_err(Error::bad_request)?;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::{
-    RestCall, Error, RestReply,
+    Error, RestCall, RestReply,
     entry::entry,
     error::RestCode,
     query::ContextScope,

@@ -1,9 +1,9 @@
 //! The routes under `/config` and `/mode` (pure). A scope is a subject or a context.
 
 use super::{
-    RestCall, Error, RestOperation, RestReply,
+    Error, RestCall, RestOperation, RestReply,
     error::RestCode,
-    route::{SettingAction, ConfigChange},
+    route::{ConfigChange, SettingAction},
 };
 use crate::{
     json::Json,
@@ -33,7 +33,9 @@ impl<'a> RestCall<'a> {
             config.fields(SubjectConfig::LEVEL)
         };
         match action {
-            SettingAction::Get if self.inherits(scope) => Ok(RestReply::of(shown(self.state.config(scope)))),
+            SettingAction::Get if self.inherits(scope) => {
+                Ok(RestReply::of(shown(self.state.config(scope))))
+            }
             SettingAction::Get => match own {
                 Some(own) => Ok(RestReply::of(shown(own.known.clone()))),
                 None => Err(RestCode::NoConfig.because(format_args!(
@@ -64,12 +66,18 @@ impl<'a> RestCall<'a> {
         }
     }
 
-    pub(super) fn mode(&self, scope: &'a str, action: &SettingAction<SubjectMode>) -> Result<RestReply, Error> {
+    pub(super) fn mode(
+        &self,
+        scope: &'a str,
+        action: &SettingAction<SubjectMode>,
+    ) -> Result<RestReply, Error> {
         self.authorize_setting(scope, action)?;
         let own = self.state.subject(scope).and_then(|it| it.mode);
         let shown = |mode: SubjectMode| JsonFields::default().with("mode", mode.to_string());
         match action {
-            SettingAction::Get if self.inherits(scope) => Ok(RestReply::of(shown(self.state.mode(scope)))),
+            SettingAction::Get if self.inherits(scope) => {
+                Ok(RestReply::of(shown(self.state.mode(scope))))
+            }
             SettingAction::Get => own.map(shown).map(RestReply::of).ok_or_else(|| {
                 RestCode::NoMode.because(format_args!(
                     "Subject '{scope}' does not have subject-level mode configured"
@@ -77,11 +85,11 @@ impl<'a> RestCall<'a> {
             }),
             SettingAction::Put(mode) => {
                 check_name(scope)?;
-                let starts_import = *mode == SubjectMode::Import && self.state.mode(scope) != SubjectMode::Import;
+                let starts_import =
+                    *mode == SubjectMode::Import && self.state.mode(scope) != SubjectMode::Import;
                 if starts_import && !self.query.force && self.has_live_versions(scope) {
-                    return Err(
-                        RestCode::NotPermitted.because("Cannot import since found existing subjects")
-                    );
+                    return Err(RestCode::NotPermitted
+                        .because("Cannot import since found existing subjects"));
                 }
                 let mut batch = self.batch(scope);
                 batch.set(SubjectItem::Mode, shown(*mode))?;
@@ -103,14 +111,18 @@ impl<'a> RestCall<'a> {
     pub(super) fn check_writable(&self, scope: &str) -> Result<(), Error> {
         match self.state.mode(scope) {
             SubjectMode::ReadWrite | SubjectMode::Import => Ok(()),
-            SubjectMode::ReadOnly | SubjectMode::ReadOnlyOverride => Err(wrong_mode(scope, "in read-only")),
+            SubjectMode::ReadOnly | SubjectMode::ReadOnlyOverride => {
+                Err(wrong_mode(scope, "in read-only"))
+            }
         }
     }
 
     fn authorize_setting<T>(&self, scope: &str, action: &SettingAction<T>) -> Result<(), Error> {
         match action {
             SettingAction::Get => self.authorize(RestOperation::Describe, scope),
-            SettingAction::Put(_) | SettingAction::Delete => self.authorize(RestOperation::AlterConfigs, scope),
+            SettingAction::Put(_) | SettingAction::Delete => {
+                self.authorize(RestOperation::AlterConfigs, scope)
+            }
         }
     }
 
@@ -119,7 +131,13 @@ impl<'a> RestCall<'a> {
         self.query.default_to_global || scope == DEFAULT_CONTEXT
     }
 
-    fn unset(&self, scope: &'a str, item: SubjectItem, is_set: bool, old: JsonFields) -> Result<RestReply, Error> {
+    fn unset(
+        &self,
+        scope: &'a str,
+        item: SubjectItem,
+        is_set: bool,
+        old: JsonFields,
+    ) -> Result<RestReply, Error> {
         match is_set {
             true => {
                 let mut batch = self.batch(scope);
@@ -153,7 +171,8 @@ pub(super) fn check_name(scope: &str) -> Result<(), Error> {
 }
 
 pub(super) fn invalid_subject(name: &str) -> Error {
-    RestCode::InvalidSubject.because(format_args!("The specified subject '{name:.200}' is not valid."))
+    RestCode::InvalidSubject
+        .because(format_args!("The specified subject '{name:.200}' is not valid."))
 }
 
 /// Returns the error "Subject S is ... mode", which `state` completes.

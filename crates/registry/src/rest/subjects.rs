@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{RestCall, Error, RestOperation, RestReply, query::ContextScope, route::VersionRef};
+use super::{Error, RestCall, RestOperation, RestReply, query::ContextScope, route::VersionRef};
 use crate::{
     record::subject,
     state::{Subject, SubjectVersion},
@@ -54,13 +54,21 @@ impl<'a> RestCall<'a> {
         entry.map(RestReply::of)
     }
 
-    pub(super) fn version_text(&self, name: &str, selector: VersionRef) -> Result<RestReply, Error> {
+    pub(super) fn version_text(
+        &self,
+        name: &str,
+        selector: VersionRef,
+    ) -> Result<RestReply, Error> {
         let text =
             self.in_any_context(name, |name| self.text(&self.select(name, selector)?.schema));
         text.map(RestReply::text)
     }
 
-    pub(super) fn referenced_by(&self, name: &str, selector: VersionRef) -> Result<RestReply, Error> {
+    pub(super) fn referenced_by(
+        &self,
+        name: &str,
+        selector: VersionRef,
+    ) -> Result<RestReply, Error> {
         let referrers = self.state.referrers(name, self.select(name, selector)?.number);
         let referrers = referrers.filter(|id| {
             let mut uses = self.state.uses(id);

@@ -1,4 +1,4 @@
-use crate::schema::{SchemaType, ParsedSchema};
+use crate::schema::{ParsedSchema, SchemaType};
 
 /// The texts have `'` for `"`. The sample must be valid.
 fn sample(format: SchemaType, text: &str) -> Option<String> {

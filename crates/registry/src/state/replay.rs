@@ -8,15 +8,15 @@ use std::sync::{Arc, OnceLock};
 use uuid::Uuid;
 
 use super::{
-    SchemaContext, ContextualId, RegisteredId, ReplayOutcome, KeySpelling, RegistryState, StoredConfig, StoredSchema, Subject,
-    SubjectVersion,
+    ContextualId, KeySpelling, RegisteredId, RegistryState, ReplayOutcome, SchemaContext,
+    StoredConfig, StoredSchema, Subject, SubjectVersion,
     cache::ParsedSlot,
     map::{SharedMap, Vacant},
 };
 use crate::{
     json::Json,
     record::{
-        SubjectItem, RegistryKey, SchemaValue,
+        RegistryKey, SchemaValue, SubjectItem,
         config::{SubjectConfig, SubjectMode},
         content::SchemaContent,
         fields::JsonFields,
@@ -121,7 +121,10 @@ impl RegistryState {
             RegistryKey::Context(context) => {
                 self.contexts.update(&context.into(), |it| it.has_record = false)
             }
-            RegistryKey::DeleteSubject(_) | RegistryKey::ClearSubject(_) | RegistryKey::Retired(..) | RegistryKey::Noop => {}
+            RegistryKey::DeleteSubject(_)
+            | RegistryKey::ClearSubject(_)
+            | RegistryKey::Retired(..)
+            | RegistryKey::Noop => {}
         }
     }
 
@@ -137,14 +140,23 @@ impl RegistryState {
                 self.read_version(name, number, timestamp, SchemaValue::parse(fields)?)
             }
             SubjectItem::Config => ItemValue::Config(StoredConfig::parse(name, fields)?.into()),
-            SubjectItem::Mode => ItemValue::Mode(fields.required("mode", JsonFields::string)?.parse()?),
+            SubjectItem::Mode => {
+                ItemValue::Mode(fields.required("mode", JsonFields::string)?.parse()?)
+            }
         })
     }
 
-    fn read_version(&self, name: &str, number: i32, timestamp: i64, value: SchemaValue) -> ItemValue {
+    fn read_version(
+        &self,
+        name: &str,
+        number: i32,
+        timestamp: i64,
+        value: SchemaValue,
+    ) -> ItemValue {
         let id = ContextualId { context: subject::context(name).into(), number: value.id };
-        let is_other =
-            |(subject, version): (&str, &SubjectVersion)| subject != name || version.number != number;
+        let is_other = |(subject, version): (&str, &SubjectVersion)| {
+            subject != name || version.number != number
+        };
         let schema = match self.schema(&id.context, id.number) {
             Some(first) if is_respelled(&first.content, &value.content) => first.clone(),
             // An id's only version may change its text, because compaction leaves only the new one.

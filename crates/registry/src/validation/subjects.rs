@@ -12,7 +12,10 @@ use crate::{
 
 /// Returns those topics whose subjects have a live version that can check no payload, each with the first such version. It may parse
 /// schemas for seconds.
-pub fn uncheckable(state: &RegistryState, topics: Vec<(String, Validation)>) -> Vec<(String, InvalidInput)> {
+pub fn uncheckable(
+    state: &RegistryState,
+    topics: Vec<(String, Validation)>,
+) -> Vec<(String, InvalidInput)> {
     let parser = state.parser();
     let fault = |(topic, validation): (String, _)| {
         let fault = check(state, &parser, &topic, validation).err();

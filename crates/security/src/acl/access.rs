@@ -15,13 +15,16 @@ use std::{
     collections::HashMap,
     fmt,
     net::IpAddr,
-    sync::{Arc, atomic::{AtomicU32, AtomicU64, Ordering::Relaxed}},
+    sync::{
+        Arc,
+        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use parking_lot::Mutex;
 use protocol::{api::ApiKey, error::ErrorCode};
 
-use audit::{DecisionLog, DecisionLevel};
+use audit::{DecisionLevel, DecisionLog};
 
 use super::{
     Acl, CLUSTER_NAME, Operation, ResourceType,
@@ -267,7 +270,8 @@ impl RequestAccess {
             return all;
         }
         let codes = (0i8..31).filter(|code| all & (1 << code) != 0);
-        let allowed = codes.filter(|code| self.may(CheckKind::Choice, Operation(*code), kind, name));
+        let allowed =
+            codes.filter(|code| self.may(CheckKind::Choice, Operation(*code), kind, name));
         allowed.fold(0, |bits, code| bits | 1 << code)
     }
 

@@ -11,7 +11,7 @@ use std::{collections::BTreeSet, fmt, net::IpAddr, sync::Arc};
 
 use super::{
     Acl, Operation, PatternType, Permission, ResourceType, WILDCARD,
-    list::{AclMatch, AclIndex},
+    list::{AclIndex, AclMatch},
 };
 use crate::principal::Principal;
 

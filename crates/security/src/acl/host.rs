@@ -24,9 +24,9 @@ impl HostPattern {
     pub(super) fn new(text: &str) -> Self {
         let addresses = match text.split_once('/') {
             _ if text == WILDCARD => AddressSet::All,
-            None => {
-                text.parse().map_or(AddressSet::None, |address: IpAddr| AddressSet::One(address.to_canonical()))
-            }
+            None => text.parse().map_or(AddressSet::None, |address: IpAddr| {
+                AddressSet::One(address.to_canonical())
+            }),
             Some((address, bits)) => range(address, bits).unwrap_or(AddressSet::None),
         };
         Self { text: text.into(), addresses }

@@ -180,7 +180,8 @@ impl AclIndex {
         if self.is_empty() {
             return found;
         }
-        let principals = [principal, WILDCARD_PRINCIPAL].map(|it| (it, PatternHash::of_principal(it)));
+        let principals =
+            [principal, WILDCARD_PRINCIPAL].map(|it| (it, PatternHash::of_principal(it)));
         let mut look = |pattern_type: PatternType, key: PatternHash, name: &str| {
             let is_this =
                 |one: (ResourceType, PatternType, &str)| one == (resource_type, pattern_type, name);
@@ -215,7 +216,8 @@ impl AclIndex {
             false
         };
         let literal = PatternType::LITERAL;
-        let key = |pattern_type, name: &str| PatternHash::new(resource_type, pattern_type).text(name);
+        let key =
+            |pattern_type, name: &str| PatternHash::new(resource_type, pattern_type).text(name);
         if look(literal, key(literal, name), name)
             || name != WILDCARD && look(literal, key(literal, WILDCARD), WILDCARD)
         {
@@ -284,7 +286,8 @@ impl PatternHash {
 
     fn shard_index(self) -> usize {
         // The middle bits choose the shard, because the shard's own map uses the others.
-        usize::from(u16::from_be_bytes([self.0.to_be_bytes()[3], self.0.to_be_bytes()[4]])) % SHARD_COUNT
+        usize::from(u16::from_be_bytes([self.0.to_be_bytes()[3], self.0.to_be_bytes()[4]]))
+            % SHARD_COUNT
     }
 }
 

@@ -153,7 +153,12 @@ impl QuotaRules {
     }
 
     /// Returns the rule that applies to this user with this client id, if any.
-    pub fn of<'a>(&self, key: QuotaKey, user: &'a str, client_id: &'a str) -> Option<QuotaRule<'a>> {
+    pub fn of<'a>(
+        &self,
+        key: QuotaKey,
+        user: &'a str,
+        client_id: &'a str,
+    ) -> Option<QuotaRule<'a>> {
         let limits = self.clients.get(&key)?;
         let of_user = |of: &UserLimits| {
             let both = of.clients.of(client_id).map(|limit| QuotaRule {
@@ -238,7 +243,8 @@ mod tests {
     fn removing_an_entity_uncovers_the_next_rule_and_leaves_clones_alone() {
         let all =
             rules("user=a client-id=c = 1\nuser=a = 2\nuser=* = 3\nclient-id=c = 4\nip=* = 5");
-        let limit = |rules: &QuotaRules| Some(rules.of(QuotaKey::ProducerByteRate, "a", "c")?.limit);
+        let limit =
+            |rules: &QuotaRules| Some(rules.of(QuotaKey::ProducerByteRate, "a", "c")?.limit);
         let mut rules = all.clone();
         for (removed, left) in [
             ("user=a client-id=c", Some(2.0)),

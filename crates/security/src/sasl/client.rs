@@ -167,7 +167,8 @@ impl SaslCredentials {
                 (message, AwaitedMessage::Verdict)
             }
             Self::Kerberos(credentials) => {
-                let (client, message) = credentials.begin(host).map_err(SaslClientError::Kerberos)?;
+                let (client, message) =
+                    credentials.begin(host).map_err(SaslClientError::Kerberos)?;
                 (message, AwaitedMessage::Context(client))
             }
         };
@@ -177,7 +178,10 @@ impl SaslCredentials {
 
 impl SaslContinuation {
     /// Reads the server's response. Returns `None` once this side is authenticated.
-    pub fn handle_response(self, message: &[u8]) -> Result<Option<SaslClientStep>, SaslClientError> {
+    pub fn handle_response(
+        self,
+        message: &[u8],
+    ) -> Result<Option<SaslClientStep>, SaslClientError> {
         match self.0 {
             AwaitedMessage::Challenge(client) => {
                 let (expected, message) = client.prove(message).map_err(SaslClientError::Scram)?;
@@ -190,8 +194,10 @@ impl SaslContinuation {
             }
             AwaitedMessage::Context(mut client) => {
                 let message = client.handle_response(message).map_err(SaslClientError::Kerberos)?;
-                Ok(message
-                    .map(|message| SaslClientStep { message, next: SaslContinuation(AwaitedMessage::Context(client)) }))
+                Ok(message.map(|message| SaslClientStep {
+                    message,
+                    next: SaslContinuation(AwaitedMessage::Context(client)),
+                }))
             }
             AwaitedMessage::Nothing | AwaitedMessage::Verdict if message.is_empty() => Ok(None),
             AwaitedMessage::Verdict => {

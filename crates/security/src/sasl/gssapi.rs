@@ -138,7 +138,11 @@ fn service(entry: &jaas::JaasEntry, set: Option<&str>) -> Result<String, String>
 
 impl KerberosService {
     /// Reads a listener's JAAS entry. An error continues a sentence that begins with the entry's name.
-    pub fn new(entry: &jaas::JaasEntry, set: Option<&str>, rules: KerberosNameRules) -> Result<Self, String> {
+    pub fn new(
+        entry: &jaas::JaasEntry,
+        set: Option<&str>,
+        rules: KerberosNameRules,
+    ) -> Result<Self, String> {
         service(entry, set)?;
         if !is_true(entry, "useKeyTab") {
             return Err("must have useKeyTab=true, keyTab and principal".to_owned());
@@ -176,14 +180,21 @@ impl KerberosService {
     pub fn begin(&self) -> Result<GssapiServer, GssapiRefusal> {
         let context = GssContext::accept(&self.keys).map_err(|err| {
             // The fault is the server's, and an operator may fix it, so the client may try again.
-            GssapiRefusal::Temporary(format!("the keys of {} cannot be used: {err}", self.keys.principal))
+            GssapiRefusal::Temporary(format!(
+                "the keys of {} cannot be used: {err}",
+                self.keys.principal
+            ))
         })?;
         Ok(GssapiServer { context, awaited: AwaitedMessage::Token })
     }
 }
 
 impl GssapiServer {
-    pub fn take(&mut self, message: &[u8], service: &KerberosService) -> Result<ServerStep, GssapiRefusal> {
+    pub fn take(
+        &mut self,
+        message: &[u8],
+        service: &KerberosService,
+    ) -> Result<ServerStep, GssapiRefusal> {
         match self.awaited {
             AwaitedMessage::Token => {
                 let token = self.context.step(Some(message))?;

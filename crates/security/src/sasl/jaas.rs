@@ -31,7 +31,10 @@ pub enum JaasModule {
 const MODULES: [(&str, JaasModule); 4] = [
     ("org.apache.kafka.common.security.plain.PlainLoginModule", JaasModule::Plain),
     ("org.apache.kafka.common.security.scram.ScramLoginModule", JaasModule::Scram),
-    ("org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule", JaasModule::OAuthBearer),
+    (
+        "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
+        JaasModule::OAuthBearer,
+    ),
     ("com.sun.security.auth.module.Krb5LoginModule", JaasModule::Kerberos),
 ];
 

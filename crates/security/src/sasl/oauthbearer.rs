@@ -230,9 +230,11 @@ impl ClaimsReader<'_> {
     fn check_issued(&self, is_required: bool) -> Result<(), InvalidToken> {
         match self.time("iat")? {
             None if is_required => Err(InvalidToken::new("the token has no claim iat")),
-            Some(issued) if self.now_ms.saturating_add(self.skew_ms) < issued => Err(InvalidToken::new(
-                "the token is from the future: the clocks of its issuer and of this broker differ",
-            )),
+            Some(issued) if self.now_ms.saturating_add(self.skew_ms) < issued => {
+                Err(InvalidToken::new(
+                    "the token is from the future: the clocks of its issuer and of this broker differ",
+                ))
+            }
             _ => Ok(()),
         }
     }
@@ -290,7 +292,10 @@ mod tests {
         let refused = message.check_user(&claims(&"line\n".repeat(1000)));
         let logged = refused.expect_err("another user").reason;
         assert!(!logged.contains('\n') && logged.len() < 300, "{logged}");
-        assert_eq!(BearerMessage::parse(&BearerMessage::new("abc").to_bytes()), Ok(BearerMessage::new("abc")));
+        assert_eq!(
+            BearerMessage::parse(&BearerMessage::new("abc").to_bytes()),
+            Ok(BearerMessage::new("abc"))
+        );
         for bad in [
             "",
             "n,,",

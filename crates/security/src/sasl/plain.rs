@@ -51,7 +51,9 @@ impl PlainAccounts {
         let is_right = known.unwrap_or(&Secret::new("")).is(password);
         if !is_right {
             return Err(AuthenticationRefusal {
-                client_message: Some("Authentication failed: Invalid username or password".to_owned()),
+                client_message: Some(
+                    "Authentication failed: Invalid username or password".to_owned(),
+                ),
                 reason: match known {
                     Some(_) => format!("wrong password of user {}", shown(user)),
                     None => {

@@ -266,7 +266,8 @@ impl ScramServer {
             STANDARD.encode(&credential.salt),
             credential.iterations
         );
-        let server = Self { hash, credential, nonce, auth_message: format!("{},{response}", first.bare) };
+        let server =
+            Self { hash, credential, nonce, auth_message: format!("{},{response}", first.bare) };
         (server, response.into_bytes())
     }
 
@@ -427,7 +428,8 @@ mod tests {
     fn the_example_of_the_standard_is_reproduced() {
         let password = Secret::new("pencil");
         let nonce = "rOprNGfwEbeRWgbNEkqO";
-        let (client, first) = ScramClient::begin(ScramHash::Sha256, "user", &password, false, nonce);
+        let (client, first) =
+            ScramClient::begin(ScramHash::Sha256, "user", &password, false, nonce);
         assert_eq!(first, b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
         let response = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
         let (expected, last) = client.prove(response.as_bytes()).expect("a response");

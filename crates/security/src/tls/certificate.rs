@@ -9,7 +9,7 @@ use x509_cert::der::{
 };
 
 use super::{
-    der::{DerElement, X509Extension, INTEGER, Oid, SEQUENCE, SET, constructed, primitive},
+    der::{DerElement, INTEGER, Oid, SEQUENCE, SET, X509Extension, constructed, primitive},
     signature::{Algorithms, PublicKey, SignedEnvelope},
 };
 

@@ -9,8 +9,8 @@ use x509_cert::der::asn1::ObjectIdentifier;
 
 use super::{
     certificate::{
-        X500Name, ADDRESS, ALTERNATIVE_NAMES, COMMON_NAME, CanonicalName, Certificate, DIRECTORY, DNS,
-        MAIL, URI, general_name, is_name_of,
+        ADDRESS, ALTERNATIVE_NAMES, COMMON_NAME, CanonicalName, Certificate, DIRECTORY, DNS, MAIL,
+        URI, X500Name, general_name, is_name_of,
     },
     der::{DerElement, SEQUENCE, constructed, primitive},
 };

@@ -10,7 +10,7 @@ use x509_cert::der::{DateTime, asn1::ObjectIdentifier};
 
 use super::{
     certificate::{CanonicalName, Certificate, X500Name},
-    der::{DerElement, X509Extension, INTEGER, SEQUENCE, constructed, primitive},
+    der::{DerElement, INTEGER, SEQUENCE, X509Extension, constructed, primitive},
     path,
     settings::CRL_LOCATION,
     signature::{Algorithms, PublicKey, SignedEnvelope},

@@ -102,7 +102,9 @@ impl TlsSettings {
                     "the key is given in a file and in ssl.keystore.key: one of them must go",
                 ));
             }
-            (Some(path), None, None) => StoreSource::File { path: path.into(), password: passwords.0 },
+            (Some(path), None, None) => {
+                StoreSource::File { path: path.into(), password: passwords.0 }
+            }
             (None, Some(key), Some(certificates)) => {
                 StoreSource::Inline { key: Some(key), certificates }
             }

@@ -19,7 +19,9 @@ use rustls::{
 };
 use x509_cert::der::{Decode, asn1::ObjectIdentifier};
 
-use super::der::{BIT_STRING, DerElement, INTEGER, OCTET_STRING, Oid, DerReader, SEQUENCE, constructed};
+use super::der::{
+    BIT_STRING, DerElement, DerReader, INTEGER, OCTET_STRING, Oid, SEQUENCE, constructed,
+};
 
 const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");
 const MGF1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.8");

@@ -10,13 +10,13 @@ use uuid::Uuid;
 use zstd::stream::raw::{DParameter, Decoder, Operation};
 
 use super::{
-    Error, BucketInner,
-    cache::{CachedValue, CacheKey, CachedPart, EntryPromise},
-    to_usize,
+    BucketInner, Error,
+    cache::{CacheKey, CachedPart, CachedValue, EntryPromise},
     manifest::{ChunkTable, Manifest},
     names::ObjectName,
     settings::StoreKind,
     store::TransferKind,
+    to_usize,
     upload::PART_SIZE,
 };
 

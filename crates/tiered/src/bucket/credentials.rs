@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{
     BucketSettings,
-    settings::{self as key, AwsProvider, StoreKind, MACHINE_CREDENTIALS, is_endpoint, is_name},
+    settings::{self as key, AwsProvider, MACHINE_CREDENTIALS, StoreKind, is_endpoint, is_name},
 };
 
 /// A function that returns the value of an environment variable.
@@ -36,7 +36,10 @@ impl BucketSettings {
 
 impl StoreAccess {
     /// Collects the options without sending a request. It reads the file of GCS credentials, if there is one.
-    pub(super) fn new(settings: &BucketSettings, env: EnvLookup<'_>) -> Result<StoreAccess, String> {
+    pub(super) fn new(
+        settings: &BucketSettings,
+        env: EnvLookup<'_>,
+    ) -> Result<StoreAccess, String> {
         let env = &|name: &str| {
             let value = env(name)?.trim().to_owned();
             (!value.is_empty()).then_some(value)
@@ -108,7 +111,8 @@ impl StoreAccess {
         };
         let both = |first, second| env(first).zip(env(second));
         if let Some(id) = settings.text(key::AWS_KEY_ID) {
-            self.source = format!("{} and {}", full_key(key::AWS_KEY_ID), full_key(key::AWS_SECRET));
+            self.source =
+                format!("{} and {}", full_key(key::AWS_KEY_ID), full_key(key::AWS_SECRET));
             self.set_secret("access_key_id", Some(id));
             self.set_secret("secret_access_key", settings.text(key::AWS_SECRET));
             self.set_secret("token", settings.text(key::AWS_TOKEN));
@@ -305,7 +309,11 @@ impl StoreAccess {
     }
 
     /// Selects the machine's identity if the settings allow it. No variable can, and this is the only way to do without credentials.
-    fn use_machine_identity(&mut self, settings: &BucketSettings, missing: &str) -> Result<(), String> {
+    fn use_machine_identity(
+        &mut self,
+        settings: &BucketSettings,
+        missing: &str,
+    ) -> Result<(), String> {
         let switch = full_key(MACHINE_CREDENTIALS);
         if settings.flag(MACHINE_CREDENTIALS) != Some(true) {
             return Err(format!("{missing}, or {switch}=true for the machine's own identity"));

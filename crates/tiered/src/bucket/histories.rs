@@ -29,7 +29,8 @@ impl Bucket {
         {
             let epoch_file = indexes::uncached(&self.0, last, IndexFile::LeaderEpochs).await;
             let epoch_file = unless_damaged(self.0.forget_if_damaged(last, epoch_file))?;
-            let history = LogHistory::of(last, segments, &conflicts, &epoch_file.unwrap_or_default());
+            let history =
+                LogHistory::of(last, segments, &conflicts, &epoch_file.unwrap_or_default());
             assigned.extend(history.whole().chain([last]).map(|it| it.id));
             histories.push(history);
         }

@@ -12,11 +12,11 @@ use storage::{
 };
 
 use super::{
-    Error, BucketInner,
-    cache::{CachedValue, CachedPart},
-    to_usize,
+    BucketInner, Error,
+    cache::{CachedPart, CachedValue},
     manifest::{self, IndexFile, Manifest},
     names::ObjectName,
+    to_usize,
 };
 use crate::segment::RemoteSegment;
 
@@ -46,7 +46,8 @@ pub(super) async fn entry_below(
     segment: &RemoteSegment,
     offset: i64,
 ) -> Result<Option<(i64, u64)>, Error> {
-    let decode = |bytes: &[u8], _: &RemoteSegment| Some(thinned::<OffsetEntry>(decode_ascending(bytes)));
+    let decode =
+        |bytes: &[u8], _: &RemoteSegment| Some(thinned::<OffsetEntry>(decode_ascending(bytes)));
     let entries = entries(shared, segment, CachedPart::Offsets, IndexFile::Offsets, decode).await?;
     let offset_of = |entry: &OffsetEntry| absolute(segment, entry.relative_offset);
     let count = entries.partition_point(|entry| offset_of(entry) < offset);
@@ -63,7 +64,8 @@ pub(super) async fn offset_older_than(
     segment: &RemoteSegment,
     timestamp: i64,
 ) -> Result<Option<i64>, Error> {
-    let decode = |bytes: &[u8], _: &RemoteSegment| Some(thinned::<TimeEntry>(decode_ascending(bytes)));
+    let decode =
+        |bytes: &[u8], _: &RemoteSegment| Some(thinned::<TimeEntry>(decode_ascending(bytes)));
     let entries = entries(shared, segment, CachedPart::Times, IndexFile::Times, decode).await?;
     let count = entries.partition_point(|entry| entry.timestamp < timestamp);
     let older = entries[..count].iter().rev();

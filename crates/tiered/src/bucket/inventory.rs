@@ -14,9 +14,10 @@ use storage::{
 use uuid::Uuid;
 
 use super::{
-    Bucket, Error, IndexFiles, to_usize, indexes,
+    Bucket, Error, IndexFiles, indexes,
     manifest::{self, IndexFile, Manifest},
     names::{self, ObjectNames},
+    to_usize,
 };
 use crate::segment::{PartitionId, RemoteSegment, SegmentState};
 
@@ -145,7 +146,10 @@ impl Bucket {
 
     /// Downloads and checks the index files. A damaged transaction index would show aborted records, and the plug-in's manifest has no
     /// checksum for it.
-    pub(super) async fn check_index_files(&self, segment: &RemoteSegment) -> Result<IndexFiles, Error> {
+    pub(super) async fn check_index_files(
+        &self,
+        segment: &RemoteSegment,
+    ) -> Result<IndexFiles, Error> {
         let files = self.index_files(segment).await?;
         let name = self.0.layout.names(segment)?.indexes;
         decode_snapshot(&files.producer_snapshot).map_err(|why| Error::damaged(&name, why))?;

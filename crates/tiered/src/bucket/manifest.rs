@@ -122,7 +122,10 @@ struct DescribedSegment {
 
 /// Returns the segment that a manifest describes. `named` has the fields that are in the manifest's name. Fails as [`Manifest::decode`]
 /// does.
-pub(super) fn describe(bytes: &[u8], named: &RemoteSegment) -> Result<(RemoteSegment, Manifest), String> {
+pub(super) fn describe(
+    bytes: &[u8],
+    named: &RemoteSegment,
+) -> Result<(RemoteSegment, Manifest), String> {
     let description: DescribingManifest = serde_json::from_slice(bytes)
         .map_err(|err| format!("it does not describe its segment, at column {}", err.column()))?;
     let stored = description.remote_log_segment_metadata;
@@ -152,7 +155,11 @@ pub(super) fn describe(bytes: &[u8], named: &RemoteSegment) -> Result<(RemoteSeg
 }
 
 /// Encodes the manifest of an uncompressed log. `files` are in the order of [`IndexFile`].
-pub(super) fn encode(segment: &RemoteSegment, chunk_size: u64, files: &[Option<Bytes>; 5]) -> Bytes {
+pub(super) fn encode(
+    segment: &RemoteSegment,
+    chunk_size: u64,
+    files: &[Option<Bytes>; 5],
+) -> Bytes {
     let mut extents = json!({});
     let mut crcs = json!({});
     let mut position = 0;

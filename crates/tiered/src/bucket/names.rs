@@ -12,7 +12,7 @@ use storage::properties::{decode_uuid, encode_uuid};
 use uuid::Uuid;
 
 use super::{
-    Error, BucketSettings,
+    BucketSettings, Error,
     settings::{KEY_PREFIX, KEY_PREFIX_MASK, is_object_name},
 };
 use crate::segment::{PartitionId, RemoteSegment};
@@ -76,7 +76,11 @@ impl KeyLayout {
         &self.prefix
     }
 
-    pub(super) fn directory(&self, topic: &str, partition: PartitionId) -> Result<ObjectName, Error> {
+    pub(super) fn directory(
+        &self,
+        topic: &str,
+        partition: PartitionId,
+    ) -> Result<ObjectName, Error> {
         self.name(&self.prefix, &directory(topic, partition)).checked()
     }
 

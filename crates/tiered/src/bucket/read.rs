@@ -15,10 +15,10 @@ use protocol::batch::{Batch, BatchHeader, HEADER_SIZE};
 use storage::log::TimestampOffset;
 
 use super::{
-    Error, BucketInner,
+    BucketInner, Error,
     blocks::{BLOCK_SIZE, LogObject},
-    cursors::{ReadCursor, BatchStart},
-    to_usize, indexes,
+    cursors::{BatchStart, ReadCursor},
+    indexes, to_usize,
 };
 use crate::segment::RemoteSegment;
 
@@ -145,7 +145,11 @@ pub(super) async fn find_timestamp(
 }
 
 /// Returns the cursor of the read that this one continues, or a new one.
-async fn cursor(shared: &Arc<BucketInner>, segment: &RemoteSegment, offset: i64) -> Result<ReadCursor, Error> {
+async fn cursor(
+    shared: &Arc<BucketInner>,
+    segment: &RemoteSegment,
+    offset: i64,
+) -> Result<ReadCursor, Error> {
     if let Some(cursor) = shared.cursors.find(segment.id, offset) {
         return Ok(cursor);
     }
@@ -267,7 +271,11 @@ impl<'a> LogWindow<'a> {
     }
 
     /// Checks a batch's CRC with one block in memory at a time.
-    async fn verify_streaming(&self, place: &BatchStart, header: &BatchHeader) -> Result<(), Error> {
+    async fn verify_streaming(
+        &self,
+        place: &BatchStart,
+        header: &BatchHeader,
+    ) -> Result<(), Error> {
         let behind = place.after(header);
         // The next header is checked first. A damaged length hardly ever leads to a valid one, so this saves the download.
         let mut window = LogWindow::new(self.log, self.segment, behind.position);

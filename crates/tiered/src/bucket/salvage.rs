@@ -5,8 +5,9 @@ use futures_util::{Stream, TryStreamExt, stream};
 use protocol::batch::{Batch, BatchHeader, HEADER_SIZE};
 
 use super::{
-    Bucket, Error, ListedSegment, to_usize,
+    Bucket, Error, ListedSegment,
     manifest::{self, ChunkTable, OFFSET_MAX},
+    to_usize,
 };
 use crate::segment::RemoteSegment;
 
@@ -52,7 +53,10 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Damaged`] if the log is missing, empty, short or altered.
-    pub async fn describe_by_batches(&self, listed: &ListedSegment) -> Result<RemoteSegment, Error> {
+    pub async fn describe_by_batches(
+        &self,
+        listed: &ListedSegment,
+    ) -> Result<RemoteSegment, Error> {
         let mut segment = listed.named.clone();
         let mut batches = std::pin::pin!(self.batches_without_index(listed, i64::MAX));
         while let Some(batch) = batches.try_next().await? {

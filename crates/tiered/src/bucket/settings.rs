@@ -349,7 +349,9 @@ impl ValueSyntax {
     fn check(&self, value: &str) -> Result<(), String> {
         let (is_valid, expected) = match self {
             ValueSyntax::Text | ValueSyntax::Secret => return Ok(()),
-            ValueSyntax::Name => (is_name(value), "a name of letters, digits, '.', '-' and '_'".into()),
+            ValueSyntax::Name => {
+                (is_name(value), "a name of letters, digits, '.', '-' and '_'".into())
+            }
             ValueSyntax::Prefix => (
                 is_object_name(&format!("{value}x")),
                 "a path without a leading '/', '//', '.', '..' and control characters".into(),

@@ -16,11 +16,11 @@ use tokio::{
 
 use self::{directory::DirectoryStore, progress::ProgressClock};
 use super::{
-    Error, BucketSettings,
+    BucketSettings, Error,
     checksum::{Checksum, ObjectDigest},
-    to_usize,
     names::ObjectName,
-    settings::{StoreKind, ROOT},
+    settings::{ROOT, StoreKind},
+    to_usize,
 };
 
 /// The memory of a download outside of the cache: the buffers of its connection, and of an idle one.
@@ -101,7 +101,10 @@ enum StoreFault {
 
 impl StoreClient {
     /// Downloads together take at most `transfer_bytes` outside of the cache.
-    pub(super) fn open(settings: &BucketSettings, transfer_bytes: u64) -> Result<StoreClient, Error> {
+    pub(super) fn open(
+        settings: &BucketSettings,
+        transfer_bytes: u64,
+    ) -> Result<StoreClient, Error> {
         let backend: Box<dyn StoreBackend> = match settings.kind {
             StoreKind::Directory if crate::IS_BUILT => Box::new(DirectoryStore::new(
                 settings.text(ROOT).unwrap_or_default(),
@@ -204,7 +207,8 @@ impl StoreClient {
                     download.object_size
                 )));
             }
-            let wrong_size = || StoreFault::Other("the response is not as long as its range".into());
+            let wrong_size =
+                || StoreFault::Other("the response is not as long as its range".into());
             while let Some(piece) = download.body.try_next().await? {
                 self.note_download();
                 let rest = missing.checked_sub(piece.len() as u64);
@@ -219,7 +223,11 @@ impl StoreClient {
     }
 
     /// Waits for a download's memory, as long as other downloads make progress.
-    async fn turn(&self, name: &ObjectName, transfer: TransferKind) -> Result<SemaphorePermit<'_>, Error> {
+    async fn turn(
+        &self,
+        name: &ObjectName,
+        transfer: TransferKind,
+    ) -> Result<SemaphorePermit<'_>, Error> {
         let permit = self.transfers.acquire_many(transfer as u32);
         match self.downloads.watch(self.deadline.timeout, permit).await {
             Some(Ok(permit)) => Ok(permit),
@@ -236,14 +244,20 @@ impl StoreClient {
     }
 
     /// Compares an object with what was written. The download's memory counts as the upload's.
-    pub(super) async fn read_back(&self, name: &ObjectName, written: &ObjectDigest) -> Result<(), Error> {
+    pub(super) async fn read_back(
+        &self,
+        name: &ObjectName,
+        written: &ObjectDigest,
+    ) -> Result<(), Error> {
         let request = async {
             let read = self.backend.digest(name.key(), written.size()).await?;
             check_size(read.size(), written.size())?;
             if read.checksum() == written.checksum() {
                 Ok(())
             } else {
-                Err(StoreFault::Damaged("it was read back with other bytes than were written".into()))
+                Err(StoreFault::Damaged(
+                    "it was read back with other bytes than were written".into(),
+                ))
             }
         };
         self.deadline.other("verify", name, request).await

@@ -16,11 +16,12 @@ use tokio::{
 };
 
 use super::{
-    Error, IndexFiles, BucketInner,
+    BucketInner, Error, IndexFiles,
     batches::BatchChecker,
     checksum::ObjectDigest,
-    to_usize, manifest,
+    manifest,
     names::{ObjectName, ObjectNames},
+    to_usize,
 };
 use crate::segment::RemoteSegment;
 

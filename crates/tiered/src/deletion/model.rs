@@ -290,7 +290,8 @@ impl Cluster {
         let segments = self.by_end();
         let mut expired =
             segments.iter().map_while(|it| Some((*it, retention.deletes(it).continue_value()?)));
-        let expired = expired.find_map(|(it, deletes)| deletes.then_some((it, DeletionVerdict::Delete)));
+        let expired =
+            expired.find_map(|(it, deletes)| deletes.then_some((it, DeletionVerdict::Delete)));
         let unfinished = segments.iter().rev().map(|it| {
             let copied_end = self.copied_end(it.start_offset.max(self.start_offset));
             (*it, of_unfinished(it, &self.lineage, self.start_offset, copied_end))
@@ -299,7 +300,8 @@ impl Cluster {
             expired.into_iter().chain(unfinished).find(|it| it.1 != DeletionVerdict::Keep)?;
         let segment = segment.clone();
         self.start_offset = retention.start_offset;
-        let check = (verdict == DeletionVerdict::DeleteUnlessItHasManifest).then_some(Step::StopIfManifest);
+        let check =
+            (verdict == DeletionVerdict::DeleteUnlessItHasManifest).then_some(Step::StopIfManifest);
         let steps = check.into_iter().chain([
             Step::Write(SegmentState::DeleteStarted),
             Step::Await(SegmentState::DeleteStarted),

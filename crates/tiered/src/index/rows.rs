@@ -242,7 +242,11 @@ pub(super) fn summaries(rows: &dyn RowSnapshot) -> Result<Vec<RemoteSummary>, Er
 }
 
 /// Adds a segment's change of state to the totals. Returns `None` if they overflow or underflow, which means damage.
-fn count(summary: &mut RemoteSummary, before: Option<SegmentState>, after: Option<&RemoteSegment>) -> Option<()> {
+fn count(
+    summary: &mut RemoteSummary,
+    before: Option<SegmentState>,
+    after: Option<&RemoteSegment>,
+) -> Option<()> {
     let Some(segment) = after else {
         summary.count = summary.count.checked_sub(1)?;
         return Some(());

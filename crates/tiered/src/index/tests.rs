@@ -117,7 +117,11 @@ fn copy(index: &RemoteIndex, numbers: std::ops::Range<u32>) -> Result<(), Error>
     index.apply(SOURCE, 0, &[batch(base_offset, values)])
 }
 
-fn scanned(index: &RemoteIndex, partition: PartitionId, offset: i64) -> Result<Vec<RemoteSegment>, Error> {
+fn scanned(
+    index: &RemoteIndex,
+    partition: PartitionId,
+    offset: i64,
+) -> Result<Vec<RemoteSegment>, Error> {
     let mut segments = Vec::new();
     index.scan(partition, offset, |segment| {
         segments.push(segment);
@@ -201,7 +205,8 @@ fn a_damaged_row_is_an_error_and_never_a_panic() {
         *store.rows.lock() = rows.clone();
         store.rows.lock().insert(key.to_vec(), value);
         let index = store.index();
-        let states = [SegmentState::CopyFinished, SegmentState::DeleteStarted, SegmentState::DeleteFinished];
+        let states =
+            [SegmentState::CopyFinished, SegmentState::DeleteStarted, SegmentState::DeleteFinished];
         let results = [
             scanned(&index, PARTITION, 0).map(drop),
             index.scan_with_aborted(PARTITION, 0, |_| ControlFlow::Continue(())),

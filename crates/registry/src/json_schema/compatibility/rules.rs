@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
-use super::term::{Combinator, TermShape, Term};
+use super::term::{Combinator, Term, TermShape};
 use super::{FaultCause, GraphComparison, PairFault, PairId};
 use crate::json::Json;
-use crate::json_schema::graph::{Operand, Subschema, JsonType};
+use crate::json_schema::graph::{JsonType, Operand, Subschema};
 use crate::json_schema::{CompatibilityPolicy, decimal};
 use crate::source::Result;
 
@@ -113,7 +113,10 @@ impl<'c, 'a> PairRules<'c, 'a> {
             (TermShape::Type(JsonType::Number), TermShape::Type(JsonType::Integer)) => {
                 return self.fault(&[], "TYPE_NARROWED", NARROWED);
             }
-            (TermShape::Type(JsonType::Integer), TermShape::Type(JsonType::Integer | JsonType::Number)) => {
+            (
+                TermShape::Type(JsonType::Integer),
+                TermShape::Type(JsonType::Integer | JsonType::Number),
+            ) => {
                 return self.constraints(JsonType::Number);
             }
             (TermShape::Type(w), TermShape::Type(r)) if w == r => return self.constraints(r),
@@ -229,7 +232,8 @@ impl<'c, 'a> PairRules<'c, 'a> {
         for (_, keyword, side, added, tightened) in BOUNDS.iter().filter(|row| row.0 == kind) {
             match (self.numbers(keyword)?, side) {
                 ((None, Some(_)), _) => self.fault(&[keyword], added, ADDED)?,
-                ((Some(low), Some(high)), BoundSide::Lower) | ((Some(high), Some(low)), BoundSide::Upper)
+                ((Some(low), Some(high)), BoundSide::Lower)
+                | ((Some(high), Some(low)), BoundSide::Upper)
                     if low < high =>
                 {
                     self.fault(&[keyword], tightened, NARROWED)?;
@@ -241,7 +245,9 @@ impl<'c, 'a> PairRules<'c, 'a> {
             let [written, read] = [self.writer, self.reader].map(|it| it.child(keyword));
             match (ContentModel::of(written), ContentModel::of(read)) {
                 (ContentModel::Closed, _) | (_, ContentModel::Open) => {}
-                (ContentModel::Partial(w), ContentModel::Partial(r)) => self.nested(&[keyword], w, r)?,
+                (ContentModel::Partial(w), ContentModel::Partial(r)) => {
+                    self.nested(&[keyword], w, r)?
+                }
                 _ if kind == JsonType::Object && self.is_lenient() => {}
                 (_, ContentModel::Closed) => self.fault(&[keyword], closed, NARROWED)?,
                 (ContentModel::Open, _) => self.fault(&[keyword], narrowed, NARROWED)?,
@@ -352,13 +358,17 @@ impl<'c, 'a> PairRules<'c, 'a> {
         }
         let (kind, change) = match (content, required, property.has_default) {
             (ContentModel::Open, ..) if property.allows_all() => return Ok(()),
-            (ContentModel::Open, true, false) => ("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", OPEN),
+            (ContentModel::Open, true, false) => {
+                ("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", OPEN)
+            }
             (_, true, false) => ("REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", REQUIRED),
             _ if self.is_lenient() => return Ok(()),
             (ContentModel::Open, true, true) => {
                 ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL", OPEN)
             }
-            (ContentModel::Open, false, _) => ("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", OPEN),
+            (ContentModel::Open, false, _) => {
+                ("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", OPEN)
+            }
             _ => return Ok(()),
         };
         self.fault(&path, kind, change)
@@ -436,11 +446,7 @@ impl<'c, 'a> PairRules<'c, 'a> {
         Ok((written.and_then(Json::as_f64), read.and_then(Json::as_f64)))
     }
 
-    fn is_subset(
-        &mut self,
-        part: &BTreeSet<String>,
-        all: &BTreeSet<String>,
-    ) -> CheckResult<bool> {
+    fn is_subset(&mut self, part: &BTreeSet<String>, all: &BTreeSet<String>) -> CheckResult<bool> {
         for text in part {
             self.spend_on(text)?;
             if !all.contains(text) {

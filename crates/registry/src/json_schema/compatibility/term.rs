@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
 use std::ptr;
 
-use crate::json_schema::graph::{Operand, Subschema, JsonType};
+use crate::json_schema::graph::{JsonType, Operand, Subschema};
 
 /// A subschema, or one part of it.
 #[derive(Clone, Copy)]

@@ -2,8 +2,8 @@
 
 use get_size2::GetSize;
 
-use super::parser::{Assertion, Enclosure, RegexNode, ParsedPattern};
-use super::{JavaPattern, BadPattern};
+use super::parser::{Assertion, Enclosure, ParsedPattern, RegexNode};
+use super::{BadPattern, JavaPattern};
 use crate::json_schema::steps::{Metered, Steps};
 
 /// An instruction of the matcher. The next one follows it, unless it names another by its index.
@@ -87,7 +87,9 @@ impl PatternCompiler<'_> {
                 Ok(())
             }
             &RegexNode::Repeat { ref node, min, max, is_greedy } => match **node {
-                RegexNode::Class(class) if is_greedy => self.push(Instruction::Run { class, min, max }),
+                RegexNode::Class(class) if is_greedy => {
+                    self.push(Instruction::Run { class, min, max })
+                }
                 _ => self.repeat(node, min, max, is_greedy),
             },
         }
@@ -109,13 +111,7 @@ impl PatternCompiler<'_> {
         Ok(())
     }
 
-    fn repeat(
-        &mut self,
-        node: &RegexNode,
-        min: u32,
-        max: u32,
-        is_greedy: bool,
-    ) -> Metered<()> {
+    fn repeat(&mut self, node: &RegexNode, min: u32, max: u32, is_greedy: bool) -> Metered<()> {
         (0..min).try_for_each(|_| self.node(node))?;
         let mut splits = Vec::new();
         if max == u32::MAX {
@@ -173,7 +169,9 @@ fn may_be_empty(node: &RegexNode) -> bool {
         RegexNode::Class(_) => false,
         RegexNode::Sequence(nodes) => nodes.iter().all(may_be_empty),
         RegexNode::Alternatives(nodes) => nodes.iter().any(may_be_empty),
-        RegexNode::Capture(_, node) | RegexNode::Enclosed(Enclosure::Atomic, node) => may_be_empty(node),
+        RegexNode::Capture(_, node) | RegexNode::Enclosed(Enclosure::Atomic, node) => {
+            may_be_empty(node)
+        }
         RegexNode::Repeat { node, min, .. } => *min == 0 || may_be_empty(node),
         RegexNode::Assertion(_) | RegexNode::Backreference { .. } | RegexNode::Enclosed(..) => true,
     }
@@ -185,7 +183,9 @@ fn size_max(node: &RegexNode) -> usize {
         RegexNode::Class(_) => char::MAX.len_utf8(),
         RegexNode::Sequence(nodes) => nodes.iter().map(size_max).fold(0, usize::saturating_add),
         RegexNode::Alternatives(nodes) => nodes.iter().map(size_max).fold(0, usize::max),
-        RegexNode::Capture(_, node) | RegexNode::Enclosed(Enclosure::Atomic, node) => size_max(node),
+        RegexNode::Capture(_, node) | RegexNode::Enclosed(Enclosure::Atomic, node) => {
+            size_max(node)
+        }
         RegexNode::Repeat { node, max, .. } => size_max(node).saturating_mul(*max as usize),
         RegexNode::Backreference { .. } => usize::MAX,
         RegexNode::Assertion(_) | RegexNode::Enclosed(..) => 0,

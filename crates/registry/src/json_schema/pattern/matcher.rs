@@ -3,9 +3,9 @@
 //! Backtracking can take exponential time. A match that grows costly therefore begins to remember the choices that it has tried, and tries
 //! none twice. That makes it linear in the text, except within look-arounds and atomic groups, and with back-references.
 
+use super::JavaPattern;
 use super::compiler::Instruction;
 use super::parser::{Assertion, Enclosure};
-use super::JavaPattern;
 use crate::json_schema::steps::{Metered, Steps, StepsExhausted};
 
 pub(super) const LINE_BREAKS: [char; 5] = ['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'];
@@ -56,11 +56,7 @@ enum MatchGoal {
     GroupEndingAt(usize),
 }
 
-pub(super) fn is_match(
-    pattern: &JavaPattern,
-    text: &str,
-    steps: &mut Steps,
-) -> Metered<bool> {
+pub(super) fn is_match(pattern: &JavaPattern, text: &str, steps: &mut Steps) -> Metered<bool> {
     steps.spend(pattern.slot_count / 8 + text.len() / 16)?;
     let can_remember =
         !pattern.has_backreferences && pattern.program.len() * (text.len() + 1) <= TRIED_MAX;
@@ -86,12 +82,7 @@ pub(super) fn is_match(
 
 impl PatternMatcher<'_> {
     /// Runs from the instruction `index` at the position `at`. Returns the position at the first success.
-    fn run(
-        &mut self,
-        mut index: usize,
-        mut at: usize,
-        goal: MatchGoal,
-    ) -> Metered<Option<usize>> {
+    fn run(&mut self, mut index: usize, mut at: usize, goal: MatchGoal) -> Metered<Option<usize>> {
         let base = self.stack.len();
         loop {
             self.steps.spend(1)?;
@@ -124,7 +115,9 @@ impl PatternMatcher<'_> {
                     let end = self.enclosed(index + 1, at, enclosure, size_max)?;
                     end.map(|end| (next, end))
                 }
-                Instruction::Match if matches!(goal, MatchGoal::GroupEndingAt(end) if end != at) => None,
+                Instruction::Match if matches!(goal, MatchGoal::GroupEndingAt(end) if end != at) => {
+                    None
+                }
                 Instruction::Match => {
                     self.stack.truncate(base);
                     return Ok(Some(at));
@@ -191,12 +184,7 @@ impl PatternMatcher<'_> {
         Ok(Some(at))
     }
 
-    fn take_again(
-        &mut self,
-        slot: usize,
-        ignores_case: bool,
-        at: usize,
-    ) -> Metered<Option<usize>> {
+    fn take_again(&mut self, slot: usize, ignores_case: bool, at: usize) -> Metered<Option<usize>> {
         let Some(group) = self.text.get(self.slots[slot]..self.slots[slot + 1]) else {
             return Ok(None);
         };
@@ -272,12 +260,7 @@ impl PatternMatcher<'_> {
         Ok(std::mem::replace(word, *word | bit) & bit == 0)
     }
 
-    fn retry_later(
-        &mut self,
-        index: usize,
-        first: usize,
-        last: usize,
-    ) -> Metered<()> {
+    fn retry_later(&mut self, index: usize, first: usize, last: usize) -> Metered<()> {
         let next = u32::try_from(index).map_err(|_| StepsExhausted)?;
         self.push(BacktrackFrame::Retry { next, first, last })
     }

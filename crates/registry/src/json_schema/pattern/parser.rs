@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use get_size2::GetSize;
 use regex_syntax::hir::ClassUnicode;
 
-use super::class::{self, CharClass};
 use super::BadPattern;
+use super::class::{self, CharClass};
 use crate::json_schema::steps::Steps;
 
 /// The deepest nesting of groups and classes. The compiler and the matcher recurse over them.
@@ -342,7 +342,9 @@ impl<'a> PatternParser<'a, '_> {
             '0' => self.digits(8, 3, 0o377).0,
             'x' => self.hexadecimal(2)?,
             'u' => self.utf16()?,
-            _ if letter.is_ascii_alphanumeric() => return self.named_set(letter).map(ClassItem::Set),
+            _ if letter.is_ascii_alphanumeric() => {
+                return self.named_set(letter).map(ClassItem::Set);
+            }
             _ => letter.into(),
         };
         Ok(ClassItem::Code(code))

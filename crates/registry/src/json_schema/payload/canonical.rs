@@ -4,10 +4,10 @@ use std::{borrow::Cow, cmp::Ordering, fmt};
 
 use get_size2::GetSize;
 
-use crate::json::tape::{TapeMembers, TapeValue, JsonView};
 use crate::json::Quoted;
-use crate::json_schema::steps::{Metered, Steps};
+use crate::json::tape::{JsonView, TapeMembers, TapeValue};
 use crate::json_schema::decimal;
+use crate::json_schema::steps::{Metered, Steps};
 
 /// The steps that it takes to print or to sort one value.
 const VALUE_STEPS: usize = 16;

@@ -6,14 +6,14 @@
 //! A string that passes a `format` here may fail it in Confluent's serializer: `1.2.3.4` is no `hostname` there. Such a pass is therefore
 //! never the reason for a refusal by `oneOf`, `not` or `if`.
 
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::fmt;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use super::canonical::{self, JsonNumber};
-use super::rules::{PropertyRules, JsonRule, CompiledRules, NameTable, TypeSet, AllowedValues};
-use crate::json::tape::{TapeItems, JsonKind, TapeMembers, TapeValue, JsonView};
+use super::rules::{AllowedValues, CompiledRules, JsonRule, NameTable, PropertyRules, TypeSet};
 use crate::json::Quoted;
-use crate::json_schema::graph::{NodeKey, JsonType};
+use crate::json::tape::{JsonKind, JsonView, TapeItems, TapeMembers, TapeValue};
+use crate::json_schema::graph::{JsonType, NodeKey};
 use crate::json_schema::steps::{Metered, Steps, StepsExhausted};
 
 /// The most subschemas that the check may be inside at once. In the dev profile they take about half of a thread's 2 MiB of stack.
@@ -68,7 +68,12 @@ impl<'a> PayloadCheck<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn check(&mut self, id: NodeKey, value: TapeValue<'a>, outer: Marks<'_>) -> Verdict<'a> {
+    pub(super) fn check(
+        &mut self,
+        id: NodeKey,
+        value: TapeValue<'a>,
+        outer: Marks<'_>,
+    ) -> Verdict<'a> {
         let schema = &self.rules.subschemas[id];
         self.steps.spend(1 + schema.rules.len())?;
         if !schema.types.has(type_of(value)) {
@@ -80,7 +85,9 @@ impl<'a> PayloadCheck<'a> {
     /// Accepts a number like `1.0` as an integer, and fails for any other value.
     fn check_whole(&mut self, types: TypeSet, value: TapeValue<'a>) -> Verdict<'a> {
         match value.view() {
-            JsonView::Number(text) if types.has(JsonType::Integer) && self.number(text)?.is_whole() => {
+            JsonView::Number(text)
+                if types.has(JsonType::Integer) && self.number(text)?.is_whole() =>
+            {
                 Ok(())
             }
             _ => Err(CheckError::Mistyped(value, types)),
@@ -97,7 +104,8 @@ impl<'a> PayloadCheck<'a> {
             return Err(CheckError::TooDeep);
         }
         self.depth += 1;
-        let verdict = if outer.is_some() || matches!(rules.last(), Some(JsonRule::Unevaluated(..))) {
+        let verdict = if outer.is_some() || matches!(rules.last(), Some(JsonRule::Unevaluated(..)))
+        {
             self.apply_marking(rules, value, outer)
         } else {
             rules.iter().try_for_each(|rule| self.apply(rule, value, None))
@@ -129,13 +137,20 @@ impl<'a> PayloadCheck<'a> {
         match self.check(id, value, marks) {
             Ok(()) if self.format_passes == format_passes => Ok(Fit::Yes),
             Ok(()) => Ok(Fit::Probably),
-            Err(CheckError::Mistyped(..) | CheckError::Breaks(..) | CheckError::Lacks(..)) => Ok(Fit::No),
+            Err(CheckError::Mistyped(..) | CheckError::Breaks(..) | CheckError::Lacks(..)) => {
+                Ok(Fit::No)
+            }
             Err(stop) => Err(stop),
         }
     }
 
     /// Applies a rule. Those with subschemas recurse, so the others, which need a large stack frame, are in a function of their own.
-    fn apply(&mut self, rule: &'a JsonRule, value: TapeValue<'a>, mut marks: Marks<'_>) -> Verdict<'a> {
+    fn apply(
+        &mut self,
+        rule: &'a JsonRule,
+        value: TapeValue<'a>,
+        mut marks: Marks<'_>,
+    ) -> Verdict<'a> {
         let holds = match (rule, value.view()) {
             (JsonRule::Properties(properties), JsonView::Object(members)) => {
                 return self.properties(properties, value, members, marks);
@@ -192,8 +207,12 @@ impl<'a> PayloadCheck<'a> {
                 self.steps.spend(DIVISION_STEPS)?;
                 self.number(text)?.is_multiple_of(**divisor)
             }
-            (JsonRule::MinCount(of, min), view) if *of == type_of(value) => *min <= self.count(view)?,
-            (JsonRule::MaxCount(of, max), view) if *of == type_of(value) => self.count(view)? <= *max,
+            (JsonRule::MinCount(of, min), view) if *of == type_of(value) => {
+                *min <= self.count(view)?
+            }
+            (JsonRule::MaxCount(of, max), view) if *of == type_of(value) => {
+                self.count(view)? <= *max
+            }
             (JsonRule::Format(format), JsonView::String(text)) => {
                 let text = text.decoded();
                 self.steps.spend(FORMAT_STEPS + text.len())?;
@@ -257,7 +276,13 @@ impl<'a> PayloadCheck<'a> {
     }
 
     #[inline(always)]
-    fn member(&mut self, id: NodeKey, name: &str, value: TapeValue<'a>, later: &TapeMembers<'a>) -> Verdict<'a> {
+    fn member(
+        &mut self,
+        id: NodeKey,
+        name: &str,
+        value: TapeValue<'a>,
+        later: &TapeMembers<'a>,
+    ) -> Verdict<'a> {
         match self.check(id, value, None) {
             Err(CheckError::Mistyped(..) | CheckError::Breaks(..) | CheckError::Lacks(..))
                 if self.has(*later, name)? =>
@@ -544,7 +569,9 @@ impl fmt::Display for CheckError<'_> {
             CheckError::Mistyped(value, types) => {
                 write!(f, "at #{:.500}: value is not of type {types}", value.pointer())
             }
-            CheckError::Breaks(value, rule) => write!(f, "at #{:.500}: value {rule}", value.pointer()),
+            CheckError::Breaks(value, rule) => {
+                write!(f, "at #{:.500}: value {rule}", value.pointer())
+            }
             CheckError::Lacks(object, name) => {
                 let pointer = object.pointer();
                 let name = Quoted(name);

@@ -1,7 +1,7 @@
 //! How far a schema spreads without moving on to a member of the value: through `$ref`, `allOf`
 //! and the like.
 
-use crate::json_schema::graph::{SchemaGraph, NodeKey, Operand};
+use crate::json_schema::graph::{NodeKey, Operand, SchemaGraph};
 use crate::source::{InvalidInput, Result};
 
 const DEPTH_MAX: usize = 100;

@@ -10,7 +10,7 @@ use super::canonical::{self, JsonNumber};
 use super::format::StringFormat;
 use crate::json::tape::{JsonTape, JsonView};
 use crate::json::{Json, Quoted};
-use crate::json_schema::graph::{SchemaGraph, NodeKey, Operand, Subschema, JsonType};
+use crate::json_schema::graph::{JsonType, NodeKey, Operand, SchemaGraph, Subschema};
 use crate::json_schema::pattern::JavaPattern;
 use crate::json_schema::steps::Steps;
 use crate::source::Result;
@@ -132,10 +132,7 @@ impl CompiledRules {
             let rules = compiler.rules(schema)?;
             Ok(CompiledSubschema { types, rules })
         });
-        Ok(Self {
-            subschemas: subschemas.collect::<Result<_>>()?,
-            patterns: compiler.patterns,
-        })
+        Ok(Self { subschemas: subschemas.collect::<Result<_>>()?, patterns: compiler.patterns })
     }
 }
 
@@ -299,7 +296,9 @@ fn rule(schema: Subschema<'_>, keyword: &str, operand: &Operand) -> Option<JsonR
             JsonRule::If { condition: *id, then: child("then"), otherwise: child("else") }
         }
         ("unevaluatedItems", Operand::Schema(id)) => JsonRule::Unevaluated(JsonType::Array, *id),
-        ("unevaluatedProperties", Operand::Schema(id)) => JsonRule::Unevaluated(JsonType::Object, *id),
+        ("unevaluatedProperties", Operand::Schema(id)) => {
+            JsonRule::Unevaluated(JsonType::Object, *id)
+        }
         _ => return None,
     })
 }
@@ -317,7 +316,10 @@ fn values<'a>(texts: impl IntoIterator<Item = &'a String>) -> Result<AllowedValu
             }
         }
     }
-    Ok(AllowedValues { strings: strings.into_iter().collect(), others: others.into_iter().collect() })
+    Ok(AllowedValues {
+        strings: strings.into_iter().collect(),
+        others: others.into_iter().collect(),
+    })
 }
 
 impl fmt::Display for JsonRule {

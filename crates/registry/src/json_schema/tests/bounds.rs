@@ -54,8 +54,9 @@ fn a_comparison_ends_with_its_steps() {
     };
     let ascending = constants(|i| i);
     let descending = constants(|i| 59 - i);
-    let compare =
-        |writer, steps: &mut u64| ascending.incompatibilities(writer, CompatibilityPolicy::Strict, steps);
+    let compare = |writer, steps: &mut u64| {
+        ascending.incompatibilities(writer, CompatibilityPolicy::Strict, steps)
+    };
     assert_eq!(compare(&ascending, &mut 1000), Ok(vec![]));
     let mut left = 100_000;
     assert_eq!(compare(&descending, &mut left), Ok(vec![]));
@@ -97,7 +98,8 @@ fn tripling_is_compared_in_linear_time_and_bounded_for_payloads() {
     let tripling = |count| chain(count, "{'allOf':[NEXT,NEXT,NEXT]}", "{'type':'null'}");
     assert_eq!(validate(&tripling(8), "null"), Ok(()));
     assert_refused(&tripling(9), "null", "more than 20000 subschemas");
-    let faults = tripling(100).incompatibilities(&tripling(100), CompatibilityPolicy::Strict, &mut 10_000);
+    let faults =
+        tripling(100).incompatibilities(&tripling(100), CompatibilityPolicy::Strict, &mut 10_000);
     assert_eq!(faults, Ok(vec![]));
 }
 

@@ -128,7 +128,9 @@ fn a_compatible_reader_accepts_what_the_writer_accepts() {
         let schemas: Vec<_> = schemas.collect();
         for (old, writer, written) in &schemas {
             for (new, reader, read) in schemas.iter().filter(|it| it.0 != *old) {
-                if !written.is_empty() && faults(writer, reader, CompatibilityPolicy::Strict).is_empty() {
+                if !written.is_empty()
+                    && faults(writer, reader, CompatibilityPolicy::Strict).is_empty()
+                {
                     let lost = written.iter().find(|it| !read.contains(it));
                     assert_eq!(lost, None, "{old} to {new}");
                     witnessed.set(witnessed.get() + 1);

@@ -115,7 +115,9 @@ const LENIENT: &[(&str, &str, &str)] = &[
 
 #[test]
 fn each_change_has_its_verdict() {
-    for (policy, cases) in [(CompatibilityPolicy::Strict, STRICT), (CompatibilityPolicy::Lenient, LENIENT)] {
+    for (policy, cases) in
+        [(CompatibilityPolicy::Strict, STRICT), (CompatibilityPolicy::Lenient, LENIENT)]
+    {
         for (expected, old_text, new_text) in cases {
             let old = schema(old_text);
             let new = schema(new_text);

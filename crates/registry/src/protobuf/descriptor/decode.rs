@@ -10,9 +10,9 @@ use super::{
 use crate::protobuf::lexer::ProtoLexer;
 use crate::protobuf::options::{self, OptionTarget};
 use crate::protobuf::syntax::{
-    RpcArgument, FieldBlock, EnumConstant, EnumDecl, FieldDecl, ProtoFile, ImportKind, Label, MessageDecl, MethodDecl, NESTING_MAX,
-    Reservation, Scalar, ServiceDecl, OptionDecl, ProtoSyntax, FieldType, OptionValue, Visibility, camel_case,
-    is_identifier, scalar_name,
+    EnumConstant, EnumDecl, FieldBlock, FieldDecl, FieldType, ImportKind, Label, MessageDecl,
+    MethodDecl, NESTING_MAX, OptionDecl, OptionValue, ProtoFile, ProtoSyntax, Reservation,
+    RpcArgument, Scalar, ServiceDecl, Visibility, camel_case, is_identifier, scalar_name,
 };
 use crate::protobuf::types::TypeTree;
 use crate::source::{InvalidInput, Result};
@@ -128,9 +128,11 @@ impl DescriptorDecoder<'_> {
             let field = self.field(field, &mut bodies)?;
             match message.extends.last_mut().filter(|it| it.name == name) {
                 Some(block) => block.fields.push(field),
-                None => {
-                    message.extends.push(FieldBlock { name, options: Vec::new(), fields: vec![field] })
-                }
+                None => message.extends.push(FieldBlock {
+                    name,
+                    options: Vec::new(),
+                    fields: vec![field],
+                }),
             }
         }
         Ok(message)
@@ -221,7 +223,9 @@ fn default_value(scalar: Option<Scalar>, default: Vec<u8>) -> Result<OptionValue
     match scalar {
         Some(Scalar::String) => Ok(OptionValue::Text(default)),
         // Only the default of bytes is escaped.
-        Some(Scalar::Bytes) => ProtoLexer::new(&format!("\"{text}\"")).bytes().map(OptionValue::Text),
+        Some(Scalar::Bytes) => {
+            ProtoLexer::new(&format!("\"{text}\"")).bytes().map(OptionValue::Text)
+        }
         _ => ProtoLexer::new(&text).word().map(OptionValue::Word),
     }
 }

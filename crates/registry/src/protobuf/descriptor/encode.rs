@@ -10,10 +10,10 @@ use crate::protobuf::features::FeatureSet;
 use crate::protobuf::options::{self, OptionTarget};
 use crate::protobuf::print::escaped;
 use crate::protobuf::syntax::{
-    EnumDecl, FieldDecl, ProtoFile, ImportKind, Label, MessageDecl, Reservation, Scalar, ServiceDecl, OptionDecl, ProtoSyntax,
-    OptionValue,
+    EnumDecl, FieldDecl, ImportKind, Label, MessageDecl, OptionDecl, OptionValue, ProtoFile,
+    ProtoSyntax, Reservation, Scalar, ServiceDecl,
 };
-use crate::protobuf::types::{ScopeId, FieldKind, Presence, TypeTree};
+use crate::protobuf::types::{FieldKind, Presence, ScopeId, TypeTree};
 use crate::source::Result;
 
 /// Encodes `file`, which must be one of those in `types`.

@@ -101,7 +101,8 @@ fn a_chain_of_1000_imports_needs_no_stack() {
     let files: Vec<_> = (0..1000).map(|n| (n.to_string(), link(n))).collect();
     let references: Vec<_> = files.iter().map(|(name, text)| SchemaSource { name, text }).collect();
     let parsed =
-        ProtobufSchema::parse("import '0'; message M { optional M0 next = 1; }", &references).unwrap();
+        ProtobufSchema::parse("import '0'; message M { optional M0 next = 1; }", &references)
+            .unwrap();
     assert!(reads(&parsed, &parsed));
     assert_eq!(parsed.to_json(&[0], &wrap(1, &[], 1)).unwrap(), r#"{"next":{}}"#);
 }

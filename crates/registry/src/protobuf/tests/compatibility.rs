@@ -89,7 +89,8 @@ fn the_comparison_looks_inside_references() {
                 text: "import 'b.proto'; message A { optional B b = 1; optional A a = 2; }",
             },
         ];
-        ProtobufSchema::parse("import 'a.proto'; message M { optional A a = 1; }", &references).unwrap()
+        ProtobufSchema::parse("import 'a.proto'; message M { optional A a = 1; }", &references)
+            .unwrap()
     };
     let old = with("message B { optional int32 x = 3; } message Unused {}");
     assert!(reads(&with("message B { optional int64 x = 3; }"), &old));

@@ -34,7 +34,8 @@ pub(super) enum DecisionLevel {
     Filtered,
 }
 
-const LEVELS: [DecisionLevel; 3] = [DecisionLevel::Denied, DecisionLevel::Allowed, DecisionLevel::Filtered];
+const LEVELS: [DecisionLevel; 3] =
+    [DecisionLevel::Denied, DecisionLevel::Allowed, DecisionLevel::Filtered];
 
 impl DecisionLevel {
     pub(super) fn is_enabled(self) -> bool {

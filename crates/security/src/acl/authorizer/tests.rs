@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, hint::black_box, sync::Arc, time::Instant};
 use proptest::prelude::*;
 
 use super::*;
-use crate::acl::{CLUSTER_NAME, AclFields, WILDCARD_PRINCIPAL, filter::AclFilter};
+use crate::acl::{AclFields, CLUSTER_NAME, WILDCARD_PRINCIPAL, filter::AclFilter};
 
 const ALICE: &str = "User:alice";
 
@@ -267,7 +267,8 @@ fn a_filter_finds_what_holds_for_a_resource_or_what_is_called_so() {
         acl(PatternType::LITERAL, "ord"),
     ];
     let found = |pattern_type, name: &str| {
-        let filter = AclFilter { pattern_type, name: Some(name.to_owned()), ..AclFilter::EVERYTHING };
+        let filter =
+            AclFilter { pattern_type, name: Some(name.to_owned()), ..AclFilter::EVERYTHING };
         let found = acls.iter().enumerate().filter(|(_, acl)| filter.matches(acl));
         found.map(|(index, _)| index).collect::<Vec<_>>()
     };

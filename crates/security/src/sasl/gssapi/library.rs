@@ -54,7 +54,11 @@ impl GssContext {
     }
 
     /// Creates the context for authenticating to a service on another host.
-    pub(super) fn initiate(tickets: &TicketSource, service: &str, host: &str) -> Result<Self, GssError> {
+    pub(super) fn initiate(
+        tickets: &TicketSource,
+        service: &str,
+        host: &str,
+    ) -> Result<Self, GssError> {
         let credentials = match tickets {
             TicketSource::ByKeys(KeytabPrincipal { keytab, principal }) => {
                 // Tickets are kept in memory, and renewed by the keys.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use base64::Engine;
 use serde_json::{Map, Value};
 
-use super::{BASE64, TokenClaims, ClaimsReader, InvalidToken, JwkSet, jwk::JwsAlgorithm, object};
+use super::{BASE64, ClaimsReader, InvalidToken, JwkSet, TokenClaims, jwk::JwsAlgorithm, object};
 
 /// The most keys that are tried for one token. Each costs the verification of a signature.
 const CANDIDATES_MAX: usize = 8;
@@ -35,7 +35,12 @@ fn invalid(reason: &str) -> SignedTokenError {
 }
 
 impl SignedValidator {
-    pub fn validate(&self, token: &str, keys: &JwkSet, now_ms: i64) -> Result<TokenClaims, SignedTokenError> {
+    pub fn validate(
+        &self,
+        token: &str,
+        keys: &JwkSet,
+        now_ms: i64,
+    ) -> Result<TokenClaims, SignedTokenError> {
         let malformed = || invalid("the token is not signed, or no token at all");
         let (signed, signature) = token.rsplit_once('.').ok_or_else(malformed)?;
         let (header, claims) = signed.split_once('.').ok_or_else(malformed)?;
@@ -164,7 +169,10 @@ mod tests {
             let claims = check(&sign(&key, id, &good)).expect("a good token");
             assert_eq!((claims.user.as_str(), claims.expires_at), ("alice", NOW + 60_000));
         }
-        assert!(matches!(check(&sign(&stranger, Some("k1"), &good)), Err(SignedTokenError::Invalid(_))));
+        assert!(matches!(
+            check(&sign(&stranger, Some("k1"), &good)),
+            Err(SignedTokenError::Invalid(_))
+        ));
         assert_eq!(
             check(&sign(&key, Some("k2"), &good)),
             Err(SignedTokenError::UnknownKey("k2".to_owned()))

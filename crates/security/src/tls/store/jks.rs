@@ -6,7 +6,7 @@ use aws_lc_rs::{
 };
 use x509_cert::der::{Decode, SliceReader, asn1::AnyRef};
 
-use super::{KeyEntry, StoreError, OpenedStore};
+use super::{KeyEntry, OpenedStore, StoreError};
 
 pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 

@@ -19,7 +19,10 @@ struct PemSection<'a> {
 }
 
 /// Returns the private key in a text. Apache Kafka takes only PKCS#8, but the formats of older openssl commands are accepted too.
-pub(crate) fn key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, StoreError> {
+pub(crate) fn key(
+    text: &str,
+    password: Option<&str>,
+) -> Result<PrivateKeyDer<'static>, StoreError> {
     let text = without_comments(text);
     if text.contains("Proc-Type: 4,ENCRYPTED") {
         return Err(StoreError::Damaged(
@@ -42,9 +45,9 @@ pub(crate) fn key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'s
     match keys.len() {
         0 => Err(StoreError::Damaged("there is no private key in it".to_owned())),
         1 => Ok(keys.remove(0)),
-        count => {
-            Err(StoreError::Damaged(format!("there are {count} private keys in it, and one is expected")))
-        }
+        count => Err(StoreError::Damaged(format!(
+            "there are {count} private keys in it, and one is expected"
+        ))),
     }
 }
 

@@ -24,7 +24,7 @@ use object_store::{
 };
 
 use self::sender::LargeBodySender;
-use super::{StoreBackend, ObjectBody, StoreFault, PartWriter, StoreFuture, check_size};
+use super::{ObjectBody, PartWriter, StoreBackend, StoreFault, StoreFuture, check_size};
 use crate::bucket::{
     BucketSettings,
     checksum::{Checksum, ObjectDigest},
@@ -85,7 +85,11 @@ impl CloudStore {
         let class = settings.text(key::S3_STORAGE_CLASS);
         let class = class.filter(|_| settings.kind == StoreKind::S3);
         let class = class.map(|class| (Attribute::StorageClass, class.to_owned()));
-        Ok(CloudStore { store, attributes: class.into_iter().collect(), explainer: Arc::new(explainer) })
+        Ok(CloudStore {
+            store,
+            attributes: class.into_iter().collect(),
+            explainer: Arc::new(explainer),
+        })
     }
 
     fn request<'a, T, F>(&'a self, key: &str, send: impl FnOnce(Path) -> F) -> StoreFuture<'a, T>
@@ -140,7 +144,10 @@ fn uncached() -> GetOptions {
     options
 }
 
-fn build(settings: &BucketSettings, access: &StoreAccess) -> object_store::Result<Box<dyn CloudClient>> {
+fn build(
+    settings: &BucketSettings,
+    access: &StoreAccess,
+) -> object_store::Result<Box<dyn CloudClient>> {
     let has = |option| access.options.contains_key(option);
     let mut urls = ["endpoint", "base_url"].into_iter();
     let is_plain = urls.any(|it| has(it) && access.options[it].starts_with("http://"));
@@ -180,7 +187,9 @@ fn build(settings: &BucketSettings, access: &StoreAccess) -> object_store::Resul
     }
     // Not every look-alike of S3 or GCS has the request that deletes many objects.
     Ok(match settings.kind {
-        StoreKind::Gcs => configured!(GoogleCloudStorageBuilder::new().with_disable_bulk_delete(true)),
+        StoreKind::Gcs => {
+            configured!(GoogleCloudStorageBuilder::new().with_disable_bulk_delete(true))
+        }
         StoreKind::Azure => configured!(MicrosoftAzureBuilder::new()),
         _ => configured!(AmazonS3Builder::new().with_disable_bulk_delete(true)),
     })

@@ -25,15 +25,15 @@ use storage::disk::{DIRECTORY_MODE, FILE_MODE};
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::{
-    StoreBackend, ObjectBody, StoreFault, PartWriter, StoreFuture,
+    ObjectBody, PartWriter, StoreBackend, StoreFault, StoreFuture,
     progress::{ProgressClock, buffer_time},
     with_hint,
 };
 use crate::bucket::{
     blocks::BLOCK_SIZE,
     checksum::{Checksum, ObjectDigest},
-    to_usize,
     settings::ROOT,
+    to_usize,
 };
 
 /// The most blocking threads. A network file system that hangs keeps its threads, and the broker needs the rest for its logs.

@@ -112,7 +112,8 @@ fn a_lost_or_damaged_file_gives_an_earlier_state_or_an_error() {
                 Some(bytes) => fs::write(&path, bytes).unwrap(),
                 None => fs::remove_file(&path).unwrap(),
             }
-            let mut index = RemoteIndex::open(dir.path()).unwrap_or_else(|err| panic!("{path:?}: {err}"));
+            let mut index =
+                RemoteIndex::open(dir.path()).unwrap_or_else(|err| panic!("{path:?}: {err}"));
             let count = segment_count(&index).ok();
             assert_eq!(index.is_damaged(), count.is_none(), "{path:?}");
             if index.is_damaged() {

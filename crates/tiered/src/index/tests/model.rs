@@ -8,8 +8,12 @@ use proptest::{
 
 use super::*;
 
-const STATES: [SegmentState; 4] =
-    [SegmentState::CopyStarted, SegmentState::CopyFinished, SegmentState::DeleteStarted, SegmentState::DeleteFinished];
+const STATES: [SegmentState; 4] = [
+    SegmentState::CopyStarted,
+    SegmentState::CopyFinished,
+    SegmentState::DeleteStarted,
+    SegmentState::DeleteFinished,
+];
 
 /// Neighbours in the order of keys, and the last of all.
 const PARTITIONS: [PartitionId; 3] = [

@@ -21,7 +21,7 @@ use reqwest::{
 
 use super::{
     element,
-    sender::{PIECE_SIZE, LargeBodySender},
+    sender::{LargeBodySender, PIECE_SIZE},
 };
 use crate::bucket::{checksum::Checksum, store::progress::ProgressClock};
 

@@ -50,7 +50,11 @@ struct UploadProgress {
 
 impl LargeBodySender {
     pub(super) fn new(options: SenderOptions) -> LargeBodySender {
-        LargeBodySender { options, client: OnceLock::new(), last_arrived_start: Mutex::new(Instant::now()) }
+        LargeBodySender {
+            options,
+            client: OnceLock::new(),
+            last_arrived_start: Mutex::new(Instant::now()),
+        }
     }
 
     pub(super) async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
