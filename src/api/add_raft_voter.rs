@@ -7,7 +7,6 @@ use std::time::Duration;
 use controller::active::NewVoter;
 use host::{
     CONTROLLER_TIMEOUT,
-    controller::ActiveController,
     request::{Context, Error},
 };
 use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
@@ -22,31 +21,21 @@ const TIMEOUT_MAX: Duration = CONTROLLER_TIMEOUT.saturating_sub(Duration::from_s
 /// The request does not have the voter's range. Every program that can be added supports this one.
 const KRAFT_VERSIONS: (i16, i16) = (0, 1);
 
-/// Serves a client's request.
-pub(crate) async fn serve(
+pub(crate) async fn handle(
     broker: &Broker,
     ctx: &Context,
     req: AddRaftVoterRequest,
 ) -> AddRaftVoterResponse {
-    match (ctx.access.cluster(Operation::ALTER), broker.link().own()) {
-        (Err(forbidden), _) => refused(&forbidden.into()),
-        (Ok(()), None) => refused(&kraft::not_active()),
-        (Ok(()), Some(controller)) => handle(controller, req).await,
-    }
+    let Err(err) = add(broker, ctx, req).await else {
+        return AddRaftVoterResponse::default();
+    };
+    let (code, message) = kraft::refusal(&err);
+    AddRaftVoterResponse::default().with_error_code(code).with_error_message(message)
 }
 
-/// Serves a request that needs no authorization any more.
-pub(crate) async fn handle(
-    controller: &ActiveController,
-    req: AddRaftVoterRequest,
-) -> AddRaftVoterResponse {
-    match add(controller, req).await {
-        Ok(()) => AddRaftVoterResponse::default(),
-        Err(err) => refused(&err),
-    }
-}
-
-async fn add(controller: &ActiveController, req: AddRaftVoterRequest) -> Result<(), Error> {
+async fn add(broker: &Broker, ctx: &Context, req: AddRaftVoterRequest) -> Result<(), Error> {
+    ctx.access.cluster(Operation::ALTER)?;
+    let controller = broker.link().own().ok_or_else(kraft::not_active)?;
     let id = req.voter_id;
     let directory = req.voter_directory_id;
     kraft::check_change(controller, "Add", req.cluster_id.as_ref(), (id, directory))?;
@@ -59,11 +48,6 @@ async fn add(controller: &ActiveController, req: AddRaftVoterRequest) -> Result<
     };
     let timeout = Duration::from_millis(u64::try_from(req.timeout_ms).unwrap_or(0));
     Ok(controller.decisions().add_voter(voter, timeout.min(TIMEOUT_MAX)).await??)
-}
-
-fn refused(err: &Error) -> AddRaftVoterResponse {
-    let (code, message) = kraft::refusal(err);
-    AddRaftVoterResponse::default().with_error_code(code).with_error_message(message)
 }
 
 impl_response!(AddRaftVoterResponse, quota: throttled, errors: [error_code]);

@@ -34,7 +34,7 @@ pub(crate) async fn handle(
                 .with_partitions(partitions.collect())
                 .with_name(topic.name)
         });
-        return refused(response.with_responses(topics.collect()), &err);
+        return with_error!(response.with_responses(topics.collect()), err);
     }
     let wanted = wanted(&req);
     if let Some(controller) = broker.link().active() {
@@ -51,8 +51,8 @@ pub(crate) async fn handle(
     };
     let outcomes = match ctx.within(req.timeout_ms, altered).await {
         Ok(Ok(outcomes)) => outcomes,
-        Ok(Err(err)) => return refused(response, &err.into()),
-        Err(err) => return refused(response, &err),
+        Ok(Err(err)) => return with_error!(response, Error::from(err)),
+        Err(err) => return with_error!(response, err),
     };
     let mut outcomes = outcomes.into_iter();
     let topics = req.topics.into_iter().map(|topic| {
@@ -78,7 +78,10 @@ fn wanted(req: &AlterPartitionReassignmentsRequest) -> Vec<Reassignment> {
     wanted
 }
 
-fn partition_response(index: i32, outcome: Result<(), ChangeRefusal>) -> ReassignablePartitionResponse {
+fn partition_response(
+    index: i32,
+    outcome: Result<(), ChangeRefusal>,
+) -> ReassignablePartitionResponse {
     match outcome.map_err(Error::from) {
         Ok(()) => ReassignablePartitionResponse::default()
             .with_partition_index(index)
@@ -88,19 +91,7 @@ fn partition_response(index: i32, outcome: Result<(), ChangeRefusal>) -> Reassig
 }
 
 fn refused_one(index: i32, err: &Error) -> ReassignablePartitionResponse {
-    ReassignablePartitionResponse::default()
-        .with_partition_index(index)
-        .with_error_code(err.code().code())
-        .with_error_message(err.message_or_default().map(Into::into))
-}
-
-fn refused(
-    response: AlterPartitionReassignmentsResponse,
-    err: &Error,
-) -> AlterPartitionReassignmentsResponse {
-    response
-        .with_error_code(err.code().code())
-        .with_error_message(err.message_or_default().map(Into::into))
+    with_error!(ReassignablePartitionResponse::default(), err).with_partition_index(index)
 }
 
 impl_response!(AlterPartitionReassignmentsResponse, quota: throttled, errors: [error_code, responses.partitions.error_code]);

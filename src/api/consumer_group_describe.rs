@@ -6,12 +6,9 @@
 
 use coordinator::group::request::DescribeConsumerGroups;
 use host::request::Context;
-use kafka_protocol::{
-    messages::{
-        ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId,
-        consumer_group_describe_response::{DescribedGroup, Member},
-    },
-    protocol::StrBytes,
+use kafka_protocol::messages::{
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId,
+    consumer_group_describe_response::{DescribedGroup, Member},
 };
 use protocol::error::ErrorCode;
 
@@ -36,11 +33,8 @@ pub(crate) async fn handle(
     for group in &mut described {
         if !group.members.iter().all(|member| sees_topics(ctx, member)) {
             *group = refused(&group.group_id, ErrorCode::TopicAuthorizationFailed)
-                .with_error_message(Some(StrBytes::from_static_str(FORBIDDEN_TOPICS)));
-        }
-    }
-    if req.include_authorized_operations {
-        for group in described.iter_mut().filter(|group| group.error_code == 0) {
+                .with_error_message(Some(FORBIDDEN_TOPICS.into()));
+        } else if req.include_authorized_operations && group.error_code == 0 {
             group.authorized_operations = operations::of_group(ctx, &group.group_id);
         }
     }

@@ -12,9 +12,7 @@ pub(crate) async fn handle(
 ) -> ControllerRegistrationResponse {
     match register(controller, req).await {
         Ok(()) => ControllerRegistrationResponse::default(),
-        Err(err) => ControllerRegistrationResponse::default()
-            .with_error_code(err.code().code())
-            .with_error_message(err.message_or_default().map(Into::into)),
+        Err(err) => with_error!(ControllerRegistrationResponse::default(), err),
     }
 }
 

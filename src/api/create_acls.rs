@@ -13,7 +13,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use security::acl::{Acl, Operation, AclFields};
+use security::acl::{Acl, AclFields, Operation};
 
 use crate::broker::Broker;
 
@@ -59,9 +59,7 @@ fn result(outcome: &Result<(), Error>) -> AclCreationResult {
     match outcome {
         // "No error" is an empty text here, not a missing one.
         Ok(()) => AclCreationResult::default().with_error_message(Some(StrBytes::new())),
-        Err(err) => AclCreationResult::default()
-            .with_error_code(err.code().code())
-            .with_error_message(err.message_or_default().map(Into::into)),
+        Err(err) => with_error!(AclCreationResult::default(), err),
     }
 }
 

@@ -24,9 +24,7 @@ pub(crate) async fn handle(
     let results = match delete(broker, ctx, &req).await {
         Ok(deleted) => deleted.iter().map(|acls| found(acls)).collect(),
         Err(err) => {
-            let refused = DeleteAclsFilterResult::default()
-                .with_error_code(err.code().code())
-                .with_error_message(err.message_or_default().map(Into::into));
+            let refused = with_error!(DeleteAclsFilterResult::default(), err);
             vec![refused; req.filters.len()]
         }
     };

@@ -22,9 +22,7 @@ pub(crate) fn handle(
     let allowed = allowed
         .and_then(|()| if ctx.access.has_authorizer() { Ok(()) } else { Err(Error::NoAuthorizer) });
     if let Err(err) = allowed {
-        return DescribeAclsResponse::default()
-            .with_error_code(err.code().code())
-            .with_error_message(err.message_or_default().map(Into::into));
+        return with_error!(DescribeAclsResponse::default(), err);
     }
     let text = |text: Option<&str>| text.map(str::to_owned);
     let filter = AclFilter {

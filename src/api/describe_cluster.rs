@@ -65,15 +65,14 @@ pub(crate) async fn handle(
         && let Err(forbidden) = broker.admit_node(ctx)
     {
         let err = Error::from(forbidden);
-        return response
-            .with_error_code(err.code().code())
-            .with_error_message(err.message_or_default().map(Into::into))
-            .with_controller_id(BrokerId(-1));
+        return with_error!(response, err).with_controller_id(BrokerId(-1));
     }
     let image = broker.image();
     let (brokers, controller) = match (ctx.role, broker.link().own()) {
         (ListenerRole::Broker, _) => (brokers(broker, &image, ctx, &req), broker.node_id()),
-        (ListenerRole::Controller, Some(own)) => (controllers(own, ctx), own.decisions().quorum().leader),
+        (ListenerRole::Controller, Some(own)) => {
+            (controllers(own, ctx), own.decisions().quorum().leader)
+        }
         (ListenerRole::Controller, None) => (Vec::new(), -1),
     };
     let mut response = response

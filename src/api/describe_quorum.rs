@@ -40,9 +40,7 @@ pub(crate) async fn handle(
 ) -> DescribeQuorumResponse {
     if let Err(forbidden) = ctx.access.cluster(Operation::DESCRIBE) {
         let err = Error::from(forbidden);
-        return DescribeQuorumResponse::default()
-            .with_error_code(err.code().code())
-            .with_error_message(err.message_or_default().map(Into::into));
+        return with_error!(DescribeQuorumResponse::default(), err);
     }
     let is_only_metadata_log = match &req.topics[..] {
         [topic] => {
@@ -145,10 +143,7 @@ fn node(voter: VoterState) -> Node {
 
 fn refused(index: i32) -> PartitionData {
     let err = Error::UnknownTopicOrPartition;
-    PartitionData::default()
-        .with_partition_index(index)
-        .with_error_code(err.code().code())
-        .with_error_message(err.message_or_default().map(Into::into))
+    with_error!(PartitionData::default(), err).with_partition_index(index)
 }
 
 impl_response!(DescribeQuorumResponse, quota: muted, errors: [error_code]);

@@ -23,9 +23,7 @@ pub(crate) fn handle(
 ) -> DescribeUserScramCredentialsResponse {
     if let Err(forbidden) = ctx.access.cluster(Operation::DESCRIBE) {
         let err = Error::from(forbidden);
-        return DescribeUserScramCredentialsResponse::default()
-            .with_error_code(err.code().code())
-            .with_error_message(err.message_or_default().map(Into::into));
+        return with_error!(DescribeUserScramCredentialsResponse::default(), err);
     }
     let image = broker.image();
     let mut known: BTreeMap<&str, Vec<CredentialInfo>> = BTreeMap::new();

@@ -34,10 +34,11 @@ pub(crate) fn unpack(
     let principal = principal.ok_or(ErrorCode::PrincipalDeserializationFailure)?;
     let request = request::parse(req.request_data).map_err(|_| ErrorCode::UnsupportedVersion)?;
     let api_key = request.header.api_key;
-    if !versions::OF_CONTROLLERS.contains(&api_key) && !api_key.is_own_call() {
+    if !versions::is_for_controllers(api_key) {
         return Err(ErrorCode::InvalidRequest);
     }
-    let activity = ConnectionActivity::new(&broker.services.events, (peer, 0).into(), &ctx.listener);
+    let activity =
+        ConnectionActivity::new(&broker.services.events, (peer, 0).into(), &ctx.listener);
     activity.set_principal(&principal);
     activity.set_client_id(request.header.client_id.as_deref());
     let access = broker.access(&principal, peer, api_key);

@@ -24,9 +24,7 @@ pub(crate) fn handle(
 ) -> ListPartitionReassignmentsResponse {
     if let Err(forbidden) = ctx.access.cluster(Operation::DESCRIBE) {
         let err = Error::from(forbidden);
-        return ListPartitionReassignmentsResponse::default()
-            .with_error_code(err.code().code())
-            .with_error_message(err.message_or_default().map(Into::into));
+        return with_error!(ListPartitionReassignmentsResponse::default(), err);
     }
     let image = broker.image();
     let topics = match &req.topics {

@@ -3,8 +3,7 @@
 //! The ranges are those of Apache Kafka 4.4.0, from which the codec (the `kafka-protocol` crate) is generated. An API that is not in the
 //! table is not advertised, and a client that sends it anyway has its connection closed, as in Apache Kafka.
 //!
-//! [`OF_CONTROLLERS`] lists the APIs of a controller's listener. `docs/compatibility.md` has this table for users, and a test compares the
-//! two.
+//! `docs/compatibility.md` has this table for users, and a test compares the two.
 
 use crate::{api::ApiKey, between_brokers, own_call};
 
@@ -150,37 +149,15 @@ pub const OF_CONTROLLERS_ALONE: &[ApiKey] = &[
     ApiKey::UpdateRaftVoter,
 ];
 
-/// The other APIs that a controller's listener serves, as in Apache Kafka: Fetch for the metadata log, and the requests that describe or
-/// change the cluster.
-pub const OF_CONTROLLERS: &[ApiKey] = &[
+/// The APIs that every listener serves for itself, as in Apache Kafka. A controller's Fetch reads the metadata log.
+const OF_EVERY_LISTENER: &[ApiKey] = &[
     ApiKey::Fetch,
     ApiKey::SaslHandshake,
     ApiKey::ApiVersions,
-    ApiKey::CreateTopics,
-    ApiKey::DeleteTopics,
     ApiKey::DescribeAcls,
-    ApiKey::CreateAcls,
-    ApiKey::DeleteAcls,
     ApiKey::DescribeConfigs,
-    ApiKey::AlterConfigs,
     ApiKey::SaslAuthenticate,
-    ApiKey::CreatePartitions,
-    ApiKey::CreateDelegationToken,
-    ApiKey::RenewDelegationToken,
-    ApiKey::ExpireDelegationToken,
-    ApiKey::ElectLeaders,
-    ApiKey::IncrementalAlterConfigs,
-    ApiKey::AlterPartitionReassignments,
-    ApiKey::ListPartitionReassignments,
-    ApiKey::AlterClientQuotas,
-    ApiKey::AlterUserScramCredentials,
-    ApiKey::DescribeQuorum,
-    ApiKey::UpdateFeatures,
     ApiKey::DescribeCluster,
-    ApiKey::UnregisterBroker,
-    ApiKey::AddRaftVoter,
-    ApiKey::RemoveRaftVoter,
-    ApiKey::UnregisterController,
 ];
 
 /// The APIs that a broker forwards to a controller in another process, as in Apache Kafka.
@@ -207,6 +184,11 @@ pub const PASSED_ON: &[ApiKey] = &[
     ApiKey::RemoveRaftVoter,
     ApiKey::UnregisterController,
 ];
+
+/// Whether a client may send `key` to a controller's listener. An own call whose route leads to a broker is refused by its handler.
+pub fn is_for_controllers(key: ApiKey) -> bool {
+    OF_EVERY_LISTENER.contains(&key) || PASSED_ON.contains(&key) || key.is_own_call()
+}
 
 /// Returns the versions in which `key` is served, or `None` if it is not served.
 pub fn served(key: ApiKey) -> Option<VersionRange> {

@@ -74,6 +74,15 @@ macro_rules! impl_response {
     (@encode $body:ident, $header:ident, own_schema) => { $body.to_frame($header) };
 }
 
+/// Gives a response, or a part of one, the code of a `request::Error` and its message, or else Kafka's default one.
+macro_rules! with_error {
+    ($body:expr, $err:expr) => {{
+        let err = &$err;
+        let message = err.message_or_default().map(Into::into);
+        $body.with_error_code(err.code().code()).with_error_message(message)
+    }};
+}
+
 /// Calls `$each` with error codes of `$body`. The last argument is one of:
 ///
 /// - paths to the codes, in which all fields but the last are lists: `[error_code, topics.partitions.error_code]`;

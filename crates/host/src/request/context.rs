@@ -78,14 +78,12 @@ pub enum ListenerRole {
 }
 
 impl ListenerRole {
-    /// Whether a listener with this role serves the API. Every listener takes an own call, and refuses it if its route leads to another.
+    /// Whether a listener with this role serves the API.
     pub fn serves(self, key: ApiKey) -> bool {
         match self {
             Self::Broker => !versions::OF_CONTROLLERS_ALONE.contains(&key),
             Self::Controller => {
-                versions::OF_CONTROLLERS.contains(&key)
-                    || versions::OF_CONTROLLERS_ALONE.contains(&key)
-                    || key.is_own_call()
+                versions::is_for_controllers(key) || versions::OF_CONTROLLERS_ALONE.contains(&key)
             }
         }
     }
