@@ -181,9 +181,7 @@ impl Client {
         match described_group!(self, id, 1, &request) {
             Ok(group) => return Ok(consumer_group(group, coordinator)),
             // The group may use the classic protocol, or the broker may know no other.
-            Err(Error::Refused(it)) if matches!(it.code, GroupIdNotFound | UnsupportedVersion) => {
-                ()
-            }
+            Err(Error::Refused(it)) if matches!(it.code, GroupIdNotFound | UnsupportedVersion) => {}
             Err(Error::Peer(peer::Error::Unserved { .. })) => (),
             Err(err) => return Err(err),
         }
