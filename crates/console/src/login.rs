@@ -21,7 +21,6 @@ use crate::{
     Console,
     context::Params,
     node::{HttpVisitor, Login},
-    sessions::Sessions,
     ui,
 };
 
