@@ -8,7 +8,7 @@ use protocol::{
     records::{EncodedRecord, control::ControlRecord},
 };
 
-use crate::{StateMachine, RecordOrigin, ProducerIdAndEpoch};
+use crate::{ProducerIdAndEpoch, RecordOrigin, StateMachine};
 
 /// The size limit of a decompressed batch. It is generous, because coordinators wrote the batches and bounded each client's part then.
 pub const DECOMPRESSED_MAX: usize = 256 << 20;

@@ -13,7 +13,6 @@ mod members;
 mod offsets;
 mod protocols;
 pub mod rebalance;
-mod record;
 mod refusal;
 pub mod request;
 pub mod share;
@@ -40,13 +39,15 @@ use self::{
     classic::ClassicGroup,
     consumer::ConsumerGroup,
     offsets::OffsetStore,
-    rebalance::{RebalanceCause, Rebalance},
+    rebalance::{Rebalance, RebalanceCause},
     request::{GroupRequest, GroupResponse},
     share::{InitializeStates, ShareGroup},
     stats::GroupStats,
     streams::StreamsGroup,
 };
-use crate::{Env, StateMachine, RecordOrigin, RequestResult, ProducerIdAndEpoch, Ticket, timers::Timers};
+use crate::{
+    Env, ProducerIdAndEpoch, RecordOrigin, RequestResult, StateMachine, Ticket, timers::Timers,
+};
 
 pub type Effects = crate::Effects<GroupCoordinator>;
 
@@ -54,7 +55,6 @@ pub type Effects = crate::Effects<GroupCoordinator>;
 #[derive(Debug, Default)]
 pub struct GroupCoordinator {
     groups: HashMap<Arc<str>, Group>,
-    classic: classic::ClassicStats,
     offsets: OffsetStore,
     timers: Timers<GroupTimer>,
     stats: Arc<GroupStats>,
@@ -127,6 +127,18 @@ impl GroupCoordinator {
     }
 }
 
+/// Evaluates an expression for a group of any type.
+macro_rules! any_type {
+    ($any:expr, $group:ident => $body:expr) => {
+        match $any {
+            Group::Classic($group) => $body,
+            Group::Consumer($group) => $body,
+            Group::Share($group) => $body,
+            Group::Streams($group) => $body,
+        }
+    };
+}
+
 impl Group {
     /// Checks that the sender may commit offsets. A consumer outside the group sends a negative epoch and an empty member id.
     fn check_commit(&self, commit: &OffsetCommitter<'_>) -> Result<(), ErrorCode> {
@@ -166,22 +178,12 @@ impl Group {
 
     /// Returns the tombstones of all the group's records, except its offsets.
     fn tombstones(&self, group_id: &str) -> Vec<GroupRecord> {
-        match self {
-            Self::Classic(group) => group.tombstones(group_id),
-            Self::Consumer(group) => group.tombstones(group_id),
-            Self::Share(group) => group.tombstones(group_id),
-            Self::Streams(group) => group.tombstones(group_id),
-        }
+        any_type!(self, group => group.tombstones(group_id))
     }
 
     /// Returns whether a member subscribes to the topic. The topic's offsets then neither expire nor can be deleted.
     fn is_subscribed_to(&self, topic: &str) -> bool {
-        match self {
-            Self::Classic(group) => group.is_subscribed_to(topic),
-            Self::Consumer(group) => group.is_subscribed_to(topic),
-            Self::Share(group) => group.is_subscribed_to(topic),
-            Self::Streams(group) => group.is_subscribed_to(topic),
-        }
+        any_type!(self, group => group.is_subscribed_to(topic))
     }
 
     /// Returns when the retention of the group's offsets begins, or `None` while they do not expire.
@@ -211,30 +213,15 @@ impl Group {
 
     /// Returns the name of the group's state in ListGroups.
     fn state(&self) -> &'static str {
-        match self {
-            Self::Classic(group) => group.state(),
-            Self::Consumer(group) => group.state(),
-            Self::Share(group) => group.state(),
-            Self::Streams(group) => group.state(),
-        }
+        any_type!(self, group => group.state())
     }
 
     fn member_count(&self) -> usize {
-        match self {
-            Self::Classic(group) => group.member_count(),
-            Self::Consumer(group) => group.member_count(),
-            Self::Share(group) => group.member_count(),
-            Self::Streams(group) => group.member_count(),
-        }
+        any_type!(self, group => group.member_count())
     }
 
     fn is_empty(&self) -> bool {
-        match self {
-            Self::Classic(group) => group.is_empty(),
-            Self::Consumer(group) => group.is_empty(),
-            Self::Share(group) => group.is_empty(),
-            Self::Streams(group) => group.is_empty(),
-        }
+        any_type!(self, group => group.is_empty())
     }
 }
 
@@ -307,7 +294,7 @@ impl StateMachine for GroupCoordinator {
     }
 
     fn encode(record: &GroupRecord, out: &mut EncodedRecord) -> Result<(), EncodeError> {
-        record::encode(record, out)
+        record.encode(record_version(record), out)
     }
 
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<GroupRecord>, DecodeError> {
@@ -324,7 +311,9 @@ impl StateMachine for GroupCoordinator {
             GroupRequest::Heartbeat(heartbeat) => self.heartbeat(ticket, heartbeat, env),
             GroupRequest::Leave(leave) => self.leave(ticket, leave, env),
             GroupRequest::Commit(commit) => self.commit(ticket, commit, env),
-            GroupRequest::CommitInTransaction(commit) => self.commit_in_transaction(ticket, commit, env),
+            GroupRequest::CommitInTransaction(commit) => {
+                self.commit_in_transaction(ticket, commit, env)
+            }
             GroupRequest::FetchOffsets(fetch) => self.fetch_offsets(ticket, fetch, env),
             GroupRequest::DeleteOffsets(delete) => self.delete_offsets(ticket, delete, env),
             GroupRequest::Delete(group_ids) => self.delete(ticket, group_ids, env),
@@ -334,14 +323,22 @@ impl StateMachine for GroupCoordinator {
                 self.consumer_heartbeat(ticket, heartbeat, env)
             }
             GroupRequest::Resolved(resolution) => self.resolved(ticket, resolution, env),
-            GroupRequest::ConsumerDescribe(group_ids) => self.consumer_describe(ticket, &group_ids, env),
+            GroupRequest::ConsumerDescribe(group_ids) => {
+                self.consumer_describe(ticket, &group_ids, env)
+            }
             GroupRequest::ShareHeartbeat(heartbeat) => self.share_heartbeat(ticket, heartbeat, env),
             GroupRequest::ShareDescribe(group_ids) => self.share_describe(ticket, &group_ids, env),
-            GroupRequest::StreamsHeartbeat(heartbeat) => self.streams_heartbeat(ticket, heartbeat, env),
-            GroupRequest::StreamsDescribe(group_ids) => self.streams_describe(ticket, &group_ids, env),
+            GroupRequest::StreamsHeartbeat(heartbeat) => {
+                self.streams_heartbeat(ticket, heartbeat, env)
+            }
+            GroupRequest::StreamsDescribe(group_ids) => {
+                self.streams_describe(ticket, &group_ids, env)
+            }
             GroupRequest::ShareInitialized(states) => self.share_initialized(ticket, &states, env),
             GroupRequest::ShareStates(group) => self.share_states(ticket, &group.0),
-            GroupRequest::ShareStatesChanged(changed) => self.share_states_changed(ticket, changed, env),
+            GroupRequest::ShareStatesChanged(changed) => {
+                self.share_states_changed(ticket, changed, env)
+            }
             GroupRequest::ShareDeleting(deleting) => self.share_deleting(ticket, &deleting.0, env),
             GroupRequest::LogStarts(starts) => self.note_log_starts(ticket, starts),
         };
@@ -373,7 +370,9 @@ impl StateMachine for GroupCoordinator {
             | R::ShareGroupTargetAssignmentMetadata { .. }
             | R::ShareGroupTargetAssignmentMember { .. }
             | R::ShareGroupCurrentMemberAssignment { .. }
-            | R::ShareGroupStatePartitionMetadata { .. } => self.replay_member(record, GroupKind::Share),
+            | R::ShareGroupStatePartitionMetadata { .. } => {
+                self.replay_member(record, GroupKind::Share)
+            }
             R::StreamsGroupMetadata { .. }
             | R::StreamsGroupMemberMetadata { .. }
             | R::StreamsGroupTargetAssignmentMetadata { .. }
@@ -431,6 +430,17 @@ impl StateMachine for GroupCoordinator {
     ) -> Vec<(Ticket, RequestResult<Self>)> {
         self.offsets_append_failed(&records, env);
         self.classic_append_failed(&records, code, env)
+    }
+}
+
+/// Returns the version that Apache Kafka writes. For some records that is not the newest, so that an older broker can read them after a
+/// downgrade.
+fn record_version(record: &GroupRecord) -> i16 {
+    match record {
+        // Only version 1 has an expiry timestamp, which only old clients set.
+        GroupRecord::OffsetCommit { value: Some(value), .. } if value.expire_timestamp != -1 => 1,
+        GroupRecord::GroupMetadata { .. } => 3,
+        other => other.latest_version(),
     }
 }
 

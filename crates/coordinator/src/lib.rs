@@ -107,7 +107,11 @@ type AfterAppendFn<M> =
 impl<M: StateMachine> AfterAppend<M> {
     /// `follow` receives the result of the append, and returns responses that are sent at once.
     pub(crate) fn new(
-        follow: impl FnOnce(&mut M, Result<(), ErrorCode>, &mut Env<'_>) -> Vec<(Ticket, RequestResult<M>)>
+        follow: impl FnOnce(
+            &mut M,
+            Result<(), ErrorCode>,
+            &mut Env<'_>,
+        ) -> Vec<(Ticket, RequestResult<M>)>
         + 'static,
     ) -> Self {
         Self(Box::new(follow))
@@ -229,13 +233,13 @@ pub trait StateMachine: Sized + Send + 'static {
     fn set_record_timestamp(&mut self, _timestamp: i64) {}
 
     /// Ends a transaction: the records replayed for this producer take effect, or are discarded.
-    fn end_transaction(&mut self, producer: ProducerIdAndEpoch, commit: bool);
+    fn end_transaction(&mut self, _producer: ProducerIdAndEpoch, _commit: bool) {}
 
     /// Runs once, after the whole log has been replayed and before the first request.
     fn loaded(&mut self, env: &mut Env<'_>) -> Effects<Self>;
 
     /// Runs when the cluster image has changed. Topics may have been created, deleted or given more partitions.
-    fn image_changed(&mut self, env: &mut Env<'_>);
+    fn image_changed(&mut self, _env: &mut Env<'_>) {}
 
     /// Returns the time at which [`StateMachine::tick`] must next be called, on the clock of [`Env::steady_now`].
     fn next_deadline(&self) -> Option<i64>;
@@ -247,8 +251,10 @@ pub trait StateMachine: Sized + Send + 'static {
     /// the responses for other waiting requests. Further work is scheduled through [`StateMachine::next_deadline`].
     fn append_failed(
         &mut self,
-        records: Vec<Self::Record>,
-        code: ErrorCode,
-        env: &mut Env<'_>,
-    ) -> Vec<(Ticket, RequestResult<Self>)>;
+        _records: Vec<Self::Record>,
+        _code: ErrorCode,
+        _env: &mut Env<'_>,
+    ) -> Vec<(Ticket, RequestResult<Self>)> {
+        Vec::new()
+    }
 }

@@ -33,7 +33,7 @@ use self::{
     state::ShareState,
 };
 use crate::{
-    Env, StateMachine, RecordOrigin, RequestResult, ProducerIdAndEpoch, Ticket, deleted_topics::DeletedTopics, timers::Timers,
+    Env, RecordOrigin, StateMachine, Ticket, deleted_topics::DeletedTopics, timers::Timers,
 };
 
 pub type Effects = crate::Effects<ShareCoordinator>;
@@ -156,9 +156,6 @@ impl StateMachine for ShareCoordinator {
         }
     }
 
-    /// This topic has no transactional writes.
-    fn end_transaction(&mut self, _producer: ProducerIdAndEpoch, _commit: bool) {}
-
     fn loaded(&mut self, env: &mut Env<'_>) -> Effects {
         let prune_at = env.steady_now + env.config.share.state_topic_prune_interval_ms;
         self.timers.set(ShareTimer::Prune, prune_at);
@@ -180,16 +177,6 @@ impl StateMachine for ShareCoordinator {
             ShareTimer::DropDeletedTopics => self.drop_deleted_topics(env),
         })
     }
-
-    /// The work is retried when its timer next fires.
-    fn append_failed(
-        &mut self,
-        _records: Vec<ShareRecord>,
-        _code: ErrorCode,
-        _env: &mut Env<'_>,
-    ) -> Vec<(Ticket, RequestResult<Self>)> {
-        Vec::new()
-    }
 }
 
 impl ShareCoordinator {
@@ -202,8 +189,8 @@ impl ShareCoordinator {
 
     /// Requests the deletion of the log up to the oldest snapshot that is needed, and writes new snapshots of the states that hold it back.
     fn prune(&mut self, env: &Env<'_>) -> Effects {
-        let allowed =
-            RECORDS_PER_STATE_MAX * i64::try_from(self.states.len().max(STATES_PER_BATCH)).unwrap_or(i64::MAX);
+        let allowed = RECORDS_PER_STATE_MAX
+            * i64::try_from(self.states.len().max(STATES_PER_BATCH)).unwrap_or(i64::MAX);
         let is_old =
             |kept: &&StoredShare| kept.snapshot_offset.saturating_add(allowed) < self.newest;
         let old = self.states.iter().filter(|(_, kept)| is_old(kept));

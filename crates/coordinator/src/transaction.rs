@@ -46,9 +46,11 @@ use tracing::info;
 
 use self::{
     request::{TxnFilter, TxnRequest, TxnResponse},
-    state::{RecentAborts, TxnTransition, TxnPartitions, TxnState, TxnStatus, Transaction},
+    state::{RecentAborts, Transaction, TxnPartitions, TxnState, TxnStatus, TxnTransition},
 };
-use crate::{Env, StateMachine, RecordOrigin, RequestResult, ProducerIdAndEpoch, Ticket, timers::Timers};
+use crate::{
+    Env, ProducerIdAndEpoch, RecordOrigin, RequestResult, StateMachine, Ticket, timers::Timers,
+};
 
 pub type Effects = crate::Effects<TransactionCoordinator>;
 
@@ -105,42 +107,8 @@ impl StateMachine for TransactionCoordinator {
 
     fn handle(&mut self, ticket: Ticket, request: TxnRequest, env: &mut Env<'_>) -> Effects {
         self.clock_offset = env.steady_now - env.now;
-        let decided = match request {
-            TxnRequest::Init { transactional_id, expected, timeout_ms, new_id } => {
-                self.init(&transactional_id, expected, timeout_ms, new_id, env)
-            }
-            TxnRequest::Add { transactional_id, producer, partitions, client_version } => self
-                .find(&transactional_id)
-                .and_then(|known| known.add(producer, &partitions, client_version, env.now))
-                .map(|next| self.carry_out(&transactional_id, next, env, |_| TxnResponse::Done)),
-            TxnRequest::Verify { transactional_id, producer, partitions } => {
-                self.verify(&transactional_id, producer, partitions).map(RequestOutcome::respond)
-            }
-            TxnRequest::End { transactional_id, producer, commit, bumps, new_id } => self
-                .find(&transactional_id)
-                .and_then(|known| {
-                    if bumps {
-                        known.end_and_bump(producer, commit, new_id, env.now)
-                    } else {
-                        known.end(producer, commit, env.now)
-                    }
-                })
-                .map(|next| {
-                    let response_of = |state: &TxnState| TxnResponse::Producer(state.producer_afterwards());
-                    self.carry_out(&transactional_id, next, env, response_of)
-                }),
-            TxnRequest::MarkersWritten { transactional_id, producer, new_id } => {
-                self.markers_written(&transactional_id, producer, new_id, env)
-            }
-            TxnRequest::Describe(transactional_id) => self
-                .describe(&transactional_id)
-                .map(|described| RequestOutcome::respond(TxnResponse::Described(Box::new(described)))),
-            TxnRequest::List(filter) => {
-                Ok(RequestOutcome::respond(TxnResponse::Listed(self.list(&filter, env))))
-            }
-        };
-        match decided {
-            Ok(decided) => decided.effects(ticket),
+        match self.decide(request, env) {
+            Ok((effects, response)) => Effects { responses: vec![(ticket, response)], ..effects },
             Err(code) => Effects::respond(ticket, Err(code)),
         }
     }
@@ -171,9 +139,6 @@ impl StateMachine for TransactionCoordinator {
         }
     }
 
-    /// This topic has no transactional writes.
-    fn end_transaction(&mut self, _producer: ProducerIdAndEpoch, _commit: bool) {}
-
     fn loaded(&mut self, env: &mut Env<'_>) -> Effects {
         let check_interval = env.config.transactions.remove_expired_interval_ms;
         self.timers.set(TxnTimer::Forget, env.steady_now + check_interval);
@@ -189,8 +154,6 @@ impl StateMachine for TransactionCoordinator {
         let tasks = prepared.map(|(id, known)| write_markers(id, known.state()));
         Effects { tasks: tasks.collect(), ..Effects::default() }
     }
-
-    fn image_changed(&mut self, _env: &mut Env<'_>) {}
 
     fn next_deadline(&self) -> Option<i64> {
         self.timers.next()
@@ -250,27 +213,8 @@ impl StateMachine for TransactionCoordinator {
     }
 }
 
-/// The outcome of a request.
-struct RequestOutcome {
-    append: Vec<TransactionRecord>,
-    tasks: Vec<WriteMarkers>,
-    response: Result<TxnResponse, ErrorCode>,
-}
-
-impl RequestOutcome {
-    fn respond(response: TxnResponse) -> Self {
-        Self { append: Vec::new(), tasks: Vec::new(), response: Ok(response) }
-    }
-
-    fn effects(self, ticket: Ticket) -> Effects {
-        Effects {
-            append: self.append,
-            tasks: self.tasks,
-            responses: vec![(ticket, self.response)],
-            ..Effects::default()
-        }
-    }
-}
+/// The effects of a request and its response, or the code that refuses it without any effect.
+type TxnDecision = Result<(Effects, RequestResult<TransactionCoordinator>), ErrorCode>;
 
 impl TransactionCoordinator {
     fn set_deadline(&mut self, transactional_id: &Arc<str>, state: &TxnState) {
@@ -285,25 +229,53 @@ impl TransactionCoordinator {
         self.transactions.get(transactional_id).ok_or(ErrorCode::InvalidProducerIdMapping)
     }
 
+    fn decide(&mut self, request: TxnRequest, env: &Env<'_>) -> TxnDecision {
+        let response = match request {
+            TxnRequest::Init { transactional_id: id, expected, timeout_ms, new_id } => {
+                let next = self.init(&id, expected, timeout_ms, new_id, env)?;
+                return self.carry_out(&id, next, env, |state| match state.status {
+                    TxnStatus::Empty => Ok(TxnResponse::Producer(state.producer)),
+                    _ => Err(ErrorCode::ConcurrentTransactions),
+                });
+            }
+            TxnRequest::Add { transactional_id: id, producer, partitions, client_version } => {
+                let next = self.find(&id)?.add(producer, &partitions, client_version, env.now)?;
+                return self.carry_out(&id, next, env, |_| Ok(TxnResponse::Done));
+            }
+            TxnRequest::End { transactional_id: id, producer, commit, bumps, new_id } => {
+                let next = match bumps {
+                    true => self.find(&id)?.end_and_bump(producer, commit, new_id, env.now)?,
+                    false => self.find(&id)?.end(producer, commit, env.now)?,
+                };
+                return self.carry_out(&id, next, env, |state| {
+                    Ok(TxnResponse::Producer(state.producer_afterwards()))
+                });
+            }
+            TxnRequest::MarkersWritten { transactional_id: id, producer, new_id } => {
+                let next = self.markers_written(&id, producer, new_id, env)?;
+                return self.carry_out(&id, next, env, |_| Ok(TxnResponse::Done));
+            }
+            TxnRequest::Verify { transactional_id: id, producer, partitions } => {
+                self.verify(&id, producer, partitions)?
+            }
+            TxnRequest::Describe(id) => TxnResponse::Described(Box::new(self.describe(&id)?)),
+            TxnRequest::List(filter) => TxnResponse::Listed(self.list(&filter, env)),
+        };
+        Ok((Effects::default(), Ok(response)))
+    }
+
     fn init(
         &mut self,
-        transactional_id: &Arc<str>,
+        transactional_id: &str,
         expected: Option<ProducerIdAndEpoch>,
         timeout_ms: i32,
         new_id: Option<i64>,
         env: &Env<'_>,
-    ) -> Result<RequestOutcome, ErrorCode> {
+    ) -> Result<TxnTransition, ErrorCode> {
         let Some(known) = self.transactions.get_mut(transactional_id) else {
-            let Some(id) = new_id else {
-                return Ok(RequestOutcome::respond(TxnResponse::NeedsId));
-            };
             // The id is unknown, so the producer id and epoch that the client claims cannot be checked and are ignored.
-            let state = TxnState::fresh(id, timeout_ms, env.now);
-            return Ok(RequestOutcome {
-                append: vec![record::of_state(transactional_id, &state)],
-                tasks: Vec::new(),
-                response: Ok(TxnResponse::Producer(state.producer)),
-            });
+            let state = new_id.map(|id| TxnState::fresh(id, timeout_ms, env.now));
+            return Ok(state.map_or(TxnTransition::NeedsId, TxnTransition::Write));
         };
         let next = known.init(expected, timeout_ms, new_id, env.now)?;
         if let (TxnTransition::Write(state), Some(expected)) = (&next, expected)
@@ -311,43 +283,31 @@ impl TransactionCoordinator {
         {
             known.remember(state.producer, expected.epoch);
         }
-        Ok(self
-            .carry_out(transactional_id, next, env, |state| match state.status {
-                TxnStatus::Empty => TxnResponse::Producer(state.producer),
-                _ => TxnResponse::Done,
-            })
-            .refused_if(TxnResponse::Done, ErrorCode::ConcurrentTransactions))
+        Ok(next)
     }
 
-    /// Returns the records and tasks of a transition. `response_of` builds the response from the resulting state.
+    /// Returns the effects of a transition. `response_of` builds the response from the resulting state.
     fn carry_out(
         &self,
         transactional_id: &Arc<str>,
         next: TxnTransition,
         env: &Env<'_>,
-        response_of: impl Fn(&TxnState) -> TxnResponse,
-    ) -> RequestOutcome {
-        if cfg!(debug_assertions)
-            && let (TxnTransition::Write(state), Ok(known)) = (&next, self.find(transactional_id))
-        {
-            known.state().assert_transition(state);
+        response_of: impl Fn(&TxnState) -> RequestResult<Self>,
+    ) -> TxnDecision {
+        let known = self.find(transactional_id).map(Transaction::state);
+        let state = match next {
+            TxnTransition::NeedsId => return Ok((Effects::default(), Ok(TxnResponse::NeedsId))),
+            TxnTransition::Unchanged => return Ok((Effects::default(), response_of(known?))),
+            TxnTransition::Write(state) => state,
+        };
+        if let Ok(known) = known {
+            known.assert_transition(&state);
         }
-        match next {
-            TxnTransition::NeedsId => RequestOutcome::respond(TxnResponse::NeedsId),
-            TxnTransition::Unchanged => match self.transactions.get(transactional_id) {
-                Some(known) => RequestOutcome::respond(response_of(known.state())),
-                None => RequestOutcome::respond(TxnResponse::Done),
-            },
-            TxnTransition::Write(state) if state.status.is_prepared() => {
-                let (append, tasks) = prepare(transactional_id, &state, env.now);
-                RequestOutcome { append, tasks, response: Ok(response_of(&state)) }
-            }
-            TxnTransition::Write(state) => RequestOutcome {
-                append: vec![record::of_state(transactional_id, &state)],
-                tasks: Vec::new(),
-                response: Ok(response_of(&state)),
-            },
-        }
+        let (append, tasks) = match state.status.is_prepared() {
+            true => prepare(transactional_id, &state, env.now),
+            false => (vec![record::of_state(transactional_id, &state)], Vec::new()),
+        };
+        Ok((Effects { append, tasks, ..Effects::default() }, response_of(&state)))
     }
 
     fn verify(
@@ -367,26 +327,19 @@ impl TransactionCoordinator {
 
     fn markers_written(
         &self,
-        transactional_id: &Arc<str>,
+        transactional_id: &str,
         producer: ProducerIdAndEpoch,
         new_id: Option<i64>,
         env: &Env<'_>,
-    ) -> Result<RequestOutcome, ErrorCode> {
+    ) -> Result<TxnTransition, ErrorCode> {
         let state = self.find(transactional_id)?.state();
         if state.producer != producer || !state.status.is_prepared() {
             return Err(ErrorCode::InvalidTxnState);
         }
         if state.needs_successor() && new_id.is_none() {
-            return Ok(RequestOutcome::respond(TxnResponse::NeedsId));
+            return Ok(TxnTransition::NeedsId);
         }
-        let completed = state.completed(new_id, env.now);
-        let completed = completed.ok_or(ErrorCode::InvalidTxnState)?;
-        state.assert_transition(&completed);
-        Ok(RequestOutcome {
-            append: vec![record::of_state(transactional_id, &completed)],
-            tasks: Vec::new(),
-            response: Ok(TxnResponse::Done),
-        })
+        state.completed(new_id, env.now).map(TxnTransition::Write).ok_or(ErrorCode::InvalidTxnState)
     }
 
     fn describe(&self, transactional_id: &str) -> Result<Described, ErrorCode> {
@@ -461,15 +414,6 @@ impl TransactionCoordinator {
     pub fn aborts(&self) -> impl Iterator<Item = (&Arc<str>, &TxnState, RecentAborts)> {
         let aborted = self.transactions.iter().filter(|(_, it)| 0 < it.aborts.count);
         aborted.map(|(id, known)| (id, known.state(), known.aborts))
-    }
-}
-
-impl RequestOutcome {
-    fn refused_if(mut self, response: TxnResponse, code: ErrorCode) -> Self {
-        if self.response.as_ref() == Ok(&response) {
-            self.response = Err(code);
-        }
-        self
     }
 }
 

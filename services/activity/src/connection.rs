@@ -9,7 +9,10 @@ use std::{
     cmp::Reverse,
     hash::{BuildHasher, Hash},
     net::SocketAddr,
-    sync::{Arc, atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed}},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 

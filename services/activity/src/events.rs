@@ -10,7 +10,7 @@ use std::{
 };
 
 use console::reports::events::{Event, EventKind, RefusalReason};
-use coordinator::group::rebalance::{RebalanceCause, Rebalance};
+use coordinator::group::rebalance::{Rebalance, RebalanceCause};
 use network::clock;
 use parking_lot::Mutex;
 
@@ -39,7 +39,9 @@ impl RecentEvents {
     }
 
     pub fn record_rebalance(&self, rebalance: Rebalance) {
-        self.starts.lock().note_rebalance(&rebalance.group_id, RebalanceCause::of(&rebalance.cause));
+        self.starts
+            .lock()
+            .note_rebalance(&rebalance.group_id, RebalanceCause::of(&rebalance.cause));
         let member = rebalance.member.map(|it| {
             let host = it.client_host.trim_start_matches('/');
             format!("{} at {host}", it.client_id)
@@ -91,9 +93,8 @@ pub(super) fn cut(text: &str, max: usize) -> String {
 fn with_cut_texts(mut kind: EventKind) -> EventKind {
     let (client, mut texts) = match &mut kind {
         EventKind::RefusedBatch { client, topic, reason, .. } => match reason {
-            RefusalReason::SchemaViolation(Some(message)) | RefusalReason::Other { message, .. } => {
-                (Some(client), vec![topic, message])
-            }
+            RefusalReason::SchemaViolation(Some(message))
+            | RefusalReason::Other { message, .. } => (Some(client), vec![topic, message]),
             _ => (Some(client), vec![topic]),
         },
         EventKind::OversizedRequest { client, .. } => (Some(client), Vec::new()),
@@ -106,9 +107,9 @@ fn with_cut_texts(mut kind: EventKind) -> EventKind {
             None => (Some(client), vec![resource_name]),
         },
         EventKind::Rebalance { group, member, cause } => (None, vec![group, member, cause]),
-        EventKind::LeaderChange { .. } | EventKind::IsrChange { .. } | EventKind::Fencing { .. } => {
-            (None, Vec::new())
-        }
+        EventKind::LeaderChange { .. }
+        | EventKind::IsrChange { .. }
+        | EventKind::Fencing { .. } => (None, Vec::new()),
     };
     if let Some(client) = client {
         texts.extend([&mut client.id, &mut client.principal]);

@@ -13,7 +13,7 @@ use std::{
 };
 
 use cluster::ClusterImage;
-use console::reports::history::{MetricLine, MetricLines, STEP_MS, HistorySubject, VALUES_MAX};
+use console::reports::history::{HistorySubject, MetricLine, MetricLines, STEP_MS, VALUES_MAX};
 use coordinator::group::GroupCoordinator;
 use coordinators::runtime::CoordinatorRuntime;
 use network::{clock, task};
@@ -151,7 +151,11 @@ impl MetricHistory {
 
 impl BusiestSubjects {
     /// Adds the samples of all subjects at `now`, a multiple of [`STEP_MS`]. A subject without one gets a gap.
-    pub fn record<const N: usize>(&self, now: i64, samples: impl IntoIterator<Item = SubjectSample<N>>) {
+    pub fn record<const N: usize>(
+        &self,
+        now: i64,
+        samples: impl IntoIterator<Item = SubjectSample<N>>,
+    ) {
         let mut tracked = self.0.lock();
         for subject in tracked.values_mut() {
             subject.rings.advance(now);

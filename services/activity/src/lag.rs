@@ -66,7 +66,8 @@ pub fn share_lags(
     let image = host.image();
     let topic = |key: &SharePartitionKey| image.topic_by_id(key.topic_id).map(|it| &it.name);
     positions.retain(|(key, _)| topic(key).is_some_and(|topic| is_wanted(&key.group_id, topic)));
-    let place = |key: &SharePartitionKey| TopicIdPartition { topic_id: key.topic_id, index: key.partition };
+    let place =
+        |key: &SharePartitionKey| TopicIdPartition { topic_id: key.topic_id, index: key.partition };
     let places: Vec<_> = positions.iter().map(|(key, _)| place(key)).collect();
     let queued = positions.into_iter().zip(remote.extents(host, &places));
     let queued = queued.filter_map(|((key, position), extent)| {

@@ -11,7 +11,9 @@ use std::hash::Hash;
 
 use console::reports::{
     events::EventClient,
-    refusals::{self, RefusalCode, RefusalReport, RefusedRequest, RefusedResource, EventSeries, Severity},
+    refusals::{
+        self, EventSeries, RefusalCode, RefusalReport, RefusedRequest, RefusedResource, Severity,
+    },
 };
 use host::Host;
 use network::clock;
@@ -117,7 +119,8 @@ impl ConnectionActivity {
             client,
             error,
             severity,
-            resource: subject.map_or(RefusedResource::Unnamed, |it| RefusedResource::Subject(cut(it, TEXT_MAX))),
+            resource: subject
+                .map_or(RefusedResource::Unnamed, |it| RefusedResource::Subject(cut(it, TEXT_MAX))),
             settings: Vec::new(),
             message: cut(message, TEXT_MAX),
         };

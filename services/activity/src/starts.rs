@@ -48,7 +48,10 @@ pub struct PartitionStarts {
 
 impl ConsumerStarts {
     pub(crate) fn note_rebalance(&mut self, group: &str, cause: Option<RebalanceCause>) {
-        if !matches!(cause, Some(RebalanceCause::Join | RebalanceCause::Rejoin | RebalanceCause::Replacement)) {
+        if !matches!(
+            cause,
+            Some(RebalanceCause::Join | RebalanceCause::Rejoin | RebalanceCause::Replacement)
+        ) {
             return;
         }
         self.rebalance_count += 1;

@@ -18,7 +18,10 @@ pub(crate) mod subscriptions;
 
 use std::{
     net::IpAddr,
-    sync::{Arc, atomic::{AtomicU64, Ordering::Relaxed}},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 

@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
-use coordinator::group::{
-    GroupCoordinator,
-    request::{GroupResponse, TypedRequest},
+use coordinator::{
+    StateMachine,
+    group::{
+        GroupCoordinator,
+        request::{GroupResponse, TypedRequest},
+    },
 };
 use protocol::error::ErrorCode;
 use storage::producers::VerificationGuard;
@@ -30,7 +33,9 @@ impl CoordinatorRuntime<GroupCoordinator> {
         guard: VerificationGuard,
     ) -> Result<A::Response, ErrorCode> {
         let index = self.partition_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
-        let response = self.call_in_transaction(index, request.request(), guard).await;
+        let request = request.request();
+        let response =
+            self.decide(index, guard, |it, ticket, env| it.handle(ticket, request, env)).await;
         // A broker that was frozen or cut off may have a successor, which knows other members.
         if ends_member(&response) {
             self.confirm_leadership(group_id).await?;

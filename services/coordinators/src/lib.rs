@@ -79,5 +79,10 @@ pub(crate) fn shares(host: &Arc<Host>) -> Arc<CoordinatorRuntime<ShareCoordinato
             }
         }));
     };
-    CoordinatorRuntime::new(topic_name::SHARE_STATE, Arc::clone(host), ShareCoordinator::default, begin)
+    CoordinatorRuntime::new(
+        topic_name::SHARE_STATE,
+        Arc::clone(host),
+        ShareCoordinator::default,
+        begin,
+    )
 }

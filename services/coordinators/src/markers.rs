@@ -53,7 +53,10 @@ pub(super) async fn complete(groups: &GroupRuntime, job: &CoordinatorJob<Transac
 }
 
 /// Returns `false` if another coordinator must write the markers.
-async fn write_markers(groups: &GroupRuntime, job: &CoordinatorJob<TransactionCoordinator>) -> bool {
+async fn write_markers(
+    groups: &GroupRuntime,
+    job: &CoordinatorJob<TransactionCoordinator>,
+) -> bool {
     let host = groups.host();
     let WriteMarkers { producer, commit, partitions, transaction_version, transactional_id } =
         &job.task;
@@ -138,7 +141,10 @@ type MarkerPartitions = Vec<(Arc<str>, i32)>;
 
 /// Splits the partitions into local ones and remote ones by leader. A partition without a leader counts as local, where the append
 /// reports that there is no leader.
-fn by_leader(host: &Host, partitions: MarkerPartitions) -> (MarkerPartitions, BTreeMap<i32, MarkerPartitions>) {
+fn by_leader(
+    host: &Host,
+    partitions: MarkerPartitions,
+) -> (MarkerPartitions, BTreeMap<i32, MarkerPartitions>) {
     let image = host.image();
     let mut local = Vec::new();
     let mut by_node: BTreeMap<i32, MarkerPartitions> = BTreeMap::new();

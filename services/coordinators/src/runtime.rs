@@ -25,10 +25,12 @@ use std::{
 use arc_swap::ArcSwap;
 use cluster::ClusterImage;
 use coordinator::{
-    Effects, Env, StateMachine, RecordOrigin, RequestResult, ProducerIdAndEpoch, Ticket,
+    Effects, Env, ProducerIdAndEpoch, RecordOrigin, RequestResult, StateMachine, Ticket,
     batches::{DECOMPRESSED_MAX, batch_of},
 };
-use host::{Host, leader::LeaderClient, process::log_throttle::LogThrottle, request::Error as ApiError};
+use host::{
+    Host, leader::LeaderClient, process::log_throttle::LogThrottle, request::Error as ApiError,
+};
 use network::{
     clock,
     disk_lock::{DiskLock, MutexGuard},
@@ -190,22 +192,17 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
     }
 
     /// Works like [`Self::call`], for a caller that knows the partition.
-    pub async fn call_partition(self: &Arc<Self>, index: i32, request: M::Request) -> RequestResult<M> {
-        self.call_in_transaction(index, request, VerificationGuard::Unverified).await
-    }
-
-    /// Works like [`Self::call_partition`], for a request that may write transactional records. `guard` is the result of verifying the
-    /// transaction.
-    pub(crate) async fn call_in_transaction(
+    pub async fn call_partition(
         self: &Arc<Self>,
         index: i32,
         request: M::Request,
-        guard: VerificationGuard,
     ) -> RequestResult<M> {
+        let guard = VerificationGuard::Unverified;
         self.decide(index, guard, |machine, ticket, env| machine.handle(ticket, request, env)).await
     }
 
-    /// Works like [`Self::call_in_transaction`], with `decision` in the place of [`StateMachine::handle`].
+    /// Works like [`Self::call_partition`], with `decision` in the place of [`StateMachine::handle`]. `guard` is the result of verifying
+    /// the transaction whose records the decision may write.
     pub async fn decide(
         self: &Arc<Self>,
         index: i32,
@@ -368,7 +365,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
             let Some(effects) = self.with_env(shard, |env| active.machine.tick(env)) else {
                 return false;
             };
-            self.apply_effects(shard, active, effects);
+            self.apply_effects(shard, active, effects, VerificationGuard::Unverified);
         }
         true
     }
@@ -432,22 +429,13 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
             active.waiting.insert(number, sender);
             let ticket = Ticket::new(number);
             let effects = self.with_env(shard, |env| decision(&mut active.machine, ticket, env));
-            self.apply_effects_in_transaction(shard, active, effects, guard);
+            self.apply_effects(shard, active, effects, guard);
             receiver
         })
     }
 
     /// Appends and replays the records, sends the responses, and starts the tasks.
     fn apply_effects(
-        self: &Arc<Self>,
-        shard: &Shard<M>,
-        active: &mut ActiveShard<M>,
-        effects: Effects<M>,
-    ) {
-        self.apply_effects_in_transaction(shard, active, effects, VerificationGuard::Unverified);
-    }
-
-    fn apply_effects_in_transaction(
         self: &Arc<Self>,
         shard: &Shard<M>,
         active: &mut ActiveShard<M>,

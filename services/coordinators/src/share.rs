@@ -39,8 +39,8 @@ use cluster::ResourceKind;
 use config::{OffsetReset, ShareGroupConfig};
 use coordinator::{
     share::{
-        SharePartitionKey, ShareCoordinator,
-        request::{ShareRequest, ShareResponse, DeliveryState},
+        ShareCoordinator, SharePartitionKey,
+        request::{DeliveryState, ShareRequest, ShareResponse},
     },
     timers::Timers,
 };
@@ -61,7 +61,10 @@ pub use self::{
     delivery::{DeliveredRecords, DeliveryLimits},
 };
 use self::{
-    partition::{AcknowledgeType, OffsetRange, AcknowledgeError, DeliveryRules, SharePartition, StoredRange, OutcomeWrite},
+    partition::{
+        AcknowledgeError, AcknowledgeType, DeliveryRules, OffsetRange, OutcomeWrite,
+        SharePartition, StoredRange,
+    },
     session::{SessionMember, ShareSessions, TopicIdPartition},
     stats::{ShareCounters, ShareStats},
 };

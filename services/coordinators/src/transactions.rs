@@ -40,7 +40,8 @@ impl TransactionService {
             });
         };
         let empty = TransactionCoordinator::default;
-        let runtime = CoordinatorRuntime::new(topic_name::TRANSACTIONS, Arc::clone(host), empty, begin);
+        let runtime =
+            CoordinatorRuntime::new(topic_name::TRANSACTIONS, Arc::clone(host), empty, begin);
         Self { runtime, completed }
     }
 

@@ -105,7 +105,10 @@ pub async fn verify(
 }
 
 /// Returns the request for a coordinator on this broker, and the time for which it is retried.
-fn local_request(transactions: &TransactionService, verification: &TxnVerification) -> (TxnRequest, Duration) {
+fn local_request(
+    transactions: &TransactionService,
+    verification: &TxnVerification,
+) -> (TxnRequest, Duration) {
     let transactional_id = Arc::clone(&verification.transactional_id);
     let producer = verification.producer;
     let partitions = verification.partitions.clone();

@@ -2,7 +2,7 @@
 
 use host::request::{
     audit,
-    audit::{AuditLog, AuditCaller, ResourceChange, AuditOutcome, pair, word},
+    audit::{AuditCaller, AuditLog, AuditOutcome, ResourceChange, pair, word},
 };
 use hyper::http::{StatusCode, header};
 use registry::state::RegistryState;
@@ -34,7 +34,11 @@ pub(super) struct AuditedChange<'a> {
 
 impl<'a> AuditedChange<'a> {
     /// Returns `None` for a request that only reads.
-    pub(super) fn begin(log: &'a AuditLog, call: &RegistryCall, state: &RegistryState) -> Option<Self> {
+    pub(super) fn begin(
+        log: &'a AuditLog,
+        call: &RegistryCall,
+        state: &RegistryState,
+    ) -> Option<Self> {
         let (operation, subject, mut values) = call.request.change(state)?;
         let body: Value = serde_json::from_slice(call.http.body()).unwrap_or_default();
         let fields = body.as_object().into_iter().flatten();

@@ -5,12 +5,15 @@ use hyper::http::{self, header};
 use protocol::{between_brokers::SchemaRegistryRequest, error::ErrorCode};
 use registry::rest;
 
-use super::{RegistryCall, FORWARDING_FAILED, Response, unavailable, writer::RegistryWriteError};
+use super::{FORWARDING_FAILED, RegistryCall, Response, unavailable, writer::RegistryWriteError};
 
 /// The error code of a leader without `sordini.registry.listener`.
 pub(super) const REGISTRY_IS_OFF: ErrorCode = ErrorCode::InvalidConfig;
 
-pub(super) async fn forward(leader: &LeaderClient<'_>, call: &RegistryCall) -> Result<Response, RegistryWriteError> {
+pub(super) async fn forward(
+    leader: &LeaderClient<'_>,
+    call: &RegistryCall,
+) -> Result<Response, RegistryWriteError> {
     let response = match leader.call(&request(call)).await {
         Ok(response) => response,
         Err(err) if err.was_sent => return Err(uncertain(leader, &err)),

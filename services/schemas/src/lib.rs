@@ -172,7 +172,10 @@ impl SchemaRegistry {
 
     /// Returns the topics whose validation would use a schema that cannot check any payload, each with the reason. The registry never
     /// blocks a topic's creation: if it cannot be read the last known state decides, and if it is busy the result is empty.
-    pub async fn uncheckable(&self, topics: Vec<(String, Validation)>) -> Vec<(String, InvalidInput)> {
+    pub async fn uncheckable(
+        &self,
+        topics: Vec<(String, Validation)>,
+    ) -> Vec<(String, InvalidInput)> {
         let snapshot = self.catch_up().await;
         let snapshot = snapshot.unwrap_or_else(|_| self.snapshot.load_full());
         let faults = blocking(&self.proposing, move || subjects::uncheckable(&snapshot, topics));
@@ -224,7 +227,10 @@ impl RegistryCall {
     }
 
     fn permissions(&self, host: &Host) -> RegistryPermissions {
-        RegistryPermissions::new(host, host.access(&self.principal, self.host, ApiKey::SchemaRegistry))
+        RegistryPermissions::new(
+            host,
+            host.access(&self.principal, self.host, ApiKey::SchemaRegistry),
+        )
     }
 }
 

@@ -15,7 +15,7 @@ use registry::{
 };
 use security::acl::access::RequestAccess;
 
-use super::{RegistryPermissions, SchemaRegistry, RegistrySnapshot, server};
+use super::{RegistryPermissions, RegistrySnapshot, SchemaRegistry, server};
 
 /// One user's view of the registry, as far as this broker has read it.
 pub struct ReadableSchemas {
@@ -41,7 +41,11 @@ impl ReadableSchemas {
 
     /// Returns the schema of a key or value whose `subject` belongs to a topic that the user may read. It blocks, because it may parse the
     /// schema.
-    pub fn schema(&self, subject: &str, id: SchemaId) -> Result<Arc<ParsedSchema>, UnreadableSchema> {
+    pub fn schema(
+        &self,
+        subject: &str,
+        id: SchemaId,
+    ) -> Result<Arc<ParsedSchema>, UnreadableSchema> {
         let (stored, route) = match id {
             SchemaId::Id(id) => (self.snapshot.by_id(id, subject), "ids"),
             SchemaId::Guid(guid) => (self.snapshot.by_guid(guid, subject), "guids"),

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout_at};
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use super::{SchemaRegistry, RegistrySnapshot, reason};
+use super::{RegistrySnapshot, SchemaRegistry, reason};
 
 /// The longest wait of a request for a leader and for its records.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -74,7 +74,10 @@ impl SchemaRegistry {
     }
 
     /// Returns a state with all records that `leader` has committed by now.
-    pub(super) async fn read_from(&self, leader: &LeaderClient<'_>) -> Result<Arc<RegistrySnapshot>, ErrorCode> {
+    pub(super) async fn read_from(
+        &self,
+        leader: &LeaderClient<'_>,
+    ) -> Result<Arc<RegistrySnapshot>, ErrorCode> {
         let turn = self.reader.turn().await;
         turn.read_to_end(leader, self).await?;
         Ok(self.snapshot.load_full())

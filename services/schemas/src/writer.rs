@@ -18,7 +18,10 @@ use storage::producers::AppendOrigin;
 use tokio::time::{timeout, timeout_at};
 use tracing::warn;
 
-use super::{RegistryCall, NOT_PERMITTED, SchemaRegistry, Response, RegistrySnapshot, decide, forwarder, unavailable};
+use super::{
+    NOT_PERMITTED, RegistryCall, RegistrySnapshot, Response, SchemaRegistry, decide, forwarder,
+    unavailable,
+};
 
 /// The timeout for finding the leader and for the commit together.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -36,12 +36,12 @@ use uuid::Uuid;
 
 use self::{member::ClassicMember, rebalance::InitialDelay, state::ClassicState};
 use super::{
-    OffsetCommitter, Effects, Group, GroupCoordinator, RetentionBase, protocols::CONSUMER,
+    Effects, Group, GroupCoordinator, OffsetCommitter, RetentionBase, protocols::CONSUMER,
     request::GroupResponse,
 };
 use crate::{Env, RequestResult, Ticket, timers::Timers};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ClassicGroup {
     state: ClassicState,
     /// The time at which the group entered its state (ms). Old record versions do not have it.
@@ -82,27 +82,12 @@ pub(crate) enum ClassicTimer {
 
 impl ClassicGroup {
     fn empty(now: i64) -> Self {
-        Self {
-            state: ClassicState::Empty,
-            since: Some(now),
-            protocol_type: None,
-            protocol: None,
-            generation: 0,
-            leader: None,
-            members: BTreeMap::new(),
-            static_members: BTreeMap::new(),
-            pending_join: BTreeSet::new(),
-            pending_sync: BTreeSet::new(),
-            initial: None,
-            subscribed: None,
-            staged: None,
-            written: None,
-        }
+        Self { since: Some(now), ..Self::default() }
     }
 
     /// Creates a group that exists only for its offsets. It has no record of its own.
     pub(super) fn simple() -> Self {
-        Self { since: None, ..Self::empty(0) }
+        Self::default()
     }
 
     pub(super) fn state(&self) -> &'static str {
@@ -162,7 +147,9 @@ impl ClassicGroup {
     pub(super) fn retention_base(&self) -> Option<RetentionBase> {
         match self.state {
             _ if self.protocol_type.is_none() => Some(RetentionBase::Commit),
-            ClassicState::Empty => Some(self.since.map_or(RetentionBase::Commit, RetentionBase::Empty)),
+            ClassicState::Empty => {
+                Some(self.since.map_or(RetentionBase::Commit, RetentionBase::Empty))
+            }
             ClassicState::Stable if self.subscribed.is_some() => Some(RetentionBase::Commit),
             _ => None,
         }
@@ -214,7 +201,10 @@ impl ClassicGroup {
         GroupRecord::GroupMetadata { key: key(group_id), value: Some(self.value(assignment)) }
     }
 
-    fn value(&self, assignment: impl Fn(&str, &ClassicMember) -> bytes::Bytes) -> GroupMetadataValue {
+    fn value(
+        &self,
+        assignment: impl Fn(&str, &ClassicMember) -> bytes::Bytes,
+    ) -> GroupMetadataValue {
         let text = |text: &Option<Arc<str>>| text.as_deref().map(str::to_owned);
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let members = self
@@ -274,7 +264,8 @@ impl ClassicGroup {
         let written = || Box::new(self.value(|_, member| member.assignment.clone()));
         self.written = (!self.members.is_empty()).then(written);
         let before = self.state;
-        self.state = if self.members.is_empty() { ClassicState::Empty } else { ClassicState::Stable };
+        self.state =
+            if self.members.is_empty() { ClassicState::Empty } else { ClassicState::Stable };
         before == ClassicState::CompletingRebalance && self.state == ClassicState::Stable
     }
 
@@ -333,7 +324,11 @@ struct ClassicContext<'a> {
 }
 
 impl<'a> ClassicContext<'a> {
-    fn new(group_id: Arc<str>, env: &'a mut Env<'_>, timers: &'a mut Timers<super::GroupTimer>) -> Self {
+    fn new(
+        group_id: Arc<str>,
+        env: &'a mut Env<'_>,
+        timers: &'a mut Timers<super::GroupTimer>,
+    ) -> Self {
         Self {
             group_id,
             now: env.now,
@@ -378,7 +373,9 @@ impl GroupCoordinator {
     ) -> Option<(&'a mut ClassicGroup, ClassicContext<'a>)> {
         let group_id = Arc::clone(self.groups.get_key_value(group_id)?.0);
         match self.groups.get_mut(&group_id)? {
-            Group::Classic(group) => Some((group, ClassicContext::new(group_id, env, &mut self.timers))),
+            Group::Classic(group) => {
+                Some((group, ClassicContext::new(group_id, env, &mut self.timers)))
+            }
             _ => None,
         }
     }
@@ -388,7 +385,8 @@ impl GroupCoordinator {
         let Some((group, mut ctx)) = self.classic_group(group_id, env) else {
             return;
         };
-        let is_waited_for = matches!(group.state, ClassicState::Stable | ClassicState::PreparingRebalance);
+        let is_waited_for =
+            matches!(group.state, ClassicState::Stable | ClassicState::PreparingRebalance);
         if is_waited_for && let Some((id, member)) = group.members.get_key_value(member_id) {
             ctx.renew_session(id, member.session_timeout_ms);
         }
@@ -419,11 +417,9 @@ impl GroupCoordinator {
         }
         if let Group::Classic(group) = group
             && group.replay(&value)
+            && self.is_live
         {
-            self.classic.rebalances_completed += 1;
-            if self.is_live {
-                self.stats.completed_rebalances.add(1);
-            }
+            self.stats.completed_rebalances.add(1);
         }
     }
 
@@ -492,11 +488,4 @@ impl GroupCoordinator {
         }
         responses
     }
-}
-
-/// Counters over all classic groups of a partition.
-#[derive(Debug, Default)]
-pub(crate) struct ClassicStats {
-    /// Rebalances that ended with an assignment.
-    pub(crate) rebalances_completed: u64,
 }

@@ -50,7 +50,7 @@ pub(super) use self::{
     subscription::hash,
 };
 use self::{
-    member::{ConsumerMetadata, CurrentAssignment, ConsumerMember},
+    member::{ConsumerMember, ConsumerMetadata, CurrentAssignment},
     regex::ResolvedRegex,
     subscription::{SubscriptionCounts, TopicsHash},
 };
@@ -58,7 +58,8 @@ use super::{
     OffsetCommitter,
     assignor::PartitionSet,
     members::{
-        self, AwaitedMember, MemberTimer, group_key, member_key, overrides, partitions_of, target_of,
+        self, AwaitedMember, MemberTimer, group_key, member_key, overrides, partitions_of,
+        target_of,
     },
 };
 use crate::Env;
@@ -226,7 +227,7 @@ impl ConsumerGroup {
             let classic = member.metadata.classic.as_ref();
             let timeout_ms = classic.map_or(session_timeout_ms, |it| it.session_timeout_ms);
             deadlines.push((MemberTimer::Session(Arc::clone(id)), timeout_ms));
-            let is_waited_for = member.current.state == member::MemberState::Unrevoked
+            let is_waited_for = member.current.state == MemberState::Unrevoked
                 && member.current.epoch != member::AWAY;
             if is_waited_for && !member.is_classic() {
                 let timer = MemberTimer::Rebalance(Arc::clone(id));
@@ -241,7 +242,7 @@ impl ConsumerGroup {
         Some(AwaitedMember {
             client_id: &member.metadata.client_id,
             client_host: &member.metadata.client_host,
-            is_revoking: member.current.state == member::MemberState::Unrevoked,
+            is_revoking: member.current.state == MemberState::Unrevoked,
         })
     }
 
@@ -256,7 +257,9 @@ impl ConsumerGroup {
                 self.metadata_hash = value.metadata_hash;
             }
             R::ConsumerGroupMemberMetadata { key, value } => match value {
-                Some(value) => self.set_metadata(&key.member_id, ConsumerMetadata::of_record(value)),
+                Some(value) => {
+                    self.set_metadata(&key.member_id, ConsumerMetadata::of_record(value))
+                }
                 None => self.remove(&key.member_id),
             },
             R::ConsumerGroupTargetAssignmentMetadata { value, .. } => {
@@ -273,7 +276,9 @@ impl ConsumerGroup {
                 }
             },
             R::ConsumerGroupCurrentMemberAssignment { key, value } => match value {
-                Some(value) => self.set_current(&key.member_id, CurrentAssignment::of_record(value)),
+                Some(value) => {
+                    self.set_current(&key.member_id, CurrentAssignment::of_record(value))
+                }
                 None => {
                     if self.members.contains_key(&*key.member_id) {
                         let nothing = CurrentAssignment {

@@ -131,7 +131,8 @@ impl GroupCoordinator {
             R::ConsumerGroupMetadata { value: None, .. }
             | R::ShareGroupMetadata { value: None, .. }
             | R::StreamsGroupMetadata { value: None, .. } => {
-                for timer in [MemberTimer::Regexes, MemberTimer::States, MemberTimer::FirstMembers] {
+                for timer in [MemberTimer::Regexes, MemberTimer::States, MemberTimer::FirstMembers]
+                {
                     self.cancel_timer(&id, timer);
                 }
                 self.groups.remove(&id);
@@ -141,7 +142,12 @@ impl GroupCoordinator {
             | R::ShareGroupMemberMetadata { key, value: None }
             | R::StreamsGroupMemberMetadata { key, value: None } => {
                 let member_id: Arc<str> = Arc::from(&*key.member_id);
-                for timer in [MemberTimer::Session, MemberTimer::Rebalance, MemberTimer::Join, MemberTimer::Sync] {
+                for timer in [
+                    MemberTimer::Session,
+                    MemberTimer::Rebalance,
+                    MemberTimer::Join,
+                    MemberTimer::Sync,
+                ] {
                     self.cancel_timer(&id, timer(Arc::clone(&member_id)));
                 }
             }

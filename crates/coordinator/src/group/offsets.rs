@@ -31,9 +31,9 @@ use protocol::records::group::{LegacyOffsetCommitValue, OffsetCommitKey, OffsetC
 pub use self::expiry::LogStarts;
 pub use self::mirrored::{LocalOffset, MirroredOffset, MirroredOffsetKind};
 pub(crate) use self::table::OffsetsByTopic;
-use self::table::{CommittedOffset, SharedTopicNames, OffsetTable};
+use self::table::{CommittedOffset, OffsetTable, SharedTopicNames};
 use super::{Group, GroupCoordinator, classic::ClassicGroup};
-use crate::{RecordOrigin, ProducerIdAndEpoch, deleted_topics::DeletedTopics};
+use crate::{ProducerIdAndEpoch, RecordOrigin, deleted_topics::DeletedTopics};
 
 /// The size limit of the batches that the coordinator writes on its own. It is well below a log's default limit of 1 MiB.
 const BATCH_BYTES: usize = 256 << 10;

@@ -159,7 +159,10 @@ mod tests {
         for (text, cause) in [
             ("a member joins again: in time", Some(RebalanceCause::Rejoin)),
             ("a member leaves: realtime-1 is closed", Some(RebalanceCause::Leave)),
-            ("a member leaves: consumer poll timeout has expired.", Some(RebalanceCause::PollTimeout)),
+            (
+                "a member leaves: consumer poll timeout has expired.",
+                Some(RebalanceCause::PollTimeout),
+            ),
             ("a member is removed: its session has timed out", Some(RebalanceCause::Removal)),
             ("a member changes its subscription or settings", None),
         ] {

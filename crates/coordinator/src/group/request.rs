@@ -22,7 +22,9 @@ use super::{
     GroupCoordinator, LogStarts,
     assignor::PartitionSet,
     consumer::{RegexResolution, check_regex},
-    share::{InitializedPartitions, KnownStates, ShareGroupDeletion, StatesChanged, ShareStatesQuery},
+    share::{
+        InitializedPartitions, KnownStates, ShareGroupDeletion, ShareStatesQuery, StatesChanged,
+    },
     streams::StreamsHeartbeatResult,
 };
 use crate::StateMachine;

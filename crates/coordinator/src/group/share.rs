@@ -27,14 +27,14 @@ use protocol::records::group::{
 use uuid::Uuid;
 
 pub use self::state::{
-    InitializeStates, InitializedPartitions, KnownStates, ShareGroupDeletion, StatesChanged,
-    ShareStatesQuery,
+    InitializeStates, InitializedPartitions, KnownStates, ShareGroupDeletion, ShareStatesQuery,
+    StatesChanged,
 };
 use super::{
     assignor::PartitionSet,
     members::{
-        self, AwaitedMember, MemberTimer, group_key, member_key, overrides, partitions_of, target_of,
-        topics_of,
+        self, AwaitedMember, MemberTimer, group_key, member_key, overrides, partitions_of,
+        target_of, topics_of,
     },
 };
 use crate::{Env, deleted_topics::DeletedTopics};

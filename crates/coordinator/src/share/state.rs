@@ -4,7 +4,7 @@ use std::{cmp::Ordering, collections::BTreeMap};
 
 use protocol::records::share::{ShareSnapshotValue, ShareUpdateValue, StateBatch};
 
-use super::request::{ShareStart, DeliveryState, StateSummary, StateUpdate};
+use super::request::{DeliveryState, ShareStart, StateSummary, StateUpdate};
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct ShareState {

@@ -14,10 +14,10 @@ use protocol::{
 use uuid::Uuid;
 
 use super::{
-    DeleteBefore, Effects, SharePartitionKey, ShareCoordinator,
-    request::{ShareStart, ShareRequest, ShareResponse, DeliveryState, StateSummary, StateUpdate},
+    DeleteBefore, Effects, ShareCoordinator, SharePartitionKey,
+    request::{DeliveryState, ShareRequest, ShareResponse, ShareStart, StateSummary, StateUpdate},
 };
-use crate::{Env, StateMachine, RecordOrigin, Ticket};
+use crate::{Env, RecordOrigin, StateMachine, Ticket};
 
 const TOPIC: Uuid = Uuid::from_u128(7);
 
@@ -162,8 +162,12 @@ fn a_state_begins_and_a_later_leader_fences_an_earlier_one() {
     assert_eq!(world.call(initialize(4, 0)), Err(ErrorCode::FencedStateEpoch));
     assert_eq!(world.call(initialize(6, 0)), Ok(ShareResponse::Done));
     assert_eq!(world.call(write(3, 0, "2-3/2/1")), Err(ErrorCode::FencedStateEpoch));
-    let summary =
-        StateSummary { state_epoch: 6, leader_epoch: 0, start_offset: 0, delivery_complete_count: 0 };
+    let summary = StateSummary {
+        state_epoch: 6,
+        leader_epoch: 0,
+        start_offset: 0,
+        delivery_complete_count: 0,
+    };
     let summarized = world.call(ShareRequest::Summarize(key()));
     assert_eq!(summarized, Ok(ShareResponse::Summary(summary)));
 }

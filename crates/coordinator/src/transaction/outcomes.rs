@@ -150,7 +150,8 @@ mod tests {
 
     #[track_caller]
     fn check(rows: &[Row], expected: Option<TxnOutcome>) {
-        let mut search = TxnOutcomeSearch::new("t", DELETED_AT, [(0, ProducerIdAndEpoch::new(7, 5))]);
+        let mut search =
+            TxnOutcomeSearch::new("t", DELETED_AT, [(0, ProducerIdAndEpoch::new(7, 5))]);
         for &(status, epoch, client_version, start_timestamp) in rows {
             let is_complete = matches!(status, CompleteCommit | CompleteAbort);
             let state = TxnState {

@@ -19,7 +19,7 @@ pub(super) fn of_state(transactional_id: &str, state: &TxnState) -> TransactionR
         producer_id: state.producer.id,
         producer_epoch: state.producer.epoch,
         transaction_timeout_ms: state.timeout_ms,
-        transaction_status: number(state.status),
+        transaction_status: state.status as i8,
         // Apache Kafka writes null for the partitions in this status only.
         transaction_partitions: match state.status {
             TxnStatus::Empty => None,
@@ -63,25 +63,8 @@ pub(super) fn state(value: TransactionLogValue) -> Option<TxnState> {
     })
 }
 
-fn number(status: TxnStatus) -> i8 {
-    match status {
-        TxnStatus::Empty => 0,
-        TxnStatus::Ongoing => 1,
-        TxnStatus::PrepareCommit => 2,
-        TxnStatus::PrepareAbort => 3,
-        TxnStatus::CompleteCommit => 4,
-        TxnStatus::CompleteAbort => 5,
-    }
-}
-
 fn status(number: i8) -> Option<TxnStatus> {
-    Some(match number {
-        0 => TxnStatus::Empty,
-        1 => TxnStatus::Ongoing,
-        2 => TxnStatus::PrepareCommit,
-        3 => TxnStatus::PrepareAbort,
-        4 => TxnStatus::CompleteCommit,
-        5 => TxnStatus::CompleteAbort,
-        _ => return None,
-    })
+    use TxnStatus::*;
+    let all = [Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort];
+    all.into_iter().find(|status| *status as i8 == number)
 }

@@ -40,14 +40,15 @@ const NO_EPOCH: i16 = -1;
 /// The start timestamp while no transaction has begun.
 pub(crate) const NO_TIME: i64 = -1;
 
+/// The status of a transactional id. The numbers are those in its records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TxnStatus {
-    Empty,
-    Ongoing,
-    PrepareCommit,
-    PrepareAbort,
-    CompleteCommit,
-    CompleteAbort,
+    Empty = 0,
+    Ongoing = 1,
+    PrepareCommit = 2,
+    PrepareAbort = 3,
+    CompleteCommit = 4,
+    CompleteAbort = 5,
 }
 
 impl TxnStatus {
@@ -317,17 +318,25 @@ impl Transaction {
     }
 
     /// Decides EndTxn before version 5, in which the producer keeps its epoch.
-    pub fn end(&self, from: ProducerIdAndEpoch, commit: bool, now: i64) -> Result<TxnTransition, ErrorCode> {
+    pub fn end(
+        &self,
+        from: ProducerIdAndEpoch,
+        commit: bool,
+        now: i64,
+    ) -> Result<TxnTransition, ErrorCode> {
         self.check_current(from)?;
         match (self.state.status, commit) {
-            (TxnStatus::Ongoing, _) => {
-                Ok(TxnTransition::Write(TxnState { client_version: 0, ..self.prepared(commit, now) }))
-            }
+            (TxnStatus::Ongoing, _) => Ok(TxnTransition::Write(TxnState {
+                client_version: 0,
+                ..self.prepared(commit, now)
+            })),
             (TxnStatus::PrepareCommit, true) | (TxnStatus::PrepareAbort, false) => {
                 Err(ErrorCode::ConcurrentTransactions)
             }
             // The client retries, because it did not receive the response.
-            (TxnStatus::CompleteCommit, true) | (TxnStatus::CompleteAbort, false) => Ok(TxnTransition::Unchanged),
+            (TxnStatus::CompleteCommit, true) | (TxnStatus::CompleteAbort, false) => {
+                Ok(TxnTransition::Unchanged)
+            }
             _ => Err(ErrorCode::InvalidTxnState),
         }
     }

@@ -111,7 +111,9 @@ fn reason(err: &Error) -> RefusalReason {
         }
         Error::SchemaViolations(ref faults) => {
             let first = faults.first();
-            RefusalReason::SchemaViolation(first.map(|(index, fault)| format!("record {index}: {fault}")))
+            RefusalReason::SchemaViolation(
+                first.map(|(index, fault)| format!("record {index}: {fault}")),
+            )
         }
         _ => RefusalReason::Other { code: format!("{:?}", err.code()), message: err.to_string() },
     }

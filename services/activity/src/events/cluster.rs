@@ -71,8 +71,11 @@ impl PartitionChanges {
 
     fn kinds(self) -> impl Iterator<Item = EventKind> {
         let leaders = self.leaders.into_iter();
-        let leaders =
-            leaders.map(|((from, to), partitions)| EventKind::LeaderChange { partitions, from, to });
+        let leaders = leaders.map(|((from, to), partitions)| EventKind::LeaderChange {
+            partitions,
+            from,
+            to,
+        });
         let isrs = self.isrs.into_iter();
         let isrs = isrs.map(|((removed, added), partitions)| EventKind::IsrChange {
             partitions,

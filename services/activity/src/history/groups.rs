@@ -8,7 +8,9 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use console::reports::groups::{CONSUMED, LastCommit, GroupDetail, LAG, LogPosition, GroupRates, SkippedRange, GroupSummary};
+use console::reports::groups::{
+    CONSUMED, GroupDetail, GroupRates, GroupSummary, LAG, LastCommit, LogPosition, SkippedRange,
+};
 use coordinator::group::{GroupCoordinator, stats::GroupView};
 use coordinators::runtime::CoordinatorRuntime;
 
@@ -16,7 +18,7 @@ use super::SubjectSample;
 use crate::{
     history::MetricHistory,
     lag,
-    lag::{LogExtents, ExtentFetcher},
+    lag::{ExtentFetcher, LogExtents},
 };
 
 /// The factor by which each sample reduces the weight of earlier intervals in the rates. The weight halves in half a minute.
@@ -77,7 +79,11 @@ struct LaggingPartition {
 }
 
 /// Samples the groups that this broker coordinates. Blocks until other brokers respond.
-pub(super) fn sample(history: &MetricHistory, groups: &CoordinatorRuntime<GroupCoordinator>, now: i64) {
+pub(super) fn sample(
+    history: &MetricHistory,
+    groups: &CoordinatorRuntime<GroupCoordinator>,
+    now: i64,
+) {
     let (view, _) = lag::view(groups);
     let ends = LogExtents::of(&view, groups.host(), &ExtentFetcher::for_console());
     let mut known = history.progress.lock();

@@ -8,7 +8,7 @@ use console::reports::history::{
 };
 use host::{
     Host,
-    metrics::{NodeTotals, TrafficTotals, ProcessUsage, QuantileWindow},
+    metrics::{NodeTotals, ProcessUsage, QuantileWindow, TrafficTotals},
 };
 
 use super::{MetricHistory, SubjectSample};
@@ -116,7 +116,8 @@ impl MetricSampler {
             if (traffic, size) != (before, size_before) {
                 self.topics.insert(Arc::clone(&name), (traffic, size));
             }
-            let rate = |of: fn(&TrafficTotals) -> u64| per_second(of(&before), of(&traffic), seconds);
+            let rate =
+                |of: fn(&TrafficTotals) -> u64| per_second(of(&before), of(&traffic), seconds);
             let bytes_in = rate(|it| it.bytes_in);
             let bytes_out = rate(|it| it.bytes_out);
             // A follower has no traffic, but its disk fills. The logs that exist at startup do not count as growth.

@@ -219,7 +219,8 @@ mod tests {
         let pushes = instances.pushes();
         assert_eq!([&*pushes[0].principal, &*pushes[1].principal], ["alice", "bob"]);
 
-        let grown = TelemetryPush { client_id: "x".repeat(INSTANCE_SIZE_MIN), ..push("mallory", 5) };
+        let grown =
+            TelemetryPush { client_id: "x".repeat(INSTANCE_SIZE_MIN), ..push("mallory", 5) };
         assert_eq!(instances.insert(grown), 1);
         assert!(instances.owners["mallory"].instances.contains_key(&Uuid::from_u128(5)));
         instances.insert(push("zoe", 0));

@@ -105,9 +105,10 @@ impl MetricPoints {
     pub fn of_partitions(&self, has_label: bool) -> impl Iterator<Item = MetricPoint<'_>> {
         let (others, of_partitions) = self.values.split_at(self.partitions_from);
         let values = if has_label { of_partitions } else { others };
-        values
-            .iter()
-            .map(|(series, value)| MetricPoint { series: &self.text[series.clone()], value: *value })
+        values.iter().map(|(series, value)| MetricPoint {
+            series: &self.text[series.clone()],
+            value: *value,
+        })
     }
 
     pub fn iter(&self) -> impl Iterator<Item = MetricPoint<'_>> {

@@ -11,7 +11,7 @@ use coordinator::{StateMachine, batches::replay};
 use network::{backoff, task};
 use protocol::batch::{Batch, BatchHeader};
 use replication::partition::AppendedBatch;
-use storage::{error::Error, log::Log};
+use storage::{error::Error, log::Log, producers::VerificationGuard};
 use tracing::{error, info};
 
 use super::{ActiveShard, CoordinatorRuntime, Shard, ShardState};
@@ -85,10 +85,14 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         }
         match loaded {
             Ok(LoadedMachine { machine, record_count, end }) => {
-                let mut active =
-                    ActiveShard { machine, next_ticket: 0, waiting: HashMap::new(), newest: Some(end) };
+                let mut active = ActiveShard {
+                    machine,
+                    next_ticket: 0,
+                    waiting: HashMap::new(),
+                    newest: Some(end),
+                };
                 let effects = self.with_env(shard, |env| active.machine.loaded(env));
-                self.apply_effects(shard, &mut active, effects);
+                self.apply_effects(shard, &mut active, effects, VerificationGuard::Unverified);
                 self.schedule_timer(&active);
                 *state = ShardState::Active(active);
                 if record_count > 0 {

@@ -22,7 +22,8 @@ pub fn read(
     batches: &[AcknowledgementBatch],
     allowed: AllowedAcknowledgements,
 ) -> Result<Vec<(OffsetRange, AcknowledgeType)>, MalformedAcknowledgements> {
-    let mut acknowledgements: Vec<(OffsetRange, AcknowledgeType)> = Vec::with_capacity(batches.len());
+    let mut acknowledgements: Vec<(OffsetRange, AcknowledgeType)> =
+        Vec::with_capacity(batches.len());
     let mut next = 0;
     for batch in batches {
         let first = batch.first_offset;
@@ -34,7 +35,9 @@ pub fn read(
         let types = &batch.acknowledge_types;
         match types[..] {
             [] => return Err(MalformedAcknowledgements),
-            [one] => push(&mut acknowledgements, OffsetRange { first, last }, ack_type(one, allowed)?),
+            [one] => {
+                push(&mut acknowledgements, OffsetRange { first, last }, ack_type(one, allowed)?)
+            }
             _ => {
                 if i64::try_from(types.len()) != Ok(last - first + 1) {
                     return Err(MalformedAcknowledgements);

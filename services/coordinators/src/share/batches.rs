@@ -131,7 +131,9 @@ impl FetchedBatches {
         let through = headers.partition_point(|it| it.base_offset <= needed.last);
         let byte_range = size(&headers[..before])..size(&headers[..through]);
         let slice = match self.content {
-            BatchContent::Copied(bytes) => return Ok(BatchContent::Copied(bytes.slice(byte_range))),
+            BatchContent::Copied(bytes) => {
+                return Ok(BatchContent::Copied(bytes.slice(byte_range)));
+            }
             BatchContent::InFile(slice) if slice.size() == byte_range.len() => {
                 return Ok(BatchContent::InFile(slice));
             }

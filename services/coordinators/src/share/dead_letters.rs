@@ -25,8 +25,8 @@ use tracing::{debug, warn};
 
 use self::letter::{DeadLetterBuilder, OriginalRecords};
 use super::{
-    OpenShare, ShareService, batches::BatchContent, partition::archive::UndeliverableRange, session::TopicIdPartition,
-    store,
+    OpenShare, ShareService, batches::BatchContent, partition::archive::UndeliverableRange,
+    session::TopicIdPartition, store,
 };
 
 /// The first and the longest backoff. It doubles with each attempt.
@@ -56,7 +56,11 @@ impl From<ErrorCode> for DeadLetterError {
 }
 
 /// Writes these records, which are stored as archiving, to the dead letter queue in the background.
-pub(super) fn spawn_write(shares: &Arc<ShareService>, share: &Arc<OpenShare>, records: Vec<UndeliverableRange>) {
+pub(super) fn spawn_write(
+    shares: &Arc<ShareService>,
+    share: &Arc<OpenShare>,
+    records: Vec<UndeliverableRange>,
+) {
     let shares = Arc::clone(shares);
     let share = Arc::clone(share);
     Arc::clone(&shares.host).spawn(async move {
@@ -209,12 +213,18 @@ async fn create(shares: &ShareService, name: &str) -> DeadLetterError {
     };
     match shares.host.create_topic(topic).await {
         Ok(()) => DeadLetterError::Retriable(ErrorCode::UnknownTopicOrPartition),
-        Err(refusal) => DeadLetterError::Misconfigured(format!("the topic cannot be created: {refusal}")),
+        Err(refusal) => {
+            DeadLetterError::Misconfigured(format!("the topic cannot be created: {refusal}"))
+        }
     }
 }
 
 /// Reads the batch that has the record at this offset, or the next one. Returns `None` if there is none, or if it cannot be read.
-async fn read(shares: &Arc<ShareService>, share: &OpenShare, offset: i64) -> Option<OriginalRecords> {
+async fn read(
+    shares: &Arc<ShareService>,
+    share: &OpenShare,
+    offset: i64,
+) -> Option<OriginalRecords> {
     let isolation = FetchIsolation::ReadUncommitted;
     let read = share.partition.read(offset, 1, true, (isolation, ReadSource::Leader), clock::now());
     let content = match read.map_err(Error::from) {
@@ -242,7 +252,11 @@ async fn read(shares: &Arc<ShareService>, share: &OpenShare, offset: i64) -> Opt
 }
 
 /// Stores at the share coordinator that the records are archived, with retries.
-async fn archive(shares: &Arc<ShareService>, share: &Arc<OpenShare>, records: &[UndeliverableRange]) {
+async fn archive(
+    shares: &Arc<ShareService>,
+    share: &Arc<OpenShare>,
+    records: &[UndeliverableRange],
+) {
     let mut retries = 0;
     while let Some((state_epoch, write)) = share.change(|it| it.archive(records)) {
         if store(shares, share, state_epoch, write).await.is_ok() {

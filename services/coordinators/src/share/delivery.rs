@@ -9,10 +9,8 @@ use storage::{aborted::AbortedTxn, error::Error as StorageError, log::LogSlice};
 use tiering::RemoteRead;
 
 use super::{
-    SharePhase,
-    OpenShare,
-    ShareService,
-    batches::{FetchedBatches, BatchContent},
+    OpenShare, SharePhase, ShareService,
+    batches::{BatchContent, FetchedBatches},
     partition::{AcquiredRange, LogRead, OffsetRange, RecordLimits},
     rules,
 };

@@ -22,10 +22,10 @@ use bytes::Bytes;
 use cluster::ClusterImage;
 use config::Config;
 use coordinator::{
-    Env, StateMachine, RecordOrigin, Ticket,
+    Env, RecordOrigin, StateMachine, Ticket,
     share::{
-        Effects, SharePartitionKey, ShareCoordinator,
-        request::{ShareStart, ShareRequest, ShareResponse, DeliveryState},
+        Effects, ShareCoordinator, SharePartitionKey,
+        request::{DeliveryState, ShareRequest, ShareResponse, ShareStart},
     },
 };
 use protocol::{
@@ -39,8 +39,8 @@ use uuid::Uuid;
 
 use super::{
     partition::{
-        AcknowledgeType, LogRead, OffsetRange, RecordLimits, DeliveryRules, SharePartition, StoredRange, OutcomeWrite,
-        archive::UndeliverableRange,
+        AcknowledgeType, DeliveryRules, LogRead, OffsetRange, OutcomeWrite, RecordLimits,
+        SharePartition, StoredRange, archive::UndeliverableRange,
     },
     persister,
 };
@@ -541,8 +541,10 @@ impl World<'_> {
             acks.iter().all(|it| it.0 != *offset || it.2 == AcknowledgeType::Renew)
         });
         let id = Arc::clone(&member.id);
-        let responses: Vec<(OffsetRange, AcknowledgeType)> =
-            acks.iter().map(|(offset, _, response)| (OffsetRange::one(*offset), *response)).collect();
+        let responses: Vec<(OffsetRange, AcknowledgeType)> = acks
+            .iter()
+            .map(|(offset, _, response)| (OffsetRange::one(*offset), *response))
+            .collect();
         let responds_too_soon = self.is(Fault::RespondsTooSoon);
         let Some(share) = self.leading() else {
             return Ok(());

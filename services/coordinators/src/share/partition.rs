@@ -345,8 +345,10 @@ impl SharePartition {
                 for (_, span) in self.spans.range_mut(first..=last) {
                     span.state = SpanState::Final(RecordOutcome::Archived);
                 }
-                let parts =
-                    [OffsetRange::new(one.range.first, first - 1), OffsetRange::new(last + 1, one.range.last)];
+                let parts = [
+                    OffsetRange::new(one.range.first, first - 1),
+                    OffsetRange::new(last + 1, one.range.last),
+                ];
                 let parts = parts.into_iter().filter(|part| part.first <= part.last);
                 rest.extend(parts.map(|range| AcquiredRange { range, ..one }));
             }
@@ -484,7 +486,8 @@ impl SharePartition {
 
     /// Returns the number of records that members hold and have not acknowledged.
     pub(crate) fn acquired_count(&self) -> i64 {
-        let is_acquired = |span: &RecordSpan| matches!(span.state, SpanState::Locked { outcome: None, .. });
+        let is_acquired =
+            |span: &RecordSpan| matches!(span.state, SpanState::Locked { outcome: None, .. });
         let acquired = self.spans.iter().filter(|(_, span)| is_acquired(span));
         acquired.map(|(first, span)| span.last - first + 1).sum()
     }
@@ -528,7 +531,8 @@ impl SharePartition {
 
     /// Adds a span from the end offset to `last`.
     fn append(&mut self, last: i64, delivery_count: i16, state: SpanState) {
-        let span = RecordSpan { last, delivery_count, first_delivery_size: last - self.end + 1, state };
+        let span =
+            RecordSpan { last, delivery_count, first_delivery_size: last - self.end + 1, state };
         self.spans.insert(self.end, span);
         self.end = last + 1;
     }

@@ -13,7 +13,7 @@ use coordinator::{
     },
     share::{
         SharePartitionKey,
-        request::{self, ShareRequest, ShareResponse, DeliveryState, StateSummary},
+        request::{self, DeliveryState, ShareRequest, ShareResponse, StateSummary},
     },
 };
 use host::{leader::LeaderClient, request::audit, router::only};
@@ -33,7 +33,7 @@ use uuid::Uuid;
 
 use super::{
     ShareService,
-    partition::{RecordOutcome, OffsetRange, StoredRange, OutcomeWrite},
+    partition::{OffsetRange, OutcomeWrite, RecordOutcome, StoredRange},
 };
 use crate::runtime::{CoordinatorJob, CoordinatorRuntime};
 
@@ -41,7 +41,10 @@ use crate::runtime::{CoordinatorJob, CoordinatorRuntime};
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Calls the share coordinator, and retries while it is unavailable. The error is then COORDINATOR_NOT_AVAILABLE, whatever the cause.
-pub async fn call_with_retries(shares: &ShareService, request: ShareRequest) -> Result<ShareResponse, ErrorCode> {
+pub async fn call_with_retries(
+    shares: &ShareService,
+    request: ShareRequest,
+) -> Result<ShareResponse, ErrorCode> {
     let is_unavailable = |code: &ErrorCode| {
         matches!(
             code,
@@ -80,9 +83,22 @@ async fn call(shares: &ShareService, request: &ShareRequest) -> Result<ShareResp
     }
 }
 
-async fn call_remote(leader: &LeaderClient<'_>, request: &ShareRequest) -> Result<ShareResponse, ErrorCode> {
+async fn call_remote(
+    leader: &LeaderClient<'_>,
+    request: &ShareRequest,
+) -> Result<ShareResponse, ErrorCode> {
     let key = request.key();
     let group_id = StrBytes::from_string(key.group_id.to_string());
+    // All five requests nest one partition in one topic, and their responses do the same.
+    macro_rules! send {
+        ($request:ident, $topic:ident, $partition:expr) => {{
+            let topic = $topic::default().with_topic_id(key.topic_id);
+            let topics = vec![topic.with_partitions(vec![$partition])];
+            let request = $request::default().with_group_id(group_id).with_topics(topics);
+            let results = leader.call(&request).await?.results;
+            only(results.into_iter().flat_map(|topic| topic.partitions), |it| it.error_code)
+        }};
+    }
     match request {
         ShareRequest::Initialize(_, initial) => {
             use initialize_share_group_state_request::{InitializeStateData, PartitionData};
@@ -90,30 +106,15 @@ async fn call_remote(leader: &LeaderClient<'_>, request: &ShareRequest) -> Resul
                 .with_partition(key.partition)
                 .with_state_epoch(initial.state_epoch)
                 .with_start_offset(initial.start_offset);
-            let topic = InitializeStateData::default()
-                .with_topic_id(key.topic_id)
-                .with_partitions(vec![partition]);
-            let request = InitializeShareGroupStateRequest::default()
-                .with_group_id(group_id)
-                .with_topics(vec![topic]);
-            let response = leader.call(&request).await?;
-            let results = response.results.iter().flat_map(|topic| &topic.partitions);
-            only(results, |it| it.error_code).map(|_| ShareResponse::Done)
+            send!(InitializeShareGroupStateRequest, InitializeStateData, partition)
+                .map(|_| ShareResponse::Done)
         }
         ShareRequest::Read(_, leader_epoch) => {
             use read_share_group_state_request::{PartitionData, ReadStateData};
             let partition = PartitionData::default()
                 .with_partition(key.partition)
                 .with_leader_epoch(*leader_epoch);
-            let topic = ReadStateData::default()
-                .with_topic_id(key.topic_id)
-                .with_partitions(vec![partition]);
-            let request = ReadShareGroupStateRequest::default()
-                .with_group_id(group_id)
-                .with_topics(vec![topic]);
-            let response = leader.call(&request).await?;
-            let results = response.results.iter().flat_map(|topic| &topic.partitions);
-            let result = only(results, |it| it.error_code)?;
+            let result = send!(ReadShareGroupStateRequest, ReadStateData, partition)?;
             let batches = result.state_batches.iter().map(|batch| StateBatch {
                 first_offset: batch.first_offset,
                 last_offset: batch.last_offset,
@@ -142,41 +143,19 @@ async fn call_remote(leader: &LeaderClient<'_>, request: &ShareRequest) -> Resul
                 .with_start_offset(write.start_offset)
                 .with_delivery_complete_count(write.delivery_complete_count)
                 .with_state_batches(batches.collect());
-            let topic = WriteStateData::default()
-                .with_topic_id(key.topic_id)
-                .with_partitions(vec![partition]);
-            let request = WriteShareGroupStateRequest::default()
-                .with_group_id(group_id)
-                .with_topics(vec![topic]);
-            let response = leader.call(&request).await?;
-            let results = response.results.iter().flat_map(|topic| &topic.partitions);
-            only(results, |it| it.error_code).map(|_| ShareResponse::Done)
+            send!(WriteShareGroupStateRequest, WriteStateData, partition)
+                .map(|_| ShareResponse::Done)
         }
         ShareRequest::Delete(_) => {
             use delete_share_group_state_request::{DeleteStateData, PartitionData};
             let partition = PartitionData::default().with_partition(key.partition);
-            let topic = DeleteStateData::default()
-                .with_topic_id(key.topic_id)
-                .with_partitions(vec![partition]);
-            let request = DeleteShareGroupStateRequest::default()
-                .with_group_id(group_id)
-                .with_topics(vec![topic]);
-            let response = leader.call(&request).await?;
-            let results = response.results.iter().flat_map(|topic| &topic.partitions);
-            only(results, |it| it.error_code).map(|_| ShareResponse::Done)
+            send!(DeleteShareGroupStateRequest, DeleteStateData, partition)
+                .map(|_| ShareResponse::Done)
         }
         ShareRequest::Summarize(_) => {
             use read_share_group_state_summary_request::{PartitionData, ReadStateSummaryData};
             let partition = PartitionData::default().with_partition(key.partition);
-            let topic = ReadStateSummaryData::default()
-                .with_topic_id(key.topic_id)
-                .with_partitions(vec![partition]);
-            let request = ReadShareGroupStateSummaryRequest::default()
-                .with_group_id(group_id)
-                .with_topics(vec![topic]);
-            let response = leader.call(&request).await?;
-            let results = response.results.iter().flat_map(|topic| &topic.partitions);
-            let result = only(results, |it| it.error_code)?;
+            let result = send!(ReadShareGroupStateSummaryRequest, ReadStateSummaryData, partition)?;
             Ok(ShareResponse::Summary(StateSummary {
                 state_epoch: result.state_epoch,
                 leader_epoch: result.leader_epoch,
@@ -248,7 +227,11 @@ pub async fn forget(
 }
 
 /// Converts outcomes into a write request for the share coordinator.
-pub(super) fn write(write: &OutcomeWrite, state_epoch: i32, leader_epoch: i32) -> request::StateUpdate {
+pub(super) fn write(
+    write: &OutcomeWrite,
+    state_epoch: i32,
+    leader_epoch: i32,
+) -> request::StateUpdate {
     let batches = write.batches.iter().map(|stored| StateBatch {
         first_offset: stored.range.first,
         last_offset: stored.range.last,
@@ -265,7 +248,11 @@ pub(super) fn write(write: &OutcomeWrite, state_epoch: i32, leader_epoch: i32) -
 }
 
 /// Builds the write that stores the start offset of a group that has none yet.
-pub(super) fn start(start_offset: i64, state_epoch: i32, leader_epoch: i32) -> request::StateUpdate {
+pub(super) fn start(
+    start_offset: i64,
+    state_epoch: i32,
+    leader_epoch: i32,
+) -> request::StateUpdate {
     request::StateUpdate {
         state_epoch,
         leader_epoch,

@@ -3,7 +3,7 @@
 //! New records take the offsets of the lost ones, and the group would skip them. The stored state names the leader epoch that wrote it.
 //! If it reaches beyond the end of that epoch, the group begins anew there, or at its first unfinished record if that is earlier.
 
-use coordinator::share::request::{ShareStart, ShareRequest, ShareResponse};
+use coordinator::share::request::{ShareRequest, ShareResponse, ShareStart};
 use protocol::error::ErrorCode;
 use storage::log::ShutdownKind;
 use tracing::warn;
@@ -15,9 +15,13 @@ use super::{
 };
 
 /// Call this before the leader's own read of the state, which replaces the stored leader epoch.
-pub(super) async fn rewind_if_truncated(shares: &ShareService, share: &OpenShare) -> Result<(), ErrorCode> {
+pub(super) async fn rewind_if_truncated(
+    shares: &ShareService,
+    share: &OpenShare,
+) -> Result<(), ErrorCode> {
     let key = || share.key.clone();
-    let ShareResponse::Summary(summary) = call_with_retries(shares, ShareRequest::Summarize(key())).await?
+    let ShareResponse::Summary(summary) =
+        call_with_retries(shares, ShareRequest::Summarize(key())).await?
     else {
         return Err(ErrorCode::UnknownServerError);
     };

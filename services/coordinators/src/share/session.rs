@@ -88,7 +88,8 @@ impl ShareSessions {
     pub(crate) fn opened_from(&self, peer: SocketAddr) -> Vec<SessionMember> {
         let members = self.groups.iter().flat_map(|(group_id, sessions)| {
             let opened = sessions.iter().filter(|(_, session)| session.from == peer);
-            opened.map(|(id, _)| SessionMember { group_id: Arc::clone(group_id), id: Arc::clone(id) })
+            opened
+                .map(|(id, _)| SessionMember { group_id: Arc::clone(group_id), id: Arc::clone(id) })
         });
         members.collect()
     }
@@ -149,7 +150,11 @@ impl ShareSessions {
     }
 
     /// Advances the session for a ShareAcknowledge. Returns whether the request closes the session.
-    pub fn acknowledge(&mut self, member: &SessionMember, epoch: i32) -> Result<bool, ShareSessionError> {
+    pub fn acknowledge(
+        &mut self,
+        member: &SessionMember,
+        epoch: i32,
+    ) -> Result<bool, ShareSessionError> {
         if epoch == INITIAL_EPOCH {
             return Err(ShareSessionError::InvalidEpoch);
         }
@@ -175,7 +180,12 @@ impl ShareSessions {
 
     /// Records whether a partition has an error in the response. Returns whether the response must include the partition even without
     /// records.
-    pub fn note(&mut self, member: &SessionMember, place: TopicIdPartition, is_error: bool) -> bool {
+    pub fn note(
+        &mut self,
+        member: &SessionMember,
+        place: TopicIdPartition,
+        is_error: bool,
+    ) -> bool {
         let Some(session) = self.get_mut(member) else {
             return is_error;
         };

@@ -92,7 +92,12 @@ struct CountersEntry {
 
 impl ShareStats {
     /// Returns the counters that a group's partitions of this topic share.
-    pub(super) fn of(&mut self, group_id: &Arc<str>, topic: &Arc<str>, now: i64) -> Arc<ShareCounters> {
+    pub(super) fn of(
+        &mut self,
+        group_id: &Arc<str>,
+        topic: &Arc<str>,
+        now: i64,
+    ) -> Arc<ShareCounters> {
         let key = (Arc::clone(group_id), Arc::clone(topic));
         if !self.entries.contains_key(&key) {
             match self.new_entries_left.checked_sub(1) {
@@ -106,7 +111,10 @@ impl ShareStats {
         Arc::clone(&self.entries.entry(key).or_default().counts)
     }
 
-    pub(super) fn all(&mut self, now: i64) -> impl Iterator<Item = (&GroupTopic, &Arc<ShareCounters>)> {
+    pub(super) fn all(
+        &mut self,
+        now: i64,
+    ) -> impl Iterator<Item = (&GroupTopic, &Arc<ShareCounters>)> {
         self.drop_expired(now);
         self.entries.iter().map(|(key, it)| (key, &it.counts))
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-use super::{PartitionSet, MemberSubscription};
+use super::{MemberSubscription, PartitionSet};
 
 /// The partitions of a topic that no member has been given yet.
 struct UnassignedRange {
@@ -17,7 +17,10 @@ struct UnassignedRange {
     larger: i32,
 }
 
-pub(super) fn assign(members: &[MemberSubscription<'_>], counts: &BTreeMap<Uuid, i32>) -> Vec<PartitionSet> {
+pub(super) fn assign(
+    members: &[MemberSubscription<'_>],
+    counts: &BTreeMap<Uuid, i32>,
+) -> Vec<PartitionSet> {
     let mut subscribed: BTreeMap<Uuid, i32> = BTreeMap::new();
     for topic in members.iter().flat_map(|member| member.topics) {
         *subscribed.entry(*topic).or_default() += 1;
@@ -26,7 +29,11 @@ pub(super) fn assign(members: &[MemberSubscription<'_>], counts: &BTreeMap<Uuid,
         .into_iter()
         .map(|(topic, subscribers)| {
             let count = counts.get(&topic).copied().unwrap_or(0);
-            let rest = UnassignedRange { next: 0, quota: count / subscribers, larger: count % subscribers };
+            let rest = UnassignedRange {
+                next: 0,
+                quota: count / subscribers,
+                larger: count % subscribers,
+            };
             (topic, rest)
         })
         .collect();

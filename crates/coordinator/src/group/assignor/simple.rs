@@ -11,7 +11,7 @@ use std::{
 
 use uuid::Uuid;
 
-use super::{PartitionSet, MemberSubscription};
+use super::{MemberSubscription, PartitionSet};
 
 /// Returns the partitions of `available` that each of `members` gets, in the members' order.
 pub(in crate::group) fn assign(
@@ -144,7 +144,12 @@ mod tests {
             let members: Vec<MemberSubscription<'_>> = subscriptions
                 .iter()
                 .zip(before)
-                .map(|(topics, before)| MemberSubscription { id: "", instance_id: None, topics, before })
+                .map(|(topics, before)| MemberSubscription {
+                    id: "",
+                    instance_id: None,
+                    topics,
+                    before,
+                })
                 .collect();
             assign(&members, available)
         };

@@ -14,7 +14,7 @@ use std::{
 
 use uuid::Uuid;
 
-use super::{PartitionSet, MemberSubscription, have_same_topics};
+use super::{MemberSubscription, PartitionSet, have_same_topics};
 
 /// The limit on balancing steps: a few tenths of a second, during which no other request of the group's partition is
 /// served, and members can trigger it every second. Realistic groups finish much earlier. The result at the limit is
@@ -151,8 +151,13 @@ fn different_topics(
             subscribers.entry(*topic).or_default().push(index);
         }
     }
-    let mut shares =
-        AssignmentBalancer { sizes: given.iter().map(size).collect(), given, subscribers, steps: 0, steps_max };
+    let mut shares = AssignmentBalancer {
+        sizes: given.iter().map(size).collect(),
+        given,
+        subscribers,
+        steps: 0,
+        steps_max,
+    };
     shares.hand_out(free);
     while shares.even_out() && !shares.is_out_of_steps() {}
     shares.even_out_along_chains();

@@ -6,7 +6,7 @@
 
 use protocol::records::group::GroupRecord;
 
-use super::{ClassicGroup, ClassicContext, key};
+use super::{ClassicContext, ClassicGroup, key};
 
 /// The session timeout that marks a departed member in the record (ms).
 const DEPARTED: i32 = 0;

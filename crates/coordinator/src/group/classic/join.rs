@@ -16,11 +16,11 @@ use protocol::{
 };
 
 use super::{
-    ClassicGroup, ClassicMember, ClassicState, ClassicTimer, ClassicContext,
+    ClassicContext, ClassicGroup, ClassicMember, ClassicState, ClassicTimer,
     rebalance::{refused, select_protocol, shown_to_leader},
 };
 use crate::{
-    Env, AfterAppend, Ticket,
+    AfterAppend, Env, Ticket,
     group::{
         Effects, Group, GroupCoordinator,
         protocols::{self, MEMBER_ID_REQUIRED},
@@ -39,7 +39,7 @@ const SKIP_ASSIGNMENT: i16 = 9;
 type ClientJoin = ClientRequest<JoinGroupRequest>;
 
 impl GroupCoordinator {
-    pub(in crate::group) fn join(
+    pub(crate) fn join(
         &mut self,
         ticket: Ticket,
         mut join: ClientJoin,
@@ -75,7 +75,7 @@ impl GroupCoordinator {
     }
 
     /// Refuses a classic member on behalf of a group of another type. As in Apache Kafka, the response does not repeat the member id.
-    pub(in crate::group) fn refuse_join(ticket: Ticket, code: ErrorCode) -> Effects {
+    pub(crate) fn refuse_join(ticket: Ticket, code: ErrorCode) -> Effects {
         let response = JoinGroupResponse::default().with_error_code(code.code());
         Effects::respond(ticket, Ok(GroupResponse::Join(response)))
     }
@@ -90,7 +90,7 @@ impl GroupCoordinator {
 
     /// Handles a join for which no classic group exists. The group's record is written first, even if the join then
     /// fails, and the member joins afterwards.
-    pub(in crate::group) fn join_first(ticket: Ticket, join: ClientJoin, env: &Env<'_>) -> Effects {
+    pub(crate) fn join_first(ticket: Ticket, join: ClientJoin, env: &Env<'_>) -> Effects {
         let group = ClassicGroup::empty(env.now);
         let record = group.record(&join.body.group_id, |_, _| bytes::Bytes::new());
         let then = move |machine: &mut Self, written: Result<(), ErrorCode>, env: &mut Env<'_>| {
@@ -206,7 +206,13 @@ impl ClassicGroup {
         }
     }
 
-    fn add(&mut self, ctx: &mut ClassicContext<'_>, ticket: Ticket, join: &ClientJoin, id: Arc<str>) {
+    fn add(
+        &mut self,
+        ctx: &mut ClassicContext<'_>,
+        ticket: Ticket,
+        join: &ClientJoin,
+        id: Arc<str>,
+    ) {
         let mut member = ClassicMember::new(&join.client, &join.body);
         member.joining = Some(ticket);
         if let Some(initial) = &mut self.initial {
@@ -230,7 +236,13 @@ impl ClassicGroup {
     }
 
     /// Updates a member from its JoinGroup, which then waits for the next generation.
-    fn update(&mut self, ctx: &mut ClassicContext<'_>, ticket: Ticket, join: &JoinGroupRequest, id: &str) {
+    fn update(
+        &mut self,
+        ctx: &mut ClassicContext<'_>,
+        ticket: Ticket,
+        join: &JoinGroupRequest,
+        id: &str,
+    ) {
         if let Some(member) = self.members.get_mut(id) {
             member.update(join);
             if let Some(earlier) = member.joining.replace(ticket) {
@@ -255,7 +267,14 @@ impl ClassicGroup {
         let member = old.replaced_by(&join.body);
         ctx.renew_session(id, old.session_timeout_ms);
         if self.state == ClassicState::Stable && self.keeps_protocol(old_id, &member) {
-            return self.replace_without_rebalance(ctx, ticket, join.client.version, old_id, id, member);
+            return self.replace_without_rebalance(
+                ctx,
+                ticket,
+                join.client.version,
+                old_id,
+                id,
+                member,
+            );
         }
 
         if let Some(mut old) = self.members.remove(old_id) {

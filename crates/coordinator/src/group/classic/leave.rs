@@ -11,8 +11,8 @@ use protocol::error::ErrorCode;
 use tracing::info;
 
 use super::{
-    ClassicGroup, ClassicState, ClassicTimer, ClassicContext,
-    join::{truncated, reason},
+    ClassicContext, ClassicGroup, ClassicState, ClassicTimer,
+    join::{reason, truncated},
 };
 use crate::{
     Env, Ticket,
@@ -24,7 +24,7 @@ use crate::{
 };
 
 impl GroupCoordinator {
-    pub(in crate::group) fn leave(
+    pub(crate) fn leave(
         &mut self,
         ticket: Ticket,
         leave: ClientRequest<LeaveGroupRequest>,
@@ -79,7 +79,11 @@ impl ClassicGroup {
         if let Some((trigger, clients_reason)) = first
             && self.state != ClassicState::Empty
         {
-            self.rebalance_or_complete(ctx, trigger, &reason(RebalanceCause::Leave, clients_reason));
+            self.rebalance_or_complete(
+                ctx,
+                trigger,
+                &reason(RebalanceCause::Leave, clients_reason),
+            );
         }
         left
     }

@@ -12,7 +12,7 @@ use protocol::records::group::MemberMetadata;
 use super::super::request::GroupClient;
 use crate::Ticket;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ClassicMember {
     pub(super) instance_id: Option<Arc<str>>,
     client_id: Arc<str>,
@@ -42,13 +42,8 @@ impl ClassicMember {
             instance_id: join.group_instance_id.as_ref().map(|id| Arc::from(&**id)),
             client_id: Arc::clone(&client.id),
             client_host: client.host().into(),
-            rebalance_timeout_ms: 0,
-            session_timeout_ms: 0,
-            protocols: Box::default(),
-            assignment: Bytes::new(),
             is_new: true,
-            joining: None,
-            syncing: None,
+            ..Self::default()
         };
         member.update(join);
         member
@@ -56,18 +51,7 @@ impl ClassicMember {
 
     /// Builds a member from its record, in a group that has chosen `protocol`.
     pub(super) fn loaded(metadata: &MemberMetadata, protocol: &str) -> Self {
-        let mut member = Self {
-            instance_id: None,
-            client_id: Arc::from(&*metadata.client_id),
-            client_host: (&*metadata.client_host).into(),
-            rebalance_timeout_ms: 0,
-            session_timeout_ms: 0,
-            protocols: Box::default(),
-            assignment: Bytes::new(),
-            is_new: false,
-            joining: None,
-            syncing: None,
-        };
+        let mut member = Self::default();
         member.apply_record(metadata, protocol);
         member
     }
@@ -116,13 +100,9 @@ impl ClassicMember {
             instance_id: self.instance_id.clone(),
             client_id: Arc::clone(&self.client_id),
             client_host: self.client_host.clone(),
-            rebalance_timeout_ms: 0,
-            session_timeout_ms: 0,
             protocols: self.protocols.clone(),
             assignment: self.assignment.clone(),
-            is_new: false,
-            joining: None,
-            syncing: None,
+            ..Self::default()
         };
         member.update(join);
         member

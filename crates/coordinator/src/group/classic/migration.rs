@@ -8,26 +8,26 @@ use super::ClassicGroup;
 use crate::{Env, group::GroupCoordinator};
 
 /// A classic member, as the conversion to the consumer protocol reads it.
-pub(in crate::group) struct MigratingMember<'a, P> {
-    pub(in crate::group) id: &'a Arc<str>,
-    pub(in crate::group) instance_id: Option<&'a str>,
-    pub(in crate::group) client_id: &'a str,
-    pub(in crate::group) client_host: &'a str,
-    pub(in crate::group) rebalance_timeout_ms: i32,
-    pub(in crate::group) session_timeout_ms: i32,
+pub(crate) struct MigratingMember<'a, P> {
+    pub(crate) id: &'a Arc<str>,
+    pub(crate) instance_id: Option<&'a str>,
+    pub(crate) client_id: &'a str,
+    pub(crate) client_host: &'a str,
+    pub(crate) rebalance_timeout_ms: i32,
+    pub(crate) session_timeout_ms: i32,
     /// The name and the metadata of each protocol, in order of preference.
-    pub(in crate::group) protocols: P,
+    pub(crate) protocols: P,
     /// The member's metadata for the group's protocol, or for its preferred protocol if the group has none yet.
-    pub(in crate::group) metadata: &'a Bytes,
-    pub(in crate::group) assignment: &'a Bytes,
+    pub(crate) metadata: &'a Bytes,
+    pub(crate) assignment: &'a Bytes,
 }
 
 impl ClassicGroup {
-    pub(in crate::group) fn generation(&self) -> i32 {
+    pub(crate) fn generation(&self) -> i32 {
         self.generation
     }
 
-    pub(in crate::group) fn migrating_members(
+    pub(crate) fn migrating_members(
         &self,
     ) -> impl Iterator<Item = MigratingMember<'_, impl Iterator<Item = (&str, &Bytes)>>> {
         static NOTHING: Bytes = Bytes::new();
@@ -52,12 +52,7 @@ impl ClassicGroup {
 
 impl GroupCoordinator {
     /// Starts the sessions in a group that was just downgraded from the consumer protocol. With `rebalance`, the members must rejoin.
-    pub(in crate::group) fn on_downgraded(
-        &mut self,
-        group_id: &str,
-        rebalance: bool,
-        env: &mut Env<'_>,
-    ) {
+    pub(crate) fn on_downgraded(&mut self, group_id: &str, rebalance: bool, env: &mut Env<'_>) {
         let Some((group, mut ctx)) = self.classic_group(group_id, env) else {
             return;
         };

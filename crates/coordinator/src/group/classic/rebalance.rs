@@ -14,10 +14,10 @@ use kafka_protocol::messages::{JoinGroupResponse, join_group_response::JoinGroup
 use protocol::{error::ErrorCode, records::group::GroupMetadataValue};
 use tracing::info;
 
-use super::{ClassicGroup, ClassicMember, ClassicState, ClassicTimer, ClassicContext};
+use super::{ClassicContext, ClassicGroup, ClassicMember, ClassicState, ClassicTimer};
 use crate::group::{
     GroupTask, protocols,
-    rebalance::{RebalanceCause, RebalanceTrigger, Rebalance},
+    rebalance::{Rebalance, RebalanceCause, RebalanceTrigger},
     request::GroupResponse,
 };
 
@@ -256,7 +256,11 @@ impl ClassicGroup {
         self.prepare_rebalance(ctx, trigger, RebalanceCause::SyncTimeout.clause());
     }
 
-    pub(super) fn on_session_timeout(&mut self, ctx: &mut ClassicContext<'_>, member_id: &Arc<str>) {
+    pub(super) fn on_session_timeout(
+        &mut self,
+        ctx: &mut ClassicContext<'_>,
+        member_id: &Arc<str>,
+    ) {
         let is_gone = match self.members.get(member_id) {
             Some(member) => !member.is_alive_without_heartbeats(),
             None => self.pending_join.contains(member_id),
@@ -272,7 +276,9 @@ impl ClassicGroup {
         self.remove(ctx, member_id);
         match self.state {
             // As in Apache Kafka, this also ends the initial delay.
-            ClassicState::PreparingRebalance if self.have_all_joined() => self.begin_generation(ctx),
+            ClassicState::PreparingRebalance if self.have_all_joined() => {
+                self.begin_generation(ctx)
+            }
             ClassicState::Stable | ClassicState::CompletingRebalance if trigger.is_some() => {
                 self.prepare_rebalance(ctx, trigger, RebalanceCause::SessionTimeout.clause());
             }
@@ -287,7 +293,7 @@ impl ClassicGroup {
     }
 
     /// Returns the member's client, or `None` if the member id is still pending.
-    pub(in crate::group) fn trigger(&self, member_id: &str) -> Option<RebalanceTrigger> {
+    pub(crate) fn trigger(&self, member_id: &str) -> Option<RebalanceTrigger> {
         let member = self.members.get(member_id)?;
         Some(RebalanceTrigger::new(member.client_id(), member.client_host()))
     }
@@ -322,7 +328,8 @@ impl ClassicGroup {
         code: ErrorCode,
     ) {
         self.staged = None;
-        let is_assignment = !value.members.is_empty() && self.state == ClassicState::CompletingRebalance;
+        let is_assignment =
+            !value.members.is_empty() && self.state == ClassicState::CompletingRebalance;
         if is_assignment && value.generation == self.generation {
             self.abandon_assignment(ctx, code);
             self.prepare_rebalance(ctx, None, "the assignment could not be written");

@@ -11,7 +11,7 @@ use protocol::error::ErrorCode;
 
 use super::{
     ClassicGroup,
-    state::{DEAD, ClassicState},
+    state::{ClassicState, DEAD},
 };
 use crate::{
     Ticket,
@@ -28,7 +28,7 @@ const NOT_FOUND_IS_AN_ERROR: i16 = 6;
 
 impl GroupCoordinator {
     /// Lists the groups of all types.
-    pub(in crate::group) fn list(&mut self, ticket: Ticket, filter: &GroupFilter) -> Effects {
+    pub(crate) fn list(&mut self, ticket: Ticket, filter: &GroupFilter) -> Effects {
         let listed = self.groups.iter();
         let listed = listed.map(|(group_id, group)| group.listed(group_id));
         let is_wanted = |listed: &ListedGroup| filter.has(&listed.group_state, &listed.group_type);
@@ -36,11 +36,7 @@ impl GroupCoordinator {
         Effects::respond(ticket, Ok(GroupResponse::List(listed)))
     }
 
-    pub(in crate::group) fn describe(
-        &mut self,
-        ticket: Ticket,
-        groups: &DescribeGroups,
-    ) -> Effects {
+    pub(crate) fn describe(&mut self, ticket: Ticket, groups: &DescribeGroups) -> Effects {
         let described = groups.group_ids.iter().map(|group_id| {
             let missing = match self.groups.get(group_id) {
                 Some(Group::Classic(group)) => return group.described(group_id),
@@ -79,9 +75,10 @@ impl Group {
 }
 
 impl ClassicGroup {
-    pub(in crate::group) fn member_views(&self) -> Vec<MemberView> {
+    pub(crate) fn member_views(&self) -> Vec<MemberView> {
         let members = self.members.iter().map(|(id, member)| {
-            let assignment = self.is_of_consumers().then(|| EmbeddedAssignment::decode(&member.assignment));
+            let assignment =
+                self.is_of_consumers().then(|| EmbeddedAssignment::decode(&member.assignment));
             MemberView {
                 id: Arc::clone(id),
                 instance_id: member.instance_id.as_deref().map(str::to_owned),

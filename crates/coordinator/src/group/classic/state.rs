@@ -11,9 +11,10 @@
 
 use std::fmt;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum ClassicState {
     /// The group has no members. Its committed offsets are kept.
+    #[default]
     Empty,
     /// The group waits for its members to rejoin.
     PreparingRebalance,

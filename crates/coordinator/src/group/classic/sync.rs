@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
 };
 use protocol::error::ErrorCode;
 
-use super::{ClassicGroup, ClassicState, ClassicTimer, ClassicContext};
+use super::{ClassicContext, ClassicGroup, ClassicState, ClassicTimer};
 use crate::{
     Env, Ticket,
     group::{
@@ -18,7 +18,7 @@ use crate::{
 };
 
 impl GroupCoordinator {
-    pub(in crate::group) fn sync(
+    pub(crate) fn sync(
         &mut self,
         ticket: Ticket,
         sync: ClientRequest<SyncGroupRequest>,
@@ -36,7 +36,7 @@ impl GroupCoordinator {
         ctx.effects
     }
 
-    pub(in crate::group) fn heartbeat(
+    pub(crate) fn heartbeat(
         &mut self,
         ticket: Ticket,
         heartbeat: ClientRequest<HeartbeatRequest>,

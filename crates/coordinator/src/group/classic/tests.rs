@@ -12,10 +12,10 @@ use protocol::error::ErrorCode;
 use uuid::Uuid;
 
 use crate::{
-    Effects, Env, StateMachine, RecordOrigin, RequestResult, Ticket,
+    Effects, Env, RecordOrigin, RequestResult, StateMachine, Ticket,
     group::{
         GroupCoordinator,
-        request::{GroupClient, ClientRequest, GroupRequest},
+        request::{ClientRequest, GroupClient, GroupRequest},
     },
 };
 

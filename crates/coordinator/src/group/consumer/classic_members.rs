@@ -23,7 +23,7 @@ use protocol::error::ErrorCode;
 use super::{
     ConsumerGroup, MemberTimer,
     heartbeat::{SendingMember, new_member_id, same_or_new},
-    member::{ConsumerMetadata, ClassicDetails, ConsumerMember, MemberState, sorted},
+    member::{ClassicDetails, ConsumerMember, ConsumerMetadata, MemberState, sorted},
     migration::{assignment, by_id},
 };
 use crate::{
@@ -33,12 +33,12 @@ use crate::{
         embedded::EmbeddedSubscription,
         protocols::{self, CONSUMER, MEMBER_ID_REQUIRED},
         refusal::{GroupRefusal, check_instance, find_member, refusal, unknown_instance},
-        request::{GroupClient, ClientRequest, GroupResponse},
+        request::{ClientRequest, GroupClient, GroupResponse},
     },
 };
 
 impl GroupCoordinator {
-    pub(in crate::group) fn join_consumer_group(
+    pub(crate) fn join_consumer_group(
         &mut self,
         ticket: Ticket,
         join: ClientRequest<JoinGroupRequest>,
@@ -79,7 +79,8 @@ impl GroupCoordinator {
         let (Some(first), true) = (join.protocols.first(), group.supports_protocols(join)) else {
             return Err(inconsistent());
         };
-        let subscription = EmbeddedSubscription::decode(&first.metadata).ok_or_else(inconsistent)?;
+        let subscription =
+            EmbeddedSubscription::decode(&first.metadata).ok_or_else(inconsistent)?;
         if !has_id && join.group_instance_id.is_none() && MEMBER_ID_REQUIRED <= client.version {
             let response = JoinGroupResponse::default()
                 .with_member_id((*member_id).to_owned().into())
@@ -143,7 +144,7 @@ impl GroupCoordinator {
         Ok((response, Effects::write_then(records, then)))
     }
 
-    pub(in crate::group) fn sync_consumer_group(
+    pub(crate) fn sync_consumer_group(
         &mut self,
         sync: SyncGroupRequest,
         env: &Env<'_>,
@@ -178,7 +179,7 @@ impl GroupCoordinator {
             .with_assignment(assignment(&member, env.image)))
     }
 
-    pub(in crate::group) fn heartbeat_consumer_group(
+    pub(crate) fn heartbeat_consumer_group(
         &mut self,
         heartbeat: &HeartbeatRequest,
         env: &Env<'_>,
@@ -230,7 +231,7 @@ impl GroupCoordinator {
     }
 
     /// Handles LeaveGroup, which can remove members of both protocols, and can name a member by its instance id alone.
-    pub(in crate::group) fn leave_consumer_group(
+    pub(crate) fn leave_consumer_group(
         &mut self,
         ticket: Ticket,
         leave: ClientRequest<LeaveGroupRequest>,
@@ -340,8 +341,13 @@ impl ConsumerGroup {
         *join.protocol_type == *CONSUMER && join.protocols.iter().any(|it| is_common(&it.name))
     }
 
-    fn joining(&self, join: &JoinGroupRequest, member_id: &Arc<str>) -> Result<SendingMember, GroupRefusal> {
-        let known = || self.members.get(member_id).map_or_else(SendingMember::new, SendingMember::known);
+    fn joining(
+        &self,
+        join: &JoinGroupRequest,
+        member_id: &Arc<str>,
+    ) -> Result<SendingMember, GroupRefusal> {
+        let known =
+            || self.members.get(member_id).map_or_else(SendingMember::new, SendingMember::known);
         let Some(instance_id) = join.group_instance_id.as_deref() else {
             return Ok(known());
         };
@@ -351,7 +357,9 @@ impl ConsumerGroup {
             // The static member has restarted, and so has lost its member id.
             Some((_, owner)) if join.member_id.is_empty() => {
                 let member = self.members.get(owner);
-                Ok(member.map_or_else(SendingMember::new, |member| SendingMember::replacing(owner, member)))
+                Ok(member.map_or_else(SendingMember::new, |member| {
+                    SendingMember::replacing(owner, member)
+                }))
             }
             Some((_, owner)) => {
                 check_instance(owner, member_id, instance_id)?;

@@ -20,7 +20,10 @@ use uuid::Uuid;
 
 use super::{
     ConsumerGroup, MemberTimer, config, epoch_record,
-    member::{self, AWAY, ConsumerMetadata, CurrentAssignment, ConsumerMember, OwnedPartitions, MemberState, sorted},
+    member::{
+        self, AWAY, ConsumerMember, ConsumerMetadata, CurrentAssignment, MemberState,
+        OwnedPartitions, sorted,
+    },
     reconciliation::{ReconciliationGoal, UnknownState},
     refusal::{check_epoch, validate},
     regex,
@@ -33,10 +36,10 @@ use crate::{
         Effects, Group, GroupCoordinator, GroupKind,
         assignor::PartitionSet,
         refusal::{
-            GroupRefusal, check_instance, is_full, not_found, refusal, unknown_instance, unknown_member,
-            unreleased,
+            GroupRefusal, check_instance, is_full, not_found, refusal, unknown_instance,
+            unknown_member, unreleased,
         },
-        request::{GroupClient, ClientRequest, ConsumerHeartbeat, GroupResponse},
+        request::{ClientRequest, ConsumerHeartbeat, GroupClient, GroupResponse},
     },
 };
 
@@ -68,7 +71,7 @@ pub(super) struct TransientUpdate {
 }
 
 impl GroupCoordinator {
-    pub(in crate::group) fn consumer_heartbeat(
+    pub(crate) fn consumer_heartbeat(
         &mut self,
         ticket: Ticket,
         heartbeat: ConsumerHeartbeat,
@@ -173,7 +176,12 @@ impl GroupCoordinator {
     }
 
     /// Applies a step's effects outside the log, once its records are in the log.
-    pub(super) fn apply_update(&mut self, group_id: &Arc<str>, update: &TransientUpdate, env: &Env<'_>) {
+    pub(super) fn apply_update(
+        &mut self,
+        group_id: &Arc<str>,
+        update: &TransientUpdate,
+        env: &Env<'_>,
+    ) {
         if let Some(Group::Consumer(group)) = self.groups.get_mut(group_id)
             && update.hashed.is_some()
         {
@@ -364,7 +372,10 @@ impl ConsumerGroup {
         }
 
         let subscription_changed = names_changed || regex_changed;
-        if subscription_changed || current.state != MemberState::Stable || current.epoch != target_epoch {
+        if subscription_changed
+            || current.state != MemberState::Stable
+            || current.epoch != target_epoch
+        {
             let goal = ReconciliationGoal {
                 epoch: target_epoch,
                 target: &target,
@@ -415,7 +426,11 @@ impl SendingMember {
 }
 
 /// Returns the member's metadata after this request. Omitted fields keep their values.
-fn updated_metadata(before: &ConsumerMetadata, client: &GroupClient, request: &ConsumerGroupHeartbeatRequest) -> ConsumerMetadata {
+fn updated_metadata(
+    before: &ConsumerMetadata,
+    client: &GroupClient,
+    request: &ConsumerGroupHeartbeatRequest,
+) -> ConsumerMetadata {
     let or = |said: Option<&StrBytes>, before: &Option<Arc<str>>| match (said, before) {
         (Some(said), Some(before)) if **said == **before => Some(Arc::clone(before)),
         (Some(said), _) => Some(Arc::from(&**said)),

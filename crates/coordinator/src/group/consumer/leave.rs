@@ -56,7 +56,7 @@ impl GroupCoordinator {
     }
 
     /// Returns the effects that remove these members. The removal may downgrade the group to the classic protocol.
-    pub(in crate::group) fn remove_members(
+    pub(crate) fn remove_members(
         &self,
         group_id: &Arc<str>,
         member_ids: &[Arc<str>],

@@ -15,57 +15,57 @@ use uuid::Uuid;
 use super::super::{assignor::PartitionSet, members::member_key};
 
 /// The member epoch of a member that has left.
-pub(in crate::group) const LEFT: i32 = -1;
+pub(crate) const LEFT: i32 = -1;
 
 /// The member epoch of a static member that has left temporarily, and whose place is kept.
-pub(in crate::group) const AWAY: i32 = -2;
+pub(crate) const AWAY: i32 = -2;
 
 /// Partitions by topic, each with the epoch in which the member was given it. Invariant: every topic has a partition.
-pub(in crate::group) type OwnedPartitions = BTreeMap<Uuid, BTreeMap<i32, i32>>;
+pub(crate) type OwnedPartitions = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(in crate::group) struct ConsumerMember {
-    pub(in crate::group) metadata: Arc<ConsumerMetadata>,
-    pub(in crate::group) current: Arc<CurrentAssignment>,
+pub(crate) struct ConsumerMember {
+    pub(crate) metadata: Arc<ConsumerMetadata>,
+    pub(crate) current: Arc<CurrentAssignment>,
 }
 
 /// The metadata that a member sends.
 #[derive(Debug, Clone, PartialEq)]
-pub(in crate::group) struct ConsumerMetadata {
-    pub(in crate::group) instance_id: Option<Arc<str>>,
-    pub(in crate::group) rack_id: Option<Arc<str>>,
-    pub(in crate::group) client_id: Arc<str>,
-    pub(in crate::group) client_host: Arc<str>,
+pub(crate) struct ConsumerMetadata {
+    pub(crate) instance_id: Option<Arc<str>>,
+    pub(crate) rack_id: Option<Arc<str>>,
+    pub(crate) client_id: Arc<str>,
+    pub(crate) client_host: Arc<str>,
     /// The subscribed topic names, sorted and without duplicates.
-    pub(in crate::group) topic_names: Box<[Arc<str>]>,
+    pub(crate) topic_names: Box<[Arc<str>]>,
     /// The subscribed regular expression, or an empty string if there is none.
-    pub(in crate::group) topic_regex: Arc<str>,
-    pub(in crate::group) rebalance_timeout_ms: i32,
-    pub(in crate::group) assignor: Option<Arc<str>>,
+    pub(crate) topic_regex: Arc<str>,
+    pub(crate) rebalance_timeout_ms: i32,
+    pub(crate) assignor: Option<Arc<str>>,
     /// The details of a member that uses the classic protocol.
-    pub(in crate::group) classic: Option<Box<ClassicDetails>>,
+    pub(crate) classic: Option<Box<ClassicDetails>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(in crate::group) struct ClassicDetails {
-    pub(in crate::group) session_timeout_ms: i32,
+pub(crate) struct ClassicDetails {
+    pub(crate) session_timeout_ms: i32,
     /// The name and the metadata of each protocol, in order of preference. Invariant: there is at least one.
-    pub(in crate::group) protocols: Box<[(Arc<str>, Bytes)]>,
+    pub(crate) protocols: Box<[(Arc<str>, Bytes)]>,
 }
 
 /// A member's current assignment and reconciliation state.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(in crate::group) struct CurrentAssignment {
-    pub(in crate::group) epoch: i32,
-    pub(in crate::group) previous_epoch: i32,
-    pub(in crate::group) state: MemberState,
-    pub(in crate::group) assigned: OwnedPartitions,
+pub(crate) struct CurrentAssignment {
+    pub(crate) epoch: i32,
+    pub(crate) previous_epoch: i32,
+    pub(crate) state: MemberState,
+    pub(crate) assigned: OwnedPartitions,
     /// The partitions that the member must revoke, and has not yet reported as revoked.
-    pub(in crate::group) revoking: OwnedPartitions,
+    pub(crate) revoking: OwnedPartitions,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(in crate::group) enum MemberState {
+pub(crate) enum MemberState {
     /// The member has its whole assignment for its epoch.
     #[default]
     Stable = 0,
@@ -79,7 +79,7 @@ pub(in crate::group) enum MemberState {
 
 impl MemberState {
     /// Decodes the state's number in a record.
-    pub(in crate::group) fn of(code: i8) -> Self {
+    pub(crate) fn of(code: i8) -> Self {
         match code {
             0 => Self::Stable,
             1 => Self::Unrevoked,
@@ -107,18 +107,18 @@ impl Default for ConsumerMetadata {
 }
 
 impl ConsumerMember {
-    pub(in crate::group) fn is_classic(&self) -> bool {
+    pub(crate) fn is_classic(&self) -> bool {
         self.metadata.classic.is_some()
     }
 
     /// Returns whether the member has its whole assignment for `target_epoch`.
-    pub(in crate::group) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
+    pub(crate) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
         self.current.state == MemberState::Stable && self.current.epoch == target_epoch
     }
 }
 
 impl ConsumerMetadata {
-    pub(in crate::group) fn record(&self, group_id: &str, member_id: &str) -> GroupRecord {
+    pub(crate) fn record(&self, group_id: &str, member_id: &str) -> GroupRecord {
         let text = |text: &Option<Arc<str>>| text.as_deref().map(str::to_owned);
         let classic = self.classic.as_ref().map(|classic| ClassicMemberMetadata {
             session_timeout_ms: classic.session_timeout_ms,
@@ -151,7 +151,7 @@ impl ConsumerMetadata {
         }
     }
 
-    pub(in crate::group) fn of_record(value: ConsumerGroupMemberMetadataValue) -> Self {
+    pub(crate) fn of_record(value: ConsumerGroupMemberMetadataValue) -> Self {
         let text = |text: Option<String>| text.map(Arc::from);
         let classic = value.classic_member_metadata;
         let classic = classic.filter(|classic| !classic.supported_protocols.is_empty());
@@ -180,7 +180,7 @@ impl ConsumerMetadata {
 }
 
 impl CurrentAssignment {
-    pub(in crate::group) fn record(&self, group_id: &str, member_id: &str) -> GroupRecord {
+    pub(crate) fn record(&self, group_id: &str, member_id: &str) -> GroupRecord {
         let partitions = |owned: &OwnedPartitions| {
             let topics = owned.iter().map(|(topic_id, partitions)| AssignedPartitions {
                 topic_id: *topic_id,
@@ -201,7 +201,7 @@ impl CurrentAssignment {
         }
     }
 
-    pub(in crate::group) fn of_record(value: ConsumerGroupCurrentMemberAssignmentValue) -> Self {
+    pub(crate) fn of_record(value: ConsumerGroupCurrentMemberAssignmentValue) -> Self {
         let epoch = value.member_epoch;
         let owned = |topics: Vec<AssignedPartitions>| {
             let mut owned = OwnedPartitions::new();
@@ -225,7 +225,7 @@ impl CurrentAssignment {
     }
 
     /// Returns the state of a static member that has left temporarily. As in Apache Kafka, it keeps its partitions but not their epochs.
-    pub(in crate::group) fn away(&self) -> Self {
+    pub(crate) fn away(&self) -> Self {
         let mut current = Self { epoch: AWAY, revoking: OwnedPartitions::new(), ..self.clone() };
         for epoch in current.assigned.values_mut().flat_map(BTreeMap::values_mut) {
             *epoch = 0;
@@ -234,13 +234,13 @@ impl CurrentAssignment {
     }
 
     /// Returns the state of the member that comes back with this member's instance id.
-    pub(in crate::group) fn returning(&self) -> Self {
+    pub(crate) fn returning(&self) -> Self {
         Self { epoch: 0, previous_epoch: 0, ..self.clone() }
     }
 }
 
 /// Returns a member's tombstones, in the order in which Apache Kafka writes them.
-pub(in crate::group) fn tombstones(group_id: &str, member_id: &str) -> [GroupRecord; 3] {
+pub(crate) fn tombstones(group_id: &str, member_id: &str) -> [GroupRecord; 3] {
     let key = || member_key(group_id, member_id);
     [
         GroupRecord::ConsumerGroupCurrentMemberAssignment { key: key(), value: None },
@@ -250,7 +250,7 @@ pub(in crate::group) fn tombstones(group_id: &str, member_id: &str) -> [GroupRec
 }
 
 /// Sorts the names, and removes duplicates.
-pub(in crate::group) fn sorted<'a>(names: impl Iterator<Item = &'a str>) -> Box<[Arc<str>]> {
+pub(crate) fn sorted<'a>(names: impl Iterator<Item = &'a str>) -> Box<[Arc<str>]> {
     let mut names: Vec<&str> = names.collect();
     names.sort_unstable();
     names.dedup();
@@ -258,7 +258,7 @@ pub(in crate::group) fn sorted<'a>(names: impl Iterator<Item = &'a str>) -> Box<
 }
 
 /// Returns whether `owned` contains all of `partitions`.
-pub(in crate::group) fn owns_all(owned: &OwnedPartitions, partitions: &PartitionSet) -> bool {
+pub(crate) fn owns_all(owned: &OwnedPartitions, partitions: &PartitionSet) -> bool {
     partitions.iter().all(|(topic, indexes)| {
         let owned = owned.get(topic);
         let owns = |index: &i32| owned.is_some_and(|owned| owned.contains_key(index));

@@ -22,7 +22,10 @@ use protocol::{
 
 use super::{
     ConsumerGroup, MemberTimer, epoch_record,
-    member::{ConsumerMetadata, ClassicDetails, CurrentAssignment, ConsumerMember, OwnedPartitions, MemberState, sorted},
+    member::{
+        ClassicDetails, ConsumerMember, ConsumerMetadata, CurrentAssignment, MemberState,
+        OwnedPartitions, sorted,
+    },
     target_epoch_record, target_record,
 };
 use crate::{
@@ -58,13 +61,18 @@ impl GroupCoordinator {
         let group = match self.groups.get(group_id) {
             Some(Group::Consumer(_)) => return Ok(GroupConversion::default()),
             None if joins => {
-                return Ok(GroupConversion { group: Some(ConsumerGroup::default()), ..GroupConversion::default() });
+                return Ok(GroupConversion {
+                    group: Some(ConsumerGroup::default()),
+                    ..GroupConversion::default()
+                });
             }
             None => return Err(not_found("Consumer group", group_id)),
             Some(Group::Share(_) | Group::Streams(_)) => {
                 return Err(not_of_kind(GroupKind::Consumer, group_id));
             }
-            Some(Group::Classic(_)) if !joins => return Err(not_of_kind(GroupKind::Consumer, group_id)),
+            Some(Group::Classic(_)) if !joins => {
+                return Err(not_of_kind(GroupKind::Consumer, group_id));
+            }
             Some(Group::Classic(group)) => group,
         };
         let mut append = group.tombstones(group_id);
@@ -131,7 +139,8 @@ fn upgrade(
     let mut targets = BTreeMap::new();
     for migrating in group.migrating_members() {
         let malformed = || refused("the embedded consumer protocol is malformed");
-        let subscription = EmbeddedSubscription::decode(migrating.metadata).ok_or_else(malformed)?;
+        let subscription =
+            EmbeddedSubscription::decode(migrating.metadata).ok_or_else(malformed)?;
         let assigned = EmbeddedAssignment::decode(migrating.assignment).ok_or_else(malformed)?;
         if assigned.has_user_data {
             return Err(refused(

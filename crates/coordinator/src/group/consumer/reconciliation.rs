@@ -22,28 +22,28 @@ use uuid::Uuid;
 
 use super::{
     super::assignor::PartitionSet,
-    member::{CurrentAssignment, OwnedPartitions, MemberState},
+    member::{CurrentAssignment, MemberState, OwnedPartitions},
 };
 
 /// The target of a member's reconciliation.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::group) struct ReconciliationGoal<'a> {
-    pub(in crate::group) epoch: i32,
-    pub(in crate::group) target: &'a PartitionSet,
+pub(crate) struct ReconciliationGoal<'a> {
+    pub(crate) epoch: i32,
+    pub(crate) target: &'a PartitionSet,
     /// The topics that the member subscribes to now. The target may be older, but the member revokes unsubscribed topics at once.
-    pub(in crate::group) subscribed: &'a BTreeSet<Uuid>,
-    pub(in crate::group) subscription_changed: bool,
+    pub(crate) subscribed: &'a BTreeSet<Uuid>,
+    pub(crate) subscription_changed: bool,
     /// The partitions that the member reports as owned; `None` if the request omits them.
-    pub(in crate::group) owned: Option<&'a PartitionSet>,
+    pub(crate) owned: Option<&'a PartitionSet>,
 }
 
 /// The error for a member state that this version does not know. The member must give up its assignment and rejoin.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::group) struct UnknownState;
+pub(crate) struct UnknownState;
 
 impl CurrentAssignment {
     /// Returns the next step, or `None` if there is none to take. `is_free` tells whether a partition has no owner.
-    pub(in crate::group) fn reconcile(
+    pub(crate) fn reconcile(
         &self,
         goal: ReconciliationGoal<'_>,
         is_free: impl Fn(Uuid, i32) -> bool,
@@ -52,7 +52,9 @@ impl CurrentAssignment {
             MemberState::Stable if self.epoch == goal.epoch => {
                 goal.subscription_changed.then(|| self.unsubscribe(goal))
             }
-            MemberState::Stable | MemberState::Unreleased => Some(self.advance(goal, self.epoch, is_free)),
+            MemberState::Stable | MemberState::Unreleased => {
+                Some(self.advance(goal, self.epoch, is_free))
+            }
             MemberState::Unrevoked if may_own(goal.owned, &self.revoking) => {
                 goal.subscription_changed.then(|| self.unsubscribe(goal))
             }
@@ -73,7 +75,12 @@ impl CurrentAssignment {
         Ok(next.filter(is_step))
     }
 
-    fn advance(&self, goal: ReconciliationGoal<'_>, epoch: i32, is_free: impl Fn(Uuid, i32) -> bool) -> Self {
+    fn advance(
+        &self,
+        goal: ReconciliationGoal<'_>,
+        epoch: i32,
+        is_free: impl Fn(Uuid, i32) -> bool,
+    ) -> Self {
         let target = |topic: &Uuid| {
             let target = goal.target.get(topic);
             target.filter(|_| goal.subscribed.contains(topic))

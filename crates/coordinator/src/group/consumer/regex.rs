@@ -40,7 +40,7 @@ pub(super) struct ResolvedRegex {
 }
 
 /// Checks an expression. The error describes its fault.
-pub(in crate::group) fn check(pattern: &str) -> Result<(), String> {
+pub(crate) fn check(pattern: &str) -> Result<(), String> {
     if LENGTH_MAX < pattern.len() {
         return Err("expression too long".to_owned());
     }

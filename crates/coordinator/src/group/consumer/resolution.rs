@@ -16,7 +16,7 @@ use tracing::warn;
 
 use super::{ConsumerGroup, MemberTimer, epoch_record, regex::ResolvedRegex};
 use crate::{
-    Env, AfterAppend, Ticket,
+    AfterAppend, Env, Ticket,
     group::{Effects, Group, GroupCoordinator, GroupTask, request::GroupResponse},
 };
 
@@ -80,7 +80,7 @@ impl ResolveExpressions {
 
 impl GroupCoordinator {
     /// Starts a task that resolves the group's new expressions. Without new ones, it continues or begins a refresh that is due.
-    pub(in crate::group) fn resolve(&mut self, group_id: &Arc<str>, env: &Env<'_>) -> Effects {
+    pub(crate) fn resolve(&mut self, group_id: &Arc<str>, env: &Env<'_>) -> Effects {
         let Some(Group::Consumer(group)) = self.groups.get(group_id) else {
             return Effects::default();
         };
@@ -115,7 +115,7 @@ impl GroupCoordinator {
     }
 
     /// Writes the resolved topics of the expressions whose result has changed.
-    pub(in crate::group) fn resolved(
+    pub(crate) fn resolved(
         &mut self,
         ticket: Ticket,
         resolution: RegexResolution,

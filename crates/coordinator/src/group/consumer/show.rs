@@ -28,7 +28,7 @@ const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
 
 impl GroupCoordinator {
-    pub(in crate::group) fn consumer_describe(
+    pub(crate) fn consumer_describe(
         &mut self,
         ticket: Ticket,
         groups: &DescribeConsumerGroups,
@@ -51,7 +51,7 @@ impl GroupCoordinator {
 }
 
 impl ConsumerGroup {
-    pub(in crate::group) fn member_views(&self, image: &ClusterImage) -> Vec<MemberView> {
+    pub(crate) fn member_views(&self, image: &ClusterImage) -> Vec<MemberView> {
         let members = self.members.iter().map(|(id, member)| {
             let metadata = &member.metadata;
             let current = &member.current;

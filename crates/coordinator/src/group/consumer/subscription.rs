@@ -17,7 +17,10 @@ const TOPIC_HASH_VERSION: u8 = 0;
 type Regexes = BTreeMap<Arc<str>, ResolvedRegex>;
 
 /// Returns the topics that a member subscribes to by name, and those that its regular expression has been resolved to.
-fn names<'a>(metadata: &'a ConsumerMetadata, regexes: &'a Regexes) -> impl Iterator<Item = &'a Arc<str>> {
+fn names<'a>(
+    metadata: &'a ConsumerMetadata,
+    regexes: &'a Regexes,
+) -> impl Iterator<Item = &'a Arc<str>> {
     let resolved = regexes.get(&metadata.topic_regex);
     let matched = resolved.into_iter().flat_map(|resolved| &*resolved.topics);
     metadata.topic_names.iter().chain(matched)
@@ -49,10 +52,10 @@ impl TopicsHash {
 impl SubscriptionCounts {
     pub(super) fn add(&mut self, metadata: &ConsumerMetadata) {
         for name in &metadata.topic_names {
-            count(&mut self.topics, name);
+            *self.topics.entry(Arc::clone(name)).or_default() += 1;
         }
         if !metadata.topic_regex.is_empty() {
-            count(&mut self.patterns, &metadata.topic_regex);
+            *self.patterns.entry(Arc::clone(&metadata.topic_regex)).or_default() += 1;
         }
     }
 
@@ -61,15 +64,6 @@ impl SubscriptionCounts {
             discount(&mut self.topics, name);
         }
         discount(&mut self.patterns, &metadata.topic_regex);
-    }
-}
-
-fn count(counts: &mut BTreeMap<Arc<str>, usize>, name: &Arc<str>) {
-    match counts.get_mut(name) {
-        Some(count) => *count += 1,
-        None => {
-            counts.insert(Arc::clone(name), 1);
-        }
     }
 }
 
@@ -85,7 +79,11 @@ fn discount(counts: &mut BTreeMap<Arc<str>, usize>, name: &Arc<str>) {
 
 impl ConsumerGroup {
     /// Returns the ids of the existing topics that a member with this metadata subscribes to.
-    pub(super) fn topic_ids(&self, metadata: &ConsumerMetadata, image: &ClusterImage) -> BTreeSet<Uuid> {
+    pub(super) fn topic_ids(
+        &self,
+        metadata: &ConsumerMetadata,
+        image: &ClusterImage,
+    ) -> BTreeSet<Uuid> {
         let topics = names(metadata, &self.regexes).filter_map(|name| image.topic(name));
         topics.map(|topic| topic.id).collect()
     }
@@ -169,7 +167,7 @@ impl ConsumerGroup {
         self.subscriptions.patterns.keys()
     }
 
-    pub(in crate::group) fn is_subscribed_to(&self, topic: &str) -> bool {
+    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         // An unresolved expression may match any topic.
         let matches = |pattern| {
             let resolved = self.regexes.get(pattern);
@@ -179,7 +177,7 @@ impl ConsumerGroup {
     }
 
     /// Works like [`Self::is_subscribed_to`], but an unresolved expression matches nothing.
-    pub(in crate::group) fn is_known_to_read(&self, topic: &str) -> bool {
+    pub(crate) fn is_known_to_read(&self, topic: &str) -> bool {
         let matches = |pattern| self.regexes.get(pattern).is_some_and(|it| it.has(topic));
         self.subscriptions.topics.contains_key(topic) || self.patterns().any(matches)
     }
@@ -193,7 +191,7 @@ impl ConsumerGroup {
 
 /// Returns the metadata hash of these topics. A different hash causes a new assignment. The hash appears only in records. Its algorithm is
 /// Apache Kafka's, so that neither broker reassigns a group that it takes over from the other.
-pub(in crate::group) fn hash(topics: &BTreeSet<&Arc<str>>, image: &ClusterImage) -> i64 {
+pub(crate) fn hash(topics: &BTreeSet<&Arc<str>>, image: &ClusterImage) -> i64 {
     let mut input = Vec::new();
     for topic in topics.iter().filter_map(|name| image.topic(name)) {
         input.extend(topic_hash(topic, image).to_le_bytes());

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::{ConsumerGroup, member::ConsumerMetadata, partition_count};
 use crate::{
     Env,
-    group::assignor::{Assignor, PartitionSet, MemberSubscription},
+    group::assignor::{Assignor, MemberSubscription, PartitionSet},
 };
 
 static NOTHING: PartitionSet = PartitionSet::new();
@@ -64,15 +64,18 @@ impl SubscribedTopics {
         let mut sets = Vec::new();
         let mut known: BTreeMap<(&[Arc<str>], &str), usize> = BTreeMap::new();
         let mut last: Option<(&ConsumerMetadata, usize)> = None;
-        let reads_the_same =
-            |a: &ConsumerMetadata, b: &ConsumerMetadata| a.topic_names == b.topic_names && a.topic_regex == b.topic_regex;
+        let reads_the_same = |a: &ConsumerMetadata, b: &ConsumerMetadata| {
+            a.topic_names == b.topic_names && a.topic_regex == b.topic_regex
+        };
         let members = all_metadata.map(|metadata| {
             let set = match last {
                 Some((last, set)) if reads_the_same(last, metadata) => set,
-                _ => *known.entry((&metadata.topic_names, &metadata.topic_regex)).or_insert_with(|| {
-                    sets.push(group.topic_ids(metadata, image));
-                    sets.len() - 1
-                }),
+                _ => *known.entry((&metadata.topic_names, &metadata.topic_regex)).or_insert_with(
+                    || {
+                        sets.push(group.topic_ids(metadata, image));
+                        sets.len() - 1
+                    },
+                ),
             };
             last = Some((metadata, set));
             set
@@ -105,7 +108,11 @@ impl ConsumerGroup {
         let place = all_metadata.partition_point(|(id, _)| *id < &**member_id);
         all_metadata.insert(place, (member_id, metadata));
 
-        let topics = SubscribedTopics::of(self, all_metadata.iter().map(|(_, metadata)| *metadata), env.image);
+        let topics = SubscribedTopics::of(
+            self,
+            all_metadata.iter().map(|(_, metadata)| *metadata),
+            env.image,
+        );
         let mut targets = self.targets.iter().peekable();
         let befores: Vec<Option<&Arc<PartitionSet>>> = all_metadata
             .iter()
@@ -129,7 +136,8 @@ impl ConsumerGroup {
                 before: before.map_or(&NOTHING, |before| &**before),
             })
             .collect();
-        let assignor = preferred(all_metadata.iter().map(|(_, metadata)| *metadata), &env.config.groups);
+        let assignor =
+            preferred(all_metadata.iter().map(|(_, metadata)| *metadata), &env.config.groups);
         let image: &ClusterImage = env.image;
         let assigned = assignor.assign(&members, |topic| partition_count(image, topic));
         let targets = all_metadata.iter().zip(befores).zip(assigned);

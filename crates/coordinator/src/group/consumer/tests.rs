@@ -40,14 +40,14 @@ use uuid::Uuid;
 
 use super::{
     ConsumerGroup, ResolveExpressions,
-    member::{OwnedPartitions, MemberState},
+    member::{MemberState, OwnedPartitions},
 };
 use crate::{
-    Env, StateMachine, RecordOrigin, RequestResult, Ticket,
+    Env, RecordOrigin, RequestResult, StateMachine, Ticket,
     group::{
-        OffsetCommitter, Effects, Group, GroupCoordinator, GroupTask, compacted,
+        Effects, Group, GroupCoordinator, GroupTask, OffsetCommitter, compacted,
         embedded::{self, encode_assignment},
-        request::{GroupClient, ClientRequest, ConsumerHeartbeat, GroupRequest, GroupResponse},
+        request::{ClientRequest, ConsumerHeartbeat, GroupClient, GroupRequest, GroupResponse},
     },
 };
 
@@ -622,11 +622,12 @@ fn heartbeat(world: &mut World, member_id: &str, words: &[&str]) -> String {
         topics.collect()
     });
     let request = ClientRequest { client: client(1), body: request };
-    let response = match world.call(GroupRequest::ConsumerHeartbeat(ConsumerHeartbeat::new(request))) {
-        Ok(GroupResponse::ConsumerHeartbeat(response)) => response,
-        Ok(other) => panic!("not the response to a heartbeat: {other:?}"),
-        Err(code) => return format!("{code:?}"),
-    };
+    let response =
+        match world.call(GroupRequest::ConsumerHeartbeat(ConsumerHeartbeat::new(request))) {
+            Ok(GroupResponse::ConsumerHeartbeat(response)) => response,
+            Ok(other) => panic!("not the response to a heartbeat: {other:?}"),
+            Err(code) => return format!("{code:?}"),
+        };
     if response.error_code != 0 {
         let code = ErrorCode::try_from_code(response.error_code).expect("a code");
         return format!("{code:?}");
@@ -657,7 +658,8 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
         Ok(GroupResponse::Join(it)) => format!("{} {}", &*it.member_id, it.generation_id),
         Ok(GroupResponse::Sync(it)) => {
             let mut given = Vec::new();
-            let assignment = embedded::EmbeddedAssignment::decode(&it.assignment).expect("an assignment");
+            let assignment =
+                embedded::EmbeddedAssignment::decode(&it.assignment).expect("an assignment");
             for (topic, indexes) in assignment.partitions {
                 given.extend(indexes.iter().map(|index| format!("{topic}{index}")));
             }
@@ -1475,7 +1477,8 @@ fn offsets_are_deleted_in_no_time_however_much_expressions_match() {
             .with_group_id(GroupId(text(GROUP)))
             .with_topics(vec![topic; count]);
         let began = Instant::now();
-        let Ok(GroupResponse::DeleteOffsets(response)) = world.call(GroupRequest::DeleteOffsets(delete))
+        let Ok(GroupResponse::DeleteOffsets(response)) =
+            world.call(GroupRequest::DeleteOffsets(delete))
         else {
             panic!("offsets may be deleted while the group lives");
         };

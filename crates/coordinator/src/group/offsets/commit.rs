@@ -20,7 +20,7 @@ use protocol::{
 use uuid::Uuid;
 
 use super::super::{
-    OffsetCommitter, Effects, Group, GroupCoordinator,
+    Effects, Group, GroupCoordinator, OffsetCommitter,
     request::{ClientRequest, GroupResponse},
 };
 use crate::{Env, ProducerIdAndEpoch, Ticket};
@@ -58,8 +58,53 @@ struct AcceptedOffsets<'a, 'env> {
     env: &'a Env<'env>,
 }
 
+/// Checks the sender of an OffsetCommit or a TxnOffsetCommit, whose fields have the same names.
+macro_rules! check_sender {
+    ($coordinator:expr, $group_id:expr, $body:ident, $version:expr, $transactional:expr) => {{
+        let partitions = |each: &mut dyn FnMut(Uuid, i32)| {
+            for topic in &$body.topics {
+                for partition in &topic.partitions {
+                    each(topic.topic_id, partition.partition_index);
+                }
+            }
+        };
+        let committer = OffsetCommitter {
+            member_id: &$body.member_id,
+            group_instance_id: $body.group_instance_id.as_deref(),
+            epoch: $body.generation_id_or_member_epoch,
+            transactional: $transactional,
+            version: $version,
+            partitions: &partitions,
+        };
+        $coordinator.check_commit($group_id, &committer)
+    }};
+}
+
+/// Adds the offsets of either request to `$accepted`, and yields the topics of its response.
+macro_rules! accept_offsets {
+    ($accepted:ident, $body:ident, $topic:ident, $partition:ident) => {
+        $body.topics.into_iter().map(|topic| {
+            let partitions = topic.partitions.into_iter().map(|partition| {
+                let index = partition.partition_index;
+                let code = $accepted.add(NewOffset {
+                    topic: &topic.name,
+                    topic_id: topic.topic_id,
+                    partition: index,
+                    offset: partition.committed_offset,
+                    leader_epoch: partition.committed_leader_epoch,
+                    metadata: partition.committed_metadata,
+                });
+                $partition::default().with_partition_index(index).with_error_code(code)
+            });
+            let partitions = partitions.collect();
+            let response = $topic::default().with_name(topic.name);
+            response.with_topic_id(topic.topic_id).with_partitions(partitions)
+        })
+    };
+}
+
 impl GroupCoordinator {
-    pub(in crate::group) fn commit(
+    pub(crate) fn commit(
         &mut self,
         ticket: Ticket,
         commit: ClientRequest<OffsetCommitRequest>,
@@ -67,22 +112,7 @@ impl GroupCoordinator {
     ) -> Effects {
         let ClientRequest { client, body } = commit;
         let group_id = body.group_id.0;
-        let partitions = |each: &mut dyn FnMut(Uuid, i32)| {
-            for topic in &body.topics {
-                for partition in &topic.partitions {
-                    each(topic.topic_id, partition.partition_index);
-                }
-            }
-        };
-        let committer = OffsetCommitter {
-            member_id: &body.member_id,
-            group_instance_id: body.group_instance_id.as_deref(),
-            epoch: body.generation_id_or_member_epoch,
-            transactional: false,
-            version: client.version,
-            partitions: &partitions,
-        };
-        if let Err(code) = self.check_commit(&group_id, &committer) {
+        if let Err(code) = check_sender!(self, &group_id, body, client.version, false) {
             return Effects::respond(ticket, Err(code));
         }
         if let Some(Group::Classic(_)) = self.groups.get(&*group_id) {
@@ -95,27 +125,12 @@ impl GroupCoordinator {
         };
         let mut accepted =
             AcceptedOffsets { group_id, expire_timestamp, records: Vec::new(), bytes: 0, env };
-        let topics = body.topics.into_iter().map(|topic| {
-            let partitions = topic.partitions.into_iter().map(|partition| {
-                let index = partition.partition_index;
-                let new = NewOffset {
-                    topic: &topic.name,
-                    topic_id: topic.topic_id,
-                    partition: index,
-                    offset: partition.committed_offset,
-                    leader_epoch: partition.committed_leader_epoch,
-                    metadata: partition.committed_metadata,
-                };
-                OffsetCommitResponsePartition::default()
-                    .with_partition_index(index)
-                    .with_error_code(accepted.add(new))
-            });
-            let partitions = partitions.collect();
-            OffsetCommitResponseTopic::default()
-                .with_name(topic.name)
-                .with_topic_id(topic.topic_id)
-                .with_partitions(partitions)
-        });
+        let topics = accept_offsets!(
+            accepted,
+            body,
+            OffsetCommitResponseTopic,
+            OffsetCommitResponsePartition
+        );
         let response = OffsetCommitResponse::default().with_topics(topics.collect());
         let records = accepted.records;
         self.stats.offset_commits.add(records.len());
@@ -123,7 +138,7 @@ impl GroupCoordinator {
     }
 
     /// Handles TxnOffsetCommit. Its offsets take effect when the producer's transaction commits.
-    pub(in crate::group) fn commit_in_transaction(
+    pub(crate) fn commit_in_transaction(
         &mut self,
         ticket: Ticket,
         commit: ClientRequest<TxnOffsetCommitRequest>,
@@ -131,22 +146,7 @@ impl GroupCoordinator {
     ) -> Effects {
         let ClientRequest { client, body } = commit;
         let group_id = body.group_id.0;
-        let partitions = |each: &mut dyn FnMut(Uuid, i32)| {
-            for topic in &body.topics {
-                for partition in &topic.partitions {
-                    each(topic.topic_id, partition.partition_index);
-                }
-            }
-        };
-        let committer = OffsetCommitter {
-            member_id: &body.member_id,
-            group_instance_id: body.group_instance_id.as_deref(),
-            epoch: body.generation_id_or_member_epoch,
-            transactional: true,
-            version: client.version,
-            partitions: &partitions,
-        };
-        if let Err(code) = self.check_commit(&group_id, &committer) {
+        if let Err(code) = check_sender!(self, &group_id, body, client.version, true) {
             return Effects::respond(ticket, Err(code));
         }
 
@@ -157,27 +157,12 @@ impl GroupCoordinator {
             bytes: 0,
             env,
         };
-        let topics = body.topics.into_iter().map(|topic| {
-            let partitions = topic.partitions.into_iter().map(|partition| {
-                let index = partition.partition_index;
-                let new = NewOffset {
-                    topic: &topic.name,
-                    topic_id: topic.topic_id,
-                    partition: index,
-                    offset: partition.committed_offset,
-                    leader_epoch: partition.committed_leader_epoch,
-                    metadata: partition.committed_metadata,
-                };
-                TxnOffsetCommitResponsePartition::default()
-                    .with_partition_index(index)
-                    .with_error_code(accepted.add(new))
-            });
-            let partitions = partitions.collect();
-            TxnOffsetCommitResponseTopic::default()
-                .with_name(topic.name)
-                .with_topic_id(topic.topic_id)
-                .with_partitions(partitions)
-        });
+        let topics = accept_offsets!(
+            accepted,
+            body,
+            TxnOffsetCommitResponseTopic,
+            TxnOffsetCommitResponsePartition
+        );
         let response = TxnOffsetCommitResponse::default().with_topics(topics.collect());
         let records = accepted.records;
         self.stats.offset_commits.add(records.len());
@@ -187,7 +172,11 @@ impl GroupCoordinator {
         }
     }
 
-    fn check_commit(&self, group_id: &str, committer: &OffsetCommitter<'_>) -> Result<(), ErrorCode> {
+    fn check_commit(
+        &self,
+        group_id: &str,
+        committer: &OffsetCommitter<'_>,
+    ) -> Result<(), ErrorCode> {
         let is_old = if committer.transactional {
             committer.version < GROUP_ID_NOT_FOUND_IN_TRANSACTION
         } else {

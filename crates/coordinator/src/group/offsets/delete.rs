@@ -35,7 +35,7 @@ const BATCH_BYTES: usize = 512 << 10;
 const TOMBSTONE_BYTES: usize = 40;
 
 impl GroupCoordinator {
-    pub(in crate::group) fn delete_offsets(
+    pub(crate) fn delete_offsets(
         &mut self,
         ticket: Ticket,
         delete: OffsetDeleteRequest,
@@ -84,7 +84,7 @@ impl GroupCoordinator {
 
     /// Each group gets its own result. A group without a result is not fully deleted, and the caller must request it
     /// again.
-    pub(in crate::group) fn delete(
+    pub(crate) fn delete(
         &mut self,
         ticket: Ticket,
         groups: DeleteGroups,

@@ -29,7 +29,7 @@ pub(super) struct DeletedTopicSearch {
 
 impl GroupCoordinator {
     /// Runs when the metadata changes, and when a deletion becomes final.
-    pub(in crate::group) fn drop_deleted_topics(&mut self, env: &mut Env<'_>) -> Effects {
+    pub(crate) fn drop_deleted_topics(&mut self, env: &mut Env<'_>) -> Effects {
         let deadline = self.offsets.deleted_topics.next_deadline(env);
         let compared = self.offsets.compared.as_deref();
         if compared.is_some_and(|before| !self.lost_a_topic(before, env.image))
@@ -63,11 +63,7 @@ impl GroupCoordinator {
     }
 
     /// Retries the tombstones of deleted topics, because nothing else would write them.
-    pub(in crate::group) fn offsets_append_failed(
-        &mut self,
-        records: &[GroupRecord],
-        env: &mut Env<'_>,
-    ) {
+    pub(crate) fn offsets_append_failed(&mut self, records: &[GroupRecord], env: &mut Env<'_>) {
         let is_tombstone =
             |record: &GroupRecord| matches!(record, GroupRecord::OffsetCommit { value: None, .. });
         if records.iter().any(is_tombstone) {

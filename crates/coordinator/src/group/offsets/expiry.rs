@@ -21,7 +21,10 @@ use protocol::topic_name;
 use uuid::Uuid;
 
 use super::{
-    super::{Effects, Group, GroupCoordinator, RetentionBase, GroupTask, GroupTimer, request::GroupResponse},
+    super::{
+        Effects, Group, GroupCoordinator, GroupTask, GroupTimer, RetentionBase,
+        request::GroupResponse,
+    },
     BATCH_BYTES, PAUSE_MS,
     delete::TombstoneBatch,
     table::CommittedOffset,
@@ -39,7 +42,7 @@ pub struct LogStarts(pub HashMap<(Uuid, i32), i64>);
 
 impl GroupCoordinator {
     /// Deletes one batch of expired offsets. A new round begins every `offsets.retention.check.interval.ms`.
-    pub(in crate::group) fn expire_offsets(&mut self, env: &mut Env<'_>) -> Effects {
+    pub(crate) fn expire_offsets(&mut self, env: &mut Env<'_>) -> Effects {
         let mut gone = TombstoneBatch::at_most(BATCH_BYTES, env);
         let mut tasks = Vec::new();
         let mut rest = mem::take(&mut self.offsets.expiring);
@@ -74,11 +77,7 @@ impl GroupCoordinator {
         Effects { tasks, ..Effects::write(gone.records) }
     }
 
-    pub(in crate::group) fn note_log_starts(
-        &mut self,
-        ticket: Ticket,
-        starts: LogStarts,
-    ) -> Effects {
+    pub(crate) fn note_log_starts(&mut self, ticket: Ticket, starts: LogStarts) -> Effects {
         self.offsets.log_starts = starts;
         Effects::respond(ticket, Ok(GroupResponse::LogStarts(())))
     }

@@ -29,7 +29,7 @@ use super::{
 use crate::{Env, Ticket};
 
 impl GroupCoordinator {
-    pub(in crate::group) fn fetch_offsets(
+    pub(crate) fn fetch_offsets(
         &mut self,
         ticket: Ticket,
         fetch: FetchOffsets,

@@ -36,10 +36,12 @@ use protocol::{
 use uuid::Uuid;
 
 use crate::{
-    Effects, Env, StateMachine, RecordOrigin, ProducerIdAndEpoch, Ticket,
+    Effects, Env, ProducerIdAndEpoch, RecordOrigin, StateMachine, Ticket,
     group::{
         GroupCoordinator, LogStarts,
-        request::{GroupClient, ClientRequest, DeleteGroups, FetchOffsets, GroupRequest, GroupResponse},
+        request::{
+            ClientRequest, DeleteGroups, FetchOffsets, GroupClient, GroupRequest, GroupResponse,
+        },
     },
 };
 

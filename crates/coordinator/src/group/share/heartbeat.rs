@@ -14,20 +14,20 @@ use protocol::{error::ErrorCode, records::group::GroupRecord};
 use uuid::Uuid;
 
 use super::{
-    ShareMetadata, ShareMember, ShareGroup, MemberTimer, config, epoch_record, member_tombstones, target_epoch_record,
-    target_record,
+    MemberTimer, ShareGroup, ShareMember, ShareMetadata, config, epoch_record, member_tombstones,
+    target_epoch_record, target_record,
 };
 use crate::{
     Env, Ticket,
     group::{
         Effects, Group, GroupCoordinator, GroupKind, GroupTask,
-        assignor::{PartitionSet, MemberSubscription, simple},
+        assignor::{MemberSubscription, PartitionSet, simple},
         consumer::hash,
         refusal::{
             GroupRefusal, check_not_blank, invalid, is_full, not_found, not_of_kind, refusal,
             unknown_member,
         },
-        request::{GroupClient, ClientRequest, GroupResponse},
+        request::{ClientRequest, GroupClient, GroupResponse},
     },
 };
 
@@ -36,7 +36,7 @@ const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
 
 impl GroupCoordinator {
-    pub(in crate::group) fn share_heartbeat(
+    pub(crate) fn share_heartbeat(
         &mut self,
         ticket: Ticket,
         heartbeat: ClientRequest<ShareGroupHeartbeatRequest>,
@@ -168,7 +168,9 @@ impl ShareGroup {
             let hash = hash_of(all_metadata.values().copied(), env.image);
             let reads_others =
                 known.is_none_or(|known| known.metadata.topic_names != metadata.topic_names);
-            if reads_others || hash != self.metadata_hash || self.has_new_states(&all_metadata, env.image)
+            if reads_others
+                || hash != self.metadata_hash
+                || self.has_new_states(&all_metadata, env.image)
             {
                 epoch += 1;
                 records.push(epoch_record(group_id, epoch, hash));
@@ -180,7 +182,8 @@ impl ShareGroup {
         let rests = (0..i64::from(assignment_interval_ms)).contains(&since_ms);
         // The assignment interval does not delay a member's first partitions, because its next heartbeat may be seconds away. It does apply
         // until they are initialized, because an assignment without them would cost one more epoch.
-        let gets_first_partitions = || target.is_empty() && self.can_assign_to(&metadata, env.image);
+        let gets_first_partitions =
+            || target.is_empty() && self.can_assign_to(&metadata, env.image);
         if target_epoch < epoch && (!rests || gets_first_partitions()) {
             target_epoch = epoch;
             for (id, assigned) in self.assign(&all_metadata, env.image) {
@@ -216,7 +219,11 @@ impl ShareGroup {
     }
 
     /// Returns whether the assignable partitions differ from those in the target assignment.
-    fn has_new_states(&self, all_metadata: &BTreeMap<&Arc<str>, &ShareMetadata>, image: &ClusterImage) -> bool {
+    fn has_new_states(
+        &self,
+        all_metadata: &BTreeMap<&Arc<str>, &ShareMetadata>,
+        image: &ClusterImage,
+    ) -> bool {
         if self.target_epoch < self.epoch {
             return false;
         }
@@ -228,7 +235,11 @@ impl ShareGroup {
     }
 
     /// Returns the assignable partitions: those of subscribed topics whose state the share coordinator has.
-    fn readable(&self, all_metadata: &BTreeMap<&Arc<str>, &ShareMetadata>, image: &ClusterImage) -> PartitionSet {
+    fn readable(
+        &self,
+        all_metadata: &BTreeMap<&Arc<str>, &ShareMetadata>,
+        image: &ClusterImage,
+    ) -> PartitionSet {
         let read = topics(all_metadata.values().copied(), image);
         let mut readable = self.states.initialized.clone();
         readable.retain(|topic, _| read.contains(topic));
@@ -258,7 +269,7 @@ impl ShareGroup {
     }
 
     /// Returns the records that remove a member from the group.
-    pub(in crate::group) fn removal(
+    pub(crate) fn removal(
         &self,
         group_id: &str,
         member_id: &str,
@@ -332,7 +343,11 @@ fn check_member(
 }
 
 /// Returns the member's metadata after this request. Omitted fields keep their values.
-fn updated_metadata(known: Option<&ShareMember>, client: &GroupClient, request: &ShareGroupHeartbeatRequest) -> ShareMetadata {
+fn updated_metadata(
+    known: Option<&ShareMember>,
+    client: &GroupClient,
+    request: &ShareGroupHeartbeatRequest,
+) -> ShareMetadata {
     let mut metadata = known.map_or_else(ShareMetadata::default, |known| known.metadata.clone());
     metadata.client_id = client.id.to_string();
     metadata.client_host = client.host();
@@ -356,7 +371,8 @@ pub(super) fn topics<'a>(
 }
 
 fn hash_of<'a>(all_metadata: impl Iterator<Item = &'a ShareMetadata>, image: &ClusterImage) -> i64 {
-    let names: BTreeSet<&Arc<str>> = all_metadata.flat_map(|metadata| &metadata.topic_names).collect();
+    let names: BTreeSet<&Arc<str>> =
+        all_metadata.flat_map(|metadata| &metadata.topic_names).collect();
     hash(&names, image)
 }
 

@@ -24,7 +24,7 @@ use crate::{
 const ASSIGNOR: &str = "simple";
 
 impl GroupCoordinator {
-    pub(in crate::group) fn share_describe(
+    pub(crate) fn share_describe(
         &mut self,
         ticket: Ticket,
         groups: &DescribeShareGroups,
@@ -47,7 +47,7 @@ impl GroupCoordinator {
 }
 
 impl ShareGroup {
-    pub(in crate::group) fn member_views(&self, image: &ClusterImage) -> Vec<MemberView> {
+    pub(crate) fn member_views(&self, image: &ClusterImage) -> Vec<MemberView> {
         let members = self.members.iter().map(|(id, member)| {
             let assigned = member.assigned.iter();
             let assigned = assigned.filter_map(|(topic, it)| stats::named(*topic, it, image));

@@ -9,11 +9,13 @@ use std::{
 use protocol::{error::ErrorCode, records::group::GroupRecord};
 use uuid::Uuid;
 
-use super::{ShareMetadata, ShareGroup, StatePartitions, MemberTimer, heartbeat::topics};
+use super::{MemberTimer, ShareGroup, ShareMetadata, StatePartitions, heartbeat::topics};
 use crate::{
     Env, Ticket,
     deleted_topics::DeletedTopics,
-    group::{Effects, Group, GroupCoordinator, GroupTask, assignor::PartitionSet, request::GroupResponse},
+    group::{
+        Effects, Group, GroupCoordinator, GroupTask, assignor::PartitionSet, request::GroupResponse,
+    },
 };
 
 /// The task that has the share coordinator initialize the states of these partitions.
@@ -119,11 +121,7 @@ impl GroupCoordinator {
         self.set_timer(group_id, MemberTimer::States, retry_ms, env);
     }
 
-    pub(in crate::group) fn initialize_again(
-        &mut self,
-        group_id: &Arc<str>,
-        env: &Env<'_>,
-    ) -> Effects {
+    pub(crate) fn initialize_again(&mut self, group_id: &Arc<str>, env: &Env<'_>) -> Effects {
         let Some(Group::Share(group)) = self.groups.get(group_id) else {
             return Effects::default();
         };
@@ -141,7 +139,7 @@ impl GroupCoordinator {
         Effects { tasks: vec![GroupTask::Initialize(task)], ..Effects::default() }
     }
 
-    pub(in crate::group) fn share_initialized(
+    pub(crate) fn share_initialized(
         &mut self,
         ticket: Ticket,
         initialized: &InitializedPartitions,
@@ -173,7 +171,7 @@ impl GroupCoordinator {
         Effects::append(records, ticket, GroupResponse::ShareInitialized(()))
     }
 
-    pub(in crate::group) fn share_states(&mut self, ticket: Ticket, group_id: &str) -> Effects {
+    pub(crate) fn share_states(&mut self, ticket: Ticket, group_id: &str) -> Effects {
         let nothing = ShareGroup::default();
         let group = match self.groups.get(group_id) {
             Some(Group::Share(group)) => group,
@@ -189,7 +187,7 @@ impl GroupCoordinator {
         Effects::respond(ticket, Ok(GroupResponse::ShareStates(known)))
     }
 
-    pub(in crate::group) fn share_states_changed(
+    pub(crate) fn share_states_changed(
         &mut self,
         ticket: Ticket,
         changed: StatesChanged,
@@ -221,7 +219,7 @@ impl GroupCoordinator {
     }
 
     /// Marks the group's states as being deleted, and responds with their partitions.
-    pub(in crate::group) fn share_deleting(
+    pub(crate) fn share_deleting(
         &mut self,
         ticket: Ticket,
         group_id: &str,

@@ -23,10 +23,10 @@ use uuid::Uuid;
 
 use super::{InitializedPartitions, ShareGroup};
 use crate::{
-    Env, StateMachine, RecordOrigin, Ticket,
+    Env, RecordOrigin, StateMachine, Ticket,
     group::{
         Effects, Group, GroupCoordinator, GroupTask, compacted,
-        request::{GroupClient, ClientRequest, GroupRequest, GroupResponse},
+        request::{ClientRequest, GroupClient, GroupRequest, GroupResponse},
     },
 };
 

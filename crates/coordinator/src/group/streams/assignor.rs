@@ -237,7 +237,12 @@ impl<'a> AssignmentBuilder<'a> {
     }
 
     /// Gives the member an active task. Returns `false` if there is no member, or if it has reached its quota.
-    fn give_active(&mut self, share: &mut TaskQuota, member: Option<usize>, task: TaskId<'a>) -> bool {
+    fn give_active(
+        &mut self,
+        share: &mut TaskQuota,
+        member: Option<usize>,
+        task: TaskId<'a>,
+    ) -> bool {
         let Some(member) = member.filter(|member| self.counts[*member] < share.each) else {
             return false;
         };
@@ -342,7 +347,8 @@ mod tests {
 
     #[test]
     fn state_on_disk_counts_after_a_restart() {
-        let position = |offset| TaskPositions::from([(Arc::from("s"), BTreeMap::from([(1, offset)]))]);
+        let position =
+            |offset| TaskPositions::from([(Arc::from("s"), BTreeMap::from([(1, offset)]))]);
         let given = again(&["p", "q"], &[], &[position(5), position(9)], "s=2", 0);
         assert_eq!(shown(&given[1]), "s_1");
     }

@@ -13,7 +13,7 @@ use super::{
     heartbeat::SendingMember,
     member::CurrentTasks,
     tasks::TaskSet,
-    topology::{TopologyLayout, SubtopologyLayout},
+    topology::{SubtopologyLayout, TopologyLayout},
 };
 
 impl StreamsGroup {

@@ -19,16 +19,16 @@ use protocol::records::group::{
 };
 
 use super::{
-    MemberState, WAITING_INTERVAL_MS, StreamsGroup, MemberTimer,
+    MemberState, MemberTimer, StreamsGroup, WAITING_INTERVAL_MS,
     assignor::{AssignorMember, assign},
     config, group_key, in_order,
-    member::{AWAY, LEFT, StreamsMember, updated_metadata, member_record, needs_reassignment},
+    member::{AWAY, LEFT, StreamsMember, member_record, needs_reassignment, updated_metadata},
     member_tombstones, metadata_record,
-    reconciliation::{WantedRole, UnknownState},
+    reconciliation::{UnknownState, WantedRole},
     refusal::{check_epoch, other_topology, unknown_state, unknown_task, validate},
     target_epoch_record, target_record,
-    tasks::{TaskPositions, TasksByRole, TaskSet, ids, of, positions},
-    topology::{TopologyLayout, StreamsStatus, topology_record},
+    tasks::{TaskPositions, TaskSet, TasksByRole, ids, of, positions},
+    topology::{StreamsStatus, TopologyLayout, topology_record},
 };
 use crate::{
     Env, Ticket,
@@ -38,7 +38,7 @@ use crate::{
             GroupRefusal, check_instance, find_member, is_full, not_found, not_of_kind,
             unknown_instance, unknown_member, unreleased,
         },
-        request::{GroupClient, ClientRequest, GroupResponse},
+        request::{ClientRequest, GroupClient, GroupResponse},
     },
 };
 
@@ -68,7 +68,7 @@ pub(super) struct SendingMember {
 }
 
 impl GroupCoordinator {
-    pub(in crate::group) fn streams_heartbeat(
+    pub(crate) fn streams_heartbeat(
         &mut self,
         ticket: Ticket,
         heartbeat: ClientRequest<StreamsGroupHeartbeatRequest>,
@@ -156,8 +156,12 @@ impl GroupCoordinator {
         let config = config(&group_id, env);
         let waits = self.has_timer(&group_id, &MemberTimer::FirstMembers);
         let begins_to_wait = !waits && group.is_empty() && 0 < config.initial_rebalance_delay_ms;
-        let ctx =
-            StepContext { group_id: &group_id, config: &config, waits: waits || begins_to_wait, env };
+        let ctx = StepContext {
+            group_id: &group_id,
+            config: &config,
+            waits: waits || begins_to_wait,
+            env,
+        };
         let step = group.step(&ctx, &sender, client, request, owned.as_ref())?;
         records.extend(step.records);
 
@@ -198,7 +202,7 @@ impl GroupCoordinator {
 
 impl GroupCoordinator {
     /// Computes the first assignment when the initial rebalance delay is over.
-    pub(in crate::group) fn first_targets(&self, group_id: &str, env: &Env<'_>) -> Effects {
+    pub(crate) fn first_targets(&self, group_id: &str, env: &Env<'_>) -> Effects {
         let append = match self.groups.get(group_id) {
             Some(Group::Streams(group)) => group.first_targets(group_id, env),
             _ => Vec::new(),
@@ -446,7 +450,11 @@ impl StreamsGroup {
         let response = StreamsGroupHeartbeatResponse::default()
             .with_member_id(request.member_id.clone())
             .with_member_epoch(current.epoch)
-            .with_heartbeat_interval_ms(interval_ms.min(if waits { WAITING_INTERVAL_MS } else { i32::MAX }))
+            .with_heartbeat_interval_ms(interval_ms.min(if waits {
+                WAITING_INTERVAL_MS
+            } else {
+                i32::MAX
+            }))
             .with_task_offset_interval_ms(ctx.config.task_offset_interval_ms)
             .with_acceptable_recovery_lag(ctx.config.acceptable_recovery_lag)
             .with_status(Some(status.collect()))
@@ -562,7 +570,8 @@ impl StreamsGroup {
             let other = self.members.get(other);
             other.is_none_or(|other| {
                 let is_other_process = other.metadata.process_id != process_id;
-                is_other_process && (intent == WantedRole::Copy || !other.current.processes(id, index))
+                is_other_process
+                    && (intent == WantedRole::Copy || !other.current.processes(id, index))
             })
         })
     }

@@ -10,7 +10,7 @@ use protocol::records::group::{
 
 use super::{
     MemberState, member_key,
-    tasks::{TasksByRole, TaskSet, has, records},
+    tasks::{TaskSet, TasksByRole, has, records},
     topology::key_value_record,
 };
 use crate::group::request::GroupClient;

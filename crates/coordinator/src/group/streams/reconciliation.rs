@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     MemberState,
     member::CurrentTasks,
-    tasks::{TasksByRole, TaskSet, add, has, of, remove},
+    tasks::{TaskSet, TasksByRole, add, has, of, remove},
 };
 
 /// The role that a member wants in a task that another member may hold.
@@ -74,7 +74,8 @@ impl CurrentTasks {
         let (standby, standby_goes) = copies(&self.assigned.standby, &target.standby);
         let (warmup, warmup_goes) = copies(&self.assigned.warmup, &target.warmup);
         let mut assigned = TasksByRole { active, standby, warmup };
-        let revoking = TasksByRole { active: active_goes, standby: standby_goes, warmup: warmup_goes };
+        let revoking =
+            TasksByRole { active: active_goes, standby: standby_goes, warmup: warmup_goes };
         let mut state = MemberState::Stable;
         for (id, index) in of(&target.standby) {
             if has(&assigned.standby, id, index) {

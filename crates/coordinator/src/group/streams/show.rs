@@ -14,7 +14,7 @@ use protocol::records::group::{self, StreamsGroupTopologyValue};
 
 use super::{
     StreamsGroup,
-    tasks::{TaskPositions, TasksByRole, TaskSet},
+    tasks::{TaskPositions, TaskSet, TasksByRole},
 };
 use crate::{
     Env, Ticket,
@@ -30,7 +30,7 @@ use crate::{
 const ASSIGNOR: &str = "sticky";
 
 impl GroupCoordinator {
-    pub(in crate::group) fn streams_describe(
+    pub(crate) fn streams_describe(
         &mut self,
         ticket: Ticket,
         groups: &DescribeStreamsGroups,
@@ -54,7 +54,7 @@ impl GroupCoordinator {
 
 impl StreamsGroup {
     /// A member's partitions are the sources of its active tasks.
-    pub(in crate::group) fn member_views(&self) -> Vec<MemberView> {
+    pub(crate) fn member_views(&self) -> Vec<MemberView> {
         let members = self.members.iter().map(|(id, member)| {
             let metadata = &member.metadata;
             let current = &member.current;

@@ -26,12 +26,15 @@ use protocol::{
 use security::acl::access::RequestAccess;
 use uuid::Uuid;
 
-use super::{StreamsHeartbeatResult, WAITING_INTERVAL_MS, StreamsGroup};
+use super::{StreamsGroup, StreamsHeartbeatResult, WAITING_INTERVAL_MS};
 use crate::{
-    Env, StateMachine, RecordOrigin, Ticket,
+    Env, RecordOrigin, StateMachine, Ticket,
     group::{
-        OffsetCommitter, Effects, Group, GroupCoordinator, compacted,
-        request::{GroupClient, ClientRequest, DeleteGroups, DescribeStreamsGroups, GroupRequest, GroupResponse},
+        Effects, Group, GroupCoordinator, OffsetCommitter, compacted,
+        request::{
+            ClientRequest, DeleteGroups, DescribeStreamsGroups, GroupClient, GroupRequest,
+            GroupResponse,
+        },
     },
 };
 

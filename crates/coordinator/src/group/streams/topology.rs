@@ -257,7 +257,10 @@ fn lay_out(
 
 /// Gives each repartition topic without a partition count the largest count upstream of it. Counts flow downstream, the
 /// largest first, and each subtopology passes on the first that reaches it.
-fn propagate_counts<'a>(subtopologies: &'a [group::Subtopology], counts: &mut HashMap<&'a str, i32>) {
+fn propagate_counts<'a>(
+    subtopologies: &'a [group::Subtopology],
+    counts: &mut HashMap<&'a str, i32>,
+) {
     let mut readers: HashMap<&str, Vec<usize>> = HashMap::new();
     for (at, subtopology) in subtopologies.iter().enumerate() {
         for name in sources([subtopology]) {

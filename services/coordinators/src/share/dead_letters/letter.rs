@@ -111,8 +111,12 @@ mod tests {
         cause: ArchiveCause::Rejected,
     };
 
-    const LETTERS: DeadLetterBuilder<'_> =
-        DeadLetterBuilder { topic: "t", partition: 2, group_id: "g", undeliverable: &UNDELIVERABLE };
+    const LETTERS: DeadLetterBuilder<'_> = DeadLetterBuilder {
+        topic: "t",
+        partition: 2,
+        group_id: "g",
+        undeliverable: &UNDELIVERABLE,
+    };
 
     #[test]
     fn a_letter_says_where_the_record_was_and_why_it_was_given_up() {

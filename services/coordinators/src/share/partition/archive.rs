@@ -6,7 +6,9 @@
 //!
 //! The records are not delivered meanwhile, and the start offset waits. Without a dead letter queue they are archived at once.
 
-use super::{RecordOutcome, OffsetRange, DeliveryRules, SharePartition, SpanState, StoredRange, OutcomeWrite};
+use super::{
+    DeliveryRules, OffsetRange, OutcomeWrite, RecordOutcome, SharePartition, SpanState, StoredRange,
+};
 
 /// The reason why a group no longer delivers records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,7 +96,10 @@ pub(super) fn rejected(rules: &DeliveryRules) -> (RecordOutcome, Option<ArchiveC
 }
 
 /// Returns the outcome of records that are released, or whose lock has expired.
-pub(super) fn released(delivery_count: i16, rules: &DeliveryRules) -> (RecordOutcome, Option<ArchiveCause>) {
+pub(super) fn released(
+    delivery_count: i16,
+    rules: &DeliveryRules,
+) -> (RecordOutcome, Option<ArchiveCause>) {
     if delivery_count < rules.delivery_count_limit {
         (RecordOutcome::Available, None)
     } else {

@@ -16,7 +16,7 @@ use protocol::{error::ErrorCode, records::group::GroupRecord};
 
 use super::{Bench, Bytes, from, short};
 use crate::{
-    StateMachine, RequestResult,
+    RequestResult, StateMachine,
     group::{
         GroupCoordinator,
         request::{DescribeGroups, GroupFilter, GroupRequest, GroupResponse},
@@ -885,8 +885,9 @@ fn a_group_that_is_loaded_with_too_many_members_loses_the_last_to_come() {
 
 #[test]
 fn a_group_checks_operations_on_its_offsets() {
-    use crate::group::{OffsetCommitter, Group, RetentionBase};
+    use crate::group::{Group, OffsetCommitter, RetentionBase};
     let mut bench = Bench::new(&[("group.initial.rebalance.delay.ms", "0")]);
+    bench.machine.is_live = true;
     let commit = |bench: &Bench, member_id: &str, epoch: i32, transactional: bool| {
         let Some(Group::Classic(group)) = bench.machine.groups.get("g") else {
             panic!("no group");
@@ -947,5 +948,5 @@ fn a_group_checks_operations_on_its_offsets() {
     assert_eq!(group.retention_base(), Some(RetentionBase::Empty(777)));
     assert_eq!(group.check_delete(), Ok(()));
     assert_eq!(commit(&bench, "", -1, false), Ok(()));
-    assert_eq!(bench.machine.classic.rebalances_completed, 1);
+    assert_eq!(bench.machine.stats.completed_rebalances.value(), 1);
 }

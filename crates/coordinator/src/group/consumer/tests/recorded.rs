@@ -22,7 +22,7 @@ use crate::{
     batches::batch_of,
     group::{
         GroupCoordinator,
-        request::{GroupClient, ClientRequest, ConsumerHeartbeat, DeleteGroups, GroupRequest},
+        request::{ClientRequest, ConsumerHeartbeat, DeleteGroups, GroupClient, GroupRequest},
     },
 };
 

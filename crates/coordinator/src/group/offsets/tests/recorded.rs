@@ -5,7 +5,7 @@ use protocol::{batch::Batch, compression::Compression};
 
 use super::GroupCoordinator;
 use crate::{
-    StateMachine, ProducerIdAndEpoch,
+    ProducerIdAndEpoch, StateMachine,
     batches::{batch_of, replay},
 };
 
@@ -151,9 +151,10 @@ fn we_write_the_same_bytes() {
             });
             let records: Vec<_> = records.collect();
             let header = theirs.header();
-            let producer = header
-                .is_transactional()
-                .then_some(ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch });
+            let producer = header.is_transactional().then_some(ProducerIdAndEpoch {
+                id: header.producer_id,
+                epoch: header.producer_epoch,
+            });
             let ours = batch_of::<GroupCoordinator>(
                 &records,
                 producer,
