@@ -13,9 +13,9 @@ use clap::Args;
 use security::sasl::{client::SaslCredentials, scram::ScramHash};
 use serde_json::{Value, json};
 
-use self::plan::{AccountsPlan, OwnershipPolicy, AccountsStep};
+use self::plan::{AccountsPlan, AccountsStep, OwnershipPolicy};
 use crate::{
-    ConnectionOptions, ToolError, acls::AclBinding, console::ToolConsole, json_flag::JsonFlag, refuse, required,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolResult, acls::AclBinding, refuse, required,
 };
 
 #[derive(Debug, Args)]
@@ -41,7 +41,7 @@ pub struct AccountsOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: AccountsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: AccountsOptions, console: &mut ToolConsole) -> ToolResult {
     options.json.apply_to("--dry-run", options.dry_run, console)?;
     let wanted = match files::read(required(options.directory.as_deref(), "directory")?) {
         Ok(wanted) => wanted,
@@ -113,8 +113,9 @@ fn changes(step: &AccountsStep<'_>) -> Vec<(String, Value)> {
         AccountsStep::AdoptAcls(acls) => each("adopt", acls),
         AccountsStep::AddAcls(acls) => each("add", acls),
         AccountsStep::RemoveAcls(acls) => each("remove", acls),
-        AccountsStep::MarkUser(_) | AccountsStep::UnmarkUser(_) | AccountsStep::MarkAcls(_) | AccountsStep::UnmarkAcls(_) => {
-            Vec::new()
-        }
+        AccountsStep::MarkUser(_)
+        | AccountsStep::UnmarkUser(_)
+        | AccountsStep::MarkAcls(_)
+        | AccountsStep::UnmarkAcls(_) => Vec::new(),
     }
 }

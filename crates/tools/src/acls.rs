@@ -18,7 +18,8 @@ use security::{
 use serde_json::{Value, json};
 
 use crate::{
-    BrokerOrControllerOptions, ToolError, console::ToolConsole, json_flag::JsonFlag, one_action, refuse, usage,
+    BrokerOrControllerOptions, JsonFlag, ToolConsole, ToolError, ToolResult, one_action, refuse,
+    usage,
 };
 
 #[derive(Debug, Args)]
@@ -153,7 +154,7 @@ impl fmt::Display for AclBinding {
 
 type AclsByResource = BTreeMap<ResourcePattern, BTreeSet<AccessControlEntry>>;
 
-pub(super) async fn run(options: AclsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: AclsOptions, console: &mut ToolConsole) -> ToolResult {
     let actions = [options.list, options.add, options.remove];
     one_action(&actions, "--list, --add, --remove. ")?;
     options.json.apply_to("--list", options.list, console)?;
@@ -171,7 +172,7 @@ pub(super) async fn run(options: AclsOptions, console: &mut ToolConsole) -> Resu
 }
 
 impl AclsOptions {
-    fn check(&self) -> Result<(), ToolError> {
+    fn check(&self) -> ToolResult {
         let has_principal = !self.allow_principal.is_empty() || !self.deny_principal.is_empty();
         if self.add && !has_principal {
             return usage(
@@ -200,7 +201,7 @@ impl AclsOptions {
         Ok(())
     }
 
-    fn pattern_type(&self) -> Result<PatternType, ToolError> {
+    fn pattern_type(&self) -> ToolResult<PatternType> {
         let text = &self.resource_pattern_type;
         let Some(pattern_type) = PatternType::parse(text) else {
             return usage(format!(
@@ -218,7 +219,7 @@ impl AclsOptions {
     }
 
     /// Returns the resources that the options name, each with the entries that the options describe.
-    fn acls_by_resource(&self) -> Result<AclsByResource, ToolError> {
+    fn acls_by_resource(&self) -> ToolResult<AclsByResource> {
         let pattern_type = self.pattern_type()?;
         let of = |kind, names: &[String]| {
             let resources = names.iter().map(|name| ResourcePattern {
@@ -285,7 +286,7 @@ impl AclsOptions {
         Ok(by_resource)
     }
 
-    fn operations(&self) -> Result<Vec<Operation>, ToolError> {
+    fn operations(&self) -> ToolResult<Vec<Operation>> {
         if self.operation.is_empty() {
             return Ok(vec![Operation::ALL]);
         }
@@ -297,7 +298,7 @@ impl AclsOptions {
     }
 
     /// Returns an entry for each combination of `operations` with the principals and hosts of the options.
-    fn entries(&self, operations: &[Operation]) -> Result<BTreeSet<AccessControlEntry>, ToolError> {
+    fn entries(&self, operations: &[Operation]) -> ToolResult<BTreeSet<AccessControlEntry>> {
         let everywhere = [WILDCARD.to_owned()];
         let mut entries = BTreeSet::new();
         for (principals, hosts, permission) in [
@@ -347,7 +348,11 @@ fn possible(kind: ResourceType) -> Vec<Operation> {
     all.copied().collect()
 }
 
-async fn add(client: &mut Client, by_resource: &AclsByResource, console: &mut ToolConsole) -> Result<(), ToolError> {
+async fn add(
+    client: &mut Client,
+    by_resource: &AclsByResource,
+    console: &mut ToolConsole,
+) -> ToolResult {
     for (resource, entries) in by_resource {
         console.line(&format!("Adding ACLs for resource `{}`: ", resource_text(resource)))?;
         print_entries(" ", entries, console)?;
@@ -362,7 +367,7 @@ async fn remove(
     by_resource: &AclsByResource,
     is_forced: bool,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     for (resource, entries) in by_resource {
         if !is_forced && !is_confirmed(resource, entries, console)? {
             continue;
@@ -376,8 +381,13 @@ async fn remove(
     Ok(())
 }
 
-fn bindings((resource, entries): (&ResourcePattern, &BTreeSet<AccessControlEntry>)) -> Vec<AclBinding> {
-    let bind = |entry: &AccessControlEntry| AclBinding { resource: resource.clone(), entry: entry.clone() };
+fn bindings(
+    (resource, entries): (&ResourcePattern, &BTreeSet<AccessControlEntry>),
+) -> Vec<AclBinding> {
+    let bind = |entry: &AccessControlEntry| AclBinding {
+        resource: resource.clone(),
+        entry: entry.clone(),
+    };
     entries.iter().map(bind).collect()
 }
 
@@ -385,7 +395,7 @@ fn is_confirmed(
     resource: &ResourcePattern,
     entries: &BTreeSet<AccessControlEntry>,
     console: &mut ToolConsole,
-) -> Result<bool, ToolError> {
+) -> ToolResult<bool> {
     let filter = resource_text(resource);
     if entries.is_empty() {
         console.line(&format!(
@@ -404,7 +414,7 @@ async fn list(
     requested: &AclsByResource,
     principals: &[String],
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let resources = if requested.is_empty() {
         vec![ResourcePattern::ANY]
     } else {
@@ -431,7 +441,7 @@ async fn list(
     Ok(())
 }
 
-fn print(by_resource: &AclsByResource, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn print(by_resource: &AclsByResource, console: &mut ToolConsole) -> ToolResult {
     for (resource, entries) in by_resource {
         bindings((resource, entries)).iter().for_each(|acl| console.item(acl.json()));
         console.line(&format!("Current ACLs for resource `{}`:", resource_text(resource)))?;
@@ -455,7 +465,7 @@ fn print_entries(
     mut indent: &str,
     entries: &BTreeSet<AccessControlEntry>,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     for entry in entries {
         console.tabbed(&format!(
             "{}\t(principal={}, host={}, operation={}, permissionType={})",

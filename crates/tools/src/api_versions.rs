@@ -5,7 +5,7 @@ use kafka_protocol::messages::{ApiVersionsResponse, api_versions_response::ApiVe
 use protocol::api::ApiKey;
 use serde_json::{Value, json};
 
-use crate::{ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag};
+use crate::{ConnectionOptions, JsonFlag, ToolConsole, ToolResult};
 
 #[derive(Debug, Args)]
 pub struct ApiVersionsOptions {
@@ -15,7 +15,7 @@ pub struct ApiVersionsOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: ApiVersionsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: ApiVersionsOptions, console: &mut ToolConsole) -> ToolResult {
     options.json.apply(console);
     let mut client = options.connection.guessing().open("sordini-api-versions", console).await?;
     let metadata = client.metadata(Some(&[])).await?;

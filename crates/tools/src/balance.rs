@@ -12,7 +12,7 @@ use client::{Client, Error};
 use protocol::error::ErrorCode;
 
 use crate::{
-    ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag, one_action,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolResult, one_action,
     reassign_partitions::plan::to_json,
 };
 
@@ -38,7 +38,7 @@ pub struct BalanceOptions {
     cancel: bool,
 }
 
-pub(super) async fn run(options: BalanceOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: BalanceOptions, console: &mut ToolConsole) -> ToolResult {
     let actions = [options.describe, options.plan, options.execute, options.cancel];
     options.json.apply_to("--describe or --plan", options.describe || options.plan, console)?;
     one_action(&actions, "--describe, --plan, --execute or --cancel")?;
@@ -60,7 +60,7 @@ pub(super) async fn run(options: BalanceOptions, console: &mut ToolConsole) -> R
     }
 }
 
-async fn plan(client: &mut Client, console: &mut ToolConsole) -> Result<BalancerStatus, ToolError> {
+async fn plan(client: &mut Client, console: &mut ToolConsole) -> ToolResult<BalancerStatus> {
     let call = BalancerCall::Plan { moves_max: usize::MAX };
     match client.call_balancer(&call).await {
         Err(Error::Refused(refusal)) if refusal.code == ErrorCode::UnsupportedVersion => {
@@ -80,7 +80,7 @@ fn reassignment(status: &BalancerStatus) -> String {
     to_json(&assignment.collect(), &BTreeMap::new())
 }
 
-async fn execute(client: &mut Client, waits: bool, console: &mut ToolConsole) -> Result<(), ToolError> {
+async fn execute(client: &mut Client, waits: bool, console: &mut ToolConsole) -> ToolResult {
     let status = client.call_balancer(&BalancerCall::Execute).await?;
     console.line(&format!("The balancing has started: {}.", report::remaining(&status)))?;
     if !waits {
@@ -92,7 +92,7 @@ async fn execute(client: &mut Client, waits: bool, console: &mut ToolConsole) ->
     report::obstacles(&status, console)
 }
 
-async fn cancel(client: &mut Client, console: &mut ToolConsole) -> Result<(), ToolError> {
+async fn cancel(client: &mut Client, console: &mut ToolConsole) -> ToolResult {
     let status = client.call_balancer(&BalancerCall::Cancel).await?;
     console.line("The moves in progress are cancelled. Those that have ended stay.")?;
     if status.brokers.iter().any(|it| it.is_decommissioned && 0 < it.now.replicas) {

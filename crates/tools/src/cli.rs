@@ -155,7 +155,8 @@ fn parse_start(words: &[OsString]) -> Option<NodeOptions> {
     if first == "help" || ProgramCommand::has_subcommand(&first) {
         return None;
     }
-    let matches = NodeOptions::augment_args(clap::Command::new("sordini")).try_get_matches_from(words);
+    let matches =
+        NodeOptions::augment_args(clap::Command::new("sordini")).try_get_matches_from(words);
     let node = NodeOptions::from_arg_matches(&matches.ok()?).ok()?;
     node.file.as_deref().is_none_or(Path::is_file).then_some(node)
 }

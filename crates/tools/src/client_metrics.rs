@@ -3,15 +3,11 @@
 use clap::Args;
 use client::Client;
 use serde_json::{Value, json};
-use storage::properties::encode_uuid;
-use uuid::Uuid;
 
 use crate::{
-    ConnectionOptions, ToolError,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolResult,
     configs::{self, ConfigResourceType},
-    console::ToolConsole,
-    json_flag::JsonFlag,
-    not_together, one_action,
+    not_together, one_action, usage,
 };
 
 /// The keys of a subscription, which the options `--interval`, `--match` and `--metrics` set.
@@ -52,7 +48,7 @@ pub struct ClientMetricsOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: ClientMetricsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: ClientMetricsOptions, console: &mut ToolConsole) -> ToolResult {
     options.json.apply_to("--list or --describe", options.list || options.describe, console)?;
     options.check()?;
     let client = &mut options
@@ -78,13 +74,14 @@ pub(super) async fn run(options: ClientMetricsOptions, console: &mut ToolConsole
     let changes = KEYS.into_iter().zip(values).filter_map(|(key, value)| {
         Some(configs::change(key, Some(value?).filter(|it| !it.is_empty())))
     });
-    let name = options.name.unwrap_or_else(generated_name);
-    configs::send_changes(ConfigResourceType::ClientMetrics, &name, changes.collect(), client).await?;
+    let name = options.name.unwrap_or_else(crate::storage::random_id);
+    configs::send_changes(ConfigResourceType::ClientMetrics, &name, changes.collect(), client)
+        .await?;
     console.line(&format!("{verb} client metrics config for {name}."))
 }
 
 impl ClientMetricsOptions {
-    fn check(&self) -> Result<(), ToolError> {
+    fn check(&self) -> ToolResult {
         let delete = ("delete", self.delete);
         let describe = ("describe", self.describe);
         let list = ("list", self.list);
@@ -113,7 +110,7 @@ impl ClientMetricsOptions {
         } else {
             return Ok(());
         };
-        Err(ToolError::Usage(mistake.to_owned()))
+        usage(mistake.to_owned())
     }
 
     /// Returns the value for each of [`KEYS`]. `None` leaves the key as it is, and an empty value deletes it.
@@ -127,7 +124,7 @@ async fn describe(
     name: Option<String>,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let mut names = configs::resource_names(ConfigResourceType::ClientMetrics, client).await?;
     if let Some(name) = name {
         if !names.contains(&name) {
@@ -148,14 +145,4 @@ async fn describe(
         }
     }
     Ok(())
-}
-
-/// Returns a random name. It does not begin with a dash, because such a name could not be given to `--name`.
-fn generated_name() -> String {
-    loop {
-        let name = encode_uuid(Uuid::new_v4());
-        if !name.starts_with('-') {
-            return name;
-        }
-    }
 }

@@ -14,10 +14,8 @@ use kafka_protocol::messages::{
 use serde_json::json;
 
 use crate::{
-    BrokerOrControllerOptions, ToolError, api_versions,
-    console::ToolConsole,
-    json_flag::JsonFlag,
-    not_together, refuse,
+    BrokerOrControllerOptions, JsonFlag, ToolConsole, ToolResult, api_versions, not_together,
+    refuse,
     table::{TableCell, cells, fixed, growing},
 };
 
@@ -73,7 +71,7 @@ enum ClusterSubcommand {
     ApiVersions(api_versions::ApiVersionsOptions),
 }
 
-pub(super) async fn run(options: ClusterOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: ClusterOptions, console: &mut ToolConsole) -> ToolResult {
     match options.action {
         ClusterSubcommand::ClusterId { connection, json } => {
             json.apply(console);
@@ -100,14 +98,14 @@ pub(super) async fn run(options: ClusterOptions, console: &mut ToolConsole) -> R
             let response = client.any(0, &request).await?;
             match refused(response.error_code, response.error_message.as_ref()) {
                 Ok(()) => console.line(&format!("Broker {id} is no longer registered.")),
-                Err(refusal) => Err(ToolError::Refused(refusal.with_exception())),
+                Err(refusal) => refuse(refusal.with_exception()),
             }
         }
         ClusterSubcommand::UnregisterController { connection, id } => {
             let mut client = connection.open("sordini-cluster", console).await?;
             match client.unregister_controller(id).await {
                 Ok(()) => console.line(&format!("Controller {id} is no longer registered.")),
-                Err(err) => Err(ToolError::Refused(err.with_exception())),
+                Err(err) => refuse(err.with_exception()),
             }
         }
         ClusterSubcommand::ApiVersions(options) => api_versions::run(options, console).await,
@@ -115,11 +113,7 @@ pub(super) async fn run(options: ClusterOptions, console: &mut ToolConsole) -> R
 }
 
 /// Prompts for confirmation before a running broker is removed. A script cannot reply, so it only gets the warning.
-async fn confirm_unregister(
-    client: &mut Client,
-    id: i32,
-    console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+async fn confirm_unregister(client: &mut Client, id: i32, console: &mut ToolConsole) -> ToolResult {
     let is_person = io::stdin().is_terminal() && io::stderr().is_terminal();
     // A controller's listener does not list brokers.
     let unfenced = if client.uses_controllers() { None } else { brokers(false, client).await.ok() };
@@ -145,7 +139,7 @@ async fn list_endpoints(
     connection: &BrokerOrControllerOptions,
     fenced: bool,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     not_together(
         ("bootstrap-controller", connection.bootstrap_controller.is_some()),
         ("include-fenced-brokers", fenced),
@@ -181,7 +175,7 @@ async fn list_endpoints(
     console.table(&columns, &rows.collect::<Vec<_>>())
 }
 
-async fn brokers(fenced: bool, client: &mut Client) -> Result<Vec<DescribeClusterBroker>, ToolError> {
+async fn brokers(fenced: bool, client: &mut Client) -> ToolResult<Vec<DescribeClusterBroker>> {
     if fenced && client.version::<DescribeClusterRequest>(2).await? < 2 {
         return refuse("The broker is too old to list brokers that are fenced");
     }

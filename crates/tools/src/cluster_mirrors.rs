@@ -17,7 +17,7 @@ use client::{
 };
 
 use crate::{
-    ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag, one_action, refuse, required, usage,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolResult, one_action, refuse, required, usage,
 };
 
 #[derive(Debug, Args)]
@@ -61,7 +61,7 @@ pub struct ClusterMirrorsOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: ClusterMirrorsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: ClusterMirrorsOptions, console: &mut ToolConsole) -> ToolResult {
     options.check()?;
     let only_reads = options.describe || options.list;
     options.json.apply_to("--describe, --list or --stop", only_reads || options.stop, console)?;
@@ -85,7 +85,7 @@ pub(super) async fn run(options: ClusterMirrorsOptions, console: &mut ToolConsol
 }
 
 impl ClusterMirrorsOptions {
-    fn check(&self) -> Result<(), ToolError> {
+    fn check(&self) -> ToolResult {
         one_action(
             &[self.create, self.start, self.stop, self.describe, self.list, self.delete],
             "--create, --start, --stop, --describe, --list or --delete",
@@ -108,11 +108,11 @@ impl ClusterMirrorsOptions {
         Ok(())
     }
 
-    fn mirror(&self) -> Result<String, ToolError> {
+    fn mirror(&self) -> ToolResult<String> {
         required(self.mirror.as_ref(), "mirror").cloned()
     }
 
-    fn topics(&self) -> Result<String, ToolError> {
+    fn topics(&self) -> ToolResult<String> {
         required(self.topics.as_deref(), "topics").map(alternatives)
     }
 }
@@ -121,7 +121,7 @@ async fn create(
     options: &ClusterMirrorsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let mirror = options.mirror()?;
     let connection = config_file::read(required(options.mirror_config.as_ref(), "mirror-config")?)?;
     let call = CreateMirror { mirror: mirror.clone(), connection };
@@ -135,7 +135,7 @@ async fn start(
     options: &ClusterMirrorsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let mirror = options.mirror()?;
     let exclude = options.exclude.as_deref().map(alternatives);
     let call = StartMirror { mirror: mirror.clone(), topics: options.topics()?, exclude };
@@ -155,7 +155,7 @@ async fn stop(
     options: &ClusterMirrorsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let (mirror, topics) = (options.mirror()?, options.topics()?);
     if options.drain {
         console.notice("Waiting until the source is idle and everything is copied.")?;
@@ -178,7 +178,7 @@ async fn describe(
     options: &ClusterMirrorsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let names = match &options.mirror {
         Some(name) => vec![name.clone()],
         None => {
@@ -197,7 +197,7 @@ async fn describe(
     Ok(())
 }
 
-fn warn(warnings: &[String], console: &mut ToolConsole) -> Result<(), ToolError> {
+fn warn(warnings: &[String], console: &mut ToolConsole) -> ToolResult {
     warnings.iter().try_for_each(|it| console.line(&format!("WARNING: {it}")))
 }
 

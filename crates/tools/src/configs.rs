@@ -21,8 +21,8 @@ use serde_json::{Value, json};
 
 use self::names::EntityNames;
 use crate::{
-    BrokerOrControllerOptions, ToolError, console::ToolConsole, joined, json_flag::JsonFlag, one_action, refuse,
-    words,
+    BrokerOrControllerOptions, JsonFlag, ToolConsole, ToolError, ToolResult, joined, one_action,
+    refuse, words,
 };
 
 /// The source of a broker's value that was set for all brokers.
@@ -122,7 +122,7 @@ pub(super) enum ConfigResourceType {
 }
 
 impl ConfigResourceType {
-    fn parse(plural: &str) -> Result<ConfigResourceType, ToolError> {
+    fn parse(plural: &str) -> ToolResult<ConfigResourceType> {
         Ok(match plural {
             "topics" => Self::Topic,
             "brokers" => Self::Broker,
@@ -159,16 +159,6 @@ impl ConfigResourceType {
         }
     }
 
-    fn plural(self) -> &'static str {
-        match self {
-            Self::Topic => "topics",
-            Self::Broker => "brokers",
-            Self::Logger => "broker-loggers",
-            Self::ClientMetrics => "client-metrics",
-            Self::Group => "groups",
-        }
-    }
-
     /// Returns the source that DescribeConfigs reports for a value that is set on the resource itself.
     fn own_source(self) -> i8 {
         match self {
@@ -193,7 +183,7 @@ struct ConfigEntity {
     name: Option<String>,
 }
 
-pub(super) async fn run(options: ConfigsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: ConfigsOptions, console: &mut ToolConsole) -> ToolResult {
     one_action(&[options.describe, options.alter], "--describe, --alter")?;
     options.json.apply_to("--describe", options.describe, console)?;
     let target = match quotas::subject(&options)? {
@@ -232,7 +222,7 @@ pub(super) async fn run(options: ConfigsOptions, console: &mut ToolConsole) -> R
     }
 }
 
-fn entity(options: &ConfigsOptions) -> Result<ConfigEntity, ToolError> {
+fn entity(options: &ConfigsOptions) -> ToolResult<ConfigEntity> {
     let short = [
         (ConfigResourceType::Topic, &options.topic),
         (ConfigResourceType::Broker, &options.broker),
@@ -259,15 +249,15 @@ fn entity(options: &ConfigsOptions) -> Result<ConfigEntity, ToolError> {
     if 1 < entities.len() {
         return refuse("Only 'users' and 'clients' entity types may be specified together");
     }
-    let entity = entities
-        .pop()
-        .ok_or_else(|| ToolError::Refused("At least one entity type must be specified".to_owned()))?;
+    let entity = entities.pop().ok_or_else(|| {
+        ToolError::Refused("At least one entity type must be specified".to_owned())
+    })?;
     check(&entity, options)?;
     Ok(entity)
 }
 
-fn check(entity: &ConfigEntity, options: &ConfigsOptions) -> Result<(), ToolError> {
-    let plural = entity.kind.plural();
+fn check(entity: &ConfigEntity, options: &ConfigsOptions) -> ToolResult {
+    let plural = format!("{}s", entity.kind.singular());
     if options.names.has_default && entity.kind != ConfigResourceType::Broker {
         let action = if options.alter { "--alter" } else { "--describe" };
         return refuse(format!("--entity-default must not be specified with {action} of {plural}"));
@@ -297,7 +287,7 @@ fn check(entity: &ConfigEntity, options: &ConfigsOptions) -> Result<(), ToolErro
 }
 
 /// Returns the keys and values that `--alter` is to set.
-fn added(options: &ConfigsOptions) -> Result<Vec<(String, String)>, ToolError> {
+fn added(options: &ConfigsOptions) -> ToolResult<Vec<(String, String)>> {
     match (&options.add_config, &options.add_config_file) {
         (None, None) if options.delete_config.is_none() => refuse(
             "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter",
@@ -320,7 +310,7 @@ fn deleted(options: &ConfigsOptions) -> Vec<&str> {
 }
 
 /// Returns the keys that `--alter` sets or resets.
-fn changes(options: &ConfigsOptions, entity: &ConfigEntity) -> Result<Vec<AlterableConfig>, ToolError> {
+fn changes(options: &ConfigsOptions, entity: &ConfigEntity) -> ToolResult<Vec<AlterableConfig>> {
     let added = added(options)?.into_iter();
     let mut changes: Vec<_> = added.map(|(key, value)| change(&key, Some(value))).collect();
     for key in deleted(options) {
@@ -350,7 +340,7 @@ async fn alter(
     mut changes: Vec<AlterableConfig>,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let name = entity.name.clone().unwrap_or_default();
     if entity.kind == ConfigResourceType::Logger {
         check_loggers(&name, &mut changes, client).await?;
@@ -367,7 +357,7 @@ pub(super) async fn send_changes(
     name: &str,
     changes: Vec<AlterableConfig>,
     client: &mut Client,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let request = alter_request(kind, name, changes);
     let response = match broker_of(kind, name) {
         // Only the active controller stores a change. Levels of loggers are not stored.
@@ -401,7 +391,7 @@ async fn check_loggers(
     broker: &str,
     changes: &mut [AlterableConfig],
     client: &mut Client,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let known = configs(ConfigResourceType::Logger, broker, client).await?;
     let mut unknown = Vec::new();
     for change in changes {
@@ -430,7 +420,7 @@ async fn describe(
     all: bool,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let known = match &entity.name {
         // A controller lists neither topics nor groups, but describes one that is named.
         Some(name) if client.uses_controllers() => vec![name.clone()],
@@ -471,7 +461,10 @@ async fn describe(
 }
 
 /// Returns the names of all resources of a kind, sorted. For brokers this includes the empty name, for the cluster-wide defaults.
-pub(super) async fn resource_names(kind: ConfigResourceType, client: &mut Client) -> Result<Vec<String>, ToolError> {
+pub(super) async fn resource_names(
+    kind: ConfigResourceType,
+    client: &mut Client,
+) -> ToolResult<Vec<String>> {
     let mut names: Vec<String> = match kind {
         ConfigResourceType::Topic => {
             let topics = client.metadata(None).await?.topics;
@@ -500,8 +493,9 @@ pub(super) async fn configs(
     kind: ConfigResourceType,
     name: &str,
     client: &mut Client,
-) -> Result<Vec<DescribeConfigsResourceResult>, ToolError> {
-    let request = describe_configs_request(kind.resource(), &[name], None).with_include_synonyms(true);
+) -> ToolResult<Vec<DescribeConfigsResourceResult>> {
+    let request =
+        describe_configs_request(kind.resource(), &[name], None).with_include_synonyms(true);
     let response = match broker_of(kind, name) {
         Some(broker) => client.at(broker, 4, &request).await?,
         None => client.any(4, &request).await?,

@@ -13,10 +13,10 @@ use std::{
 use clap::Args;
 use client::{Client, ClientSettings, registry::RegistryClient};
 
-use self::target::{CONFIG_VARIABLE, ClusterVariables, TargetOrigin, SERVERS_VARIABLE, TargetCluster};
-use crate::{ToolError, console::ToolConsole, not_together, usage};
-
-type Properties = Vec<(String, String)>;
+use self::target::{
+    CONFIG_VARIABLE, ClusterVariables, SERVERS_VARIABLE, TargetCluster, TargetOrigin,
+};
+use crate::{ToolConsole, ToolError, ToolResult, not_together, tuning::Properties, usage};
 
 const REGISTRY_URL: &str = "schema.registry.url";
 const REGISTRY_VARIABLE: &str = "SCHEMA_REGISTRY_URL";
@@ -74,7 +74,7 @@ impl ConnectionOptions {
         &self,
         client_id: &str,
         console: &mut ToolConsole,
-    ) -> Result<Client, ToolError> {
+    ) -> ToolResult<Client> {
         self.open_within(None, client_id, console).await
     }
 
@@ -84,7 +84,7 @@ impl ConnectionOptions {
         timeout_ms: Option<u64>,
         client_id: &str,
         console: &mut ToolConsole,
-    ) -> Result<Client, ToolError> {
+    ) -> ToolResult<Client> {
         let mut settings = self.settings(client_id)?;
         if let Some(ms) = timeout_ms {
             settings.api_timeout = Duration::from_millis(ms);
@@ -97,7 +97,7 @@ impl ConnectionOptions {
         &self,
         settings: ClientSettings,
         console: &mut ToolConsole,
-    ) -> Result<Client, ToolError> {
+    ) -> ToolResult<Client> {
         let servers = self.announce_servers(console)?;
         let timeout = settings.api_timeout.as_millis();
         let waiting = |err: &client::Error| {
@@ -107,7 +107,7 @@ impl ConnectionOptions {
     }
 
     /// Returns the bootstrap servers. Prints a notice if they are a guess, or if the file of [`CONFIG_VARIABLE`] is not used for them.
-    pub(crate) fn announce_servers(&self, console: &mut ToolConsole) -> Result<String, ToolError> {
+    pub(crate) fn announce_servers(&self, console: &mut ToolConsole) -> ToolResult<String> {
         let target = self.target()?;
         target.notice.iter().for_each(|notice| console.error(notice));
         let redirect = target::redirect_key(&target.servers);
@@ -116,7 +116,7 @@ impl ConnectionOptions {
     }
 
     /// Fails if no cluster is named. A tool calls this before slow work or other checks.
-    pub(crate) fn require_servers(&self) -> Result<(), ToolError> {
+    pub(crate) fn require_servers(&self) -> ToolResult {
         self.target().map(drop)
     }
 
@@ -124,7 +124,7 @@ impl ConnectionOptions {
         self.target().is_ok_and(|it| it.origin == TargetOrigin::Guess)
     }
 
-    pub(crate) fn settings(&self, client_id: &str) -> Result<ClientSettings, ToolError> {
+    pub(crate) fn settings(&self, client_id: &str) -> ToolResult<ClientSettings> {
         let mut settings = ClientSettings::new(client_id);
         for (key, value) in self.properties(None, &[])? {
             settings.set(&key, &value)?;
@@ -139,12 +139,12 @@ impl ConnectionOptions {
         &self,
         file: Option<&PathBuf>,
         pairs: &[String],
-    ) -> Result<Properties, ToolError> {
+    ) -> ToolResult<Properties> {
         self.after_defaults(self.given_properties(file, pairs)?)
     }
 
     /// Puts the properties of the file of [`CONFIG_VARIABLE`] before `given`, if that file applies.
-    pub(crate) fn after_defaults(&self, given: Properties) -> Result<Properties, ToolError> {
+    pub(crate) fn after_defaults(&self, given: Properties) -> ToolResult<Properties> {
         let defaults = default_properties(&self.target()?)?.into_iter();
         let defaults = defaults.filter(|(key, _)| !key.starts_with(target::REDIRECT_PREFIX));
         Ok(defaults.chain(given).collect())
@@ -155,7 +155,7 @@ impl ConnectionOptions {
         &self,
         file: Option<&PathBuf>,
         pairs: &[String],
-    ) -> Result<Properties, ToolError> {
+    ) -> ToolResult<Properties> {
         let mut properties = Vec::new();
         for file in file.into_iter().chain(&self.command_config) {
             properties.extend(client::resolved_properties(file)?);
@@ -172,7 +172,7 @@ impl ConnectionOptions {
         &self,
         urls: Option<&str>,
         properties: &[(String, String)],
-    ) -> Result<Option<RegistryClient>, ToolError> {
+    ) -> ToolResult<Option<RegistryClient>> {
         let urls = urls.map(|urls| registry_urls(Some(urls), properties, false)).transpose()?;
         let urls = urls.as_deref();
         // The registry's default address is a guess, which must not get the credentials in the file of `CONFIG_VARIABLE`.
@@ -185,7 +185,7 @@ impl ConnectionOptions {
         Ok(registry.transpose()?)
     }
 
-    fn target(&self) -> Result<TargetCluster, ToolError> {
+    fn target(&self) -> ToolResult<TargetCluster> {
         TargetCluster::choose(self, &environment()).map_err(ToolError::Usage)
     }
 }
@@ -204,7 +204,7 @@ impl BrokerOrControllerOptions {
         &self,
         client_id: &str,
         console: &mut ToolConsole,
-    ) -> Result<Client, ToolError> {
+    ) -> ToolResult<Client> {
         not_together(
             ("bootstrap-server", self.common.bootstrap_server.is_some()),
             ("bootstrap-controller", self.bootstrap_controller.is_some()),
@@ -225,7 +225,7 @@ impl BrokerOrControllerOptions {
 
 /// Returns the properties of the file of [`CONFIG_VARIABLE`], for a tool that calls only a schema registry. They are empty unless the file
 /// names the registry.
-pub(crate) fn registry_properties() -> Result<Properties, ToolError> {
+pub(crate) fn registry_properties() -> ToolResult<Properties> {
     let file = environment().config_file().map_err(ToolError::Usage)?;
     let properties = file.as_ref().map(read_variables_file).transpose()?;
     Ok(properties.filter(|it| names_registry(it)).unwrap_or_default())
@@ -240,7 +240,7 @@ pub(crate) fn registry_urls(
     option: Option<&str>,
     properties: &[(String, String)],
     is_change: bool,
-) -> Result<String, ToolError> {
+) -> ToolResult<String> {
     let option = option.unwrap_or_default();
     if !option.is_empty() || names_registry(properties) {
         return Ok(option.to_owned());
@@ -259,14 +259,17 @@ fn names_registry(properties: &[(String, String)]) -> bool {
 }
 
 fn environment() -> ClusterVariables {
-    ClusterVariables { servers: env::var_os(SERVERS_VARIABLE), config: env::var_os(CONFIG_VARIABLE) }
+    ClusterVariables {
+        servers: env::var_os(SERVERS_VARIABLE),
+        config: env::var_os(CONFIG_VARIABLE),
+    }
 }
 
-fn default_properties(target: &TargetCluster) -> Result<Properties, ToolError> {
+fn default_properties(target: &TargetCluster) -> ToolResult<Properties> {
     target.config.as_ref().map_or(Ok(Vec::new()), read_variables_file)
 }
 
-fn read_variables_file(file: impl AsRef<Path>) -> Result<Properties, ToolError> {
+fn read_variables_file(file: impl AsRef<Path>) -> ToolResult<Properties> {
     client::resolved_properties(file.as_ref())
         .or_else(|err| usage(format!("{CONFIG_VARIABLE} names a file that cannot be used: {err}")))
 }

@@ -14,7 +14,7 @@ use security::escape::Escaped;
 use serde_json::Value;
 
 use crate::{
-    ToolError, refuse,
+    ToolError, ToolResult, refuse,
     table::{self, TableCell, TableColumn},
 };
 
@@ -67,7 +67,7 @@ impl ToolConsole {
     }
 
     /// Ends the output. A command that has failed prints no array, which a script would take for a complete one.
-    pub(super) fn finish(&mut self, has_succeeded: bool) -> Result<(), ToolError> {
+    pub(super) fn finish(&mut self, has_succeeded: bool) -> ToolResult {
         if let Some(JsonOutput { items, document }) = self.json.as_mut().map(std::mem::take) {
             let array = || has_succeeded.then(|| Value::from(items).to_string());
             if let Some(document) = document.or_else(array) {
@@ -79,15 +79,12 @@ impl ToolConsole {
     }
 
     /// Prints a line of the result.
-    pub(super) fn line(&mut self, text: &str) -> Result<(), ToolError> {
+    pub(super) fn line(&mut self, text: &str) -> ToolResult {
         self.bytes(format!("{}\n", Escaped(text)).as_bytes())
     }
 
     /// Prints a line for each name or number. In JSON they are the elements of the array.
-    pub(super) fn list(
-        &mut self,
-        items: impl IntoIterator<Item: Into<TableCell>>,
-    ) -> Result<(), ToolError> {
+    pub(super) fn list(&mut self, items: impl IntoIterator<Item: Into<TableCell>>) -> ToolResult {
         items.into_iter().map(Into::into).try_for_each(|TableCell { text, value }| {
             self.item(value);
             self.line(&text)
@@ -95,7 +92,7 @@ impl ToolConsole {
     }
 
     /// Prints a warning or an error that the text form has on standard output. With `--json` it goes to standard error.
-    pub(super) fn notice(&mut self, text: &str) -> Result<(), ToolError> {
+    pub(super) fn notice(&mut self, text: &str) -> ToolResult {
         if self.is_json() {
             self.error(text);
         }
@@ -103,13 +100,13 @@ impl ToolConsole {
     }
 
     /// Prints a blank line, and then a notice.
-    pub(super) fn notice_paragraph(&mut self, text: &str) -> Result<(), ToolError> {
+    pub(super) fn notice_paragraph(&mut self, text: &str) -> ToolResult {
         self.line("")?;
         self.notice(text)
     }
 
     /// Prints a blank line, and then a line.
-    pub(super) fn paragraph(&mut self, text: &str) -> Result<(), ToolError> {
+    pub(super) fn paragraph(&mut self, text: &str) -> ToolResult {
         self.line("")?;
         self.line(text)
     }
@@ -119,7 +116,7 @@ impl ToolConsole {
         &mut self,
         columns: &[TableColumn],
         rows: &[Vec<impl Clone + Into<TableCell>>],
-    ) -> Result<(), ToolError> {
+    ) -> ToolResult {
         let cells = rows.iter().map(|row| row.iter().cloned().map(Into::into).collect());
         let rows: Vec<Vec<TableCell>> = cells.collect();
         if let Some(json) = &mut self.json {
@@ -134,7 +131,7 @@ impl ToolConsole {
         &mut self,
         headings: [&'static str; N],
         rows: impl IntoIterator<Item = [TableCell; N]>,
-    ) -> Result<(), ToolError> {
+    ) -> ToolResult {
         if self.is_json() {
             let rows: Vec<Vec<TableCell>> = rows.into_iter().map(Vec::from).collect();
             return self.table(&headings.map(|it| table::fixed(it, 0)), &rows);
@@ -148,31 +145,31 @@ impl ToolConsole {
         &mut self,
         columns: &[TableColumn],
         rows: &[Vec<impl Clone + Into<TableCell>>],
-    ) -> Result<(), ToolError> {
+    ) -> ToolResult {
         self.line("")?;
         self.table(columns, rows)
     }
 
     /// Prints a line that is laid out with tabs.
-    pub(super) fn tabbed(&mut self, text: &str) -> Result<(), ToolError> {
+    pub(super) fn tabbed(&mut self, text: &str) -> ToolResult {
         let cells = text.split('\t').map(|cell| Escaped(cell).to_string());
         self.bytes((cells.collect::<Vec<_>>().join("\t") + "\n").as_bytes())
     }
 
     /// Prints the content of records as it is.
-    pub(super) fn bytes(&mut self, bytes: &[u8]) -> Result<(), ToolError> {
+    pub(super) fn bytes(&mut self, bytes: &[u8]) -> ToolResult {
         if self.is_json() {
             return Ok(());
         }
         self.out.write_all(bytes).map_err(|err| write_error(&err))
     }
 
-    pub(super) fn flush(&mut self) -> Result<(), ToolError> {
+    pub(super) fn flush(&mut self) -> ToolResult {
         self.out.flush().map_err(|err| write_error(&err))
     }
 
     /// Reads the reply to a question that was just printed, and returns whether it is `y`.
-    pub(super) fn read_yes(&mut self) -> Result<bool, ToolError> {
+    pub(super) fn read_yes(&mut self) -> ToolResult<bool> {
         /// The largest number of bytes that are read of the reply.
         const REPLY_MAX: u64 = 1024;
         self.flush()?;

@@ -13,16 +13,14 @@ use std::{path::PathBuf, sync::atomic::Ordering, time::Duration};
 use bytes::Bytes;
 use clap::Args;
 use client::{
-    CommittedOffset, EARLIEST, LATEST, TopicPartition, ClientSettings,
-    consumer::{RecordChunk, ConsumerConfig, Consumer, Subscription},
+    ClientSettings, CommittedOffset, EARLIEST, LATEST, TopicPartition,
+    consumer::{Consumer, ConsumerConfig, RecordChunk, Subscription},
 };
 pub(super) use printer::RecordPrinter;
 use protocol::{batch::TimestampType, record::Headers};
 
 use crate::{
-    ConnectionOptions, ToolError,
-    console::ToolConsole,
-    refuse,
+    ConnectionOptions, ToolConsole, ToolError, ToolResult, refuse,
     signals::stop_on_signal,
     topic_filter::TopicFilter,
     tuning::{self, Properties},
@@ -129,7 +127,7 @@ pub(super) struct FetchedRecord {
     pub(super) headers: Headers,
 }
 
-pub(super) async fn run(options: ConsumeOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: ConsumeOptions, console: &mut ToolConsole) -> ToolResult {
     let connection = options.connection.guessing_if(may_guess(&options));
     connection.require_servers()?;
     check(&options)?;
@@ -174,14 +172,14 @@ fn may_guess(options: &ConsumeOptions) -> bool {
 }
 
 /// Returns the subscription to the topics that `--include` names. Internal topics are never among them.
-pub(super) fn matching(pattern: &str) -> Result<Subscription, ToolError> {
+pub(super) fn matching(pattern: &str) -> ToolResult<Subscription> {
     let filter = TopicFilter::new(pattern, true)?;
     let matches = move |topic: &str, is_internal| filter.matches(topic, is_internal);
     Ok(Subscription::Matching(Box::new(matches)))
 }
 
 /// Returns the records of a chunk, without those before its start offset.
-pub(super) fn records_of(chunk: &RecordChunk) -> Result<Vec<FetchedRecord>, ToolError> {
+pub(super) fn records_of(chunk: &RecordChunk) -> ToolResult<Vec<FetchedRecord>> {
     let mut fetched = Vec::new();
     for batch in chunk.batches() {
         let (header, records) = batch?;
@@ -202,29 +200,27 @@ pub(super) fn records_of(chunk: &RecordChunk) -> Result<Vec<FetchedRecord>, Tool
     Ok(fetched)
 }
 
-fn check(options: &ConsumeOptions) -> Result<(), ToolError> {
+fn check(options: &ConsumeOptions) -> ToolResult {
     if options.topic.is_some() == options.include.is_some() {
-        return usage(
-            "Exactly one of the following arguments is required: [topic], [include]".to_owned(),
-        );
+        return usage("Exactly one of the following arguments is required: [topic], [include]");
     }
     if options.partition.is_some() && options.topic.is_none() {
-        return usage("The topic is required when partition is specified.".to_owned());
+        return usage("The topic is required when partition is specified.");
     }
     if options.offset.is_some() && options.partition.is_none() {
-        return usage("The partition is required when offset is specified.".to_owned());
+        return usage("The partition is required when offset is specified.");
     }
     if options.from_beginning && options.offset.is_some() {
-        return usage("Options from-beginning and offset cannot be specified together.".to_owned());
+        return usage("Options from-beginning and offset cannot be specified together.");
     }
     if options.partition.is_some() && options.group.is_some() {
-        return usage("Options group and partition cannot be specified together.".to_owned());
+        return usage("Options group and partition cannot be specified together.");
     }
     start_offset(options).map(drop)
 }
 
 /// Parses `--offset` into an offset, [`EARLIEST`] or [`LATEST`].
-fn start_offset(options: &ConsumeOptions) -> Result<Option<i64>, ToolError> {
+fn start_offset(options: &ConsumeOptions) -> ToolResult<Option<i64>> {
     let Some(text) = &options.offset else {
         return Ok(None);
     };
@@ -264,7 +260,7 @@ fn config(
     mut properties: Properties,
     settings: &mut ClientSettings,
     console: &mut ToolConsole,
-) -> Result<ConsumerConfig, ToolError> {
+) -> ToolResult<ConsumerConfig> {
     if let Some(level) = &options.isolation_level {
         properties.push(("isolation.level".to_owned(), level.clone()));
     }
@@ -309,7 +305,7 @@ struct ConsumeSession<'a> {
 }
 
 impl ConsumeSession<'_> {
-    async fn run(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
+    async fn run(&mut self, console: &mut ToolConsole) -> ToolResult {
         let stopping = stop_on_signal();
         self.consumer.subscribe().await?;
         while !self.is_done() && !stopping.load(Ordering::Relaxed) {
@@ -330,7 +326,7 @@ impl ConsumeSession<'_> {
         limit.is_some_and(|limit| (0..=self.printed).contains(&limit))
     }
 
-    async fn print(&mut self, chunk: &RecordChunk, console: &mut ToolConsole) -> Result<(), ToolError> {
+    async fn print(&mut self, chunk: &RecordChunk, console: &mut ToolConsole) -> ToolResult {
         for record in records_of(chunk)? {
             if self.is_done() {
                 return Ok(());

@@ -10,8 +10,8 @@ use std::{path::PathBuf, sync::atomic::Ordering, time::Duration};
 use chrono::Local;
 use clap::Args;
 use client::{
-    CommittedOffset, ClientSettings,
-    consumer::{RecordChunk, ConsumerConfig, Consumer, Subscription},
+    ClientSettings, CommittedOffset,
+    consumer::{Consumer, ConsumerConfig, RecordChunk, Subscription},
 };
 use date_format::DateFormat;
 use rows::ConsumedTotals;
@@ -19,8 +19,8 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
-    ConnectionOptions, ToolError, console::ToolConsole, consume::matching, not_together, perf_test,
-    signals::stop_on_signal,
+    ConnectionOptions, ToolConsole, ToolError, ToolResult, consume::matching, not_together,
+    perf_test, signals::stop_on_signal, usage,
 };
 
 #[derive(Debug, Args)]
@@ -91,7 +91,7 @@ struct ConsumerPerfTest<'a> {
     reported: ConsumedTotals,
 }
 
-pub(super) async fn run(options: ConsumerPerfTestOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: ConsumerPerfTestOptions, console: &mut ToolConsole) -> ToolResult {
     options.connection.require_servers()?;
     let (subscription, wanted) = check(&options, console)?;
     let date_format = DateFormat::new(&options.date_format)
@@ -129,7 +129,7 @@ pub(super) async fn run(options: ConsumerPerfTestOptions, console: &mut ToolCons
 }
 
 impl ConsumerPerfTest<'_> {
-    async fn run(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
+    async fn run(&mut self, console: &mut ToolConsole) -> ToolResult {
         let stopping = stop_on_signal();
         let start = self.time();
         let timeout = Duration::from_millis(self.options.timeout);
@@ -164,7 +164,7 @@ impl ConsumerPerfTest<'_> {
     }
 
     /// Reads the records of a chunk, up to the wanted number.
-    fn count(&mut self, chunk: &RecordChunk) -> Result<(), ToolError> {
+    fn count(&mut self, chunk: &RecordChunk) -> ToolResult {
         for batch in chunk.batches() {
             let (header, records) = batch?;
             for record in records.views() {
@@ -196,7 +196,7 @@ impl ConsumerPerfTest<'_> {
 
     /// Reports the last interval. Without detailed rows the progress goes to standard error, so that standard output is that of Kafka's
     /// tool.
-    fn report(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
+    fn report(&mut self, console: &mut ToolConsole) -> ToolResult {
         let before = std::mem::replace(&mut self.reported, self.totals);
         if !self.options.show_detailed_stats {
             console.error(&self.totals.progress_since(&before, self.wanted));
@@ -213,7 +213,10 @@ impl ConsumerPerfTest<'_> {
 }
 
 /// Refuses what Kafka's tool refuses. Returns the topics and the number of records to read.
-fn check(options: &ConsumerPerfTestOptions, console: &mut ToolConsole) -> Result<(Subscription, u64), ToolError> {
+fn check(
+    options: &ConsumerPerfTestOptions,
+    console: &mut ToolConsole,
+) -> ToolResult<(Subscription, u64)> {
     let one_of = |names: &str| {
         ToolError::Usage(format!("Exactly one of the following arguments is required: {names}"))
     };
@@ -230,7 +233,7 @@ fn check(options: &ConsumerPerfTestOptions, console: &mut ToolConsole) -> Result
     )?;
     if options.reporting_interval == 0 {
         let text = "Reporting interval must be greater than 0.";
-        return Err(ToolError::Usage(text.to_owned()));
+        return usage(text.to_owned());
     }
     if options.messages.is_some() {
         console.line("Warning: --messages is deprecated. Use --num-records instead.")?;
@@ -241,7 +244,10 @@ fn check(options: &ConsumerPerfTestOptions, console: &mut ToolConsole) -> Result
     Ok((subscription, wanted))
 }
 
-fn configure(options: &ConsumerPerfTestOptions, console: &mut ToolConsole) -> Result<(ClientSettings, ConsumerConfig), ToolError> {
+fn configure(
+    options: &ConsumerPerfTestOptions,
+    console: &mut ToolConsole,
+) -> ToolResult<(ClientSettings, ConsumerConfig)> {
     let connection = &options.connection;
     let file = options.consumer_config.as_ref();
     let given = perf_test::properties(connection, file, &options.command_property)?;

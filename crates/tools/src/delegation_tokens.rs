@@ -16,7 +16,7 @@ use security::token::{from_text, to_text};
 use serde_json::json;
 
 use crate::{
-    ConnectionOptions, ToolError, console::ToolConsole, joined, json_flag::JsonFlag, one_action, refuse,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, joined, one_action, refuse,
     required,
 };
 
@@ -58,7 +58,7 @@ pub struct DelegationTokensOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: DelegationTokensOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: DelegationTokensOptions, console: &mut ToolConsole) -> ToolResult {
     let actions = [options.create, options.renew, options.expire, options.describe];
     one_action(&actions, "--create, --renew, --expire or --describe")?;
     options.json.apply_to("--describe", options.describe, console)?;
@@ -75,7 +75,7 @@ pub(super) async fn run(options: DelegationTokensOptions, console: &mut ToolCons
 
 const NAME: &str = "sordini-delegation-tokens";
 
-async fn create(options: &DelegationTokensOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+async fn create(options: &DelegationTokensOptions, console: &mut ToolConsole) -> ToolResult {
     let max = *required(options.max_life_time_period.as_ref(), "max-life-time-period")?;
     let renewers = parse_principals(&options.renewer_principal)?;
     let owner = parse_principals(&options.owner_principal)?.into_iter().next();
@@ -113,7 +113,7 @@ async fn create(options: &DelegationTokensOptions, console: &mut ToolConsole) ->
     table(&[row], console)
 }
 
-async fn renew(options: &DelegationTokensOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+async fn renew(options: &DelegationTokensOptions, console: &mut ToolConsole) -> ToolResult {
     let period = *required(options.renew_time_period.as_ref(), "renew-time-period")?;
     let (text, hmac) = hmac(options)?;
     console.line(&format!(
@@ -128,7 +128,7 @@ async fn renew(options: &DelegationTokensOptions, console: &mut ToolConsole) -> 
     console.line(&format!("Completed renew operation. New expiry date : {at}"))
 }
 
-async fn expire(options: &DelegationTokensOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+async fn expire(options: &DelegationTokensOptions, console: &mut ToolConsole) -> ToolResult {
     let period = *required(options.expiry_time_period.as_ref(), "expiry-time-period")?;
     let (text, hmac) = hmac(options)?;
     console.line(&format!(
@@ -144,7 +144,7 @@ async fn expire(options: &DelegationTokensOptions, console: &mut ToolConsole) ->
     console.line(&format!("Completed expire operation. New expiry date : {at}"))
 }
 
-async fn describe(options: &DelegationTokensOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+async fn describe(options: &DelegationTokensOptions, console: &mut ToolConsole) -> ToolResult {
     let owners = parse_principals(&options.owner_principal)?;
     console.line(&if owners.is_empty() {
         "Calling describe token operation for current user.".to_owned()
@@ -202,7 +202,7 @@ async fn describe(options: &DelegationTokensOptions, console: &mut ToolConsole) 
 }
 
 /// Fails for an error code, with the name of the Java exception as Kafka's tool prints it.
-fn check(code: i16) -> Result<(), ToolError> {
+fn check(code: i16) -> ToolResult {
     refused(code, None).map_err(|refusal| ToolError::Refused(refusal.with_exception()))
 }
 
@@ -210,7 +210,7 @@ fn principal(kind: &str, name: &str) -> String {
     format!("{kind}:{name}")
 }
 
-fn parse_principals(texts: &[String]) -> Result<Vec<(StrBytes, StrBytes)>, ToolError> {
+fn parse_principals(texts: &[String]) -> ToolResult<Vec<(StrBytes, StrBytes)>> {
     let part = |text: &str| StrBytes::from(text.to_owned());
     let parse = |text: &String| match text.trim().split_once(':') {
         Some((kind, name)) if !kind.is_empty() && !name.is_empty() => Ok((part(kind), part(name))),
@@ -221,7 +221,7 @@ fn parse_principals(texts: &[String]) -> Result<Vec<(StrBytes, StrBytes)>, ToolE
     texts.iter().map(parse).collect()
 }
 
-fn hmac(options: &DelegationTokensOptions) -> Result<(&str, Vec<u8>), ToolError> {
+fn hmac(options: &DelegationTokensOptions) -> ToolResult<(&str, Vec<u8>)> {
     let text = required(options.hmac.as_deref(), "hmac")?;
     match from_text(text) {
         Some(hmac) => Ok((text, hmac)),
@@ -229,7 +229,7 @@ fn hmac(options: &DelegationTokensOptions) -> Result<(&str, Vec<u8>), ToolError>
     }
 }
 
-fn table(rows: &[[String; 8]], console: &mut ToolConsole) -> Result<(), ToolError> {
+fn table(rows: &[[String; 8]], console: &mut ToolConsole) -> ToolResult {
     let head =
         ["TOKENID", "HMAC", "OWNER", "REQUESTER", "RENEWERS", "ISSUEDATE", "EXPIRYDATE", "MAXDATE"];
     let head = head.map(str::to_owned);

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use serde_json::Value;
 
-use crate::{ConnectionOptions, ToolError, console::ToolConsole, json_file, required};
+use crate::{ConnectionOptions, ToolConsole, ToolError, ToolResult, json_file, required};
 
 #[derive(Debug, Args)]
 pub struct DeleteRecordsOptions {
@@ -21,7 +21,7 @@ pub struct DeleteRecordsOptions {
     offset_json_file: Option<PathBuf>,
 }
 
-pub(super) async fn run(options: DeleteRecordsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: DeleteRecordsOptions, console: &mut ToolConsole) -> ToolResult {
     options.connection.require_servers()?;
     let file = required(options.offset_json_file.as_ref(), "offset-json-file")?;
     let wanted = parse(&json_file::read(file)?).map_err(ToolError::Refused)?;
@@ -39,7 +39,7 @@ pub(super) async fn run(options: DeleteRecordsOptions, console: &mut ToolConsole
 async fn delete(
     wanted: &BTreeMap<TopicPartition, i64>,
     client: &mut Client,
-) -> Result<BTreeMap<TopicPartition, String>, ToolError> {
+) -> ToolResult<BTreeMap<TopicPartition, String>> {
     let leaders = client.leaders_of(wanted.keys()).await?;
     let mut outcomes = BTreeMap::new();
     for (partition, offset) in wanted {

@@ -21,7 +21,7 @@ use clap::Args;
 use storage::{aborted, directory, disk, producers};
 
 use self::decoder::RecordDecoder;
-use crate::{ToolError, console::ToolConsole, required};
+use crate::{ToolConsole, ToolError, ToolResult, required};
 
 #[derive(Debug, Args)]
 pub struct DumpLogOptions {
@@ -140,7 +140,7 @@ impl FileProblems {
     }
 }
 
-pub(super) fn run(options: &DumpLogOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) fn run(options: &DumpLogOptions, console: &mut ToolConsole) -> ToolResult {
     let files = required(options.files.as_deref(), "files")?;
     warn_of_journals(files, console);
     let mut problems = FileProblems::default();
@@ -178,7 +178,7 @@ fn warn_of_journals(files: &[PathBuf], console: &mut ToolConsole) {
     }
 }
 
-fn dump_producers(file: &Path, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn dump_producers(file: &Path, console: &mut ToolConsole) -> ToolResult {
     let entries = match producers::decode_snapshot(&read(file)?) {
         Ok(entries) => entries,
         Err(reason) => {
@@ -209,7 +209,7 @@ fn dump_producers(file: &Path, console: &mut ToolConsole) -> Result<(), ToolErro
     Ok(())
 }
 
-fn dump_aborted(file: &Path, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn dump_aborted(file: &Path, console: &mut ToolConsole) -> ToolResult {
     for aborted in aborted::decode_all(&read(file)?) {
         console.line(&format!(
             "version: 0 producerId: {} firstOffset: {} lastOffset: {} lastStableOffset: {}",
@@ -228,7 +228,7 @@ fn optional_long(number: Option<i64>) -> String {
 }
 
 /// Returns the offset that a segment's files are named after.
-fn base_offset(file: &Path) -> Result<i64, ToolError> {
+fn base_offset(file: &Path) -> ToolResult<i64> {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let (number, _) = name.split_once('.').unwrap_or((&name, ""));
     number
@@ -240,7 +240,7 @@ fn absolute(file: &Path) -> PathBuf {
     std::path::absolute(file).unwrap_or_else(|_| file.to_owned())
 }
 
-fn read(file: &Path) -> Result<Vec<u8>, ToolError> {
+fn read(file: &Path) -> ToolResult<Vec<u8>> {
     fs::read(file).map_err(|err| unreadable(file, &err))
 }
 

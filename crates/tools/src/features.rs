@@ -10,9 +10,7 @@ use kafka_protocol::messages::{
 use serde_json::json;
 
 use crate::{
-    BrokerOrControllerOptions, ToolError,
-    console::ToolConsole,
-    json_flag::JsonFlag,
+    BrokerOrControllerOptions, JsonFlag, ToolConsole, ToolError, ToolResult, refuse,
     table::{known, or_dash},
 };
 
@@ -78,7 +76,7 @@ struct LevelOptions {
     dry_run: bool,
 }
 
-pub(super) async fn run(options: FeaturesOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: FeaturesOptions, console: &mut ToolConsole) -> ToolResult {
     let connection = &options.connection;
     let downgrade = |is_unsafe| if is_unsafe { UNSAFE_DOWNGRADE } else { SAFE_DOWNGRADE };
     let (verb, kind, dry_run, levels) = match options.action {
@@ -87,7 +85,9 @@ pub(super) async fn run(options: FeaturesOptions, console: &mut ToolConsole) -> 
             let mut client = connection.guessing().open("sordini-features", console).await?;
             return describe(client.versions().await?, console);
         }
-        FeaturesSubcommand::Upgrade { levels } => ("upgrade", UPGRADE, levels.dry_run, parse(&levels.feature)?),
+        FeaturesSubcommand::Upgrade { levels } => {
+            ("upgrade", UPGRADE, levels.dry_run, parse(&levels.feature)?)
+        }
         FeaturesSubcommand::Downgrade { levels, is_unsafe } => {
             let parsed = parse(&levels.feature)?;
             ("downgrade", downgrade(is_unsafe), levels.dry_run, parsed)
@@ -101,7 +101,7 @@ pub(super) async fn run(options: FeaturesOptions, console: &mut ToolConsole) -> 
     update(verb, kind, dry_run, &levels, &mut client, console).await
 }
 
-fn describe(versions: &ApiVersionsResponse, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn describe(versions: &ApiVersionsResponse, console: &mut ToolConsole) -> ToolResult {
     let mut features: BTreeMap<&str, (i16, i16, i16)> = BTreeMap::new();
     for feature in &versions.supported_features {
         features.insert(&feature.name, (feature.min_version, feature.max_version, 0));
@@ -152,7 +152,7 @@ pub(super) fn metadata_version(release: &str) -> Option<i16> {
     Some(FIRST_METADATA_VERSION + i16::try_from(at).ok()?)
 }
 
-pub(super) fn parse(features: &[String]) -> Result<Vec<(String, i16)>, ToolError> {
+pub(super) fn parse(features: &[String]) -> ToolResult<Vec<(String, i16)>> {
     let parse_one = |text: &String| {
         let (name, level) = text.split_once('=')?;
         Some((name.trim().to_owned(), level.trim().parse().ok()?))
@@ -177,7 +177,7 @@ async fn update(
     levels: &[(String, i16)],
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let update = |(name, level): &(String, i16)| {
         FeatureUpdateKey::default()
             .with_feature(name.clone().into())
@@ -210,9 +210,6 @@ async fn update(
     }
     match failures {
         0 => Ok(()),
-        _ => Err(ToolError::Refused(format!(
-            "{failures} out of {} operation(s) failed.",
-            levels.len()
-        ))),
+        _ => refuse(format!("{failures} out of {} operation(s) failed.", levels.len())),
     }
 }

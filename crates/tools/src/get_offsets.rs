@@ -8,7 +8,7 @@ use clap::Args;
 use protocol::error::ErrorCode;
 use serde_json::json;
 
-use crate::{ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag, refuse};
+use crate::{ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, refuse};
 
 #[derive(Debug, Args)]
 pub struct GetOffsetsOptions {
@@ -33,7 +33,7 @@ pub struct GetOffsetsOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: GetOffsetsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: GetOffsetsOptions, console: &mut ToolConsole) -> ToolResult {
     if options.topic_partitions.is_some()
         && (options.topic.is_some() || options.partitions.is_some())
     {
@@ -86,7 +86,7 @@ pub(super) async fn run(options: GetOffsetsOptions, console: &mut ToolConsole) -
     Ok(())
 }
 
-fn parse_time(text: &str) -> Result<i64, ToolError> {
+fn parse_time(text: &str) -> ToolResult<i64> {
     Ok(match text {
         "latest" => -1,
         "earliest" => -2,

@@ -13,7 +13,7 @@ use clap::Args;
 use client::Client;
 
 use crate::{
-    ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag, not_together, one_action,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, not_together, one_action,
     topic_filter, usage,
 };
 
@@ -84,7 +84,7 @@ pub struct GroupsOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: GroupsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: GroupsOptions, console: &mut ToolConsole) -> ToolResult {
     let actions = [
         options.list,
         options.describe,
@@ -127,13 +127,13 @@ pub(super) async fn run(options: GroupsOptions, console: &mut ToolConsole) -> Re
     delete::groups(&options, &mut connect(&options, console).await?, console).await
 }
 
-async fn connect(options: &GroupsOptions, console: &mut ToolConsole) -> Result<Client, ToolError> {
+async fn connect(options: &GroupsOptions, console: &mut ToolConsole) -> ToolResult<Client> {
     let connection = options.connection.guessing_if(options.list || options.describe);
     connection.open_within(options.timeout, "sordini-groups", console).await
 }
 
 /// Refuses options that conflict, in Kafka's words.
-fn check(options: &GroupsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn check(options: &GroupsOptions, console: &mut ToolConsole) -> ToolResult {
     let has_group = !options.group.is_empty();
     if options.list {
         for (name, given) in [
@@ -189,7 +189,7 @@ fn check(options: &GroupsOptions, console: &mut ToolConsole) -> Result<(), ToolE
 }
 
 /// Returns the groups that the options name, or all consumer groups with `--all-groups`.
-async fn selected_groups(options: &GroupsOptions, client: &mut Client) -> Result<Vec<String>, ToolError> {
+async fn selected_groups(options: &GroupsOptions, client: &mut Client) -> ToolResult<Vec<String>> {
     if !options.all_groups {
         let mut groups = options.group.clone();
         groups.sort_unstable();

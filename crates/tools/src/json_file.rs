@@ -6,9 +6,10 @@ use client::TopicPartition;
 use network::text_file;
 use serde_json::Value;
 
-use crate::ToolError;
+use crate::{ToolError, ToolResult};
 
-pub(super) fn read(file: &Path) -> Result<String, ToolError> {
+/// Reads a text file, and words an error as Kafka's tools do.
+pub(super) fn read(file: &Path) -> ToolResult<String> {
     text_file::read(file)
         .map_err(|err| ToolError::Refused(format!("Unable to read file {}: {err}", file.display())))
 }

@@ -4,7 +4,7 @@
 
 use clap::Args;
 
-use crate::{ToolError, console::ToolConsole, usage};
+use crate::{ToolConsole, ToolResult, usage};
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct JsonFlag {
@@ -27,7 +27,7 @@ impl JsonFlag {
         actions: &str,
         is_chosen: bool,
         console: &mut ToolConsole,
-    ) -> Result<(), ToolError> {
+    ) -> ToolResult {
         if self.is_given && !is_chosen {
             return usage(format!("--json can only be used with {actions}."));
         }

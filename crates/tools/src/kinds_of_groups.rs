@@ -1,12 +1,11 @@
 //! Commands and columns that the tools for the kinds of groups have in common.
 
-use client::{Client, Error, BrokerError, refused};
+use client::{BrokerError, Client, Error, refused};
 use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
 use serde_json::json;
 
 use crate::{
-    ToolError,
-    console::ToolConsole,
+    ToolConsole, ToolResult,
     table::{TableCell, TableColumn, fixed, growing, or_dash},
     words,
 };
@@ -21,7 +20,7 @@ pub(super) async fn list(
     state: Option<&str>,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let wanted = words(state.unwrap_or_default());
     let wanted: Vec<String> = wanted.map(str::to_owned).collect();
     let groups = client.list_groups(&wanted, &[kind.to_owned()]).await?;
@@ -43,7 +42,7 @@ pub(super) async fn selected_groups(
     named: &[String],
     all: bool,
     client: &mut Client,
-) -> Result<Vec<String>, ToolError> {
+) -> ToolResult<Vec<String>> {
     if !all {
         let mut groups = named.to_vec();
         groups.sort_unstable();
@@ -56,7 +55,10 @@ pub(super) async fn selected_groups(
 }
 
 /// Deletes a group of any type. The inner error is the coordinator's refusal.
-pub(super) async fn delete(id: &str, client: &mut Client) -> Result<Result<(), BrokerError>, Error> {
+pub(super) async fn delete(
+    id: &str,
+    client: &mut Client,
+) -> Result<Result<(), BrokerError>, Error> {
     let names = vec![GroupId(id.to_owned().into())];
     let request = DeleteGroupsRequest::default().with_groups_names(names);
     let outcome = client.in_group(id, 2, &request, |response| {
@@ -67,7 +69,7 @@ pub(super) async fn delete(id: &str, client: &mut Client) -> Result<Result<(), B
 }
 
 /// Returns the cell under [`COORDINATOR`]. Kafka's tools differ in the `gap` between the address and the id.
-pub(super) async fn coordinator(id: i32, gap: &str, client: &mut Client) -> Result<TableCell, ToolError> {
+pub(super) async fn coordinator(id: i32, gap: &str, client: &mut Client) -> ToolResult<TableCell> {
     let address = client.brokers().await?.remove(&id);
     let text = format!("{}{gap}({id})", or_dash(address.as_ref()));
     Ok(TableCell::new(text, json!({"id": id, "address": address})))

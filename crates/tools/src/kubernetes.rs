@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::Value;
 
-use crate::{ToolError, console::ToolConsole};
+use crate::{ToolConsole, ToolError, ToolResult};
 
 #[derive(Debug, Args)]
 pub struct KubernetesOptions {
@@ -24,7 +24,7 @@ pub struct KubernetesOptions {
     service_account: PathBuf,
 }
 
-pub(super) async fn run(options: KubernetesOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: KubernetesOptions, console: &mut ToolConsole) -> ToolResult {
     let object = client::kubernetes::get(&options.service_account, &options.object).await;
     let object = object.map_err(ToolError::Refused)?.unwrap_or_default();
     match options.field.iter().find_map(|it| object.pointer(it)) {

@@ -12,7 +12,7 @@ use network::text_file;
 use protocol::{error::ErrorCode, extensions::tag};
 use serde_json::Value;
 
-use crate::{ConnectionOptions, ToolError, console::ToolConsole, json_file, json_flag::JsonFlag, refuse};
+use crate::{ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, json_file, refuse};
 
 #[derive(Debug, Args)]
 pub struct LeaderElectionOptions {
@@ -43,7 +43,7 @@ pub struct LeaderElectionOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: LeaderElectionOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: LeaderElectionOptions, console: &mut ToolConsole) -> ToolResult {
     options.connection.require_servers()?;
     let kind = match options.election_type.as_deref().map(str::to_ascii_lowercase).as_deref() {
         None | Some("unclean") if options.dry_run => description::DRY_RUN,
@@ -127,7 +127,7 @@ fn print_results(
     mut unneeded: Vec<String>,
     failed: &[(String, BrokerError)],
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     elected.sort_unstable();
     unneeded.sort_unstable();
     if !elected.is_empty() {
@@ -161,7 +161,7 @@ fn grouped(partitions: &[(String, i32)]) -> Vec<TopicPartitions> {
     })
 }
 
-fn read(file: &Path) -> Result<Vec<(String, i32)>, ToolError> {
+fn read(file: &Path) -> ToolResult<Vec<(String, i32)>> {
     let wrong = |why: String| ToolError::Refused(format!("{}: {why}", file.display()));
     let text = text_file::read(file).map_err(|err| wrong(err.to_string()))?;
     let json: Value = serde_json::from_str(&text).map_err(|err| wrong(err.to_string()))?;

@@ -59,8 +59,9 @@ mod tuning;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use connection::{ConnectionOptions, BrokerOrControllerOptions};
+use connection::{BrokerOrControllerOptions, ConnectionOptions};
 use console::ToolConsole;
+use json_flag::JsonFlag;
 use tokio::runtime::Builder;
 
 /// The subcommand of each tool.
@@ -153,6 +154,8 @@ enum ToolError {
     OutputClosed,
 }
 
+type ToolResult<T = ()> = Result<T, ToolError>;
+
 impl ToolError {
     fn refused(why: impl ToString) -> Self {
         Self::Refused(why.to_string())
@@ -214,9 +217,10 @@ impl ToolCommand {
     fn error_style(&self) -> ErrorStyle {
         let (prefix, stream) = match self {
             Self::Topics(_) => ("Error while executing topic command : ", ErrorStream::Out),
-            Self::Groups(_) => {
-                ("Error: Executing consumer group command failed due to ", ErrorStream::OutParagraph)
-            }
+            Self::Groups(_) => (
+                "Error: Executing consumer group command failed due to ",
+                ErrorStream::OutParagraph,
+            ),
             Self::ShareGroups(_) => {
                 ("Error: Executing share group command failed due to ", ErrorStream::OutParagraph)
             }
@@ -249,7 +253,7 @@ pub(crate) fn failure_code(name: &str) -> u8 {
     }
 }
 
-async fn dispatch(tool: ToolCommand, console: &mut ToolConsole) -> Result<(), ToolError> {
+async fn dispatch(tool: ToolCommand, console: &mut ToolConsole) -> ToolResult {
     match tool {
         ToolCommand::Topics(options) => topics::run(options, console).await,
         ToolCommand::Groups(options) => groups::run(options, console).await,
@@ -271,7 +275,9 @@ async fn dispatch(tool: ToolCommand, console: &mut ToolConsole) -> Result<(), To
         ToolCommand::Transactions(options) => transactions::run(options, console).await,
         ToolCommand::LogDirs(options) => log_dirs::run(options, console).await,
         ToolCommand::LeaderElection(options) => leader_election::run(options, console).await,
-        ToolCommand::ReassignPartitions(options) => reassign_partitions::run(options, console).await,
+        ToolCommand::ReassignPartitions(options) => {
+            reassign_partitions::run(options, console).await
+        }
         ToolCommand::MetadataQuorum(options) => quorum::run(options, console).await,
         ToolCommand::Migrate(options) => migrate::run(options, console).await,
         ToolCommand::Features(options) => features::run(options, console).await,
@@ -290,7 +296,7 @@ async fn dispatch(tool: ToolCommand, console: &mut ToolConsole) -> Result<(), To
 }
 
 fn conclude(
-    result: Result<(), ToolError>,
+    result: ToolResult,
     style: &ErrorStyle,
     name: &str,
     console: &mut ToolConsole,
@@ -349,22 +355,22 @@ fn warn_of_schema_properties(properties: &[String], console: &mut ToolConsole) {
 }
 
 /// Fails because the command line is invalid.
-fn usage<T>(why: impl Into<String>) -> Result<T, ToolError> {
+fn usage<T>(why: impl Into<String>) -> ToolResult<T> {
     Err(ToolError::Usage(why.into()))
 }
 
 /// Fails because the tool itself sees that the command cannot be done.
-fn refuse<T>(why: impl Into<String>) -> Result<T, ToolError> {
+fn refuse<T>(why: impl Into<String>) -> ToolResult<T> {
     Err(ToolError::Refused(why.into()))
 }
 
 /// Returns the value of a required option, or fails if it is missing.
-fn required<'a, T: ?Sized>(value: Option<&'a T>, option: &str) -> Result<&'a T, ToolError> {
+fn required<'a, T: ?Sized>(value: Option<&'a T>, option: &str) -> ToolResult<&'a T> {
     value.ok_or_else(|| ToolError::Usage(format!("Missing required argument \"[{option}]\"")))
 }
 
 /// Refuses two options that exclude each other.
-fn not_together(first: (&str, bool), second: (&str, bool)) -> Result<(), ToolError> {
+fn not_together(first: (&str, bool), second: (&str, bool)) -> ToolResult {
     if first.1 && second.1 {
         Err(ToolError::Usage(format!(
             "Option \"[{}]\" can't be used with option \"[{}]\"",
@@ -376,12 +382,22 @@ fn not_together(first: (&str, bool), second: (&str, bool)) -> Result<(), ToolErr
 }
 
 /// Refuses a command line that does not have exactly one of `actions`. `names` lists them in the words of Kafka's tool.
-fn one_action(actions: &[bool], names: &str) -> Result<(), ToolError> {
+fn one_action(actions: &[bool], names: &str) -> ToolResult {
     if actions.iter().filter(|&&given| given).count() == 1 {
         return Ok(());
     }
     let text = format!("Command must include exactly one action: {names}");
     Err(ToolError::Usage(text))
+}
+
+/// Formats a partition as `topic-index`.
+fn partition_name((topic, index): &client::TopicPartition) -> String {
+    format!("{topic}-{index}")
+}
+
+/// Returns the ending of a noun for this count.
+fn plural(count: usize) -> &'static str {
+    if count == 1 { "" } else { "s" }
 }
 
 /// Joins the items, with `separator` between them.

@@ -11,8 +11,8 @@ use kafka_protocol::messages::{
 use serde_json::{Value, json};
 
 use crate::{
-    ConnectionOptions, ToolError, console::ToolConsole, joined, json_flag::JsonFlag, required, table::known,
-    words,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, joined, refuse, required,
+    table::known, words,
 };
 
 #[derive(Debug, Args)]
@@ -37,7 +37,7 @@ pub struct LogDirsOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: LogDirsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: LogDirsOptions, console: &mut ToolConsole) -> ToolResult {
     required(options.describe.then_some(&()), "describe")?;
     let mut client = options.connection.guessing().open("sordini-log-dirs", console).await?;
     let brokers = selected_brokers(&options.brokers, &mut client).await?;
@@ -114,7 +114,7 @@ fn directory(dir: &DescribeLogDirsResult) -> String {
     )
 }
 
-async fn selected_brokers(list: &str, client: &mut Client) -> Result<Vec<i32>, ToolError> {
+async fn selected_brokers(list: &str, client: &mut Client) -> ToolResult<Vec<i32>> {
     let there: Vec<i32> = client.brokers().await?.into_keys().collect();
     let mut chosen = Vec::new();
     for word in words(list) {
@@ -124,11 +124,11 @@ async fn selected_brokers(list: &str, client: &mut Client) -> Result<Vec<i32>, T
     }
     let missing: Vec<&i32> = chosen.iter().filter(|id| !there.contains(id)).collect();
     if !missing.is_empty() {
-        return Err(ToolError::Refused(format!(
+        return refuse(format!(
             "ERROR: The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",
             joined(missing, ","),
             joined(there, ",")
-        )));
+        ));
     }
     Ok(if chosen.is_empty() { there } else { chosen })
 }
@@ -137,7 +137,7 @@ async fn selected_brokers(list: &str, client: &mut Client) -> Result<Vec<i32>, T
 async fn describable_topics(
     topics: &BTreeSet<&str>,
     client: &mut Client,
-) -> Result<Vec<DescribableLogDirTopic>, ToolError> {
+) -> ToolResult<Vec<DescribableLogDirTopic>> {
     let names: Vec<&str> = topics.iter().copied().collect();
     let leaders = client.leaders(&names).await?;
     let topic = |name: &str| {

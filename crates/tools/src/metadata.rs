@@ -17,7 +17,7 @@ use storage::{
 };
 use uuid::Uuid;
 
-use crate::{ToolError, console::ToolConsole, refuse, table};
+use crate::{ToolConsole, ToolError, ToolResult, refuse, table};
 
 #[derive(Debug, Args)]
 pub struct MetadataOptions {
@@ -53,7 +53,7 @@ struct RecoverOptions {
     confirm: Option<String>,
 }
 
-pub(super) fn run(options: MetadataOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) fn run(options: MetadataOptions, console: &mut ToolConsole) -> ToolResult {
     let MetadataSubcommand::Recover(options) = options.action;
     let config = crate::storage::load(Some(options.config.clone()))?;
     let (identity, directory_id) = identify(&config)?;
@@ -74,7 +74,8 @@ pub(super) fn run(options: MetadataOptions, console: &mut ToolConsole) -> Result
         }
     }
     let (voters, is_static) = voters(&options.voters, &config, chosen, directory_id)?;
-    let plan = RecoveryPlan::new(chosen, &voters, is_static, options.round).map_err(ToolError::refused)?;
+    let plan =
+        RecoveryPlan::new(chosen, &voters, is_static, options.round).map_err(ToolError::refused)?;
     if let Some(later) = sources.iter().find(|it| !plan.is_ahead_of(it)) {
         return refuse(format!(
             "{} comes from a recovery, and its epochs would be repeated. Give a higher --round. Nothing has been changed.",
@@ -128,7 +129,7 @@ pub(super) fn run(options: MetadataOptions, console: &mut ToolConsole) -> Result
 }
 
 /// Returns the identity of this controller, and the id of its metadata directory. Fails unless it is stopped and formatted.
-fn identify(config: &Config) -> Result<(NodeIdentity, Uuid), ToolError> {
+fn identify(config: &Config) -> ToolResult<(NodeIdentity, Uuid)> {
     let node_id = config.node_id;
     let home = &config.metadata_log_dir;
     let disk = disk::real();
@@ -158,10 +159,10 @@ fn read_sources(
     config: &Config,
     cluster_id: &str,
     console: &mut ToolConsole,
-) -> Result<Vec<RecoverySource>, ToolError> {
+) -> ToolResult<Vec<RecoverySource>> {
     let mut sources = Vec::new();
-    let own =
-        recover::own_folder(&*disk::real(), &config.metadata_log_dir).map_err(ToolError::refused)?;
+    let own = recover::own_folder(&*disk::real(), &config.metadata_log_dir)
+        .map_err(ToolError::refused)?;
     if own.exists() {
         match RecoverySource::read(&own, cluster_id) {
             Ok(source) => sources.extend(source),
@@ -192,7 +193,7 @@ fn choose<'a>(
     sources: &'a [RecoverySource],
     newest: &'a RecoverySource,
     wanted: Option<&Path>,
-) -> Result<&'a RecoverySource, ToolError> {
+) -> ToolResult<&'a RecoverySource> {
     if let Some(wanted) = wanted {
         let found = sources.iter().find(|it| it.path == wanted);
         return found.ok_or_else(|| {
@@ -218,7 +219,7 @@ fn last_record_time(source: &RecoverySource) -> String {
     table::or_dash(time.map(|it| format!("{}Z", it.naive_utc()).replace(' ', "T")))
 }
 
-fn print_sources(sources: &[RecoverySource], console: &mut ToolConsole) -> Result<(), ToolError> {
+fn print_sources(sources: &[RecoverySource], console: &mut ToolConsole) -> ToolResult {
     let row = |it: &RecoverySource| {
         let (epoch, end_offset) = it.position();
         vec![
@@ -305,7 +306,7 @@ fn voters(
     config: &Config,
     source: &RecoverySource,
     directory_id: Uuid,
-) -> Result<(Vec<VoterNode>, bool), ToolError> {
+) -> ToolResult<(Vec<VoterNode>, bool)> {
     let own = config.node_id;
     let mut configured: Vec<i32> = config.controller_quorum_voters.iter().map(|it| it.id).collect();
     configured.sort_unstable();

@@ -24,11 +24,11 @@ use serde_json::{Value, json};
 
 use self::{
     cluster::ClusterSurvey,
-    finding::{MigrationFinding, FindingKind},
+    finding::{FindingKind, MigrationFinding},
     releases::KafkaRelease,
     status::{MigrationDirection, MigrationStatus},
 };
-use crate::{ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag};
+use crate::{ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, usage};
 
 const CLIENT_ID: &str = "sordini-migrate";
 
@@ -89,7 +89,7 @@ struct MigrateConnectionOptions {
     controller_config: Option<PathBuf>,
 }
 
-pub(super) async fn run(options: MigrateOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: MigrateOptions, console: &mut ToolConsole) -> ToolResult {
     match options.action {
         MigrateSubcommand::Check { connections, env, files, json } => {
             json.apply(console);
@@ -97,7 +97,8 @@ pub(super) async fn run(options: MigrateOptions, console: &mut ToolConsole) -> R
         }
         MigrateSubcommand::Status { connections, back, release_version, json } => {
             json.apply(console);
-            let direction = if back { MigrationDirection::Back } else { MigrationDirection::Forward };
+            let direction =
+                if back { MigrationDirection::Back } else { MigrationDirection::Forward };
             let cluster = connections.survey(console).await?.cluster;
             let status = MigrationStatus::of(&cluster, direction, release_version);
             let code = if status.is_ready { 0 } else { NOT_YET };
@@ -115,7 +116,7 @@ async fn check(
     variables: &[String],
     paths: &[PathBuf],
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let environment: Result<Vec<_>, _> = variables.iter().map(|it| variable(it)).collect();
     let environment = environment?;
     let mut survey = connections.survey(console).await?;
@@ -134,7 +135,7 @@ async fn check(
 
 /// Prints the lines, and ends the command with `code`. A reader that closes standard output early, as `head` does, must not turn a failure
 /// into exit code 0.
-fn conclude(lines: &[String], code: u8, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn conclude(lines: &[String], code: u8, console: &mut ToolConsole) -> ToolResult {
     let printed = lines.iter().try_for_each(|line| console.line(line));
     let printed = printed.and_then(|()| console.flush());
     match code {
@@ -143,18 +144,18 @@ fn conclude(lines: &[String], code: u8, console: &mut ToolConsole) -> Result<(),
     }
 }
 
-fn variable(text: &str) -> Result<(String, String), ToolError> {
+fn variable(text: &str) -> ToolResult<(String, String)> {
     if let Some((name, value)) = text.split_once('=') {
         return Ok((name.to_owned(), value.to_owned()));
     }
     match std::env::var(text) {
         Ok(value) => Ok((text.to_owned(), value)),
-        Err(err) => Err(ToolError::Usage(format!("--env {text}: {err}"))),
+        Err(err) => usage(format!("--env {text}: {err}")),
     }
 }
 
 impl MigrateConnectionOptions {
-    async fn survey(&self, console: &mut ToolConsole) -> Result<ClusterSurvey, ToolError> {
+    async fn survey(&self, console: &mut ToolConsole) -> ToolResult<ClusterSurvey> {
         let brokers = self.brokers.settings(CLIENT_ID)?;
         let mut controllers = brokers.clone();
         if let Some(file) = &self.controller_config {

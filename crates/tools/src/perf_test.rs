@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use client::{Metric, ClientSettings};
+use client::{ClientSettings, Metric};
 
-use crate::{ConnectionOptions, ToolError, console::ToolConsole};
+use crate::{ConnectionOptions, ToolConsole, ToolResult, usage};
 
 /// The "MB" of Kafka's tools.
 pub(super) const MEGABYTE: f64 = 1024.0 * 1024.0;
@@ -15,9 +15,9 @@ pub(super) fn properties(
     connection: &ConnectionOptions,
     file: Option<&PathBuf>,
     pairs: &[String],
-) -> Result<Vec<(String, String)>, ToolError> {
+) -> ToolResult<Vec<(String, String)>> {
     match pairs.iter().find(|pair| !pair.contains('=')) {
-        Some(word) => Err(ToolError::Usage(format!("Invalid property: {word}"))),
+        Some(word) => usage(format!("Invalid property: {word}")),
         None => connection.given_properties(file, pairs),
     }
 }
@@ -29,7 +29,7 @@ pub(super) fn take(properties: &mut Vec<(String, String)>, key: &str) -> Option<
 }
 
 /// Warns of each property that has no effect, so that the user does not credit the result to it.
-pub(super) fn warn_of_unused(settings: &ClientSettings, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) fn warn_of_unused(settings: &ClientSettings, console: &mut ToolConsole) -> ToolResult {
     for key in settings.unused()? {
         console.error(&format!("Warning: the property {key} has no effect."));
     }
@@ -41,7 +41,7 @@ pub(super) fn print_metrics(
     client_id: &str,
     metrics: &[Metric],
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let full = |name: &str| format!("{group}:{name}:{{client-id={client_id}}}");
     let width = metrics.iter().map(|(name, _)| full(name).len()).max();
     let width = width.unwrap_or(0);

@@ -16,8 +16,8 @@ use std::{
 
 use clap::Args;
 use client::{
-    Client, BrokerError, ClientSettings, literal_properties,
-    producer::{ProducerConfig, Producer, ProducerRecord},
+    BrokerError, Client, ClientSettings, literal_properties,
+    producer::{Producer, ProducerConfig, ProducerRecord},
 };
 use encoder::{SchemaEncoder, SchemaOptions};
 use input::LineReader;
@@ -29,9 +29,7 @@ use tokio::{
 };
 
 use crate::{
-    ConnectionOptions, ToolError,
-    console::ToolConsole,
-    required,
+    ConnectionOptions, ToolConsole, ToolError, ToolResult, refuse, required,
     tuning::{self, Properties},
 };
 
@@ -140,15 +138,15 @@ struct RecordWriter<'a> {
     ahead_max: usize,
 }
 
-pub(super) async fn run(options: ProduceOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: ProduceOptions, console: &mut ToolConsole) -> ToolResult {
     options.connection.require_servers()?;
     let topic = required(options.topic.as_deref(), "topic")?.to_owned();
     if let Some(class) = options.line_reader.as_deref()
         && !class.ends_with("LineMessageReader")
     {
-        return Err(ToolError::Refused(format!(
+        return refuse(format!(
             "--line-reader {class}: Java classes cannot be loaded. Lines are read as by Kafka's LineMessageReader"
-        )));
+        ));
     }
     let format = format(&options)?;
     crate::warn_of_schema_properties(&options.reader_property, console);
@@ -159,9 +157,9 @@ pub(super) async fn run(options: ProduceOptions, console: &mut ToolConsole) -> R
     }
     let config = ProducerConfig::read(&properties, &mut settings)?;
     if let Some(id) = &config.transactional_id {
-        return Err(ToolError::Refused(format!(
+        return refuse(format!(
             "Invalid value {id} for configuration transactional.id: this tool does not support transactions"
-        )));
+        ));
     }
     let line_size_max = if properties.iter().any(|(key, _)| key == "max.request.size") {
         config.request_size_max
@@ -170,7 +168,9 @@ pub(super) async fn run(options: ProduceOptions, console: &mut ToolConsole) -> R
     };
     let encoding = &options.encoding;
     let encoder = match options.connection.registry(encoding.registry.as_deref(), &properties)? {
-        Some(mut registry) => Some(SchemaEncoder::fetch(&mut registry, encoding, &topic, &format).await?),
+        Some(mut registry) => {
+            Some(SchemaEncoder::fetch(&mut registry, encoding, &topic, &format).await?)
+        }
         None => None,
     };
     let parse = |line: Result<QueuedLine, input::InputError>, number| match line {
@@ -210,7 +210,7 @@ pub(super) async fn run(options: ProduceOptions, console: &mut ToolConsole) -> R
             Some(Ok(next)) => record = next,
             Some(Err(wrong)) => {
                 writer.flush(console).await?;
-                return Err(ToolError::Refused(wrong));
+                return refuse(wrong);
             }
         }
     }
@@ -223,7 +223,7 @@ pub(super) async fn run(options: ProduceOptions, console: &mut ToolConsole) -> R
 }
 
 impl<'a> RecordWriter<'a> {
-    async fn open(client: Client, topic: &'a str, config: ProducerConfig) -> Result<Self, ToolError> {
+    async fn open(client: Client, topic: &'a str, config: ProducerConfig) -> ToolResult<Self> {
         Ok(Self {
             ahead: 0,
             ahead_max: config.batch_size.saturating_mul(BATCHES_AHEAD),
@@ -239,7 +239,7 @@ impl<'a> RecordWriter<'a> {
         record: &lines::ParsedLine,
         line_number: u64,
         console: &mut ToolConsole,
-    ) -> Result<(), ToolError> {
+    ) -> ToolResult {
         let headers = record.headers.iter();
         let headers: Vec<_> = headers.map(|(k, v)| (&k[..], v.as_deref())).collect();
         let record = ProducerRecord {
@@ -261,7 +261,7 @@ impl<'a> RecordWriter<'a> {
         }
     }
 
-    async fn flush(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
+    async fn flush(&mut self, console: &mut ToolConsole) -> ToolResult {
         self.ahead = 0;
         self.producer.flush();
         while !self.producer.is_empty() {
@@ -271,14 +271,14 @@ impl<'a> RecordWriter<'a> {
     }
 
     /// Waits for the producer's next event, and reports failed batches. It may be cancelled at any time.
-    async fn advance(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
+    async fn advance(&mut self, console: &mut ToolConsole) -> ToolResult {
         self.producer.advance(Instant::now() + WAIT).await?;
         self.report(console)
     }
 
     /// Prints an error for each record of a failed batch. The tool goes on after a broker has refused a batch, and ends after any other
     /// failure.
-    fn report(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
+    fn report(&mut self, console: &mut ToolConsole) -> ToolResult {
         crate::warn_of_retries(self.producer.warning(), console);
         let mut fatal = None;
         while let Some(outcome) = self.producer.outcome() {
@@ -348,7 +348,7 @@ fn read_lines(size_max: usize) -> mpsc::Receiver<Result<QueuedLine, input::Input
     receiver
 }
 
-fn format(options: &ProduceOptions) -> Result<LineFormat, ToolError> {
+fn format(options: &ProduceOptions) -> ToolResult<LineFormat> {
     let mut format = LineFormat::default();
     if let Some(file) = &options.reader_config {
         for (key, value) in literal_properties(file)? {
@@ -365,7 +365,7 @@ fn format(options: &ProduceOptions) -> Result<LineFormat, ToolError> {
 }
 
 /// Returns the producer's properties. Some have an option of their own, which the property overrides, as in Kafka's tool.
-fn properties(options: &ProduceOptions) -> Result<Properties, ToolError> {
+fn properties(options: &ProduceOptions) -> ToolResult<Properties> {
     fn text(value: Option<impl ToString>) -> Option<String> {
         value.map(|value| value.to_string())
     }

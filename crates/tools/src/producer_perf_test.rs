@@ -17,17 +17,20 @@ use std::{
 use clap::{ArgGroup, Args};
 use client::{
     ClientSettings,
-    producer::{ProducerConfig, Producer, ProducerRecord, TransactionOutcome},
+    producer::{Producer, ProducerConfig, ProducerRecord, TransactionOutcome},
 };
 use network::{clock, text_file};
 use payloads::PayloadSource;
 use regex::Regex;
-use statistics::{SentRecords, ProducerStatistics};
+use statistics::{ProducerStatistics, SentRecords};
 use throttle::ThroughputThrottle;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::{ConnectionOptions, ToolError, console::ToolConsole, perf_test, signals::stop_on_signal};
+use crate::{
+    ConnectionOptions, ToolConsole, ToolError, ToolResult, perf_test, refuse,
+    signals::stop_on_signal, usage,
+};
 
 /// The bytes of records that are appended in one turn, after which the producer serves its connections. The records of a turn share one
 /// reading of the clock.
@@ -126,7 +129,7 @@ struct ProducerPerfTest {
     printed_errors: BTreeSet<String>,
 }
 
-pub(super) async fn run(options: ProducerPerfTestOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: ProducerPerfTestOptions, console: &mut ToolConsole) -> ToolResult {
     let throttle = check(&options)?;
     let (connection, settings, config) = configure(&options, console)?;
     let payloads = payloads(&options, &config, console)?;
@@ -176,15 +179,14 @@ pub(super) async fn run(options: ProducerPerfTestOptions, console: &mut ToolCons
     // Kafka's tool exits with 0 all the same, and a script would take the result for valid.
     match test.plan.count - test.statistics.count() {
         0 => Ok(()),
-        missing => Err(ToolError::Refused(format!(
-            "{missing} of {} records were not acknowledged.",
-            test.plan.count
-        ))),
+        missing => {
+            refuse(format!("{missing} of {} records were not acknowledged.", test.plan.count))
+        }
     }
 }
 
 impl ProducerPerfTest {
-    async fn run(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
+    async fn run(&mut self, console: &mut ToolConsole) -> ToolResult {
         let stopping = stop_on_signal();
         while self.sent < self.plan.count && !self.must_stop() && !stopping.load(Ordering::Relaxed)
         {
@@ -199,10 +201,10 @@ impl ProducerPerfTest {
                 None => self.plan.throttle.due_time(self.sent),
                 Some(since) if now - since <= self.plan.max_block => Duration::MAX,
                 Some(_) => {
-                    return Err(ToolError::Refused(format!(
+                    return refuse(format!(
                         "The buffer has had no room for a record within {} ms (buffer.memory, max.block.ms).",
                         self.plan.max_block.as_millis()
-                    )));
+                    ));
                 }
             };
             if self.sent < self.plan.count {
@@ -256,7 +258,7 @@ impl ProducerPerfTest {
     }
 
     /// Waits until all batches are complete, and ends the open transaction.
-    async fn flush(&mut self, console: &mut ToolConsole) -> Result<(), ToolError> {
+    async fn flush(&mut self, console: &mut ToolConsole) -> ToolResult {
         self.producer.flush();
         while !self.producer.is_empty() {
             self.advance(self.now() + WAIT_MAX, console).await?;
@@ -272,7 +274,7 @@ impl ProducerPerfTest {
     }
 
     /// Lets the producer send and receive, counts the batches that are complete, and prints the progress.
-    async fn advance(&mut self, until: Duration, console: &mut ToolConsole) -> Result<(), ToolError> {
+    async fn advance(&mut self, until: Duration, console: &mut ToolConsole) -> ToolResult {
         let until = until.min(self.statistics.progress_due());
         self.producer.advance(self.started_at + until).await?;
         let now = self.now();
@@ -304,8 +306,7 @@ impl ProducerPerfTest {
 }
 
 /// Refuses what Kafka's tool refuses, in its words. Returns the throttle, which is valid only for some numbers.
-fn check(options: &ProducerPerfTestOptions) -> Result<ThroughputThrottle, ToolError> {
-    let usage = |text: &str| ToolError::Usage(text.to_owned());
+fn check(options: &ProducerPerfTestOptions) -> ToolResult<ThroughputThrottle> {
     for (name, value) in [
         ("num-records", Some(options.num_records)),
         ("record-size", options.record_size.map(i64::from)),
@@ -313,29 +314,29 @@ fn check(options: &ProducerPerfTestOptions) -> Result<ThroughputThrottle, ToolEr
         ("reporting-interval", Some(options.reporting_interval)),
     ] {
         if value.is_some_and(|value| value <= 0) {
-            return Err(usage(&format!("--{name} should be greater than zero.")));
+            return usage(format!("--{name} should be greater than zero."));
         }
     }
     if options.num_records <= options.warmup_records {
-        return Err(usage(
+        return usage(
             "The value for --warmup-records must be strictly fewer than the number of records in the test, --num-records.",
-        ));
+        );
     }
     if !options.command_property.is_empty() && !options.producer_props.is_empty() {
-        return Err(usage("--command-property and --producer-props cannot be specified together."));
+        return usage("--command-property and --producer-props cannot be specified together.");
     }
     if options.connection.command_config.is_some() && options.producer_config.is_some() {
-        return Err(usage("--command-config and --producer.config cannot be specified together."));
+        return usage("--command-config and --producer.config cannot be specified together.");
     }
-    ThroughputThrottle::new(options.throughput)
-        .ok_or_else(|| usage("--throughput should be greater than zero, or -1 for no limit."))
+    let why = "--throughput should be greater than zero, or -1 for no limit.";
+    ThroughputThrottle::new(options.throughput).ok_or_else(|| ToolError::Usage(why.to_owned()))
 }
 
 /// Returns the connection options, and the settings of the client and of the producer.
 fn configure(
     options: &ProducerPerfTestOptions,
     console: &mut ToolConsole,
-) -> Result<(ConnectionOptions, ClientSettings, ProducerConfig), ToolError> {
+) -> ToolResult<(ConnectionOptions, ClientSettings, ProducerConfig)> {
     let file = options.producer_config.as_ref();
     for (is_given, old, new) in [
         (!options.producer_props.is_empty(), "producer-props", "command-property"),
@@ -372,7 +373,7 @@ fn payloads(
     options: &ProducerPerfTestOptions,
     config: &ProducerConfig,
     console: &mut ToolConsole,
-) -> Result<PayloadSource, ToolError> {
+) -> ToolResult<PayloadSource> {
     if options.payload_delimiter.is_some() && options.payload_file.is_none() {
         console.error("Warning: --payload-delimiter has no effect without --payload-file.");
     }
@@ -393,7 +394,7 @@ fn read_payloads(
     file: &Path,
     delimiter: Option<&str>,
     console: &mut ToolConsole,
-) -> Result<PayloadSource, ToolError> {
+) -> ToolResult<PayloadSource> {
     let delimiter = delimiter.filter(|it| *it != "\\n").unwrap_or("\r\n|\r|\n");
     let delimiter = Regex::new(delimiter).map_err(|_| {
         ToolError::Usage(format!("--payload-delimiter {delimiter} is an invalid regex."))

@@ -16,10 +16,7 @@ use storage::properties::encode_uuid;
 use uuid::Uuid;
 
 use crate::{
-    BrokerOrControllerOptions, ToolError,
-    console::ToolConsole,
-    joined,
-    json_flag::JsonFlag,
+    BrokerOrControllerOptions, JsonFlag, ToolConsole, ToolError, ToolResult, joined,
     table::{TableCell, cells, known},
     usage,
 };
@@ -60,15 +57,19 @@ enum QuorumSubcommand {
     RemoveController(voters::RemoveControllerOptions),
 }
 
-pub(super) async fn run(options: QuorumOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: QuorumOptions, console: &mut ToolConsole) -> ToolResult {
     let connection = &options.connection;
     match options.action {
         QuorumSubcommand::Describe { status, replication, human_readable, json } => {
             json.apply(console);
             describe(connection, status, replication, human_readable, console).await
         }
-        QuorumSubcommand::AddController { dry_run } => voters::add(connection, dry_run, console).await,
-        QuorumSubcommand::RemoveController(removal) => voters::remove(connection, &removal, console).await,
+        QuorumSubcommand::AddController { dry_run } => {
+            voters::add(connection, dry_run, console).await
+        }
+        QuorumSubcommand::RemoveController(removal) => {
+            voters::remove(connection, &removal, console).await
+        }
     }
 }
 
@@ -78,7 +79,7 @@ async fn describe(
     replication: bool,
     human_readable: bool,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     if !status && !replication {
         return usage(
             "One of --status or --replication must be specified with describe sub-command",
@@ -131,7 +132,7 @@ pub(super) fn describe_request() -> DescribeQuorumRequest {
 
 async fn state(
     client: &mut Client,
-) -> Result<(describe_quorum_response::PartitionData, Vec<Node>), ToolError> {
+) -> ToolResult<(describe_quorum_response::PartitionData, Vec<Node>)> {
     let response = client.any(2, &describe_request()).await?;
     refused(response.error_code, response.error_message.as_ref())?;
     let nodes = response.nodes;
@@ -194,7 +195,7 @@ fn print_replication(
     human_readable: bool,
     now: i64,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let is_leader = |state: &&ReplicaState| state.replica_id == quorum.leader_id;
     let leader = quorum.current_voters.iter().find(is_leader);
     let end = leader.map_or(0, |leader| leader.log_end_offset);

@@ -13,17 +13,17 @@ use std::{
 };
 
 use clap::Args;
-use client::{Client, TopicPartition, BrokerError};
+use client::{BrokerError, Client, TopicPartition};
 use protocol::error::ErrorCode;
 use serde_json::json;
 
 use self::{
     cluster::ReplicaLogDirs,
-    plan::{ReassignmentPlan, PartitionReplica},
+    plan::{PartitionReplica, ReassignmentPlan},
 };
 use crate::{
-    BrokerOrControllerOptions, ToolError, console::ToolConsole, joined, json_file::read, json_flag::JsonFlag,
-    required, usage,
+    BrokerOrControllerOptions, JsonFlag, ToolConsole, ToolError, ToolResult, joined,
+    json_file::read, partition_name, plural, refuse, required, usage,
 };
 
 /// The pause between two attempts to move a replica to a directory of a broker that does not have the replica yet.
@@ -96,18 +96,23 @@ enum ReassignAction {
     List,
 }
 
-pub(super) async fn run(options: ReassignPartitionsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(
+    options: ReassignPartitionsOptions,
+    console: &mut ToolConsole,
+) -> ToolResult {
     let action = options.action()?;
     options.check(action)?;
-    let has_json = matches!(action, ReassignAction::List | ReassignAction::Verify | ReassignAction::Generate);
+    let has_json =
+        matches!(action, ReassignAction::List | ReassignAction::Verify | ReassignAction::Generate);
     options.json.apply_to("--list, --verify or --generate", has_json, console)?;
     let plan = match &options.reassignment_json_file {
         Some(file) => ReassignmentPlan::parse(&read(file)?).map_err(ToolError::Refused)?,
         None => ReassignmentPlan::default(),
     };
     // `--verify` removes throttles, so it must not guess its cluster.
-    let connection =
-        options.connection.guessing_if(matches!(action, ReassignAction::Generate | ReassignAction::List));
+    let connection = options
+        .connection
+        .guessing_if(matches!(action, ReassignAction::Generate | ReassignAction::List));
     let mut client = connection.open("sordini-reassign-partitions", console).await?;
     match action {
         ReassignAction::Generate => generate(&options, &mut client, console).await,
@@ -119,7 +124,7 @@ pub(super) async fn run(options: ReassignPartitionsOptions, console: &mut ToolCo
 }
 
 impl ReassignPartitionsOptions {
-    fn action(&self) -> Result<ReassignAction, ToolError> {
+    fn action(&self) -> ToolResult<ReassignAction> {
         let actions = [
             (self.generate, ReassignAction::Generate),
             (self.execute, ReassignAction::Execute),
@@ -137,7 +142,7 @@ impl ReassignPartitionsOptions {
     }
 
     /// Refuses an action that lacks a required option, or has one that it does not use.
-    fn check(&self, action: ReassignAction) -> Result<(), ToolError> {
+    fn check(&self, action: ReassignAction) -> ToolResult {
         use ReassignAction::{Cancel, Execute, Generate, List, Verify};
         match action {
             Generate => {
@@ -194,16 +199,17 @@ async fn generate(
     options: &ReassignPartitionsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let brokers = options.broker_list.as_deref().unwrap_or_default();
     let brokers = plan::brokers(brokers).map_err(ToolError::Refused)?;
     let file = required(options.topics_to_move_json_file.as_ref(), "topics-to-move-json-file")?;
     let topics = plan::topics(&read(file)?).map_err(ToolError::Refused)?;
     let current = cluster::replicas(&topics, client).await?;
     let racks = cluster::racks(&brokers, client).await?;
-    let racks = plan::usable_racks(racks, options.disable_rack_aware).map_err(ToolError::Refused)?;
-    let proposed =
-        plan::propose(&current, &racks, u64::from(std::process::id())).map_err(ToolError::Refused)?;
+    let racks =
+        plan::usable_racks(racks, options.disable_rack_aware).map_err(ToolError::Refused)?;
+    let proposed = plan::propose(&current, &racks, u64::from(std::process::id()))
+        .map_err(ToolError::Refused)?;
     let replica_dirs = cluster::replica_log_dirs(plan::replicas(&current), client).await?;
     let current = plan::to_json(&current, &replica_dirs);
     let proposed = plan::to_json(&proposed, &BTreeMap::new());
@@ -219,7 +225,7 @@ async fn execute(
     plan: ReassignmentPlan,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let targets = plan.targets().map_err(ToolError::Refused)?;
     let underway = cluster::ongoing_reassignments(client.timeout_ms(), client).await?;
     if !options.additional && !underway.is_empty() {
@@ -233,13 +239,13 @@ async fn execute(
     let brokers = client.brokers().await?;
     let mut wanted = targets.values().flatten();
     if let Some(unknown) = wanted.find(|id| !brokers.contains_key(id)) {
-        return Err(ToolError::Refused(format!("Unknown broker id {unknown}")));
+        return refuse(format!("Unknown broker id {unknown}"));
     }
     let topics: BTreeSet<String> = targets.keys().map(|(topic, _)| topic.clone()).collect();
     let mut current = cluster::replicas(&topics, client).await?;
     current.retain(|partition, _| targets.contains_key(partition));
     if let Some((topic, index)) = targets.keys().find(|it| !current.contains_key(*it)) {
-        return Err(ToolError::Refused(format!("Unable to find partition: {topic}-{index}")));
+        return refuse(format!("Unable to find partition: {topic}-{index}"));
     }
     let replica_dirs = cluster::replica_log_dirs(plan::replicas(&current), client).await?;
     console.line("Current partition replica assignment")?;
@@ -273,7 +279,7 @@ async fn execute(
     console.line(&format!(
         "Successfully started partition reassignment{} for {}",
         plural(targets.len()),
-        joined(targets.keys().map(name), ",")
+        joined(targets.keys().map(partition_name), ",")
     ))?;
     move_to_directories(plan.directories, options.timeout(), client, console).await
 }
@@ -283,16 +289,16 @@ async fn verify(
     plan: &ReassignmentPlan,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let underway = cluster::ongoing_reassignments(client.timeout_ms(), client).await?;
     let topics: BTreeSet<String> = plan.topics();
-    let current = cluster::known_replicas(&topics, client).await?;
+    let current = cluster::describe(&topics, client).await?.0;
     console.line("Status of partition reassignment:")?;
     let targets: BTreeMap<&TopicPartition, &Vec<i32>> =
         plan.partitions.iter().map(|(it, to)| (it, to)).collect();
     let mut partitions = Vec::new();
     for (partition, target) in targets {
-        let name = name(partition);
+        let name = partition_name(partition);
         let there = current.get(partition).map_or(&[][..], Vec::as_slice);
         let (status, line) = match () {
             () if underway.contains_key(partition) => {
@@ -386,10 +392,11 @@ async fn cancel(
     plan: &ReassignmentPlan,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let underway = cluster::ongoing_reassignments(client.timeout_ms(), client).await?;
     let partitions = plan.partitions.iter().map(|(partition, _)| partition);
-    let active: BTreeSet<&TopicPartition> = partitions.filter(|it| underway.contains_key(*it)).collect();
+    let active: BTreeSet<&TopicPartition> =
+        partitions.filter(|it| underway.contains_key(*it)).collect();
     if active.is_empty() {
         console.line("None of the specified partition reassignments are active.")?;
     } else {
@@ -405,13 +412,14 @@ async fn cancel(
         console.line(&format!(
             "Successfully cancelled partition reassignment{} for: {}",
             plural(active.len()),
-            joined(active.into_iter().map(name), ",")
+            joined(active.into_iter().map(partition_name), ",")
         ))?;
     }
     // Moving a replica to its current directory cancels its move.
     let replica_dirs = cluster::replica_log_dirs(plan.directories.keys().cloned(), client).await?;
     let moving = replica_dirs.into_iter().filter(|(_, dirs)| dirs.future.is_some());
-    let moving: BTreeMap<PartitionReplica, String> = moving.map(|(it, dirs)| (it, dirs.current)).collect();
+    let moving: BTreeMap<PartitionReplica, String> =
+        moving.map(|(it, dirs)| (it, dirs.current)).collect();
     if moving.is_empty() {
         console.line("None of the specified partition moves are active.")?;
     }
@@ -419,7 +427,7 @@ async fn cancel(
     if options.preserve_throttles { Ok(()) } else { clear_throttles(plan, client, console).await }
 }
 
-async fn list(client: &mut Client, console: &mut ToolConsole) -> Result<(), ToolError> {
+async fn list(client: &mut Client, console: &mut ToolConsole) -> ToolResult {
     let underway = cluster::ongoing_reassignments(client.timeout_ms(), client).await?;
     if underway.is_empty() {
         return console.line("No partition reassignments found.");
@@ -439,7 +447,7 @@ async fn list(client: &mut Client, console: &mut ToolConsole) -> Result<(), Tool
         };
         console.line(&format!(
             "{}: replicas: {}.{}{}",
-            name(partition),
+            partition_name(partition),
             joined(&moving.replicas, ","),
             part("adding", &moving.adding),
             part("removing", &moving.removing)
@@ -454,7 +462,7 @@ async fn move_to_directories(
     timeout: Duration,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let deadline = tokio::time::Instant::now() + timeout;
     while !waiting.is_empty() {
         for (replica, refusal) in cluster::move_to_directories(&waiting, client).await? {
@@ -468,9 +476,9 @@ async fn move_to_directories(
                 }
                 Some(refusal) if refusal.code == ErrorCode::ReplicaNotAvailable => (),
                 Some(refusal) => {
-                    return Err(ToolError::Refused(format!(
+                    return refuse(format!(
                         "Failed to alter dir for {topic}-{index}-{broker}: {refusal}"
-                    )));
+                    ));
                 }
             }
         }
@@ -497,7 +505,7 @@ async fn clear_throttles(
     plan: &ReassignmentPlan,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let mut brokers: BTreeSet<i32> = client.brokers().await?.into_keys().collect();
     brokers.extend(plan.partitions.iter().flat_map(|(_, replicas)| replicas));
     console.line(&format!(
@@ -516,17 +524,12 @@ async fn clear_throttles(
 }
 
 /// Prints which partitions were refused and why, and fails.
-fn report_refusals(refusals: &BTreeMap<TopicPartition, BrokerError>, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn report_refusals(
+    refusals: &BTreeMap<TopicPartition, BrokerError>,
+    console: &mut ToolConsole,
+) -> ToolResult {
     for (partition, refusal) in refusals {
-        console.line(&format!("{}: {refusal}", name(partition)))?;
+        console.line(&format!("{}: {refusal}", partition_name(partition)))?;
     }
     Err(ToolError::Reported(1))
-}
-
-fn name((topic, index): &TopicPartition) -> String {
-    format!("{topic}-{index}")
-}
-
-fn plural(count: usize) -> &'static str {
-    if count == 1 { "" } else { "s" }
 }

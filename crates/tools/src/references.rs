@@ -2,13 +2,13 @@
 
 use std::collections::HashSet;
 
-use client::registry::{SchemaEntry, SchemaReference, RegistryClient};
+use client::registry::{RegistryClient, SchemaEntry, SchemaReference};
 use registry::{
-    schema::{SchemaType, ParsedSchema},
+    schema::{ParsedSchema, SchemaType},
     source::SchemaSource,
 };
 
-use crate::ToolError;
+use crate::{ToolError, ToolResult};
 
 /// The limits of [`ParsedSchema::parse_stored`] on all references together.
 const COUNT_MAX: usize = 1000;
@@ -18,7 +18,10 @@ const SIZE_MAX: usize = 8 << 20;
 ///
 /// # Errors
 /// [`ToolError::Refused`] if the schema is at fault, [`ToolError::Client`] if the registry is.
-pub(super) async fn parse(registry: &mut RegistryClient, entry: SchemaEntry) -> Result<ParsedSchema, ToolError> {
+pub(super) async fn parse(
+    registry: &mut RegistryClient,
+    entry: SchemaEntry,
+) -> ToolResult<ParsedSchema> {
     let invalid = |why: &dyn std::fmt::Display| {
         ToolError::Refused(format!("the schema cannot be parsed: {why}"))
     };

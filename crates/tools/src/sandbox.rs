@@ -29,9 +29,8 @@ use tokio::signal::unix::{self, SignalKind};
 
 use self::{cluster::SandboxCluster, socket::ControlSocket};
 use crate::{
-    ToolError,
+    ToolConsole, ToolError, ToolResult,
     connection::target::{CONFIG_VARIABLE, SERVERS_VARIABLE},
-    console::ToolConsole,
     signals,
 };
 
@@ -73,7 +72,7 @@ struct TerminationSignals {
     last: Option<Signal>,
 }
 
-pub(super) async fn run(options: SandboxOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: SandboxOptions, console: &mut ToolConsole) -> ToolResult {
     if let Some(line) = &options.control {
         return socket::call(line, console).await;
     }
@@ -96,7 +95,7 @@ async fn run_cluster(
     options: &SandboxOptions,
     signals: &mut TerminationSignals,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let mut cluster = SandboxCluster::new(options)?;
     let mut socket = ControlSocket::bind()?;
     let outcome = match options.command.split_first() {
@@ -129,7 +128,7 @@ async fn serve_command(
     socket: &mut ControlSocket,
     signals: &mut TerminationSignals,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     command.env(SERVERS_VARIABLE, cluster.bootstrap_servers());
     let config = cluster.write_command_config()?;
     match &config {
@@ -222,10 +221,7 @@ impl TerminationSignals {
     }
 
     /// Does the work, unless a signal comes first.
-    async fn interrupt(
-        &mut self,
-        work: impl Future<Output = Result<(), ToolError>>,
-    ) -> Result<(), ToolError> {
+    async fn interrupt(&mut self, work: impl Future<Output = ToolResult>) -> ToolResult {
         tokio::select! {
             outcome = work => outcome,
             signal = self.next() => Err(ToolError::Reported(128 + signal as u8)),

@@ -8,12 +8,15 @@ mod file;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
-use client::registry::{self as rest, SchemaDefinition, SchemaEntry, LATEST, SchemaReference, RegistryClient};
+use client::registry::{
+    self as rest, LATEST, RegistryClient, SchemaDefinition, SchemaEntry, SchemaReference,
+};
 use registry::{json::Json, schema::SchemaType};
 use serde_json::json;
 
 use crate::{
-    ConnectionOptions, ToolError, connection, console::ToolConsole, joined, json_flag::JsonFlag, required,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, connection, joined, required,
+    usage,
 };
 
 /// The exit code for a schema that is invalid or incompatible.
@@ -118,7 +121,7 @@ pub struct SchemasOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: SchemasOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: SchemasOptions, console: &mut ToolConsole) -> ToolResult {
     options.json.apply(console);
     refuse_idle_options(&options)?;
     if options.audit {
@@ -166,7 +169,7 @@ pub(super) async fn run(options: SchemasOptions, console: &mut ToolConsole) -> R
 }
 
 /// Refuses an option without effect, which shows a misunderstanding: `--delete --subject S --id 7` would delete the whole subject.
-fn refuse_idle_options(options: &SchemasOptions) -> Result<(), ToolError> {
+fn refuse_idle_options(options: &SchemasOptions) -> ToolResult {
     let SchemasOptions { list, describe, register, check, delete, .. } = *options;
     let of_file = (register || check, "--register or --check");
     let of_version = (describe || check || delete, "--describe, --check or --delete");
@@ -200,7 +203,7 @@ fn refuse_idle_options(options: &SchemasOptions) -> Result<(), ToolError> {
         ("json", options.json.is_given, of_json),
     ] {
         if is_given && !has_effect {
-            return Err(ToolError::Usage(format!("--{name} needs {actions}")));
+            return usage(format!("--{name} needs {actions}"));
         }
     }
     Ok(())
@@ -210,7 +213,7 @@ async fn list(
     options: &SchemasOptions,
     registry: &mut RegistryClient,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let deleted = options.include_deleted;
     let Some(subject) = &options.subject else {
         let mut subjects = registry.subjects(deleted).await?;
@@ -224,7 +227,7 @@ async fn describe(
     options: &SchemasOptions,
     registry: &mut RegistryClient,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let version = options.version.unwrap_or(LATEST);
     let deleted = options.include_deleted;
     let entry = match (options.id, options.subject.as_deref()) {
@@ -271,11 +274,12 @@ async fn register(
     options: &SchemasOptions,
     registry: &mut RegistryClient,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let subject = required(options.subject.as_deref(), "subject")?;
     let schema = definition(options)?;
     let registered = registry.register(subject, &schema, options.normalize).await;
-    let rest::RegisteredSchema { id, version } = registered.map_err(|err| schema_error(err, console))?;
+    let rest::RegisteredSchema { id, version } =
+        registered.map_err(|err| schema_error(err, console))?;
     let version = version.map_or("a version".to_owned(), |it| format!("version {it}"));
     console.line(&format!("The schema has id {id} and is {version} of subject {subject}."))
 }
@@ -284,7 +288,7 @@ async fn check(
     options: &SchemasOptions,
     registry: &mut RegistryClient,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let subject = required(options.subject.as_deref(), "subject")?;
     let schema = definition(options)?;
     let verdict = registry.check(subject, options.version, &schema, options.normalize);
@@ -317,21 +321,21 @@ async fn delete(
     options: &SchemasOptions,
     registry: &mut RegistryClient,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let subject = required(options.subject.as_deref(), "subject")?;
     if options.version == Some(LATEST) {
         let why = "--delete needs the number of the version. --list --subject shows the numbers";
-        return Err(ToolError::Usage(why.to_owned()));
+        return usage(why.to_owned());
     }
     let deleted = registry.delete(subject, options.version, options.permanent);
     let versions = deleted.await?;
     let verb = if options.permanent { "Permanently deleted" } else { "Soft-deleted" };
-    let plural = if versions.len() == 1 { "" } else { "s" };
+    let plural = crate::plural(versions.len());
     let versions = joined(versions, ", ");
     console.line(&format!("{verb} version{plural} {versions} of subject {subject}."))
 }
 
-fn definition(options: &SchemasOptions) -> Result<SchemaDefinition, ToolError> {
+fn definition(options: &SchemasOptions) -> ToolResult<SchemaDefinition> {
     let path = required(options.file.as_deref(), "file")?;
     let text = file::read(path)?;
     let format = match &options.format {

@@ -9,7 +9,7 @@ use client::{
 };
 use serde_json::{Value, json};
 
-use crate::{ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag, required};
+use crate::{ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, required};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -24,7 +24,7 @@ pub struct ScrubOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: ScrubOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: ScrubOptions, console: &mut ToolConsole) -> ToolResult {
     options.connection.require_servers()?;
     let topic = required(options.topic.as_ref(), "topic")?.clone();
     let mut client = options.connection.open("sordini-scrub", console).await?;

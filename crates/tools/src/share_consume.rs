@@ -24,8 +24,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
-    ConnectionOptions, ToolError,
-    console::ToolConsole,
+    ConnectionOptions, ToolConsole, ToolResult,
     consume::{FetchedRecord, FormatterOptions, RecordPrinter, records_of},
     required,
     signals::stop_on_signal,
@@ -72,7 +71,7 @@ pub struct ShareConsumeOptions {
     formatting: FormatterOptions,
 }
 
-pub(super) async fn run(options: ShareConsumeOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: ShareConsumeOptions, console: &mut ToolConsole) -> ToolResult {
     options.connection.require_servers()?;
     let topic = required(options.topic.as_deref(), "topic")?;
     let properties = options.connection.properties(None, &[])?;
@@ -105,7 +104,7 @@ async fn read(
     printer: &mut RecordPrinter,
     printed: &mut u64,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let stopping = stop_on_signal();
     let timeout = options.timeout_ms.map(Duration::from_millis);
     let kind = match (options.release, options.reject) {
@@ -172,7 +171,7 @@ struct LeaderSession {
 
 impl ShareGroupMember {
     /// Sends a heartbeat if one is due, and takes the assignment from the response.
-    async fn heartbeat_if_due(&mut self, topic: &str) -> Result<(), ToolError> {
+    async fn heartbeat_if_due(&mut self, topic: &str) -> ToolResult {
         if self.epoch != 0 && self.heard_at.elapsed() < self.heartbeat_interval {
             return Ok(());
         }
@@ -227,7 +226,7 @@ impl ShareGroupMember {
     }
 
     /// Fetches records from every leader, and acknowledges those of the previous fetch.
-    async fn fetch(&mut self) -> Result<Vec<(PartitionAtLeader, Vec<FetchedRecord>)>, ToolError> {
+    async fn fetch(&mut self) -> ToolResult<Vec<(PartitionAtLeader, Vec<FetchedRecord>)>> {
         let mut leaders: Vec<i32> = self.assigned.keys().map(|(leader, ..)| *leader).collect();
         leaders.dedup();
         let unused = self.sessions.keys().filter(|it| !leaders.contains(it));
@@ -306,7 +305,11 @@ impl ShareGroupMember {
     }
 
     /// Returns the records of a response that this member has acquired.
-    fn take(&mut self, place: PartitionAtLeader, data: PartitionData) -> Result<Vec<FetchedRecord>, ToolError> {
+    fn take(
+        &mut self,
+        place: PartitionAtLeader,
+        data: PartitionData,
+    ) -> ToolResult<Vec<FetchedRecord>> {
         let moves = refused(data.error_code, None).is_err_and(|it| it.code.is_retriable());
         if moves {
             // Another broker leads the partition. The member joins again, and then looks the leader up.
@@ -353,7 +356,7 @@ impl ShareGroupMember {
     }
 
     /// Sends the pending acknowledgements to the leaders, and leaves the group.
-    async fn leave(&mut self) -> Result<(), ToolError> {
+    async fn leave(&mut self) -> ToolResult {
         while let Some(&leader) = self.sessions.keys().next() {
             self.end_session(leader).await?;
         }
@@ -369,7 +372,7 @@ impl ShareGroupMember {
     }
 
     /// Sends a leader the last acknowledgements, and closes the session. The leader releases all other records of this member.
-    async fn end_session(&mut self, leader: i32) -> Result<(), ToolError> {
+    async fn end_session(&mut self, leader: i32) -> ToolResult {
         let session = self.sessions.remove(&leader).unwrap_or_default();
         let mut topics = Vec::new();
         for place @ (_, topic_id, index) in session.places {

@@ -7,9 +7,7 @@ use clap::Args;
 use client::Client;
 
 use crate::{
-    ConnectionOptions, ToolError,
-    console::ToolConsole,
-    json_flag::JsonFlag,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult,
     kinds_of_groups::{self, status},
     one_action,
     table::{fixed, growing},
@@ -84,7 +82,7 @@ pub struct ShareGroupsOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: ShareGroupsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: ShareGroupsOptions, console: &mut ToolConsole) -> ToolResult {
     let actions = [
         options.list,
         options.describe,
@@ -120,7 +118,7 @@ async fn delete(
     options: &ShareGroupsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let mut deleted = Vec::new();
     let mut failed = false;
     for id in selected_groups(options, client).await? {
@@ -145,7 +143,7 @@ async fn delete_offsets(
     options: &ShareGroupsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let [group] = &options.group[..] else {
         return usage("Option [delete-offsets] takes exactly one --group.");
     };
@@ -160,6 +158,9 @@ async fn delete_offsets(
 }
 
 /// Returns the groups that the options name, or all share groups with `--all-groups`.
-async fn selected_groups(options: &ShareGroupsOptions, client: &mut Client) -> Result<Vec<String>, ToolError> {
+async fn selected_groups(
+    options: &ShareGroupsOptions,
+    client: &mut Client,
+) -> ToolResult<Vec<String>> {
     kinds_of_groups::selected_groups(KIND, &options.group, options.all_groups, client).await
 }

@@ -20,7 +20,7 @@ use storage::{
     properties::{NodeIdentity, decode_uuid, encode_uuid},
 };
 
-use crate::{ToolError, console::ToolConsole, features as levels, json_flag::JsonFlag, refuse};
+use crate::{JsonFlag, ToolConsole, ToolError, ToolResult, features as levels, refuse};
 
 /// The limit on open files. Formatting opens no log, so it needs few.
 const FILES_MAX: usize = 16;
@@ -80,16 +80,9 @@ struct FormatOptions {
     add_scram: Vec<String>,
 }
 
-pub(super) fn run(options: StorageOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) fn run(options: StorageOptions, console: &mut ToolConsole) -> ToolResult {
     match options.action {
-        StorageSubcommand::RandomUuid => {
-            // An id that begins with a dash would look like an option on a command line.
-            let mut ids = std::iter::repeat_with(|| encode_uuid(uuid::Uuid::new_v4()));
-            match ids.find(|id| !id.starts_with('-')) {
-                Some(id) => console.line(&id),
-                None => Ok(()),
-            }
-        }
+        StorageSubcommand::RandomUuid => console.line(&random_id()),
         StorageSubcommand::Format(options) => format_directories(&options, console),
         StorageSubcommand::Info { config, json } => {
             json.apply(console);
@@ -98,13 +91,19 @@ pub(super) fn run(options: StorageOptions, console: &mut ToolConsole) -> Result<
     }
 }
 
+/// Returns a random UUID as text. It does not begin with a dash, which would look like an option on a command line.
+pub(super) fn random_id() -> String {
+    let id = encode_uuid(uuid::Uuid::new_v4());
+    if id.starts_with('-') { random_id() } else { id }
+}
+
 /// Loads a node's configuration as the node does: from the file, and then from the variables of this process.
-pub(super) fn load(file: Option<PathBuf>) -> Result<Config, ToolError> {
+pub(super) fn load(file: Option<PathBuf>) -> ToolResult<Config> {
     Config::load(&Sources::of_process(file, Vec::new()))
         .map_err(|err| ToolError::Refused(err.to_string().replace('\n', "; ")))
 }
 
-fn format_directories(options: &FormatOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn format_directories(options: &FormatOptions, console: &mut ToolConsole) -> ToolResult {
     let failed = |err: storage::error::Error| ToolError::Refused(err.to_string());
     if decode_uuid(&options.cluster_id).is_none() {
         return refuse(format!(
@@ -181,7 +180,7 @@ fn format_directories(options: &FormatOptions, console: &mut ToolConsole) -> Res
 fn initial_controllers(
     options: &FormatOptions,
     config: &Config,
-) -> Result<Vec<InitialController>, ToolError> {
+) -> ToolResult<Vec<InitialController>> {
     let configured = &config.initial_controllers;
     let Some(list) = &options.initial_controllers else {
         let has_flag = options.standalone || options.no_initial_controllers;
@@ -220,7 +219,7 @@ fn is_static(config: &Config) -> bool {
 }
 
 /// Refuses feature levels other than those with which a new cluster begins, because formatting cannot choose them.
-fn check_levels(options: &FormatOptions, config: &Config, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn check_levels(options: &FormatOptions, config: &Config, console: &mut ToolConsole) -> ToolResult {
     let initial = features::initial();
     let mut wanted = levels::parse(&options.feature)?;
     if let Some(release) = &options.release_version {
@@ -252,7 +251,7 @@ fn check_kraft_version(
     options: &FormatOptions,
     config: &Config,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let why = match (level, is_static(config)) {
         (0, true) | (1, false) => return Ok(()),
         (0, false) if options.initial_controllers.is_none() => {
@@ -265,10 +264,10 @@ fn check_kraft_version(
                       using one of --standalone, --initial-controllers, or --no-initial-controllers and removing controller.quorum.voters.".to_owned(),
         _ => format!("No feature:kraft.version with feature level {level}. The levels are 0 and 1."),
     };
-    Err(ToolError::Refused(why))
+    refuse(why)
 }
 
-fn info(config: &Config, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn info(config: &Config, console: &mut ToolConsole) -> ToolResult {
     let disk = disk::real();
     let mut formatted = true;
     let mut directories = Vec::new();

@@ -9,7 +9,7 @@ use client::Client;
 use protocol::error::ErrorCode;
 
 use crate::{
-    ConnectionOptions, ToolError, console::ToolConsole, groups::reset::ResetOptions, json_flag::JsonFlag,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolResult, groups::reset::ResetOptions,
     kinds_of_groups, one_action, usage,
 };
 
@@ -80,7 +80,7 @@ pub struct StreamsGroupsOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: StreamsGroupsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: StreamsGroupsOptions, console: &mut ToolConsole) -> ToolResult {
     let actions = [options.list, options.describe, options.delete, options.reset_offsets];
     let names = "--list, --describe, --delete, --reset-offsets.";
     one_action(&actions, names)?;
@@ -115,7 +115,7 @@ async fn delete(
     options: &StreamsGroupsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let mut deleted = Vec::new();
     let mut failures = Vec::new();
     let mut internal = Vec::new();
@@ -155,6 +155,9 @@ async fn delete(
     internal::delete_all(internal, client, console).await
 }
 
-async fn selected_groups(options: &StreamsGroupsOptions, client: &mut Client) -> Result<Vec<String>, ToolError> {
+async fn selected_groups(
+    options: &StreamsGroupsOptions,
+    client: &mut Client,
+) -> ToolResult<Vec<String>> {
     kinds_of_groups::selected_groups(KIND, &options.group, options.all_groups, client).await
 }

@@ -199,7 +199,8 @@ mod tests {
             json_only("is_open"),
             fixed("", 0),
         ];
-        let rows = [Vec::from(cells!["-\n", None::<i64>, TableCell::unless_negative(-1), 2, true, ""])];
+        let rows =
+            [Vec::from(cells!["-\n", None::<i64>, TableCell::unless_negative(-1), 2, true, ""])];
         assert_eq!(lines(&columns, &rows)[1], r"-\n - -1 2 ");
         let object = serde_json::json!({
             "client_id": "-\n", "log_end_offset": null, "duration_min": null, "member_count": 2, "is_open": true

@@ -23,7 +23,7 @@ use config::{Config, Sources, TieringConfig};
 use uuid::Uuid;
 
 use self::{cluster::TieredCluster, progress::ProgressReporter};
-use crate::{ConnectionOptions, ToolError, console::ToolConsole};
+use crate::{ConnectionOptions, ToolConsole, ToolError, ToolResult};
 
 const CLIENT_ID: &str = "sordini-tiered";
 
@@ -82,7 +82,7 @@ struct TieredSession<'a> {
     progress: ProgressReporter<'a>,
 }
 
-pub(super) async fn run(options: TieredOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: TieredOptions, console: &mut ToolConsole) -> ToolResult {
     match options.action {
         TieredSubcommand::Verify(options) => verify::run(options, console).await,
         TieredSubcommand::Rebuild(options) => rebuild::run(options, console).await,
@@ -97,7 +97,7 @@ impl CommonOptions {
         &self,
         topic: Option<&str>,
         console: &'a mut ToolConsole,
-    ) -> Result<TieredSession<'a>, ToolError> {
+    ) -> ToolResult<TieredSession<'a>> {
         self.connection.require_servers()?;
         if let Some(topic) = topic {
             check_name(topic)?;
@@ -120,7 +120,7 @@ impl TieredSession<'_> {
         &mut self,
         key_prefix: Option<&str>,
         topic: Option<&str>,
-    ) -> Result<Vec<ListedSegment>, ToolError> {
+    ) -> ToolResult<Vec<ListedSegment>> {
         let listed = self.progress.list(&self.bucket, key_prefix, topic).await?;
         self.cluster.refresh(topic_names(&listed), &mut self.progress).await?;
         self.cluster.check_topic_is_known(!listed.is_empty())?;
@@ -129,7 +129,7 @@ impl TieredSession<'_> {
     }
 }
 
-async fn open_bucket(sources: &Sources) -> Result<(Bucket, TieringConfig), ToolError> {
+async fn open_bucket(sources: &Sources) -> ToolResult<(Bucket, TieringConfig)> {
     let config = Config::load(sources)
         .map_err(|err| ToolError::Refused(err.to_string().replace('\n', "; ")))?;
     let config = config.tiering.ok_or_else(|| {
@@ -161,14 +161,14 @@ fn store_failure(err: bucket::Error) -> ToolError {
     ToolError::Refused(format!("The store failed: {err}"))
 }
 
-fn conclude(problem_count: usize) -> Result<(), ToolError> {
+fn conclude(problem_count: usize) -> ToolResult {
     match problem_count {
         0 => Ok(()),
         _ => Err(ToolError::Reported(PROBLEMS)),
     }
 }
 
-fn check_name(topic: &str) -> Result<(), ToolError> {
+fn check_name(topic: &str) -> ToolResult {
     let checked = protocol::topic_name::check(topic);
     checked.map_err(|_| ToolError::Usage(format!("\"{topic}\" is not a valid topic name.")))
 }
@@ -186,5 +186,5 @@ fn format_offsets(range: &Range<i64>) -> String {
 }
 
 fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+    format!("{count} {noun}{}", crate::plural(count))
 }

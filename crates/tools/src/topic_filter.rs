@@ -4,7 +4,7 @@
 
 use regex::Regex;
 
-use crate::ToolError;
+use crate::{ToolError, ToolResult};
 
 #[derive(Debug)]
 pub(super) struct TopicFilter {
@@ -13,7 +13,7 @@ pub(super) struct TopicFilter {
 }
 
 impl TopicFilter {
-    pub(super) fn new(pattern: &str, excludes_internal: bool) -> Result<TopicFilter, ToolError> {
+    pub(super) fn new(pattern: &str, excludes_internal: bool) -> ToolResult<TopicFilter> {
         let alternatives = pattern.trim().replace(',', "|");
         let alternatives = alternatives.trim_matches(['"', '\'']);
         let regex = Regex::new(&format!("\\A(?:{alternatives})\\z")).map_err(|err| {

@@ -4,7 +4,7 @@ mod deleted;
 mod describe;
 mod factor;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use clap::Args;
 use client::{Client, Error, refused, topic_name};
@@ -18,8 +18,8 @@ use protocol::error::ErrorCode;
 
 pub(crate) use self::describe::configs;
 use crate::{
-    ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag, not_together, one_action, refuse,
-    required, topic_filter::TopicFilter, usage,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, not_together, one_action,
+    refuse, required, topic_filter::TopicFilter, usage,
 };
 
 #[derive(Debug, Args)]
@@ -108,7 +108,7 @@ pub struct TopicsOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: TopicsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: TopicsOptions, console: &mut ToolConsole) -> ToolResult {
     let actions = [
         options.create,
         options.list,
@@ -146,7 +146,7 @@ pub(super) async fn run(options: TopicsOptions, console: &mut ToolConsole) -> Re
 }
 
 /// Refuses options that conflict, in Kafka's words.
-fn check(options: &TopicsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn check(options: &TopicsOptions, console: &mut ToolConsole) -> ToolResult {
     if !options.delete_config.is_empty() {
         console.error(
             "delete-config is no longer an option of this tool: `sordini configs --alter --delete-config` does it.",
@@ -201,7 +201,7 @@ fn check(options: &TopicsOptions, console: &mut ToolConsole) -> Result<(), ToolE
     if options.alter { Ok(()) } else { only_with(factor, create) }
 }
 
-fn only_with(option: (&str, bool), action: (&str, bool)) -> Result<(), ToolError> {
+fn only_with(option: (&str, bool), action: (&str, bool)) -> ToolResult {
     if option.1 && !action.1 {
         usage(format!("Option \"[{}]\" can only be used with option \"[{}]\"", option.0, action.0))
     } else {
@@ -213,7 +213,7 @@ async fn create(
     options: &TopicsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let name = required(options.topic.as_deref(), "topic")?;
     let partitions = parse_number(options.partitions.as_deref(), "partitions")?;
     if partitions.is_some_and(|count| count < 1) {
@@ -267,7 +267,7 @@ async fn create(
     }
 }
 
-fn parse_config(pair: &str) -> Result<CreatableTopicConfig, ToolError> {
+fn parse_config(pair: &str) -> ToolResult<CreatableTopicConfig> {
     let (key, value) = pair.split_once('=').ok_or_else(|| {
         ToolError::Refused(format!(
             "Invalid topic config: all configs to be added must be in the format \"key=val\", not \"{pair}\""
@@ -279,13 +279,15 @@ fn parse_config(pair: &str) -> Result<CreatableTopicConfig, ToolError> {
 }
 
 /// Parses `--replica-assignment`. `1:2,2:1` puts partition 0 on brokers 1 and 2, and partition 1 on brokers 2 and 1.
-fn replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, ToolError> {
+fn replica_assignment(text: &str) -> ToolResult<Vec<Vec<i32>>> {
     let mut partitions: Vec<Vec<i32>> = Vec::new();
     for (index, brokers) in text.split(',').enumerate() {
         let mut replicas = Vec::new();
         for broker in brokers.split(':') {
             let broker: i32 = broker.trim().parse().map_err(|_| {
-                ToolError::Refused(format!("'{broker}' in --replica-assignment is not a broker's id"))
+                ToolError::Refused(format!(
+                    "'{broker}' in --replica-assignment is not a broker's id"
+                ))
             })?;
             if replicas.contains(&broker) {
                 return refuse(format!(
@@ -308,7 +310,7 @@ async fn list(
     options: &TopicsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let names = matching_topics(options, client).await?;
     if names.is_empty() {
         // Kafka's tool prints an empty line for an empty list.
@@ -317,7 +319,7 @@ async fn list(
     console.list(names)
 }
 
-async fn alter(options: &TopicsOptions, client: &mut Client) -> Result<(), ToolError> {
+async fn alter(options: &TopicsOptions, client: &mut Client) -> ToolResult {
     let names = existing_topics(options, client).await?;
     if names.is_empty() {
         return Ok(());
@@ -357,7 +359,7 @@ async fn alter(options: &TopicsOptions, client: &mut Client) -> Result<(), ToolE
     Ok(())
 }
 
-async fn delete(options: &TopicsOptions, client: &mut Client) -> Result<(), ToolError> {
+async fn delete(options: &TopicsOptions, client: &mut Client) -> ToolResult {
     let names = existing_topics(options, client).await?;
     Ok(delete_named(&names, client).await?)
 }
@@ -383,7 +385,7 @@ pub(super) async fn delete_named(names: &[String], client: &mut Client) -> Resul
 }
 
 /// Returns the topics that the options select. Fails if there is none, unless `--if-exists` is given.
-async fn existing_topics(options: &TopicsOptions, client: &mut Client) -> Result<Vec<String>, ToolError> {
+async fn existing_topics(options: &TopicsOptions, client: &mut Client) -> ToolResult<Vec<String>> {
     let names = matching_topics(options, client).await?;
     if names.is_empty() && !options.if_exists {
         let topic = options.topic.as_deref().unwrap_or_default();
@@ -393,27 +395,16 @@ async fn existing_topics(options: &TopicsOptions, client: &mut Client) -> Result
 }
 
 /// Returns the sorted names of the topics that the options select.
-async fn matching_topics(options: &TopicsOptions, client: &mut Client) -> Result<Vec<String>, ToolError> {
-    let filter = match &options.topic {
-        None => None,
-        Some(pattern) => Some(TopicFilter::new(pattern, options.exclude_internal)?),
-    };
-    let response = client.metadata(None).await?;
-    let mut names = BTreeMap::new();
-    for topic in response.topics {
-        let Some(name) = topic.name else { continue };
-        let is_meant = match &filter {
-            Some(filter) => filter.matches(&name, topic.is_internal),
-            None => !(topic.is_internal && options.exclude_internal),
-        };
-        if is_meant {
-            names.insert(name.to_string(), ());
-        }
-    }
-    Ok(names.into_keys().collect())
+async fn matching_topics(options: &TopicsOptions, client: &mut Client) -> ToolResult<Vec<String>> {
+    let filter = options.topic.as_deref().map(|it| TopicFilter::new(it, false)).transpose()?;
+    let mut topics = client.metadata(None).await?.topics;
+    topics.retain(|it| !(it.is_internal && options.exclude_internal));
+    let names = topics.into_iter().filter_map(|it| Some(it.name?.to_string()));
+    let names = names.filter(|name| filter.as_ref().is_none_or(|it| it.matches(name, false)));
+    Ok(BTreeSet::from_iter(names).into_iter().collect())
 }
 
-fn parse_number(text: Option<&str>, option: &str) -> Result<Option<i32>, ToolError> {
+fn parse_number(text: Option<&str>, option: &str) -> ToolResult<Option<i32>> {
     text.map(|text| {
         text.parse().map_err(|_| {
             ToolError::Refused(format!("Cannot parse argument '{text}' of option {option}"))

@@ -10,9 +10,7 @@ use network::clock;
 use serde_json::{Value, json};
 
 use crate::{
-    ConnectionOptions, ToolError,
-    console::ToolConsole,
-    json_flag::JsonFlag,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, partition_name, refuse,
     table::{TableCell, cells, known},
 };
 
@@ -80,7 +78,7 @@ struct OnePartition {
     partition: i32,
 }
 
-pub(super) async fn run(options: TransactionsOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: TransactionsOptions, console: &mut ToolConsole) -> ToolResult {
     let TransactionsOptions { connection, action } = options;
     if let TransactionsSubcommand::List { json, .. }
     | TransactionsSubcommand::Describe { json, .. }
@@ -109,7 +107,9 @@ pub(super) async fn run(options: TransactionsOptions, console: &mut ToolConsole)
             let mut client = connection.guessing().open(CLIENT_ID, console).await?;
             describe_producers((topic, partition), broker_id, &mut client, console).await
         }
-        TransactionsSubcommand::FindHanging(options) => hanging::run(options, &connection, console).await,
+        TransactionsSubcommand::FindHanging(options) => {
+            hanging::run(options, &connection, console).await
+        }
         TransactionsSubcommand::Abort(options) => abort::run(options, &connection, console).await,
         TransactionsSubcommand::ForceTerminateTransaction { transactional_id: id } => {
             let mut client = connection.open(CLIENT_ID, console).await?;
@@ -123,7 +123,7 @@ async fn list(
     request: &ListTransactionsRequest,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let listed = client.list_transactions(request).await;
     let listed = listed.map_err(failed_to("list transactions"))?;
     let rows = listed.iter().map(|(coordinator, state)| {
@@ -138,13 +138,13 @@ async fn list(
     console.tabbed_table(headings, rows)
 }
 
-async fn describe(id: &str, client: &mut Client, console: &mut ToolConsole) -> Result<(), ToolError> {
+async fn describe(id: &str, client: &mut Client, console: &mut ToolConsole) -> ToolResult {
     let what = format!("describe transaction state of transactional-id `{id}`");
     let described = client.describe_transaction(id).await;
     let Some((coordinator, state)) = described.map_err(failed_to(&what))? else {
-        return Err(ToolError::Refused(format!(
+        return refuse(format!(
             "Failed to {what}: DescribeTransactions request for transactionalId `{id}` failed because the ID could not be found"
-        )));
+        ));
     };
     let mut partitions: Vec<TopicPartition> = Vec::new();
     for topic in &state.topics {
@@ -165,7 +165,7 @@ async fn describe(id: &str, client: &mut Client, console: &mut ToolConsole) -> R
         TableCell::or(start_ms, "None"),
         TableCell::or(start_ms.map(|ms| clock::now().saturating_sub(ms)), "None"),
         TableCell::new(
-            partitions.iter().map(name).collect::<Vec<_>>().join(","),
+            partitions.iter().map(partition_name).collect::<Vec<_>>().join(","),
             Value::from_iter(objects)
         ),
     ];
@@ -188,9 +188,10 @@ async fn describe_producers(
     broker: Option<i32>,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let replica = broker.map_or("leader".to_owned(), |id| format!("broker {id}"));
-    let what = format!("describe producers for partition {} on {replica}", name(&partition));
+    let what =
+        format!("describe producers for partition {} on {replica}", partition_name(&partition));
     let producers = client.describe_producers(&[partition], broker).await;
     let producers = producers.map_err(failed_to(what))?;
     let rows = producers.values().flatten().map(|producer| {
@@ -217,8 +218,4 @@ async fn describe_producers(
 /// Puts an error into the sentence of Kafka's tool.
 fn failed_to(what: impl std::fmt::Display) -> impl FnOnce(Error) -> ToolError {
     move |err| ToolError::Refused(format!("Failed to {what}: {err}"))
-}
-
-fn name((topic, index): &TopicPartition) -> String {
-    format!("{topic}-{index}")
 }

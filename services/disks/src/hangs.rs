@@ -41,8 +41,9 @@ impl Disks {
     ) -> ! {
         let timeout = self.host.fixed_config().log_dir_hang_timeout;
         let directories = self.all_directories();
-        let mut stalls: Vec<_> =
-            directories.map(|it| (it, StallDetector::new(timeout), FullnessSampler::default())).collect();
+        let mut stalls: Vec<_> = directories
+            .map(|it| (it, StallDetector::new(timeout), FullnessSampler::default()))
+            .collect();
         let mut applying = StallDetector::new(timeout);
         loop {
             tokio::time::sleep(SAMPLE_INTERVAL).await;

@@ -167,7 +167,11 @@ impl DirectoryScrubber {
     ) -> Result<Option<Arc<SegmentFindings>>, Error> {
         let mut pace = |bytes| {
             self.state().checked_bytes += bytes as u64;
-            if self.stop_or_continue() == PaceDecision::Stop { PaceDecision::Stop } else { pace(bytes) }
+            if self.stop_or_continue() == PaceDecision::Stop {
+                PaceDecision::Stop
+            } else {
+                pace(bytes)
+            }
         };
         let findings = match partition.log().scrub_segment(base_offset, clock::now(), &mut pace) {
             Ok(Some(findings)) => Arc::new(findings),

@@ -4,15 +4,15 @@ use client::{Client, Error};
 use protocol::error::ErrorCode;
 use security::sasl::{
     Secret,
-    scram::{ScramHash, ITERATIONS, new_nonce},
+    scram::{ITERATIONS, ScramHash, new_nonce},
 };
 
 use super::{
     marker,
-    plan::{ClusterAccounts, DesiredAccounts, PasswordMatch, AccountsStep},
+    plan::{AccountsStep, ClusterAccounts, DesiredAccounts, PasswordMatch},
 };
 use crate::{
-    ToolError,
+    ToolResult,
     acls::{AclBinding, ResourcePattern, requests},
     refuse,
 };
@@ -20,7 +20,7 @@ use crate::{
 pub(super) async fn read(
     client: &mut Client,
     wanted: &DesiredAccounts,
-) -> Result<ClusterAccounts, ToolError> {
+) -> ToolResult<ClusterAccounts> {
     let acls = match requests::describe(client, &ResourcePattern::ANY).await {
         Err(Error::Refused(refusal)) if refusal.code == ErrorCode::SecurityDisabled => {
             if !wanted.acls.is_empty() {
@@ -55,14 +55,16 @@ pub(super) async fn read(
 
 pub(super) async fn apply(client: &mut Client, step: &AccountsStep<'_>) -> Result<(), Error> {
     let iterations = *ITERATIONS.start();
-    let markers = |acls: &[&AclBinding]| acls.iter().copied().map(marker::marker_of_acl).collect::<Vec<_>>();
+    let markers =
+        |acls: &[&AclBinding]| acls.iter().copied().map(marker::marker_of_acl).collect::<Vec<_>>();
     match step {
         AccountsStep::MarkUser(user) | AccountsStep::AdoptUser(user) => {
             let name = marker::marker_of_user(user);
             let random = Secret::new(new_nonce());
             client.set_password(&name, marker::HASH, iterations, &random).await
         }
-        AccountsStep::AddPassword(user, hash, password) | AccountsStep::SetPassword(user, hash, password) => {
+        AccountsStep::AddPassword(user, hash, password)
+        | AccountsStep::SetPassword(user, hash, password) => {
             client.set_password(user, *hash, iterations, password).await
         }
         AccountsStep::RemovePassword(user, hash) => remove_password(client, user, *hash).await,

@@ -75,7 +75,11 @@ impl DirectoryReader {
             }
             match lines::parse(&line, user) {
                 Ok(acls) if acls.iter().any(|acl| marker::marked_acl(acl).is_some()) => {
-                    self.fail(line_error(file, number, "this ACL is reserved for the tool's markers"));
+                    self.fail(line_error(
+                        file,
+                        number,
+                        "this ACL is reserved for the tool's markers",
+                    ));
                 }
                 Ok(acls) => self.wanted.acls.extend(acls),
                 Err(why) => self.fail(line_error(file, number, why)),

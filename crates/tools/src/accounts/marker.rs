@@ -10,7 +10,7 @@ use security::{
     sasl::scram::ScramHash,
 };
 
-use crate::acls::{AclBinding, AccessControlEntry, ResourcePattern};
+use crate::acls::{AccessControlEntry, AclBinding, ResourcePattern};
 
 /// The mechanism of an account's marker.
 pub(super) const HASH: ScramHash = ScramHash::Sha256;

@@ -101,7 +101,8 @@ impl<'a> AccountsPlan<'a> {
                     .push(format!("the account {user} is not in the files, and stays {why}"));
                 return;
             }
-            self.steps.extend(passwords.keys().map(|hash| AccountsStep::RemovePassword(user, *hash)));
+            self.steps
+                .extend(passwords.keys().map(|hash| AccountsStep::RemovePassword(user, *hash)));
         }
         self.steps.push(AccountsStep::UnmarkUser(user));
     }
@@ -117,7 +118,8 @@ impl<'a> AccountsPlan<'a> {
         if policy.adopts {
             self.in_batches(AccountsStep::AdoptAcls, &foreign);
         } else {
-            self.warnings.extend(foreign.iter().map(|acl| not_owned_warning(&format!("the ACL {acl}"))));
+            self.warnings
+                .extend(foreign.iter().map(|acl| not_owned_warning(&format!("the ACL {acl}"))));
         }
         self.in_batches(AccountsStep::MarkAcls, &new);
         let (denying, allowing) = by_permission(wanted.acls.difference(&found.acls));
@@ -165,13 +167,19 @@ impl<'a> AccountsPlan<'a> {
         for hash in ScramHash::ALL {
             match existing.and_then(|passwords| passwords.get(&hash)) {
                 None => self.steps.push(AccountsStep::AddPassword(user, hash, password)),
-                Some(PasswordMatch::Unknown) => self.steps.push(AccountsStep::SetPassword(user, hash, password)),
+                Some(PasswordMatch::Unknown) => {
+                    self.steps.push(AccountsStep::SetPassword(user, hash, password))
+                }
                 Some(PasswordMatch::AsInFile) => (),
             }
         }
     }
 
-    fn in_batches(&mut self, step: fn(Vec<&'a AclBinding>) -> AccountsStep<'a>, acls: &[&'a AclBinding]) {
+    fn in_batches(
+        &mut self,
+        step: fn(Vec<&'a AclBinding>) -> AccountsStep<'a>,
+        acls: &[&'a AclBinding],
+    ) {
         self.steps.extend(acls.chunks(ACLS_PER_REQUEST).map(|batch| step(batch.to_vec())));
     }
 }

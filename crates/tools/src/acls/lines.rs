@@ -87,8 +87,9 @@ fn options(words: &[String]) -> Result<AclsOptions, String> {
             ));
         }
     }
-    let command =
-        AclsOptions::augment_args(Command::new("acls")).no_binary_name(true).disable_help_flag(true);
+    let command = AclsOptions::augment_args(Command::new("acls"))
+        .no_binary_name(true)
+        .disable_help_flag(true);
     let words = respell(&command, words)?;
     let matches = command.try_get_matches_from(words);
     matches.and_then(|it| AclsOptions::from_arg_matches(&it)).map_err(|err| {

@@ -10,7 +10,7 @@ use kafka_protocol::{
 };
 use security::acl::{Operation, PatternType, Permission, ResourceType};
 
-use super::{AclBinding, AccessControlEntry, ResourcePattern};
+use super::{AccessControlEntry, AclBinding, ResourcePattern};
 
 pub(crate) async fn describe(
     client: &mut Client,
@@ -80,7 +80,10 @@ pub(crate) async fn delete(
     delete_matching(client, filters.collect()).await
 }
 
-pub(super) async fn delete_all(client: &mut Client, resource: &ResourcePattern) -> Result<(), Error> {
+pub(super) async fn delete_all(
+    client: &mut Client,
+    resource: &ResourcePattern,
+) -> Result<(), Error> {
     delete_matching(client, vec![filter(resource)]).await
 }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use balancer::{
     Balancer, BalancerInput,
-    load::{DiskLoad, LoadReport, ReplicaLoad, LoadReports, WriteRate},
+    load::{DiskLoad, LoadReport, LoadReports, ReplicaLoad, WriteRate},
     status::{BalancerCall, BalancerStatus},
 };
 use client::{Client, refused};
@@ -17,9 +17,9 @@ use protocol::records::metadata::{
     MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
 
-use crate::{ToolError, reassign_partitions::cluster::ongoing_reassignments};
+use crate::{ToolError, ToolResult, reassign_partitions::cluster::ongoing_reassignments};
 
-pub(super) async fn plan(client: &mut Client, call: &BalancerCall) -> Result<BalancerStatus, ToolError> {
+pub(super) async fn plan(client: &mut Client, call: &BalancerCall) -> ToolResult<BalancerStatus> {
     let image = image(client).await?;
     let mut reports = LoadReports::new();
     for id in image.brokers.keys() {
@@ -44,7 +44,7 @@ pub(super) async fn plan(client: &mut Client, call: &BalancerCall) -> Result<Bal
     Ok(round.map_err(ToolError::Refused)?.status)
 }
 
-async fn image(client: &mut Client) -> Result<ClusterImage, ToolError> {
+async fn image(client: &mut Client) -> ToolResult<ClusterImage> {
     let moving = ongoing_reassignments(client.timeout_ms(), client).await?;
     let metadata = client.metadata(None).await?;
     let ids = |ids: &[BrokerId]| ids.iter().map(|it| it.0).collect();

@@ -6,7 +6,7 @@ use balancer::status::{BalancerCall, BalancerStatus};
 use client::Client;
 
 use super::report;
-use crate::{ToolError, console::ToolConsole};
+use crate::{ToolConsole, ToolResult};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const PRINT_INTERVAL: Duration = Duration::from_secs(5);
@@ -18,12 +18,13 @@ pub(crate) async fn follow_until(
     mut status: BalancerStatus,
     console: &mut ToolConsole,
     is_done: impl Fn(&BalancerStatus) -> bool,
-) -> Result<BalancerStatus, ToolError> {
+) -> ToolResult<BalancerStatus> {
     let mut printed = vec![remaining_line(&status)];
     let mut printed_at = Instant::now();
     let mut is_first = true;
     while !is_done(&status) {
-        let lines: Vec<String> = [remaining_line(&status)].into_iter().chain(status.obstacles).collect();
+        let lines: Vec<String> =
+            [remaining_line(&status)].into_iter().chain(status.obstacles).collect();
         if std::mem::take(&mut is_first) || PRINT_INTERVAL <= printed_at.elapsed() {
             for line in lines.iter().filter(|it| !printed.contains(it)) {
                 console.line(line)?;
@@ -33,7 +34,9 @@ pub(crate) async fn follow_until(
         }
         console.flush()?;
         tokio::time::sleep(POLL_INTERVAL).await;
-        status = client.retry(async |client| client.call_balancer(&BalancerCall::Describe).await).await?;
+        status = client
+            .retry(async |client| client.call_balancer(&BalancerCall::Describe).await)
+            .await?;
     }
     Ok(status)
 }
@@ -46,7 +49,7 @@ fn remaining_line(status: &BalancerStatus) -> String {
 }
 
 /// Prints advice for a command that does not wait.
-pub(crate) fn advise(status: &BalancerStatus, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(crate) fn advise(status: &BalancerStatus, console: &mut ToolConsole) -> ToolResult {
     report::obstacles(status, console)?;
     console.line("`sordini balance --describe` shows the progress.")
 }

@@ -2,18 +2,16 @@
 
 use balancer::{
     ReplicaMove,
-    status::{BrokerStatus, BrokerLoad, BalancerStatus, format_size},
+    status::{BalancerStatus, BrokerLoad, BrokerStatus, format_size},
 };
 use serde_json::{Value, json};
 
 use crate::{
-    ToolError,
-    console::ToolConsole,
-    joined,
+    ToolConsole, ToolResult, joined,
     table::{growing, or_dash},
 };
 
-pub(super) fn describe(status: &BalancerStatus, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) fn describe(status: &BalancerStatus, console: &mut ToolConsole) -> ToolResult {
     console.document(&status_json(status));
     for (name, value) in &status.settings {
         console.line(&format!("{name}={value}"))?;
@@ -34,7 +32,7 @@ pub(super) fn describe(status: &BalancerStatus, console: &mut ToolConsole) -> Re
     obstacles(status, console)
 }
 
-pub(super) fn plan(status: &BalancerStatus, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) fn plan(status: &BalancerStatus, console: &mut ToolConsole) -> ToolResult {
     match status.remaining_count() {
         0 => console.line("A balancing would move nothing.")?,
         _ => console.line(&format!("A balancing would make {}.", remaining(status)))?,
@@ -54,7 +52,7 @@ pub(crate) fn remaining(status: &BalancerStatus) -> String {
 }
 
 /// Prints a row for each broker. A value that the moves change is shown as `now -> afterwards`.
-pub(super) fn brokers(status: &BalancerStatus, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) fn brokers(status: &BalancerStatus, console: &mut ToolConsole) -> ToolResult {
     let row = |it: &BrokerStatus| {
         let change = |cell: &dyn Fn(&BrokerLoad) -> String| match (cell(&it.now), cell(&it.after)) {
             (now, after) if now == after => now,
@@ -77,11 +75,11 @@ pub(super) fn brokers(status: &BalancerStatus, console: &mut ToolConsole) -> Res
     table(&columns, &Vec::from_iter(status.brokers.iter().map(row)), console)
 }
 
-pub(super) fn obstacles(status: &BalancerStatus, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) fn obstacles(status: &BalancerStatus, console: &mut ToolConsole) -> ToolResult {
     status.obstacles.iter().try_for_each(|it| console.paragraph(it))
 }
 
-fn moves(status: &BalancerStatus, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn moves(status: &BalancerStatus, console: &mut ToolConsole) -> ToolResult {
     let row = |it: &ReplicaMove, state: String| {
         let partition = format!("{}-{}", it.topic, it.index);
         let copied = or_dash(it.added().map(|_| format_size(it.size_bytes)));
@@ -154,11 +152,7 @@ fn status_json(status: &BalancerStatus) -> Value {
     })
 }
 
-fn table(
-    headings: &[&'static str],
-    rows: &[Vec<String>],
-    console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+fn table(headings: &[&'static str], rows: &[Vec<String>], console: &mut ToolConsole) -> ToolResult {
     let columns: Vec<_> = headings.iter().map(|it| growing(it, it.len())).collect();
     // Two blanks separate the columns, because cells contain blanks too.
     let padded = |row: &Vec<String>| Vec::from_iter(row.iter().map(|cell| format!("{cell} ")));

@@ -1,14 +1,14 @@
 //! `sordini cluster decommission`: moves all replicas off a broker, so that it can be removed. Kafka has no such command.
 
-use balancer::status::{BrokerState, BalancerCall, BalancerStatus};
+use balancer::status::{BalancerCall, BalancerStatus, BrokerState};
 use clap::Args;
 use client::Client;
 
 use crate::{
-    ConnectionOptions, ToolError,
+    ConnectionOptions, ToolConsole, ToolResult,
     balance::{progress, report},
-    console::ToolConsole,
     quorum::{self, voters::VoteRemoval},
+    refuse,
 };
 
 #[derive(Debug, Args)]
@@ -27,7 +27,7 @@ pub(super) struct DecommissionOptions {
     ignore_racks: bool,
 }
 
-pub(super) async fn run(options: DecommissionOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: DecommissionOptions, console: &mut ToolConsole) -> ToolResult {
     let id = options.id;
     let ignores_racks = options.ignore_racks;
     let mut client = options.connection.open("sordini-cluster", console).await?;
@@ -37,8 +37,10 @@ pub(super) async fn run(options: DecommissionOptions, console: &mut ToolConsole)
             "Broker {id} takes replicas again. `sordini balance --execute` gives it its share."
         ));
     }
-    let mut status = client.call_balancer(&BalancerCall::Decommission { id, ignores_racks }).await?;
-    let is_empty = |status: &BalancerStatus| status.broker(id).is_none_or(|it| it.now.replicas == 0);
+    let mut status =
+        client.call_balancer(&BalancerCall::Decommission { id, ignores_racks }).await?;
+    let is_empty =
+        |status: &BalancerStatus| status.broker(id).is_none_or(|it| it.now.replicas == 0);
     if !is_empty(&status) {
         console.line(&format!("Broker {id} is being emptied: {}.", report::remaining(&status)))?;
         if !options.connection.wait {
@@ -46,13 +48,13 @@ pub(super) async fn run(options: DecommissionOptions, console: &mut ToolConsole)
                 console.line("Repeat this command with --wait before you stop the broker.")
             });
         }
-        let is_kept = |status: &BalancerStatus| status.broker(id).is_some_and(|it| !it.is_decommissioned);
+        let is_kept =
+            |status: &BalancerStatus| status.broker(id).is_some_and(|it| !it.is_decommissioned);
         status =
-            progress::follow_until(&mut client, status, console, |it| is_empty(it) || is_kept(it)).await?;
+            progress::follow_until(&mut client, status, console, |it| is_empty(it) || is_kept(it))
+                .await?;
         if is_kept(&status) {
-            return Err(ToolError::Refused(format!(
-                "The decommission of broker {id} was cancelled."
-            )));
+            return refuse(format!("The decommission of broker {id} was cancelled."));
         }
     }
     finish(&mut client, &status, id, console).await
@@ -63,12 +65,14 @@ async fn finish(
     status: &BalancerStatus,
     id: i32,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     console.line(&format!("Broker {id} has no replicas, and gets no new ones."))?;
     client.begin_operation();
     match quorum::voters::remove_vote(client, id).await? {
         VoteRemoval::None => (),
-        VoteRemoval::Removed => console.line(&format!("Node {id} is no longer a voter of the quorum."))?,
+        VoteRemoval::Removed => {
+            console.line(&format!("Node {id} is no longer a voter of the quorum."))?
+        }
         VoteRemoval::Static => {
             return console.line(&format!(
                 "Node {id} is a voter of a static quorum, and stays a controller. Keep it running."

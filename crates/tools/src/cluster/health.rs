@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use clap::{Args, value_parser};
 use client::{
-    Client, Error, ClientSettings,
+    Client, ClientSettings, Error,
     health::{HealthReport, HealthScope, HealthStatus},
 };
 use tokio::time::{sleep, timeout};
 
-use crate::{ConnectionOptions, ToolError, console::ToolConsole, json_flag::JsonFlag};
+use crate::{ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult};
 
 /// The pause between two checks. Each check queries all brokers.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -40,7 +40,7 @@ pub(super) struct HealthOptions {
     json: JsonFlag,
 }
 
-pub(super) async fn run(options: HealthOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: HealthOptions, console: &mut ToolConsole) -> ToolResult {
     options.json.apply(console);
     let connection = options.connection.guessing();
     let mut settings = connection.settings("sordini-cluster")?;
@@ -48,7 +48,8 @@ pub(super) async fn run(options: HealthOptions, console: &mut ToolConsole) -> Re
     let limit = options.timeout.map_or(settings.api_timeout, |ms| Duration::from_millis(ms.into()));
     let servers = connection.announce_servers(console)?;
 
-    let scope = if options.ignore_clients { HealthScope::WithoutClients } else { HealthScope::Everything };
+    let scope =
+        if options.ignore_clients { HealthScope::WithoutClients } else { HealthScope::Everything };
     let mut last = None;
     let checks = async {
         loop {
@@ -80,7 +81,11 @@ pub(super) async fn run(options: HealthOptions, console: &mut ToolConsole) -> Re
 }
 
 /// Fails only for a mistake in the options. A cluster that is starting may lack its address, its listener or the caller's account.
-async fn check(servers: &str, settings: &ClientSettings, scope: HealthScope) -> Result<HealthReport, Error> {
+async fn check(
+    servers: &str,
+    settings: &ClientSettings,
+    scope: HealthScope,
+) -> Result<HealthReport, Error> {
     let report =
         async { Client::connect(servers, settings.clone(), |_| ()).await?.health(scope).await };
     match report.await {
@@ -90,7 +95,7 @@ async fn check(servers: &str, settings: &ClientSettings, scope: HealthScope) -> 
     }
 }
 
-fn print(report: &HealthReport, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn print(report: &HealthReport, console: &mut ToolConsole) -> ToolResult {
     console.document(&String::from_utf8_lossy(&client::own_call::to_json(report)));
     let status = match report.status {
         HealthStatus::Healthy => "healthy",

@@ -6,13 +6,13 @@ use client::mirrors::{GROUPS_EXCLUDE, GROUPS_INCLUDE, source_settings};
 use security::tls;
 
 use super::alternatives;
-use crate::ToolError;
+use crate::{ToolError, ToolResult};
 
 /// The settings that say where the stores are and how to open them.
 const STORE_PREFIXES: [&str; 3] = ["ssl.keystore.", "ssl.truststore.", "ssl.key.password"];
 
 /// Returns the settings of the connection to the source, in the form that a broker accepts.
-pub(super) fn read(file: &Path) -> Result<BTreeMap<String, String>, ToolError> {
+pub(super) fn read(file: &Path) -> ToolResult<BTreeMap<String, String>> {
     let mut connection = BTreeMap::from_iter(client::resolved_properties(file)?);
     // A list or a trailing space would match no group, and nothing would show that before a failover.
     for key in [GROUPS_INCLUDE, GROUPS_EXCLUDE] {
@@ -36,7 +36,7 @@ pub(super) fn read(file: &Path) -> Result<BTreeMap<String, String>, ToolError> {
 mod tests {
     use super::*;
 
-    fn read_text(text: &str) -> Result<BTreeMap<String, String>, ToolError> {
+    fn read_text(text: &str) -> ToolResult<BTreeMap<String, String>> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, format!("bootstrap.servers=source:9093\n{text}")).unwrap();
         read(file.path())

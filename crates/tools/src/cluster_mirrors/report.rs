@@ -10,12 +10,11 @@ use network::clock;
 use serde_json::{Value, json};
 
 use crate::{
-    ToolError,
-    console::ToolConsole,
-    table::{self, TableCell, Table, cells, fixed, growing},
+    ToolConsole, ToolResult,
+    table::{self, Table, TableCell, cells, fixed, growing},
 };
 
-pub(super) fn list(mirrors: &[MirrorSummary], console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) fn list(mirrors: &[MirrorSummary], console: &mut ToolConsole) -> ToolResult {
     let columns = [
         growing("MIRROR", 6),
         growing("SOURCE", 6).keyed("bootstrap_servers"),
@@ -29,7 +28,7 @@ pub(super) fn list(mirrors: &[MirrorSummary], console: &mut ToolConsole) -> Resu
     console.table(&columns, &Vec::from_iter(mirrors.iter().map(row)))
 }
 
-pub(super) fn describe(mirror: &MirrorDescription, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) fn describe(mirror: &MirrorDescription, console: &mut ToolConsole) -> ToolResult {
     console.line(&format!("Mirror:         {}", mirror.name))?;
     console.line(&format!("Source:         {}", mirror.bootstrap_servers))?;
     for pattern in &mirror.patterns {
@@ -44,7 +43,7 @@ pub(super) fn describe(mirror: &MirrorDescription, console: &mut ToolConsole) ->
     print_partitions(mirror, console)
 }
 
-pub(super) fn stop(mirror: &MirrorDescription, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) fn stop(mirror: &MirrorDescription, console: &mut ToolConsole) -> ToolResult {
     console.line(&format!("Recovery point: {}", recovery_point(mirror, clock::now())))?;
     print_partitions(mirror, console)
 }
@@ -61,7 +60,7 @@ pub(super) fn json(mirror: &MirrorDescription) -> Value {
     })
 }
 
-fn print_partitions(mirror: &MirrorDescription, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn print_partitions(mirror: &MirrorDescription, console: &mut ToolConsole) -> ToolResult {
     if mirror.partitions.is_empty() {
         return Ok(());
     }

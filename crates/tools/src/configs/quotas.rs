@@ -13,7 +13,7 @@ use security::quotas::key::{CLIENT_ID, IP, QuotaKey, USER};
 use serde_json::{Value, json};
 
 use super::{ConfigsOptions, added, deleted};
-use crate::{ToolError, console::ToolConsole, refuse};
+use crate::{ToolConsole, ToolResult, refuse};
 
 /// The types of entities that have quotas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl QuotaEntityType {
 }
 
 /// Returns the entity that the command line names, or `None` if that has no quotas.
-pub(super) fn subject(options: &ConfigsOptions) -> Result<Option<QuotaTarget>, ToolError> {
+pub(super) fn subject(options: &ConfigsOptions) -> ToolResult<Option<QuotaTarget>> {
     let mut parts: Vec<QuotaEntityComponent> = Vec::new();
     for (at, plural) in options.entity_type.iter().enumerate() {
         if let Some(kind) = QuotaEntityType::parse(plural) {
@@ -97,7 +97,7 @@ pub(super) fn subject(options: &ConfigsOptions) -> Result<Option<QuotaTarget>, T
     Ok(Some(QuotaTarget(parts)))
 }
 
-fn check(parts: &[QuotaEntityComponent], options: &ConfigsOptions) -> Result<(), ToolError> {
+fn check(parts: &[QuotaEntityComponent], options: &ConfigsOptions) -> ToolResult {
     let is_alone = parts.len() == 1 && options.count_without_quotas() == 0;
     let are_both = matches!(parts, [one, other] if one.kind != other.kind)
         && options.count_without_quotas() == 0
@@ -131,7 +131,7 @@ pub(super) struct QuotaChanges {
     removed: Vec<String>,
 }
 
-pub(super) fn changes(subject: &QuotaTarget, options: &ConfigsOptions) -> Result<QuotaChanges, ToolError> {
+pub(super) fn changes(subject: &QuotaTarget, options: &ConfigsOptions) -> ToolResult<QuotaChanges> {
     let added = added(options)?;
     let deleted = deleted(options);
     let names = added.iter().map(|(key, _)| &**key);
@@ -152,7 +152,7 @@ pub(super) async fn alter(
     changes: QuotaChanges,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let QuotaTarget(parts) = subject;
     if !changes.removed.is_empty() {
         check_quotas_are_set(parts, &changes.removed, client).await?;
@@ -188,7 +188,7 @@ async fn check_quotas_are_set(
     parts: &[QuotaEntityComponent],
     removed: &[String],
     client: &mut Client,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let known = describe(parts, client).await?;
     let is_known = |key: &&String| {
         let mut limits = known.iter().flat_map(|entry| &entry.values);
@@ -208,10 +208,11 @@ fn check_keys<'a>(
     parts: &[QuotaEntityComponent],
     keys: impl Iterator<Item = &'a str>,
     action: &str,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let of_addresses = parts[0].kind == QuotaEntityType::Ip;
-    let is_known =
-        |key: &&str| QuotaKey::parse(key).is_some_and(|key| key.applies_to_addresses() == of_addresses);
+    let is_known = |key: &&str| {
+        QuotaKey::parse(key).is_some_and(|key| key.applies_to_addresses() == of_addresses)
+    };
     let unknown: Vec<&str> = keys.filter(|key| !is_known(key)).collect();
     if unknown.is_empty() {
         return Ok(());
@@ -228,7 +229,7 @@ pub(super) async fn show(
     subject: &QuotaTarget,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     for entry in describe(&subject.0, client).await? {
         let parts = entry.entity.iter();
         let parts = parts.map(|it| (it.entity_type.replace('-', "_"), it.entity_name.as_deref()));
@@ -240,7 +241,10 @@ pub(super) async fn show(
     Ok(())
 }
 
-async fn describe(parts: &[QuotaEntityComponent], client: &mut Client) -> Result<Vec<Described>, ToolError> {
+async fn describe(
+    parts: &[QuotaEntityComponent],
+    client: &mut Client,
+) -> ToolResult<Vec<Described>> {
     const EXACT: i8 = 0;
     const DEFAULT: i8 = 1;
     const ANY: i8 = 2;

@@ -9,13 +9,13 @@ use security::{
     quotas::key::QuotaKey,
     sasl::{
         SaslMechanism, Secret,
-        scram::{ScramHash, ITERATIONS},
+        scram::{ITERATIONS, ScramHash},
     },
 };
 use serde_json::{Value, json};
 
 use super::{ConfigsOptions, added, deleted};
-use crate::{ToolError, console::ToolConsole, refuse};
+use crate::{ToolConsole, ToolError, ToolResult, refuse};
 
 /// The changes to a user's credentials.
 pub(super) struct CredentialChanges {
@@ -32,7 +32,10 @@ fn hash(name: &str) -> Option<ScramHash> {
 }
 
 /// Returns the changes to the credentials of `user`, or `None` if the command line has none. `user` is empty for the default user.
-pub(super) fn changes(user: &str, options: &ConfigsOptions) -> Result<Option<CredentialChanges>, ToolError> {
+pub(super) fn changes(
+    user: &str,
+    options: &ConfigsOptions,
+) -> ToolResult<Option<CredentialChanges>> {
     let added = added(options)?;
     let deleted = deleted(options);
     let names = added.iter().map(|(name, _)| name.as_str());
@@ -104,7 +107,7 @@ pub(super) async fn alter(
     changes: CredentialChanges,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let CredentialChanges { user, new, removed } = changes;
     for hash in &removed {
         client.delete_password(&user, *hash).await?;
@@ -129,7 +132,7 @@ pub(super) async fn show(
     user: Option<&str>,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let users = user.map(|user| vec![UserName::default().with_name(user.to_owned().into())]);
     let request = DescribeUserScramCredentialsRequest::default().with_users(users);
     let described = client.any(0, &request).await?;
@@ -141,7 +144,10 @@ pub(super) async fn show(
         }
         refused(result.error_code, result.error_message.as_ref())?;
         let infos = result.credential_infos.iter().map(|info| {
-            (ScramHash::from_code(info.mechanism).map_or("UNKNOWN", ScramHash::mechanism), info.iterations)
+            (
+                ScramHash::from_code(info.mechanism).map_or("UNKNOWN", ScramHash::mechanism),
+                info.iterations,
+            )
         });
         let credentials = infos
             .clone()

@@ -43,7 +43,10 @@ pub(super) enum TargetOrigin {
 
 impl TargetCluster {
     /// Chooses the cluster. The error is a sentence for the user.
-    pub(super) fn choose(options: &ConnectionOptions, environment: &ClusterVariables) -> Result<Self, String> {
+    pub(super) fn choose(
+        options: &ConnectionOptions,
+        environment: &ClusterVariables,
+    ) -> Result<Self, String> {
         let has_own_config = options.command_config.is_some();
         if let Some(servers) = options.bootstrap_server.clone() {
             let notice = (environment.config.is_some() && !has_own_config).then(|| {
@@ -64,7 +67,12 @@ impl TargetCluster {
                 "Trying {GUESS}, because neither --bootstrap-server nor {SERVERS_VARIABLE} names a cluster."
             );
             let servers = GUESS.to_owned();
-            return Ok(Self { servers, origin: TargetOrigin::Guess, config: None, notice: Some(notice) });
+            return Ok(Self {
+                servers,
+                origin: TargetOrigin::Guess,
+                config: None,
+                notice: Some(notice),
+            });
         };
         // The first sentence is that of Kafka's tools.
         Err(format!(
@@ -173,6 +181,8 @@ mod tests {
         let why = choose(&reading, Some("a:1"), Some("")).unwrap_err();
         assert!(why.starts_with("SORDINI_COMMAND_CONFIG is empty"), "{why}");
         let servers = Some(OsString::from_vec(b"\xff:1".to_vec()));
-        assert!(TargetCluster::choose(&reading, &ClusterVariables { servers, config: None }).is_err());
+        assert!(
+            TargetCluster::choose(&reading, &ClusterVariables { servers, config: None }).is_err()
+        );
     }
 }

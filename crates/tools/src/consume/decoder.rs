@@ -9,7 +9,7 @@ use registry::{
 };
 
 use super::FetchedRecord;
-use crate::{ToolError, references};
+use crate::{ToolError, ToolResult, references, refuse};
 
 /// The cache is cleared when it has this many schemas. It needs a limit because producers choose the ids.
 const CACHED_MAX: usize = 1000;
@@ -35,7 +35,7 @@ impl SchemaDecoder {
         part: RecordPart,
         data: &[u8],
         record: &FetchedRecord,
-    ) -> Result<Option<String>, ToolError> {
+    ) -> ToolResult<Option<String>> {
         let ((topic, partition), offset) = (&record.partition, record.offset);
         let undecodable = |why: String| {
             ToolError::Refused(format!(
@@ -67,7 +67,7 @@ impl SchemaDecoder {
         &mut self,
         id: SchemaId,
         subject: String,
-    ) -> Result<&Result<ParsedSchema, String>, ToolError> {
+    ) -> ToolResult<&Result<ParsedSchema, String>> {
         let key = (id, subject);
         if !self.schemas.contains_key(&key) {
             let schema = match self.fetch(id, &key.1).await {
@@ -82,15 +82,13 @@ impl SchemaDecoder {
         Ok(&self.schemas[&key])
     }
 
-    async fn fetch(&mut self, id: SchemaId, subject: &str) -> Result<ParsedSchema, ToolError> {
+    async fn fetch(&mut self, id: SchemaId, subject: &str) -> ToolResult<ParsedSchema> {
         let entry = match id {
             SchemaId::Id(id) => self.registry.by_id(id, Some(subject)).await,
             SchemaId::Guid(guid) => self.registry.by_guid(guid).await,
         };
         match entry {
-            Err(err) if err.is_not_found() => {
-                Err(ToolError::Refused("the registry does not have it".to_owned()))
-            }
+            Err(err) if err.is_not_found() => refuse("the registry does not have it"),
             entry => references::parse(&mut self.registry, entry?).await,
         }
     }

@@ -6,7 +6,7 @@ use registry::framing::RecordPart;
 use serde_json::json;
 
 use super::{FetchedRecord, FormatterOptions, decoder::SchemaDecoder, deserializer::Deserializer};
-use crate::{ConnectionOptions, ToolError, console::ToolConsole};
+use crate::{ConnectionOptions, ToolConsole, ToolError, ToolResult, refuse};
 
 #[derive(Debug)]
 pub(crate) struct RecordPrinter {
@@ -45,7 +45,7 @@ impl RecordPrinter {
         options: &FormatterOptions,
         connection: &ConnectionOptions,
         properties: &[(String, String)],
-    ) -> Result<RecordPrinter, ToolError> {
+    ) -> ToolResult<RecordPrinter> {
         let formatter = match options
             .formatter
             .as_deref()
@@ -57,11 +57,11 @@ impl RecordPrinter {
             Some("NoOpMessageFormatter") => MessageFormatter::NoOp,
             Some("OffsetsMessageFormatter") => MessageFormatter::Offsets,
             Some(_) => {
-                return Err(ToolError::Refused(format!(
+                return refuse(format!(
                     "--formatter {}: Java classes cannot be loaded. Supported are Kafka's DefaultMessageFormatter, \
                      LoggingMessageFormatter, NoOpMessageFormatter and OffsetsMessageFormatter",
                     options.formatter.as_deref().unwrap_or_default()
-                )));
+                ));
             }
         };
         let registry = connection.registry(options.registry.as_deref(), properties)?;
@@ -105,7 +105,7 @@ impl RecordPrinter {
     }
 
     /// Sets one property. Unknown properties are ignored, as in Kafka's tool.
-    fn set(&mut self, key: &str, value: &str) -> Result<(), ToolError> {
+    fn set(&mut self, key: &str, value: &str) -> ToolResult {
         let flag = value.trim().eq_ignore_ascii_case("true");
         let class = |class: &str| Deserializer::named(class).map_err(ToolError::Refused);
         match key {
@@ -135,7 +135,7 @@ impl RecordPrinter {
         &mut self,
         record: &FetchedRecord,
         console: &mut ToolConsole,
-    ) -> Result<(), ToolError> {
+    ) -> ToolResult {
         match self.formatter {
             MessageFormatter::NoOp => Ok(()),
             MessageFormatter::Offsets => match offset_commit_line(record) {
@@ -146,7 +146,7 @@ impl RecordPrinter {
         }
     }
 
-    async fn line(&mut self, record: &FetchedRecord) -> Result<Vec<u8>, ToolError> {
+    async fn line(&mut self, record: &FetchedRecord) -> ToolResult<Vec<u8>> {
         let mut parts: Vec<Vec<u8>> = Vec::new();
         if self.timestamp {
             let kind = match record.timestamp_type {
@@ -185,7 +185,7 @@ impl RecordPrinter {
         Ok(line)
     }
 
-    async fn part_text(&mut self, part: RecordPart, record: &FetchedRecord) -> Result<Vec<u8>, ToolError> {
+    async fn part_text(&mut self, part: RecordPart, record: &FetchedRecord) -> ToolResult<Vec<u8>> {
         let (bytes, deserializer) = match part {
             RecordPart::Key => (record.key.as_deref(), self.key_deserializer),
             RecordPart::Value => (record.value.as_deref(), self.value_deserializer),

@@ -42,8 +42,12 @@ impl DateFormat {
         for part in &self.0 {
             let (field, width) = match part {
                 DateFormatPart::Literal(letter) => (letter.to_string(), 0),
-                DateFormatPart::Field(specifier, width) => (time.format(specifier).to_string(), *width),
-                DateFormatPart::Milliseconds(width) => (time.timestamp_subsec_millis().to_string(), *width),
+                DateFormatPart::Field(specifier, width) => {
+                    (time.format(specifier).to_string(), *width)
+                }
+                DateFormatPart::Milliseconds(width) => {
+                    (time.timestamp_subsec_millis().to_string(), *width)
+                }
             };
             // A write to a string does not fail.
             let _ = write!(text, "{}{field}", "0".repeat(width.saturating_sub(field.len())));

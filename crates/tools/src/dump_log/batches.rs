@@ -11,7 +11,7 @@ use protocol::{
 use security::escape::Escaped;
 
 use super::{DumpLogOptions, FileProblems, absolute, base_offset, optional_long, unreadable};
-use crate::{ToolError, console::ToolConsole};
+use crate::{ToolConsole, ToolError, ToolResult, refuse};
 
 /// The size of the beginning that all formats of a batch have in common: offset, length, leader epoch or CRC, and magic.
 const PREFIX_SIZE: usize = 17;
@@ -43,7 +43,7 @@ pub(crate) struct FileBatch {
 }
 
 impl<'a> FileBatchReader<'a> {
-    pub(crate) fn open(path: &'a Path, from: u64, size_max: u64) -> Result<Self, ToolError> {
+    pub(crate) fn open(path: &'a Path, from: u64, size_max: u64) -> ToolResult<Self> {
         let opened = fs::File::open(path).and_then(|file| {
             let size = file.metadata()?.len();
             Ok((file, size))
@@ -53,7 +53,7 @@ impl<'a> FileBatchReader<'a> {
     }
 
     /// Returns the next batch, or `None` if no whole batch is left.
-    pub(crate) fn next(&mut self) -> Result<Option<FileBatch>, ToolError> {
+    pub(crate) fn next(&mut self) -> ToolResult<Option<FileBatch>> {
         let position = self.position;
         if self.end.saturating_sub(PREFIX_SIZE as u64) <= position {
             return Ok(None);
@@ -63,10 +63,10 @@ impl<'a> FileBatchReader<'a> {
         let [_, _, _, _, _, _, _, _, a, b, c, d, .., magic] = prefix;
         let length = i32::from_be_bytes([a, b, c, d]);
         if length < LENGTH_MIN {
-            return Err(ToolError::Refused(format!(
+            return refuse(format!(
                 "Found record size {length} smaller than minimum record overhead ({LENGTH_MIN}) in file {}.",
                 self.path.display()
-            )));
+            ));
         }
         let size = LENGTH_END + u64::from(length.unsigned_abs());
         if self.end - position < size {
@@ -87,7 +87,7 @@ impl<'a> FileBatchReader<'a> {
         Ok(Some(FileBatch { position, header, bytes: bytes.freeze() }))
     }
 
-    fn read(&self, buffer: &mut [u8], position: u64) -> Result<(), ToolError> {
+    fn read(&self, buffer: &mut [u8], position: u64) -> ToolResult {
         let read = self.file.read_exact_at(buffer, position);
         read.map_err(|err| unreadable(self.path, &err))
     }
@@ -122,7 +122,7 @@ pub(super) fn dump(
     options: &DumpLogOptions,
     problems: &mut FileProblems,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     console.line(&title(path)?)?;
     let size_max = u64::from(options.max_bytes.unsigned_abs());
     let mut batches = FileBatchReader::open(path, 0, size_max)?;
@@ -155,7 +155,7 @@ pub(super) fn dump(
     Ok(())
 }
 
-fn title(path: &Path) -> Result<String, ToolError> {
+fn title(path: &Path) -> ToolResult<String> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let Some(id) = name.strip_suffix(".checkpoint") else {
         return Ok(format!("Log starting offset: {}", base_offset(path)?));
@@ -167,10 +167,7 @@ fn title(path: &Path) -> Result<String, ToolError> {
     let id = id.split_once('-').and_then(|(offset, epoch)| Some((number(offset)?, number(epoch)?)));
     match id {
         Some((offset, epoch)) => Ok(format!("Snapshot end offset: {offset}, epoch: {epoch}")),
-        None => Err(ToolError::Refused(format!(
-            "{} is not named after an offset and an epoch",
-            path.display()
-        ))),
+        None => refuse(format!("{} is not named after an offset and an epoch", path.display())),
     }
 }
 
@@ -202,7 +199,7 @@ fn batch_line(found: &FileBatch, is_valid: bool) -> String {
 }
 
 /// Formats a record as a line, with its line end. The key and the value are not escaped.
-fn line(header: &BatchHeader, record: &Record, options: &DumpLogOptions) -> Result<Vec<u8>, ToolError> {
+fn line(header: &BatchHeader, record: &Record, options: &DumpLogOptions) -> ToolResult<Vec<u8>> {
     let mut line = Vec::new();
     if !options.skip_record_metadata {
         line.extend(metadata(header, record)?.into_bytes());
@@ -221,7 +218,7 @@ fn line(header: &BatchHeader, record: &Record, options: &DumpLogOptions) -> Resu
     Ok(line)
 }
 
-fn metadata(header: &BatchHeader, record: &Record) -> Result<String, ToolError> {
+fn metadata(header: &BatchHeader, record: &Record) -> ToolResult<String> {
     let size = |bytes: &Option<Bytes>| match bytes {
         Some(bytes) => bytes.len().to_string(),
         None => "-1".to_owned(),
@@ -246,7 +243,7 @@ fn metadata(header: &BatchHeader, record: &Record) -> Result<String, ToolError> 
 }
 
 /// Describes a control record, which a broker or a controller has written.
-fn control(record: &Record) -> Result<String, ToolError> {
+fn control(record: &Record) -> ToolResult<String> {
     let key = record.key.clone().unwrap_or_default();
     let value = record.value.clone().unwrap_or_default();
     match ProducerReset::decode(&key, &value) {

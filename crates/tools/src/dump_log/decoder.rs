@@ -13,7 +13,7 @@ use protocol::{
 };
 
 use super::remote_log;
-use crate::ToolError;
+use crate::{ToolResult, refuse};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RecordDecoder {
@@ -32,7 +32,7 @@ pub(super) enum RecordDecoder {
 type KeyValueText = (Option<String>, Option<String>);
 
 impl RecordDecoder {
-    pub(super) fn parse(self, record: &Record) -> Result<KeyValueText, ToolError> {
+    pub(super) fn parse(self, record: &Record) -> ToolResult<KeyValueText> {
         match self {
             Self::Text if has_secret(record) => Self::Metadata.parse(record),
             Self::Text => Ok((text(record.key.as_ref()), text(record.value.as_ref()))),
@@ -61,12 +61,12 @@ type DecodeResult = Result<Result<CoordinatorRecordJson, i16>, DecodeError>;
 fn coordinator(
     record: &Record,
     decode: impl Fn(Bytes, Option<Bytes>, i16) -> DecodeResult,
-) -> Result<KeyValueText, ToolError> {
+) -> ToolResult<KeyValueText> {
     let offset = record.offset;
     let Some(key) = record.key.clone() else {
-        return Err(ToolError::Refused(format!(
+        return refuse(format!(
             "Failed to decode message at offset {offset} using the specified decoder (message had a missing key)"
-        )));
+        ));
     };
     let value = record.value.clone();
     let version = value.as_deref().and_then(|value| value.first_chunk());
@@ -162,7 +162,8 @@ mod tests {
 
     #[test]
     fn no_decoder_shows_the_password_of_a_source() {
-        let setting = MirrorEntry::Setting { mirror: "m", key: "sasl.password", value: Some("geheim") };
+        let setting =
+            MirrorEntry::Setting { mirror: "m", key: "sasl.password", value: Some("geheim") };
         let value = MetadataRecord::Config(setting.record()).encode_for(i16::MAX).unwrap();
         let mut batch = BatchBuilder::new();
         batch.push(0, None, value.as_deref(), &[]);

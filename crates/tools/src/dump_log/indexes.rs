@@ -5,22 +5,22 @@ use std::path::Path;
 use storage::index::{IndexEntry, OffsetEntry, TimeEntry};
 
 use super::{DumpLogOptions, FileProblems, absolute, base_offset, batches::FileBatchReader, read};
-use crate::{ToolError, console::ToolConsole};
+use crate::{ToolConsole, ToolError, ToolResult, refuse};
 
 /// Returns all entries of an index without checking them. A file that is being written ends in zeros.
 fn entries<E: IndexEntry>(bytes: &[u8]) -> Vec<E> {
     bytes.chunks_exact(E::SIZE).filter_map(E::decode).collect()
 }
 
-fn is_whole<E: IndexEntry>(path: &Path, bytes: &[u8], kind: &str) -> Result<(), ToolError> {
+fn is_whole<E: IndexEntry>(path: &Path, bytes: &[u8], kind: &str) -> ToolResult {
     match bytes.len() % E::SIZE {
         0 => Ok(()),
-        _ => Err(ToolError::Refused(format!(
+        _ => refuse(format!(
             "{kind} file {} is corrupt, found {} bytes which is neither positive nor a multiple of {}",
             absolute(path).display(),
             bytes.len(),
             E::SIZE
-        ))),
+        )),
     }
 }
 
@@ -29,7 +29,7 @@ pub(super) fn dump_offsets(
     options: &DumpLogOptions,
     problems: &mut FileProblems,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let base = base_offset(path)?;
     let bytes = read(path)?;
     let entries: Vec<OffsetEntry> = entries(&bytes);
@@ -38,12 +38,12 @@ pub(super) fn dump_offsets(
     };
     if options.index_sanity_check {
         if last.relative_offset < 0 {
-            return Err(ToolError::Refused(format!(
+            return refuse(format!(
                 "Corrupt index found, index file ({}) has non-zero size but the last offset is {} which is less than the \
                  base offset {base}",
                 absolute(path).display(),
                 base + i64::from(last.relative_offset)
-            )));
+            ));
         }
         is_whole::<OffsetEntry>(path, &bytes, "Index")?;
         return console.line(&format!("{} passed sanity check.", path.display()));
@@ -57,11 +57,11 @@ pub(super) fn dump_offsets(
         let position = u64::try_from(entry.position).unwrap_or(u64::MAX);
         let size_max = u64::from(options.max_message_size.unsigned_abs());
         let Some(found) = FileBatchReader::open(&log, position, size_max)?.next()? else {
-            return Err(ToolError::Refused(format!(
+            return refuse(format!(
                 "There is no whole batch at position {} of {}",
                 entry.position,
                 log.display()
-            )));
+            ));
         };
         if found.header.last_offset() != offset {
             let mismatches = problems.mismatches.entry(absolute(path)).or_default();
@@ -79,7 +79,7 @@ pub(super) fn dump_times(
     options: &DumpLogOptions,
     problems: &mut FileProblems,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let base = base_offset(path)?;
     let bytes = read(path)?;
     let entries: Vec<TimeEntry> = entries(&bytes);
@@ -103,7 +103,9 @@ pub(super) fn dump_times(
             let (all, index, other) = match problem {
                 TimeIndexProblem::NotFound(other) => (&mut problems.not_found, offset, other),
                 TimeIndexProblem::Time(other) => (&mut problems.times, entry.timestamp, other),
-                TimeIndexProblem::Order(other) => (&mut problems.out_of_order, entry.timestamp, other),
+                TimeIndexProblem::Order(other) => {
+                    (&mut problems.out_of_order, entry.timestamp, other)
+                }
             };
             all.entry(absolute(path)).or_default().push((index, other));
         })?;
@@ -129,7 +131,7 @@ fn compare_time(
     offset: i64,
     before: i64,
     mut wrong: impl FnMut(TimeIndexProblem),
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let after = positions.partition_point(|it| it.relative_offset <= entry.relative_offset);
     let at = positions[..after].last();
     let position = at.map_or(0, |it| u64::try_from(it.position).unwrap_or(0));
@@ -163,7 +165,7 @@ fn compare_time(
 }
 
 /// Fails if a broker would not use the time index as it is.
-fn check_times(path: &Path, base: i64, entries: &[TimeEntry]) -> Result<(), ToolError> {
+fn check_times(path: &Path, base: i64, entries: &[TimeEntry]) -> ToolResult {
     let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
         return Ok(());
     };
@@ -174,9 +176,9 @@ fn check_times(path: &Path, base: i64, entries: &[TimeEntry]) -> Result<(), Tool
     } else {
         return Ok(());
     };
-    Err(ToolError::Refused(format!(
+    refuse(format!(
         "Corrupt time index found, time index file ({}) has non-zero size but the last {what} is {found} which is less \
          than the first {what} {less_than}",
         absolute(path).display()
-    )))
+    ))
 }

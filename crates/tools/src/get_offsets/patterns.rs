@@ -1,7 +1,7 @@
 //! Patterns that select partitions: `topic:1`, `topic:0-3` (3 left out), `topic:5-`, `topic:-3`, `:2`.
 
 use super::GetOffsetsOptions;
-use crate::{ToolError, topic_filter::TopicFilter, words};
+use crate::{ToolError, ToolResult, topic_filter::TopicFilter, words};
 
 /// The patterns of the command line. A partition is selected if any of them matches.
 #[derive(Debug)]
@@ -18,9 +18,11 @@ struct PartitionPattern {
 const ALL: (i32, i32) = (0, i32::MAX);
 
 impl PartitionPatterns {
-    pub(super) fn new(options: &GetOffsetsOptions) -> Result<PartitionPatterns, ToolError> {
+    pub(super) fn new(options: &GetOffsetsOptions) -> ToolResult<PartitionPatterns> {
         if let Some(patterns) = &options.topic_partitions {
-            return Ok(PartitionPatterns(patterns.split(',').map(pattern).collect::<Result<_, _>>()?));
+            return Ok(PartitionPatterns(
+                patterns.split(',').map(pattern).collect::<Result<_, _>>()?,
+            ));
         }
         let topic =
             options.topic.as_deref().map(|topic| TopicFilter::new(topic, false)).transpose()?;
@@ -31,7 +33,7 @@ impl PartitionPatterns {
                     let first = number(index, list)?;
                     Ok((first, first.saturating_add(1)))
                 })
-                .collect::<Result<_, ToolError>>()?,
+                .collect::<ToolResult<_>>()?,
         };
         Ok(PartitionPatterns(vec![PartitionPattern { topic, ranges }]))
     }
@@ -45,7 +47,7 @@ impl PartitionPatterns {
     }
 }
 
-fn pattern(text: &str) -> Result<PartitionPattern, ToolError> {
+fn pattern(text: &str) -> ToolResult<PartitionPattern> {
     let text = text.trim();
     let (topic, indexes) = text.split_once(':').unwrap_or((text, ""));
     let bound = |part: &str, missing| match part {
@@ -64,7 +66,7 @@ fn pattern(text: &str) -> Result<PartitionPattern, ToolError> {
     Ok(PartitionPattern { topic, ranges: vec![range] })
 }
 
-fn number(text: &str, whole: &str) -> Result<i32, ToolError> {
+fn number(text: &str, whole: &str) -> ToolResult<i32> {
     text.parse().map_err(|_| {
         ToolError::Refused(format!("Invalid partition '{text}' in '{whole}': a number is expected"))
     })

@@ -7,10 +7,9 @@ use kafka_protocol::messages::{
 };
 use protocol::error::ErrorCode;
 
-use super::{GroupsOptions, selected_groups, scope::TopicScope};
+use super::{GroupsOptions, scope::TopicScope, selected_groups};
 use crate::{
-    ToolError,
-    console::ToolConsole,
+    ToolConsole, ToolResult,
     kinds_of_groups::{self, status},
     table::{fixed, growing},
 };
@@ -20,7 +19,7 @@ pub(super) async fn groups(
     options: &GroupsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let mut deleted = Vec::new();
     let mut kept = Vec::new();
     for id in selected_groups(options, client).await? {
@@ -57,7 +56,7 @@ pub(super) async fn offsets(
     scopes: &[TopicScope],
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let mut rows = Vec::new();
     let mut topics = Vec::new();
     for scope in scopes {

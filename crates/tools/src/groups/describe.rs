@@ -5,23 +5,23 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use client::{Assignment, Client, Error, GroupDescription, LATEST, MemberDescription, TopicPartition};
+use client::{
+    Assignment, Client, Error, GroupDescription, LATEST, MemberDescription, TopicPartition,
+};
 use serde_json::Value;
 
 use super::{GroupsOptions, selected_groups};
 use crate::{
-    ToolError,
-    console::ToolConsole,
-    joined,
+    ToolConsole, ToolResult, joined,
     kinds_of_groups::{COORDINATOR, MEMBER_COUNT, coordinator},
-    table::{TableCell, Table, cells, fixed, growing},
+    table::{Table, TableCell, cells, fixed, growing},
 };
 
 pub(super) async fn run(
     options: &GroupsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     for id in selected_groups(options, client).await? {
         let group = client.describe_group(&id).await.map_err(Error::naming_exception)?;
         warn_of_state(&group, console)?;
@@ -41,7 +41,7 @@ pub(super) async fn run(
 }
 
 /// Warns the reader of the table if the group is empty, rebalancing or dead.
-fn warn_of_state(group: &GroupDescription, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn warn_of_state(group: &GroupDescription, console: &mut ToolConsole) -> ToolResult {
     let id = &group.id;
     match &*group.state {
         "Empty" => {
@@ -58,7 +58,11 @@ fn warn_of_state(group: &GroupDescription, console: &mut ToolConsole) -> Result<
     Ok(())
 }
 
-async fn offsets(group: &GroupDescription, verbose: bool, client: &mut Client) -> Result<Table, ToolError> {
+async fn offsets(
+    group: &GroupDescription,
+    verbose: bool,
+    client: &mut Client,
+) -> ToolResult<Table> {
     let committed = client.committed(&group.id).await?;
     let assigned: BTreeSet<TopicPartition> =
         group.members.iter().flat_map(|member| partitions(&member.assignment)).collect();
@@ -160,7 +164,7 @@ fn busiest_first(group: &GroupDescription) -> Vec<&MemberDescription> {
     members
 }
 
-async fn state(group: &GroupDescription, verbose: bool, client: &mut Client) -> Result<Table, ToolError> {
+async fn state(group: &GroupDescription, verbose: bool, client: &mut Client) -> ToolResult<Table> {
     let columns = vec![
         growing("GROUP", 15),
         COORDINATOR,

@@ -5,8 +5,7 @@ use kafka_protocol::messages::list_groups_response::ListedGroup;
 
 use super::GroupsOptions;
 use crate::{
-    ToolError,
-    console::ToolConsole,
+    ToolConsole, ToolError, ToolResult,
     table::{fixed, growing},
     words,
 };
@@ -28,7 +27,7 @@ pub(super) async fn run(
     options: &GroupsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let states = parse_names(options.state.as_deref(), &STATES, "state")?;
     let types = parse_names(options.kind.as_deref(), &TYPES, "types")?;
     let groups = client.list_groups(&states, &types).await?;
@@ -64,7 +63,7 @@ pub(super) fn is_consumer_group(group: &ListedGroup) -> bool {
 }
 
 /// Parses the list after `--state` or `--type` into names from `known`, ignoring case.
-fn parse_names(list: Option<&str>, known: &[&str], what: &str) -> Result<Vec<String>, ToolError> {
+fn parse_names(list: Option<&str>, known: &[&str], what: &str) -> ToolResult<Vec<String>> {
     let list = list.unwrap_or_default();
     words(list)
         .map(|word| {

@@ -8,11 +8,10 @@ use std::{
 };
 
 use client::{Client, Error};
-use network::text_file;
 use protocol::error::ErrorCode;
 
 use super::{csv, reset::OffsetsByPartition};
-use crate::ToolError;
+use crate::{ToolError, ToolResult};
 
 #[derive(Debug, PartialEq, Eq)]
 struct OffsetRow {
@@ -29,10 +28,8 @@ pub(super) async fn read(
     path: &Path,
     groups: &[String],
     client: &mut Client,
-) -> Result<BTreeMap<String, OffsetsByPartition>, ToolError> {
-    let text = text_file::read(path).map_err(|err| {
-        ToolError::Refused(format!("Unable to read file {}: {err}", path.display()))
-    })?;
+) -> ToolResult<BTreeMap<String, OffsetsByPartition>> {
+    let text = crate::json_file::read(path)?;
     let wrong = |(line, why)| ToolError::Refused(format!("{}:{line}: {why}", path.display()));
     let mut partitions: BTreeMap<String, Vec<i32>> = BTreeMap::new();
     let mut offsets: BTreeMap<String, OffsetsByPartition> = BTreeMap::new();
@@ -118,8 +115,13 @@ mod tests {
     #[test]
     fn headings_and_the_rows_of_other_groups_are_passed_over() {
         let text = "Group,Topic,Partition,Offset\nother,gone,0,1\ng,t,2,3\n";
-        let row =
-            OffsetRow { line: 3, group: "g".to_owned(), topic: "t".to_owned(), index: 2, offset: 3 };
+        let row = OffsetRow {
+            line: 3,
+            group: "g".to_owned(),
+            topic: "t".to_owned(),
+            index: 2,
+            offset: 3,
+        };
         assert_eq!(parse(text, &["g".to_owned()]), Ok(vec![row]));
     }
 

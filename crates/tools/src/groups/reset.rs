@@ -8,14 +8,12 @@ use network::clock;
 use protocol::error::ErrorCode;
 
 use super::{
-    GroupsOptions, selected_groups, csv, offsets_file,
+    GroupsOptions, csv, offsets_file,
     scope::{self, TopicScope},
-    time,
+    selected_groups, time,
 };
 use crate::{
-    ToolError,
-    console::ToolConsole,
-    not_together,
+    ToolConsole, ToolError, ToolResult, not_together, refuse,
     table::{fixed, growing},
     usage,
 };
@@ -74,7 +72,11 @@ pub(crate) type OffsetsByPartition = BTreeMap<TopicPartition, i64>;
 
 impl ResetPlan {
     /// Makes the plan from the options. If `all` is true, it covers all topics of the group.
-    pub(crate) fn new(options: &ResetOptions, topics: &[String], all: bool) -> Result<ResetPlan, ToolError> {
+    pub(crate) fn new(
+        options: &ResetOptions,
+        topics: &[String],
+        all: bool,
+    ) -> ToolResult<ResetPlan> {
         let datetime = options.to_datetime.as_deref().map(time::parse_datetime);
         let datetime = datetime.transpose().map_err(ToolError::Refused)?;
         let span = options.by_duration.as_deref().map(time::parse_duration);
@@ -114,7 +116,7 @@ pub(super) async fn run(
     options: &GroupsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let groups = selected_groups(options, client).await?;
     let file = plan.file(&groups, client).await?;
     let mut planned: BTreeMap<String, OffsetsByPartition> = BTreeMap::new();
@@ -155,7 +157,7 @@ impl ResetPlan {
         &self,
         groups: &[String],
         client: &mut Client,
-    ) -> Result<Option<OffsetsByGroup>, ToolError> {
+    ) -> ToolResult<Option<OffsetsByGroup>> {
         let ResetScenario::File(path) = &self.goal else {
             return Ok(None);
         };
@@ -169,7 +171,7 @@ impl ResetPlan {
         file: Option<&OffsetsByGroup>,
         client: &mut Client,
         console: &mut ToolConsole,
-    ) -> Result<Option<OffsetsByPartition>, ToolError> {
+    ) -> ToolResult<Option<OffsetsByPartition>> {
         let Some(file) = file else {
             return new_offsets(self, group, client, console).await.map(Some);
         };
@@ -185,7 +187,7 @@ pub(crate) async fn commit(
     group: &str,
     offsets: &OffsetsByPartition,
     client: &mut Client,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     if offsets.is_empty() {
         return Ok(());
     }
@@ -211,7 +213,7 @@ pub(crate) fn rows(planned: &BTreeMap<String, OffsetsByPartition>) -> Vec<Vec<St
     rows
 }
 
-fn show(planned: &BTreeMap<String, OffsetsByPartition>, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn show(planned: &BTreeMap<String, OffsetsByPartition>, console: &mut ToolConsole) -> ToolResult {
     let columns = [
         growing("GROUP", 15),
         growing("TOPIC", 15),
@@ -226,7 +228,7 @@ pub(crate) fn export(
     planned: &BTreeMap<String, OffsetsByPartition>,
     single: bool,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     for (group, offsets) in planned {
         for ((topic, index), offset) in offsets {
             let names: [&str; 2] = [group, topic];
@@ -242,7 +244,7 @@ async fn new_offsets(
     group: &str,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<OffsetsByPartition, ToolError> {
+) -> ToolResult<OffsetsByPartition> {
     let committed: OffsetsByPartition = match (&plan.scopes, &plan.goal) {
         (None, _) | (_, ResetScenario::Current | ResetScenario::ShiftBy(_)) => {
             let committed = client.committed(group).await?;
@@ -277,10 +279,10 @@ async fn new_offsets(
         ResetScenario::ShiftBy(count) => {
             let shifted = |partition: &TopicPartition| match committed.get(partition) {
                 Some(offset) => Ok((partition.clone(), offset.saturating_add(*count))),
-                None => Err(ToolError::Refused(format!(
+                None => refuse(format!(
                     "Cannot shift offset for partition {}-{} since there is no current committed offset",
                     partition.0, partition.1
-                ))),
+                )),
             };
             let wanted = partitions.iter().map(shifted).collect::<Result<_, _>>()?;
             clamp(&wanted, client, console).await
@@ -291,7 +293,10 @@ async fn new_offsets(
 }
 
 /// Pairs each partition with the same timestamp or offset.
-pub(crate) fn all_at<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>, at: i64) -> OffsetsByPartition {
+pub(crate) fn all_at<'a>(
+    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+    at: i64,
+) -> OffsetsByPartition {
     partitions.into_iter().map(|it| (it.clone(), at)).collect()
 }
 
@@ -302,7 +307,10 @@ pub(crate) fn without_match(offsets: &OffsetsByPartition) -> OffsetsByPartition 
 }
 
 /// Looks up the offset for each partition's timestamp, which may be [`EARLIEST`] or [`LATEST`].
-pub(crate) async fn list_offsets(wanted: &OffsetsByPartition, client: &mut Client) -> Result<OffsetsByPartition, ToolError> {
+pub(crate) async fn list_offsets(
+    wanted: &OffsetsByPartition,
+    client: &mut Client,
+) -> ToolResult<OffsetsByPartition> {
     let responses = client.list_offsets(wanted).await?;
     let offset = |(partition, listed): (TopicPartition, Result<client::ListedOffset, _>)| {
         Ok((partition, listed.map_err(Error::Refused)?.offset))
@@ -314,7 +322,7 @@ async fn by_time(
     wanted: &OffsetsByPartition,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<OffsetsByPartition, ToolError> {
+) -> ToolResult<OffsetsByPartition> {
     let mut offsets = list_offsets(wanted, client).await?;
     let none = without_match(&offsets);
     for (topic, index) in none.keys() {
@@ -331,7 +339,7 @@ async fn clamp(
     wanted: &OffsetsByPartition,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<OffsetsByPartition, ToolError> {
+) -> ToolResult<OffsetsByPartition> {
     let starts = list_offsets(&all_at(wanted.keys(), EARLIEST), client).await?;
     let ends = list_offsets(&all_at(wanted.keys(), LATEST), client).await?;
     let mut offsets = OffsetsByPartition::new();

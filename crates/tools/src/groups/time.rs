@@ -53,17 +53,12 @@ fn time_of_day(clock: &str) -> Option<i64> {
     let mut parts = clock.split(':');
     let hours = number(parts.next()?, 0..=23)?;
     let minutes = number(parts.next()?, 0..=59)?;
-    let (seconds, fraction) = match parts.next()?.split_once('.') {
-        Some((seconds, fraction)) => (seconds.to_owned(), fraction.to_owned()),
-        None if clock.matches(':').count() == 2 => {
-            (clock.rsplit(':').next()?.to_owned(), String::new())
-        }
-        None => return None,
-    };
+    let seconds = parts.next()?;
+    let (seconds, fraction) = seconds.split_once('.').unwrap_or((seconds, ""));
     if parts.next().is_some() || 3 < fraction.len() {
         return None;
     }
-    let seconds = number(&seconds, 0..=59)?;
+    let seconds = number(seconds, 0..=59)?;
     let ms = number(&format!("{fraction:0<3}"), 0..=999)?;
     Some(((hours * 60 + minutes) * 60 + seconds) * 1000 + ms)
 }

@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use controller::decisions::recovery::description::{LeaderlessPartition, DescribedReplica};
+use controller::decisions::recovery::description::{DescribedReplica, LeaderlessPartition};
 use kafka_protocol::messages::ElectLeadersResponse;
 
 use crate::{
-    ToolError,
-    console::ToolConsole,
+    ToolConsole, ToolResult,
     table::{TableCell, TableColumn, cells, fixed, growing, json_only, known},
 };
 
@@ -30,9 +29,10 @@ pub(super) fn print(
     response: &ElectLeadersResponse,
     wanted: Option<Vec<(String, i32)>>,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let wanted = wanted.map(BTreeSet::from_iter);
-    let mut by_reason: BTreeMap<String, BTreeMap<(&str, i32), Vec<DescribedReplica>>> = BTreeMap::new();
+    let mut by_reason: BTreeMap<String, BTreeMap<(&str, i32), Vec<DescribedReplica>>> =
+        BTreeMap::new();
     for (topic, index, it) in LeaderlessPartition::all_in(response) {
         if wanted.as_ref().is_none_or(|wanted| wanted.contains(&(topic.to_owned(), index))) {
             by_reason.entry(it.waits_for).or_default().insert((topic, index), it.replicas);

@@ -26,12 +26,9 @@ use tokio::task::JoinSet;
 
 use super::{
     CLIENT_ID,
-    facts::{ClusterFacts, FailedRequest, NodeFacts, MetadataLag, NodeSoftware},
+    facts::{ClusterFacts, FailedRequest, MetadataLag, NodeFacts, NodeSoftware},
 };
-use crate::{
-    configs::{ConfigResourceType},
-    quorum, words,
-};
+use crate::{configs::ConfigResourceType, quorum, words};
 
 /// The timeout of a connection, and of a request that a broker forwards. A broker would wait for an active controller for a minute.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -426,7 +423,9 @@ impl ClusterSurvey {
             let value = it.value.as_ref().map(|it| it.to_string());
             match (it.source, value) {
                 (DYNAMIC_BROKER, value) => _ = self.cluster.node(id).dynamic.insert(key, value),
-                (DYNAMIC_DEFAULT_BROKER, value) => _ = self.cluster.broker_defaults.insert(key, value),
+                (DYNAMIC_DEFAULT_BROKER, value) => {
+                    _ = self.cluster.broker_defaults.insert(key, value)
+                }
                 (STATIC, Some(value)) => _ = self.cluster.node(id).started_with.insert(key, value),
                 _ => (),
             }
@@ -448,7 +447,12 @@ impl ClusterSurvey {
         &mut self,
         id: i32,
     ) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
-        let request = client::describe_configs_request(ConfigResourceType::Broker.resource(), &[id.to_string()], None).with_include_synonyms(true);
+        let request = client::describe_configs_request(
+            ConfigResourceType::Broker.resource(),
+            &[id.to_string()],
+            None,
+        )
+        .with_include_synonyms(true);
         let results = self.client.at(id, 4, &request).await?.results;
         let entries: Result<Vec<_>, _> = results.into_iter().map(entries).collect();
         Ok(entries?.concat())
@@ -456,7 +460,19 @@ impl ClusterSurvey {
 
     async fn read_topic_settings(&mut self, names: &[String]) -> Result<(), Error> {
         let mut outcome = Ok(());
-        for result in self.client.any(4, &client::describe_configs_request(ConfigResourceType::Topic.resource(), names, None)).await?.results {
+        for result in self
+            .client
+            .any(
+                4,
+                &client::describe_configs_request(
+                    ConfigResourceType::Topic.resource(),
+                    names,
+                    None,
+                ),
+            )
+            .await?
+            .results
+        {
             let name = result.resource_name.to_string();
             if result.error_code == ErrorCode::UnknownTopicOrPartition.code() {
                 self.cluster.topics.remove(&name);

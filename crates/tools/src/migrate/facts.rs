@@ -197,7 +197,9 @@ impl NodeSoftware {
         let mut keys = response.api_keys.iter();
         let is_old = keys.any(|it| it.api_key == ApiKey::Fetch as i16 && it.min_version == 0);
         match Program::of(response) {
-            Program::Sordini { version, part } if !is_old => NodeSoftware::Sordini { version, part },
+            Program::Sordini { version, part } if !is_old => {
+                NodeSoftware::Sordini { version, part }
+            }
             _ => {
                 let mut features = response.supported_features.iter();
                 let feature = features.find(|it| *it.name == *METADATA_VERSION);

@@ -15,7 +15,10 @@ use security::{sasl::client::SaslCredentials, tls};
 
 use super::{
     cluster::connect,
-    facts::{ClusterFacts, DirectoryContents, DirectoryFacts, NodeFacts, NodeFile, NodeSoftware, SettingValues},
+    facts::{
+        ClusterFacts, DirectoryContents, DirectoryFacts, NodeFacts, NodeFile, NodeSoftware,
+        SettingValues,
+    },
     metadata_log,
 };
 use crate::words;
@@ -29,8 +32,12 @@ type AddressOf = fn(&NodeFacts) -> Option<String>;
 /// Reads a file as a node with only these variables would.
 pub(super) fn read(path: &Path, environment: &[(String, String)], cluster_id: &str) -> NodeFile {
     let (config, refusals) = load(path, environment);
-    let mut file =
-        NodeFile { path: path.to_owned(), values: file_values(path), refusals, ..NodeFile::default() };
+    let mut file = NodeFile {
+        path: path.to_owned(),
+        values: file_values(path),
+        refusals,
+        ..NodeFile::default()
+    };
     for (key, value, origin) in config.iter().flat_map(Config::effective) {
         if origin.is_some_and(|it| *it != Origin::BuiltIn) {
             file.values.insert(key.to_owned(), value);
@@ -90,7 +97,8 @@ fn look_into(dir: &Path, cluster_id: &str, node_id: i32) -> Result<DirectoryFact
     if !meta.try_exists().map_err(|err| err.to_string())? {
         return Ok(DirectoryFacts::Remote);
     }
-    let meta = SettingValues::from_iter(client::literal_properties(&meta).map_err(|err| err.to_string())?);
+    let meta =
+        SettingValues::from_iter(client::literal_properties(&meta).map_err(|err| err.to_string())?);
     let value = |key: &str| meta.get(key).map(|it| it.trim());
     let id = value("node.id").or(value("broker.id"));
     if value("cluster.id") != Some(cluster_id) || id != Some(&node_id.to_string()) {

@@ -67,7 +67,8 @@ pub(super) fn report(findings: &[MigrationFinding]) -> Vec<String> {
         lines.push(String::new());
     }
     let count = |kind| merged.iter().filter(|((it, ..), _)| *it == kind).count();
-    let [obstacles, unchecked, notes] = [FindingKind::Obstacle, FindingKind::Unchecked, FindingKind::Note].map(count);
+    let [obstacles, unchecked, notes] =
+        [FindingKind::Obstacle, FindingKind::Unchecked, FindingKind::Note].map(count);
     let verdict = match (obstacles, unchecked) {
         (0, 0) => "The cluster can move.",
         (0, _) => "The check is incomplete.",
@@ -98,8 +99,9 @@ pub(super) fn short_list(items: &[impl AsRef<str>]) -> String {
 #[cfg(test)]
 #[track_caller]
 pub(super) fn assert_findings(findings: &[MigrationFinding], wanted: &[(FindingKind, &str)]) {
-    let matches =
-        |(it, (kind, text)): (&MigrationFinding, &(FindingKind, &str))| it.kind == *kind && it.fact.contains(text);
+    let matches = |(it, (kind, text)): (&MigrationFinding, &(FindingKind, &str))| {
+        it.kind == *kind && it.fact.contains(text)
+    };
     let are_equal = findings.len() == wanted.len() && findings.iter().zip(wanted).all(matches);
     assert!(are_equal, "wanted {wanted:?}, found {findings:#?}");
 }

@@ -5,9 +5,8 @@ use protocol::program::Part;
 use super::{
     facts::{ClusterFacts, NodeFacts},
     finding::{
-        MigrationFinding,
         FindingKind::{Obstacle, Unchecked},
-        short_list,
+        MigrationFinding, short_list,
     },
 };
 

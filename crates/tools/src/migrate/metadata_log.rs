@@ -5,7 +5,7 @@ use std::path::Path;
 use protocol::records::metadata::MetadataRecord;
 
 use super::{facts::MetadataLogFacts, files::names};
-use crate::{ToolError, dump_log::batches::FileBatchReader};
+use crate::{ToolError, ToolResult, dump_log::batches::FileBatchReader};
 
 pub(super) const LOG_NAME: &str = "__cluster_metadata-0";
 
@@ -41,7 +41,7 @@ pub(super) fn read(log_dir: &Path) -> Result<Option<MetadataLogFacts>, String> {
 }
 
 /// Applies the batches of a file that end after the offset `from`. Every failure is [`ToolError::Refused`].
-fn replay(path: &Path, from: i64, metadata: &mut MetadataLogFacts) -> Result<(), ToolError> {
+fn replay(path: &Path, from: i64, metadata: &mut MetadataLogFacts) -> ToolResult {
     let mut batches = FileBatchReader::open(path, 0, u64::MAX)?;
     while let Some(found) = batches.next()? {
         if found.header.is_control() || found.header.next_offset() <= from {

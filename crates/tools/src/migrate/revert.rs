@@ -27,9 +27,9 @@ use super::{
     metadata_log::{self, LOG_NAME},
     releases::KafkaRelease,
 };
-use crate::{ToolError, console::ToolConsole, refuse};
+use crate::{ToolConsole, ToolError, ToolResult, refuse};
 
-pub(super) fn run(file: &Path, release: KafkaRelease, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) fn run(file: &Path, release: KafkaRelease, console: &mut ToolConsole) -> ToolResult {
     let config = crate::storage::load(Some(file.to_owned()))?;
     let id = config.node_id;
     let disk = disk::real();

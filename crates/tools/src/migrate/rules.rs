@@ -7,9 +7,8 @@ use cluster::METADATA_VERSION;
 use super::{
     facts::{ClusterFacts, DirectoryContents, DirectoryFacts, NodeFacts, NodeFile, NodeSoftware},
     finding::{
-        MigrationFinding,
         FindingKind::{Note, Obstacle, Unchecked},
-        short_list,
+        MigrationFinding, short_list,
     },
     health, releases, settings, status,
 };
@@ -314,7 +313,10 @@ mod tests {
 
     /// Three nodes of Apache Kafka 4.4 on this machine, with `change`. The note on JMX is left out.
     #[track_caller]
-    fn check(change: impl FnOnce(&mut ClusterFacts, &mut Vec<NodeFile>), wanted: &[(FindingKind, &str)]) {
+    fn check(
+        change: impl FnOnce(&mut ClusterFacts, &mut Vec<NodeFile>),
+        wanted: &[(FindingKind, &str)],
+    ) {
         let file = |id: i32| {
             let mut file = NodeFile {
                 path: format!("{id}.properties").into(),
@@ -339,7 +341,8 @@ mod tests {
     }
 
     fn local(change: impl FnOnce(&mut DirectoryContents)) -> DirectoryFacts {
-        let mut contents = DirectoryContents { version: "1".to_owned(), ..DirectoryContents::default() };
+        let mut contents =
+            DirectoryContents { version: "1".to_owned(), ..DirectoryContents::default() };
         change(&mut contents);
         DirectoryFacts::Local(contents)
     }
@@ -348,7 +351,9 @@ mod tests {
     fn releases_and_levels_must_be_known() {
         check(|_, _| (), &[]);
         let release = |level| {
-            move |it: &mut ClusterFacts, _: &mut _| it.node(2).software = Some(NodeSoftware::Kafka(level))
+            move |it: &mut ClusterFacts, _: &mut _| {
+                it.node(2).software = Some(NodeSoftware::Kafka(level))
+            }
         };
         check(release(20), &[(Obstacle, "older than")]);
         check(release(34), &[(Obstacle, "newer than")]);
@@ -377,7 +382,8 @@ mod tests {
         check(|_, it| set(&mut it[0], "process.roles", ""), &[(Obstacle, "no process.roles")]);
         let old = local(|it| it.version = "0".to_owned());
         check(|_, it| it[0].dirs[0].1 = old, &[(Obstacle, "meta.properties")]);
-        let metadata = MetadataLogFacts { is_leaving_zookeeper: true, ..MetadataLogFacts::default() };
+        let metadata =
+            MetadataLogFacts { is_leaving_zookeeper: true, ..MetadataLogFacts::default() };
         let leaving = local(|it| it.metadata = Some(metadata));
         check(|_, it| it[0].dirs[0].1 = leaving, &[(Obstacle, "not finalized")]);
     }
@@ -450,7 +456,8 @@ mod tests {
     fn a_topic_without_a_spare_replica_is_noted() {
         let add = |replica_count, min_insync_replicas| {
             move |it: &mut ClusterFacts, _: &mut _| {
-                let topic = TopicFacts { replica_count, min_insync_replicas, ..TopicFacts::default() };
+                let topic =
+                    TopicFacts { replica_count, min_insync_replicas, ..TopicFacts::default() };
                 it.topics.insert("a".to_owned(), topic);
             }
         };

@@ -11,9 +11,8 @@ use security::{principal::Principal, sasl::SaslMechanism, tls::ClientAuth};
 use super::{
     facts::{ClusterFacts, DynamicSettings, NodeFacts, NodeFile, SettingValues},
     finding::{
-        MigrationFinding,
         FindingKind::{self, Note, Obstacle},
-        short_list,
+        MigrationFinding, short_list,
     },
     releases, tiering,
 };
@@ -96,7 +95,12 @@ fn check_file(file: &NodeFile) -> Vec<MigrationFinding> {
 }
 
 /// Reports the Java classes that sordini would ignore. The keys in `refusals` are skipped, because they are reported already.
-fn check_plug_ins(id: Option<i32>, values: &SettingValues, place: &str, refusals: &[String]) -> Vec<MigrationFinding> {
+fn check_plug_ins(
+    id: Option<i32>,
+    values: &SettingValues,
+    place: &str,
+    refusals: &[String],
+) -> Vec<MigrationFinding> {
     let mut found = Vec::new();
     for (key, value) in values {
         let is_meant = |name: &str| {
@@ -122,7 +126,12 @@ fn check_plug_ins(id: Option<i32>, values: &SettingValues, place: &str, refusals
     found
 }
 
-fn check_broker(cluster: &ClusterFacts, id: i32, node: &NodeFacts, files: &[NodeFile]) -> Vec<MigrationFinding> {
+fn check_broker(
+    cluster: &ClusterFacts,
+    id: i32,
+    node: &NodeFacts,
+    files: &[NodeFile],
+) -> Vec<MigrationFinding> {
     let file = files.iter().find(|file| file.id == Some(id));
     let (all, mut hidden) = revealed(&cluster.broker_defaults, "", files);
     let (own, hidden_own) = revealed(&node.dynamic, &id.to_string(), files);
@@ -175,7 +184,11 @@ fn check_broker(cluster: &ClusterFacts, id: i32, node: &NodeFacts, files: &[Node
 /// Returns the dynamic values of `broker`, and the keys whose values stay hidden.
 ///
 /// A controller's log has the values as they are stored: with secrets, and with references to config providers unresolved.
-fn revealed(dynamic: &DynamicSettings, broker: &str, files: &[NodeFile]) -> (SettingValues, Vec<String>) {
+fn revealed(
+    dynamic: &DynamicSettings,
+    broker: &str,
+    files: &[NodeFile],
+) -> (SettingValues, Vec<String>) {
     let controllers = files.iter().filter(|it| it.value("process.roles").contains("controller"));
     let mut logs = controllers.flat_map(NodeFile::contents);
     let stored = logs.find_map(|it| it.metadata.as_ref()?.broker_settings.get(broker));
@@ -230,7 +243,8 @@ fn check_super_users(files: &[NodeFile]) -> Vec<MigrationFinding> {
 fn principal(config: &Config) -> Option<Principal> {
     let credentials = &config.controller_credentials;
     if let Some(credentials) = credentials {
-        let is_named = matches!(credentials.mechanism(), SaslMechanism::Plain | SaslMechanism::Scram(_));
+        let is_named =
+            matches!(credentials.mechanism(), SaslMechanism::Plain | SaslMechanism::Scram(_));
         return is_named.then(|| Principal::user(credentials.user()));
     }
     let tls = config.tls.get(config.controller_listener_name.as_ref()?);
@@ -337,7 +351,8 @@ mod tests {
             broker_settings: [("1".to_owned(), values("a=secret b=${x:y} c=old gone=1"))].into(),
             ..MetadataLogFacts::default()
         };
-        let contents = DirectoryContents { metadata: Some(metadata), ..DirectoryContents::default() };
+        let contents =
+            DirectoryContents { metadata: Some(metadata), ..DirectoryContents::default() };
         let mut file = file("process.roles=controller");
         file.dirs.push(("/data".into(), DirectoryFacts::Local(contents)));
         assert_eq!(

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{
     facts::{ClusterFacts, NodeFacts, NodeSoftware},
-    finding::{MigrationFinding, FindingKind, nodes},
+    finding::{FindingKind, MigrationFinding, nodes},
     health,
     releases::KafkaRelease,
 };
@@ -44,8 +44,13 @@ pub(super) struct MigrationStatus {
 
 impl MigrationStatus {
     /// Judges the cluster. `release` is the release to go back to. Without it, the oldest release that runs in the cluster counts.
-    pub(super) fn of(cluster: &ClusterFacts, direction: MigrationDirection, release: Option<KafkaRelease>) -> MigrationStatus {
-        let release = release.or_else(|| cluster.nodes.values().filter_map(NodeFacts::release).min());
+    pub(super) fn of(
+        cluster: &ClusterFacts,
+        direction: MigrationDirection,
+        release: Option<KafkaRelease>,
+    ) -> MigrationStatus {
+        let release =
+            release.or_else(|| cluster.nodes.values().filter_map(NodeFacts::release).min());
         let way_back = way_back(cluster, release);
         let left = nodes_to_swap(cluster, direction);
         let mut reasons = health::findings(cluster);
@@ -219,7 +224,8 @@ The way back to Apache Kafka 3.9 is open. It stays open while no feature level i
 
     #[test]
     fn json_has_the_order_to_swap_and_null_for_what_is_unknown() {
-        let json = MigrationStatus::of(&ClusterFacts::sample("3bc wbc 3c sb ?c"), Forward, None).json;
+        let json =
+            MigrationStatus::of(&ClusterFacts::sample("3bc wbc 3c sb ?c"), Forward, None).json;
         assert_eq!((&json["nodes_to_swap"], &json["is_ready"]), (&json!([3, 1]), &json!(false)));
         let waiting = json!({
             "node": 2, "roles": ["broker", "controller"], "program": "sordini", "version": "1.2.3", "quorum": "waiting", "lag": null
@@ -268,7 +274,8 @@ The way back to Apache Kafka 3.9 is open. It stays open while no feature level i
         let mut cluster = ClusterFacts::sample("sbc");
         cluster.features.insert("group.version".to_owned(), 1);
         let status = |direction, release: &str| {
-            let status = MigrationStatus::of(&cluster, direction, KafkaRelease::named(release).ok());
+            let status =
+                MigrationStatus::of(&cluster, direction, KafkaRelease::named(release).ok());
             (status.is_ready, status.lines.join("\n"))
         };
         let (is_ready, text) = status(Back, "3.9");

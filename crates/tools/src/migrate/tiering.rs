@@ -9,9 +9,8 @@ use tiered::metadata::TOPIC;
 use super::{
     facts::{ClusterFacts, NodeFile, SettingValues},
     finding::{
-        MigrationFinding,
         FindingKind::{Note, Obstacle},
-        short_list,
+        MigrationFinding, short_list,
     },
 };
 

@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use clap::Args;
-use client::registry::{SchemaEntry, LATEST, RegistryClient};
+use client::registry::{LATEST, RegistryClient, SchemaEntry};
 use registry::{
     framing,
-    schema::{SchemaType, ParsedSchema},
+    schema::{ParsedSchema, SchemaType},
 };
 
 use super::lines::{self, ParsedLine};
-use crate::{ToolError, references};
+use crate::{ToolError, ToolResult, references, usage};
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -62,18 +62,19 @@ impl SchemaEncoder {
         options: &SchemaOptions,
         topic: &str,
         format: &lines::LineFormat,
-    ) -> Result<Self, ToolError> {
+    ) -> ToolResult<Self> {
         let names_key = options.key_subject.is_some()
             || options.key_schema_id.is_some()
             || options.key_message.is_some();
         if names_key && !format.parses_key() {
             let why = "A schema of keys needs --reader-property parse.key=true";
-            return Err(ToolError::Usage(why.to_owned()));
+            return usage(why.to_owned());
         }
         let subject = options.value_subject.clone();
         let subject = subject.unwrap_or_else(|| format!("{topic}-value"));
         let entry = entry(registry, &subject, options.value_schema_id).await?;
-        let value = SchemaSerializer::new(registry, entry, options.value_message.as_deref()).await?;
+        let value =
+            SchemaSerializer::new(registry, entry, options.value_message.as_deref()).await?;
         if !format.parses_key() {
             return Ok(Self { key: None, value });
         }
@@ -81,7 +82,9 @@ impl SchemaEncoder {
         let subject = subject.unwrap_or_else(|| format!("{topic}-key"));
         let key = match self::entry(registry, &subject, options.key_schema_id).await {
             Err(err) if err.is_not_found() && !names_key => None,
-            entry => Some(SchemaSerializer::new(registry, entry?, options.key_message.as_deref()).await?),
+            entry => {
+                Some(SchemaSerializer::new(registry, entry?, options.key_message.as_deref()).await?)
+            }
         };
         Ok(Self { key, value })
     }
@@ -132,7 +135,7 @@ impl SchemaSerializer {
         registry: &mut RegistryClient,
         entry: SchemaEntry,
         message: Option<&str>,
-    ) -> Result<Self, ToolError> {
+    ) -> ToolResult<Self> {
         let no_id = || ToolError::Refused("The registry's response has no schema id".to_owned());
         let id = entry.id.ok_or_else(no_id)?;
         let schema = references::parse(registry, entry).await?;

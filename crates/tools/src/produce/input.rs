@@ -71,7 +71,8 @@ mod tests {
     fn lines_end_with_lf_cr_or_both() {
         let text = "one\rtwo\r\nthree\n\rfive\r\r\nsix";
         for buffer_size in [1, 2, 3, 100] {
-            let mut input = LineReader::new(BufReader::with_capacity(buffer_size, text.as_bytes()), 5);
+            let mut input =
+                LineReader::new(BufReader::with_capacity(buffer_size, text.as_bytes()), 5);
             let lines = std::iter::from_fn(|| input.line().expect("text"));
             let lines: Vec<String> =
                 lines.map(|line| String::from_utf8(line).expect("text")).collect();

@@ -61,38 +61,19 @@ impl LineFormat {
 
     /// Refuses separators that could not be told apart.
     pub(super) fn check(&self) -> Result<(), String> {
-        let same = [
-            (
-                "headers.delimiter",
-                &self.headers_delimiter,
-                "headers.separator",
-                &self.headers_separator,
-            ),
-            (
-                "headers.delimiter",
-                &self.headers_delimiter,
-                "headers.key.separator",
-                &self.headers_key_separator,
-            ),
-            (
-                "headers.separator",
-                &self.headers_separator,
-                "headers.key.separator",
-                &self.headers_key_separator,
-            ),
+        let separators = [
+            ("key.separator", &self.key_separator),
+            ("headers.delimiter", &self.headers_delimiter),
+            ("headers.separator", &self.headers_separator),
+            ("headers.key.separator", &self.headers_key_separator),
         ];
-        for (first, a, second, b) in same {
+        let [_, delimiter, between, key] = separators;
+        for ((first, a), (second, b)) in [(delimiter, between), (delimiter, key), (between, key)] {
             if self.parse_headers && a == b {
                 return Err(format!("{first} and {second} may not be equal"));
             }
         }
-        let markers = [
-            (&self.key_separator, "key.separator"),
-            (&self.headers_delimiter, "headers.delimiter"),
-            (&self.headers_separator, "headers.separator"),
-            (&self.headers_key_separator, "headers.key.separator"),
-        ];
-        for (separator, name) in markers {
+        for (name, separator) in separators {
             if self.null_marker.as_ref() == Some(separator) {
                 return Err(format!("null.marker and {name} may not be equal"));
             }

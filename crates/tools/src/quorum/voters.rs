@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use clap::Args;
-use client::{Client, BrokerError, refused};
+use client::{BrokerError, Client, refused};
 use config::{Config, Origin};
 use kafka_protocol::{
     messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, add_raft_voter_request::Listener},
@@ -17,7 +17,9 @@ use storage::{
 use uuid::Uuid;
 
 use super::{CLIENT_ID, endpoint_text};
-use crate::{BrokerOrControllerOptions, ToolError, console::ToolConsole, joined, storage::load};
+use crate::{
+    BrokerOrControllerOptions, ToolConsole, ToolError, ToolResult, joined, refuse, storage::load,
+};
 
 const INVALID_FILE: &str = "Is this a valid controller configuration file?";
 
@@ -41,7 +43,7 @@ pub(super) async fn add(
     connection: &BrokerOrControllerOptions,
     dry_run: bool,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let config = controller_config(connection)?;
     let (cluster_id, directory) = metadata_directory(&config)?;
     let endpoints = &config.advertised_controller_listeners;
@@ -78,11 +80,11 @@ pub(super) async fn remove(
     connection: &BrokerOrControllerOptions,
     removal: &RemoveControllerOptions,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let id = removal.controller_id;
     let text = &removal.controller_directory_id;
     if id < 0 {
-        return Err(ToolError::Refused(format!("Invalid negative --controller-id: {id}")));
+        return refuse(format!("Invalid negative --controller-id: {id}"));
     }
     let directory = decode_uuid(text).ok_or_else(|| {
         ToolError::Refused(format!(
@@ -131,7 +133,7 @@ pub(super) async fn remove(
 }
 
 /// Returns the configuration of the controller to add. In a container it may consist of variables alone.
-fn controller_config(connection: &BrokerOrControllerOptions) -> Result<Config, ToolError> {
+fn controller_config(connection: &BrokerOrControllerOptions) -> ToolResult<Config> {
     let file = &connection.common.command_config;
     let config = load(file.clone())?;
     let why = if config.origin("node.id").is_none_or(|it| it == Origin::BuiltIn) {
@@ -148,11 +150,11 @@ fn controller_config(connection: &BrokerOrControllerOptions) -> Result<Config, T
     } else {
         return Ok(config);
     };
-    Err(ToolError::Refused(why))
+    refuse(why)
 }
 
 /// Returns the cluster id and the directory id in `meta.properties` of the controller's metadata directory.
-fn metadata_directory(config: &Config) -> Result<(String, Uuid), ToolError> {
+fn metadata_directory(config: &Config) -> ToolResult<(String, Uuid)> {
     let disk = disk::real();
     let path = &config.metadata_log_dir;
     let failed = |err: storage::error::Error| ToolError::Refused(err.to_string());
@@ -179,7 +181,7 @@ pub(crate) enum VoteRemoval {
 }
 
 /// Removes node `id` from the voters, if it is one and that is possible.
-pub(crate) async fn remove_vote(client: &mut Client, id: i32) -> Result<VoteRemoval, ToolError> {
+pub(crate) async fn remove_vote(client: &mut Client, id: i32) -> ToolResult<VoteRemoval> {
     let (quorum, _) = super::state(client).await?;
     let directory = match quorum.current_voters.iter().find(|it| it.replica_id.0 == id) {
         None => return Ok(VoteRemoval::None),
@@ -194,9 +196,7 @@ pub(crate) async fn remove_vote(client: &mut Client, id: i32) -> Result<VoteRemo
     match send(client, &request, |it| refused(it.error_code, it.error_message.as_ref())).await? {
         Ok(()) => Ok(VoteRemoval::Removed),
         Err(refusal) if refusal.code == ErrorCode::UnsupportedVersion => Ok(VoteRemoval::Static),
-        Err(refusal) => {
-            Err(ToolError::Refused(format!("Node {id} is still a voter: {}", with_advice(&refusal))))
-        }
+        Err(refusal) => refuse(format!("Node {id} is still a voter: {}", with_advice(&refusal))),
     }
 }
 
@@ -205,7 +205,7 @@ async fn send<R: Request>(
     client: &mut Client,
     request: &R,
     outcome: fn(&R::Response) -> Result<(), BrokerError>,
-) -> Result<Result<(), BrokerError>, ToolError> {
+) -> ToolResult<Result<(), BrokerError>> {
     loop {
         match outcome(&client.any(0, request).await?) {
             Err(refusal) if client.follows_election(&refusal).await? => (),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{Client, Error, TopicPartition, BrokerError, by_topic, refused, topic_name};
+use client::{BrokerError, Client, Error, TopicPartition, by_topic, refused, topic_name};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId,
     DescribeLogDirsRequest, ListPartitionReassignmentsRequest,
@@ -12,10 +12,11 @@ use kafka_protocol::messages::{
 };
 use protocol::error::ErrorCode;
 
-use super::plan::{self, ReplicaAssignment, PartitionMove, PartitionReplica};
+use super::plan::{self, PartitionMove, PartitionReplica, ReplicaAssignment};
 use crate::{
-    ToolError,
+    ToolResult,
     configs::{self, ConfigResourceType},
+    refuse,
 };
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
@@ -66,30 +67,23 @@ pub(crate) async fn ongoing_reassignments(
 pub(super) async fn replicas(
     topics: &BTreeSet<String>,
     client: &mut Client,
-) -> Result<ReplicaAssignment, ToolError> {
+) -> ToolResult<ReplicaAssignment> {
     let (assignment, missing) = describe(topics, client).await?;
     match missing.first() {
         None => Ok(assignment),
         Some(topic) => {
             let message = format!("Topic {topic} not found.");
             let refusal = BrokerError::new(ErrorCode::UnknownTopicOrPartition, message);
-            Err(ToolError::Refused(refusal.with_exception()))
+            refuse(refusal.with_exception())
         }
     }
 }
 
-/// Like [`replicas`], but skips the topics that do not exist.
-pub(super) async fn known_replicas(
+/// Returns the replicas of all partitions of those topics that exist, and the names of the other topics.
+pub(super) async fn describe(
     topics: &BTreeSet<String>,
     client: &mut Client,
-) -> Result<ReplicaAssignment, ToolError> {
-    Ok(describe(topics, client).await?.0)
-}
-
-async fn describe(
-    topics: &BTreeSet<String>,
-    client: &mut Client,
-) -> Result<(ReplicaAssignment, Vec<String>), ToolError> {
+) -> ToolResult<(ReplicaAssignment, Vec<String>)> {
     let mut assignment = ReplicaAssignment::new();
     let mut missing = Vec::new();
     if topics.is_empty() {
@@ -114,7 +108,7 @@ async fn describe(
 pub(super) async fn racks(
     brokers: &BTreeSet<i32>,
     client: &mut Client,
-) -> Result<BTreeMap<i32, Option<String>>, ToolError> {
+) -> ToolResult<BTreeMap<i32, Option<String>>> {
     let there = client.metadata(Some(&[])).await?.brokers.into_iter();
     let there = there.filter(|broker| brokers.contains(&broker.node_id.0));
     Ok(there.map(|it| (it.node_id.0, it.rack.map(|rack| rack.to_string()))).collect())
@@ -124,7 +118,7 @@ pub(super) async fn racks(
 pub(super) async fn replica_log_dirs(
     replicas: impl IntoIterator<Item = PartitionReplica>,
     client: &mut Client,
-) -> Result<BTreeMap<PartitionReplica, ReplicaLogDirs>, ToolError> {
+) -> ToolResult<BTreeMap<PartitionReplica, ReplicaLogDirs>> {
     let mut by_broker: BTreeMap<i32, BTreeMap<String, Vec<i32>>> = BTreeMap::new();
     for (topic, index, broker) in replicas {
         let topics = by_broker.entry(broker).or_default();
@@ -171,7 +165,7 @@ pub(super) async fn reassign(
     wanted: BTreeMap<&TopicPartition, Option<&[i32]>>,
     may_change_factor: bool,
     client: &mut Client,
-) -> Result<BTreeMap<TopicPartition, BrokerError>, ToolError> {
+) -> ToolResult<BTreeMap<TopicPartition, BrokerError>> {
     let partitions = wanted.into_iter().map(|((topic, index), replicas)| {
         let replicas = replicas.map(|ids| ids.iter().copied().map(BrokerId).collect());
         let partition =
@@ -202,7 +196,7 @@ pub(super) async fn reassign(
 pub(super) async fn move_to_directories(
     wanted: &BTreeMap<PartitionReplica, String>,
     client: &mut Client,
-) -> Result<Vec<(PartitionReplica, Option<BrokerError>)>, ToolError> {
+) -> ToolResult<Vec<(PartitionReplica, Option<BrokerError>)>> {
     let mut brokers: BTreeMap<i32, Vec<AlterReplicaLogDir>> = BTreeMap::new();
     for ((topic, index, broker), dir) in wanted {
         let topic = AlterReplicaLogDirTopic::default()
@@ -230,7 +224,7 @@ pub(super) async fn throttle_moves(
     moves: &BTreeMap<TopicPartition, PartitionMove>,
     rate: i64,
     client: &mut Client,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let mut topics: BTreeMap<&str, Vec<(i32, &PartitionMove)>> = BTreeMap::new();
     for ((topic, index), it) in moves {
         topics.entry(topic).or_default().push((*index, it));
@@ -261,7 +255,7 @@ pub(super) async fn throttle_directory_moves(
     brokers: &BTreeSet<i32>,
     rate: i64,
     client: &mut Client,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     for broker in brokers {
         let changes = [(DIRECTORIES_RATE, Some(rate.to_string()))];
         alter(ConfigResourceType::Broker, &broker.to_string(), changes, client).await?;
@@ -272,7 +266,7 @@ pub(super) async fn throttle_directory_moves(
 pub(super) async fn clear_broker_throttles(
     brokers: &BTreeSet<i32>,
     client: &mut Client,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     for broker in brokers {
         let changes = [LEADER_RATE, FOLLOWER_RATE, DIRECTORIES_RATE].map(|name| (name, None));
         alter(ConfigResourceType::Broker, &broker.to_string(), changes, client).await?;
@@ -283,7 +277,7 @@ pub(super) async fn clear_broker_throttles(
 pub(super) async fn clear_topic_throttles(
     topics: &BTreeSet<String>,
     client: &mut Client,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     for topic in topics {
         let changes = [LEADER_REPLICAS, FOLLOWER_REPLICAS].map(|name| (name, None));
         alter(ConfigResourceType::Topic, topic, changes, client).await?;
@@ -297,23 +291,25 @@ async fn alter<const N: usize>(
     name: &str,
     changes: [(&str, Option<String>); N],
     client: &mut Client,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let changes = changes.map(|(key, value)| configs::change(key, value));
     let request = configs::alter_request(kind, name, changes.into());
     let response = match name.parse() {
         // A request for a broker's own settings goes to that broker.
-        Ok(broker) if kind == ConfigResourceType::Broker => match client.at(broker, 1, &request).await {
-            Err(err) if is_down(&err) => {
-                eprintln!("Warning: the throttles of broker {broker} are unchanged: {err}");
-                return Ok(());
+        Ok(broker) if kind == ConfigResourceType::Broker => {
+            match client.at(broker, 1, &request).await {
+                Err(err) if is_down(&err) => {
+                    eprintln!("Warning: the throttles of broker {broker} are unchanged: {err}");
+                    return Ok(());
+                }
+                response => response?,
             }
-            response => response?,
-        },
+        }
         _ => client.any(1, &request).await?,
     };
     for result in &response.responses {
         if let Err(refusal) = refused(result.error_code, result.error_message.as_ref()) {
-            return Err(ToolError::Refused(refusal.with_exception()));
+            return refuse(refusal.with_exception());
         }
     }
     Ok(())

@@ -6,7 +6,7 @@ use client::TopicPartition;
 use controller::decisions::placement;
 use serde_json::{Value, json};
 
-use super::cluster::{ReplicaLogDirs, OngoingReassignment};
+use super::cluster::{OngoingReassignment, ReplicaLogDirs};
 use crate::json_file::versioned;
 
 /// The word in `log_dirs` that lets the broker choose the directory.
@@ -86,7 +86,7 @@ impl ReassignmentPlan {
         } else {
             Err(format!(
                 "Partition reassignment contains duplicate topic partitions: {}",
-                twice.into_iter().collect::<Vec<_>>().join(",")
+                crate::joined(twice, ",")
             ))
         }
     }
@@ -176,7 +176,10 @@ pub(super) fn replicas(assignment: &ReplicaAssignment) -> impl Iterator<Item = P
 }
 
 /// Returns the reassignment file for this assignment. Kafka's keys stand in Kafka's order, which a map would not keep.
-pub(crate) fn to_json(assignment: &ReplicaAssignment, replica_dirs: &BTreeMap<PartitionReplica, ReplicaLogDirs>) -> String {
+pub(crate) fn to_json(
+    assignment: &ReplicaAssignment,
+    replica_dirs: &BTreeMap<PartitionReplica, ReplicaLogDirs>,
+) -> String {
     let partitions = assignment.iter().map(|((topic, index), replicas)| {
         let dir = |broker: &i32| {
             let dirs = replica_dirs.get(&(topic.clone(), *index, *broker));
@@ -233,7 +236,7 @@ pub(super) fn moves(
 pub(super) fn throttled(replicas: impl Iterator<Item = (i32, i32)>) -> String {
     let names: BTreeSet<String> =
         replicas.map(|(index, broker)| format!("{index}:{broker}")).collect();
-    names.into_iter().collect::<Vec<_>>().join(",")
+    crate::joined(names, ",")
 }
 
 /// Returns the entries of the list `name`. A missing list counts as empty.
@@ -273,10 +276,13 @@ mod tests {
     #[test]
     fn a_partition_that_is_moving_already_comes_from_its_original_replicas() {
         let partition = |index| ("t".to_owned(), index);
-        let underway = OngoingReassignment { replicas: vec![1, 3, 2], adding: vec![3], removing: vec![2] };
+        let underway =
+            OngoingReassignment { replicas: vec![1, 3, 2], adding: vec![3], removing: vec![2] };
         let underway = BTreeMap::from([(partition(0), underway)]);
-        let current = ReplicaAssignment::from([(partition(0), vec![1, 3, 2]), (partition(1), vec![1])]);
-        let targets = ReplicaAssignment::from([(partition(0), vec![1, 4]), (partition(1), vec![2])]);
+        let current =
+            ReplicaAssignment::from([(partition(0), vec![1, 3, 2]), (partition(1), vec![1])]);
+        let targets =
+            ReplicaAssignment::from([(partition(0), vec![1, 4]), (partition(1), vec![2])]);
         let moves = moves(&underway, &current, &targets);
         let ids = |index| {
             let it: &PartitionMove = &moves[&partition(index)];

@@ -17,11 +17,11 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     SandboxOptions,
-    node::{SandboxNode, SandboxPort, NodeProcessState},
+    node::{NodeProcessState, SandboxNode, SandboxPort},
     ready::{self, NotReady},
     settings::{self, SettingOverrides},
 };
-use crate::{ToolError, console::ToolConsole, joined, refuse};
+use crate::{ToolConsole, ToolError, ToolResult, joined, refuse};
 
 /// The time that an operation may take. It is longer than a broker's session, and than a controlled shutdown without a quorum.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -40,7 +40,7 @@ pub(super) struct SandboxCluster {
 
 impl SandboxCluster {
     /// Reserves the ports and the directory, and starts nothing.
-    pub(super) fn new(options: &SandboxOptions) -> Result<Self, ToolError> {
+    pub(super) fn new(options: &SandboxOptions) -> ToolResult<Self> {
         let (dir, temporary) = match &options.dir {
             Some(dir) => (path::absolute(dir).map_err(ToolError::refused)?, None),
             None => {
@@ -81,7 +81,7 @@ impl SandboxCluster {
     }
 
     /// Writes the properties with which the tools are the sandbox's super user. A cluster without authentication or ACLs needs none.
-    pub(super) fn write_command_config(&self) -> Result<Option<NamedTempFile>, ToolError> {
+    pub(super) fn write_command_config(&self) -> ToolResult<Option<NamedTempFile>> {
         let Some((_, password)) = self.nodes.first().and_then(|it| it.internal.as_ref()) else {
             return Ok(None);
         };
@@ -124,7 +124,7 @@ impl SandboxCluster {
         &mut self,
         topics: &[(String, i32)],
         console: &mut ToolConsole,
-    ) -> Result<(), ToolError> {
+    ) -> ToolResult {
         self.nodes.iter_mut().try_for_each(SandboxNode::start)?;
         self.until(async |it| ready::brokers(&it.running()).await).await?;
         self.until(async |it| ready::create_topics(&it.nodes[0], topics).await).await?;
@@ -139,13 +139,13 @@ impl SandboxCluster {
         Ok(())
     }
 
-    pub(super) async fn start(&mut self, id: i32) -> Result<(), ToolError> {
+    pub(super) async fn start(&mut self, id: i32) -> ToolResult {
         self.node(id)?.start()?;
         self.settle().await
     }
 
     /// Waits until the running nodes are ready for a fault. Returns at once if they are not a majority, because none can serve then.
-    pub(super) async fn settle(&mut self) -> Result<(), ToolError> {
+    pub(super) async fn settle(&mut self) -> ToolResult {
         if 2 * self.running().len() <= self.nodes.len() {
             return Ok(());
         }
@@ -162,7 +162,7 @@ impl SandboxCluster {
         id: i32,
         signals: &[Signal],
         effect: NodeProcessState,
-    ) -> Result<(), ToolError> {
+    ) -> ToolResult {
         let node = self.node(id)?;
         signals.iter().try_for_each(|it| node.signal(*it))?;
         self.until(async |it| {
@@ -172,16 +172,16 @@ impl SandboxCluster {
         .await
     }
 
-    pub(super) async fn leader(&mut self, topic: &str, partition: i32) -> Result<i32, ToolError> {
+    pub(super) async fn leader(&mut self, topic: &str, partition: i32) -> ToolResult<i32> {
         self.until(async |it| ready::leader(&it.running(), topic, partition).await).await
     }
 
     /// Fails if a node has exited by itself since the last check.
-    pub(super) fn check_nodes(&mut self) -> Result<(), ToolError> {
+    pub(super) fn check_nodes(&mut self) -> ToolResult {
         self.nodes.iter_mut().try_for_each(SandboxNode::check)
     }
 
-    fn node(&mut self, id: i32) -> Result<&mut SandboxNode, ToolError> {
+    fn node(&mut self, id: i32) -> ToolResult<&mut SandboxNode> {
         self.check_nodes()?;
         let node = self.nodes.iter_mut().find(|it| it.id == id);
         node.ok_or_else(|| ToolError::Refused(format!("there is no node {id}")))
@@ -194,7 +194,7 @@ impl SandboxCluster {
     async fn until<T>(
         &mut self,
         attempt: impl AsyncFn(&Self) -> Result<T, NotReady>,
-    ) -> Result<T, ToolError> {
+    ) -> ToolResult<T> {
         let began = Instant::now();
         loop {
             self.check_nodes()?;

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{cluster::SandboxCluster, node::NodeProcessState, socket::ControlSocket};
-use crate::{ToolError, console::ToolConsole, refuse};
+use crate::{ToolConsole, ToolError, ToolResult, refuse};
 
 pub(super) const HELP: &str = "\
 Without a command, the sandbox prints its addresses as a line of JSON. It runs until its input ends, or until a signal if it has no input.
@@ -35,7 +35,7 @@ pub(super) async fn serve(
     topics: &[(String, i32)],
     socket: &mut ControlSocket,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let (mut lines, caller_gone) = read_input();
     let print = |console: &mut ToolConsole, value: Value| {
         console.bytes(format!("{value}\n").as_bytes())?;
@@ -79,12 +79,14 @@ async fn respond(cluster: &mut SandboxCluster, line: &str) -> Value {
     }
 }
 
-async fn execute(cluster: &mut SandboxCluster, line: &str) -> Result<Value, ToolError> {
+async fn execute(cluster: &mut SandboxCluster, line: &str) -> ToolResult<Value> {
     let number = |word: &str| word.parse().or_else(|_| refuse(format!("{word} is not a number")));
     match Vec::from_iter(line.split_whitespace())[..] {
         ["kill", id] => cluster.signal(number(id)?, &[SIGKILL], NodeProcessState::Down).await?,
         // SIGCONT lets a frozen node handle SIGTERM.
-        ["stop", id] => cluster.signal(number(id)?, &[SIGTERM, SIGCONT], NodeProcessState::Down).await?,
+        ["stop", id] => {
+            cluster.signal(number(id)?, &[SIGTERM, SIGCONT], NodeProcessState::Down).await?
+        }
         ["freeze", id] => cluster.signal(number(id)?, &[SIGSTOP], NodeProcessState::Frozen).await?,
         ["thaw", id] => {
             cluster.signal(number(id)?, &[SIGCONT], NodeProcessState::Running).await?;

@@ -23,7 +23,7 @@ use nix::{
 use regex::Regex;
 use tokio::net::TcpSocket;
 
-use crate::{ToolError, refuse};
+use crate::{ToolError, ToolResult, refuse};
 
 const LOG_FILE: &str = "server.log";
 const SETTINGS_FILE: &str = "server.properties";
@@ -84,7 +84,7 @@ pub(super) struct SandboxPort {
 
 impl SandboxNode {
     /// Reserves the node's ports, and starts nothing. `port` is that of its broker, or 0 for a free one.
-    pub(super) fn new(id: i32, dir: PathBuf, port: u16) -> Result<Self, ToolError> {
+    pub(super) fn new(id: i32, dir: PathBuf, port: u16) -> ToolResult<Self> {
         Ok(Self {
             id,
             log_start: fs::metadata(dir.join(LOG_FILE)).map_or(0, |it| it.len()),
@@ -111,7 +111,7 @@ impl SandboxNode {
         self.internal.as_ref().map_or(&self.broker, |(port, _)| port).address
     }
 
-    pub(super) fn start(&mut self) -> Result<(), ToolError> {
+    pub(super) fn start(&mut self) -> ToolResult {
         let id = self.id;
         let dir = self.dir.display();
         if self.process.is_some() {
@@ -126,7 +126,7 @@ impl SandboxNode {
         Ok(())
     }
 
-    pub(super) fn signal(&mut self, signal: Signal) -> Result<(), ToolError> {
+    pub(super) fn signal(&mut self, signal: Signal) -> ToolResult {
         let Some(pid) = self.process else {
             return refuse(format!("node {} is down", self.id));
         };
@@ -135,7 +135,7 @@ impl SandboxNode {
     }
 
     /// Updates the state. Fails once if the node has exited by itself.
-    pub(super) fn check(&mut self) -> Result<(), ToolError> {
+    pub(super) fn check(&mut self) -> ToolResult {
         let Some(pid) = self.process else {
             return Ok(());
         };
@@ -171,7 +171,7 @@ impl SandboxNode {
         log.lines().filter_map(warning).collect()
     }
 
-    fn note_exit(&mut self, how: &str) -> Result<(), ToolError> {
+    fn note_exit(&mut self, how: &str) -> ToolResult {
         self.process = None;
         self.state = NodeProcessState::Down;
         if self.is_exit_expected {
@@ -226,7 +226,7 @@ impl Drop for SandboxNode {
 
 impl SandboxPort {
     /// Reserves `port`, or a free port if that is 0.
-    pub(super) fn reserve(port: u16) -> Result<Self, ToolError> {
+    pub(super) fn reserve(port: u16) -> ToolResult<Self> {
         let bind = || {
             let socket = TcpSocket::new_v4()?;
             socket.set_reuseaddr(true)?;

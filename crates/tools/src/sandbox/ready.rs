@@ -29,7 +29,8 @@ pub(super) enum NotReady {
 pub(super) async fn brokers(nodes: &[&SandboxNode]) -> Result<(), NotReady> {
     for node in nodes {
         let brokers = connect(node).await?.brokers().await?;
-        let is_listed = |it: &&SandboxNode| brokers.get(&it.id) == Some(&it.admin_address().to_string());
+        let is_listed =
+            |it: &&SandboxNode| brokers.get(&it.id) == Some(&it.admin_address().to_string());
         require(nodes.iter().all(is_listed), "a broker is fenced")?;
     }
     Ok(())
@@ -63,7 +64,10 @@ pub(super) async fn for_fault(nodes: &[&SandboxNode]) -> Result<(), NotReady> {
 }
 
 /// Creates the missing ones of these topics, and those of the coordinators.
-pub(super) async fn create_topics(node: &SandboxNode, topics: &[(String, i32)]) -> Result<(), NotReady> {
+pub(super) async fn create_topics(
+    node: &SandboxNode,
+    topics: &[(String, i32)],
+) -> Result<(), NotReady> {
     let mut client = connect(node).await?;
     find_coordinators(&mut client).await?;
     let topics = topics.iter().map(|(name, partitions)| {
@@ -108,7 +112,11 @@ pub(super) async fn services(node: &SandboxNode, topics: &[(String, i32)]) -> Re
 }
 
 /// Returns the partition's leader, if it is one of the nodes and all of them name it. A node that has just thawed may name an earlier one.
-pub(super) async fn leader(nodes: &[&SandboxNode], topic: &str, partition: i32) -> Result<i32, NotReady> {
+pub(super) async fn leader(
+    nodes: &[&SandboxNode],
+    topic: &str,
+    partition: i32,
+) -> Result<i32, NotReady> {
     let mut leaders = BTreeSet::new();
     for node in nodes {
         let topics = connect(node).await?.metadata(Some(&[topic])).await?.topics;
@@ -145,7 +153,9 @@ async fn connect(node: &SandboxNode) -> Result<Client, client::Error> {
     settings.request_timeout = Duration::from_secs(10);
     settings.waits = false;
     if let Some((_, password)) = &node.internal {
-        super_user_properties(password).iter().try_for_each(|(key, value)| settings.set(key, value))?;
+        super_user_properties(password)
+            .iter()
+            .try_for_each(|(key, value)| settings.set(key, value))?;
     }
     Client::connect(&node.admin_address().to_string(), settings, |_| ()).await
 }

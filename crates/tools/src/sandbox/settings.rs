@@ -9,7 +9,7 @@ use config::properties;
 use network::text_file;
 
 use super::{SandboxOptions, node::SandboxNode};
-use crate::{ToolError, connection::target::redirect_key, refuse, usage};
+use crate::{ToolResult, connection::target::redirect_key, refuse, usage};
 
 const PROTOCOLS: &str = "listener.security.protocol.map";
 
@@ -25,7 +25,7 @@ type NodeSettings = BTreeMap<String, String>;
 pub(super) struct SettingOverrides(NodeSettings);
 
 impl SettingOverrides {
-    pub(super) fn read(options: &SandboxOptions) -> Result<Self, ToolError> {
+    pub(super) fn read(options: &SandboxOptions) -> ToolResult<Self> {
         let mut all = NodeSettings::new();
         if let Some(path) = &options.config {
             let shown = path.display();
@@ -57,7 +57,7 @@ pub(super) fn node_properties(
     voters: &str,
     count: i32,
     overrides: &SettingOverrides,
-) -> Result<String, ToolError> {
+) -> ToolResult<String> {
     let mut all = defaults(count);
     all.extend(overrides.0.clone());
     if node.id != 1 {

@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::cluster::private_dir_in;
-use crate::{ToolError, console::ToolConsole, refuse};
+use crate::{ToolConsole, ToolResult, refuse};
 
 /// The variable that has the socket's path.
 pub(super) const VARIABLE: &str = "SORDINI_SANDBOX";
@@ -32,7 +32,7 @@ pub(super) struct ControlSocket {
 }
 
 impl ControlSocket {
-    pub(super) fn bind() -> Result<Self, ToolError> {
+    pub(super) fn bind() -> ToolResult<Self> {
         let bind_in = |parent: &Path| {
             let dir = private_dir_in(parent)?;
             io::Result::Ok((UnixListener::bind(dir.path().join(FILE))?, dir))
@@ -63,7 +63,7 @@ impl ControlSocket {
 }
 
 /// Sends one line to a running sandbox, and prints the response.
-pub(super) async fn call(line: &str, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn call(line: &str, console: &mut ToolConsole) -> ToolResult {
     let Some(path) = env::var_os(VARIABLE) else {
         return refuse(format!(
             "{VARIABLE} is not set: run this under `sordini sandbox -- COMMAND`, or set it to the sandbox's control_socket"

@@ -4,22 +4,24 @@ use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use client::{
     Client, EARLIEST, LATEST,
-    consumer::{ConsumerConfig, Consumer, Subscription},
+    consumer::{Consumer, ConsumerConfig, Subscription},
 };
 use registry::{
     rest::audit,
-    state::{ReplayOutcome, RegistryState},
+    state::{RegistryState, ReplayOutcome},
 };
 use serde_json::json;
 
 use super::BAD_SCHEMA;
-use crate::{ConnectionOptions, ToolError, console::ToolConsole, consume::records_of, topics};
+use crate::{
+    ConnectionOptions, ToolConsole, ToolError, ToolResult, consume::records_of, refuse, topics,
+};
 
 pub(super) async fn run(
     connection: &ConnectionOptions,
     topic: &str,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let mut settings = connection.settings("sordini-schemas")?;
     let mut config = ConsumerConfig::read(&[], &mut settings)?;
     config.creates_topic = false;
@@ -56,7 +58,7 @@ pub(super) async fn run(
 }
 
 /// Returns the topic's settings that would make the registry refuse changes, each as a sentence.
-async fn faults_of_topic(client: &mut Client, topic: &str) -> Result<Vec<String>, ToolError> {
+async fn faults_of_topic(client: &mut Client, topic: &str) -> ToolResult<Vec<String>> {
     let mut faults = Vec::new();
     let count = client.partitions(topic).await?.len();
     if count != 1 {
@@ -74,7 +76,7 @@ async fn faults_of_topic(client: &mut Client, topic: &str) -> Result<Vec<String>
     Ok(faults)
 }
 
-async fn offset(client: &mut Client, topic: &str, time: i64) -> Result<i64, ToolError> {
+async fn offset(client: &mut Client, topic: &str, time: i64) -> ToolResult<i64> {
     let wanted = BTreeMap::from([((topic.to_owned(), 0), time)]);
     let listed = client.list_offsets(&wanted).await?.into_values().next();
     Ok(listed.ok_or_else(client::unknown_partition)??.offset)
@@ -87,15 +89,12 @@ async fn replay(
     timeout: Duration,
     findings: &mut Vec<String>,
     console: &mut ToolConsole,
-) -> Result<RegistryState, ToolError> {
+) -> ToolResult<RegistryState> {
     consumer.subscribe().await?;
     let mut state = RegistryState::default();
     while !offsets.is_empty() {
         if consumer.is_idle_for(timeout) {
-            return Err(ToolError::Refused(format!(
-                "The topic cannot be read beyond offset {}",
-                offsets.start
-            )));
+            return refuse(format!("The topic cannot be read beyond offset {}", offsets.start));
         }
         for chunk in consumer.poll().await? {
             for record in records_of(&chunk)? {

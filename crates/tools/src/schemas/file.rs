@@ -5,10 +5,10 @@ use std::{io, path::Path};
 use network::text_file;
 use registry::{json::Json, schema::SchemaType};
 
-use crate::ToolError;
+use crate::{ToolError, ToolResult, usage};
 
 /// Reads a file, or standard input for `-`. All line ends become LF, because only LF ends a comment of Protobuf.
-pub(super) fn read(path: &Path) -> Result<String, ToolError> {
+pub(super) fn read(path: &Path) -> ToolResult<String> {
     let (text, name) = if path == Path::new("-") {
         (text_file::read_from(io::stdin()), "standard input".into())
     } else {
@@ -19,7 +19,7 @@ pub(super) fn read(path: &Path) -> Result<String, ToolError> {
 }
 
 /// Infers the schema's format from the file's extension.
-pub(super) fn format(path: &Path, text: &str) -> Result<SchemaType, ToolError> {
+pub(super) fn format(path: &Path, text: &str) -> ToolResult<SchemaType> {
     let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
     let why = match extension.to_str() {
         Some("avsc") => return Ok(SchemaType::Avro),
@@ -28,7 +28,7 @@ pub(super) fn format(path: &Path, text: &str) -> Result<SchemaType, ToolError> {
         Some("json") => "A .json file stands for JSON Schema, but this one looks like Avro",
         _ => "Only the extensions .avsc, .proto and .json tell the format",
     };
-    Err(ToolError::Usage(format!("{why}: add --type AVRO, PROTOBUF or JSON")))
+    usage(format!("{why}: add --type AVRO, PROTOBUF or JSON"))
 }
 
 /// Whether the text begins as only an Avro schema does.

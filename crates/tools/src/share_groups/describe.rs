@@ -6,9 +6,7 @@ use serde_json::Value;
 
 use super::{ShareGroupsOptions, selected_groups};
 use crate::{
-    ToolError,
-    console::ToolConsole,
-    joined,
+    ToolConsole, ToolResult, joined,
     kinds_of_groups::{COORDINATOR, MEMBER_COUNT, coordinator},
     table::{TableCell, cells, fixed, growing, or_dash},
 };
@@ -17,7 +15,7 @@ pub(super) async fn run(
     options: &ShareGroupsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     for id in selected_groups(options, client).await? {
         let group = client.describe_share_group(&id).await;
         let group = group.map_err(Error::naming_exception)?;
@@ -37,7 +35,7 @@ async fn offsets(
     verbose: bool,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let progress = client.share_progress(id).await?;
     if progress.is_empty() {
         return console.notice_paragraph(&format!("Share group '{id}' has no offset information."));
@@ -57,7 +55,7 @@ async fn offsets(
     console.table_paragraph(&columns, &rows.collect::<Vec<_>>())
 }
 
-fn members(group: &DescribedGroup, verbose: bool, console: &mut ToolConsole) -> Result<(), ToolError> {
+fn members(group: &DescribedGroup, verbose: bool, console: &mut ToolConsole) -> ToolResult {
     let id = group.group_id.to_string();
     if group.members.is_empty() {
         console.error_paragraph(&format!("Share group '{id}' has no active members."));
@@ -98,7 +96,7 @@ async fn state(
     verbose: bool,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let id = group.group_id.to_string();
     if group.members.is_empty() {
         console.error_paragraph(&format!("Share group '{id}' has no active members."));

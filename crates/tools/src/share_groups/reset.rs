@@ -7,10 +7,9 @@ use protocol::error::ErrorCode;
 
 use super::ShareGroupsOptions;
 use crate::{
-    ToolError,
-    console::ToolConsole,
+    ToolConsole, ToolError, ToolResult,
     groups::{reset, time},
-    not_together,
+    not_together, refuse,
     table::{fixed, growing},
     usage,
 };
@@ -19,7 +18,7 @@ pub(super) async fn run(
     options: &ShareGroupsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let [group] = &options.group[..] else {
         return usage("Option [reset-offsets] takes exactly one --group.");
     };
@@ -29,7 +28,7 @@ pub(super) async fn run(
     }
     match client.describe_share_group(group).await {
         Ok(described) if !described.members.is_empty() => {
-            return Err(ToolError::Refused(format!("Share group '{group}' is not empty.")));
+            return refuse(format!("Share group '{group}' is not empty."));
         }
         // A group may be given offsets before it exists.
         Err(Error::Refused(refusal)) if refusal.code == ErrorCode::GroupIdNotFound => (),
@@ -62,7 +61,7 @@ pub(super) async fn run(
 }
 
 /// Returns the timestamp whose offsets the group moves to. It may be [`EARLIEST`] or [`LATEST`].
-fn target_timestamp(options: &ShareGroupsOptions) -> Result<i64, ToolError> {
+fn target_timestamp(options: &ShareGroupsOptions) -> ToolResult<i64> {
     let datetime = options.to_datetime.as_deref();
     not_together(("to-earliest", options.to_earliest), ("to-latest", options.to_latest))?;
     not_together(

@@ -7,7 +7,7 @@ use protocol::records::metadata::UserScramCredentialRecord;
 use security::{
     sasl::{
         SaslMechanism, Secret,
-        scram::{ScramCredential, ITERATIONS, new_salt},
+        scram::{ITERATIONS, ScramCredential, new_salt},
     },
     token::from_text,
 };
@@ -53,9 +53,12 @@ pub(super) fn user(text: &str) -> Result<UserScramCredentialRecord, String> {
         decoded.transpose()
     };
     let credential = match (password, bytes("saltedpassword")?, bytes("salt")?) {
-        (Some(password), None, salt) => {
-            ScramCredential::new(hash, &Secret::new(password), salt.unwrap_or_else(new_salt), iterations)
-        }
+        (Some(password), None, salt) => ScramCredential::new(
+            hash,
+            &Secret::new(password),
+            salt.unwrap_or_else(new_salt),
+            iterations,
+        ),
         (None, Some(salted), Some(salt)) => {
             ScramCredential::of_salted_password(hash, &salted, salt, iterations)
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{Client, EARLIEST, Error, LATEST, ListedOffset, TopicPartition, BrokerError};
+use client::{BrokerError, Client, EARLIEST, Error, LATEST, ListedOffset, TopicPartition};
 use kafka_protocol::messages::streams_group_describe_response::{
     Assignment, DescribedGroup, TaskIds,
 };
@@ -10,12 +10,11 @@ use serde_json::{Value, json};
 
 use super::StreamsGroupsOptions;
 use crate::{
-    ToolError,
-    console::ToolConsole,
+    ToolConsole, ToolResult,
     groups::reset::all_at,
     joined,
     kinds_of_groups::{COORDINATOR, MEMBER_COUNT, coordinator},
-    table::{TableCell, Table, cells, fixed, growing},
+    table::{Table, TableCell, cells, fixed, growing},
 };
 
 pub(super) async fn run(
@@ -23,7 +22,7 @@ pub(super) async fn run(
     options: &StreamsGroupsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let group = client.describe_streams_group(id).await;
     let group = group.map_err(Error::naming_exception)?;
     if group.members.is_empty() {
@@ -44,7 +43,7 @@ async fn offsets(
     group: &DescribedGroup,
     verbose: bool,
     client: &mut Client,
-) -> Result<Table, ToolError> {
+) -> ToolResult<Table> {
     let subtopologies = group.topology.iter().flat_map(|it| &it.subtopologies);
     let mut topics = BTreeSet::new();
     for subtopology in subtopologies.flatten() {
@@ -118,7 +117,10 @@ fn members(id: &str, group: &DescribedGroup, verbose: bool) -> Table {
             member.member_epoch,
             member.process_id.as_str(),
             member.client_id.as_str(),
-            TableCell::new(assignment_text(&member.assignment), assignment_json(&member.assignment)),
+            TableCell::new(
+                assignment_text(&member.assignment),
+                assignment_json(&member.assignment)
+            ),
         ])
     });
     let rows = rows.collect();
@@ -130,7 +132,7 @@ async fn state(
     group: &DescribedGroup,
     verbose: bool,
     client: &mut Client,
-) -> Result<Table, ToolError> {
+) -> ToolResult<Table> {
     let coordinator = coordinator(client.coordinator(id).await?, " ", client).await?;
     let columns = vec![
         growing("GROUP", 15),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use client::{Client, Error};
 use kafka_protocol::messages::streams_group_describe_response::DescribedGroup;
 
-use crate::{ToolError, console::ToolConsole, topics};
+use crate::{ToolConsole, ToolResult, topics};
 
 /// The suffixes of internal topics' names. Other topics in the topology may belong to another application.
 const ENDINGS: [&str; 4] = [
@@ -24,7 +24,7 @@ pub(super) async fn topics_of(
     id: &str,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<Vec<String>, ToolError> {
+) -> ToolResult<Vec<String>> {
     let group = match client.describe_streams_group(id).await {
         Ok(group) => group,
         // The deletion of the group reports this error.
@@ -46,7 +46,7 @@ pub(super) async fn delete_all(
     groups: Vec<(String, Vec<String>)>,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let mut done = Vec::new();
     let mut failures = Vec::new();
     for (id, topics) in groups.into_iter().filter(|(_, topics)| !topics.is_empty()) {

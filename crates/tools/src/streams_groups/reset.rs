@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use client::Client;
 
-use super::{StreamsGroupsOptions, selected_groups, internal};
+use super::{StreamsGroupsOptions, internal, selected_groups};
 use crate::{
-    ToolError,
-    console::ToolConsole,
+    ToolConsole, ToolError, ToolResult,
     groups::{
         reset::{self, OffsetsByPartition, ResetPlan},
         scope::TopicScope,
@@ -17,7 +16,7 @@ use crate::{
 };
 
 /// Refuses options that conflict, in Kafka's words.
-pub(super) fn check(options: &StreamsGroupsOptions) -> Result<(), ToolError> {
+pub(super) fn check(options: &StreamsGroupsOptions) -> ToolResult {
     if options.dry_run && options.execute {
         return usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]");
     }
@@ -41,7 +40,7 @@ pub(super) async fn run(
     options: &StreamsGroupsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let all = options.all_input_topics;
     let mut plan = ResetPlan::new(&options.goals, &options.input_topic, all)?;
     let groups = selected_groups(options, client).await?;

@@ -24,7 +24,7 @@ use super::{
     survey::{SegmentsByOffset, offsets_of},
     topic_names,
 };
-use crate::{ToolError, console::ToolConsole};
+use crate::{ToolConsole, ToolResult, refuse};
 
 /// The number of segments that are deleted before the cluster is surveyed again.
 const ROUND_SIZE: usize = 1000;
@@ -69,7 +69,7 @@ struct CopyEvidence {
     whole: HashSet<Uuid>,
 }
 
-pub(super) async fn run(options: CleanOptions, console: &mut ToolConsole) -> Result<(), ToolError> {
+pub(super) async fn run(options: CleanOptions, console: &mut ToolConsole) -> ToolResult {
     let topic = options.topic.as_deref();
     let named = &options.named;
     let mut session = options.common.open(topic, console).await?;
@@ -101,7 +101,9 @@ pub(super) async fn run(options: CleanOptions, console: &mut ToolConsole) -> Res
             .progress
             .line(&format!("The named objects have {records}, and may be their only copy."))?;
         if options.max_records.is_some_and(|max| max < record_count) {
-            return Err(ToolError::Refused("That is more than --max-records allows: a cluster may still write there. Nothing was changed.".to_owned()));
+            return refuse(
+                "That is more than --max-records allows: a cluster may still write there. Nothing was changed.",
+            );
         }
     }
     if doomed.is_empty() || !options.execute {
@@ -155,7 +157,7 @@ async fn candidates<'a>(
     listed: &'a [ListedSegment],
     histories: &BucketHistories,
     named: &NamedObjects,
-) -> Result<Vec<DeletionCandidate<'a>>, ToolError> {
+) -> ToolResult<Vec<DeletionCandidate<'a>>> {
     let TieredSession { cluster, bucket, progress, .. } = session;
     let survey = &cluster.survey;
     let is_meant = |it: &&ListedSegment| {
@@ -188,9 +190,8 @@ async fn check_names(
     named: &NamedObjects,
     histories: &BucketHistories,
     candidates: &[DeletionCandidate<'_>],
-) -> Result<(), ToolError> {
-    let refused =
-        |id: &Uuid, why: &str| Err(ToolError::Refused(format!("{} {why}", encode_uuid(*id))));
+) -> ToolResult {
+    let refused = |id: &Uuid, why: &str| refuse(format!("{} {why}", encode_uuid(*id)));
     if let Some(id) = named.history.iter().find(|id| histories.foreign_history_of(**id).is_none()) {
         return refused(
             id,
@@ -231,7 +232,7 @@ async fn evidence(
     session: &mut TieredSession<'_>,
     candidates: &[DeletionCandidate<'_>],
     histories: BucketHistories,
-) -> Result<CopyEvidence, ToolError> {
+) -> ToolResult<CopyEvidence> {
     let is_own = |it: &&RemoteSegment| histories.foreign_history_of(it.id).is_none();
     let mut same = Vec::new();
     for segment in candidates.iter().filter_map(DeletionCandidate::segment).filter(is_own) {
@@ -262,7 +263,7 @@ async fn delete(
     session: &mut TieredSession<'_>,
     doomed: &[&DeletionCandidate<'_>],
     action: &str,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let TieredSession { cluster, bucket, progress, .. } = session;
     let recorded = doomed.iter().filter_map(|it| match it {
         DeletionCandidate::Recorded(segment) => Some(segment),

@@ -16,7 +16,7 @@ use tiered::{
 use uuid::Uuid;
 
 use super::{TieredSession, counted, format_offsets, or_damage, store_failure, survey::offsets_of};
-use crate::{ToolError, table};
+use crate::{ToolResult, refuse, table};
 
 /// The segments in the bucket that have no metadata, or that belong to another history than the cluster's logs. Histories are compared only
 /// for tiered partitions that have a leader.
@@ -55,7 +55,7 @@ impl BucketHistories {
     pub(super) async fn find(
         session: &mut TieredSession<'_>,
         listed: &[ListedSegment],
-    ) -> Result<Self, ToolError> {
+    ) -> ToolResult<Self> {
         let TieredSession { cluster, bucket, progress, .. } = session;
         let survey = &cluster.survey;
         let is_unrecorded = |it: &&ListedSegment| {
@@ -111,7 +111,7 @@ impl BucketHistories {
 async fn others(
     session: &mut TieredSession<'_>,
     all: &[LogHistory],
-) -> Result<Vec<ForeignHistory>, ToolError> {
+) -> ToolResult<Vec<ForeignHistory>> {
     let mut compared = Vec::new();
     for history in all {
         let mut segments: Vec<&RemoteSegment> = history.whole().collect();
@@ -163,7 +163,7 @@ async fn others(
 pub(super) async fn compare_with_log(
     session: &mut TieredSession<'_>,
     segment: &RemoteSegment,
-) -> Result<LogComparison, ToolError> {
+) -> ToolResult<LogComparison> {
     let survey = &session.cluster.survey;
     let offset = segment.end_offset;
     // An empty log goes on after any history that gets metadata.
@@ -184,9 +184,9 @@ pub(super) async fn compare_with_log(
         Err(err) if is_local && !is_recorded => {
             let name = &segment.topic;
             let index = segment.partition.index;
-            return Err(ToolError::Refused(format!(
+            return refuse(format!(
                 "Cannot read {name}-{index} at offset {offset}, to compare it with the bucket: {err}"
-            )));
+            ));
         }
         Err(_) => None,
     };

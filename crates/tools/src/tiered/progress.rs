@@ -6,7 +6,7 @@ use futures_util::{StreamExt, stream};
 use tiered::bucket::{self, Bucket, ListedSegment};
 
 use super::{counted, store_failure};
-use crate::{ToolError, console::ToolConsole};
+use crate::{ToolConsole, ToolError, ToolResult};
 
 /// The least time between two lines of progress.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -23,7 +23,7 @@ impl<'a> ProgressReporter<'a> {
     }
 
     /// Prints a line of the result. A closed standard output, as after `head`, must not end the work with exit code 0.
-    pub(super) fn line(&mut self, text: &str) -> Result<(), ToolError> {
+    pub(super) fn line(&mut self, text: &str) -> ToolResult {
         match self.console.line(text).and_then(|()| self.console.flush()) {
             Err(ToolError::OutputClosed) => Ok(()),
             printed => printed,
@@ -54,7 +54,7 @@ impl<'a> ProgressReporter<'a> {
         bucket: &Bucket,
         key_prefix: Option<&str>,
         topic: Option<&str>,
-    ) -> Result<Vec<ListedSegment>, ToolError> {
+    ) -> ToolResult<Vec<ListedSegment>> {
         let text = |count| format!("Listing the bucket: {}", counted(count, "object"));
         let mut count = 0;
         let on_object = || {
@@ -73,7 +73,7 @@ impl<'a> ProgressReporter<'a> {
         action: &str,
         items: &'i [T],
         work: impl AsyncFn(&'i T) -> Result<R, bucket::Error>,
-    ) -> Result<Vec<R>, ToolError> {
+    ) -> ToolResult<Vec<R>> {
         let work = &work;
         let started = stream::iter(items.iter().enumerate())
             .map(|(at, item)| async move { (at, work(item).await) });

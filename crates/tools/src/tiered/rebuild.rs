@@ -17,7 +17,7 @@ use super::{
     survey::{SegmentsByOffset, TieringSurvey, offsets_of},
     topic_names,
 };
-use crate::{ToolError, console::ToolConsole};
+use crate::{ToolConsole, ToolResult};
 
 #[derive(Debug, Args)]
 pub(super) struct RebuildOptions {
@@ -34,10 +34,7 @@ pub(super) struct RebuildOptions {
     execute: bool,
 }
 
-pub(super) async fn run(
-    options: RebuildOptions,
-    console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+pub(super) async fn run(options: RebuildOptions, console: &mut ToolConsole) -> ToolResult {
     let topic = options.topic.as_deref();
     let mut session = options.common.open(topic, console).await?;
     let listed = session.survey_bucket(options.key_prefix.as_deref(), topic).await?;

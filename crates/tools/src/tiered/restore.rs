@@ -42,9 +42,9 @@ use super::{
     survey::{SurveyedTopic, TieringSurvey},
 };
 use crate::{
-    ToolError,
+    ToolConsole, ToolError, ToolResult,
     configs::{ConfigResourceType, alter_request},
-    console::ToolConsole,
+    refuse,
 };
 
 /// The settings of the new topic. They keep the cluster's default retention from deleting the old records as soon as they are there.
@@ -107,10 +107,7 @@ enum RestoreStage {
     Complete,
 }
 
-pub(super) async fn run(
-    options: RestoreOptions,
-    console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+pub(super) async fn run(options: RestoreOptions, console: &mut ToolConsole) -> ToolResult {
     check_name(&options.topic)?;
     let name = options.new_name.as_deref().unwrap_or(&options.topic);
     let mut session = options.common.open(Some(name), console).await?;
@@ -163,7 +160,7 @@ pub(super) async fn run(
 
 impl RestoreOptions {
     /// Opens the bucket of the old topic. It is opened separately even in the same store, so that its cache holds only the source.
-    async fn source(&self, session: &TieredSession<'_>) -> Result<Bucket, ToolError> {
+    async fn source(&self, session: &TieredSession<'_>) -> ToolResult<Bucket> {
         let Some(file) = &self.source_config else {
             return Bucket::open(&session.config.bucket).map_err(super::store_failure);
         };
@@ -183,7 +180,7 @@ fn stage(
     name: &str,
     source: &[ListedSegment],
     named: &[Uuid],
-) -> Result<RestoreStage, ToolError> {
+) -> ToolResult<RestoreStage> {
     let Some(&topic) = survey.topics.get(name) else {
         return Ok(RestoreStage::NoTopic);
     };
@@ -209,7 +206,7 @@ fn topic_exists_error(name: &str) -> ToolError {
     ))
 }
 
-async fn refresh(session: &mut TieredSession<'_>) -> Result<(), ToolError> {
+async fn refresh(session: &mut TieredSession<'_>) -> ToolResult {
     session.cluster.refresh(std::iter::empty(), &mut session.progress).await
 }
 
@@ -219,7 +216,7 @@ async fn create(
     name: &str,
     partition_count: i32,
     options: &RestoreOptions,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let configs = CONFIGS.map(|(key, value)| {
         CreatableTopicConfig::default().with_name(key.into()).with_value(Some(value.into()))
     });
@@ -245,7 +242,7 @@ async fn create(
 async fn until_empty_and_closed(
     session: &mut TieredSession<'_>,
     name: &str,
-) -> Result<SurveyedTopic, ToolError> {
+) -> ToolResult<SurveyedTopic> {
     let deadline = Instant::now() + BEGIN_TIMEOUT;
     loop {
         refresh(session).await?;
@@ -261,9 +258,9 @@ async fn until_empty_and_closed(
             };
         }
         if deadline < Instant::now() {
-            return Err(ToolError::Refused(format!(
+            return refuse(format!(
                 "A partition of {name} has no leader. Repeat the command when it has one."
-            )));
+            ));
         }
         session.progress.tell(|| format!("Waiting for the leaders of {name}"));
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -277,7 +274,7 @@ async fn copy_all(
     plan: &RestorePlan<'_>,
     name: &str,
     topic: SurveyedTopic,
-) -> Result<Vec<RemoteSegment>, ToolError> {
+) -> ToolResult<Vec<RemoteSegment>> {
     let target = RestoreTarget { topic: name, topic_id: topic.id };
     let mut wanted: Vec<RestoredSegment<'_>> =
         plan.chains.values().flat_map(|it| restoring::restored(it, target)).collect();
@@ -300,9 +297,7 @@ async fn copy_all(
     if until_empty_and_closed(session, name).await? != topic
         || session.cluster.survey.segments().iter().any(|it| it.partition.topic_id == topic.id)
     {
-        return Err(ToolError::Refused(format!(
-            "The topic {name} has changed meanwhile. Repeat the command."
-        )));
+        return refuse(format!("The topic {name} has changed meanwhile. Repeat the command."));
     }
     let ids: HashSet<Uuid> = segments.iter().map(|it| it.id).collect();
     let stale: Vec<&ListedSegment> = earlier.iter().filter(|it| !ids.contains(&it.id())).collect();
@@ -363,7 +358,7 @@ async fn copied_segments(
     session: &mut TieredSession<'_>,
     name: &str,
     topic: SurveyedTopic,
-) -> Result<Vec<RemoteSegment>, ToolError> {
+) -> ToolResult<Vec<RemoteSegment>> {
     let listed = objects_of(session, name, topic).await?;
     let describe = async |it: &ListedSegment| session.bucket.describe(it).await;
     session.progress.each("Reading manifests", &listed, describe).await
@@ -373,7 +368,7 @@ async fn objects_of(
     session: &mut TieredSession<'_>,
     name: &str,
     topic: SurveyedTopic,
-) -> Result<Vec<ListedSegment>, ToolError> {
+) -> ToolResult<Vec<ListedSegment>> {
     let mut listed = session.progress.list(&session.bucket, None, Some(name)).await?;
     listed.retain(|it| it.partition().topic_id == topic.id);
     Ok(listed)
@@ -385,7 +380,7 @@ async fn record(
     name: &str,
     topic: SurveyedTopic,
     segments: &[RemoteSegment],
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let catalog = &session.cluster.survey.catalog;
     let missing =
         segments.iter().filter(|it| catalog.segment(it.id).is_none() && !catalog.is_deleted(it.id));
@@ -404,9 +399,7 @@ async fn record(
         refresh(session).await?;
         let survey = &session.cluster.survey;
         if survey.topics.get(name) != Some(&topic) {
-            return Err(ToolError::Refused(format!(
-                "The topic {name} has changed meanwhile. Repeat the command."
-            )));
+            return refuse(format!("The topic {name} has changed meanwhile. Repeat the command."));
         }
         // The high watermark reaches the end only when the ISR has followed.
         ends.retain(|id, end| {
@@ -416,11 +409,11 @@ async fn record(
             return Ok(());
         };
         if timeout < started.elapsed() {
-            return Err(ToolError::Refused(format!(
+            return refuse(format!(
                 "{name}-{} has not begun behind its segments, and the topic still refuses writes. Check that the brokers use the same store as \
                  this command, look at the leader's log, and repeat the command.",
                 waiting.index
-            )));
+            ));
         }
         session.progress.tell(|| {
             format!(
@@ -432,7 +425,7 @@ async fn record(
     }
 }
 
-async fn allow_writes(session: &mut TieredSession<'_>, name: &str) -> Result<(), ToolError> {
+async fn allow_writes(session: &mut TieredSession<'_>, name: &str) -> ToolResult {
     let config =
         AlterableConfig::default().with_name(NO_WRITES.0.into()).with_config_operation(DELETE);
     let request = alter_request(ConfigResourceType::Topic, name, vec![config]);

@@ -20,7 +20,7 @@ use super::{
     survey::{SegmentsByOffset, TieringSurvey, offsets_of},
     topic_names,
 };
-use crate::{ToolError, console::ToolConsole, json_flag::JsonFlag};
+use crate::{JsonFlag, ToolConsole, ToolResult};
 
 #[derive(Debug, Args)]
 pub(super) struct VerifyOptions {
@@ -46,10 +46,7 @@ struct VerifyFinding<'a> {
     message: String,
 }
 
-pub(super) async fn run(
-    options: VerifyOptions,
-    console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+pub(super) async fn run(options: VerifyOptions, console: &mut ToolConsole) -> ToolResult {
     options.json.apply(console);
     let topic = options.topic.as_deref();
     let mut session = options.common.open(topic, console).await?;

@@ -3,15 +3,13 @@
 use chrono::{DateTime, SecondsFormat};
 use client::{
     Client,
-    undelete::{UndeleteDecisions, DeletedTopic},
+    undelete::{DeletedTopic, UndeleteDecisions},
 };
 use storage::properties::{decode_uuid, encode_uuid};
 
 use super::TopicsOptions;
 use crate::{
-    ToolError,
-    console::ToolConsole,
-    required,
+    ToolConsole, ToolError, ToolResult, required,
     table::{TableCell, cells, fixed, growing, json_only, or_dash},
     topic_filter::TopicFilter,
 };
@@ -20,7 +18,7 @@ pub(super) async fn list(
     options: &TopicsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let filter = options.topic.as_deref().map(|it| TopicFilter::new(it, false)).transpose()?;
     let mut topics = client.deleted_topics().await?;
     topics.retain(|topic| filter.as_ref().is_none_or(|it| it.matches(&topic.name, false)));
@@ -54,7 +52,7 @@ pub(super) async fn undelete(
     options: &TopicsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let name = required(options.topic.as_deref(), "topic")?;
     let decode = |id: &str| {
         decode_uuid(id).ok_or_else(|| ToolError::Refused(format!("'{id}' is not a topic id")))

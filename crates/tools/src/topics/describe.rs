@@ -17,11 +17,11 @@ use storage::properties::{decode_uuid, encode_uuid};
 
 use super::{TopicsOptions, matching_topics};
 use crate::{
-    ToolError,
-    configs::{ConfigResourceType},
-    console::ToolConsole,
+    ToolConsole, ToolError, ToolResult,
+    configs::ConfigResourceType,
     joined,
     reassign_partitions::cluster::{OngoingReassignment, ongoing_reassignments},
+    refuse,
     table::known,
 };
 
@@ -42,7 +42,7 @@ pub(super) async fn run(
     options: &TopicsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let names = match &options.topic_id {
         // The zero id counts as no id, as in Kafka's tool.
         Some(id) if id != "AAAAAAAAAAAAAAAAAAAAAA" => by_id(id, options, client).await?,
@@ -51,7 +51,7 @@ pub(super) async fn run(
     if names.is_empty() {
         return match &options.topic {
             Some(topic) if !options.if_exists => {
-                Err(ToolError::Refused(format!("Topic '{topic}' does not exist as expected")))
+                refuse(format!("Topic '{topic}' does not exist as expected"))
             }
             _ => Ok(()),
         };
@@ -144,7 +144,11 @@ fn topic_line(topic: &Topic, name: &str, factor: usize, set: &TopicConfigs) -> S
     )
 }
 
-fn partition_line(partition: &Partition, name: &str, moving: Option<&OngoingReassignment>) -> String {
+fn partition_line(
+    partition: &Partition,
+    name: &str,
+    moving: Option<&OngoingReassignment>,
+) -> String {
     let leader = match partition.leader_id.0 {
         -1 => "none".to_owned(),
         leader => leader.to_string(),
@@ -192,25 +196,23 @@ fn ids(brokers: &[BrokerId]) -> String {
     joined(brokers.iter().map(|broker| broker.0), ",")
 }
 
-async fn by_id(id: &str, options: &TopicsOptions, client: &mut Client) -> Result<Vec<String>, ToolError> {
+async fn by_id(id: &str, options: &TopicsOptions, client: &mut Client) -> ToolResult<Vec<String>> {
     let wanted = decode_uuid(id).ok_or_else(|| {
-        ToolError::Refused(format!("'{id}' is not a topic id: 22 characters of base64 are expected"))
+        ToolError::Refused(format!(
+            "'{id}' is not a topic id: 22 characters of base64 are expected"
+        ))
     })?;
     let all = client.metadata(None).await?;
     let found = all.topics.into_iter().find(|topic| topic.topic_id == wanted);
     match found.and_then(|topic| topic.name) {
         Some(name) => Ok(vec![name.to_string()]),
         None if options.if_exists => Ok(Vec::new()),
-        None => Err(ToolError::Refused(format!("TopicId '{id}' does not exist as expected"))),
+        None => refuse(format!("TopicId '{id}' does not exist as expected")),
     }
 }
 
 /// Returns the topics with their partitions, which may take several responses.
-async fn describe(
-    names: &[String],
-    limit: i32,
-    client: &mut Client,
-) -> Result<Vec<Topic>, ToolError> {
+async fn describe(names: &[String], limit: i32, client: &mut Client) -> ToolResult<Vec<Topic>> {
     let mut topics: Vec<Topic> = Vec::new();
     let mut cursor = None;
     loop {
@@ -249,8 +251,9 @@ async fn describe(
 pub(crate) async fn configs(
     names: &[String],
     client: &mut Client,
-) -> Result<BTreeMap<String, (TopicConfigs, usize)>, ToolError> {
-    let request = client::describe_configs_request(ConfigResourceType::Topic.resource(), names, None);
+) -> ToolResult<BTreeMap<String, (TopicConfigs, usize)>> {
+    let request =
+        client::describe_configs_request(ConfigResourceType::Topic.resource(), names, None);
     let response = client.any(4, &request).await?;
     let mut topics = BTreeMap::new();
     for result in response.results {

@@ -5,9 +5,9 @@ use client::Client;
 
 use super::{TopicsOptions, existing_topics, parse_number};
 use crate::{
-    ToolError,
+    ToolConsole, ToolResult,
     balance::{progress, report},
-    console::ToolConsole,
+    refuse,
 };
 
 /// The number of times that the broker is polled for the result, which it learns a moment after the controller.
@@ -17,14 +17,15 @@ pub(super) async fn alter(
     options: &TopicsOptions,
     client: &mut Client,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let factor = parse_number(options.replication_factor.as_deref(), "replication-factor")?;
     let factor = factor.and_then(|it| usize::try_from(it).ok()).unwrap_or(0);
     let topics = existing_topics(options, client).await?;
     if topics.is_empty() {
         return Ok(());
     }
-    let status = client.call_balancer(&BalancerCall::SetFactor { topics: topics.clone(), factor }).await?;
+    let status =
+        client.call_balancer(&BalancerCall::SetFactor { topics: topics.clone(), factor }).await?;
     console.line(&format!(
         "{} topic(s) are getting the replication factor {factor}: {}.",
         topics.len(),
@@ -47,7 +48,7 @@ pub(super) async fn alter(
         }
         client.pause().await;
     }
-    Err(ToolError::Refused(format!(
+    refuse(format!(
         "The change has ended, but not all partitions have {factor} replica(s). It may have been cancelled."
-    )))
+    ))
 }

@@ -4,8 +4,8 @@ use clap::Args;
 use client::{AbortMarker, Client, Error, TopicPartition};
 use protocol::error::ErrorCode;
 
-use super::{CLIENT_ID, OnePartition, failed_to, name};
-use crate::{ConnectionOptions, ToolError, console::ToolConsole};
+use super::{CLIENT_ID, OnePartition, failed_to};
+use crate::{ConnectionOptions, ToolConsole, ToolError, ToolResult, partition_name, refuse};
 
 #[derive(Debug, Args)]
 #[group(skip)]
@@ -36,7 +36,7 @@ pub(super) async fn run(
     options: AbortOptions,
     connection: &ConnectionOptions,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     let named = options.named().map_err(|why| ToolError::Refused(why.to_owned()))?;
     let partition = (options.partition.topic, options.partition.partition);
     let mut client = connection.open(CLIENT_ID, console).await?;
@@ -53,7 +53,7 @@ pub(super) async fn run(
     };
     let spec = format!(
         "AbortTransactionSpec(topicPartition={}, producerId={}, producerEpoch={}, coordinatorEpoch={})",
-        name(&partition),
+        partition_name(&partition),
         abort.producer_id,
         abort.producer_epoch,
         abort.coordinator_epoch
@@ -68,7 +68,7 @@ pub(super) async fn run(
         }
         _ => err.to_string(),
     };
-    Err(ToolError::Refused(format!("Failed to abort transaction {spec}: {why}")))
+    refuse(format!("Failed to abort transaction {spec}: {why}"))
 }
 
 impl AbortOptions {
@@ -92,8 +92,8 @@ async fn starting_at(
     offset: i64,
     partition: &TopicPartition,
     client: &mut Client,
-) -> Result<AbortMarker, ToolError> {
-    let name = name(partition);
+) -> ToolResult<AbortMarker> {
+    let name = partition_name(partition);
     let partitions = std::slice::from_ref(partition);
     let producers = client.describe_producers(partitions, None).await;
     let what = format!("validate producer state for partition {name}");

@@ -12,9 +12,7 @@ use network::clock;
 
 use super::{CLIENT_ID, failed_to};
 use crate::{
-    ConnectionOptions, ToolError,
-    console::ToolConsole,
-    json_flag::JsonFlag,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult,
     table::{TableCell, cells},
 };
 
@@ -43,7 +41,7 @@ pub(super) async fn run(
     options: FindHangingOptions,
     connection: &ConnectionOptions,
     console: &mut ToolConsole,
-) -> Result<(), ToolError> {
+) -> ToolResult {
     options.check().map_err(|why| ToolError::Refused(why.to_owned()))?;
     let mut client = connection.guessing().open(CLIENT_ID, console).await?;
     let partitions = options.partitions(&mut client).await;
@@ -134,7 +132,7 @@ impl FindHangingOptions {
 async fn known_to_coordinators(
     producers: BTreeSet<ProducerId>,
     client: &mut Client,
-) -> Result<BTreeSet<(ProducerId, TopicPartition)>, ToolError> {
+) -> ToolResult<BTreeSet<(ProducerId, TopicPartition)>> {
     let mut known = BTreeSet::new();
     if producers.is_empty() {
         // An empty filter would list all transactions.

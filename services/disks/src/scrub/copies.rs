@@ -14,7 +14,7 @@ use storage::{compaction::PaceDecision, error::Error as StorageError, log::Repai
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use super::{Scrub, DirectoryScrubber, backoff, id_of};
+use super::{DirectoryScrubber, Scrub, backoff, id_of};
 
 /// The interval at which waiting requests are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -144,7 +144,8 @@ impl DirectoryScrubber {
             end_offset: log.end_offset(),
         };
         state.failed_copies.insert(id, failed);
-        if before.is_none_or(|it| it.obstacle != obstacle) && self.stop_or_continue() == PaceDecision::Continue
+        if before.is_none_or(|it| it.obstacle != obstacle)
+            && self.stop_or_continue() == PaceDecision::Continue
         {
             warn!(
                 partition = %name,

@@ -17,7 +17,7 @@ use storage::{
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
-use super::{NAMED_MAX, DirectoryScrubber, SegmentId, backoff, id_of, replicas::RemoteReplica};
+use super::{DirectoryScrubber, NAMED_MAX, SegmentId, backoff, id_of, replicas::RemoteReplica};
 
 /// Readers wait this long for a repair whose source replica is away. Then they get CORRUPT_MESSAGE.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -82,8 +82,10 @@ impl DirectoryScrubber {
     }
 
     fn repair_all(&self) {
-        for partition in
-            self.partitions().into_iter().take_while(|_| self.stop_or_continue() == PaceDecision::Continue)
+        for partition in self
+            .partitions()
+            .into_iter()
+            .take_while(|_| self.stop_or_continue() == PaceDecision::Continue)
         {
             for base_offset in partition.log().take_suspects() {
                 let is_known = self.state().repairs.contains_key(&id_of(&partition, base_offset));
@@ -129,8 +131,9 @@ impl DirectoryScrubber {
         let name = partition.name();
         let remotes = self.replicas(partition);
         let replicas = Vec::from_iter(remotes.iter().map(|it| it as &dyn RepairSource));
-        let outcome =
-            partition.log().repair(findings, &replicas, clock::now(), &mut |_| self.stop_or_continue());
+        let outcome = partition
+            .log()
+            .repair(findings, &replicas, clock::now(), &mut |_| self.stop_or_continue());
         if let Err(RepairError::Stale) = outcome {
             match self.check(partition, id.2, &mut |_| PaceDecision::Continue) {
                 _ if self.stop_or_continue() == PaceDecision::Stop => return,

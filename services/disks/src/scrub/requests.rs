@@ -7,7 +7,7 @@ use replication::partition::Partition;
 use storage::compaction::PaceDecision;
 use uuid::Uuid;
 
-use super::{NAMED_MAX, Scrub, DirectoryScrubber};
+use super::{DirectoryScrubber, NAMED_MAX, Scrub};
 
 impl Scrub {
     /// Begins a check in each directory that has none of this topic in progress.

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::{RestoreOptions, with_advice};
 use crate::{
-    ToolError,
+    ToolResult, refuse,
     table::{self, TableCell, growing},
     tiered::{
         counted, format_offsets, format_time, histories::HistoryExtent, or_damage,
@@ -58,7 +58,7 @@ impl<'a> RestorePlan<'a> {
         listed: &'a [ListedSegment],
         options: &RestoreOptions,
         progress: &mut ProgressReporter<'_>,
-    ) -> Result<Self, ToolError> {
+    ) -> ToolResult<Self> {
         let starts: BTreeSet<(i32, i64)> =
             listed.iter().map(|it| (it.partition().index, it.start_offset())).collect();
         let examine = async |it: &'a ListedSegment| {
@@ -74,14 +74,14 @@ impl<'a> RestorePlan<'a> {
             planned.map_err(|err| store_failure(with_advice(err)))?;
         }
         if let Some(id) = unknown_ids.first() {
-            return Err(ToolError::Refused(format!(
+            return refuse(format!(
                 "The topic has no history {}, or a partition is named twice. Without --history, the command lists them.",
                 encode_uuid(*id)
-            )));
+            ));
         }
         match plan.remarks.first() {
             Some((_, PlanRemark::Skipped(why))) if plan.chains.is_empty() => {
-                Err(ToolError::Refused(format!("No segment of the topic is whole: {why}")))
+                refuse(format!("No segment of the topic is whole: {why}"))
             }
             _ => Ok(plan),
         }
@@ -175,13 +175,13 @@ impl<'a> RestorePlan<'a> {
     }
 
     /// Returns the new topic's partition count, which is `given` if that is enough.
-    pub(super) fn partition_count(&self, given: Option<i32>) -> Result<i32, ToolError> {
+    pub(super) fn partition_count(&self, given: Option<i32>) -> ToolResult<i32> {
         match given {
-            Some(count) if count <= self.highest_partition => Err(ToolError::Refused(format!(
+            Some(count) if count <= self.highest_partition => refuse(format!(
                 "The bucket has segments of partition {}, and the new topic has only {}.",
                 self.highest_partition,
                 counted(count.try_into().unwrap_or(0), "partition")
-            ))),
+            )),
             given => Ok(given.unwrap_or(self.highest_partition.saturating_add(1))),
         }
     }

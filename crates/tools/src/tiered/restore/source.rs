@@ -5,22 +5,22 @@ use tiered::bucket::ListedSegment;
 use uuid::Uuid;
 
 use super::{RestoreOptions, topic_exists_error};
-use crate::{ToolError, tiered::counted};
+use crate::{ToolResult, refuse, tiered::counted};
 
 /// Returns the segments of the one topic id that the options select. `existing` is the id of the cluster's topic with the new name.
 pub(super) fn of_one_topic(
     mut listed: Vec<ListedSegment>,
     options: &RestoreOptions,
     existing: Option<Uuid>,
-) -> Result<Vec<ListedSegment>, ToolError> {
+) -> ToolResult<Vec<ListedSegment>> {
     let name = &options.topic;
     listed.retain(|it| options.topic_id.is_none_or(|id| id == it.partition().topic_id));
     if listed.is_empty() {
         let id = options.topic_id.map(|id| format!(" with the id {}", encode_uuid(id)));
-        return Err(ToolError::Refused(format!(
+        return refuse(format!(
             "The bucket has no segment of a topic {name}{}. `sordini tiered verify` lists its topics.",
             id.unwrap_or_default()
-        )));
+        ));
     }
     listed.retain(|it| Some(it.partition().topic_id) != existing);
     let topics: Vec<_> =
@@ -31,9 +31,9 @@ pub(super) fn of_one_topic(
     match topics.len() {
         0 => Err(topic_exists_error(name)),
         1 => Ok(listed),
-        _ => Err(ToolError::Refused(format!(
+        _ => refuse(format!(
             "The bucket has several topics named {name}. Choose one with --topic-id: {}.",
             crate::joined(described, ", ")
-        ))),
+        )),
     }
 }
