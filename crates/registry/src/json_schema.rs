@@ -60,11 +60,6 @@ impl JsonSchema {
         self.document.sorted().to_string()
     }
 
-    /// Returns `None`, because JSON Schema has no other format.
-    pub fn formatted(&self, _format: &str) -> Result<Option<String>> {
-        Ok(None)
-    }
-
     /// Returns up to 100 reasons why this schema cannot read data of `writer`. Fails if `steps` run out.
     pub fn incompatibilities(
         &self,

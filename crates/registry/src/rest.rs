@@ -43,6 +43,8 @@ use crate::{
 /// The largest body of a request, in bytes.
 pub const BODY_SIZE_MAX: usize = 1 << 20;
 
+type Result<T, E = Error> = std::result::Result<T, E>;
+
 /// The node's identity and settings.
 #[derive(Debug, Clone)]
 pub struct ServerInfo {
@@ -87,7 +89,7 @@ struct RestReply {
 
 impl RestRequest {
     /// Parses a request, with all checks that need no state. No schema is parsed.
-    pub fn parse(request: &http::Request<Bytes>) -> Result<Self, Error> {
+    pub fn parse(request: &http::Request<Bytes>) -> Result<Self> {
         if BODY_SIZE_MAX < request.body().len() {
             return Err(Error::of_status(StatusCode::PAYLOAD_TOO_LARGE));
         }
@@ -213,7 +215,7 @@ impl RestRequest {
 }
 
 impl RestCall<'_> {
-    fn dispatch(&self, route: &RestRoute) -> Result<RestReply, Error> {
+    fn dispatch(&self, route: &RestRoute) -> Result<RestReply> {
         match route {
             RestRoute::Constant(body) => Ok(RestReply::text(*body)),
             RestRoute::ClusterId => Ok(self.cluster_id()),
@@ -231,7 +233,7 @@ impl RestCall<'_> {
         }
     }
 
-    fn dispatch_subject(&self, name: &str, route: &SubjectRoute) -> Result<RestReply, Error> {
+    fn dispatch_subject(&self, name: &str, route: &SubjectRoute) -> Result<RestReply> {
         match route {
             SubjectRoute::Versions => self.versions(name),
             SubjectRoute::Version(version) => self.version(name, *version),

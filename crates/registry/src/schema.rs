@@ -129,7 +129,7 @@ impl ParsedSchema {
         match self {
             Self::Avro(schema) => schema.formatted(format),
             Self::Protobuf(schema) => schema.formatted(format),
-            Self::Json(schema) => schema.formatted(format),
+            Self::Json(_) => Ok(None),
         }
     }
 
@@ -207,7 +207,6 @@ impl ParsedSchema {
         }
     }
 
-    /// Reverses [`Self::to_readable_json`].
     pub fn from_readable_json(&self, indexes: &[u32], json: &str) -> Result<Vec<u8>> {
         match self {
             Self::Avro(schema) => schema.from_readable_json(json),

@@ -1,4 +1,22 @@
-//! The meaning of `$1` and of backslashes in the replacements of Java's regular expressions (pure).
+//! The replacements in the rules that map names to users: Java's `$1` and backslashes, and the change of case (pure).
+
+/// The letter case that a rule gives to a name.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum NameCase {
+    Kept,
+    Lower,
+    Upper,
+}
+
+impl NameCase {
+    pub(crate) fn apply(self, name: String) -> String {
+        match self {
+            Self::Kept => name,
+            Self::Lower => name.to_lowercase(),
+            Self::Upper => name.to_uppercase(),
+        }
+    }
+}
 
 /// Expands `replacement`. A `$` takes as many digits as still number a group. A backslash makes the next character literal.
 pub(crate) fn expand(replacement: &str, groups: &regex::Captures<'_>) -> String {

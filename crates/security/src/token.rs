@@ -31,7 +31,6 @@ impl DelegationTokenKey {
         ids.find(|id| constant_time::verify_slices_are_equal(&self.hmac(id), hmac).is_ok())
     }
 
-    /// Returns the password of the token with this id.
     pub fn password(&self, id: &str) -> Secret {
         Secret::new(to_text(&self.hmac(id)))
     }

@@ -43,6 +43,8 @@ use crate::segment::{PartitionId, RemoteSegment};
 /// The most objects that one call of [`Bucket::list`] returns.
 const LISTED_MAX: usize = 1000;
 
+type Result<T, E = Error> = std::result::Result<T, E>;
+
 /// A bucket or a directory, with the cache of its downloads.
 pub struct Bucket(Arc<BucketInner>);
 
@@ -71,12 +73,7 @@ pub enum Error {
 #[derive(Debug)]
 pub struct SegmentUpload {
     pub log: Arc<dyn File>,
-    pub offset_index: Bytes,
-    pub time_index: Bytes,
-    pub txn_index: Option<Bytes>,
-    /// The producer state at the next segment's base offset.
-    pub producer_snapshot: Bytes,
-    pub leader_epochs: Bytes,
+    pub indexes: IndexFiles,
 }
 
 /// The files of a segment other than its log.
@@ -109,7 +106,7 @@ impl Bucket {
     ///
     /// # Errors
     /// If there are no usable credentials, or the build lacks the feature.
-    pub fn open(settings: &BucketSettings) -> Result<Bucket, Error> {
+    pub fn open(settings: &BucketSettings) -> Result<Bucket> {
         // A quarter of the bound is for the buffers of connections and decoders.
         let transfer_bytes = settings.cache_bytes() / 4;
         Ok(Bucket(Arc::new(BucketInner {
@@ -126,7 +123,7 @@ impl Bucket {
     ///
     /// # Errors
     /// If the listing fails, or the storage class cannot be read at once. The text has the reason and the setting to check.
-    pub async fn check(&self) -> Result<(), Error> {
+    pub async fn check(&self) -> Result<()> {
         if let Some(why) = self.0.settings.refused_class() {
             return Err(Error::Unavailable(format!("the bucket cannot be used: {why}")));
         }
@@ -138,9 +135,8 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Unavailable`], also if the local file is short or unreadable. [`Self::delete`] removes what is left.
-    pub async fn upload(&self, segment: &RemoteSegment, files: SegmentUpload) -> Result<(), Error> {
-        let (log, files) = files.split();
-        upload::upload(&self.0, segment, files, UploadSource::File(log), None).await
+    pub async fn upload(&self, segment: &RemoteSegment, files: SegmentUpload) -> Result<()> {
+        upload::upload(&self.0, segment, files.indexes, UploadSource::File(files.log), None).await
     }
 
     /// Works like [`Self::upload`], but checks each batch: its framing, its CRC, its offsets and its leader epoch.
@@ -151,9 +147,10 @@ impl Bucket {
         &self,
         segment: &RemoteSegment,
         files: SegmentUpload,
-    ) -> Result<(), Error> {
-        let ((log, files), checker) = (files.split(), Some(BatchChecker::new(segment)));
-        upload::upload(&self.0, segment, files, UploadSource::File(log), checker).await
+    ) -> Result<()> {
+        let checker = Some(BatchChecker::new(segment));
+        upload::upload(&self.0, segment, files.indexes, UploadSource::File(files.log), checker)
+            .await
     }
 
     /// Works like [`Self::upload_checked`], from pieces of any size.
@@ -164,20 +161,20 @@ impl Bucket {
         &self,
         segment: &RemoteSegment,
         files: IndexFiles,
-        log: impl Stream<Item = Result<Bytes, Error>> + Send,
-    ) -> Result<(), Error> {
+        log: impl Stream<Item = Result<Bytes>> + Send,
+    ) -> Result<()> {
         let source = UploadSource::Stream { pieces: log.fuse().boxed(), rest: Bytes::new() };
         upload::upload(&self.0, segment, files, source, Some(BatchChecker::new(segment))).await
     }
 
     /// Whether the segment's manifest exists, bypassing the cache. It is `false` only if the store says for certain that it is missing.
-    pub async fn has_manifest(&self, segment: &RemoteSegment) -> Result<bool, Error> {
+    pub async fn has_manifest(&self, segment: &RemoteSegment) -> Result<bool> {
         let names = self.0.layout.names(segment)?;
         Ok(self.0.store.size(&names.manifest).await?.is_some())
     }
 
     /// Deletes the segment's objects. A missing object is no error, but a missing bucket is.
-    pub async fn delete(&self, segment: &RemoteSegment) -> Result<(), Error> {
+    pub async fn delete(&self, segment: &RemoteSegment) -> Result<()> {
         // No object can have an invalid name.
         if let Ok(names) = self.0.layout.names(segment) {
             // The manifest goes first: while it exists, the segment is whole.
@@ -201,13 +198,13 @@ impl Bucket {
         offset: i64,
         end: i64,
         max_bytes: usize,
-    ) -> Result<Bytes, Error> {
+    ) -> Result<Bytes> {
         let read = read::read(&self.0, segment, offset..end, max_bytes).await;
         self.0.forget_if_damaged(segment, read)
     }
 
     /// Returns the aborted transactions whose markers are in the segment, in the order of their markers.
-    pub async fn aborted(&self, segment: &RemoteSegment) -> Result<Arc<[AbortedTxn]>, Error> {
+    pub async fn aborted(&self, segment: &RemoteSegment) -> Result<Arc<[AbortedTxn]>> {
         if segment.txn_index_empty {
             return Ok(Arc::default());
         }
@@ -221,13 +218,13 @@ impl Bucket {
         segment: &RemoteSegment,
         timestamp: i64,
         offsets: Range<i64>,
-    ) -> Result<Option<TimestampOffset>, Error> {
+    ) -> Result<Option<TimestampOffset>> {
         let found = read::find_timestamp(&self.0, segment, timestamp, offsets).await;
         self.0.forget_if_damaged(segment, found)
     }
 
     /// Downloads the segment's producer snapshot and leader epochs, which are not cached.
-    pub async fn aux_state(&self, segment: &RemoteSegment) -> Result<AuxState, Error> {
+    pub async fn aux_state(&self, segment: &RemoteSegment) -> Result<AuxState> {
         let file = |file| indexes::uncached(&self.0, segment, file);
         let files =
             tokio::try_join!(file(IndexFile::ProducerSnapshot), file(IndexFile::LeaderEpochs));
@@ -242,7 +239,7 @@ impl Bucket {
         topic: &str,
         partition: PartitionId,
         mut is_wanted: impl FnMut(i64, Uuid) -> bool + Send,
-    ) -> Result<Vec<BucketObject>, Error> {
+    ) -> Result<Vec<BucketObject>> {
         let directory = self.0.layout.directory(topic, partition)?;
         let mut objects = Vec::new();
         let visit = |file: &str| {
@@ -259,7 +256,7 @@ impl Bucket {
     }
 
     /// Deletes one object. A missing object is no error.
-    pub async fn delete_object(&self, object: &BucketObject) -> Result<(), Error> {
+    pub async fn delete_object(&self, object: &BucketObject) -> Result<()> {
         self.0.store.delete(&object.name).await
     }
 
@@ -269,27 +266,10 @@ impl Bucket {
     }
 }
 
-impl SegmentUpload {
-    fn split(self) -> (Arc<dyn File>, IndexFiles) {
-        let files = IndexFiles {
-            offset_index: self.offset_index,
-            time_index: self.time_index,
-            txn_index: self.txn_index,
-            producer_snapshot: self.producer_snapshot,
-            leader_epochs: self.leader_epochs,
-        };
-        (self.log, files)
-    }
-}
-
 impl BucketInner {
     /// Drops all of the segment from the cache if `result` reports damage, which may lie in any of its objects. The next call downloads
     /// them again, and so sees a repair.
-    fn forget_if_damaged<T>(
-        &self,
-        segment: &RemoteSegment,
-        result: Result<T, Error>,
-    ) -> Result<T, Error> {
+    fn forget_if_damaged<T>(&self, segment: &RemoteSegment, result: Result<T>) -> Result<T> {
         if let Err(Error::Damaged(_)) = result {
             self.forget(segment.id);
         }

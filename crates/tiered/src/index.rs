@@ -44,6 +44,8 @@ const WARNINGS_MAX: u64 = 10;
 #[cfg(feature = "stores")]
 const SPARE_BYTES: u64 = 16 << 20;
 
+type Result<T, E = Error> = std::result::Result<T, E>;
+
 /// The remote segments of all partitions that the applied records name.
 pub struct RemoteIndex {
     dir: PathBuf,
@@ -89,7 +91,7 @@ impl RemoteIndex {
     ///
     /// # Errors
     /// If the index is open already, if its disk is full or failing, or in a build without tiered storage.
-    pub fn open(dir: &Path) -> Result<RemoteIndex, Error> {
+    pub fn open(dir: &Path) -> Result<RemoteIndex> {
         // The files are kept, because they can be used again when the disk has room.
         #[cfg(feature = "stores")]
         rocks::check_disk(dir, 0)?;
@@ -107,7 +109,7 @@ impl RemoteIndex {
     }
 
     /// Creates an empty index of bounded size that uses no disk. [`RemoteIndex::rebuild`] tries `dir` again.
-    pub fn in_memory(dir: &Path) -> Result<RemoteIndex, Error> {
+    pub fn in_memory(dir: &Path) -> Result<RemoteIndex> {
         #[cfg(feature = "stores")]
         return Ok(RemoteIndex {
             is_in_memory: true,
@@ -141,7 +143,7 @@ impl RemoteIndex {
     ///
     /// Every later call on `self` fails, so that no caller takes the empty index for complete. Only a rebuild that has failed
     /// may be tried again.
-    pub fn rebuild(&self) -> Result<RemoteIndex, Error> {
+    pub fn rebuild(&self) -> Result<RemoteIndex> {
         self.is_damaged.store(true, Ordering::Relaxed);
         let mut slot = self.slot.write();
         if matches!(*slot, StoreSlot::Closed) {
@@ -158,11 +160,7 @@ impl RemoteIndex {
     ///
     /// # Errors
     /// If the index cannot be read, or was built from a topic with another id. It then needs a rebuild.
-    pub fn next_offset(
-        &self,
-        metadata_topic_id: Uuid,
-        metadata_partition: i32,
-    ) -> Result<i64, Error> {
+    pub fn next_offset(&self, metadata_topic_id: Uuid, metadata_partition: i32) -> Result<i64> {
         let source = PartitionId { topic_id: metadata_topic_id, index: metadata_partition };
         self.with(|store| rows::next_offset(&*store.snapshot(), source))
     }
@@ -174,7 +172,7 @@ impl RemoteIndex {
         metadata_topic_id: Uuid,
         metadata_partition: i32,
         batches: &[Batch],
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let source = PartitionId { topic_id: metadata_topic_id, index: metadata_partition };
         let mut count = self.skipped_count.lock();
         let mut skip = |offset: i64, why: &dyn fmt::Display| {
@@ -223,8 +221,24 @@ impl RemoteIndex {
         partition: PartitionId,
         offset: i64,
         mut visit: impl FnMut(RemoteSegment) -> ControlFlow<()>,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         self.scan_table(SegmentTable::Segments, partition, offset, &mut visit)
+    }
+
+    /// Returns the first `max` of the wanted segments that [`RemoteIndex::scan`] visits.
+    pub fn segments(
+        &self,
+        partition: PartitionId,
+        offset: i64,
+        max: usize,
+        is_wanted: impl Fn(&RemoteSegment) -> bool,
+    ) -> Result<Vec<RemoteSegment>> {
+        let mut segments = Vec::new();
+        self.scan(partition, offset, |segment| {
+            segments.extend(Some(segment).filter(&is_wanted));
+            if segments.len() < max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        Ok(segments)
     }
 
     /// Works like [`RemoteIndex::scan`], for the segments whose `txn_index_empty` is false. The other segments cost no time.
@@ -233,21 +247,17 @@ impl RemoteIndex {
         partition: PartitionId,
         offset: i64,
         mut visit: impl FnMut(RemoteSegment) -> ControlFlow<()>,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         self.scan_table(SegmentTable::WithAborted, partition, offset, &mut visit)
     }
 
     /// Returns a segment, or `None` if it is unknown or its deletion has finished.
-    pub fn segment(
-        &self,
-        partition: PartitionId,
-        id: Uuid,
-    ) -> Result<Option<RemoteSegment>, Error> {
+    pub fn segment(&self, partition: PartitionId, id: Uuid) -> Result<Option<RemoteSegment>> {
         self.with(|store| rows::segment(&*store.snapshot(), partition, id))
     }
 
     /// Returns the first 1,000 segments, by end offset, that are in the state `CopyStarted` or `DeleteStarted`.
-    pub fn unfinished(&self, partition: PartitionId) -> Result<Vec<RemoteSegment>, Error> {
+    pub fn unfinished(&self, partition: PartitionId) -> Result<Vec<RemoteSegment>> {
         let mut segments = Vec::new();
         self.scan_table(SegmentTable::Unfinished, partition, 0, &mut |segment| {
             segments.push(segment);
@@ -260,23 +270,23 @@ impl RemoteIndex {
     }
 
     /// Returns a partition's totals, or `None` if it has never had a segment. The totals stay after the last segment is deleted.
-    pub fn summary(&self, partition: PartitionId) -> Result<Option<RemoteSummary>, Error> {
+    pub fn summary(&self, partition: PartitionId) -> Result<Option<RemoteSummary>> {
         self.with(|store| rows::summary(&*store.snapshot(), partition))
     }
 
     /// Returns the totals of all partitions that have a segment.
-    pub fn summaries(&self) -> Result<Vec<RemoteSummary>, Error> {
+    pub fn summaries(&self) -> Result<Vec<RemoteSummary>> {
         self.with(|store| rows::summaries(&*store.snapshot()))
     }
 
     /// Makes all applied records durable. It writes nothing if nothing has changed. Dropping the index does the same.
-    pub fn flush(&self) -> Result<(), Error> {
+    pub fn flush(&self) -> Result<()> {
         self.with(|store| store.flush())
     }
 
     /// Flushes the index and closes its files, also if the flush fails, so that it can be opened again. Every later call fails,
     /// except `close`. It waits for calls that are running, so a visitor must not call it.
-    pub fn close(&self) -> Result<(), Error> {
+    pub fn close(&self) -> Result<()> {
         let mut slot = self.slot.write();
         match mem::replace(&mut *slot, StoreSlot::Closed) {
             StoreSlot::Open(store) => store.flush(),
@@ -296,12 +306,12 @@ impl RemoteIndex {
     }
 
     #[cfg(feature = "stores")]
-    fn create(dir: &Path) -> Result<RemoteIndex, Error> {
+    fn create(dir: &Path) -> Result<RemoteIndex> {
         Ok(RemoteIndex::new(dir, rocks::create(dir)?))
     }
 
     #[cfg(not(feature = "stores"))]
-    fn create(_: &Path) -> Result<RemoteIndex, Error> {
+    fn create(_: &Path) -> Result<RemoteIndex> {
         Err(Error("this build lacks the feature `tiered`".to_owned()))
     }
 
@@ -311,11 +321,11 @@ impl RemoteIndex {
         partition: PartitionId,
         offset: i64,
         visit: &mut dyn FnMut(RemoteSegment) -> ControlFlow<()>,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         self.with(|store| rows::scan(&*store.snapshot(), table, partition, offset, visit))
     }
 
-    fn with<T>(&self, call: impl FnOnce(&dyn RowStore) -> Result<T, Error>) -> Result<T, Error> {
+    fn with<T>(&self, call: impl FnOnce(&dyn RowStore) -> Result<T>) -> Result<T> {
         // Waiting is of no use, since a writer closes the store. It would also deadlock a visitor that calls the index.
         match self.slot.try_read().as_deref() {
             Some(StoreSlot::Open(store)) => call(&**store).inspect_err(|err| {

@@ -3,7 +3,7 @@
 //! The follower drops its log, and continues after the remote segment that holds the offset before the leader's local log. That segment
 //! provides the leader epochs and the producer state.
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::sync::Arc;
 
 use host::leader::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LeaderClient};
 use network::clock;
@@ -12,7 +12,7 @@ use replication::{partition::Partition, replica::follower::PartitionRequest};
 use storage::log::LogState;
 use tiered::segment::{RemoteSegment, SegmentState};
 
-use super::{Error, Tiering, TieringTask, id_of, stats::RemoteCall};
+use super::{Error, Result, Tiering, TieringTask, id_of, stats::RemoteCall};
 
 impl Tiering {
     pub(super) fn serve_followers(&self) {
@@ -42,7 +42,7 @@ impl Tiering {
         &self,
         partition: &Arc<Partition>,
         fetched: PartitionRequest,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let followers = &self.remote.limits.followers;
         let _follower = followers.enter(|| self.setting(|it| it.follower_threads)).await;
         let name = partition.name();
@@ -86,19 +86,14 @@ impl Tiering {
         partition: &Partition,
         leader: &LeaderClient<'_>,
         offset: i64,
-    ) -> Result<RemoteSegment, Error> {
+    ) -> Result<RemoteSegment> {
         let id = id_of(partition);
         let index = self.current_index(id).await?;
-        let candidates = self.blocking(move || {
-            let mut found = Vec::new();
-            index.scan(id, offset, |it| {
-                found.extend(Some(it).filter(|it| {
-                    it.start_offset <= offset + 1 && it.state == SegmentState::CopyFinished
-                }));
-                ControlFlow::Continue(())
-            })?;
-            Ok(found)
-        });
+        let is_candidate = move |it: &RemoteSegment| {
+            it.start_offset <= offset + 1 && it.state == SegmentState::CopyFinished
+        };
+        let candidates =
+            self.blocking(move || Ok(index.segments(id, offset, usize::MAX, is_candidate)?));
         for segment in candidates.await? {
             let Some(epoch) = segment.epoch_at(segment.end_offset) else {
                 continue;

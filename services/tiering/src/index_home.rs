@@ -11,7 +11,7 @@ use std::{
 use tiered::{index::RemoteIndex, metadata::TOPIC};
 use tracing::{info, warn};
 
-use super::{Error, INDEX_DIR, Tiering};
+use super::{Error, INDEX_DIR, Result, Tiering};
 
 /// An index that fails twice within this time leaves its disk, and stays in memory for at least this time.
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
@@ -30,7 +30,7 @@ impl IndexHome {
     }
 
     /// Returns an empty index in the place of `old`, or an error if that place keeps failing. Blocks.
-    fn rebuild(&mut self, old: &RemoteIndex) -> Result<RemoteIndex, Error> {
+    fn rebuild(&mut self, old: &RemoteIndex) -> Result<RemoteIndex> {
         let fails_again = old.is_damaged() && is_recent(self.damaged_at.replace(Instant::now()));
         let new = old.rebuild()?;
         if fails_again {
@@ -45,7 +45,7 @@ impl IndexHome {
 }
 
 /// Opens the index in `log_dir`, or else in memory. Blocks.
-pub(super) fn open(log_dir: &Path) -> Result<RemoteIndex, Error> {
+pub(super) fn open(log_dir: &Path) -> Result<RemoteIndex> {
     RemoteIndex::open(&log_dir.join(INDEX_DIR)).or_else(|err| in_memory(log_dir, &err.into()))
 }
 
@@ -113,7 +113,7 @@ impl Tiering {
     }
 }
 
-fn in_memory(log_dir: &Path, cause: &Error) -> Result<RemoteIndex, Error> {
+fn in_memory(log_dir: &Path, cause: &Error) -> Result<RemoteIndex> {
     let index = RemoteIndex::in_memory(&log_dir.join(INDEX_DIR))?;
     warn!("{cause}. It is kept in memory until a log directory can hold it");
     Ok(index)

@@ -15,8 +15,8 @@ use tiered::{
 };
 
 use super::{
-    Error, Tiering, copied_end, id_of, lineage_of, repair::raise_start_offset, segment_deletion,
-    stats::TieringGauges, stop_if,
+    Error, Result, Tiering, copied_end, id_of, lineage_of, repair::raise_start_offset,
+    segment_deletion, stats::TieringGauges, stop_if,
 };
 
 /// The most segments that a round copies, so that retention runs in between.
@@ -75,7 +75,7 @@ impl Tiering {
         !plan.to_copy.is_empty() || (is_deleted && !plan.to_delete.is_empty())
     }
 
-    async fn plan(&self, partition: &Arc<Partition>) -> Result<RoundPlan, Error> {
+    async fn plan(&self, partition: &Arc<Partition>) -> Result<RoundPlan> {
         let id = id_of(partition);
         let leader_epoch = partition.check_epoch(-1)?;
         let index = match self.current_index(id).await {
@@ -103,7 +103,7 @@ impl Tiering {
         &self,
         action: &str,
         partition: &Partition,
-        outcome: Result<T, Error>,
+        outcome: Result<T>,
     ) -> Option<T> {
         let name = partition.name();
         outcome.inspect_err(|err| self.report(action, &name.topic, name.index, err)).ok()
@@ -121,7 +121,7 @@ struct CopyBacklog {
 }
 
 impl CopyBacklog {
-    fn of(index: &RemoteIndex, partition: &Partition, log: &Log) -> Result<Self, Error> {
+    fn of(index: &RemoteIndex, partition: &Partition, log: &Log) -> Result<Self> {
         let id = id_of(partition);
         let now = clock::now();
         let tiering = log.settings().tiering.ok_or(Error::Superseded)?;
@@ -151,11 +151,7 @@ impl CopyBacklog {
 }
 
 /// Plans a round. Raises the log start offset, durably, before the round deletes segments below it. Blocks.
-fn plan(
-    index: &RemoteIndex,
-    partition: &Arc<Partition>,
-    leader_epoch: i32,
-) -> Result<RoundPlan, Error> {
+fn plan(index: &RemoteIndex, partition: &Arc<Partition>, leader_epoch: i32) -> Result<RoundPlan> {
     let id = id_of(partition);
     let log = partition.log();
     let backlog = CopyBacklog::of(index, partition, &log)?;
@@ -226,7 +222,7 @@ fn verdict(
     lineage: &Lineage,
     start_offset: i64,
     unfinished: &RemoteSegment,
-) -> Result<DeletionVerdict, Error> {
+) -> Result<DeletionVerdict> {
     let mut copied_end = unfinished.start_offset.max(start_offset);
     if unfinished.state == SegmentState::CopyStarted {
         index.scan(unfinished.partition, copied_end, |segment| {
@@ -242,7 +238,7 @@ fn size_of(
     id: PartitionId,
     lineage: &Lineage,
     start_offset: i64,
-) -> Result<u64, Error> {
+) -> Result<u64> {
     let mut size = 0;
     index.scan(id, start_offset, |segment| {
         size += u64::from(lineage.has(&segment)) * segment.size_bytes;

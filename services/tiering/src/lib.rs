@@ -82,6 +82,8 @@ const INDEX_THREADS: usize = 8;
 /// The bucket is searched for objects without metadata in one of this many rounds, because that lists all objects of a partition.
 const ROUNDS_BETWEEN_LISTINGS: u64 = 1000;
 
+type Result<T, E = Error> = std::result::Result<T, E>;
+
 /// The part of a broker's state that belongs to tiered storage.
 pub struct RemoteStorage {
     /// The configuration at startup, without dynamic changes.
@@ -148,7 +150,7 @@ pub enum Error {
 
 impl RemoteStorage {
     /// Opens the index in `log_dir`, or else in memory. Makes no request to the bucket. Blocks.
-    pub fn open(config: &TieringConfig, log_dir: &Path) -> Result<Self, Error> {
+    pub fn open(config: &TieringConfig, log_dir: &Path) -> Result<Self> {
         Ok(Self {
             bucket: Bucket::open(&config.bucket)?,
             index: ArcSwap::from_pointee(index_home::open(log_dir)?.into()),
@@ -276,21 +278,9 @@ impl Tiering {
         partition: PartitionId,
         offset: i64,
         max: usize,
-    ) -> Result<Vec<RemoteSegment>, Error> {
+    ) -> Result<Vec<RemoteSegment>> {
         let index = self.remote.index();
-        let scan = move || {
-            let mut segments = Vec::new();
-            index.scan(partition, offset, |segment| {
-                segments.push(segment);
-                if segments.len() < max {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                }
-            })?;
-            Ok(segments)
-        };
-        self.blocking(scan).await
+        self.blocking(move || Ok(index.segments(partition, offset, max, |_| true)?)).await
     }
 
     /// Returns the current value of a setting, with dynamic changes.
@@ -335,8 +325,8 @@ impl Tiering {
     /// Runs `work` where it may wait for the index or for a log's files.
     async fn blocking<T: Send + 'static>(
         &self,
-        work: impl FnOnce() -> Result<T, Error> + Send + 'static,
-    ) -> Result<T, Error> {
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let _thread = self.remote.index_threads.acquire().await;
         let done = task::spawn_blocking(work).await;
         done.unwrap_or(Err(Error::Superseded))
@@ -374,12 +364,7 @@ fn lineage_of(log: &Log) -> Lineage {
 }
 
 /// Returns the end of the unbroken chain of copies that begins at `offset`. Blocks.
-fn copied_end(
-    index: &RemoteIndex,
-    id: PartitionId,
-    lineage: &Lineage,
-    offset: i64,
-) -> Result<i64, Error> {
+fn copied_end(index: &RemoteIndex, id: PartitionId, lineage: &Lineage, offset: i64) -> Result<i64> {
     let mut end = offset;
     index.scan(id, offset, |segment| {
         end = lineage.extend(end, &segment);

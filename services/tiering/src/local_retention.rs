@@ -14,7 +14,7 @@ use tiered::{
     segment::{RemoteSegment, SegmentState},
 };
 
-use super::{Error, Tiering, TieringTask, batch_at, copied_end, id_of, lineage_of};
+use super::{Error, Result, Tiering, TieringTask, batch_at, copied_end, id_of, lineage_of};
 
 impl Tiering {
     /// Applies local retention every `log.retention.check.interval.ms`. Never returns.
@@ -36,11 +36,7 @@ impl Tiering {
     }
 
     /// Advances the offset below which the partition's copies were found in the bucket.
-    async fn find_copies(
-        &self,
-        index: Arc<RemoteIndex>,
-        partition: &Partition,
-    ) -> Result<(), Error> {
+    async fn find_copies(&self, index: Arc<RemoteIndex>, partition: &Partition) -> Result<()> {
         let id = id_of(partition);
         let log = partition.log();
         let mut end = self.found_end(partition).max(log.local_start_offset());
@@ -67,7 +63,7 @@ impl Tiering {
 
     /// Checks that the copy has this log's records. After a restore from a backup, a segment of the lost records can have the same offsets
     /// and leader epochs as this log.
-    async fn check_origin(&self, copy: &RemoteSegment, partition: &Partition) -> Result<(), Error> {
+    async fn check_origin(&self, copy: &RemoteSegment, partition: &Partition) -> Result<()> {
         if copy.broker_id == self.host.node_id() && self.remote.opened_at <= copy.event_timestamp_ms
         {
             return Ok(());
@@ -85,7 +81,7 @@ impl Tiering {
         }
     }
 
-    async fn why_missing(&self, copy: &RemoteSegment) -> Result<Error, Error> {
+    async fn why_missing(&self, copy: &RemoteSegment) -> Result<Error> {
         if self.state_of(copy).await? != Some(SegmentState::CopyFinished) {
             return Ok(Error::Superseded);
         }
@@ -96,7 +92,7 @@ impl Tiering {
         )))
     }
 
-    async fn retain(&self, partition: &Arc<Partition>) -> Result<usize, Error> {
+    async fn retain(&self, partition: &Arc<Partition>) -> Result<usize> {
         let id = id_of(partition);
         let mut index = self.current_index(id).await?;
         let found = self.find_copies(Arc::clone(&index), partition).await;

@@ -23,7 +23,7 @@ use tiered::{
 };
 use tracing::warn;
 
-use super::{Error, Tiering, segment_deletion::BATCH_MAX};
+use super::{Error, Result, Tiering, segment_deletion::BATCH_MAX};
 
 /// The index with the readers that feed it. They are replaced together, so no reader's progress is taken for that of another index.
 pub(super) struct ReplayedIndex {
@@ -58,13 +58,13 @@ impl From<ErrorCode> for MetadataFailure {
 
 impl Tiering {
     /// Returns the index, with all of the partition's metadata that was committed before the call.
-    pub(super) async fn current_index(&self, id: PartitionId) -> Result<Arc<RemoteIndex>, Error> {
+    pub(super) async fn current_index(&self, id: PartitionId) -> Result<Arc<RemoteIndex>> {
         let since = Some(Instant::now());
         self.retry(|| async { self.read_to_end(self.metadata_partition(id)?, since).await }).await
     }
 
     /// Works like [`Self::current_index`], and waits for the records that were written but not committed before the call.
-    pub(super) async fn settled_index(&self, id: PartitionId) -> Result<Arc<RemoteIndex>, Error> {
+    pub(super) async fn settled_index(&self, id: PartitionId) -> Result<Arc<RemoteIndex>> {
         self.retry(|| async {
             let leader = self.host.leader(TOPIC, self.metadata_partition(id)?)?;
             if leader.log_end_offset().await? <= leader.end_offset().await? {
@@ -77,10 +77,7 @@ impl Tiering {
     }
 
     /// Returns the committed state of a segment, or `None` if it is unknown or its deletion has finished.
-    pub(super) async fn state_of(
-        &self,
-        segment: &RemoteSegment,
-    ) -> Result<Option<SegmentState>, Error> {
+    pub(super) async fn state_of(&self, segment: &RemoteSegment) -> Result<Option<SegmentState>> {
         let partition = segment.partition;
         let id = segment.id;
         let index = self.current_index(partition).await?;
@@ -88,12 +85,12 @@ impl Tiering {
     }
 
     /// Returns the index, after at least one complete read of the partition's metadata. It may be stale.
-    pub(super) async fn loaded_index(&self, id: PartitionId) -> Result<Arc<RemoteIndex>, Error> {
+    pub(super) async fn loaded_index(&self, id: PartitionId) -> Result<Arc<RemoteIndex>> {
         self.retry(|| async { self.read_to_end(self.metadata_partition(id)?, None).await }).await
     }
 
     /// Reads all metadata partitions that have a leader, and saves the index. Returns it with the partitions that were read to their end.
-    pub(super) async fn read_all(&self) -> Result<(Arc<RemoteIndex>, Vec<i32>), Error> {
+    pub(super) async fn read_all(&self) -> Result<(Arc<RemoteIndex>, Vec<i32>)> {
         let count = self.retry(|| self.create_topic()).await?;
         self.move_index_to_disk().await;
         let index = self.remote.index();
@@ -123,7 +120,7 @@ impl Tiering {
     }
 
     /// Commits a new segment, and reads it back.
-    pub(super) async fn record_start(&self, segment: &RemoteSegment) -> Result<(), Error> {
+    pub(super) async fn record_start(&self, segment: &RemoteSegment) -> Result<()> {
         let values = [metadata::started(segment)];
         self.retry(|| self.write(segment.partition, &values)).await?;
         self.current_index(segment.partition).await.map(drop)
@@ -134,7 +131,7 @@ impl Tiering {
         &self,
         segments: &[RemoteSegment],
         state: SegmentState,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let Some(first) = segments.first() else {
             return Ok(());
         };
@@ -144,7 +141,7 @@ impl Tiering {
     }
 
     /// Commits whole segments of one partition that were found in the bucket, the newest last, and reads them back.
-    pub(super) async fn record_found(&self, segments: &[&RemoteSegment]) -> Result<(), Error> {
+    pub(super) async fn record_found(&self, segments: &[&RemoteSegment]) -> Result<()> {
         for batch in segments.chunks(BATCH_MAX) {
             let values = Vec::from_iter(batch.iter().flat_map(|it| metadata::found(it)));
             self.retry(|| self.write(batch[0].partition, &values)).await?;
@@ -159,7 +156,7 @@ impl Tiering {
         id: PartitionId,
         segments: &[RemoteSegment],
         state: SegmentState,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         Ok(self.write(id, &self.updates(segments, state)).await?)
     }
 
@@ -231,7 +228,7 @@ impl Tiering {
     }
 
     /// Repeats an attempt until `rlmm.config.remote.log.metadata.consume.wait.ms` has passed.
-    async fn retry<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, Error>
+    async fn retry<T, F>(&self, attempt: impl Fn() -> F) -> Result<T>
     where
         F: Future<Output = Result<T, MetadataFailure>>,
     {

@@ -12,7 +12,7 @@ use tiered::{
     segment::{PartitionId, RemoteSegment},
 };
 
-use super::{Error, Tiering, copied_end, id_of, lineage_of, stop_if};
+use super::{Error, Result, Tiering, copied_end, id_of, lineage_of, stop_if};
 
 /// Finds the first record, remote or local, whose timestamp is at least `timestamp` (ms since the epoch).
 pub async fn offset_for_timestamp(
@@ -41,7 +41,7 @@ pub async fn offset_for_timestamp(
 
 impl Tiering {
     /// Returns the first offset that is not copied, or `None` if no record at or after the log start offset has been copied.
-    pub async fn first_uncopied(&self, partition: &Partition) -> Result<Option<i64>, Error> {
+    pub async fn first_uncopied(&self, partition: &Partition) -> Result<Option<i64>> {
         let id = id_of(partition);
         let log = partition.log();
         let index = self.current_index(id).await?;
@@ -60,7 +60,7 @@ impl Tiering {
         partition: &Partition,
         timestamp: i64,
         local_start: i64,
-    ) -> Result<Option<TimestampOffset>, Error> {
+    ) -> Result<Option<TimestampOffset>> {
         let id = id_of(partition);
         let log = partition.log();
         let mut from = log.start_offset();
@@ -107,7 +107,7 @@ fn next_candidate(
     lineage: &Lineage,
     timestamp: i64,
     offsets: Range<i64>,
-) -> Result<(i64, Option<(RemoteSegment, i64)>), Error> {
+) -> Result<(i64, Option<(RemoteSegment, i64)>)> {
     let mut next = offsets.start;
     let mut candidate = None;
     index.scan(id, next, |segment| {

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use replication::partition::{FetchIsolation, Partition};
 use tiered::segment::PartitionId;
 
-use super::{Error, RemoteRecords, Tiering, id_of};
+use super::{RemoteRecords, Result, Tiering, id_of};
 
 /// A result that no fetch has claimed for this long makes room for another read.
 const UNCLAIMED_MAX: Duration = Duration::from_secs(2);
@@ -43,7 +43,7 @@ struct ReadKey {
 
 enum ReadState {
     Running,
-    Done(Instant, Result<RemoteRecords, Error>),
+    Done(Instant, Result<RemoteRecords>),
 }
 
 impl PendingReads {
@@ -65,7 +65,7 @@ impl Tiering {
         &self,
         partition: &Arc<Partition>,
         wanted: RemoteRead,
-    ) -> Result<Option<RemoteRecords>, Error> {
+    ) -> Result<Option<RemoteRecords>> {
         let key = key(partition, wanted);
         let mut reads = self.remote.pending.0.lock();
         match reads.get(&key) {

@@ -16,7 +16,7 @@ use tiered::{
     segment::{PartitionId, RemoteSegment},
 };
 
-use super::{Error, RemoteRead, Tiering, id_of, lineage_of, stats::RemoteCall, stop_if};
+use super::{Error, RemoteRead, Result, Tiering, id_of, lineage_of, stats::RemoteCall, stop_if};
 
 /// The size limit of a read, unless the first batch is larger. It bounds the memory of pending reads.
 const READ_MAX_BYTES: usize = 1 << 20;
@@ -56,7 +56,7 @@ impl Tiering {
         &self,
         partition: &Arc<Partition>,
         wanted: RemoteRead,
-    ) -> Result<RemoteRecords, Error> {
+    ) -> Result<RemoteRecords> {
         let limits = &self.remote.limits;
         let _reader = limits.readers.enter(|| self.setting(|it| it.reader_threads)).await;
         let read = self.read_remote(partition, wanted).await;
@@ -87,7 +87,7 @@ impl Tiering {
         &self,
         partition: &Arc<Partition>,
         wanted: RemoteRead,
-    ) -> Result<RemoteRecords, Error> {
+    ) -> Result<RemoteRecords> {
         let max_bytes = wanted.max_bytes.min(READ_MAX_BYTES);
         let end = partition.readable_end_offset(wanted.isolation, clock::now())?;
         let mut offset = wanted.offset;
@@ -137,11 +137,7 @@ impl Tiering {
     }
 
     /// Finds a segment that holds this log's record at `offset`. Also returns the offset up to which the segment matches the log's lineage.
-    async fn segment_at(
-        &self,
-        partition: &Partition,
-        offset: i64,
-    ) -> Result<(RemoteSegment, i64), Error> {
+    async fn segment_at(&self, partition: &Partition, offset: i64) -> Result<(RemoteSegment, i64)> {
         let id = id_of(partition);
         let lineage = self.lineage_from(partition, offset).await?;
         let find = |index: Arc<RemoteIndex>| {
@@ -171,7 +167,7 @@ impl Tiering {
         first: RemoteSegment,
         from: i64,
         to: i64,
-    ) -> Result<Vec<AbortedTxn>, Error> {
+    ) -> Result<Vec<AbortedTxn>> {
         // Search the local log first. A segment that is deleted locally meanwhile is in the remote index by then.
         let log = partition.log();
         let local = self.blocking(move || {
@@ -217,7 +213,7 @@ fn with_aborted(
     id: PartitionId,
     lineage: &Lineage,
     offsets: Range<i64>,
-) -> Result<Vec<RemoteSegment>, Error> {
+) -> Result<Vec<RemoteSegment>> {
     let mut segments = Vec::new();
     index.scan_with_aborted(id, offsets.start, |segment| {
         let shared = lineage.shared(&segment);

@@ -3,7 +3,7 @@
 //! The start offset rises only on evidence that no record lies before it. Metadata or epochs may have been lost, and the objects must then
 //! be kept.
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::sync::Arc;
 
 use replication::partition::{Partition, checkpoint_start_offsets};
 use storage::log::Log;
@@ -14,7 +14,7 @@ use tiered::{
 };
 use tracing::{info, warn};
 
-use super::{Error, Tiering, id_of, lineage_of, stop_if};
+use super::{Error, Result, Tiering, id_of, lineage_of, stop_if};
 
 impl Tiering {
     /// Returns the replica's lineage, back to `offset`. Epochs that were lost with `leader-epoch-checkpoint` are restored from the
@@ -23,7 +23,7 @@ impl Tiering {
         &self,
         partition: &Partition,
         offset: i64,
-    ) -> Result<Arc<Lineage>, Error> {
+    ) -> Result<Arc<Lineage>> {
         let id = id_of(partition);
         let log = partition.log();
         let mut lineage = lineage_of(&log);
@@ -47,7 +47,7 @@ impl Tiering {
         index: &Arc<RemoteIndex>,
         partition: &Arc<Partition>,
         leader_epoch: i32,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let id = id_of(partition);
         let log = partition.log();
         let index = Arc::clone(index);
@@ -90,7 +90,7 @@ impl Tiering {
 }
 
 /// Raises the log start offset, and returns when its checkpoint is on disk.
-pub(super) fn raise_start_offset(partition: &Arc<Partition>, offset: i64) -> Result<(), Error> {
+pub(super) fn raise_start_offset(partition: &Arc<Partition>, offset: i64) -> Result<()> {
     if partition.is_mirroring() {
         partition.raise_mirrored_start(offset)?;
     } else {
@@ -101,7 +101,7 @@ pub(super) fn raise_start_offset(partition: &Arc<Partition>, offset: i64) -> Res
 }
 
 /// Returns the first offset of the remote and local segments that belong, or may belong, to this log.
-fn first_offset(index: &RemoteIndex, id: PartitionId, log: &Log) -> Result<i64, Error> {
+fn first_offset(index: &RemoteIndex, id: PartitionId, log: &Log) -> Result<i64> {
     let start = log.start_offset();
     let mut first = log.local_start_offset();
     let lineage = restore_epochs(index, id, log)?;
@@ -117,18 +117,13 @@ fn first_offset(index: &RemoteIndex, id: PartitionId, log: &Log) -> Result<i64, 
     Ok(first)
 }
 
-fn restore_epochs(index: &RemoteIndex, id: PartitionId, log: &Log) -> Result<Lineage, Error> {
+fn restore_epochs(index: &RemoteIndex, id: PartitionId, log: &Log) -> Result<Lineage> {
     let start = log.start_offset();
     let lineage = lineage_of(log);
     if lineage.start_offset() <= start {
         return Ok(lineage);
     }
-    let mut segments = Vec::new();
-    index.scan(id, start, |segment| {
-        segments.push(segment);
-        ControlFlow::Continue(())
-    })?;
-    let earlier = lineage.earlier_epochs(segments);
+    let earlier = lineage.earlier_epochs(index.segments(id, start, usize::MAX, |_| true)?);
     if !earlier.is_empty() {
         log.prepend_epochs(&earlier)?;
         warn!(

@@ -7,12 +7,12 @@ use futures_util::{Stream, TryStreamExt, stream};
 use protocol::error::ErrorCode;
 use replication::partition::Partition;
 use tiered::{
-    bucket::{self, IndexFiles, SegmentUpload},
+    bucket::{self, SegmentUpload},
     segment::RemoteSegment,
 };
 use tracing::{error, warn};
 
-use super::{Error, Tiering};
+use super::{Error, Result, Tiering};
 
 const FETCH_MAX_BYTES: i32 = 4 << 20;
 
@@ -25,23 +25,16 @@ impl Tiering {
         segment: &RemoteSegment,
         local: SegmentUpload,
         damage: &str,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let name = partition.name();
         let bucket = &self.remote.bucket;
         partition.log().mark_suspect(segment.start_offset);
-        let indexes = IndexFiles {
-            offset_index: local.offset_index.clone(),
-            time_index: local.time_index.clone(),
-            txn_index: local.txn_index.clone(),
-            producer_snapshot: local.producer_snapshot.clone(),
-            leader_epochs: local.leader_epochs.clone(),
-        };
         let mut followers = partition.leadership().replicas.clone();
         followers.retain(|id| *id != self.host.node_id());
         let mut unavailable = None;
         for follower in followers {
             match bucket
-                .upload_stream(segment, indexes.clone(), self.batches_of(follower, segment))
+                .upload_stream(segment, local.indexes.clone(), self.batches_of(follower, segment))
                 .await
             {
                 Ok(()) => {

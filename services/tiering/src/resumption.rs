@@ -9,7 +9,6 @@
 
 use std::{
     collections::HashSet,
-    ops::ControlFlow,
     pin::pin,
     sync::{
         Arc,
@@ -34,7 +33,7 @@ use tiered::{
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, warn};
 
-use super::{Error, Tiering, batch_at, id_of, lineage_of};
+use super::{Error, Result, Tiering, batch_at, id_of, lineage_of};
 
 /// How often a log that is held checks its timeout, which may change at any time.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -134,7 +133,7 @@ impl BucketComparison<'_> {
         }
     }
 
-    async fn attempt(&self, end: LeaderEnd, lists: bool) -> Result<(), Error> {
+    async fn attempt(&self, end: LeaderEnd, lists: bool) -> Result<()> {
         let tiering = self.tiering;
         let partition = self.partition;
         let lineage = Lineage { end_offset: end.end_offset, ..lineage_of(&partition.log()) };
@@ -169,11 +168,7 @@ impl BucketComparison<'_> {
 
     /// Returns the whole segments in the bucket that the metadata lacks and that may reach the local log, and whether the metadata has one
     /// beyond the log's end. Either source alone can show that the log is behind, so neither waits for the other.
-    async fn survey(
-        &self,
-        lineage: &Lineage,
-        lists: bool,
-    ) -> Result<(Vec<RemoteSegment>, bool), Error> {
+    async fn survey(&self, lineage: &Lineage, lists: bool) -> Result<(Vec<RemoteSegment>, bool)> {
         let bucket = &self.tiering.remote.bucket;
         let name = self.partition.name();
         let local_start = self.partition.log().local_start_offset();
@@ -215,25 +210,19 @@ impl BucketComparison<'_> {
     }
 
     /// Returns the finished segments of the metadata that end at or after `offset`.
-    async fn recorded(&self, offset: i64) -> Result<Vec<RemoteSegment>, Error> {
+    async fn recorded(&self, offset: i64) -> Result<Vec<RemoteSegment>> {
         if self.tiering.host.image().topic(TOPIC).is_none() {
             return Ok(Vec::new());
         }
         let id = id_of(self.partition);
         let index = self.tiering.current_index(id).await?;
-        let scan = move || {
-            let mut segments = Vec::new();
-            index.scan(id, offset.max(0), |segment| {
-                segments.extend(Some(segment).filter(|it| it.state == SegmentState::CopyFinished));
-                ControlFlow::Continue(())
-            })?;
-            Ok(segments)
-        };
+        let is_finished = |it: &RemoteSegment| it.state == SegmentState::CopyFinished;
+        let scan = move || Ok(index.segments(id, offset, usize::MAX, is_finished)?);
         self.tiering.blocking(scan).await
     }
 
     /// Whether the metadata has the segment beyond `CopyStarted`. A copy with a manifest is whole even if the record of its end is missing.
-    async fn is_in_metadata(&self, listed: &ListedSegment) -> Result<bool, Error> {
+    async fn is_in_metadata(&self, listed: &ListedSegment) -> Result<bool> {
         let index = self.tiering.remote.index();
         let partition = listed.partition();
         let id = listed.id();
@@ -246,11 +235,7 @@ impl BucketComparison<'_> {
     }
 
     /// Whether the history continues this log: it has the log's last batch, and all local records from the history's own start on.
-    async fn is_beginning_of(
-        &self,
-        history: &LogHistory,
-        lineage: &Lineage,
-    ) -> Result<bool, Error> {
+    async fn is_beginning_of(&self, history: &LogHistory, lineage: &Lineage) -> Result<bool> {
         let log = self.partition.log();
         let offset = lineage.end_offset - 1;
         let theirs = &history.lineage;
@@ -296,7 +281,7 @@ impl BucketComparison<'_> {
         history: &LogHistory,
         end: LeaderEnd,
         has_lost: bool,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let tiering = self.tiering;
         let last = &history.last;
         let used = last.epoch_at(last.end_offset).unwrap_or(0);
@@ -338,7 +323,7 @@ impl BucketComparison<'_> {
 
     /// Returns the log's state after the segment, keeping only producers with open transactions. Restored metadata gives out producer ids
     /// again, and with its predecessor's state a producer's batch could pass for a duplicate.
-    async fn state_after(&self, segment: &RemoteSegment) -> Result<LogState, Error> {
+    async fn state_after(&self, segment: &RemoteSegment) -> Result<LogState> {
         let files = self.tiering.remote.bucket.aux_state(segment).await?;
         let offset = segment.next_offset();
         let damaged =
@@ -354,7 +339,7 @@ impl BucketComparison<'_> {
     }
 
     /// Has the controller raise the leader epoch above `above`. Returns when this broker has applied the new epoch.
-    async fn raise_leader_epoch(&self, above: i32) -> Result<(), Error> {
+    async fn raise_leader_epoch(&self, above: i32) -> Result<()> {
         let host = &self.tiering.host;
         let name = self.partition.name();
         let raise = EpochRaise {

@@ -10,14 +10,14 @@ use network::clock;
 use replication::partition::Partition;
 use storage::log::{LocalSegment, SegmentFiles};
 use tiered::{
-    bucket::{self, SegmentUpload},
+    bucket::{self, IndexFiles, SegmentUpload},
     lineage::Lineage,
     segment::{RemoteSegment, SegmentState},
 };
 use tracing::info;
 use uuid::Uuid;
 
-use super::{Error, Tiering, id_of, stats::RemoteCall};
+use super::{Error, Result, Tiering, id_of, stats::RemoteCall};
 
 impl Tiering {
     /// Copies a sealed segment of a partition that this broker leads in `leader_epoch`.
@@ -27,7 +27,7 @@ impl Tiering {
         leader_epoch: i32,
         lineage: &Lineage,
         local: &LocalSegment,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let limits = &self.remote.limits;
         let _copier = limits.copiers.enter(|| self.setting(|it| it.copier_threads)).await;
         let rate = || self.setting(|it| it.copy_quota.bytes_per_second);
@@ -45,7 +45,7 @@ impl Tiering {
         leader_epoch: i32,
         lineage: &Lineage,
         local: LocalSegment,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let check_wanted = || {
             partition.check_epoch(leader_epoch)?;
             let tiering = partition.log().settings().tiering;
@@ -104,7 +104,7 @@ impl Tiering {
     }
 
     /// Begins the deletion of a copy for which this process has sent no COPY_SEGMENT_FINISHED.
-    async fn abandon(&self, segment: &RemoteSegment) -> Result<(), Error> {
+    async fn abandon(&self, segment: &RemoteSegment) -> Result<()> {
         match self.state_of(segment).await? {
             Some(SegmentState::CopyStarted) => {
                 self.record(slice::from_ref(segment), SegmentState::DeleteStarted).await
@@ -121,10 +121,12 @@ impl Tiering {
 fn upload_of(files: &SegmentFiles) -> SegmentUpload {
     SegmentUpload {
         log: Arc::clone(&files.log),
-        offset_index: files.offset_index.clone(),
-        time_index: files.time_index.clone(),
-        txn_index: files.txn_index.clone(),
-        producer_snapshot: files.state.producer_snapshot.clone(),
-        leader_epochs: files.state.leader_epochs.clone(),
+        indexes: IndexFiles {
+            offset_index: files.offset_index.clone(),
+            time_index: files.time_index.clone(),
+            txn_index: files.txn_index.clone(),
+            producer_snapshot: files.state.producer_snapshot.clone(),
+            leader_epochs: files.state.leader_epochs.clone(),
+        },
     }
 }

@@ -3,14 +3,14 @@
 use tiered::segment::{RemoteSegment, SegmentState};
 use tracing::info;
 
-use super::{Error, Tiering, stats::RemoteCall};
+use super::{Error, Result, Tiering, stats::RemoteCall};
 
 /// The most segments whose state changes go into one record batch.
 pub(super) const BATCH_MAX: usize = 100;
 
 impl Tiering {
     /// Deletes at most [`BATCH_MAX`] segments of one partition, in their order.
-    pub(super) async fn delete(&self, segments: &[RemoteSegment]) -> Result<(), Error> {
+    pub(super) async fn delete(&self, segments: &[RemoteSegment]) -> Result<()> {
         if segments.is_empty() {
             return Ok(());
         }
@@ -32,7 +32,7 @@ impl Tiering {
         deleted
     }
 
-    async fn delete_objects(&self, segment: &RemoteSegment) -> Result<(), Error> {
+    async fn delete_objects(&self, segment: &RemoteSegment) -> Result<()> {
         let deleted = self.remote.bucket.delete(segment).await.map_err(Error::from);
         self.remote.stats.count(&segment.topic, RemoteCall::Delete, deleted.as_ref().map(|()| 0));
         deleted?;

@@ -23,7 +23,7 @@ use network::clock;
 use replication::partition::Partition;
 use storage::properties::encode_uuid;
 use tiered::{
-    index::{RemoteIndex, RemoteSummary},
+    index::RemoteSummary,
     metadata::TOPIC,
     restoring::NO_WRITES,
     segment::{PartitionId, RemoteSegment, SegmentState},
@@ -31,7 +31,7 @@ use tiered::{
 use tracing::{info, warn};
 use uuid::Uuid;
 
-use super::{Error, Tiering, TieringTask, id_of, segment_deletion::BATCH_MAX, stop_if};
+use super::{Error, Result, Tiering, TieringTask, id_of, segment_deletion::BATCH_MAX};
 
 /// A restore that still runs may add objects for this long after the deletion of its topic, in milliseconds.
 const RESTORE_LINGER_MS: i64 = 10 * 60 * 1000;
@@ -84,7 +84,7 @@ impl Tiering {
     }
 
     /// Returns the partitions whose topics are unknown or not tiered, among those whose metadata partition this broker leads.
-    async fn untiered(&self) -> Result<Vec<RemoteSummary>, Error> {
+    async fn untiered(&self) -> Result<Vec<RemoteSummary>> {
         let (index, read) = self.read_all().await?;
         let mut summaries = self.blocking(move || Ok(index.summaries()?)).await?;
         let image = self.host.image();
@@ -98,13 +98,14 @@ impl Tiering {
     }
 
     /// Writes DELETE_SEGMENT_STARTED for the segments that a record allows to delete. Returns the summary if finished ones remain.
-    async fn start_deletion(&self, id: PartitionId) -> Result<Option<RemoteSummary>, Error> {
+    async fn start_deletion(&self, id: PartitionId) -> Result<Option<RemoteSummary>> {
         let mut from = 0;
         while let Some(end) = self.recorded_end(&self.host.image(), id) {
             let index = self.current_index(id).await?;
             let is_due =
                 move |it: &RemoteSegment| it.state != SegmentState::DeleteStarted && ends(end, it);
-            let segments = self.blocking(move || next_batch(&index, id, from, is_due)).await?;
+            let segments =
+                self.blocking(move || Ok(index.segments(id, from, BATCH_MAX, is_due)?)).await?;
             let Some(last) = segments.last() else {
                 break;
             };
@@ -117,7 +118,7 @@ impl Tiering {
         Ok(summary.filter(|it| 0 < it.finished_count))
     }
 
-    async fn finish_deletion(&self, summary: &RemoteSummary) -> Result<(), Error> {
+    async fn finish_deletion(&self, summary: &RemoteSummary) -> Result<()> {
         let id = summary.partition;
         loop {
             let index = self.remote.index();
@@ -135,7 +136,7 @@ impl Tiering {
     }
 
     /// Deletes all objects of a partition whose topic is deleted for good. Otherwise does nothing, and returns `false`.
-    async fn delete_all_objects(&self, topic: &str, id: PartitionId) -> Result<bool, Error> {
+    async fn delete_all_objects(&self, topic: &str, id: PartitionId) -> Result<bool> {
         if self.recorded_end(&self.host.image(), id) != Some(TieringEnd::Deleted) {
             return Ok(false);
         }
@@ -204,7 +205,7 @@ impl Tiering {
 
     /// Checks with the controller that `end` still holds. A topic that is undeleted or tiered again relies on its segments, and this broker
     /// may not know that yet.
-    async fn confirm(&self, id: PartitionId, end: TieringEnd) -> Result<(), Error> {
+    async fn confirm(&self, id: PartitionId, end: TieringEnd) -> Result<()> {
         let is_final = end == TieringEnd::Deleted && self.is_kept_for_undelete(id).is_none();
         if is_final && self.recorded_end(&self.host.image(), id) == Some(end) {
             return Ok(());
@@ -221,7 +222,7 @@ impl Tiering {
     }
 
     /// Returns the end of the unbroken chain of finished segments that begins at `offset`.
-    pub async fn kept_end(&self, id: PartitionId, offset: i64) -> Result<i64, Error> {
+    pub async fn kept_end(&self, id: PartitionId, offset: i64) -> Result<i64> {
         let index = self.settled_index(id).await?;
         let scan = move || {
             let mut end = offset;
@@ -254,19 +255,19 @@ impl Tiering {
         *reported = topics;
     }
 
-    fn check_sweep<T>(&self, summary: &RemoteSummary, outcome: Result<T, Error>) -> Option<T> {
+    fn check_sweep<T>(&self, summary: &RemoteSummary, outcome: Result<T>) -> Option<T> {
         let action = "delete the remote segments of a topic that is deleted or no longer tiered";
         outcome
             .inspect_err(|err| self.report(action, &summary.topic, summary.partition.index, err))
             .ok()
     }
 
-    async fn current_image(&self) -> Result<Arc<ClusterImage>, Error> {
+    async fn current_image(&self) -> Result<Arc<ClusterImage>> {
         let image = self.host.current_image().await;
         image.ok_or_else(|| Error::Unavailable("there is no active controller".to_owned()))
     }
 
-    async fn segment_ids(&self, id: PartitionId) -> Result<HashSet<Uuid>, Error> {
+    async fn segment_ids(&self, id: PartitionId) -> Result<HashSet<Uuid>> {
         let index = self.current_index(id).await?;
         let collect = move || {
             let mut ids = HashSet::new();
@@ -290,19 +291,4 @@ fn ends(end: TieringEnd, segment: &RemoteSegment) -> bool {
         TieringEnd::Deleted => true,
         TieringEnd::Disabled(time) => segment.event_timestamp_ms <= time,
     }
-}
-
-/// Returns at most [`BATCH_MAX`] of the due segments that end at or after `from`.
-fn next_batch(
-    index: &RemoteIndex,
-    id: PartitionId,
-    from: i64,
-    is_due: impl Fn(&RemoteSegment) -> bool,
-) -> Result<Vec<RemoteSegment>, Error> {
-    let mut segments = Vec::new();
-    index.scan(id, from, |segment| {
-        segments.extend(Some(segment).filter(&is_due));
-        stop_if(segments.len() == BATCH_MAX)
-    })?;
-    Ok(segments)
 }

@@ -223,12 +223,8 @@ impl AvroEncoder<'_> {
 
     /// Writes a zigzag varint.
     fn long(&mut self, value: i64) {
-        let mut zigzag = ((value << 1) ^ (value >> 63)).cast_unsigned();
-        while 0x80 <= zigzag {
-            self.payload.push(zigzag.to_le_bytes()[0] | 0x80);
-            zigzag >>= 7;
-        }
-        self.payload.push(zigzag.to_le_bytes()[0]);
+        let zigzag = ((value << 1) ^ (value >> 63)).cast_unsigned();
+        prost::encoding::encode_varint(zigzag, &mut self.payload);
     }
 
     fn spend(&mut self, cost: usize) -> Encoded {

@@ -32,12 +32,12 @@ pub(crate) enum JsonView<'a> {
     Object(TapeMembers<'a>),
 }
 
-/// The kind of a value, which is quicker to find out than its [`JsonView`].
-#[derive(Clone, Copy)]
-pub(crate) enum JsonKind {
+/// The type of a value, as JSON Schema names it. It is quicker to find out than the value's [`JsonView`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, get_size2::GetSize)]
+pub(crate) enum JsonType {
     Null,
-    Bool,
-    /// A number that is written without a fraction and an exponent.
+    Boolean,
+    /// On a tape, this is a number that is written without a fraction and an exponent.
     Integer,
     Number,
     String,
@@ -138,15 +138,15 @@ impl<'a> TapeValue<'a> {
     }
 
     #[inline(always)]
-    pub(crate) fn kind(self) -> JsonKind {
+    pub(crate) fn kind(self) -> JsonType {
         match self.tape.tokens[self.index] {
-            TapeToken::Null => JsonKind::Null,
-            TapeToken::Bool(_) => JsonKind::Bool,
-            TapeToken::Number { is_integer: true, .. } => JsonKind::Integer,
-            TapeToken::Number { .. } => JsonKind::Number,
-            TapeToken::String { .. } => JsonKind::String,
-            TapeToken::Array(_) => JsonKind::Array,
-            TapeToken::Object(_) => JsonKind::Object,
+            TapeToken::Null => JsonType::Null,
+            TapeToken::Bool(_) => JsonType::Boolean,
+            TapeToken::Number { is_integer: true, .. } => JsonType::Integer,
+            TapeToken::Number { .. } => JsonType::Number,
+            TapeToken::String { .. } => JsonType::String,
+            TapeToken::Array(_) => JsonType::Array,
+            TapeToken::Object(_) => JsonType::Object,
         }
     }
 

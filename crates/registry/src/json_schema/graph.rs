@@ -11,7 +11,7 @@ use get_size2::GetSize;
 
 use super::pattern;
 use super::resolver::{Draft, Location, RefResolver};
-use crate::json::Json;
+use crate::json::{Json, tape::JsonType};
 use crate::source::{InvalidInput, Result, SchemaSource};
 
 /// The subschemas that are reachable from the root, which is the first.
@@ -55,17 +55,6 @@ pub(super) enum Operand {
     Schema(NodeKey),
     Schemas(Vec<NodeKey>),
     SchemasByName(BTreeMap<String, NodeKey>),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, GetSize)]
-pub(super) enum JsonType {
-    Null,
-    Boolean,
-    Integer,
-    Number,
-    String,
-    Array,
-    Object,
 }
 
 /// The form that a keyword's value must have.

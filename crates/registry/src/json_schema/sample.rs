@@ -1,7 +1,8 @@
 //! A sample value, with every property. It follows types, enums, formats and lower bounds. It can break other keywords, such as `pattern`.
 
-use super::graph::{JsonType, NodeKey, Subschema};
-use crate::{json::Json, sample::SampleBounds};
+use super::graph::{NodeKey, Subschema};
+use crate::json::{Json, tape::JsonType};
+use crate::sample::SampleBounds;
 
 /// A sample of each format that the empty string does not satisfy.
 const FORMATS: [(&str, &str); 11] = [

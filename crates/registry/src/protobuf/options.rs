@@ -243,7 +243,6 @@ fn misfit_of(scalar: Scalar, word: &str) -> Misfit {
     if is_right { Misfit::Unknown } else { Misfit::WrongType }
 }
 
-/// Whether a word is a value of the type.
 pub(super) fn is_value(scalar: Scalar, word: &str) -> bool {
     bits_of(scalar, word).is_some() || misfit_of(scalar, word) == Misfit::Unknown
 }

@@ -12,7 +12,6 @@ use super::syntax::{
 };
 use crate::source::{InvalidInput, Result};
 
-/// The index of a scope in a [`TypeTree`].
 pub(super) type ScopeId = usize;
 
 const ROOT: ScopeId = 0;
@@ -206,7 +205,6 @@ impl TypeTree {
         })
     }
 
-    /// Returns the field or the extension that `scope` declares as `name`.
     pub(super) fn declared(&self, scope: ScopeId, name: &str) -> Option<&LinkedField> {
         let extension = || Some(&self[scope].extensions.get(name)?.1);
         let field = self[scope].field_named(name).filter(|it| !it.is_extension);

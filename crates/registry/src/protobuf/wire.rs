@@ -1,5 +1,7 @@
 //! Protobuf's binary encoding, one field at a time. Reading neither allocates nor recurses.
 
+use prost::encoding::encode_varint;
+
 use super::syntax::{FIELD_NUMBER_MAX, Scalar};
 use super::types::FieldKind;
 
@@ -89,18 +91,18 @@ pub(super) fn value<'a>(input: &mut &'a [u8], wire_type: WireType) -> Result<Dat
 
 pub(super) fn write(out: &mut Vec<u8>, number: i32, datum: Datum<'_>) {
     let tag = u64::from(number.unsigned_abs()) << 3;
-    write_varint(out, tag | datum.wire_type as u64);
+    encode_varint(tag | datum.wire_type as u64, out);
     match datum.wire_type {
-        WireType::Varint => write_varint(out, datum.bits),
+        WireType::Varint => encode_varint(datum.bits, out),
         WireType::Fixed64 => out.extend(datum.bits.to_le_bytes()),
         WireType::Fixed32 => out.extend(&datum.bits.to_le_bytes()[..4]),
         WireType::Delimited => {
-            write_varint(out, datum.bytes.len() as u64);
+            encode_varint(datum.bytes.len() as u64, out);
             out.extend(datum.bytes);
         }
         WireType::Group => {
             out.extend(datum.bytes);
-            write_varint(out, tag | GROUP_END);
+            encode_varint(tag | GROUP_END, out);
         }
     }
 }
@@ -139,12 +141,4 @@ fn array<const N: usize>(input: &mut &[u8]) -> Result<[u8; N], Malformed> {
     let (bytes, rest) = input.split_first_chunk().ok_or(TRUNCATED)?;
     *input = rest;
     Ok(*bytes)
-}
-
-fn write_varint(out: &mut Vec<u8>, mut bits: u64) {
-    while 0x80 <= bits {
-        out.push(bits.to_le_bytes()[0] | 0x80);
-        bits >>= 7;
-    }
-    out.push(bits.to_le_bytes()[0]);
 }

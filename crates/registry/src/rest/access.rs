@@ -8,7 +8,7 @@ use std::collections::{HashSet, VecDeque};
 
 use protocol::schema_validation::Validation;
 
-use super::{Error, RestCall, error::RestCode};
+use super::{RestCall, Result, error::RestCode};
 use crate::{
     framing::RecordPart,
     record::subject,
@@ -62,7 +62,7 @@ pub(super) struct ReadGrant<'a> {
 
 impl<'a> RestCall<'a> {
     /// Checks the principal's permission on `name`, which is a subject or a context.
-    pub(super) fn authorize(&self, operation: RestOperation, name: &str) -> Result<(), Error> {
+    pub(super) fn authorize(&self, operation: RestOperation, name: &str) -> Result<()> {
         let resource = if subject::is_context(name) {
             RestResource::Cluster
         } else {
@@ -95,17 +95,14 @@ impl<'a> RestCall<'a> {
     }
 
     /// Authorizes reading one version, which need not exist.
-    pub(super) fn authorize_version(&self, name: &str, number: i32) -> Result<(), Error> {
+    pub(super) fn authorize_version(&self, name: &str, number: i32) -> Result<()> {
         let version = self.state.version(name, number);
         let grant = self.search(version.map(|version| (name, version)).into_iter());
         self.authorize(RestOperation::Describe, grant.map_or(name, |it| it.through))
     }
 
     /// Authorizes reading a schema that `ids` stand for. The refusal names no subject.
-    pub(super) fn authorize_schema(
-        &self,
-        ids: &[&'a StoredSchema],
-    ) -> Result<ReadGrant<'a>, Error> {
+    pub(super) fn authorize_schema(&self, ids: &[&'a StoredSchema]) -> Result<ReadGrant<'a>> {
         let grant = self.grant(ids);
         let first = || Some(self.state.uses(&ids.first()?.id).next()?.0);
         let audited = grant.as_ref().map(|it| it.through).or_else(first);

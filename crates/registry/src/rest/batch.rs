@@ -3,7 +3,7 @@
 //! A batch also writes what keeps the state the same after compaction: tombstones for records that only another record hides, and a
 //! record for each id that is retired.
 
-use super::{Error, RestCall, RestReply, error::RestCode};
+use super::{RestCall, RestReply, Result, error::RestCode};
 use crate::{
     record::{
         RegistryKey, RegistryRecord, SubjectItem,
@@ -43,7 +43,7 @@ impl ChangeBatch<'_> {
     }
 
     /// Pushes a value that is merged from several requests, which must not outgrow the limit of one.
-    pub(super) fn push_merged(&mut self, record: RegistryRecord) -> Result<(), Error> {
+    pub(super) fn push_merged(&mut self, record: RegistryRecord) -> Result<()> {
         let value = record.value.as_deref().unwrap_or_default();
         let too_large = |reason| {
             RestCode::TooLarge.because(format_args!("The merged value is too large: {reason}"))
@@ -54,7 +54,7 @@ impl ChangeBatch<'_> {
     }
 
     /// Sets the config or the mode.
-    pub(super) fn set(&mut self, item: SubjectItem, value: JsonFields) -> Result<(), Error> {
+    pub(super) fn set(&mut self, item: SubjectItem, value: JsonFields) -> Result<()> {
         let name = Some(self.subject).filter(|name| !name.is_empty());
         let value = JsonFields::default().with("subject", name).and(value);
         self.push_merged(RegistryRecord::new(&RegistryKey::Item(self.subject.into(), item), &value))
@@ -87,7 +87,7 @@ impl ChangeBatch<'_> {
         self.push(version.deleted().into_record(self.subject, version.number));
     }
 
-    pub(super) fn reply(mut self, body: impl ToJson) -> Result<RestReply, Error> {
+    pub(super) fn reply(mut self, body: impl ToJson) -> Result<RestReply> {
         self.record_retired_ids();
         let size = self.records.iter().map(RegistryRecord::size).sum::<usize>();
         let size_max = self.size_max;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    CompatibilityLevel, Error, RestCall, RestOperation, RestReply,
+    CompatibilityLevel, Error, RestCall, RestOperation, RestReply, Result,
     proposal::ProposedSchema,
     route::{SchemaBody, VersionRef},
 };
@@ -26,7 +26,7 @@ impl<'a> RestCall<'a> {
         name: &'a str,
         selector: Option<VersionRef>,
         body: &SchemaBody,
-    ) -> Result<RestReply, Error> {
+    ) -> Result<RestReply> {
         self.authorize(RestOperation::Describe, name)?;
         let only = match selector {
             None => None,
@@ -53,7 +53,7 @@ impl<'a> RestCall<'a> {
         &self,
         proposal: &ProposedSchema<'_>,
         only: Option<&SubjectVersion>,
-    ) -> Result<Vec<String>, Error> {
+    ) -> Result<Vec<String>> {
         let config = &proposal.config;
         let new = proposal.schema()?;
         let level = config.level.unwrap_or(self.server.compatibility);
@@ -147,7 +147,7 @@ fn is_forward(level: CompatibilityLevel) -> bool {
 fn reserved_field_faults(
     proposal: &ProposedSchema<'_>,
     previous: Option<&SubjectVersion>,
-) -> Result<Vec<String>, Error> {
+) -> Result<Vec<String>> {
     const MESSAGES_MAX: usize = 100;
     let own = reserved(&proposal.content);
     let earlier = previous.map(|it| reserved(&it.schema.content)).unwrap_or_default();

@@ -1,6 +1,8 @@
 //! Soft and hard deletes of subjects and versions, and the deletion of contexts (pure).
 
-use super::{Error, RestCall, RestOperation, RestReply, error::RestCode, route::VersionRef};
+use super::{
+    Error, RestCall, RestOperation, RestReply, Result, error::RestCode, route::VersionRef,
+};
 use crate::{
     record::{
         RegistryKey, RegistryRecord, SubjectItem,
@@ -11,7 +13,7 @@ use crate::{
 };
 
 impl<'a> RestCall<'a> {
-    pub(super) fn delete_subject(&self, name: &'a str) -> Result<RestReply, Error> {
+    pub(super) fn delete_subject(&self, name: &'a str) -> Result<RestReply> {
         self.authorize(RestOperation::Delete, name)?;
         self.check_writable(name)?;
         let Some(highest) = self.state.versions(name).next_back() else {
@@ -46,11 +48,7 @@ impl<'a> RestCall<'a> {
         batch.reply(numbers)
     }
 
-    pub(super) fn delete_version(
-        &self,
-        name: &'a str,
-        selector: VersionRef,
-    ) -> Result<RestReply, Error> {
+    pub(super) fn delete_version(&self, name: &'a str, selector: VersionRef) -> Result<RestReply> {
         self.authorize(RestOperation::Delete, name)?;
         self.check_writable(name)?;
         if self.state.versions(name).next().is_none() {
@@ -86,7 +84,7 @@ impl<'a> RestCall<'a> {
     }
 
     /// Deletes an empty context. Its config, its mode and the records of its ids stay, so that no id is used again.
-    pub(super) fn delete_context(&self, context: &'a str) -> Result<RestReply, Error> {
+    pub(super) fn delete_context(&self, context: &'a str) -> Result<RestReply> {
         self.authorize(RestOperation::AlterConfigs, context)?;
         let mut subjects = self.state.subjects();
         if subjects.any(|(name, it)| it.has_versions() && subject::context(name) == context) {
@@ -109,7 +107,7 @@ impl<'a> RestCall<'a> {
         name: &str,
         number: i32,
         stays: impl Fn(&str) -> bool,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let mut uses = self.state.referrers(name, number).flat_map(|id| self.state.uses(id));
         match uses.find(|(referrer, version)| stays(referrer) && self.is_affected(version)) {
             None => Ok(()),

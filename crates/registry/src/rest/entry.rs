@@ -1,6 +1,6 @@
 //! A version of a subject, as responses show it (pure).
 
-use super::{Error, RestCall};
+use super::{Error, RestCall, Result};
 use crate::{
     json::Json,
     record::{fields::JsonFields, subject},
@@ -22,7 +22,7 @@ pub(super) fn entry(name: &str, version: &SubjectVersion) -> JsonFields {
 
 impl RestCall<'_> {
     /// Returns a version's fields, with the text in the request's `format`, and the references in its `referenceFormat`.
-    pub(super) fn entry(&self, name: &str, version: &SubjectVersion) -> Result<JsonFields, Error> {
+    pub(super) fn entry(&self, name: &str, version: &SubjectVersion) -> Result<JsonFields> {
         let mut entry = entry(name, version);
         if self.is_formatted(&version.schema) {
             entry.set("schema", Json::String(self.text(&version.schema)?));
@@ -42,7 +42,7 @@ impl RestCall<'_> {
     }
 
     /// Returns the text in the request's `format`. The stored text needs no parser, so it is served even if it does not parse.
-    pub(super) fn text(&self, schema: &StoredSchema) -> Result<String, Error> {
+    pub(super) fn text(&self, schema: &StoredSchema) -> Result<String> {
         let mut text = None;
         if self.is_formatted(schema) {
             let parsed = self.state.parsed(schema).map_err(Error::invalid_schema)?;
@@ -51,7 +51,7 @@ impl RestCall<'_> {
         Ok(text.unwrap_or_else(|| schema.content.text.clone()))
     }
 
-    pub(super) fn formatted(&self, schema: &ParsedSchema) -> Result<Option<String>, Error> {
+    pub(super) fn formatted(&self, schema: &ParsedSchema) -> Result<Option<String>> {
         schema.formatted(&self.query.format).map_err(Error::invalid_schema)
     }
 

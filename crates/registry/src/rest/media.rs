@@ -6,7 +6,7 @@ use http::{
     header::{ACCEPT, CONTENT_TYPE},
 };
 
-use super::Error;
+use super::{Error, Result};
 
 /// The supported media types, the preferred one first.
 const TYPES: [&str; 3] = [
@@ -21,7 +21,7 @@ pub(super) struct MediaType(usize);
 
 impl MediaType {
     /// Returns the type that `Accept` rates highest. At equal quality a named type beats a wildcard.
-    pub(super) fn accepted(headers: &HeaderMap) -> Result<Self, Error> {
+    pub(super) fn accepted(headers: &HeaderMap) -> Result<Self> {
         let values = headers.get_all(ACCEPT).into_iter();
         let ranges = values.flat_map(|value| value.to_str().unwrap_or_default().split(','));
         let mut ranges = ranges.filter(|range| !range.trim().is_empty()).peekable();
@@ -50,7 +50,7 @@ impl MediaType {
     }
 }
 
-pub(super) fn check_content_type(headers: &HeaderMap) -> Result<(), Error> {
+pub(super) fn check_content_type(headers: &HeaderMap) -> Result<()> {
     let Some(value) = headers.get(CONTENT_TYPE) else {
         return Ok(());
     };

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use md5::{Digest, Md5};
 
 use super::{
-    Error, RestCall, RestOperation,
+    Error, RestCall, RestOperation, Result,
     error::RestCode,
     route::{SchemaBody, VersionRef},
 };
@@ -56,7 +56,7 @@ impl<'a> RestCall<'a> {
         &self,
         subject: &'a str,
         body: &SchemaBody,
-    ) -> Result<ProposedSchema<'a>, Error> {
+    ) -> Result<ProposedSchema<'a>> {
         let mut content = body.content.clone();
         if content.text.trim().is_empty() {
             let is_update = content.metadata.is_some() || content.rules.is_some();
@@ -102,7 +102,7 @@ impl<'a> RestCall<'a> {
     }
 
     /// Authorizes a reference, which would otherwise let any writer read any schema, and replaces version -1 by the latest number.
-    fn pin_reference(&self, context: &str, reference: &mut SchemaReference) -> Result<(), Error> {
+    fn pin_reference(&self, context: &str, reference: &mut SchemaReference) -> Result<()> {
         let name = subject::qualify(context, &reference.subject);
         if reference.version != -1 {
             return self.authorize_version(&name, reference.version);
@@ -114,7 +114,7 @@ impl<'a> RestCall<'a> {
 }
 
 impl<'a> ProposedSchema<'a> {
-    pub(super) fn schema(&self) -> Result<&ParsedSchema, Error> {
+    pub(super) fn schema(&self) -> Result<&ParsedSchema> {
         self.schema.as_ref().map_err(Error::invalid_schema)
     }
 
@@ -122,7 +122,7 @@ impl<'a> ProposedSchema<'a> {
     pub(super) fn find_registered(
         &mut self,
         body: &SchemaBody,
-    ) -> Result<Option<&'a SubjectVersion>, Error> {
+    ) -> Result<Option<&'a SubjectVersion>> {
         let latest = self.state.latest(self.subject);
         let is_wanted = |version: &SubjectVersion| {
             let number = match body.version {
@@ -158,7 +158,7 @@ impl<'a> ProposedSchema<'a> {
     }
 
     /// Returns one more than the highest version, deleted or not.
-    pub(super) fn next_version(&self) -> Result<i32, Error> {
+    pub(super) fn next_version(&self) -> Result<i32> {
         let highest = self.state.versions(self.subject).next_back();
         let next = highest.map_or(0, |it| it.number).checked_add(1);
         next.ok_or_else(|| {
@@ -170,7 +170,7 @@ impl<'a> ProposedSchema<'a> {
     pub(super) fn find(
         &self,
         is_wanted: impl Fn(&SubjectVersion) -> bool,
-    ) -> Result<Option<&'a SubjectVersion>, Error> {
+    ) -> Result<Option<&'a SubjectVersion>> {
         self.find_as(self.spelling, is_wanted)
     }
 
@@ -178,7 +178,7 @@ impl<'a> ProposedSchema<'a> {
     pub(super) fn look_up(
         &self,
         is_wanted: impl Fn(&SubjectVersion) -> bool,
-    ) -> Result<Option<&'a SubjectVersion>, Error> {
+    ) -> Result<Option<&'a SubjectVersion>> {
         match self.find(&is_wanted)? {
             None if self.spelling == TextForm::Printed => {
                 self.find_as(TextForm::Equivalent, is_wanted)
@@ -191,7 +191,7 @@ impl<'a> ProposedSchema<'a> {
         &self,
         spelling: TextForm,
         is_wanted: impl Fn(&SubjectVersion) -> bool,
-    ) -> Result<Option<&'a SubjectVersion>, Error> {
+    ) -> Result<Option<&'a SubjectVersion>> {
         let own = &self.content;
         let versions = self.state.versions(self.subject).rev();
         let versions = versions.filter(|it| is_wanted(it) && self.has_same_attributes(it));
@@ -267,7 +267,7 @@ impl<'a> ProposedSchema<'a> {
     }
 
     /// Returns the digests of a stored schema, or `None` if its text does not parse.
-    fn digests<'b>(&self, stored: &'b StoredSchema) -> Result<Option<&'b TextDigests>, Error> {
+    fn digests<'b>(&self, stored: &'b StoredSchema) -> Result<Option<&'b TextDigests>> {
         if let Some(digests) = stored.digests.get() {
             return Ok(digests.as_deref());
         }

@@ -1,6 +1,6 @@
 //! The parameters of a request (pure). Those that Confluent's registry does not know either are ignored.
 
-use super::Error;
+use super::{Error, Result};
 use crate::{record::subject, state::SubjectVersion};
 
 /// The prefix that matches subjects in any context.
@@ -40,7 +40,7 @@ pub(super) struct RestQuery {
 }
 
 impl RestQuery {
-    pub(super) fn parse(text: &str, context: Option<String>) -> Result<Self, Error> {
+    pub(super) fn parse(text: &str, context: Option<String>) -> Result<Self> {
         let mut query = Self { context, ..Self::default() };
         let mut keys = Vec::new();
         let mut values = Vec::new();

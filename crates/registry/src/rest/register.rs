@@ -1,7 +1,7 @@
 //! Registering a schema under a subject, and looking one up (pure).
 
 use super::{
-    Error, RestCall, RestOperation, RestReply,
+    Error, RestCall, RestOperation, RestReply, Result,
     error::RestCode,
     proposal::ProposedSchema,
     route::{SchemaBody, VersionRef},
@@ -21,7 +21,7 @@ use crate::{
 const IMPORTED_ID_MAX: i32 = i32::MAX - (1 << 24);
 
 impl<'a> RestCall<'a> {
-    pub(super) fn look_up(&self, name: &str, body: &SchemaBody) -> Result<RestReply, Error> {
+    pub(super) fn look_up(&self, name: &str, body: &SchemaBody) -> Result<RestReply> {
         self.authorize(RestOperation::Describe, name)?;
         let entry = self.in_any_context(name, |name| {
             self.subject(name)?;
@@ -31,7 +31,7 @@ impl<'a> RestCall<'a> {
         entry.map(RestReply::of)
     }
 
-    pub(super) fn register(&self, name: &'a str, body: &SchemaBody) -> Result<RestReply, Error> {
+    pub(super) fn register(&self, name: &'a str, body: &SchemaBody) -> Result<RestReply> {
         if subject::is_context(name) {
             return Err(invalid_subject(name));
         }
@@ -63,7 +63,7 @@ impl<'a> RestCall<'a> {
     }
 
     /// Applies the checks that a new schema must pass, and a stored one need not.
-    pub(super) fn check_new(&self, proposal: &ProposedSchema<'_>) -> Result<(), Error> {
+    pub(super) fn check_new(&self, proposal: &ProposedSchema<'_>) -> Result<()> {
         let name = proposal.subject;
         let schema = proposal.schema()?;
         // An import brings what another registry has accepted.
@@ -86,7 +86,7 @@ impl<'a> RestCall<'a> {
         &self,
         proposal: &ProposedSchema<'_>,
         body: &SchemaBody,
-    ) -> Result<(i32, SchemaValue), Error> {
+    ) -> Result<(i32, SchemaValue)> {
         let name = proposal.subject;
         let content = &proposal.content;
         let context = subject::context(name);
@@ -132,7 +132,7 @@ impl<'a> RestCall<'a> {
         proposal: &ProposedSchema<'_>,
         body: &SchemaBody,
         id: i32,
-    ) -> Result<(i32, SchemaValue), Error> {
+    ) -> Result<(i32, SchemaValue)> {
         let name = proposal.subject;
         let context = subject::context(proposal.subject);
         if IMPORTED_ID_MAX.max(self.state.highest_id(context)) < id {
@@ -184,7 +184,7 @@ impl<'a> RestCall<'a> {
         proposal: &ProposedSchema<'a>,
         number: i32,
         value: SchemaValue,
-    ) -> Result<RestReply, Error> {
+    ) -> Result<RestReply> {
         let name = proposal.subject;
         let context = subject::context(proposal.subject);
         let mut entry = JsonFields::default()

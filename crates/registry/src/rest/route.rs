@@ -7,7 +7,7 @@ use http::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
 use uuid::Uuid;
 
-use super::{CompatibilityLevel, Error, error::RestCode, media, query::RestQuery};
+use super::{CompatibilityLevel, Error, Result, error::RestCode, media, query::RestQuery};
 use crate::{
     json::Json,
     record::{
@@ -99,7 +99,7 @@ pub(super) struct SchemaBody {
     pub(super) version: Option<VersionRef>,
 }
 
-pub(super) fn parse(request: &http::Request<Bytes>) -> Result<(RestRoute, RestQuery), Error> {
+pub(super) fn parse(request: &http::Request<Bytes>) -> Result<(RestRoute, RestQuery)> {
     let path = request.uri().path().trim_matches('/');
     let segments = path.split('/').map(|it| percent_decode_str(it).decode_utf8());
     let segments: Vec<Cow<'_, str>> =
@@ -127,8 +127,8 @@ fn route(
     method: &str,
     path: &[&str],
     query: &RestQuery,
-    body: impl Fn() -> Result<JsonFields, Error>,
-) -> Result<RestRoute, Error> {
+    body: impl Fn() -> Result<JsonFields>,
+) -> Result<RestRoute> {
     let scope = || query.qualify(path.get(1).unwrap_or(&""));
     let read_only = match path {
         ["subjects", name, rest @ ..] => {
@@ -193,8 +193,8 @@ fn route(
 fn subject_route(
     method: &str,
     path: &[&str],
-    body: impl Fn() -> Result<JsonFields, Error>,
-) -> Result<SubjectRoute, Error> {
+    body: impl Fn() -> Result<JsonFields>,
+) -> Result<SubjectRoute> {
     Ok(match (method, path) {
         ("POST", []) => SubjectRoute::LookUp(SchemaBody::parse(body()?)?),
         ("DELETE", []) => SubjectRoute::Delete,
@@ -220,10 +220,7 @@ fn subject_route(
     })
 }
 
-fn action<T>(
-    method: &str,
-    value: impl Fn() -> Result<T, Error>,
-) -> Result<SettingAction<T>, Error> {
+fn action<T>(method: &str, value: impl Fn() -> Result<T>) -> Result<SettingAction<T>> {
     match method {
         "GET" => Ok(SettingAction::Get),
         "PUT" => value().map(SettingAction::Put),
@@ -232,7 +229,7 @@ fn action<T>(
     }
 }
 
-fn config(mut fields: JsonFields) -> Result<Box<ConfigChange>, Error> {
+fn config(mut fields: JsonFields) -> Result<Box<ConfigChange>> {
     refuse_unserved(&fields, &["aliasForDeks", "validateRules"])?;
     let removed = fields.nulls().filter(|name| *name != SubjectConfig::LEVEL);
     let removed = removed.map(str::to_owned).collect();
@@ -251,7 +248,7 @@ fn config(mut fields: JsonFields) -> Result<Box<ConfigChange>, Error> {
 }
 
 /// Refuses a request in which one of these fields has a value. Clients send the unused ones with empty values.
-fn refuse_unserved(fields: &JsonFields, names: &[&str]) -> Result<(), Error> {
+fn refuse_unserved(fields: &JsonFields, names: &[&str]) -> Result<()> {
     let has_value = |name: &&&str| match fields.get(name) {
         None | Some(Json::Bool(false)) => false,
         Some(Json::String(text)) => !text.is_empty(),
@@ -261,7 +258,7 @@ fn refuse_unserved(fields: &JsonFields, names: &[&str]) -> Result<(), Error> {
     names.iter().find(has_value).map_or(Ok(()), |name| Err(Error::not_served(name)))
 }
 
-fn mode(mut fields: JsonFields) -> Result<SubjectMode, Error> {
+fn mode(mut fields: JsonFields) -> Result<SubjectMode> {
     let mode = fields.required("mode", JsonFields::string).and_then(|name| name.parse());
     mode.map_err(|reason| RestCode::InvalidMode.because(format_args!("Invalid mode: {reason}")))
 }
@@ -275,7 +272,7 @@ fn wrong_method() -> Error {
 }
 
 impl SchemaBody {
-    fn parse(mut fields: JsonFields) -> Result<Self, Error> {
+    fn parse(mut fields: JsonFields) -> Result<Self> {
         refuse_unserved(
             &fields,
             &["schemaTagsToAdd", "schemaTagsToRemove", "propagateSchemaTags"],
@@ -298,7 +295,7 @@ impl SchemaBody {
 }
 
 impl VersionRef {
-    fn parse(text: &str) -> Result<Self, Error> {
+    fn parse(text: &str) -> Result<Self> {
         match text.parse() {
             Ok(number @ 1..) => Ok(Self::Number(number)),
             Ok(-1) => Ok(Self::Latest),

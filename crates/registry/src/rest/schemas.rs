@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::{
-    Error, RestCall, RestReply,
+    Error, RestCall, RestReply, Result,
     entry::entry,
     error::RestCode,
     query::ContextScope,
@@ -44,7 +44,7 @@ impl<'a> RestCall<'a> {
         RestReply::of(entries.collect::<Vec<_>>())
     }
 
-    pub(super) fn schema(&self, key: SchemaKey, view: SchemaView) -> Result<RestReply, Error> {
+    pub(super) fn schema(&self, key: SchemaKey, view: SchemaView) -> Result<RestReply> {
         let ids = self.ids(key);
         if ids.is_empty() {
             return Err(match key {

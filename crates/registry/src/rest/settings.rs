@@ -1,7 +1,7 @@
 //! The routes under `/config` and `/mode` (pure). A scope is a subject or a context.
 
 use super::{
-    Error, RestCall, RestOperation, RestReply,
+    Error, RestCall, RestOperation, RestReply, Result,
     error::RestCode,
     route::{ConfigChange, SettingAction},
 };
@@ -23,7 +23,7 @@ impl<'a> RestCall<'a> {
         &self,
         scope: &'a str,
         action: &SettingAction<Box<ConfigChange>>,
-    ) -> Result<RestReply, Error> {
+    ) -> Result<RestReply> {
         self.authorize_setting(scope, action)?;
         let own = self.state.subject(scope).and_then(|it| it.config.as_deref());
         // Clients expect a level in every config.
@@ -70,7 +70,7 @@ impl<'a> RestCall<'a> {
         &self,
         scope: &'a str,
         action: &SettingAction<SubjectMode>,
-    ) -> Result<RestReply, Error> {
+    ) -> Result<RestReply> {
         self.authorize_setting(scope, action)?;
         let own = self.state.subject(scope).and_then(|it| it.mode);
         let shown = |mode: SubjectMode| JsonFields::default().with("mode", mode.to_string());
@@ -108,7 +108,7 @@ impl<'a> RestCall<'a> {
         }
     }
 
-    pub(super) fn check_writable(&self, scope: &str) -> Result<(), Error> {
+    pub(super) fn check_writable(&self, scope: &str) -> Result<()> {
         match self.state.mode(scope) {
             SubjectMode::ReadWrite | SubjectMode::Import => Ok(()),
             SubjectMode::ReadOnly | SubjectMode::ReadOnlyOverride => {
@@ -117,7 +117,7 @@ impl<'a> RestCall<'a> {
         }
     }
 
-    fn authorize_setting<T>(&self, scope: &str, action: &SettingAction<T>) -> Result<(), Error> {
+    fn authorize_setting<T>(&self, scope: &str, action: &SettingAction<T>) -> Result<()> {
         match action {
             SettingAction::Get => self.authorize(RestOperation::Describe, scope),
             SettingAction::Put(_) | SettingAction::Delete => {
@@ -137,7 +137,7 @@ impl<'a> RestCall<'a> {
         item: SubjectItem,
         is_set: bool,
         old: JsonFields,
-    ) -> Result<RestReply, Error> {
+    ) -> Result<RestReply> {
         match is_set {
             true => {
                 let mut batch = self.batch(scope);
@@ -159,7 +159,7 @@ impl<'a> RestCall<'a> {
 }
 
 /// Refuses a name that nothing may be stored under. Names that another registry has stored can still be read and deleted.
-pub(super) fn check_name(scope: &str) -> Result<(), Error> {
+pub(super) fn check_name(scope: &str) -> Result<()> {
     let (context, rest) = subject::split(scope);
     let is_reserved = matches!(rest, "__GLOBAL" | "__EMPTY")
         || rest.starts_with(":*:")

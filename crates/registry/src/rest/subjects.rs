@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Error, RestCall, RestOperation, RestReply, query::ContextScope, route::VersionRef};
+use super::{
+    Error, RestCall, RestOperation, RestReply, Result, query::ContextScope, route::VersionRef,
+};
 use crate::{
     record::subject,
     state::{Subject, SubjectVersion},
@@ -37,7 +39,7 @@ impl<'a> RestCall<'a> {
         self.page(names.filter(|name| has_prefix(name) && self.shows(name)))
     }
 
-    pub(super) fn versions(&self, name: &str) -> Result<RestReply, Error> {
+    pub(super) fn versions(&self, name: &str) -> Result<RestReply> {
         self.authorize(RestOperation::Describe, name)?;
         let listed = |version: &SubjectVersion| match version.is_deleted {
             true if self.query.deleted_as_negative => Some(-version.number),
@@ -48,27 +50,19 @@ impl<'a> RestCall<'a> {
         Ok(self.page(self.subject(name)?.versions().filter_map(listed)))
     }
 
-    pub(super) fn version(&self, name: &str, selector: VersionRef) -> Result<RestReply, Error> {
+    pub(super) fn version(&self, name: &str, selector: VersionRef) -> Result<RestReply> {
         let entry =
             self.in_any_context(name, |name| self.entry(name, self.select(name, selector)?));
         entry.map(RestReply::of)
     }
 
-    pub(super) fn version_text(
-        &self,
-        name: &str,
-        selector: VersionRef,
-    ) -> Result<RestReply, Error> {
+    pub(super) fn version_text(&self, name: &str, selector: VersionRef) -> Result<RestReply> {
         let text =
             self.in_any_context(name, |name| self.text(&self.select(name, selector)?.schema));
         text.map(RestReply::text)
     }
 
-    pub(super) fn referenced_by(
-        &self,
-        name: &str,
-        selector: VersionRef,
-    ) -> Result<RestReply, Error> {
+    pub(super) fn referenced_by(&self, name: &str, selector: VersionRef) -> Result<RestReply> {
         let referrers = self.state.referrers(name, self.select(name, selector)?.number);
         let referrers = referrers.filter(|id| {
             let mut uses = self.state.uses(id);
@@ -79,7 +73,7 @@ impl<'a> RestCall<'a> {
     }
 
     /// Returns the newest version that has all the properties of the request.
-    pub(super) fn with_metadata(&self, name: &str) -> Result<RestReply, Error> {
+    pub(super) fn with_metadata(&self, name: &str) -> Result<RestReply> {
         self.authorize(RestOperation::Describe, name)?;
         let version = self.subject(name)?.versions().rfind(|version| {
             let content = &version.schema.content;
@@ -92,7 +86,7 @@ impl<'a> RestCall<'a> {
     }
 
     /// Returns the subject, or an error unless it has a version that the request sees.
-    pub(super) fn subject(&self, name: &str) -> Result<&'a Subject, Error> {
+    pub(super) fn subject(&self, name: &str) -> Result<&'a Subject> {
         let with_deleted =
             self.query.deleted || self.query.deleted_only || self.query.deleted_as_negative;
         let subject = self.state.subject(name);
@@ -105,8 +99,8 @@ impl<'a> RestCall<'a> {
     pub(super) fn in_any_context<T>(
         &self,
         name: &str,
-        find: impl Fn(&str) -> Result<T, Error>,
-    ) -> Result<T, Error> {
+        find: impl Fn(&str) -> Result<T>,
+    ) -> Result<T> {
         let missing = match find(name) {
             Err(error) if error.is_not_found() && subject::context(name).is_empty() => error,
             found => return found,
@@ -118,7 +112,7 @@ impl<'a> RestCall<'a> {
     }
 
     /// Authorizes reading the version, then finds it.
-    fn select(&self, name: &str, selector: VersionRef) -> Result<&'a SubjectVersion, Error> {
+    fn select(&self, name: &str, selector: VersionRef) -> Result<&'a SubjectVersion> {
         let version = match selector {
             VersionRef::Latest => {
                 self.authorize(RestOperation::Describe, name)?;

@@ -25,7 +25,6 @@ use crate::{
     source::{InvalidInput, Result},
 };
 
-/// The value of an item's record.
 enum ItemValue {
     Version(SubjectVersion),
     /// A version that gives an id a second text. The first text holds.

@@ -177,7 +177,6 @@ impl RequestAccess {
         requester.authorization.access_for(acls, principal, requester.host, requester.api_key)
     }
 
-    /// Whether an authorizer is configured.
     pub fn has_authorizer(&self) -> bool {
         self.0.is_some()
     }

@@ -39,7 +39,6 @@ struct ValuesByName<T: Clone> {
     default: Option<T>,
 }
 
-/// The limits of one key.
 #[derive(Debug, Clone, Default)]
 struct KeyLimits {
     users: ValuesByName<UserLimits>,

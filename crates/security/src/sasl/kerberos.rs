@@ -14,7 +14,7 @@ use std::sync::LazyLock;
 use regex::{Captures, Regex};
 
 use super::shown;
-use crate::replacement::expand;
+use crate::replacement::{NameCase, expand};
 
 /// The rules that map Kerberos principals to users, in the order in which they are tried.
 #[derive(Debug, Clone)]
@@ -37,13 +37,6 @@ struct NameSubstitution {
     from: Regex,
     to: String,
     everywhere: bool,
-}
-
-#[derive(Debug, Clone, Copy)]
-enum NameCase {
-    Kept,
-    Lower,
-    Upper,
 }
 
 /// The syntax of a rule. The pattern is Apache Kafka's, so that both accept the same rules.
@@ -130,11 +123,7 @@ impl KerberosNameRule {
             return Ok(None);
         }
         let text = replacement.as_ref().map_or(text.clone(), |it| it.apply(&text));
-        Ok(Some(match case {
-            NameCase::Kept => text,
-            NameCase::Lower => text.to_lowercase(),
-            NameCase::Upper => text.to_uppercase(),
-        }))
+        Ok(Some(case.apply(text)))
     }
 }
 

@@ -128,7 +128,6 @@ impl<C: TlsSide> TlsEndpoint<C> {
         self.current.load().lists_expire_at
     }
 
-    /// Returns the settings in use.
     pub fn settings(&self) -> TlsSettings {
         self.current.load().settings.clone()
     }

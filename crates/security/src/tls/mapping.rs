@@ -2,7 +2,7 @@
 
 use regex::Regex;
 
-use crate::replacement::expand;
+use crate::replacement::{NameCase, expand};
 
 /// The mapping rules in their order. The first that matches the whole subject gives the name.
 #[derive(Debug, Clone)]
@@ -18,15 +18,8 @@ enum MappingRule {
     Replace {
         pattern: Regex,
         replacement: String,
-        case: MappedCase,
+        case: NameCase,
     },
-}
-
-#[derive(Debug, Clone, Copy)]
-enum MappedCase {
-    Kept,
-    Lower,
-    Upper,
 }
 
 impl PartialEq for PrincipalMapping {
@@ -77,11 +70,7 @@ impl PrincipalMapping {
             MappingRule::Replace { pattern, replacement, case } => {
                 let groups = pattern.captures(subject)?;
                 let name = expand(replacement, &groups);
-                Some(match case {
-                    MappedCase::Kept => name,
-                    MappedCase::Lower => name.to_lowercase(),
-                    MappedCase::Upper => name.to_uppercase(),
-                })
+                Some(case.apply(name))
             }
         })
     }
@@ -94,9 +83,9 @@ fn parse_rule(text: &str) -> Result<(MappingRule, &str), String> {
     let (pattern, rest) = until_slash(text).ok_or_else(invalid)?;
     let (replacement, rest) = until_slash(rest).ok_or_else(invalid)?;
     let (case, rest) = match rest.as_bytes().first() {
-        Some(b'L') => (MappedCase::Lower, &rest[1..]),
-        Some(b'U') => (MappedCase::Upper, &rest[1..]),
-        _ => (MappedCase::Kept, rest),
+        Some(b'L') => (NameCase::Lower, &rest[1..]),
+        Some(b'U') => (NameCase::Upper, &rest[1..]),
+        _ => (NameCase::Kept, rest),
     };
     let pattern = Regex::new(&format!("^(?:{})$", with_plain_hyphens(pattern)))
         .map_err(|err| format!("Invalid rule: the pattern `{pattern}` cannot be used: {err}"))?;

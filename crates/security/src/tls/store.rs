@@ -19,7 +19,6 @@ pub(super) struct KeyAndChain {
     pub(super) chain: Vec<CertificateDer<'static>>,
 }
 
-/// A certificate of a trust store.
 pub(super) struct TrustedCertificate {
     pub(super) der: CertificateDer<'static>,
     /// The purposes for which the store marks the certificate as not trusted.

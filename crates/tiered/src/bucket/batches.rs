@@ -6,7 +6,7 @@ use std::fmt;
 
 use protocol::batch::{BatchHeader, HEADER_SIZE};
 
-use super::{Error, to_usize};
+use super::{Error, Result, to_usize};
 use crate::segment::RemoteSegment;
 
 /// Where the bytes under a batch's CRC begin.
@@ -50,7 +50,7 @@ impl BatchChecker {
     ///
     /// # Errors
     /// [`Error::Damaged`], with the offset at which the valid batches end.
-    pub(super) fn check(&mut self, mut bytes: &[u8]) -> Result<(), Error> {
+    pub(super) fn check(&mut self, mut bytes: &[u8]) -> Result<()> {
         while !bytes.is_empty() {
             let mut body = match self.body.take() {
                 Some(body) => body,
@@ -77,7 +77,7 @@ impl BatchChecker {
         Ok(())
     }
 
-    fn begin(&mut self) -> Result<BatchBody, Error> {
+    fn begin(&mut self) -> Result<BatchBody> {
         let header = BatchHeader::parse(&self.head).map_err(|err| self.damaged(err))?;
         if header.size > to_usize(self.segment.size_bytes - self.position) {
             return Err(self.damaged("it is longer than the rest of the segment"));
@@ -95,7 +95,7 @@ impl BatchChecker {
         Ok(BatchBody { header, missing_bytes: header.size - HEADER_SIZE, crc })
     }
 
-    fn end(&mut self, BatchBody { header, crc, .. }: &BatchBody) -> Result<(), Error> {
+    fn end(&mut self, BatchBody { header, crc, .. }: &BatchBody) -> Result<()> {
         let epoch = header.leader_epoch;
         let is_as_previous = self.previous_epoch == Some(epoch);
         if let Some(damage) = self.epoch_error.take().filter(|_| !is_as_previous) {

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use zstd::stream::raw::{DParameter, Decoder, Operation};
 
 use super::{
-    BucketInner, Error,
+    BucketInner, Error, Result,
     cache::{CacheKey, CachedPart, CachedValue, EntryPromise},
     manifest::{ChunkTable, Manifest},
     names::ObjectName,
@@ -51,7 +51,7 @@ impl LogObject {
         self: &Arc<Self>,
         number: u64,
         horizon: u64,
-    ) -> Result<Arc<CachedValue<Bytes>>, Error> {
+    ) -> Result<Arc<CachedValue<Bytes>>> {
         let size = self.block_size(number);
         let (pending, promise) = self.shared.cache.demand(self.key(number), size).await?;
         if let Some(promise) = promise {
@@ -129,7 +129,7 @@ impl LogObject {
         }
     }
 
-    async fn download_plain(&self, range: Range<u64>, run: &mut BlockRun) -> Result<(), Error> {
+    async fn download_plain(&self, range: Range<u64>, run: &mut BlockRun) -> Result<()> {
         let sink = |piece: Bytes| {
             // A directory delivers whole blocks. A connection's pieces are copied, because they would pin a larger buffer.
             match self.shared.settings.kind {
@@ -147,7 +147,7 @@ impl LogObject {
         chunks: &ChunkTable,
         range: Range<u64>,
         run: &mut BlockRun,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let first = range.start / chunks.original_size;
         let end = range.end.div_ceil(chunks.original_size);
         // Invariant: the manifest has a position for each chunk of `self.size` bytes, and one more.

@@ -24,7 +24,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{BucketSettings, Error};
+use super::{BucketSettings, Error, Result};
 
 /// How long an entry is protected. A consumer that pauses for longer may lose what was read ahead for it.
 pub(super) const PROTECTION: Duration = Duration::from_secs(10);
@@ -78,7 +78,7 @@ pub(super) struct CachedValue<T> {
     _room: Option<OwnedSemaphorePermit>,
 }
 
-type DownloadOutcome = Option<Result<Arc<dyn Any + Send + Sync>, Error>>;
+type DownloadOutcome = Option<Result<Arc<dyn Any + Send + Sync>>>;
 
 /// The readers' end of an entry.
 #[derive(Clone)]
@@ -119,7 +119,7 @@ impl DownloadCache {
         self: &Arc<Self>,
         key: CacheKey,
         size: usize,
-    ) -> Result<(PendingEntry, Option<EntryPromise>), Error> {
+    ) -> Result<(PendingEntry, Option<EntryPromise>)> {
         if let Some(pending) = self.state.lock().touch(key, Instant::now() + PROTECTION) {
             return Ok((pending, None));
         }
@@ -160,7 +160,7 @@ impl DownloadCache {
     }
 
     /// Waits for room, which readers get in the order of their calls. The timeout begins again whenever a download ends.
-    async fn reserve(&self, size: usize) -> Result<OwnedSemaphorePermit, Error> {
+    async fn reserve(&self, size: usize) -> Result<OwnedSemaphorePermit> {
         let acquire = Arc::clone(&self.room).acquire_many_owned(self.units_of(size));
         // Without `unconstrained`, a task that has used up its tokio budget would see a full cache, and evict everything.
         let mut acquire = pin!(unconstrained(acquire));
@@ -267,9 +267,7 @@ impl CacheContents {
 }
 
 impl PendingEntry {
-    pub(super) async fn wait<T: Send + Sync + 'static>(
-        mut self,
-    ) -> Result<Arc<CachedValue<T>>, Error> {
+    pub(super) async fn wait<T: Send + Sync + 'static>(mut self) -> Result<Arc<CachedValue<T>>> {
         let outcome = self.0.wait_for(Option::is_some).await;
         let outcome = outcome.ok().and_then(|outcome| outcome.clone());
         let value = outcome.transpose()?.and_then(|value| value.downcast().ok());
@@ -279,7 +277,7 @@ impl PendingEntry {
 
 impl EntryPromise {
     /// Corrects the reserved room, once the value's size is known.
-    pub(super) async fn resize(&mut self, size: usize) -> Result<(), Error> {
+    pub(super) async fn resize(&mut self, size: usize) -> Result<()> {
         let units = self.cache.units_of(size) as usize;
         // The old room is dropped before any wait for more.
         self.room = self.room.take().and_then(|mut room| room.split(units));
@@ -290,7 +288,7 @@ impl EntryPromise {
     }
 
     /// Delivers the download's result to the waiting readers. An error is not cached.
-    pub(super) fn settle<T: Send + Sync + 'static>(mut self, result: Result<T, Error>) {
+    pub(super) fn settle<T: Send + Sync + 'static>(mut self, result: Result<T>) {
         let mut state = self.cache.state.lock();
         let entry = state.entries.get_mut(&self.key);
         if let Some(entry) = entry.filter(|entry| entry.number == self.number) {

@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::HashSet};
 
 use protocol::batch::BatchHeader;
 
-use super::{Bucket, Error, indexes, manifest::IndexFile};
+use super::{Bucket, Error, Result, indexes, manifest::IndexFile};
 use crate::{
     history::{self, LogHistory},
     segment::RemoteSegment,
@@ -13,7 +13,7 @@ use crate::{
 impl Bucket {
     /// Returns the histories of one partition's finished segments, the one with the latest upload first. Damage is no error: leader epochs
     /// alone then decide.
-    pub async fn histories(&self, segments: &[RemoteSegment]) -> Result<Vec<LogHistory>, Error> {
+    pub async fn histories(&self, segments: &[RemoteSegment]) -> Result<Vec<LogHistory>> {
         let mut conflicts = Vec::new();
         for overlap in history::overlaps(segments) {
             let [one, other] = overlap.segments;
@@ -43,13 +43,13 @@ impl Bucket {
         &self,
         segment: &RemoteSegment,
         offset: i64,
-    ) -> Result<Option<BatchHeader>, Error> {
+    ) -> Result<Option<BatchHeader>> {
         let bytes = unless_damaged(self.read(segment, offset, i64::MAX, 1).await)?;
         Ok(bytes.and_then(|it| BatchHeader::parse(&it).ok()))
     }
 }
 
-fn unless_damaged<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+fn unless_damaged<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(Error::Damaged(_)) => Ok(None),
         result => result.map(Some),

@@ -12,7 +12,7 @@ use storage::{
 };
 
 use super::{
-    BucketInner, Error,
+    BucketInner, Error, Result,
     cache::{CachedPart, CachedValue},
     manifest::{self, IndexFile, Manifest},
     names::ObjectName,
@@ -29,7 +29,7 @@ const MANIFEST_ESTIMATE: usize = 16 << 10;
 pub(super) async fn manifest(
     shared: &Arc<BucketInner>,
     segment: &RemoteSegment,
-) -> Result<Arc<CachedValue<Manifest>>, Error> {
+) -> Result<Arc<CachedValue<Manifest>>> {
     let load = |shared: Arc<BucketInner>, segment: RemoteSegment| async move {
         let name = shared.layout.names(&segment)?.manifest;
         let bytes = shared.store.whole(&name, manifest::SIZE_MAX).await?;
@@ -45,7 +45,7 @@ pub(super) async fn entry_below(
     shared: &Arc<BucketInner>,
     segment: &RemoteSegment,
     offset: i64,
-) -> Result<Option<(i64, u64)>, Error> {
+) -> Result<Option<(i64, u64)>> {
     let decode =
         |bytes: &[u8], _: &RemoteSegment| Some(thinned::<OffsetEntry>(decode_ascending(bytes)));
     let entries = entries(shared, segment, CachedPart::Offsets, IndexFile::Offsets, decode).await?;
@@ -63,7 +63,7 @@ pub(super) async fn offset_older_than(
     shared: &Arc<BucketInner>,
     segment: &RemoteSegment,
     timestamp: i64,
-) -> Result<Option<i64>, Error> {
+) -> Result<Option<i64>> {
     let decode =
         |bytes: &[u8], _: &RemoteSegment| Some(thinned::<TimeEntry>(decode_ascending(bytes)));
     let entries = entries(shared, segment, CachedPart::Times, IndexFile::Times, decode).await?;
@@ -76,7 +76,7 @@ pub(super) async fn offset_older_than(
 pub(super) async fn aborted(
     shared: &Arc<BucketInner>,
     segment: &RemoteSegment,
-) -> Result<Arc<[AbortedTxn]>, Error> {
+) -> Result<Arc<[AbortedTxn]>> {
     // A lost entry would show aborted records to consumers, so every entry must be valid.
     let decode = |bytes: &[u8], segment: &RemoteSegment| {
         let entries = aborted::decode_all(bytes);
@@ -93,7 +93,7 @@ pub(super) async fn uncached(
     shared: &Arc<BucketInner>,
     segment: &RemoteSegment,
     file: IndexFile,
-) -> Result<Bytes, Error> {
+) -> Result<Bytes> {
     let manifest = manifest(shared, segment).await?;
     let name = shared.layout.names(segment)?.indexes;
     Ok(download(shared, &name, &manifest, file).await?.into())
@@ -105,7 +105,7 @@ async fn entries<E: Send + Sync + 'static>(
     part: CachedPart,
     file: IndexFile,
     decode: impl FnOnce(&[u8], &RemoteSegment) -> Option<Arc<[E]>> + Send + 'static,
-) -> Result<Arc<CachedValue<Arc<[E]>>>, Error> {
+) -> Result<Arc<CachedValue<Arc<[E]>>>> {
     let manifest = manifest(shared, segment).await?;
     let range = &manifest.file(file).range;
     // The file and its entries are in memory together for a moment.
@@ -127,10 +127,10 @@ async fn cached<T, F>(
     part: CachedPart,
     estimate: usize,
     load: impl FnOnce(Arc<BucketInner>, RemoteSegment) -> F,
-) -> Result<Arc<CachedValue<T>>, Error>
+) -> Result<Arc<CachedValue<T>>>
 where
     T: Send + Sync + 'static,
-    F: Future<Output = Result<(usize, T), Error>> + Send + 'static,
+    F: Future<Output = Result<(usize, T)>> + Send + 'static,
 {
     let (pending, promise) = shared.cache.demand((segment.id, part), estimate).await?;
     if let Some(mut promise) = promise {
@@ -151,7 +151,7 @@ async fn download(
     name: &ObjectName,
     manifest: &Manifest,
     file: IndexFile,
-) -> Result<Vec<u8>, Error> {
+) -> Result<Vec<u8>> {
     let extent = manifest.file(file);
     let size = manifest.indexes_size;
     let bytes = shared.store.range(name, size, extent.range.clone()).await?;

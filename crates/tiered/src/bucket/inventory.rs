@@ -14,7 +14,7 @@ use storage::{
 use uuid::Uuid;
 
 use super::{
-    Bucket, Error, IndexFiles, indexes,
+    Bucket, Error, IndexFiles, Result, indexes,
     manifest::{self, IndexFile, Manifest},
     names::{self, ObjectNames},
     to_usize,
@@ -43,7 +43,7 @@ impl Bucket {
         key_prefix: Option<&str>,
         topic: Option<&str>,
         on_object: impl FnMut(),
-    ) -> Result<Vec<ListedSegment>, Error> {
+    ) -> Result<Vec<ListedSegment>> {
         let start = topic.map(|topic| format!("{topic}-")).unwrap_or_default();
         let mut listed = self.list_segments(key_prefix, &start, on_object).await?;
         listed.retain(|it| topic.is_none_or(|topic| topic == it.topic()));
@@ -55,7 +55,7 @@ impl Bucket {
         &self,
         topic: &str,
         partition: PartitionId,
-    ) -> Result<Vec<ListedSegment>, Error> {
+    ) -> Result<Vec<ListedSegment>> {
         let start = format!("{}/", names::directory(topic, partition));
         self.list_segments(None, &start, || ()).await
     }
@@ -66,7 +66,7 @@ impl Bucket {
         key_prefix: Option<&str>,
         start: &str,
         mut on_object: impl FnMut(),
-    ) -> Result<Vec<ListedSegment>, Error> {
+    ) -> Result<Vec<ListedSegment>> {
         let layout = &self.0.layout;
         let prefix = key_prefix.unwrap_or(layout.prefix());
         let custom_metadata = key_prefix.map(names::custom_prefix);
@@ -93,7 +93,7 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Damaged`] unless the three objects exist, with the sizes that the manifest gives.
-    pub async fn describe(&self, listed: &ListedSegment) -> Result<RemoteSegment, Error> {
+    pub async fn describe(&self, listed: &ListedSegment) -> Result<RemoteSegment> {
         let name = &listed.names.manifest;
         let bytes = self.0.store.whole(name, manifest::SIZE_MAX).await?;
         let described = manifest::describe(&bytes, &listed.named);
@@ -107,7 +107,7 @@ impl Bucket {
         &self,
         segment: &RemoteSegment,
         listed: Option<&ListedSegment>,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let name = self.0.layout.names(segment)?.manifest;
         let bytes = self.0.store.whole(&name, manifest::SIZE_MAX).await?;
         let manifest =
@@ -116,7 +116,7 @@ impl Bucket {
     }
 
     /// Reads and checks all batches and index files of the segment.
-    pub async fn check_contents(&self, segment: &RemoteSegment) -> Result<(), Error> {
+    pub async fn check_contents(&self, segment: &RemoteSegment) -> Result<()> {
         let names = self.0.layout.names(segment)?;
         let files = self.check_index_files(segment).await?;
         let entries = decode_ascending::<OffsetEntry>(&files.offset_index).into_iter();
@@ -146,10 +146,7 @@ impl Bucket {
 
     /// Downloads and checks the index files. A damaged transaction index would show aborted records, and the plug-in's manifest has no
     /// checksum for it.
-    pub(super) async fn check_index_files(
-        &self,
-        segment: &RemoteSegment,
-    ) -> Result<IndexFiles, Error> {
+    pub(super) async fn check_index_files(&self, segment: &RemoteSegment) -> Result<IndexFiles> {
         let files = self.index_files(segment).await?;
         let name = self.0.layout.names(segment)?.indexes;
         decode_snapshot(&files.producer_snapshot).map_err(|why| Error::damaged(&name, why))?;
@@ -158,7 +155,7 @@ impl Bucket {
     }
 
     /// Returns all index files of the segment, from one download.
-    pub async fn index_files(&self, segment: &RemoteSegment) -> Result<IndexFiles, Error> {
+    pub async fn index_files(&self, segment: &RemoteSegment) -> Result<IndexFiles> {
         let manifest = indexes::manifest(&self.0, segment).await?;
         let name = self.0.layout.names(segment)?.indexes;
         let size = manifest.indexes_size;
@@ -186,7 +183,7 @@ impl Bucket {
         &'a self,
         segment: &'a RemoteSegment,
         end: i64,
-    ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'a {
+    ) -> impl Stream<Item = Result<Bytes>> + Send + 'a {
         stream::try_unfold(segment.start_offset, move |offset| async move {
             let piece = self.read(segment, offset, end, PIECE_SIZE).await?;
             let next_offset = headers(&piece).last().map(|last| last.next_offset());
@@ -195,7 +192,7 @@ impl Bucket {
     }
 
     /// Whether any object of a listed segment exists now.
-    pub async fn still_has(&self, listed: &ListedSegment) -> Result<bool, Error> {
+    pub async fn still_has(&self, listed: &ListedSegment) -> Result<bool> {
         for name in listed.names.all() {
             if self.0.store.size(name).await?.is_some() {
                 return Ok(true);
@@ -205,7 +202,7 @@ impl Bucket {
     }
 
     /// Works like [`Self::delete`], for a segment that a listing has found.
-    pub async fn delete_listed(&self, listed: &ListedSegment) -> Result<(), Error> {
+    pub async fn delete_listed(&self, listed: &ListedSegment) -> Result<()> {
         self.delete(&listed.named).await
     }
 
@@ -214,7 +211,7 @@ impl Bucket {
         segment: &RemoteSegment,
         manifest: &Manifest,
         listed: Option<&ListedSegment>,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let names = self.0.layout.names(segment)?;
         // Custom metadata may name other objects than those that were listed.
         let listed = listed.filter(|it| it.names.log == names.log);

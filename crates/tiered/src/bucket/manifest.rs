@@ -42,7 +42,6 @@ const FIELDS: [&str; 5] = ["offset", "timestamp", "producerSnapshot", "leaderEpo
 pub(super) struct Manifest {
     /// `None` if the log is not compressed.
     pub(super) chunks: Option<ChunkTable>,
-    /// The size of the `.indexes` object.
     pub(super) indexes_size: u64,
     files: [IndexExtent; 5],
 }

@@ -12,7 +12,7 @@ use storage::properties::{decode_uuid, encode_uuid};
 use uuid::Uuid;
 
 use super::{
-    BucketSettings, Error,
+    BucketSettings, Error, Result,
     settings::{KEY_PREFIX, KEY_PREFIX_MASK, is_object_name},
 };
 use crate::segment::{PartitionId, RemoteSegment};
@@ -55,7 +55,7 @@ impl KeyLayout {
 
     /// Returns the names of a segment's objects. The plug-in's custom metadata overrides the prefix and the rest. Custom metadata of
     /// another form is ignored.
-    pub(super) fn names(&self, segment: &RemoteSegment) -> Result<ObjectNames, Error> {
+    pub(super) fn names(&self, segment: &RemoteSegment) -> Result<ObjectNames> {
         let custom = segment.custom_metadata.as_deref().unwrap_or_default();
         let prefix = custom_field(custom, PREFIX_TAG).unwrap_or(&self.prefix);
         let stem = match custom_field(custom, KEY_TAG) {
@@ -76,11 +76,7 @@ impl KeyLayout {
         &self.prefix
     }
 
-    pub(super) fn directory(
-        &self,
-        topic: &str,
-        partition: PartitionId,
-    ) -> Result<ObjectName, Error> {
+    pub(super) fn directory(&self, topic: &str, partition: PartitionId) -> Result<ObjectName> {
         self.name(&self.prefix, &directory(topic, partition)).checked()
     }
 
@@ -113,7 +109,7 @@ impl ObjectName {
         ObjectName { key: format!("{}/{file}", self.key), masked_size: self.masked_size }
     }
 
-    fn checked(self) -> Result<ObjectName, Error> {
+    fn checked(self) -> Result<ObjectName> {
         if is_object_name(&self.key) {
             Ok(self)
         } else {

@@ -15,7 +15,7 @@ use protocol::batch::{Batch, BatchHeader, HEADER_SIZE};
 use storage::log::TimestampOffset;
 
 use super::{
-    BucketInner, Error,
+    BucketInner, Error, Result,
     blocks::{BLOCK_SIZE, LogObject},
     cursors::{BatchStart, ReadCursor},
     indexes, to_usize,
@@ -52,7 +52,7 @@ pub(super) async fn read(
     segment: &RemoteSegment,
     offsets: Range<i64>,
     max_bytes: usize,
-) -> Result<Bytes, Error> {
+) -> Result<Bytes> {
     let offset = offsets.start.max(segment.start_offset);
     if offset > segment.end_offset || offset >= offsets.end {
         return Ok(Bytes::new());
@@ -103,7 +103,7 @@ pub(super) async fn find_timestamp(
     segment: &RemoteSegment,
     timestamp: i64,
     offsets: Range<i64>,
-) -> Result<Option<TimestampOffset>, Error> {
+) -> Result<Option<TimestampOffset>> {
     if segment.max_timestamp_ms < timestamp {
         return Ok(None);
     }
@@ -149,7 +149,7 @@ async fn cursor(
     shared: &Arc<BucketInner>,
     segment: &RemoteSegment,
     offset: i64,
-) -> Result<ReadCursor, Error> {
+) -> Result<ReadCursor> {
     if let Some(cursor) = shared.cursors.find(segment.id, offset) {
         return Ok(cursor);
     }
@@ -183,7 +183,7 @@ impl<'a> LogWindow<'a> {
         &mut self,
         mut place: BatchStart,
         offset: i64,
-    ) -> Result<(BatchStart, Option<BatchHeader>), Error> {
+    ) -> Result<(BatchStart, Option<BatchHeader>)> {
         let mut passed = None;
         let found = loop {
             if self.end() < place.position + HEADER {
@@ -207,7 +207,7 @@ impl<'a> LogWindow<'a> {
     }
 
     /// Moves `to` over the valid batches that end below the offset `end` and within the position `limit`.
-    async fn extend(&mut self, to: &mut BatchStart, end: i64, limit: u64) -> Result<(), Error> {
+    async fn extend(&mut self, to: &mut BatchStart, end: i64, limit: u64) -> Result<()> {
         while to.next_offset < end
             && to.position + HEADER <= limit
             && let Some(header) = self.header(to).await?
@@ -221,7 +221,7 @@ impl<'a> LogWindow<'a> {
     }
 
     /// Returns the header at `place`, or `None` at the log's end. Fails if the batch's size or offsets do not fit there.
-    async fn header(&mut self, place: &BatchStart) -> Result<Option<BatchHeader>, Error> {
+    async fn header(&mut self, place: &BatchStart) -> Result<Option<BatchHeader>> {
         let position = place.position;
         let size = self.log.size;
         if position == size {
@@ -244,7 +244,7 @@ impl<'a> LogWindow<'a> {
     }
 
     /// Copies the batch into the window, and checks what [`Self::header`] has not.
-    async fn check(&mut self, place: &BatchStart, header: &BatchHeader) -> Result<(), Error> {
+    async fn check(&mut self, place: &BatchStart, header: &BatchHeader) -> Result<()> {
         let behind = place.after(header);
         if header.size > TRUSTED_SIZE {
             self.verify_streaming(place, header).await?;
@@ -271,11 +271,7 @@ impl<'a> LogWindow<'a> {
     }
 
     /// Checks a batch's CRC with one block in memory at a time.
-    async fn verify_streaming(
-        &self,
-        place: &BatchStart,
-        header: &BatchHeader,
-    ) -> Result<(), Error> {
+    async fn verify_streaming(&self, place: &BatchStart, header: &BatchHeader) -> Result<()> {
         let behind = place.after(header);
         // The next header is checked first. A damaged length hardly ever leads to a valid one, so this saves the download.
         let mut window = LogWindow::new(self.log, self.segment, behind.position);
@@ -292,7 +288,7 @@ impl<'a> LogWindow<'a> {
     }
 
     /// Returns the bytes of `range`, which must lie between the window's start and the log's end.
-    async fn get(&mut self, range: Range<u64>) -> Result<&[u8], Error> {
+    async fn get(&mut self, range: Range<u64>) -> Result<&[u8]> {
         while self.end() < range.end {
             let number = self.end() / BLOCK_SIZE;
             if let Some(consumed) = self.block.replace(number).filter(|it| *it != number) {

@@ -5,7 +5,7 @@ use futures_util::{Stream, TryStreamExt, stream};
 use protocol::batch::{Batch, BatchHeader, HEADER_SIZE};
 
 use super::{
-    Bucket, Error, ListedSegment,
+    Bucket, Error, ListedSegment, Result,
     manifest::{self, ChunkTable, OFFSET_MAX},
     to_usize,
 };
@@ -35,7 +35,7 @@ impl Bucket {
         &self,
         listed: &ListedSegment,
         may_end_early: impl FnOnce(&RemoteSegment) -> bool,
-    ) -> Result<RemoteSegment, Error> {
+    ) -> Result<RemoteSegment> {
         let segment = self.describe(listed).await?;
         self.check_index_files(&segment).await?;
         let unbounded = RemoteSegment { end_offset: OFFSET_MAX, ..segment.clone() };
@@ -53,10 +53,7 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Damaged`] if the log is missing, empty, short or altered.
-    pub async fn describe_by_batches(
-        &self,
-        listed: &ListedSegment,
-    ) -> Result<RemoteSegment, Error> {
+    pub async fn describe_by_batches(&self, listed: &ListedSegment) -> Result<RemoteSegment> {
         let mut segment = listed.named.clone();
         let mut batches = std::pin::pin!(self.batches_without_index(listed, i64::MAX));
         while let Some(batch) = batches.try_next().await? {
@@ -87,7 +84,7 @@ impl Bucket {
         &'a self,
         listed: &'a ListedSegment,
         end: i64,
-    ) -> impl Stream<Item = Result<Batch, Error>> + Send + 'a {
+    ) -> impl Stream<Item = Result<Batch>> + Send + 'a {
         let batches = move |reader: SalvageReader<'a>| {
             stream::try_unfold(reader, move |mut reader| async move {
                 let batch = reader.next().await?;
@@ -101,7 +98,7 @@ impl Bucket {
     async fn readable_manifest(
         &self,
         listed: &ListedSegment,
-    ) -> Result<Option<(RemoteSegment, Option<ChunkTable>)>, Error> {
+    ) -> Result<Option<(RemoteSegment, Option<ChunkTable>)>> {
         let bytes = match self.0.store.whole(&listed.names.manifest, manifest::SIZE_MAX).await {
             Err(Error::Damaged(_)) => return Ok(None),
             bytes => bytes?,
@@ -112,7 +109,7 @@ impl Bucket {
 }
 
 impl<'a> SalvageReader<'a> {
-    async fn open(bucket: &'a Bucket, listed: &'a ListedSegment) -> Result<Self, Error> {
+    async fn open(bucket: &'a Bucket, listed: &'a ListedSegment) -> Result<Self> {
         let missing = || Error::Damaged(format!("the object {} is missing", listed.names.log));
         Ok(Self {
             object_size: listed.log_size_bytes().ok_or_else(missing)?,
@@ -125,7 +122,7 @@ impl<'a> SalvageReader<'a> {
         })
     }
 
-    async fn next(&mut self) -> Result<Option<Batch>, Error> {
+    async fn next(&mut self) -> Result<Option<Batch>> {
         if !self.fill(HEADER_SIZE).await? && self.rest.is_empty() {
             return Ok(None);
         }
@@ -141,7 +138,7 @@ impl<'a> SalvageReader<'a> {
     }
 
     /// Downloads until `rest` has `size` bytes. Returns `false` if the log ends before.
-    async fn fill(&mut self, size: usize) -> Result<bool, Error> {
+    async fn fill(&mut self, size: usize) -> Result<bool> {
         while self.rest.len() < size {
             let Some(piece) = self.next_piece().await? else {
                 return Ok(false);
@@ -151,7 +148,7 @@ impl<'a> SalvageReader<'a> {
         Ok(true)
     }
 
-    async fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
+    async fn next_piece(&mut self) -> Result<Option<Bytes>> {
         let position = |number: usize| match &self.chunks {
             Some(chunks) => chunks.positions.get(number).copied().unwrap_or(0),
             None => (number as u64 * PIECE_SIZE).min(self.object_size),

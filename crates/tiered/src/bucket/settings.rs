@@ -104,7 +104,6 @@ pub struct BucketSettings {
     values: BTreeMap<&'static str, String>,
 }
 
-/// A setting that is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InvalidBucketSetting {
     /// The key, without the broker's prefix. It is empty if the class is refused.

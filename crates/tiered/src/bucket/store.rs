@@ -16,7 +16,7 @@ use tokio::{
 
 use self::{directory::DirectoryStore, progress::ProgressClock};
 use super::{
-    BucketSettings, Error,
+    BucketSettings, Error, Result,
     checksum::{Checksum, ObjectDigest},
     names::ObjectName,
     settings::{ROOT, StoreKind},
@@ -33,7 +33,6 @@ pub(super) struct StoreClient {
     backend: Box<dyn StoreBackend>,
     deadline: StoreTimeout,
     transfers: Semaphore,
-    /// The progress of all downloads together.
     downloads: ProgressClock,
 }
 
@@ -101,10 +100,7 @@ enum StoreFault {
 
 impl StoreClient {
     /// Downloads together take at most `transfer_bytes` outside of the cache.
-    pub(super) fn open(
-        settings: &BucketSettings,
-        transfer_bytes: u64,
-    ) -> Result<StoreClient, Error> {
+    pub(super) fn open(settings: &BucketSettings, transfer_bytes: u64) -> Result<StoreClient> {
         let backend: Box<dyn StoreBackend> = match settings.kind {
             StoreKind::Directory if crate::IS_BUILT => Box::new(DirectoryStore::new(
                 settings.text(ROOT).unwrap_or_default(),
@@ -128,7 +124,7 @@ impl StoreClient {
         })
     }
 
-    pub(super) async fn check(&self, directory: &ObjectName) -> Result<(), Error> {
+    pub(super) async fn check(&self, directory: &ObjectName) -> Result<()> {
         let mut names = self.backend.list(directory.key());
         match self.deadline.limit(names.try_next()).await {
             Ok(_) | Err(StoreFault::Missing) => Ok(()),
@@ -139,7 +135,7 @@ impl StoreClient {
     }
 
     /// Returns the size of an object, or `None` if it is missing.
-    pub(super) async fn size(&self, name: &ObjectName) -> Result<Option<u64>, Error> {
+    pub(super) async fn size(&self, name: &ObjectName) -> Result<Option<u64>> {
         let request = async {
             match self.backend.get(name.key(), None).await {
                 Err(StoreFault::Missing) => Ok(None),
@@ -150,7 +146,7 @@ impl StoreClient {
     }
 
     /// Downloads a whole object. Fails if it has more than `size_max` bytes.
-    pub(super) async fn whole(&self, name: &ObjectName, size_max: u64) -> Result<Vec<u8>, Error> {
+    pub(super) async fn whole(&self, name: &ObjectName, size_max: u64) -> Result<Vec<u8>> {
         let _transfer = self.turn(name, TransferKind::Plain).await?;
         let request = async {
             let mut download = self.backend.get(name.key(), None).await?;
@@ -173,7 +169,7 @@ impl StoreClient {
         name: &ObjectName,
         object_size: u64,
         range: Range<u64>,
-    ) -> Result<Vec<u8>, Error> {
+    ) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         let size = to_usize(range.end - range.start);
         let sink = |piece: Bytes| {
@@ -192,8 +188,8 @@ impl StoreClient {
         object_size: u64,
         range: Range<u64>,
         transfer: TransferKind,
-        mut sink: impl FnMut(Bytes) -> Result<(), Error>,
-    ) -> Result<(), Error> {
+        mut sink: impl FnMut(Bytes) -> Result<()>,
+    ) -> Result<()> {
         if range.is_empty() {
             return Ok(());
         }
@@ -223,11 +219,7 @@ impl StoreClient {
     }
 
     /// Waits for a download's memory, as long as other downloads make progress.
-    async fn turn(
-        &self,
-        name: &ObjectName,
-        transfer: TransferKind,
-    ) -> Result<SemaphorePermit<'_>, Error> {
+    async fn turn(&self, name: &ObjectName, transfer: TransferKind) -> Result<SemaphorePermit<'_>> {
         let permit = self.transfers.acquire_many(transfer as u32);
         match self.downloads.watch(self.deadline.timeout, permit).await {
             Some(Ok(permit)) => Ok(permit),
@@ -244,11 +236,7 @@ impl StoreClient {
     }
 
     /// Compares an object with what was written. The download's memory counts as the upload's.
-    pub(super) async fn read_back(
-        &self,
-        name: &ObjectName,
-        written: &ObjectDigest,
-    ) -> Result<(), Error> {
+    pub(super) async fn read_back(&self, name: &ObjectName, written: &ObjectDigest) -> Result<()> {
         let request = async {
             let read = self.backend.digest(name.key(), written.size()).await?;
             check_size(read.size(), written.size())?;
@@ -263,17 +251,17 @@ impl StoreClient {
         self.deadline.other("verify", name, request).await
     }
 
-    pub(super) async fn confirm_size(&self, name: &ObjectName, size: u64) -> Result<(), Error> {
+    pub(super) async fn confirm_size(&self, name: &ObjectName, size: u64) -> Result<()> {
         let request = async { check_size(self.backend.size(name.key()).await?, size) };
         self.deadline.other("verify", name, request).await
     }
 
-    pub(super) async fn put(&self, name: &ObjectName, pieces: Vec<Bytes>) -> Result<(), Error> {
+    pub(super) async fn put(&self, name: &ObjectName, pieces: Vec<Bytes>) -> Result<()> {
         let request = self.backend.put(name.key(), pieces);
         self.deadline.other("write", name, request).await
     }
 
-    pub(super) async fn multipart(&self, name: &ObjectName) -> Result<MultipartObject, Error> {
+    pub(super) async fn multipart(&self, name: &ObjectName) -> Result<MultipartObject> {
         let request = self.backend.multipart(name.key());
         Ok(MultipartObject {
             parts: Some(self.deadline.other("write", name, request).await?),
@@ -282,7 +270,7 @@ impl StoreClient {
         })
     }
 
-    pub(super) async fn delete(&self, name: &ObjectName) -> Result<(), Error> {
+    pub(super) async fn delete(&self, name: &ObjectName) -> Result<()> {
         let request = async {
             match self.backend.delete(name.key()).await {
                 Err(StoreFault::Missing) => Ok(()),
@@ -297,7 +285,7 @@ impl StoreClient {
         &self,
         directory: &ObjectName,
         mut visit: impl FnMut(&str) -> bool,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let mut names = self.backend.list(directory.key());
         let deadline = self.deadline;
         while let Some(name) = deadline.other("list", directory, names.try_next()).await?
@@ -311,7 +299,7 @@ impl StoreClient {
         &self,
         prefix: &str,
         mut visit: impl FnMut(&str, u64) -> bool,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let mut objects = self.backend.list_all(prefix);
         // An error does not name the prefix, which may be masked.
         while let Some((key, size)) =
@@ -323,10 +311,7 @@ impl StoreClient {
 }
 
 impl MultipartObject {
-    pub(super) fn put(
-        &mut self,
-        part: Bytes,
-    ) -> BoxFuture<'static, Result<Option<Checksum>, Error>> {
+    pub(super) fn put(&mut self, part: Bytes) -> BoxFuture<'static, Result<Option<Checksum>>> {
         let parts = self.parts.as_mut().expect("only `complete` takes them");
         let request = parts.put(part);
         let name = Arc::clone(&self.name);
@@ -334,7 +319,7 @@ impl MultipartObject {
         Box::pin(async move { deadline.other("write", &name, request).await })
     }
 
-    pub(super) async fn complete(mut self) -> Result<Option<Checksum>, Error> {
+    pub(super) async fn complete(mut self) -> Result<Option<Checksum>> {
         let parts = self.parts.as_mut().expect("only `complete` takes them");
         let request = parts.complete();
         let checksum = self.deadline.other("write", &self.name, request).await?;
@@ -358,7 +343,7 @@ impl StoreTimeout {
         self,
         name: &ObjectName,
         request: impl Future<Output = Result<T, StoreFault>>,
-    ) -> Result<T, Error> {
+    ) -> Result<T> {
         self.limit(request).await.map_err(|failure| match failure {
             StoreFault::Missing => Error::Damaged(format!("the object {name} is missing")),
             StoreFault::Damaged(why) => Error::damaged(name, why),
@@ -371,7 +356,7 @@ impl StoreTimeout {
         verb: &str,
         name: impl fmt::Display,
         request: impl Future<Output = Result<T, StoreFault>>,
-    ) -> Result<T, Error> {
+    ) -> Result<T> {
         self.limit(request).await.map_err(|failure| {
             let why = match failure {
                 StoreFault::Missing => with_hint("it was not found", self.setting),

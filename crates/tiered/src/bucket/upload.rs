@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use super::{
-    BucketInner, Error, IndexFiles,
+    BucketInner, Error, IndexFiles, Result,
     batches::BatchChecker,
     checksum::ObjectDigest,
     manifest,
@@ -44,7 +44,7 @@ pub(super) struct UploadPacer {
 pub(super) enum UploadSource<'a> {
     File(Arc<dyn File>),
     Stream {
-        pieces: BoxStream<'a, Result<Bytes, Error>>,
+        pieces: BoxStream<'a, Result<Bytes>>,
         /// The unread end of the last piece.
         rest: Bytes,
     },
@@ -68,7 +68,7 @@ pub(super) async fn upload(
     files: IndexFiles,
     source: UploadSource<'_>,
     checker: Option<BatchChecker>,
-) -> Result<(), Error> {
+) -> Result<()> {
     // In a checked upload, damage means that the source is damaged.
     let names = shared.layout.names(segment).map_err(|err| match checker {
         Some(_) => Error::Unavailable(err.to_string()),
@@ -127,14 +127,14 @@ async fn confirm(
     manifest: &ObjectDigest,
     log_size: u64,
     indexes_size: u64,
-) -> Result<(), Error> {
+) -> Result<()> {
     let store = &shared.store;
     store.read_back(&names.manifest, manifest).await?;
     store.confirm_size(&names.log, log_size).await?;
     store.confirm_size(&names.indexes, indexes_size).await
 }
 
-async fn upload_log(shared: &BucketInner, mut reader: PartReader<'_>) -> Result<(), Error> {
+async fn upload_log(shared: &BucketInner, mut reader: PartReader<'_>) -> Result<()> {
     let name = reader.name;
     let size = reader.size;
     if size <= PART_SIZE {
@@ -143,7 +143,7 @@ async fn upload_log(shared: &BucketInner, mut reader: PartReader<'_>) -> Result<
         return shared.store.read_back(name, &reader.digest).await;
     }
     let mut multipart = shared.store.multipart(name).await?;
-    let mut in_flight = JoinSet::<Result<(Bytes, bool), Error>>::new();
+    let mut in_flight = JoinSet::<Result<(Bytes, bool)>>::new();
     let mut are_parts_verified = true;
     while reader.position < size {
         let mut buffer = BytesMut::new();
@@ -178,7 +178,7 @@ fn failed(name: &ObjectName, why: impl std::fmt::Display) -> Error {
 
 impl PartReader<'_> {
     /// Fills the buffer with the next part.
-    async fn next(&mut self, mut buffer: BytesMut) -> Result<Bytes, Error> {
+    async fn next(&mut self, mut buffer: BytesMut) -> Result<Bytes> {
         let name = self.name;
         let position = self.position;
         let size = self.size;

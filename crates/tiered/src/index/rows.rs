@@ -20,7 +20,7 @@ use std::{
 use bytes::{Buf, BufMut, Bytes};
 use uuid::Uuid;
 
-use super::{Error, RemoteSummary};
+use super::{Error, RemoteSummary, Result};
 use crate::{
     metadata::{self, SegmentChange},
     segment::{PartitionId, RemoteSegment, SegmentState},
@@ -34,8 +34,8 @@ const NEXT_OFFSETS: u8 = b'o';
 pub(super) trait RowStore: Send + Sync {
     fn snapshot(&self) -> Box<dyn RowSnapshot + '_>;
     /// Writes all or nothing.
-    fn write(&self, writes: RowWrites) -> Result<(), Error>;
-    fn flush(&self) -> Result<(), Error>;
+    fn write(&self, writes: RowWrites) -> Result<()>;
+    fn flush(&self) -> Result<()>;
     /// Returns the size of the rows that have left the write buffers.
     #[cfg(feature = "stores")]
     fn size_bytes(&self) -> u64 {
@@ -45,13 +45,13 @@ pub(super) trait RowStore: Send + Sync {
 
 /// The rows of a [`RowStore`] at one moment.
 pub(super) trait RowSnapshot {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error>;
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>>;
     /// Visits the rows whose keys begin with `prefix`, from the key `from` on. Returns the first error, also the visitor's.
-    fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), Error>;
+    fn scan(&self, prefix: &[u8], from: &[u8], visit: &mut RowVisitor<'_>) -> Result<()>;
 }
 
 /// A visitor of rows, which takes a key and its value.
-pub(super) type RowVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, Error> + 'a;
+pub(super) type RowVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>> + 'a;
 
 /// Distinct keys and their new values. `None` deletes the row.
 pub(super) type RowWrites = Vec<(Vec<u8>, Option<Bytes>)>;
@@ -82,7 +82,7 @@ impl<'a> PendingRows<'a> {
     pub(super) fn new(
         rows: Box<dyn RowSnapshot + 'a>,
         source: PartitionId,
-    ) -> Result<PendingRows<'a>, Error> {
+    ) -> Result<PendingRows<'a>> {
         let stored_offset = next_offset(&*rows, source)?;
         Ok(PendingRows {
             rows,
@@ -110,7 +110,7 @@ impl<'a> PendingRows<'a> {
     }
 
     /// Applies the value of a record. The inner error says why the record has no effect.
-    pub(super) fn push(&mut self, value: Bytes) -> Result<Result<(), String>, Error> {
+    pub(super) fn push(&mut self, value: Bytes) -> Result<Result<(), String>> {
         self.size_bytes += value.len();
         let change = match SegmentChange::decode(value) {
             Ok(Some(change)) => change,
@@ -177,7 +177,7 @@ impl<'a> PendingRows<'a> {
     }
 }
 
-pub(super) fn next_offset(rows: &dyn RowSnapshot, source: PartitionId) -> Result<i64, Error> {
+pub(super) fn next_offset(rows: &dyn RowSnapshot, source: PartitionId) -> Result<i64> {
     if let Some(offset) = offset_at(rows, &prefix(NEXT_OFFSETS, source))? {
         return Ok(offset);
     }
@@ -199,7 +199,7 @@ pub(super) fn scan(
     partition: PartitionId,
     offset: i64,
     visit: &mut dyn FnMut(RemoteSegment) -> ControlFlow<()>,
-) -> Result<(), Error> {
+) -> Result<()> {
     // No end offset is negative, and a negative one would sort last.
     let from = segment_key(table, partition, offset.max(0), Uuid::nil());
     rows.scan(&prefix(table as u8, partition), &from, &mut |key, value| {
@@ -211,7 +211,7 @@ pub(super) fn segment(
     rows: &dyn RowSnapshot,
     partition: PartitionId,
     id: Uuid,
-) -> Result<Option<RemoteSegment>, Error> {
+) -> Result<Option<RemoteSegment>> {
     let Some(end_offset) = offset_at(rows, &id_key(partition, id))? else {
         return Ok(None);
     };
@@ -223,13 +223,13 @@ pub(super) fn segment(
 pub(super) fn summary(
     rows: &dyn RowSnapshot,
     partition: PartitionId,
-) -> Result<Option<RemoteSummary>, Error> {
+) -> Result<Option<RemoteSummary>> {
     let key = prefix(SUMMARIES, partition);
     let decode = |value: Bytes| decode_summary(&key, &value).ok_or_else(|| damaged(SUMMARIES));
     rows.get(&key)?.map(decode).transpose()
 }
 
-pub(super) fn summaries(rows: &dyn RowSnapshot) -> Result<Vec<RemoteSummary>, Error> {
+pub(super) fn summaries(rows: &dyn RowSnapshot) -> Result<Vec<RemoteSummary>> {
     let mut summaries = Vec::new();
     rows.scan(&[SUMMARIES], &[SUMMARIES], &mut |key, value| {
         let summary = decode_summary(key, value).ok_or_else(|| damaged(SUMMARIES))?;
@@ -305,7 +305,7 @@ fn id_key(partition: PartitionId, id: Uuid) -> Vec<u8> {
     key
 }
 
-fn decode_segment(table: SegmentTable, key: &[u8], value: Bytes) -> Result<RemoteSegment, Error> {
+fn decode_segment(table: SegmentTable, key: &[u8], value: Bytes) -> Result<RemoteSegment> {
     match SegmentChange::decode(value) {
         Ok(Some(SegmentChange::Add(it)))
             if key == segment_key(table, it.partition, it.end_offset, it.id) =>
@@ -320,7 +320,7 @@ fn encode_offset(offset: i64) -> Bytes {
     Bytes::copy_from_slice(&offset.to_be_bytes())
 }
 
-fn offset_at(rows: &dyn RowSnapshot, key: &[u8]) -> Result<Option<i64>, Error> {
+fn offset_at(rows: &dyn RowSnapshot, key: &[u8]) -> Result<Option<i64>> {
     let decode = |value: Bytes| {
         let offset = value[..].try_into().ok().map(i64::from_be_bytes);
         offset.filter(|offset| 0 <= *offset).ok_or_else(|| damaged(key[0]))

@@ -13,7 +13,7 @@ use storage::{
     properties::encode_uuid,
 };
 use tiered::{
-    bucket::{Bucket, Error, SegmentUpload},
+    bucket::{Bucket, Error, IndexFiles, SegmentUpload},
     segment::{PartitionId, RemoteSegment, SegmentState},
 };
 use uuid::Uuid;
@@ -123,11 +123,13 @@ impl Sample {
         let txn_index = self.aborted.first().map(|it| it.encode().to_vec().into());
         SegmentUpload {
             log: disk::real().open(file.path(), OpenMode::Open).unwrap().into(),
-            offset_index: self.offset_index.clone(),
-            time_index: self.time_index.clone(),
-            txn_index,
-            producer_snapshot: "producers".into(),
-            leader_epochs: "epochs".into(),
+            indexes: IndexFiles {
+                offset_index: self.offset_index.clone(),
+                time_index: self.time_index.clone(),
+                txn_index,
+                producer_snapshot: "producers".into(),
+                leader_epochs: "epochs".into(),
+            },
         }
     }
 

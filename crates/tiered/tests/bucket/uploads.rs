@@ -5,7 +5,7 @@ use std::fs;
 use bytes::Bytes;
 use futures_util::stream;
 use tempfile::tempdir;
-use tiered::bucket::{Bucket, Error, IndexFiles};
+use tiered::bucket::{Bucket, Error};
 
 use crate::{
     MIB, clouds, damaged, directory,
@@ -37,13 +37,7 @@ pub(crate) async fn check_flips(link: &Link, bucket: &Bucket) {
 
 async fn stream_in_pieces(bucket: &Bucket, sample: &Sample, size: usize) -> Result<(), Error> {
     let files = sample.files();
-    let files = IndexFiles {
-        offset_index: files.offset_index,
-        time_index: files.time_index,
-        txn_index: files.txn_index,
-        producer_snapshot: files.producer_snapshot,
-        leader_epochs: files.leader_epochs,
-    };
+    let files = files.indexes;
     let pieces = sample.log.chunks(size).map(|it| sample.log.slice_ref(it));
     let pieces: Vec<_> = pieces.chain([Bytes::new()]).map(Ok).collect();
     let pieces = stream::iter(pieces);

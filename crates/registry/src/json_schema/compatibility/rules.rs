@@ -8,8 +8,8 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use super::term::{Combinator, Term, TermShape};
 use super::{FaultCause, GraphComparison, PairFault, PairId};
-use crate::json::Json;
-use crate::json_schema::graph::{JsonType, Operand, Subschema};
+use crate::json::{Json, tape::JsonType};
+use crate::json_schema::graph::{Operand, Subschema};
 use crate::json_schema::{CompatibilityPolicy, decimal};
 use crate::source::Result;
 

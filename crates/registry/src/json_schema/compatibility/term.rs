@@ -7,7 +7,8 @@ use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
 use std::ptr;
 
-use crate::json_schema::graph::{JsonType, Operand, Subschema};
+use crate::json::tape::JsonType;
+use crate::json_schema::graph::{Operand, Subschema};
 
 /// A subschema, or one part of it.
 #[derive(Clone, Copy)]

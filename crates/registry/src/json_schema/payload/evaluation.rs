@@ -12,8 +12,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use super::canonical::{self, JsonNumber};
 use super::rules::{AllowedValues, CompiledRules, JsonRule, NameTable, PropertyRules, TypeSet};
 use crate::json::Quoted;
-use crate::json::tape::{JsonKind, JsonView, TapeItems, TapeMembers, TapeValue};
-use crate::json_schema::graph::{JsonType, NodeKey};
+use crate::json::tape::{JsonType, JsonView, TapeItems, TapeMembers, TapeValue};
+use crate::json_schema::graph::NodeKey;
 use crate::json_schema::steps::{Metered, Steps, StepsExhausted};
 
 /// The most subschemas that the check may be inside at once. In the dev profile they take about half of a thread's 2 MiB of stack.
@@ -76,7 +76,7 @@ impl<'a> PayloadCheck<'a> {
     ) -> Verdict<'a> {
         let schema = &self.rules.subschemas[id];
         self.steps.spend(1 + schema.rules.len())?;
-        if !schema.types.has(type_of(value)) {
+        if !schema.types.has(value.kind()) {
             self.check_whole(schema.types, value)?;
         }
         if schema.rules.is_empty() { Ok(()) } else { self.apply_all(&schema.rules, value, outer) }
@@ -207,12 +207,10 @@ impl<'a> PayloadCheck<'a> {
                 self.steps.spend(DIVISION_STEPS)?;
                 self.number(text)?.is_multiple_of(**divisor)
             }
-            (JsonRule::MinCount(of, min), view) if *of == type_of(value) => {
+            (JsonRule::MinCount(of, min), view) if *of == value.kind() => {
                 *min <= self.count(view)?
             }
-            (JsonRule::MaxCount(of, max), view) if *of == type_of(value) => {
-                self.count(view)? <= *max
-            }
+            (JsonRule::MaxCount(of, max), view) if *of == value.kind() => self.count(view)? <= *max,
             (JsonRule::Format(format), JsonView::String(text)) => {
                 let text = text.decoded();
                 self.steps.spend(FORMAT_STEPS + text.len())?;
@@ -504,19 +502,6 @@ impl<'a> PayloadCheck<'a> {
     fn number(&mut self, text: &str) -> Metered<JsonNumber> {
         self.steps.spend(text.len())?;
         Ok(JsonNumber::parse(text))
-    }
-}
-
-#[inline(always)]
-fn type_of(value: TapeValue<'_>) -> JsonType {
-    match value.kind() {
-        JsonKind::Null => JsonType::Null,
-        JsonKind::Bool => JsonType::Boolean,
-        JsonKind::Integer => JsonType::Integer,
-        JsonKind::Number => JsonType::Number,
-        JsonKind::String => JsonType::String,
-        JsonKind::Array => JsonType::Array,
-        JsonKind::Object => JsonType::Object,
     }
 }
 

@@ -8,9 +8,9 @@ use get_size2::GetSize;
 
 use super::canonical::{self, JsonNumber};
 use super::format::StringFormat;
-use crate::json::tape::{JsonTape, JsonView};
+use crate::json::tape::{JsonTape, JsonType, JsonView};
 use crate::json::{Json, Quoted};
-use crate::json_schema::graph::{JsonType, NodeKey, Operand, SchemaGraph, Subschema};
+use crate::json_schema::graph::{NodeKey, Operand, SchemaGraph, Subschema};
 use crate::json_schema::pattern::JavaPattern;
 use crate::json_schema::steps::Steps;
 use crate::source::Result;

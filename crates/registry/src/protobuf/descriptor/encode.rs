@@ -41,7 +41,6 @@ struct DescriptorEncoder<'a> {
     types: &'a TypeTree,
     is_proto3: bool,
     edition: Option<i32>,
-    /// The features of the file.
     features: FeatureSet,
     /// Whether features become labels and groups.
     applies_features: bool,

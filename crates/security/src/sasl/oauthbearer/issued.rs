@@ -23,7 +23,6 @@ const REFUSALS: [&str; 6] = [
     "invalid_scope",
 ];
 
-/// A request for a token.
 #[derive(Debug, Clone)]
 pub struct TokenRequest {
     /// The value of the `Authorization` header.
