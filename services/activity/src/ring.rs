@@ -68,7 +68,7 @@ impl<T: RingItem> SeriesRing<T> {
         evicted
     }
 
-    pub(super) fn newest_first(&self) -> impl Iterator<RingItem = &EventSeries<T>> {
+    pub(super) fn newest_first(&self) -> impl Iterator<Item = &EventSeries<T>> {
         self.0.iter().rev().map(|entry| &*entry.series)
     }
 
