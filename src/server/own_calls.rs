@@ -220,7 +220,8 @@ fn check_route(broker: &Broker, ctx: &Context, key: ApiKey) -> Result<(), Broker
 }
 
 fn parse<C: OwnCall>(req: &CallRequest, size_max: usize) -> Result<C, BrokerError> {
-    let invalid = |why| BrokerError::new(ErrorCode::InvalidRequest, format!("The call {:?} {why}.", C::KEY));
+    let invalid =
+        |why| BrokerError::new(ErrorCode::InvalidRequest, format!("The call {:?} {why}.", C::KEY));
     if size_max < req.body.len() {
         return Err(invalid(format!("has more than {} KiB", size_max / KIB)));
     }
@@ -235,7 +236,10 @@ fn encode<C: OwnCall>(outcome: Result<C::Response, BrokerError>) -> Result<Bytes
 
 fn on_cluster(ctx: &Context, operation: Operation) -> Result<(), BrokerError> {
     ctx.access.cluster(operation).map_err(|it| {
-        BrokerError::new(it.0, format!("Authorization failed: this needs {operation} on the cluster."))
+        BrokerError::new(
+            it.0,
+            format!("Authorization failed: this needs {operation} on the cluster."),
+        )
     })
 }
 

@@ -34,7 +34,8 @@ const KEPT: (&str, &str) = ("sordini.deleted.topic.retention.ms", "3600000");
 fn an_undelete_is_not_counted_as_the_creation_of_a_topic() {
     let broker = TestBroker::start_with(&[KEPT, ("sordini.metrics.listener", "127.0.0.1:0")]);
     let count = |request: &str| {
-        let name = format!("kafka_network_requestmetrics_totaltimems_count{{request=\"{request}\"}} ");
+        let name =
+            format!("kafka_network_requestmetrics_totaltimems_count{{request=\"{request}\"}} ");
         let metrics = broker.running.as_ref().expect("it runs").metrics();
         metrics.lines().find_map(|line| line.strip_prefix(&name)?.parse::<f64>().ok())
     };
@@ -105,7 +106,8 @@ fn a_call_of_the_tool_of_0_5_0_is_refused_and_not_ignored() {
     let first = TestBroker::start_with_controller(&[]);
     let second = first.join(&[]);
     for tag in [20_102, 20_107] {
-        let request = CreateTopicsRequest::default().with_unknown_tagged_field(tag, "\"list\"".into());
+        let request =
+            CreateTopicsRequest::default().with_unknown_tagged_field(tag, "\"list\"".into());
         let response = second.client().call(7, &request);
         let outcome: Result<Value, (i16, String)> =
             serde_json::from_slice(&response.unknown_tagged_fields[&tag]).expect("an outcome");

@@ -146,7 +146,9 @@ fn restart(
 fn start_mirror(cluster: &Nodes, source: &TestBroker) {
     let file = cluster.home(1).join("mirror.properties");
     fs::write(&file, format!("bootstrap.servers={}", source.address)).expect("a file");
-    for words in [&format!("--create --mirror-config {}", file.display()), "--start --topics mirrored"] {
+    for words in
+        [&format!("--create --mirror-config {}", file.display()), "--start --topics mirrored"]
+    {
         let command = format!("cluster-mirrors --mirror m {words}");
         tool(&cluster.program, cluster, 1, &command).expect(words);
     }

@@ -63,8 +63,13 @@ impl DeletedCopiesSurvey {
 }
 
 /// Collects the reports of all brokers that may lead partitions.
-pub(super) async fn survey(host: &Arc<Host>, image: &ClusterImage, topic: Option<&str>) -> DeletedCopiesSurvey {
-    let query = ReportDeletedCopies { offset: image.offset, topic: topic.map(str::to_owned), hold: None };
+pub(super) async fn survey(
+    host: &Arc<Host>,
+    image: &ClusterImage,
+    topic: Option<&str>,
+) -> DeletedCopiesSurvey {
+    let query =
+        ReportDeletedCopies { offset: image.offset, topic: topic.map(str::to_owned), hold: None };
     let ids: Vec<i32> = image.brokers.keys().copied().filter(|id| image.is_active(*id)).collect();
     gather(host, &ids, &query, REPORT_TIMEOUT).await.0
 }
@@ -128,7 +133,8 @@ async fn gather(
             return report(host, query.clone()).await;
         }
         let response = host.router().call(Route::Broker(id), request).await;
-        response.map_err(|_| BrokerError::new(ErrorCode::BrokerNotAvailable, "it cannot be reached"))?
+        response
+            .map_err(|_| BrokerError::new(ErrorCode::BrokerNotAvailable, "it cannot be reached"))?
     };
     let outcomes = join_all(ids.iter().map(|id| timeout(limit, query(*id)))).await;
     let mut survey = DeletedCopiesSurvey::default();

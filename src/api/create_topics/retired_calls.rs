@@ -14,8 +14,7 @@ use serde_json::json;
 /// 0.5.0 reads the outcome of an undelete's calls from the first tag, and that of a mirror's calls from the second.
 const OUTCOME_TAGS: [i32; 2] = [20_102, 20_107];
 
-const MESSAGE: &str =
-    "An upgraded node does not serve this call of sordini 0.5.0. Try again with the new tool when all nodes are upgraded.";
+const MESSAGE: &str = "An upgraded node does not serve this call of sordini 0.5.0. Try again with the new tool when all nodes are upgraded.";
 
 pub(crate) fn is_retired_call(req: &CreateTopicsRequest) -> bool {
     req.topics.is_empty() && req.unknown_tagged_fields.range(RETIRED_CALL_TAGS).next().is_some()
@@ -27,7 +26,8 @@ pub(super) fn refuse(ctx: &Context) -> CreateTopicsResponse {
     let outcome = Bytes::from(json!({ "Err": [code, MESSAGE] }).to_string());
     // A broker reads the outcome of a mirror's change from a nameless topic.
     let topic = CreatableTopicResult::default().with_error_code(code);
-    let topic = (ctx.role == ListenerRole::Controller).then(|| topic.with_error_message(Some(MESSAGE.into())));
+    let topic = (ctx.role == ListenerRole::Controller)
+        .then(|| topic.with_error_message(Some(MESSAGE.into())));
     CreateTopicsResponse::default()
         .with_topics(Vec::from_iter(topic))
         .with_unknown_tagged_fields(OUTCOME_TAGS.map(|tag| (tag, outcome.clone())).into())
