@@ -25,7 +25,9 @@ use std::{net::IpAddr, ops::Deref, sync::Arc, time::Instant};
 use cluster::ClusterImage;
 use controller::active::Controller;
 use coordinator::group::GroupCoordinator;
-use coordinators::{runtime::CoordinatorRuntime, share::ShareService, transactions::TransactionService};
+use coordinators::{
+    runtime::CoordinatorRuntime, share::ShareService, transactions::TransactionService,
+};
 use disks::Disks;
 use host::{
     Host,

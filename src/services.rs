@@ -9,12 +9,13 @@ mod tests;
 use std::sync::Arc;
 
 use ::coordinators::{
-    regex_resolver::RegexResolver, runtime::CoordinatorRuntime, share::ShareService, transactions::TransactionService,
+    regex_resolver::RegexResolver, runtime::CoordinatorRuntime, share::ShareService,
+    transactions::TransactionService,
 };
 use activity::{
     events::RecentEvents,
     history::MetricHistory,
-    last_states::{LastStates, LastStateSources},
+    last_states::{LastStateSources, LastStates},
     telemetry::ClientTelemetry,
 };
 use console::slots::FairSlots;

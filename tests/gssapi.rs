@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     SaslAuthenticateResponse, SaslHandshakeRequest,
 };
 use realm::{jaas, within};
-use security::sasl::client::{SaslCredentials, SaslClientStep};
+use security::sasl::client::{SaslClientStep, SaslCredentials};
 
 const SASL_AUTHENTICATION_FAILED: i16 = 58;
 

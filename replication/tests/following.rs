@@ -31,7 +31,7 @@ use protocol::{
 use sordini_replication::{
     admission::AdmissionRules,
     partition::{FetchIsolation, Leadership, LogLocation, Partition, PartitionName},
-    replica::fetchers::{FetcherSettings, Fetchers, FetcherLimits},
+    replica::fetchers::{FetcherLimits, FetcherSettings, Fetchers},
     watermark::Waiter,
 };
 use storage::{

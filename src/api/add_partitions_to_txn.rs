@@ -168,7 +168,8 @@ async fn call_coordinator(
     }
     let id: Arc<str> = Arc::from(&***transactional_id);
     let (request, timeout) = if verify_only {
-        let request = TxnRequest::Verify { transactional_id: Arc::clone(&id), producer, partitions };
+        let request =
+            TxnRequest::Verify { transactional_id: Arc::clone(&id), producer, partitions };
         (request, Duration::ZERO)
     } else {
         let request = TxnRequest::Add {

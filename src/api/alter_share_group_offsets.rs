@@ -9,10 +9,10 @@ use std::{
 };
 
 use coordinator::{
-    group::share::{KnownStates, StatesChanged, ShareStatesQuery},
+    group::share::{KnownStates, ShareStatesQuery, StatesChanged},
     share::{
         SharePartitionKey,
-        request::{ShareStart, ShareRequest},
+        request::{ShareRequest, ShareStart},
     },
 };
 use coordinators::share;

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use coordinator::group::request::ConsumerHeartbeat;
-use host::request::{Context, ClientSoftware};
+use host::request::{ClientSoftware, Context};
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
@@ -68,7 +68,10 @@ pub(crate) async fn handle(
     }
     match broker.groups().call_group(&group_id, heartbeat).await {
         Ok(response) => {
-            if subscribes && ctx.software == ClientSoftware::Librdkafka && response.assignment.is_some() {
+            if subscribes
+                && ctx.software == ClientSoftware::Librdkafka
+                && response.assignment.is_some()
+            {
                 tokio::time::sleep(ASSIGNMENT_DELAY).await;
             }
             response

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use controller::{
     decisions::topics::{CreatedTopic, PARTITIONS_MAX},
-    error::{RefusalCause, ChangeRefusal},
+    error::{ChangeRefusal, RefusalCause},
 };
 use host::{
     controller::handlers::create_topics::{new_topic, refused},
@@ -84,11 +84,9 @@ pub(crate) async fn handle(
     );
     let throttled = throttled.iter();
     results.extend(throttled.map(|topic| refused(&topic.name, &Error::Throttled)));
-    results.extend(
-        repeated
-            .iter()
-            .map(|name| refused(name, &ChangeRefusal::invalid_request("Duplicate topic name.").into())),
-    );
+    results.extend(repeated.iter().map(|name| {
+        refused(name, &ChangeRefusal::invalid_request("Duplicate topic name.").into())
+    }));
     CreateTopicsResponse::default()
         .with_throttle_time_ms(limit.throttle_time_ms())
         .with_topics(results)

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use cluster::QuotaEntity;
 use controller::{
-    decisions::quotas::{QuotaFilter, EntityMatch},
-    error::{RefusalCause, ChangeRefusal},
+    decisions::quotas::{EntityMatch, QuotaFilter},
+    error::{ChangeRefusal, RefusalCause},
 };
 use host::request::{Context, Error};
 use kafka_protocol::messages::{

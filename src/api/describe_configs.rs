@@ -17,7 +17,7 @@ use cluster::{ClusterImage, ResourceKind, min_isr};
 use config::{Config, Entry, Kind};
 use controller::{
     decisions::{placement, topics},
-    error::{RefusalCause, ChangeRefusal},
+    error::{ChangeRefusal, RefusalCause},
 };
 use host::request::{Context, Error};
 use kafka_protocol::{

@@ -45,7 +45,11 @@ pub(crate) async fn handle(broker: &Broker, ctx: &Context, req: EndTxnRequest) -
     response.with_producer_id(ProducerId(producer.id)).with_producer_epoch(producer.epoch)
 }
 
-async fn end(broker: &Broker, ctx: &Context, req: &EndTxnRequest) -> Result<ProducerIdAndEpoch, ErrorCode> {
+async fn end(
+    broker: &Broker,
+    ctx: &Context,
+    req: &EndTxnRequest,
+) -> Result<ProducerIdAndEpoch, ErrorCode> {
     let access = &ctx.access;
     access.transactional_id(Operation::WRITE, &req.transactional_id)?;
     let transactional_id: Arc<str> = Arc::from(&**req.transactional_id);

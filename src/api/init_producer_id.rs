@@ -121,7 +121,8 @@ async fn init(
     loop {
         let request = TxnRequest::Init {
             transactional_id: Arc::clone(&transactional_id),
-            expected: is_known.then_some(ProducerIdAndEpoch::new(req.producer_id.0, req.producer_epoch)),
+            expected: is_known
+                .then_some(ProducerIdAndEpoch::new(req.producer_id.0, req.producer_epoch)),
             timeout_ms: req.transaction_timeout_ms,
             new_id,
         };

@@ -1,6 +1,6 @@
 //! InitializeShareGroupState (key 83), v0: a share group begins to read partitions (KIP-932).
 
-use coordinator::share::request::{ShareStart, ShareRequest};
+use coordinator::share::request::{ShareRequest, ShareStart};
 use host::request::Context;
 use kafka_protocol::messages::{
     InitializeShareGroupStateRequest, InitializeShareGroupStateResponse,

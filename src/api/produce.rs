@@ -50,7 +50,7 @@ use activity::connection::ConnectionActivity;
 use bytes::Bytes;
 use config::TopicChange;
 use coordinators::verification::TxnVerification;
-use host::request::{Context, Error, ClientSoftware};
+use host::request::{ClientSoftware, Context, Error};
 use kafka_protocol::{
     messages::{
         ProduceRequest, ProduceResponse, TopicName,

@@ -103,7 +103,10 @@ fn into_fetch_topic(topic: AcknowledgeTopic) -> FetchTopic {
     FetchTopic::default().with_topic_id(topic.topic_id).with_partitions(partitions.collect())
 }
 
-fn endpoint(broker: &cluster::RegisteredBroker, endpoint: &cluster::ListenerEndpoint) -> NodeEndpoint {
+fn endpoint(
+    broker: &cluster::RegisteredBroker,
+    endpoint: &cluster::ListenerEndpoint,
+) -> NodeEndpoint {
     NodeEndpoint::default()
         .with_node_id(BrokerId(broker.id))
         .with_host(endpoint.host.clone().into())

@@ -457,7 +457,10 @@ impl Response for AcquiredResponse {
     }
 }
 
-fn endpoint(broker: &cluster::RegisteredBroker, endpoint: &cluster::ListenerEndpoint) -> NodeEndpoint {
+fn endpoint(
+    broker: &cluster::RegisteredBroker,
+    endpoint: &cluster::ListenerEndpoint,
+) -> NodeEndpoint {
     NodeEndpoint {
         node_id: broker.id,
         host: endpoint.host.clone().into(),

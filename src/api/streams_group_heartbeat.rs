@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use controller::{decisions::topics::NewTopic, error::RefusalCause};
 use coordinator::group::streams::{
-    StreamsHeartbeatResult, MISSING_INTERNAL_TOPICS, WAITING_INTERVAL_MS, topics, topology_record,
+    MISSING_INTERNAL_TOPICS, StreamsHeartbeatResult, WAITING_INTERVAL_MS, topics, topology_record,
 };
 use host::request::{Context, audit};
 use kafka_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
@@ -60,7 +60,8 @@ pub(crate) async fn handle(
             let failures = create(broker, ctx, missing).await;
             if failures.is_empty() {
                 // They are there now.
-                response.heartbeat_interval_ms = response.heartbeat_interval_ms.min(WAITING_INTERVAL_MS);
+                response.heartbeat_interval_ms =
+                    response.heartbeat_interval_ms.min(WAITING_INTERVAL_MS);
             }
             let status = response.status.iter_mut().flatten();
             for status in status.filter(|it| it.status_code == MISSING_INTERNAL_TOPICS) {

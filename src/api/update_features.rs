@@ -6,8 +6,8 @@
 //! results per feature any more.
 
 use controller::{
-    decisions::features::{UpgradeType, FeatureUpdate},
-    error::{RefusalCause, ChangeRefusal},
+    decisions::features::{FeatureUpdate, UpgradeType},
+    error::{ChangeRefusal, RefusalCause},
 };
 use host::request::{Context, Error};
 use kafka_protocol::messages::{
@@ -75,7 +75,11 @@ fn understood(ctx: &Context, update: &FeatureUpdateKey) -> Result<FeatureUpdate,
             return Err(ChangeRefusal::new(RefusalCause::InvalidUpdateVersion, why));
         }
     };
-    Ok(FeatureUpdate { feature: update.feature.to_string(), level: update.max_version_level, direction })
+    Ok(FeatureUpdate {
+        feature: update.feature.to_string(),
+        level: update.max_version_level,
+        direction,
+    })
 }
 
 fn failed(refusal: ChangeRefusal) -> ChangeRefusal {

@@ -107,7 +107,11 @@ impl<'a> Accounts<'a> {
     }
 
     /// Returns the owner of a token that has not expired, and the key from which its password is derived.
-    pub(crate) fn token_owner(&self, id: &str, now_ms: i64) -> Option<(Identity, &token::DelegationTokenKey)> {
+    pub(crate) fn token_owner(
+        &self,
+        id: &str,
+        now_ms: i64,
+    ) -> Option<(Identity, &token::DelegationTokenKey)> {
         let Self::Metadata(image, Some(key)) = self else {
             return None;
         };

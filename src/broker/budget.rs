@@ -18,7 +18,10 @@
 use std::{
     collections::VecDeque,
     pin::Pin,
-    sync::{Arc, atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering::SeqCst}},
+    sync::{
+        Arc,
+        atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering::SeqCst},
+    },
     task::{Context, Poll},
     time::{Duration, Instant},
 };

@@ -6,7 +6,7 @@ use cluster::ClusterImage;
 use config::FirstTopic;
 use controller::{
     decisions::topics::NewTopic,
-    error::{RefusalCause, ChangeRefusal},
+    error::{ChangeRefusal, RefusalCause},
 };
 use host::request::audit;
 use tracing::{info, warn};

@@ -125,7 +125,12 @@ impl Listeners {
                 // The listener's certificates cannot be used. That error is already logged.
                 continue;
             }
-            match Handle::current().block_on(Listener::bind(listener, ListenerRole::Broker, tls, config)) {
+            match Handle::current().block_on(Listener::bind(
+                listener,
+                ListenerRole::Broker,
+                tls,
+                config,
+            )) {
                 Ok(bound) => {
                     let open = OpenListener::at(bound.address());
                     self.open.lock().insert(listener.name.clone(), open);

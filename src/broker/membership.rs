@@ -34,7 +34,7 @@ use controller::{
         leader_epochs::EpochRaise,
         recovery::{BrokerReport, IntactLogs},
     },
-    error::{Error, RefusalCause, ChangeRefusal},
+    error::{ChangeRefusal, Error, RefusalCause},
 };
 use host::{FatalFailure, Host};
 use kafka_protocol::messages::{
@@ -92,7 +92,10 @@ impl Membership {
     }
 }
 
-fn request(registration: &BrokerRegistration, intact: Option<&IntactLogs>) -> BrokerRegistrationRequest {
+fn request(
+    registration: &BrokerRegistration,
+    intact: Option<&IntactLogs>,
+) -> BrokerRegistrationRequest {
     let listeners = registration.endpoints.iter().map(|endpoint| {
         Listener::default()
             .with_name(endpoint.name.clone().into())

@@ -9,7 +9,8 @@ use std::{
 use arc_swap::ArcSwap;
 use config::{Compression, Config, TopicSettings};
 use host::{
-    Host, ControllerLink, metrics::Metrics, process::log_throttle::LogThrottle, request::quotas::ClientQuotas,
+    ControllerLink, Host, metrics::Metrics, process::log_throttle::LogThrottle,
+    request::quotas::ClientQuotas,
 };
 use network::oauth::jwks;
 use parking_lot::Mutex;

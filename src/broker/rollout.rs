@@ -87,7 +87,8 @@ impl Broker {
         if leader < 0 {
             return Err("the quorum has no active controller".to_owned());
         }
-        let called = self.call_others(voters.into_iter(), ListenerRole::Controller, Some(self.node_id()));
+        let called =
+            self.call_others(voters.into_iter(), ListenerRole::Controller, Some(self.node_id()));
         for (other, called) in called.await {
             match called {
                 Ok(Some(Response { error: Some(why), .. })) => {

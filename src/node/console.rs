@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use config::HttpListener;
-use console::node::{Login, HttpVisitor};
+use console::node::{HttpVisitor, Login};
 use security::http::HttpCredentials;
 
 use crate::{broker::Broker, http::authentication::Authenticator, server::ConsoleNode};

@@ -46,7 +46,7 @@ use host::{
     router::Router,
 };
 use network::{clock, oauth::jwks, stream::ConnectionSecurity, task};
-use security::sasl::scram::{ScramCredential, ITERATIONS, new_salt};
+use security::sasl::scram::{ITERATIONS, ScramCredential, new_salt};
 use storage::{
     directory::{self, Directory},
     disk::{self, Disk},
@@ -478,7 +478,8 @@ fn following(
         address: format!("{}:{}", voter.host, voter.port),
     });
     let others = config.controller_quorum_bootstrap_servers.iter();
-    let others = others.map(|address| metadata::ControllerAddress { id: None, address: address.clone() });
+    let others =
+        others.map(|address| metadata::ControllerAddress { id: None, address: address.clone() });
     metadata::FollowerSetup {
         node_id: config.node_id,
         cluster_id,
@@ -529,7 +530,8 @@ fn controller_config(
 ) -> ControllerConfig {
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let accounts = config.first_accounts.iter().map(|it| {
-        let credential = ScramCredential::new(it.hash, &it.password, new_salt(), *ITERATIONS.start());
+        let credential =
+            ScramCredential::new(it.hash, &it.password, new_salt(), *ITERATIONS.start());
         credential_record(&it.user, it.hash, credential)
     });
     ControllerConfig {

@@ -21,11 +21,7 @@ use std::{
 };
 
 use cluster::{ClusterImage, ListenerEndpoint};
-use config::{
-    Config, Listener,
-    ZooKeeperQuorum, is_loopback,
-    zookeeper::ZooKeeper,
-};
+use config::{Config, Listener, ZooKeeperQuorum, is_loopback, zookeeper::ZooKeeper};
 use controller::quorum::{formatted::has_had_other_voters, voters::QuorumHandle};
 use network::task;
 use nix::{ifaddrs::getifaddrs, sys::socket::SockaddrStorage};

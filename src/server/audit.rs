@@ -15,9 +15,8 @@ use activity::{
 };
 use bytes::Bytes;
 use host::request::{
-    Context,
-    audit,
-    audit::{AuditLog, AuditCaller, ResourceChange, AuditOutcome},
+    Context, audit,
+    audit::{AuditCaller, AuditLog, AuditOutcome, ResourceChange},
 };
 use parking_lot::Mutex;
 use protocol::{

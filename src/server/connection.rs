@@ -39,7 +39,7 @@ use config::Sasl;
 use controller::quorum::voters::QuorumHandle;
 use host::{
     metrics::SoftwareToken,
-    request::{Context, NodeClient, ListenerRole, ClientSoftware},
+    request::{ClientSoftware, Context, ListenerRole, NodeClient},
 };
 use kafka_protocol::{
     messages::{ApiVersionsRequest, RequestKind},
@@ -240,11 +240,12 @@ impl Connection {
                 let config = broker.config();
                 let token_key = config.delegation_tokens.as_ref().map(|tokens| &tokens.key);
                 // A controller gets its first metadata, and with it the accounts, over a connection that is already authenticated.
-                let accounts = if role == ListenerRole::Controller && image.feature(METADATA_VERSION) == 0 {
-                    Accounts::own(&sasl, exchange.mechanism())
-                } else {
-                    Accounts::Metadata(&image, token_key)
-                };
+                let accounts =
+                    if role == ListenerRole::Controller && image.feature(METADATA_VERSION) == 0 {
+                        Accounts::own(&sasl, exchange.mechanism())
+                    } else {
+                        Accounts::Metadata(&image, token_key)
+                    };
                 exchange.evaluate(message, &sasl, accounts, clock::now())
             },
         };

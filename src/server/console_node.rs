@@ -6,7 +6,7 @@ use axum::http;
 use bytes::Bytes;
 use cluster::ClusterImage;
 use config::{Config, HttpListener};
-use console::node::{Login, Node, Request, User, Visitor};
+use console::node::{BrokerNode, ConsoleUser, HttpVisitor, Login, UserRequest};
 use host::router::Route;
 use protocol::{api::ApiKey, between_brokers::ConsoleRequest, error::ErrorCode};
 use schemas::RegistryCall;
@@ -17,9 +17,10 @@ use crate::broker::Broker;
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Authenticates a visitor of the console's listener, as [`Node::authenticate`] does.
-type LogIn =
-    Box<dyn Fn(Visitor, Option<HttpCredentials>) -> BoxFuture<'static, Option<Login>> + Send + Sync>;
+/// Authenticates a visitor of the console's listener, as [`BrokerNode::authenticate`] does.
+type LogIn = Box<
+    dyn Fn(HttpVisitor, Option<HttpCredentials>) -> BoxFuture<'static, Option<Login>> + Send + Sync,
+>;
 
 pub(crate) struct ConsoleNode {
     broker: Arc<Broker>,
@@ -34,10 +35,15 @@ impl ConsoleNode {
 
     /// Sends a user's request to the broker `id`, which is not this one. The console applies its own timeouts, which are shorter than the
     /// router's.
-    async fn call_remote(&self, user: &User, id: i32, request: Request) -> io::Result<Bytes> {
+    async fn call_remote(
+        &self,
+        user: &ConsoleUser,
+        id: i32,
+        request: UserRequest,
+    ) -> io::Result<Bytes> {
         let (query, body) = match request.clone() {
-            Request::Kafka(frame) => (None, frame),
-            Request::Query { name, body } => (Some(name.into()), body),
+            UserRequest::Kafka(frame) => (None, frame),
+            UserRequest::Query { name, body } => (Some(name.into()), body),
         };
         let relayed = ConsoleRequest {
             principal: user.principal.as_str().to_owned().into(),
@@ -60,7 +66,7 @@ impl ConsoleNode {
     }
 }
 
-impl Node for ConsoleNode {
+impl BrokerNode for ConsoleNode {
     fn config(&self) -> Arc<Config> {
         Arc::clone(&self.broker.config())
     }
@@ -73,13 +79,13 @@ impl Node for ConsoleNode {
         self.broker.image()
     }
 
-    fn access(&self, user: &User) -> RequestAccess {
+    fn access(&self, user: &ConsoleUser) -> RequestAccess {
         (self.broker).access(&user.principal, user.address.ip(), ApiKey::Console)
     }
 
     fn authenticate<'a>(
         &'a self,
-        visitor: &'a Visitor,
+        visitor: &'a HttpVisitor,
         credentials: Option<HttpCredentials>,
     ) -> BoxFuture<'a, Option<Login>> {
         (self.log_in)(visitor.clone(), credentials)
@@ -87,9 +93,9 @@ impl Node for ConsoleNode {
 
     fn call<'a>(
         &'a self,
-        user: &'a User,
+        user: &'a ConsoleUser,
         id: i32,
-        request: Request,
+        request: UserRequest,
     ) -> BoxFuture<'a, io::Result<Bytes>> {
         Box::pin(async move {
             if id != self.broker.node_id() {
@@ -106,7 +112,7 @@ impl Node for ConsoleNode {
 
     fn registry<'a>(
         &'a self,
-        user: &'a User,
+        user: &'a ConsoleUser,
         request: http::Request<Bytes>,
     ) -> BoxFuture<'a, http::Response<Bytes>> {
         Box::pin(async move {

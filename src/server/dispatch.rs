@@ -229,7 +229,8 @@ pub(super) fn api_versions_before_authentication(
         Context { version: header.version, client_id: header.client_id.clone(), ..ctx.clone() };
     let req = req.with_cluster_id(None).with_node_id(ApiVersionsRequest::default().node_id);
     let response = api_versions::handle(broker, &ctx, req);
-    Reply::new(broker, (header, &RequestInputs::default()), Some(activity), None, response).into_bytes()
+    Reply::new(broker, (header, &RequestInputs::default()), Some(activity), None, response)
+        .into_bytes()
 }
 
 /// Appends the batches of a Produce, and decides whether the connection may serve the next request before the response is ready.
@@ -322,26 +323,27 @@ fn fetch(
     held_memory: HeldMemory,
 ) -> DispatchOutcome {
     let is_follower = fetch::is_from_follower(ctx.version, &req);
-    let reply =
-        move |broker: &Broker, activity: Option<&Arc<ConnectionActivity>>, fetched: fetch::FetchOutcome| {
-            let response = &fetched.response;
-            if let Some(activity) = activity {
-                let inputs = RequestInputs::unnamed(is_follower);
-                activity.record_response(broker, ApiKey::Fetch, &inputs, response);
-            }
-            let api = if is_follower {
-                Some(broker.metrics().follower_fetches())
-            } else {
-                broker.metrics().for_api(ApiKey::Fetch)
-            };
-            if let Some(api) = api {
-                api.count_error_codes(|each| {
-                    error_codes!(response, each, [error_code, responses.partitions.error_code]);
-                });
-            }
-            let encoded = protocol::response::fetch_to_frame(&header, response);
-            Reply::from_frame(encoded.map(|encoded| (encoded, fetched.slices)), fetched.throttling)
+    let reply = move |broker: &Broker,
+                      activity: Option<&Arc<ConnectionActivity>>,
+                      fetched: fetch::FetchOutcome| {
+        let response = &fetched.response;
+        if let Some(activity) = activity {
+            let inputs = RequestInputs::unnamed(is_follower);
+            activity.record_response(broker, ApiKey::Fetch, &inputs, response);
+        }
+        let api = if is_follower {
+            Some(broker.metrics().follower_fetches())
+        } else {
+            broker.metrics().for_api(ApiKey::Fetch)
         };
+        if let Some(api) = api {
+            api.count_error_codes(|each| {
+                error_codes!(response, each, [error_code, responses.partitions.error_code]);
+            });
+        }
+        let encoded = protocol::response::fetch_to_frame(&header, response);
+        Reply::from_frame(encoded.map(|encoded| (encoded, fetched.slices)), fetched.throttling)
+    };
     match fetch::start(broker, ctx, req) {
         FetchStage::Ready(fetched) => DispatchOutcome::Ready(reply(broker, activity, fetched)),
         FetchStage::Waiting(delayed) => {

@@ -18,7 +18,11 @@ use crate::broker::Broker;
 /// The longest wait for other clients' checks.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-pub(super) async fn report(broker: &Arc<Broker>, ctx: &Context, scope: HealthScope) -> HealthReport {
+pub(super) async fn report(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    scope: HealthScope,
+) -> HealthReport {
     // The report itself says that the permission is missing. A denial would count as a refused client, and the cluster would be unhealthy
     // for the next caller.
     if !ctx.access.has_cluster(Operation::DESCRIBE) {

@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use host::metrics::{Metrics, ServedRequest, RequestStages};
+use host::metrics::{Metrics, RequestStages, ServedRequest};
 use network::run_queue;
 use protocol::api::ApiKey;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};

@@ -8,9 +8,9 @@ use std::{
 
 use activity::last_states;
 use bytes::Bytes;
-use console::node::{Request, User};
+use console::node::{ConsoleUser, UserRequest};
 use host::{
-    request::{Context, Role, Software},
+    request::{ClientSoftware, Context, ListenerRole},
     router::Route,
 };
 use kafka_protocol::{messages, protocol::Decodable};
@@ -38,13 +38,13 @@ const APACHE_KAFKA_TIMEOUT: Duration = Duration::from_secs(30);
 /// Serves a request at this broker. `listener` is the Kafka listener whose addresses the responses advertise.
 pub(crate) async fn serve(
     broker: &Arc<Broker>,
-    user: &User,
+    user: &ConsoleUser,
     listener: &str,
-    request: Request,
+    request: UserRequest,
 ) -> Result<Bytes, ErrorCode> {
     match request {
-        Request::Kafka(frame) => serve_frame(broker, user, listener, frame).await,
-        Request::Query { name, body } => {
+        UserRequest::Kafka(frame) => serve_frame(broker, user, listener, frame).await,
+        UserRequest::Query { name, body } => {
             let ctx = context(broker, user, listener, ApiKey::Console);
             api::console::handle(broker, &ctx, &name, &body).await
         }
@@ -63,14 +63,14 @@ pub(super) async fn serve_from_other_broker(
             let stored = broker.services.last_states.keep(&req.body, &broker.image());
             return stored.map(|()| Bytes::new());
         }
-        let user = User {
+        let user = ConsoleUser {
             principal: Principal::parse(&req.principal).ok_or(ErrorCode::InvalidRequest)?,
             address: req.client_address.parse().or(Err(ErrorCode::InvalidRequest))?,
             by_token: req.by_token,
         };
         let request = match req.query.map(|name| name.to_string()) {
-            Some(name) => Request::Query { name, body: req.body },
-            None => Request::Kafka(req.body),
+            Some(name) => UserRequest::Query { name, body: req.body },
+            None => UserRequest::Kafka(req.body),
         };
         serve(broker, &user, &req.listener, request).await
     };
@@ -84,13 +84,13 @@ pub(super) async fn serve_from_other_broker(
 /// query is authorized here. A Kafka request is passed on in this broker's name, and only if the user may do everything anyway.
 pub(crate) async fn serve_for_kafka(
     broker: &Arc<Broker>,
-    user: &User,
+    user: &ConsoleUser,
     id: i32,
-    request: Request,
+    request: UserRequest,
 ) -> io::Result<Bytes> {
     let mut frame = match request {
-        Request::Kafka(frame) => frame,
-        Request::Query { name, body } => {
+        UserRequest::Kafka(frame) => frame,
+        UserRequest::Query { name, body } => {
             let ctx = context(broker, user, "", ApiKey::Console);
             let served = api::console::handle_for_kafka(broker, &ctx, id, &name, &body).await;
             return served.map_err(io::Error::other);
@@ -127,13 +127,15 @@ pub(crate) async fn serve_for_kafka(
 
 async fn serve_frame(
     broker: &Arc<Broker>,
-    user: &User,
+    user: &ConsoleUser,
     listener: &str,
     frame: Bytes,
 ) -> Result<Bytes, ErrorCode> {
     let request = request::parse(frame.clone()).or(Err(ErrorCode::InvalidRequest))?;
     let header = &request.header;
-    if !Role::Broker.serves(header.api_key) || versions::BETWEEN_BROKERS.contains(&header.api_key) {
+    if !ListenerRole::Broker.serves(header.api_key)
+        || versions::BETWEEN_BROKERS.contains(&header.api_key)
+    {
         return Err(ErrorCode::InvalidRequest);
     }
     let usage = broker.quotas.usage(&user.principal, header.client_id.as_ref(), frame.len());
@@ -164,13 +166,13 @@ async fn serve_frame(
     Ok(response.slice(SIZE_PREFIX_BYTES..))
 }
 
-fn context(broker: &Broker, user: &User, listener: &str, api_key: ApiKey) -> Context {
+fn context(broker: &Broker, user: &ConsoleUser, listener: &str, api_key: ApiKey) -> Context {
     Context {
         received_at: Instant::now(),
         now: clock::now(),
         version: 0,
         client_id: None,
-        software: Software::Other,
+        software: ClientSoftware::Other,
         node: None,
         principal: user.principal.clone(),
         access: broker.access(&user.principal, user.address.ip(), api_key),
@@ -179,7 +181,7 @@ fn context(broker: &Broker, user: &User, listener: &str, api_key: ApiKey) -> Con
         port: user.address.port(),
         listener: listener.into(),
         usage: None,
-        role: Role::Broker,
+        role: ListenerRole::Broker,
         is_relayed: true,
     }
 }

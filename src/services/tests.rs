@@ -11,7 +11,9 @@ use std::{
 use bytes::Bytes;
 use config::Config;
 use controller::decisions::topics::NewTopic;
-use coordinator::{Effects, Env, StateMachine, RecordOrigin, RequestResult, ProducerIdAndEpoch, Ticket};
+use coordinator::{
+    Effects, Env, ProducerIdAndEpoch, RecordOrigin, RequestResult, StateMachine, Ticket,
+};
 use coordinators::runtime::{CoordinatorJob, CoordinatorRuntime, ShardCounts};
 use protocol::{
     batch::BatchBuilder,

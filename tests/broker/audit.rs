@@ -5,9 +5,8 @@ use std::{collections::BTreeSet, process::Command};
 use client::undelete::{UndeleteDecisions, UndeleteTopic};
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterConfigsRequest, AlterUserScramCredentialsRequest,
-    CreatePartitionsRequest, DeleteGroupsRequest, DescribeGroupsRequest,
-    ElectLeadersRequest, FindCoordinatorRequest, GroupId, MetadataRequest, OffsetCommitRequest,
-    UpdateFeaturesRequest,
+    CreatePartitionsRequest, DeleteGroupsRequest, DescribeGroupsRequest, ElectLeadersRequest,
+    FindCoordinatorRequest, GroupId, MetadataRequest, OffsetCommitRequest, UpdateFeaturesRequest,
     alter_client_quotas_request::{EntityData, EntryData, OpData},
     alter_configs_request::{AlterConfigsResource, AlterableConfig},
     alter_user_scram_credentials_request::ScramCredentialUpsertion,

@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 };
 use security::sasl::{
     SaslMechanism, Secret,
-    client::{SaslCredentials, SaslClientStep},
+    client::{SaslClientStep, SaslCredentials},
     scram::ScramHash,
 };
 

@@ -24,9 +24,7 @@ use kafka_protocol::messages::{
     metadata_request::MetadataRequestTopic,
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
 };
-use protocol::{
-    api::{ApiKey, versions::SERVED},
-};
+use protocol::api::{ApiKey, versions::SERVED};
 use regex::regex;
 use requests::{GROUP, Row, TOPIC, TRANSACTIONAL_ID};
 use security::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};

@@ -617,7 +617,9 @@ impl ZooKeeper {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build().expect("a runtime");
         let servers = [self.address.to_string()];
-        until_ok(|| runtime.block_on(async { call(&mut ZooKeeperSession::connect(&servers).await?).await }))
+        until_ok(|| {
+            runtime.block_on(async { call(&mut ZooKeeperSession::connect(&servers).await?).await })
+        })
     }
 }
 

@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, fs, process::Command};
 
-use controller::decisions::recovery::description::{DRY_RUN, LeaderlessPartition, DescribedReplica};
+use controller::decisions::recovery::description::{
+    DRY_RUN, DescribedReplica, LeaderlessPartition,
+};
 use kafka_protocol::messages::ElectLeadersRequest;
 
 use crate::{
@@ -28,8 +30,8 @@ fn dry_run_of_all(cluster: &Cluster) -> Option<Vec<(String, i32, LeaderlessParti
         .with_topic_partitions(None)
         .with_timeout_ms(1000);
     let response = cluster.client(cluster.started()[0])?.try_call(2, &request).ok()?;
-    let all =
-        LeaderlessPartition::all_in(&response).map(|(topic, index, it)| (topic.to_owned(), index, it));
+    let all = LeaderlessPartition::all_in(&response)
+        .map(|(topic, index, it)| (topic.to_owned(), index, it));
     (response.error_code == 0).then(|| all.collect())
 }
 

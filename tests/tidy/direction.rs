@@ -124,7 +124,8 @@ fn the_modules_of_the_controller_use_only_the_modules_below_them() {
 fn the_modules_of_the_configuration_use_only_the_modules_below_them() {
     const DIR: &str = "crates/config/src";
     let named = Vec::from_iter(CONFIG_ARROWS.iter().flat_map(|it| it.split(|c| !is_in_word(c))));
-    let layer = |module: &str| named.iter().find(|it| **it == module).copied().unwrap_or("subjects");
+    let layer =
+        |module: &str| named.iter().find(|it| **it == module).copied().unwrap_or("subjects");
     let mut edges = Vec::new();
     // Without arrows, every import of another module counts as upward.
     for (file, used) in upward_imports(DIR, "") {
@@ -169,7 +170,11 @@ fn internal_topics_are_named_only_by_their_table_and_their_services() {
 #[test]
 fn the_architecture_page_shows_these_arrows() {
     let page = read(&root().join("ARCHITECTURE.md"));
-    for arrows in CRATE_ARROWS.iter().chain(&[MODULE_ARROWS, HOST_ARROWS, CONTROLLER_ARROWS]).chain(&CONFIG_ARROWS) {
+    for arrows in CRATE_ARROWS
+        .iter()
+        .chain(&[MODULE_ARROWS, HOST_ARROWS, CONTROLLER_ARROWS])
+        .chain(&CONFIG_ARROWS)
+    {
         assert!(page.contains(arrows), "{arrows}");
     }
 }

@@ -55,7 +55,10 @@ pub use self::{
         RECOVERED, RECOVERING, Topic, UNASSIGNED_DIRECTORY, is_assigned, may_be_online,
     },
 };
-use self::{deletions::TopicRemovals, growths::TopicGrowths, mirrors::MirrorTables, replay::MetadataTransaction};
+use self::{
+    deletions::TopicRemovals, growths::TopicGrowths, mirrors::MirrorTables,
+    replay::MetadataTransaction,
+};
 
 /// The feature that says which metadata records may be written.
 pub const METADATA_VERSION: &str = "metadata.version";

@@ -14,8 +14,8 @@ use uuid::Uuid;
 
 use crate::{
     ClusterImage, ConfigResource, METADATA_VERSION, PartitionInfo, QuotaEntity, RegisteredBroker,
-    ResourceKind, TieringEnd, Topic, TopicGrowth, TopicRemoval, acls, metric_name, mirrors::MirrorTables,
-    tiering,
+    ResourceKind, TieringEnd, Topic, TopicGrowth, TopicRemoval, acls, metric_name,
+    mirrors::MirrorTables, tiering,
 };
 
 /// A record does not fit the image, so the log differs from what the controller wrote.

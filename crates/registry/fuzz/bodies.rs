@@ -5,8 +5,10 @@ use registry::{
     framing::{self, FramedPayload, RecordPart, SchemaId},
     json::Json,
     json_schema::CompatibilityPolicy,
-    rest::{RestAuthorizer, CompatibilityLevel, RestOperation, RestRequest, RestResource, ServerInfo},
-    schema::{SchemaType, ParsedSchema},
+    rest::{
+        CompatibilityLevel, RestAuthorizer, RestOperation, RestRequest, RestResource, ServerInfo,
+    },
+    schema::{ParsedSchema, SchemaType},
     source::SchemaSource,
     state::RegistryState,
 };
@@ -66,7 +68,8 @@ fn schemas(format: SchemaType, data: &[u8]) {
     assert_eq!(reparsed.print(), printed);
     assert_eq!(parse(&normalized).expect(&normalized).normalized(), normalized);
     if format == SchemaType::Protobuf {
-        let is_admitted = |text: &str| ParsedSchema::parse(format, text, reference.as_slice()).is_ok();
+        let is_admitted =
+            |text: &str| ParsedSchema::parse(format, text, reference.as_slice()).is_ok();
         assert_eq!(is_admitted(&text), is_admitted(&printed), "{printed}");
     }
     for name in ["resolved", "serialized"] {

@@ -7,7 +7,7 @@ use proptest::{
     sample::{Index, select},
     test_runner::{Config, RngSeed},
 };
-use registry::schema::{SchemaType, ParsedSchema};
+use registry::schema::{ParsedSchema, SchemaType};
 
 #[path = "../fuzz/bodies.rs"]
 mod bodies;

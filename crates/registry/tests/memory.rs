@@ -1,7 +1,7 @@
 //! The memory that a producer can make a broker hold. It is alone in its program, whose memory is measured.
 
 use registry::{
-    schema::{SchemaType, ParsedSchema},
+    schema::{ParsedSchema, SchemaType},
     state::RegistryState,
 };
 use serde_json::json;

@@ -12,7 +12,7 @@ use rustls::{
 use security::{
     sasl::{
         jaas,
-        oauthbearer::{JwkSet, BearerMessage, UnsecuredValidator},
+        oauthbearer::{BearerMessage, JwkSet, UnsecuredValidator},
         plain,
         scram::{self, ClientFirst, ScramCredential, ScramHash},
     },

@@ -5,7 +5,7 @@ mod realm;
 
 use realm::{Realm, entry, within};
 use security::sasl::{
-    gssapi::{GssError, GssapiRefusal, KerberosCredentials, ServerStep, KerberosService},
+    gssapi::{GssError, GssapiRefusal, KerberosCredentials, KerberosService, ServerStep},
     kerberos::KerberosNameRules,
 };
 

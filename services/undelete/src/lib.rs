@@ -10,12 +10,15 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use client::{
     BrokerError,
-    undelete::{UndeleteDecisions, DeletedTopic, UndeletedTopic},
+    undelete::{DeletedTopic, UndeleteDecisions, UndeletedTopic},
 };
 use cluster::ClusterImage;
 use controller::decisions::undelete::{
     check, is_outdated,
-    plan::{CopyChoice, DeletedCopiesReport, TopicDeletion, HOLD_MS, UndeletePlan, TransactionEnding, choose},
+    plan::{
+        CopyChoice, DeletedCopiesReport, HOLD_MS, TopicDeletion, TransactionEnding, UndeletePlan,
+        choose,
+    },
 };
 use host::{
     Host,
@@ -30,7 +33,7 @@ use tokio::sync::Mutex;
 use tracing::info;
 use uuid::Uuid;
 
-use self::nodes::{ReportDeletedCopies, DeletedCopiesSurvey};
+use self::nodes::{DeletedCopiesSurvey, ReportDeletedCopies};
 
 /// The most partitions that a warning names.
 const NAMED_MAX: usize = 10;

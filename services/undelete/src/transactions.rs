@@ -6,7 +6,9 @@
 use std::collections::BTreeSet;
 
 use client::{BrokerError, undelete::UndeleteDecisions};
-use controller::decisions::undelete::plan::{CopyChoice, TopicDeletion, OpenTransaction, TransactionEnding};
+use controller::decisions::undelete::plan::{
+    CopyChoice, OpenTransaction, TopicDeletion, TransactionEnding,
+};
 use coordinator::{
     ProducerIdAndEpoch,
     transaction::outcomes::{TxnOutcome, TxnOutcomeSearch},
@@ -32,8 +34,9 @@ pub(super) async fn endings(
     }
     // A copy that lacks records may lack some of the transaction, and the markers of later ones.
     let whole = open.iter().filter(|(choice, _)| choice.loss.is_none());
-    let wanted =
-        whole.map(|(choice, it)| (choice.index, ProducerIdAndEpoch::new(it.producer_id, it.producer_epoch)));
+    let wanted = whole.map(|(choice, it)| {
+        (choice.index, ProducerIdAndEpoch::new(it.producer_id, it.producer_epoch))
+    });
     let mut search = TxnOutcomeSearch::new(&deletion.topic, deletion.timestamp, wanted);
     let unreadable = outcomes::read(host, &mut search).await.err();
 

@@ -13,7 +13,7 @@ use config::{CORDONED_LOG_DIRS, ConfigRefusal};
 use controller::{
     active::Controller,
     decisions::configs::{OperationKind, changed_list},
-    error::{Error as ControllerError, ChangeRefusal},
+    error::{ChangeRefusal, Error as ControllerError},
 };
 use host::{
     process::workers::block_in_place,

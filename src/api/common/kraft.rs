@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use controller::error::{RefusalCause, ChangeRefusal};
+use controller::error::{ChangeRefusal, RefusalCause};
 use host::{
     controller::ActiveController,
     request::{Context, Error},

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use controller::error::{RefusalCause, ChangeRefusal};
+use controller::error::{ChangeRefusal, RefusalCause};
 use host::{
     process::{
         logging,

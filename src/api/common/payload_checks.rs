@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use cluster::ResourceKind;
-use controller::error::{RefusalCause, ChangeRefusal};
+use controller::error::{ChangeRefusal, RefusalCause};
 use host::request::{Context, ListenerRole};
 use kafka_protocol::messages::{RequestKind, create_topics_request::CreatableTopic};
 use protocol::schema_validation::{Check, Validation};
@@ -60,7 +60,11 @@ impl NewPayloadChecks {
     }
 
     /// Returns the refusals by the name of their topic.
-    pub(crate) async fn refusals(self, broker: &Broker, ctx: &Context) -> HashMap<String, ChangeRefusal> {
+    pub(crate) async fn refusals(
+        self,
+        broker: &Broker,
+        ctx: &Context,
+    ) -> HashMap<String, ChangeRefusal> {
         if self.0.is_empty() || ctx.role != ListenerRole::Broker {
             return HashMap::new();
         }

@@ -9,7 +9,7 @@ use replication::{
 };
 use security::acl::{
     Operation,
-    access::{RequestAccess, NotAuthorized},
+    access::{NotAuthorized, RequestAccess},
 };
 
 use super::{read_replica, replica_id_and_epoch};

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use activity::connection::ConnectionActivity;
 use host::{
     metrics::TopicCounters,
-    request::{Error, ClientSoftware},
+    request::{ClientSoftware, Error},
 };
 use protocol::{error::ErrorCode, topic_name};
 use replication::{partition::group_commit::GroupCommit, partitions::TopicPartitions};
@@ -30,7 +30,11 @@ struct Appender<'a> {
 
 impl ResolvedRequest {
     /// Appends to all partitions before it waits for any, so that the waits overlap.
-    pub(super) fn append(self, broker: &Broker, activity: Option<&ConnectionActivity>) -> ProduceStage {
+    pub(super) fn append(
+        self,
+        broker: &Broker,
+        activity: Option<&ConnectionActivity>,
+    ) -> ProduceStage {
         let mut appender = Appender {
             broker,
             activity,

@@ -15,7 +15,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use activity::connection::ConnectionActivity;
-use host::request::{Error, ClientSoftware};
+use host::request::{ClientSoftware, Error};
 use network::clock;
 use protocol::{batch::BatchHeader, error::ErrorCode};
 use replication::{

@@ -122,7 +122,9 @@ impl ResolvedRequest {
                 // `acquire` fails only on a closed semaphore, and this one is never closed.
                 let _permit = DECOMPRESSION_PERMITS.acquire().await;
                 block_in_place(|| {
-                    self.validate(broker, CheckEffort::Unlimited, |partition| !has_schemas(partition))
+                    self.validate(broker, CheckEffort::Unlimited, |partition| {
+                        !has_schemas(partition)
+                    })
                 });
             }
         }
@@ -208,7 +210,8 @@ impl ValidationPass<'_> {
         let now = Instant::now();
         let deadline = *self.deadline.get_or_insert(now + timeout);
         if deadline < now {
-            return (self.effort == CheckEffort::Unlimited).then_some(Err(Error::ValidationTimedOut));
+            return (self.effort == CheckEffort::Unlimited)
+                .then_some(Err(Error::ValidationTimedOut));
         }
         let local_state = self.broker.services.registry.state();
         let state = match &*self.registry_view {

@@ -49,7 +49,8 @@ impl ResolvedRequest {
                     Ok(header) if header.is_transactional() && header.has_producer() => header,
                     _ => continue,
                 };
-                producers.insert(ProducerIdAndEpoch::new(header.producer_id, header.producer_epoch));
+                producers
+                    .insert(ProducerIdAndEpoch::new(header.producer_id, header.producer_epoch));
                 let Ok((partition, origin)) = &mut batch.target else {
                     continue;
                 };

@@ -183,7 +183,11 @@ fn open<'a, C: tls::TlsSide>(
 }
 
 /// Reloads the endpoint if its settings or files have changed. Returns whether it now uses new ones.
-fn exchange<C: tls::TlsSide>(config: &Config, listener: &str, endpoint: &tls::TlsEndpoint<C>) -> bool {
+fn exchange<C: tls::TlsSide>(
+    config: &Config,
+    listener: &str,
+    endpoint: &tls::TlsEndpoint<C>,
+) -> bool {
     let Some(settings) = config.tls.get(listener) else {
         return false;
     };

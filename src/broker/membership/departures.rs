@@ -80,7 +80,11 @@ impl Broker {
     }
 
     /// Whether Metadata responses list the broker for a client with this software.
-    pub(crate) fn is_listed(&self, broker: &cluster::RegisteredBroker, software: ClientSoftware) -> bool {
+    pub(crate) fn is_listed(
+        &self,
+        broker: &cluster::RegisteredBroker,
+        software: ClientSoftware,
+    ) -> bool {
         if !broker.fenced {
             return true;
         }

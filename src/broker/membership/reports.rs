@@ -121,7 +121,10 @@ impl Broker {
             let paths: Vec<String> = paths.collect();
             FatalFailure::Directory(format!("all log dirs in {} have failed", paths.join(", ")))
         } else if directories.iter().any(|one| has_metadata(&one) && one.is_offline()) {
-            FatalFailure::Directory(format!("the metadata log dir {} has failed", metadata.display()))
+            FatalFailure::Directory(format!(
+                "the metadata log dir {} has failed",
+                metadata.display()
+            ))
         } else {
             let id = self.node_id();
             let epoch = self.epoch();

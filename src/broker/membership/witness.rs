@@ -8,13 +8,13 @@ use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use controller::decisions::witnesses::{
-    TIMER_POLL_MS, OVERDUE_MS, PROBE_INTERVAL_MS, SILENCE_MS, ResponseTimer, WitnessReport, neighbours,
+    OVERDUE_MS, PROBE_INTERVAL_MS, ResponseTimer, SILENCE_MS, TIMER_POLL_MS, WitnessReport,
+    neighbours,
 };
 use host::{ControllerContact, request::NodeClient};
 use kafka_protocol::messages::ApiVersionsRequest;
 use network::{
-    backoff,
-    clock,
+    backoff, clock,
     peer::{Error, Peer},
     stream::{Caller, ConnectionSecurity},
 };
@@ -120,7 +120,11 @@ impl Broker {
 
 impl Witness {
     /// Returns a witness that probes no neighbour yet. `security` has the settings for connections to other brokers.
-    pub(super) fn new(node_id: i32, security: &ConnectionSecurity, contact: Arc<ControllerContact>) -> Self {
+    pub(super) fn new(
+        node_id: i32,
+        security: &ConnectionSecurity,
+        contact: Arc<ControllerContact>,
+    ) -> Self {
         Self {
             contact,
             caller: security.caller(&NodeClient::Witness.client_id(node_id)),

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use activity::{
     history::MetricHistory,
     lag,
-    lag::{LogExtents, ExtentFetcher},
+    lag::{ExtentFetcher, LogExtents},
 };
-use coordinator::group::stats::{GroupView, CoordinatorView};
+use coordinator::group::stats::{CoordinatorView, GroupView};
 use host::metrics::{Metric, Scrape, list};
 use tokio::runtime::Handle;
 

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use controller::metadata::{RaftRole, QuorumStatus};
+use controller::metadata::{QuorumStatus, RaftRole};
 use host::metrics::{RecentRate, Scrape, list};
 
 pub(super) struct Quorum {

@@ -51,9 +51,12 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
 /// Records that are not finished, over all partitions of a topic.
 fn lags(broker: &Arc<Broker>, runtime: &Handle) -> BTreeMap<stats::GroupTopic, i64> {
     let mut lags = BTreeMap::new();
-    for queued in
-        lag::share_lags(&broker.host, broker.shares(), &ExtentFetcher::for_scrape(runtime), |_, _| true)
-    {
+    for queued in lag::share_lags(
+        &broker.host,
+        broker.shares(),
+        &ExtentFetcher::for_scrape(runtime),
+        |_, _| true,
+    ) {
         if let Some(lag) = queued.lag {
             *lags.entry((queued.group, queued.topic)).or_default() += lag;
         }

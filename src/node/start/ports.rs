@@ -217,7 +217,9 @@ pub(super) fn metrics_access(
     let has_credentials = !credentials.admits(&[]) || authenticates(config, config::METRICS);
     let is_default = !has_credentials && !config.is_set(METRICS_LISTENER);
     let open = listeners.iter().filter(|it| {
-        it.role == ListenerRole::Broker && config.authorizer.is_none() && !authenticates(config, &it.name)
+        it.role == ListenerRole::Broker
+            && config.authorizer.is_none()
+            && !authenticates(config, &it.name)
     });
     let open_at = is_default.then(|| open.map(|it| it.address().ip()).collect());
     http::Access {

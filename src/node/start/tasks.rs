@@ -23,7 +23,10 @@ pub(super) fn fail_with_controller(
 }
 
 /// Fails the broker if it cannot follow the metadata log: it would go on with stale leaders.
-pub(super) fn fail_with_metadata(broker: &Arc<Broker>, followed: metadata::FollowerTask) -> JoinHandle<()> {
+pub(super) fn fail_with_metadata(
+    broker: &Arc<Broker>,
+    followed: metadata::FollowerTask,
+) -> JoinHandle<()> {
     broker.spawn_until_stop(|broker| async move {
         let why = followed.failed().await;
         let why = format!("the controllers' metadata cannot be followed: {why}");

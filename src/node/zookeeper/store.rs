@@ -3,7 +3,7 @@
 //! The znode is persistent. An ephemeral one would forget that a stopped broker has metadata.
 
 use config::zookeeper::ZooKeeper;
-use network::zookeeper::{self, ZooKeeperSession, ZnodeVersion};
+use network::zookeeper::{self, ZnodeVersion, ZooKeeperSession};
 
 use super::brokers::Brokers;
 

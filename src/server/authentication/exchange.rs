@@ -9,7 +9,7 @@ use security::{
     principal::Principal,
     sasl::{
         AuthenticationRefusal, SaslMechanism, gssapi,
-        oauthbearer::{self, TokenClaims, InvalidToken},
+        oauthbearer::{self, InvalidToken, TokenClaims},
         scram::{self, ScramCredential},
         shown,
     },
@@ -163,7 +163,9 @@ impl SaslExchange {
             Ok((_, gssapi::ServerStep::Done(user))) => {
                 Ok(MechanismStep::Authenticated(Identity::user(&user), Vec::new()))
             }
-            Err(gssapi::GssapiRefusal::Temporary(reason)) => Ok(MechanismStep::CloseConnection(reason)),
+            Err(gssapi::GssapiRefusal::Temporary(reason)) => {
+                Ok(MechanismStep::CloseConnection(reason))
+            }
             Err(gssapi::GssapiRefusal::Refused(refusal)) => Err(refusal),
         }
     }

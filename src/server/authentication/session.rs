@@ -151,7 +151,10 @@ impl SaslSession {
                     AuthenticationRefusal::telling(&client_message),
                 )
             }
-            ExchangeOutcome::Refused(mechanism, AuthenticationRefusal { client_message: None, reason }) => {
+            ExchangeOutcome::Refused(
+                mechanism,
+                AuthenticationRefusal { client_message: None, reason },
+            ) => {
                 let client_message = Some(format!(
                     "Authentication failed during re-authentication due to invalid credentials with SASL mechanism {mechanism}"
                 ));

@@ -22,7 +22,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use host::request::{NodeClient, ListenerRole};
+use host::request::{ListenerRole, NodeClient};
 use kafka_protocol::messages::RequestKind;
 use protocol::{
     api::{ApiKey, versions},

@@ -5,7 +5,7 @@
 //! - It must have CLUSTER_ACTION. Its requests to the client APIs in [`APIS_USED_BY_NODES`] then skip all other ACL checks.
 //! - The exemptions from limits and quotas also need a [node's principal](super::principal), because every client may have CLUSTER_ACTION.
 
-use host::request::{Context, NodeClient, ListenerRole};
+use host::request::{Context, ListenerRole, NodeClient};
 use kafka_protocol::messages::RequestKind;
 use protocol::{
     api::ApiKey,
@@ -35,7 +35,8 @@ impl Connection {
         let RequestBody::Codec(RequestKind::Fetch(body)) = &request.body else {
             return false;
         };
-        self.role == ListenerRole::Controller || fetch::is_from_follower(request.header.version, body)
+        self.role == ListenerRole::Controller
+            || fetch::is_from_follower(request.header.version, body)
     }
 
     /// Builds the context of a request of `size` bytes, with the permissions and the quotas of its sender.

@@ -147,7 +147,10 @@ fn rebuild_skips_deleted_expired_and_damaged_segments() {
     fs::remove_file(cluster.path_of(&segments[2].key(INDEXES))).unwrap();
     let deleted = cluster.segment("t", 0, 12..18);
     plant(cluster.bucket.path(), &deleted);
-    cluster.append_metadata(&deleted, &[metadata::updated(&deleted, SegmentState::DeleteFinished, 1, 0)]);
+    cluster.append_metadata(
+        &deleted,
+        &[metadata::updated(&deleted, SegmentState::DeleteFinished, 1, 0)],
+    );
 
     cluster.expect(
         "rebuild --execute",

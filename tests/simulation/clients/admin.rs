@@ -76,7 +76,10 @@ impl Client {
         [0, ErrorCode::InvalidPartitions.code()].contains(&code).then_some(())
     }
 
-    pub(crate) async fn call_mirrors<C: OwnCall>(&mut self, call: &C) -> Result<C::Response, String> {
+    pub(crate) async fn call_mirrors<C: OwnCall>(
+        &mut self,
+        call: &C,
+    ) -> Result<C::Response, String> {
         let usual = mem::replace(&mut self.timeout, MIRROR_TIMEOUT);
         let request = OwnRequest { call: call.clone(), timeout_ms: self.timeout_ms() - 1000 };
         let response = self.call_any(VERSION, &request).await;

@@ -42,7 +42,8 @@ pub(super) fn reassign(world: &mut World) {
 /// The balancer moves replicas to even out the load, and may be cancelled.
 pub(super) fn balance(world: &mut World) {
     if world.round.casualty.is_none() {
-        let call = random::one_of(&[BalancerCall::Execute, BalancerCall::Execute, BalancerCall::Cancel]);
+        let call =
+            random::one_of(&[BalancerCall::Execute, BalancerCall::Execute, BalancerCall::Cancel]);
         world.round.may_refetch.extend(world.setup.roles.brokers);
         info!("the balancer gets {call:?}");
         command(world, async move |client| _ = client.call_balancer(&call).await);

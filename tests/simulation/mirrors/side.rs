@@ -63,9 +63,10 @@ impl Clients {
     ) -> BTreeSet<&'static str> {
         self.create_mirror(world, source);
         let (deadline, mut deleted) = (now() + COMMAND_MAX, BTreeSet::new());
-        while let Err(why) = self.operator.expect(world, deadline, async |client| {
-            Ok(client.call_mirrors(&start()).await)
-        }) {
+        while let Err(why) = self
+            .operator
+            .expect(world, deadline, async |client| Ok(client.call_mirrors(&start()).await))
+        {
             assert!(now() < deadline, "unavailable: {why}");
             for (name, _) in TOPICS {
                 if why.contains(&format!("Topic '{name}': Partition")) && may_delete(world, name) {

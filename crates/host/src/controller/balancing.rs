@@ -75,7 +75,7 @@ struct BalancerRunner<'a> {
     /// The cluster's dynamic configs, and the controller's configuration with them applied.
     config: (Configs, Arc<Config>),
     logged: LoggedObstacles,
-    /// The internal topics for which this controller has requested more replicas. It does so only once, so that an operator can cancel that.
+    /// The internal topics for which this controller has requested replicas. It does so once, so that an operator can cancel that.
     replicated: HashSet<Arc<str>>,
     refused_at: Option<Instant>,
 }
@@ -222,7 +222,10 @@ impl BalancerRunner<'_> {
         }
         self.controller.loads.wait(&image, FRESH_MS).await;
         let topics = outgrown.iter().map(|it| it.name.to_string()).collect();
-        match self.call(BalancerCall::SetFactor { topics, factor: internal_topics::SAFE_FACTOR }).await {
+        match self
+            .call(BalancerCall::SetFactor { topics, factor: internal_topics::SAFE_FACTOR })
+            .await
+        {
             Ok(_) => self.replicated.extend(outgrown.iter().map(|it| Arc::clone(&it.name))),
             Err(err) => {
                 self.refused_at = Some(Instant::now());

@@ -71,7 +71,9 @@ fn each_route_needs_its_one_permission() {
         (r#"PUT /mode {"mode":"READONLY"}"#, (AlterConfigs, cluster)),
     ] {
         for operation in [Describe, Write, Delete, AlterConfigs] {
-            for resource in [topic, RestResource::Topic("other"), RestResource::Topic(":.c:t"), cluster] {
+            for resource in
+                [topic, RestResource::Topic("other"), RestResource::Topic(":.c:t"), cluster]
+            {
                 let held = (operation, resource);
                 let expected =
                     if held == needed { registry.clone().call(line) } else { Err(40301) };

@@ -8,7 +8,8 @@ use crate::*;
 fn negotiate(header: &'static str, value: &str) -> Result<String, u16> {
     let mut request = request("PUT /config {}");
     request.headers_mut().insert(header, value.parse().unwrap());
-    let request = RestRequest::parse(&request).map_err(|error| error.response().status().as_u16())?;
+    let request =
+        RestRequest::parse(&request).map_err(|error| error.response().status().as_u16())?;
     let response = request.decide(&RegistryState::default(), &server(), &AllowAll).response;
     Ok(response.headers()["content-type"].to_str().unwrap().into())
 }

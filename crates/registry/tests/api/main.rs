@@ -20,8 +20,10 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use registry::{
     record::RegistryRecord,
-    rest::{RestAuthorizer, CompatibilityLevel, RestOperation, RestRequest, RestResource, ServerInfo},
-    state::{ReplayOutcome, RegistryState},
+    rest::{
+        CompatibilityLevel, RestAuthorizer, RestOperation, RestRequest, RestResource, ServerInfo,
+    },
+    state::{RegistryState, ReplayOutcome},
 };
 use serde_json::{Value, json};
 
@@ -175,8 +177,9 @@ impl Registry {
     fn records(&self, from: i64) -> Vec<String> {
         let records = self.log.iter().filter(|(offset, _)| from <= *offset);
         let text = |bytes: &[u8]| str::from_utf8(bytes).unwrap().to_owned();
-        let line =
-            |it: &RegistryRecord| text(&it.key) + " " + &text(it.value.as_deref().unwrap_or(b"null"));
+        let line = |it: &RegistryRecord| {
+            text(&it.key) + " " + &text(it.value.as_deref().unwrap_or(b"null"))
+        };
         records.map(|(_, record)| line(record)).collect()
     }
 

@@ -1,6 +1,6 @@
 //! Which Protobuf files are admitted, and which are found.
 
-use registry::schema::{SchemaType, ParsedSchema};
+use registry::schema::{ParsedSchema, SchemaType};
 
 use crate::*;
 

@@ -48,7 +48,8 @@ fn every_store_gives_the_key_and_its_certificates() {
             ("ssl.keystore.password", password.to_owned()),
             ("ssl.key.password", key_password.to_owned()),
         ];
-        let server = TlsServer::open(settings(&server).unwrap()).unwrap_or_else(|err| panic!("{err}"));
+        let server =
+            TlsServer::open(settings(&server).unwrap()).unwrap_or_else(|err| panic!("{err}"));
         assert_eq!(
             shake(&server, &client("ca.pem", "", "localhost")),
             Ok("User:ANONYMOUS".to_owned()),
@@ -70,7 +71,8 @@ fn every_trust_store_names_its_authority() {
             ("ssl.truststore.location", path(file)),
             ("ssl.truststore.password", password.to_owned()),
         ];
-        let client = TlsClient::open(settings(&client).unwrap()).unwrap_or_else(|err| panic!("{err}"));
+        let client =
+            TlsClient::open(settings(&client).unwrap()).unwrap_or_else(|err| panic!("{err}"));
         assert_eq!(
             shake(&server("server", ""), &(client, "localhost")).as_deref(),
             Ok("User:ANONYMOUS"),
@@ -341,7 +343,8 @@ fn what_cannot_be_used_is_said_with_key_and_file_but_not_with_its_password() {
         ),
     ];
     for (settings_of_server, key, reason) in cases {
-        let refused = settings(&settings_of_server).and_then(TlsServer::open).unwrap_err().to_string();
+        let refused =
+            settings(&settings_of_server).and_then(TlsServer::open).unwrap_err().to_string();
         assert!(refused.starts_with(key) && refused.contains(reason), "{refused}");
         assert!(!refused.contains(secret), "{refused}");
     }

@@ -18,7 +18,7 @@ mod uploads;
 
 use std::{collections::BTreeMap, fmt::Debug, path::Path};
 
-use tiered::bucket::{Bucket, Error, BucketSettings};
+use tiered::bucket::{Bucket, BucketSettings, Error};
 
 type Keys<'a> = &'a [(&'a str, &'a str)];
 

@@ -177,7 +177,11 @@ impl Pki {
     }
 
     /// The outcome when a client shows the chain, and when a server does.
-    pub(super) fn outcomes(&self, judge: &TlsSettings, chain: &[&Holder]) -> [Result<(), String>; 2] {
+    pub(super) fn outcomes(
+        &self,
+        judge: &TlsSettings,
+        chain: &[&Holder],
+    ) -> [Result<(), String>; 2] {
         let text = |err: TlsError| err.to_string();
         let of_client = || self.log_in(&TlsServer::open(judge.clone()).map_err(text)?, chain);
         let of_server = || {

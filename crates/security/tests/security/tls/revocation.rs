@@ -170,7 +170,8 @@ fn lists_are_read_as_tools_and_editors_save_them() {
 fn a_new_list_holds_for_resumed_sessions_and_a_damaged_one_changes_nothing() {
     let it = Family::new();
     let of_root = it.list(&it.root, &[]);
-    let server = TlsServer::open(it.judge(&(of_root.clone() + &it.list(&it.ca, &[])), true)).unwrap();
+    let server =
+        TlsServer::open(it.judge(&(of_root.clone() + &it.list(&it.ca, &[])), true)).unwrap();
     let alice = (TlsClient::open(it.pki.showing(&[&it.alice, &it.ca])).unwrap(), "localhost");
     shake(&server, &alice).unwrap();
     assert!(!is_outdated(&server));

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use security::tls::{TlsClient, DefaultTrust, TlsServer, TlsSettings};
+use security::tls::{DefaultTrust, TlsClient, TlsServer, TlsSettings};
 
 use super::{client, of_server, path, server, settings, shake, text};
 
