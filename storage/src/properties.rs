@@ -80,7 +80,10 @@ pub(crate) fn directory_id(content: &[u8]) -> Option<Uuid> {
 }
 
 fn property(content: &[u8], key: &str) -> Option<String> {
+    // Earlier releases wrote a backslash in the cluster id without escaping it, so a single one escapes only `=` and `:`.
+    let escape = |it: &str| it.replace('\\', r"\\").replace(r"\\=", "=").replace(r"\\:", ":");
     let text = String::from_utf8_lossy(content);
+    let text = Vec::from_iter(text.split(r"\\").map(escape)).join(r"\\");
     let lines = PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8);
     lines.flatten().find_map(|line| match line.consume_content() {
         LineContent::KVPair(name, value) if name == key => Some(value.trim().to_owned()),
@@ -210,6 +213,19 @@ mod tests {
         assert_eq!(older.unwrap(), None);
         let odd = NodeIdentity { cluster_id: r"ö=a:b\c".to_owned(), ..ours };
         assert_eq!(cluster_id(render_meta(&odd, id, 0).as_bytes()), Some(odd.cluster_id));
+    }
+
+    #[test]
+    fn a_cluster_id_is_read_with_and_without_escapes() {
+        for (written, id) in [
+            (r"corp\test\users\", r"corp\test\users\"),
+            (r"corp\\test", r"corp\test"),
+            (r"a\\\=b\:c\=\=", r"a\=b:c=="),
+        ] {
+            let text = format!("cluster.id={written}\nnode.id=3\n");
+            assert_eq!(cluster_id(text.as_bytes()).as_deref(), Some(id));
+            assert_eq!(node_id(text.as_bytes()), Some(3));
+        }
     }
 
     #[test]
