@@ -43,6 +43,10 @@ pub fn parse(text: &str) -> Result<Vec<Property>, (usize, &'static str)> {
 
 /// Java escapes a character outside the basic plane as two UTF-16 units, which the library refuses. This puts the character in their place.
 fn join_surrogates(text: &str) -> String {
+    // Few files have such escapes, and every start of a node would compile the expression.
+    if !text.contains(r"\u") {
+        return text.to_owned();
+    }
     let escapes = r"\\\\|\\u([dD][89abAB][[:xdigit:]]{2})\\u([[:xdigit:]]{4})";
     let join = |found: &Captures<'_>| {
         let unit = |group| u16::from_str_radix(found.get(group)?.as_str(), 16).ok();
