@@ -19,7 +19,7 @@ use security::{
 use tracing::warn;
 
 use super::Connection;
-use crate::broker::Broker;
+use crate::broker::{Broker, accounts::RequiredAccount};
 
 const NOT_A_NODE: &str = "a peer acts as a node, but its principal is not this node's, so quotas and connection limits apply to it. If it \
                           is a node, add its principal to super.users of every node";
@@ -27,11 +27,13 @@ const NOT_A_NODE: &str = "a peer acts as a node, but its principal is not this n
 impl Connection {
     /// Makes the connection end with its SCRAM account or its token. Returns `false` if that was removed during the authentication.
     pub(super) fn require_account(&self) -> bool {
-        // Nodes keep their connections, so that the operator can still create their account again.
-        let account = self.session.as_ref().and_then(|session| session.account());
-        let Some(account) = account.filter(|_| !is_own_account(&self.broker, &self.principal))
-        else {
-            return true;
+        let account = match self.session.as_ref().and_then(|session| session.account()) {
+            // Nodes keep their connections, so that the operator can still create their account again.
+            Some(RequiredAccount::Scram(user)) if is_own_account(&self.broker, &user) => {
+                return true;
+            }
+            Some(account) => account,
+            None => return true,
         };
         // The account is registered before it is looked up, so that no removal falls between the two.
         self.admission.permit.require(account.clone());
