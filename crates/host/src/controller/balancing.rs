@@ -187,7 +187,8 @@ impl BalancerRunner<'_> {
         if !self.balancer.observe(&image, &config.balancer, clock::steady_now()) {
             *controller.balancing.status.lock() = None;
             self.logged.status(&BalancerStatus::default());
-            return None;
+            // The internal topics need another attempt, even if the metadata does not change.
+            return self.refused_at.map(|_| Duration::ZERO);
         }
         controller.loads.request(REPORT_INTERVAL_MS);
         controller.loads.wait(&image, AGE_MAX_MS).await;
@@ -217,7 +218,8 @@ impl BalancerRunner<'_> {
         let image = self.controller.image();
         let mut outgrown = internal_topics::outgrown(&self.controller.fixed_config, &image);
         outgrown.retain(|it| !self.replicated.contains(&it.name));
-        if outgrown.is_empty() || self.refused_at.is_some_and(|at| at.elapsed() < RETRY_INTERVAL) {
+        self.refused_at.take_if(|at| outgrown.is_empty() || RETRY_INTERVAL <= at.elapsed());
+        if outgrown.is_empty() || self.refused_at.is_some() {
             return;
         }
         self.controller.loads.wait(&image, FRESH_MS).await;
