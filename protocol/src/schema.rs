@@ -57,7 +57,7 @@ pub(crate) struct Form {
 /// A place in an encoded response where a range of a file is inserted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Hole {
-    /// The position in [`crate::response::Encoded::head`] before which the range is inserted.
+    /// The position in [`crate::response::EncodedResponse::head`] before which the range is inserted.
     pub at: usize,
     /// The caller's number for the file range, from [`crate::fetch::Records::File`].
     pub index: usize,

@@ -7,8 +7,6 @@
 //!            the next image, and publish that                 metadata
 //!         -> response
 //! ```
-//!
-//! Only this workspace uses these paths. Released programs reach the controller through the crate `replication`.
 
 pub mod active;
 mod blocking;

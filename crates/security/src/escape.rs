@@ -3,7 +3,7 @@
 //! A character that ends a line, controls a terminal or reorders the text around it is written as in a JSON string: `\n`, `\r`, `\t`,
 //! or `\u001b`. Escaped JSON therefore stays valid. A backslash is left as it is, so escaping twice changes nothing.
 //!
-//! The log's formatter and the tools' `Console` escape all text, so their callers do not have to.
+//! The log's formatter and the tools' `ToolConsole` escape all text, so their callers do not have to.
 
 use std::fmt::{self, Display, Write};
 

@@ -64,7 +64,7 @@ impl BatchScanner {
     }
 
     /// Rewrites the batch with only the records for whose index `is_kept` holds, which must be at least one. `builder` must be empty and
-    /// [like](Builder::like) the batch. Returns `None` if the result would take more than `size_max` bytes.
+    /// [like](BatchBuilder::like) the batch. Returns `None` if the result would take more than `size_max` bytes.
     pub fn retain(
         &self,
         builder: BatchBuilder,

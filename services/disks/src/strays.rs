@@ -1,4 +1,4 @@
-//! Stray logs: those of replicas that were [moved away](Moved) are deleted once that is safe, and the others are named.
+//! Stray logs: those of replicas that were [moved away](MovedLog) are deleted once that is safe, and the others are named.
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 

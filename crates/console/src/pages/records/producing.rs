@@ -38,7 +38,7 @@ pub(in crate::pages) struct TargetPartition {
 }
 
 impl OutgoingRecord {
-    /// Copies a hit that was read with [`HitDetail::Raw`].
+    /// Copies a hit that was read with `HitDetail::Raw`.
     pub(in crate::pages) fn of(hit: &SearchHit) -> PageResult<Self> {
         if hit.headers.len() < hit.header_count {
             return Err(invalid("The record has too many headers for the console."));
