@@ -153,7 +153,7 @@ impl BrokerPool {
             PartitionRole::Replica => (MoveReason::Replicas, &self.replica_measures[0]),
             PartitionRole::PreferredLeader => (MoveReason::Leaders, &self.leaders),
         };
-        // The count of replicas ranks below the spread, and that of leaders above it.
+        // Spreading a topic may make the brokers' replica counts less even, but not their leader counts.
         let guards = match role {
             PartitionRole::Replica => &self.replica_measures[..self.replica_measures.len() - 1],
             PartitionRole::PreferredLeader => std::slice::from_ref(&self.leaders),

@@ -86,7 +86,7 @@ pub(crate) struct ModelPartition<'a> {
     pub(crate) leader: Option<usize>,
     /// The size of its largest replica. A smaller one may still grow.
     pub(crate) size_bytes: u64,
-    /// Its greatest [recent size](crate::sizes), by which bytes are evened out.
+    /// The partition's greatest [recent size](crate::sizes), by which bytes are evened out.
     pub(crate) peak_bytes: u64,
     pub(crate) write_rate: u64,
     /// Whether an operator's reassignment is in progress.

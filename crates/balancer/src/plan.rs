@@ -32,7 +32,7 @@ pub(crate) struct PlanOutcome {
     pub(crate) uneven: Vec<LoadKind>,
 }
 
-/// Plans all moves to the end. `has_lasted` says whether a kind of load has been uneven for long enough.
+/// Plans all moves that the goals need. `has_lasted` says whether a kind of load has been uneven for long enough.
 pub(crate) fn plan(
     model: &mut ClusterModel<'_>,
     balancing: BalanceTrigger,

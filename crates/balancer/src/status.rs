@@ -41,7 +41,7 @@ pub struct BalancerStatus {
     pub brokers: Vec<BrokerStatus>,
     /// The balancer's reassignments in progress. One whose partition has no leader is among the obstacles instead.
     pub moving: Vec<MoveProgress>,
-    /// The first of the moves that have not started, in their order.
+    /// The first few of the moves that have not started, in their order. `planned_count` counts them all.
     pub planned: Vec<ReplicaMove>,
     pub planned_count: usize,
     /// The bytes that the moves in progress and all planned ones still have to copy.
@@ -71,15 +71,15 @@ pub struct BrokerStatus {
 pub enum BrokerState {
     /// The broker runs and has reported its load. Only such a broker gets replicas.
     Active,
-    /// All its log directories are cordoned.
+    /// All log directories of the broker are cordoned.
     Cordoned,
-    /// It runs Apache Kafka, which reports no load.
+    /// The broker runs Apache Kafka, which reports no load.
     Unsupported,
-    /// Its report is late.
+    /// The broker's load report is late.
     Unreported,
-    /// It is fenced or shutting down.
+    /// The broker is fenced or shutting down.
     Offline,
-    /// It has been fenced for `sordini.balancer.broker.failure.ms`, or is not registered.
+    /// The broker has been fenced for `sordini.balancer.broker.failure.ms`, or is not registered.
     Dead,
 }
 

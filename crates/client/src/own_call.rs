@@ -49,7 +49,7 @@ macro_rules! own_calls {
 #[derive(Clone)]
 pub struct OwnRequest<C> {
     pub call: C,
-    /// The time that the node may take. Calls between nodes leave it at 0, because their senders keep the time.
+    /// The time that the node may take. Calls between nodes leave it at 0, because their senders enforce the timeout.
     pub timeout_ms: i32,
 }
 

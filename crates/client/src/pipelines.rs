@@ -45,7 +45,7 @@ struct BrokerLink<R: Request, T> {
     requests: mpsc::UnboundedSender<R>,
     completions: mpsc::UnboundedReceiver<Completion<R>>,
     in_flight: VecDeque<(Instant, T)>,
-    /// It aborts the task when it is dropped.
+    /// Dropping this set aborts the task.
     _task: JoinSet<()>,
 }
 

@@ -70,7 +70,7 @@ pub struct Producer<N> {
     request_timeout_ms: i32,
     accumulator: RecordAccumulator<N>,
     pipelines: BrokerPipelines<ProduceRequest, Vec<PendingBatch<N>>>,
-    /// It is `None` if the producer is not idempotent.
+    /// The client of the transaction coordinator, or `None` if the producer is not idempotent.
     coordinator: Option<CoordinatorClient>,
     addresses: BTreeMap<i32, String>,
     lookups: LeaderLookups,

@@ -157,7 +157,7 @@ impl RegistryClient {
         self.call(Method::POST, &path, Some(json!(schema))).await
     }
 
-    /// Checks that a schema is compatible with `version`. Without a `version`, it checks the same ones as a registration would.
+    /// Checks that a schema is compatible with `version`, or for `None` with the versions that a registration would check.
     pub async fn check(
         &mut self,
         subject: &str,
@@ -291,7 +291,7 @@ impl<T: DeserializeOwned> AttemptOutcome<T> {
                 Err(err) => Self::Broken(format!("the response is not that of a registry: {err}")),
             };
         }
-        // Proxies send pages of their own.
+        // The body may be a proxy's error page, and not the registry's JSON.
         let body = serde_json::from_str::<ErrorBody>(response.body()).ok();
         let is_of_registry = body.is_some();
         let (code, message) = match body {

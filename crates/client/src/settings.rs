@@ -270,7 +270,7 @@ impl SaslSettings {
             return credentials.map(Some).or_else(|why| wrong(format!("sasl.jaas.config {why}")));
         }
         if mechanism == SaslMechanism::Gssapi {
-            // This is librdkafka's default.
+            // The service name "kafka" is librdkafka's default.
             let service = self.service.as_deref().unwrap_or("kafka");
             return Ok(Some(SaslCredentials::Kerberos(gssapi::KerberosCredentials::by_tickets(
                 service,

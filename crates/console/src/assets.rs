@@ -19,7 +19,7 @@ const ASSETS: [(&str, &str, &str); 5] = [
     ("console.js", SCRIPT, include_str!("../assets/console.js")),
     ("icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
     ("uplot/uPlot.esm.js", SCRIPT, include_str!("../assets/uplot/uPlot.esm.js")),
-    // The licence requires its text in every copy, and the binary is one.
+    // uPlot's licence requires its text in every copy, and the binary is such a copy.
     ("uplot/LICENSE", "text/plain; charset=utf-8", include_str!("../assets/uplot/LICENSE")),
 ];
 

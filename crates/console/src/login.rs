@@ -27,7 +27,7 @@ use crate::{
 /// The largest login form, in bytes. It has room for a large token.
 const FORM_SIZE_MAX: usize = 64 << 10;
 
-/// The script sets this header on the requests that it sends by itself. They do not keep a session alive.
+/// `console.js` sets this header on the requests that it sends by itself. They do not keep a session alive.
 const REFRESH: &str = "sordini-refresh";
 
 /// A request's login, and the session that has it.
@@ -179,7 +179,7 @@ impl Console {
         (!self.is_encrypted() && !visitor.address.ip().is_loopback()).then(|| why.to_owned())
     }
 
-    /// Browsers share cookies between the ports of a host, so each node has its own name.
+    /// Browsers share cookies between the ports of a host, so each node's cookie has a name of its own.
     fn cookie_name(&self) -> String {
         let prefix = if self.is_encrypted() { "__Host-" } else { "" };
         format!("{prefix}sordini-{}", self.node.config().node_id)

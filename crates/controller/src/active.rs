@@ -150,7 +150,7 @@ impl Controller {
             let why = failed.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
             match why {
                 Some(why) => why,
-                // The controller has shut down cleanly.
+                // The controller has shut down cleanly, so no failure will come.
                 None => std::future::pending().await,
             }
         }

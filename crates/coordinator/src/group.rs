@@ -170,7 +170,7 @@ impl Group {
     fn check_delete_offsets(&self) -> Result<(), ErrorCode> {
         match self {
             Self::Classic(group) => group.check_delete_offsets(),
-            // For these types, Apache Kafka checks only the subscriptions.
+            // For consumer and streams groups, Apache Kafka checks only the subscriptions.
             Self::Consumer(_) | Self::Streams(_) => Ok(()),
             Self::Share(_) => Err(ErrorCode::GroupIdNotFound),
         }

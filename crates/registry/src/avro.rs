@@ -57,7 +57,7 @@ impl AvroSchema {
 
     /// Works like [`Self::print`], with sorted properties and aliases, and each number in a default written as its type has it.
     pub fn normalized(&self) -> String {
-        // This form nests exactly as deep as the stored one, which was printed.
+        // Printing cannot fail: this form nests exactly as deep as the stored one, which was printed.
         printer::print(&self.model, PrintForm::Normalized).unwrap_or_else(|_| self.print())
     }
 

@@ -152,7 +152,7 @@ impl<'a> PartValidator<'a> {
         let stored = match id {
             SchemaId::Id(id) if self.is_contract => self.state.schema(DEFAULT_CONTEXT, id),
             SchemaId::Id(id) => self.state.by_id(id, name),
-            // One schema may have several ids.
+            // A GUID may belong to several ids, and one that is a live version of the subject is preferred.
             SchemaId::Guid(guid) if self.is_contract => {
                 let mut all = self.state.with_guid(guid);
                 let live = all.find(|it| self.state.is_live_version(it, name));

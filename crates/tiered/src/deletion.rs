@@ -35,7 +35,7 @@ pub fn of_unfinished(
 ) -> DeletionVerdict {
     match segment.state {
         SegmentState::DeleteStarted => DeletionVerdict::Delete,
-        // A leader that has not heard of its successor must leave that one's copies alone.
+        // A leader that has not heard of its successor must leave the successor's copies alone.
         SegmentState::CopyStarted if lineage.is_before(segment) => DeletionVerdict::Keep,
         SegmentState::CopyStarted if segment.end_offset < start_offset => DeletionVerdict::Delete,
         SegmentState::CopyStarted if segment.end_offset < copied_end => {

@@ -172,7 +172,7 @@ fn segment(record: RemoteLogSegmentMetadataRecord) -> Result<RemoteSegment, Stri
         return Err(format!("a segment has the offsets {start_offset} to {end_offset}"));
     }
     let id = record.remote_log_segment_id;
-    // The name becomes a part of the names of objects.
+    // The topic's name is checked, because it becomes a part of the names of objects.
     if topic_name::check(&id.topic_id_partition.name).is_err() {
         return Err("a segment's topic has an invalid name".to_owned());
     }

@@ -142,7 +142,7 @@ pub fn restored<'a>(chain: &'a [ChainLink], target: RestoreTarget<'_>) -> Vec<Re
     all
 }
 
-/// Returns a number that a source segment, with a nil `topic_id`, shares with each segment restored from it into the topic `topic_id`.
+/// Returns a number that is the same for a source segment and each segment restored from it. `topic_id` is nil for the source.
 pub fn origin(segment_id: Uuid, topic_id: Uuid) -> u64 {
     segment_id.as_u64_pair().0 ^ topic_id.as_u64_pair().0
 }

@@ -26,7 +26,7 @@ pub struct RemoteRetention<'a> {
 impl RemoteRetention<'_> {
     /// Decides whether the next segment is deleted. Returns `Break` if it and all later ones stay.
     pub fn deletes(&mut self, segment: &RemoteSegment) -> ControlFlow<(), bool> {
-        // A leader that has not heard of its successor must leave that one's copies alone.
+        // A leader that has not heard of its successor must leave the successor's copies alone.
         if segment.state != SegmentState::CopyFinished || self.lineage.is_before(segment) {
             return ControlFlow::Continue(false);
         }

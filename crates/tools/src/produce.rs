@@ -43,7 +43,7 @@ const BYTES_WAITING: u32 = 8 << 20;
 /// decides.
 const LINE_SIZE_MAX: usize = 32 << 20;
 
-/// How long the producer may wait for an event. A line ends the wait too.
+/// The longest time that the tool waits for an event of the producer. A line of input ends the wait too.
 const WAIT: Duration = Duration::from_secs(60);
 
 /// The tool waits for all responses after so many batches of input. `delivery.timeout.ms` includes a batch's time in the buffer,
@@ -217,7 +217,7 @@ pub(super) async fn run(options: ProduceOptions, console: &mut ToolConsole) -> T
     writer.flush(console).await?;
     match writer.has_lost {
         false => Ok(()),
-        // Kafka's tool exits with 0 here, which hides the lost records from a script.
+        // Kafka's tool exits with 0 after it has lost records, which hides the loss from a script.
         true => Err(ToolError::Reported(1)),
     }
 }
@@ -411,7 +411,7 @@ fn adapt(properties: &mut Properties) -> Vec<String> {
             has_retries &= key != "retries" || 0 < number;
         }
     }
-    // Without the key the producer is idempotent if it can be. Only a plain `true` conflicts with `acks`.
+    // Without `enable.idempotence` the producer is idempotent if it can be. Only a plain `true` conflicts with `acks`.
     properties.retain(|(key, value)| {
         let is_on = key == "enable.idempotence" && value.trim().eq_ignore_ascii_case("true");
         !is_on || (has_retries && value == "true")

@@ -151,7 +151,7 @@ async fn serve_command(
     };
     let code = exit.unwrap_or_else(|err| {
         console.error(&format!("cannot run {}: {err}", program.display()));
-        // A shell exits with the same codes.
+        // A shell exits with the same codes for a command that it cannot find or run.
         if err.kind() == io::ErrorKind::NotFound { 127 } else { 126 }
     });
     // A node that has exited by itself is reported now, because its log is about to be removed.

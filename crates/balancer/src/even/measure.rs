@@ -127,7 +127,7 @@ impl LoadMeasure {
         let corridor = self.gap_to_end() / 2.0;
         let to_share = ((high - self.average + corridor) / self.scales[from])
             .min((self.average + corridor - low) / self.scales[to]);
-        // Racks can keep a group of brokers from their shares.
+        // Both brokers may be on one side of the average, because racks can keep a group of brokers from their shares.
         let is_across = low < self.average && self.average < high;
         let ideal = match self.kind {
             LoadKind::Replicas | LoadKind::Leaders => 0.0,

@@ -168,7 +168,7 @@ impl ConsumerFetcher {
         for (partition, listed) in self.client.list_offsets(&wanted).await? {
             self.unresolved.remove(&partition);
             let offset = listed?.offset;
-            // The metadata of remote segments is lost, and no further reset would help.
+            // The reset has led to the same offset again: the metadata of remote segments is lost, and no further reset would help.
             if self.out_of_range.remove(&partition) == Some(offset) {
                 let (topic, index) = partition;
                 let message = format!(

@@ -40,7 +40,7 @@ const RATIO_MARGIN: f64 = 1.05;
 /// The batches that are not complete yet. `N` is the caller's note on each.
 pub(super) struct RecordAccumulator<N> {
     config: ProducerConfig,
-    /// It is `None` if the producer is not idempotent.
+    /// The producer's id and epoch, or `None` if the producer is not idempotent.
     identity: Option<ProducerIdAndEpoch>,
     /// The queue of each partition, by its index.
     queues: Vec<PartitionQueue<N>>,
@@ -445,7 +445,7 @@ impl<N: Default> RecordAccumulator<N> {
                 (true, self.config.retries == 0 && 1 < self.config.in_flight_max)
             }
             Some(_) => (error.is_retriable(), true),
-            // A broker that was never at its advertised address is rather misconfigured than restarting.
+            // A failure to reach an advertised address counts, because the broker is more likely misconfigured than restarting.
             None => (
                 error.is_retriable(),
                 error.may_have_arrived() || matches!(*error, Error::Advertised { .. }),

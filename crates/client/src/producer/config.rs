@@ -71,7 +71,7 @@ impl ProducerConfig {
             transactional_id: None,
             transaction_timeout: Duration::from_secs(60),
         };
-        // These two decide whether other keys have an effect.
+        // The codec and the transactional id are set first, because they decide whether other keys have an effect.
         let (deciding, others): (Vec<_>, Vec<_>) = properties
             .iter()
             .partition(|(key, _)| key == "compression.type" || key == "transactional.id");

@@ -30,7 +30,7 @@ pub(super) struct RegistryServer {
 #[derive(Debug, Clone)]
 enum HttpCredentials {
     None,
-    /// The Kafka account is not sent: its connections to brokers are encrypted, and this one is not.
+    /// The Kafka account is not sent: its connections to brokers are encrypted, and those to the registry are not.
     Withheld,
     /// The value of `Authorization`.
     Fixed(Secret),

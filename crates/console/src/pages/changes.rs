@@ -1,7 +1,7 @@
 //! `/change/ACTION`: the three steps of every change. They are the form, the preview and the result.
 //!
 //! A [`ChangeKind`] turns the form's values into a [`ChangePlan`]. The preview shows the plan and drops it. The confirmation makes the
-//! plan anew, and runs it only if its basis is still that of the preview. The node keeps nothing between the steps.
+//! plan anew, and runs it only if its basis, the facts that its effect depends on, is unchanged. The node keeps nothing between the steps.
 //!
 //! A change is made of Kafka's own requests, or of the registry's, so the broker authorizes and audits it as any client's.
 
@@ -103,7 +103,7 @@ impl ChangeKind {
 
     async fn submit(&self, cx: PageCx, body: Bytes) -> Response {
         let sent = Params::parse(&body);
-        // One encoded field carries the previewed values, because pages and browsers rewrite control characters in others.
+        // The previewed values travel in one encoded field, because pages and browsers rewrite control characters in plain fields.
         let previewed = Params::parse(sent.get("previewed").as_bytes());
         let step = sent.get("step");
         let source = match step {

@@ -240,7 +240,7 @@ fn config(cx: &PageCx, id: &str) -> ShareGroupConfig {
     let image = cx.image();
     let overrides = image.config(ResourceKind::Group, id).cloned().unwrap_or_default();
     let mut config = cx.config().share_group(&overrides);
-    // Brokers write dead letters from this level on.
+    // Brokers write dead letters only from `share.version` 2 on.
     if image.feature("share.version") < 2 {
         config.dead_letter_topic = None;
     }

@@ -167,7 +167,7 @@ async fn referrers(cx: &PageCx, subject: &str, version: i32) -> PageResult<Vec<V
     let limit = REFERRERS_MAX + 1;
     let target = format!("{}/versions/{version}/referencedby?limit={limit}", path(subject));
     let ids: Vec<i32> = subjects::get(cx, target).await?;
-    // The subject tells the context of an id.
+    // The query names the subject, because that tells the registry the context of each id.
     let query = format!("subject={}&limit={limit}", encoded(subject));
     let uses =
         |id| subjects::get::<Vec<VersionLink>>(cx, format!("/schemas/ids/{id}/versions?{query}"));

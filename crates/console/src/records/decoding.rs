@@ -215,7 +215,7 @@ impl<'a> RecordContent<'a> {
                 // Escapes would make such a text six times as large.
                 let has_escapes =
                     |text: &&str| text.bytes().any(|it| it < b' ' && !it.is_ascii_whitespace());
-                // A guessed number would not tell how many bytes it had.
+                // An export has no guessed number, which would not tell how many bytes it had.
                 let is_guessed = self.decoder == Decoder::Automatic
                     && standard.is_none()
                     && is_integer(self.bytes);

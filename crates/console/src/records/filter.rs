@@ -98,7 +98,7 @@ impl Condition {
         match self {
             Self::Any(any) => any.iter().any(|it| it.holds(candidate)),
             Self::All(all) => all.iter().all(|it| it.holds(candidate)),
-            // A regex that was given up may match.
+            // A regex that has run out of budget might have matched, so its negation does not hold.
             Self::Not(inner) => !inner.holds(candidate) && !candidate.budget.has_failed(),
             Self::Term(term) => term.holds(candidate),
         }
@@ -111,7 +111,7 @@ impl Condition {
             Self::Term(FilterTerm::Text(spellings)) => {
                 contains(spellings, records) || has_optional_escape(records)
             }
-            // A text that one of the records has may be missing in another.
+            // These conditions rule nothing out: a text that one record has may be missing in another.
             Self::Not(_) | Self::Term(_) => true,
         }
     }

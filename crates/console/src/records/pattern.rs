@@ -1,7 +1,7 @@
 //! Regular expressions whose work within one record is bounded (pure).
 //!
-//! A match takes up to the pattern's size times the text's, and the library cannot be stopped. It is called where that product is small.
-//! Otherwise its lazy DFA is stepped here: a known transition is free, and computing a new one costs the pattern's size.
+//! A match costs up to the pattern's size times the text's, and `Regex` cannot be interrupted. It is used where that product is small.
+//! Otherwise a lazy DFA is stepped here: a known transition is free, and computing a new one costs the pattern's size.
 
 use std::{
     cell::Cell,
@@ -39,7 +39,7 @@ impl BoundedRegex {
     /// Compiles a pattern. The error is the reason why it is invalid, as a clause.
     pub(super) fn new(pattern: &str) -> Result<Box<Self>, String> {
         let reason = |err: &dyn fmt::Display| {
-            // The lines before the last one draw the pattern.
+            // Only the error's last line has the reason. The lines before it draw the pattern.
             let message = err.to_string();
             let reason = message.lines().last().unwrap_or_default();
             reason.trim_start_matches("error: ").trim_end_matches('.').to_owned()
@@ -60,7 +60,7 @@ impl BoundedRegex {
     /// Whether the text matches. If the budget does not suffice, it returns false and marks the budget as failed.
     pub(super) fn is_match(&self, text: &[u8], budget: &RegexBudget) -> bool {
         let cost = self.state_count().saturating_mul(text.len());
-        // The worst case rarely comes true, so it gets only half of the budget.
+        // This path is charged the worst case, which rarely comes true, so it may use only half of the budget.
         if budget.spend(cost, STEPS_MAX / 2).is_some() {
             return self.regex.is_match(text);
         }

@@ -43,7 +43,7 @@ pub struct RecordScanner<'a> {
 
 #[derive(Debug)]
 pub struct ScanResult {
-    /// The rest of the span.
+    /// The part of the span that is still to be scanned.
     pub span: OffsetSpan,
     /// The matching records. Those of transactions are all marked [`HitOutcome::Committed`], which the caller corrects from the log.
     pub hits: Vec<SearchHit>,
@@ -73,7 +73,7 @@ impl RecordScanner<'_> {
         let mut found = ScanResult::new(span);
         if order == ScanOrder::NewestFirst {
             if read_end < span.end && !batches.is_empty() {
-                // The window holds more than one read, or spans two segments.
+                // The window needs more than one read, or spans two segments, so it is made smaller.
                 found.span.window = ((span.end - from) / 2).min(span.end - read_end);
                 return found;
             }

@@ -55,7 +55,7 @@ pub struct Traffic<T> {
 pub struct Throttling {
     /// The time at which a quota last delayed the connection.
     pub last_ms: i64,
-    /// Kafka's name of the API that was delayed then.
+    /// Kafka's name of the API that was last delayed.
     pub request: String,
     /// The sum of all delays.
     pub total_ms: i64,

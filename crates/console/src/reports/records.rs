@@ -71,7 +71,7 @@ pub enum Decoder {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct ScanReport {
     pub hits: Vec<SearchHit>,
-    /// The rest of each span of the query.
+    /// The part of each of the query's spans that is still to be scanned.
     pub spans: Vec<OffsetSpan>,
     pub counts: ScanCounts,
     /// The partitions that cannot be read now, with the reasons.
@@ -170,7 +170,7 @@ pub struct SearchHit {
     pub timestamp_ms: i64,
     pub key: Option<ShownData>,
     pub value: Option<ShownData>,
-    /// The first of `header_count` names and values.
+    /// The names and values of the record's first headers. `header_count` counts them all.
     pub headers: Vec<(ShownData, Option<ShownData>)>,
     pub(crate) header_count: usize,
     /// The producer's id, which is negative without idempotence.

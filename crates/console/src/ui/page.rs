@@ -111,7 +111,7 @@ impl Page {
         self
     }
 
-    /// Makes the script load the page again every 5 s.
+    /// Makes `console.js` load the page again every 5 s.
     pub(crate) fn live(mut self) -> Self {
         self.is_live = true;
         self

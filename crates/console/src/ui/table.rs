@@ -256,7 +256,7 @@ impl<'a, T> Table<'a, T> {
     }
 }
 
-/// This is not generic, because the standard library's sort would be compiled again for each column of each table.
+/// Sorts row positions. A generic function would compile the standard library's sort again for each column of each table.
 fn sorted_positions(
     count: usize,
     order: SortOrder,

@@ -212,7 +212,7 @@ impl Proposer {
                 else => None,
             };
             match first {
-                // Every handle is gone.
+                // All handles of the controller are dropped, so no message will come.
                 None => break,
                 Some(ProposerMessage::Stop(stopped)) => self.stopping = Some(stopped),
                 Some(ProposerMessage::Propose(first)) if is_active => {

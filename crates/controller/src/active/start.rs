@@ -202,7 +202,7 @@ impl PendingController {
         let node = self.config.voters.node.clone();
         let mut failure = handle.failure;
         task::spawn(async move {
-            // Both complete when the Raft log fails, and `failure` has the better message. It is closed after a clean shutdown of Raft.
+            // Both watches end when the Raft log fails, and `failure` has the better message. A clean shutdown of Raft closes it.
             let why = tokio::select! {
                 biased;
                 Ok(why) = failure.wait_for(Option::is_some) => why.clone().map(QuorumFailure::Storage),

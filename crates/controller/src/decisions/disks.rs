@@ -33,7 +33,7 @@ pub enum DiskState {
     Full,
     /// The directory has hung lately. Its replicas keep their roles, but take over from no other replica.
     Slow,
-    /// Its replicas can follow but not lead, because a hang in another directory keeps the broker from applying metadata.
+    /// The directory's replicas can follow but not lead: a hang in another directory keeps the broker from applying metadata.
     CannotLead,
     Hung,
 }

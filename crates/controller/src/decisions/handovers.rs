@@ -2,15 +2,15 @@
 //!
 //! ```text
 //! controller   finds that a decision replaces a leader that runs, holds it back, and wakes that broker
-//! leader       requests the partitions, holds back their writes with acks=1, and waits until the ISR has the earlier ones
+//! leader       requests the list of partitions, holds back their writes with acks=1, and waits until the ISR has the earlier ones
 //! leader       reports each partition that is drained
 //! controller   decides again, on the newest image
 //! ```
 //!
 //! A partition that is not drained within [`TIMEOUT`] keeps its leader, unless that broker stops.
 //!
-//! A controller cannot count on reaching a broker, but every broker follows the metadata log. So a record wakes the broker: it changes
-//! nothing in its registration. Brokers without [`FEATURE`] are replaced at once, as in Apache Kafka.
+//! A controller cannot count on reaching a broker, but every broker follows the metadata log. So the controller wakes it with an empty
+//! change of its registration. Brokers without [`FEATURE`] are replaced at once, as in Apache Kafka.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -351,7 +351,7 @@ fn add_topic(
         let why = format!("Mirror '{}' does not copy topic '{name}'.", mirror.name);
         return Err(ChangeRefusal::invalid_request(why));
     }
-    // CreateTopics would take -1 for the default.
+    // A negative count is refused here, because `topics::create` would take -1 for the default count.
     let Ok(count) = usize::try_from(new.partition_count) else {
         let why = "The partition count is negative.";
         return Err(ChangeRefusal::new(RefusalCause::InvalidPartitions, why));

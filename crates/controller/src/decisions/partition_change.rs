@@ -174,7 +174,7 @@ impl<'a> PartitionChange<'a> {
             record.isr = Some(self.isr.clone());
         }
         let last_known = match self.compares_logs {
-            // The other logs are given up, and their offsets will name other records.
+            // An unclean election of a replica that is not the best gives up the other logs, whose offsets will name other records.
             true if unclean && !self.is_best => Some(Vec::new()),
             true => Some(self.last_known(record.isr.as_ref().unwrap_or(&partition.isr), leader)),
             false => self.last_known_leader(&record, leader),

@@ -268,7 +268,7 @@ impl VoterBootstrap {
                 if status.last_log_id.is_some() {
                     self.check_voters_unchanged(id, &cluster_id).await?;
                 }
-                // A follower sends requests only to its leader, so that one must have contacted this node instead.
+                // A follower sends requests only to its leader, so for a follower it is the leader that must have contacted this node.
                 if self.peers.has_sent_request(status.leader.unwrap_or(id), &cluster_id) {
                     return Ok(VoterReport { id, cluster_id, status, identities });
                 }

@@ -137,7 +137,7 @@ impl RaftElection {
             return Err("its log was lost, and it votes only for a controller that has all of it"
                 .to_owned());
         }
-        // The candidate has a majority of pre-votes, which ends the lease as the leader's own word would.
+        // The candidate has a majority of pre-votes, which ends the leader's lease as a transfer of the leadership would.
         request.leadership_transfer_from = member.log.vote();
         let response = member.raft.vote(request).await;
         let response = response.map_err(|_| "it has stopped")?;

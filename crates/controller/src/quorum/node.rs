@@ -87,15 +87,15 @@ pub(crate) struct LocalNode {
 /// The stage that this node has reached in the quorum. It decides which requests of other controllers the node serves.
 #[derive(Clone)]
 pub(super) enum NodeState {
-    /// It has not opened its directory yet.
+    /// The node has not opened its directory yet.
     Starting,
-    /// It is a configured voter without a log.
+    /// The node is a configured voter without a log.
     Bootstrapping,
-    /// It has no log and no vote.
+    /// The node has no log and no vote.
     Observer,
-    /// It was the only voter, and waits for the newly configured ones.
+    /// The node was the only voter, and waits for the newly configured ones.
     Expanding(VoterStatus),
-    /// It has Apache Kafka's log, and waits for a takeover.
+    /// The node has Apache Kafka's log, and waits for a takeover.
     Waiting(WaitingVoter),
     /// Raft runs, as a voter or a learner.
     Member(RaftMember),

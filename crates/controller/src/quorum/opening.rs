@@ -139,11 +139,11 @@ pub(crate) struct QuorumSetup {
 
 /// The way in which a node enters the quorum.
 pub(crate) enum StartMode {
-    /// It has a Raft log, so Raft can start at once.
+    /// The node has a Raft log, so Raft can start at once.
     Journal(OpenedLog),
-    /// It is a voter with Apache Kafka's log, and waits for the takeover. The map has the voters' directory ids, if the log records them.
+    /// The node is a voter with Apache Kafka's log, and waits for the takeover. The map has the directory ids that the log records.
     Waiting(Arc<InheritedQuorum>, BTreeMap<NodeId, Uuid>),
-    /// It is not a voter. It may have the log of an Apache Kafka observer.
+    /// The node is not a voter. It may have the log of an Apache Kafka observer.
     Observer(Option<Arc<InheritedQuorum>>),
 }
 
@@ -171,7 +171,7 @@ pub(crate) async fn open(
             }
             _ => {}
         }
-        // Otherwise a power failure could lose the folder, with all votes and entries that were synced in it.
+        // Without this sync a power failure could lose the folder, with all votes and entries that were synced in it.
         let synced = setup.disk.sync_dir(log_dir);
         synced.map_err(|err| Error::io("fsync", log_dir, err))?;
     } else if setup.disk.size(&dir.join(REVERTING)).is_ok() {
@@ -601,7 +601,7 @@ fn take_over_alone(
     let last_term = epoch(image.epoch.max(log.latest_epoch())).max(term.unwrap_or(0));
     let vote = Vote::new(last_term, setup.node_id);
     log.flush()?;
-    // Otherwise Raft would write this snapshot, and the retention after it could delete records that the brokers have yet to fetch.
+    // If Raft wrote this snapshot later, the retention after it could delete records that the brokers have yet to fetch.
     SnapshotFile::write(log.disk(), log.dir(), &image)?;
     RaftLog::seed(setup.disk.clone(), log.dir(), &setup.owner(), &base, &vote)
 }

@@ -77,7 +77,7 @@ fn config(voters: &QuorumHandle) -> Config {
         removed_leader_step_down: StepDownPolicy::Never,
         // A voter can come back with an empty disk. `bootstrap::rules` makes that safe.
         allow_log_reversion: Some(true),
-        // A follower that lags a little then needs no snapshot.
+        // Some entries are kept after a snapshot, so that a follower that lags a little needs no snapshot.
         max_in_snapshot_log_to_keep: if voters.are_several() { 1000 } else { 0 },
         // The other nodes refuse a request with more entries.
         max_payload_entries: ENTRIES_MAX as u64,

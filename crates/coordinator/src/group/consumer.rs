@@ -187,7 +187,7 @@ impl ConsumerGroup {
             .push(GroupRecord::ConsumerGroupTargetAssignmentMetadata { key: key(), value: None });
         tombstones.extend(metadata);
         tombstones.extend(regexes.map(|pattern| regex::tombstone(group_id, pattern)));
-        // Kafka before 4.1 wrote such a record.
+        // Kafka before 4.1 wrote ConsumerGroupPartitionMetadata, so the log may have such a record.
         tombstones.push(GroupRecord::ConsumerGroupPartitionMetadata { key: key(), value: None });
         tombstones.push(GroupRecord::ConsumerGroupMetadata { key: key(), value: None });
         tombstones

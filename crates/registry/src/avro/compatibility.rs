@@ -39,9 +39,9 @@ enum ReportMode {
 enum AvroMismatch<'a> {
     /// The keywords of the reader's and the writer's type.
     Type(&'a str, &'a str),
-    /// The writer's keyword.
+    /// No branch of the reader's union fits the writer's type, which has this keyword.
     Branch(&'a str),
-    /// The writer's name.
+    /// The names of the two types differ, and this is the writer's.
     Name(&'a str),
     /// The reader's and the writer's size.
     Size(usize, usize),

@@ -198,7 +198,7 @@ impl AvroEncoder<'_> {
         }
         match (fitting, <[AvroFault; 1]>::try_from(faults)) {
             (Some(bytes), _) => self.payload.extend(bytes),
-            // The union is an optional value, whose own fault says more.
+            // Only one branch has a fault, as in an optional value. That fault says more than a mismatch of the union.
             (None, Ok([fault])) => return Err(fault),
             (None, Err(_)) => return Err(mismatch(json, "a branch of the union")),
         }

@@ -156,7 +156,7 @@ impl SchemaGraph {
 
     /// Returns the graph's size in memory, in bytes.
     pub(super) fn memory(&self) -> usize {
-        /// A B-tree of names has room for eleven, and `get_size` counts only those that it has.
+        /// A B-tree node has room for eleven names, and `get_size` counts only the names that it holds.
         const TREE_SIZE: usize = 300;
         let operands = self.0.iter().flat_map(|node| &node.keywords).map(|it| &it.1);
         let trees = operands.filter(|it| {

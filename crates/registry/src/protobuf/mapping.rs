@@ -22,12 +22,12 @@ pub(super) fn pool(files: &[Arc<ProtoFile>], types: &TypeTree) -> Result<Descrip
     // This encodes a `FileDescriptorSet`, whose field 1 has the files.
     let mut set = Vec::new();
     for (index, file) in files.iter().enumerate() {
-        // The library wants each used file imported and each import present. Indexes as paths cannot collide.
+        // `prost-reflect` needs each used file imported and each import present. Files are named by their indexes, which cannot collide.
         let (mut file, used) = descriptor::encode_without_edition(&index.to_string(), file, types)?;
         file.dependency = used.iter().filter(|it| **it != index).map(usize::to_string).collect();
         file.public_dependency.clear();
         file.weak_dependency.clear();
-        // It also makes an error of each pair of a field and a reserved range that holds its number.
+        // `prost-reflect` makes an error of each pair of a field and a reserved range that holds its number.
         file.clear_reserved();
         prost::encoding::message::encode(1, &file, &mut set);
     }
@@ -59,8 +59,8 @@ pub(super) fn from_json(descriptor: MessageDescriptor, json: &str) -> Result<Vec
     Ok(message.encode_to_vec())
 }
 
-/// Counts the fields that the message and those in it declare. Fails if they nest too deeply: the library unpacks each `Any` with a fresh
-/// limit, so a chain of them would overflow the stack.
+/// Counts the fields that the message and those in it declare. Fails if they nest too deeply: `prost-reflect` unpacks each `Any` with a
+/// fresh limit, so a chain of them would overflow the stack.
 fn declared_fields(message: &DynamicMessage, depth: usize) -> Result<usize> {
     if DEPTH_MAX < depth {
         return Err(InvalidInput::new(TOO_DEEP));

@@ -199,7 +199,7 @@ impl ScopeChecker<'_> {
                 return self
                     .refuse(format_args!("gives the option {name} a value of the wrong type"));
             }
-            // Custom options may be repeated, and so may these.
+            // Custom options may be repeated, and so may `targets` and `edition_defaults`.
             let is_single = option.is(name) && !["targets", "edition_defaults"].contains(&&**name);
             if is_single && !seen.insert(name) {
                 return self.refuse(format_args!("sets the option {name} twice"));

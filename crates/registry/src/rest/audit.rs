@@ -93,7 +93,7 @@ impl RestCall<'_> {
         }
     }
 
-    /// Checks that a next version is possible. It would be compared with this one, and keep most of the latest one's text.
+    /// Checks that the subject can get a next version, which would be compared with `version` and keep most of the latest one's text.
     fn evolves(
         &self,
         name: &str,

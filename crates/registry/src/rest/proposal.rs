@@ -134,7 +134,7 @@ impl<'a> ProposedSchema<'a> {
                 && version.number == number
                 && body.id.is_none_or(|id| id == version.schema.id.number)
         };
-        // An import keeps a schema as it is.
+        // An import stores a schema unchanged, so only the schema as it was sent is looked up.
         if self.state.mode(self.subject) == SubjectMode::Import {
             return self.find(is_wanted);
         }
@@ -271,7 +271,7 @@ impl<'a> ProposedSchema<'a> {
         if let Some(digests) = stored.digests.get() {
             return Ok(digests.as_deref());
         }
-        // Clients retry this code, and the digests so far are kept.
+        // Clients retry after this error, and the digests computed so far are kept for the next attempt.
         let busy =
             || RestCode::Timeout.because("The versions of the subject are still being indexed");
         let digests = self.parser.parse(stored).ok_or_else(busy)?.ok().map(|schema| {

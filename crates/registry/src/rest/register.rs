@@ -66,7 +66,7 @@ impl<'a> RestCall<'a> {
     pub(super) fn check_new(&self, proposal: &ProposedSchema<'_>) -> Result<()> {
         let name = proposal.subject;
         let schema = proposal.schema()?;
-        // An import brings what another registry has accepted.
+        // An imported schema skips this validation, because another registry has accepted it.
         if self.state.mode(name) != SubjectMode::Import && proposal.config.validates_new_schemas() {
             let closure = self.state.closure(subject::context(name), &proposal.content);
             closure.and_then(|it| it.parse()).map_err(Error::invalid_schema)?;

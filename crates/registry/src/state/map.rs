@@ -41,7 +41,7 @@ impl<K: Ord + Clone, V: Clone, const CHUNK: usize> SharedMap<K, V, CHUNK> {
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         let (entry, tree) = match self {
             Self::Inline(entry) => (entry.as_ref(), None),
-            // The tree's iterator has 2 KiB, which every adapter around it would copy.
+            // The tree's iterator is boxed, because every adapter around it would copy its 2 KiB.
             Self::Tree(tree) => (None, Some(Box::new(tree.into_iter()))),
         };
         let entry = entry.map(|(key, value)| (key, value));

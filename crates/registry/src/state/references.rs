@@ -54,7 +54,7 @@ impl RegistryState {
         content: &'a SchemaContent,
     ) -> Result<ReferenceClosure<'a>> {
         let mut path = vec![WalkStep::new("", context, content)];
-        // This has the longest chain that starts at each name. It is 0 while the name is on the path, which ends a cycle.
+        // `chains` has the longest chain of references from each name. It is 0 while the name is on the path, which ends a cycle.
         let mut chains: HashMap<&str, usize> = HashMap::new();
         let mut sources = Vec::new();
         let mut size = 0;

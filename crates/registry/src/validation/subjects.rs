@@ -71,7 +71,7 @@ fn is_checked(subject: &str, topic: &str, validation: Validation) -> bool {
     parts.into_iter().any(|(part, check)| {
         match check.filter(|it| it.includes_payload).map(|it| it.strategy) {
             Some(Strategy::TopicName) => rest == part.to_string(),
-            // The subjects of a topic with a longer name begin alike.
+            // A subject with one of these endings may belong to another topic, whose name begins with this topic's.
             Some(Strategy::TopicRecordName) => !rest.ends_with("-key") && !rest.ends_with("-value"),
             Some(Strategy::RecordName) | None => false,
         }

@@ -327,7 +327,7 @@ impl TlsSide for ServerConfig {
             }
         };
         let mut config = builder.with_cert_resolver(Arc::new(KeyResolver(read.keys)));
-        // Each ticket costs the client a message, and it uses only one.
+        // Each session ticket costs the client a message, and it uses only one.
         config.send_tls13_tickets = 1;
         Ok(config)
     }

@@ -135,7 +135,7 @@ pub(super) fn trusted(
         StoreFormat::Pem => return pem::trusted(&text(bytes)?),
         StoreFormat::Jks => jks::read(bytes, password, None)?.trusted,
         StoreFormat::Pkcs12 => {
-            // Java finds such a store empty if it has no password, or if openssl has made it.
+            // This is more lenient than Java, which finds a PKCS12 trust store empty if it has no password, or if openssl has made it.
             let archive = Pkcs12Archive::from_pkcs12(bytes, password.unwrap_or_default());
             let archive = archive.map_err(|err| pkcs12_error(&err, password))?;
             let certificates = archive

@@ -54,7 +54,7 @@ impl StoreAccess {
             StoreKind::Gcs => access.gcs(settings, env)?,
             StoreKind::Azure => access.azure(settings, env)?,
         }
-        // The library panics at a value that cannot be in a header.
+        // `object_store` panics at a value that cannot be in an HTTP header.
         let is_printable = |secret: &String| secret.bytes().all(|it| (b' '..=b'~').contains(&it));
         if access.secrets.iter().all(is_printable) {
             Ok(access)
@@ -170,7 +170,7 @@ impl StoreAccess {
         } else if let Some(path) = settings.text(key::GCS_PATH) {
             (full_key(key::GCS_PATH), path.to_owned())
         } else if settings.flag(key::GCS_DEFAULT) == Some(false) {
-            // This is the plug-in's way to reach an emulator. The empty token keeps the library from looking for credentials.
+            // The plug-in reaches an emulator this way. The empty token keeps `object_store` from looking for credentials.
             self.source = full_key(key::GCS_DEFAULT);
             self.set("skip_signature", Some("true"));
             self.set("bearer_token", Some(""));
@@ -204,7 +204,7 @@ impl StoreAccess {
             (Some("authorized_user"), _, Some(path)) => {
                 self.set("application_credentials", Some(path));
             }
-            // A token in a file is meant to be replaced before it expires, and we read the file only once.
+            // A token in a file is refused: it is meant to be replaced before it expires, and the file is read only once.
             (None, Some(token), None) => self.set_secret("bearer_token", Some(token)),
             _ => {
                 return Err(format!(

@@ -100,7 +100,7 @@ pub(super) async fn upload(
         files.txn_index,
     ];
     let manifest = manifest::encode(segment, shared.settings.chunk_bytes(), &indexes);
-    // A copy that reads would refuse must not count.
+    // The copy fails if a later read would refuse its manifest.
     if manifest.len() as u64 > manifest::SIZE_MAX {
         return Err(failed(&names.manifest, "it is too large"));
     }

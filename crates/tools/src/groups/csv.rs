@@ -73,7 +73,7 @@ pub(super) fn rows(text: &str) -> Vec<CsvRow> {
     let (mut line, mut counted) = (1, 0);
     // Valid text in memory causes no errors.
     for record in reader.records().flatten() {
-        // The library's position lies before empty lines, and its line numbers do not count a lone CR.
+        // The `csv` crate's position lies before empty lines, and its line numbers do not count a lone CR.
         let position = record.position().and_then(|it| usize::try_from(it.byte()).ok());
         let rest = text[position.unwrap_or(counted)..].trim_start_matches(is_line_end);
         let start = text.len() - rest.len();

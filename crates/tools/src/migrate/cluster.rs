@@ -271,7 +271,7 @@ impl ClusterSurvey {
         let cluster = &mut self.cluster;
         cluster.leader = Some((quorum.leader_id.0, quorum.leader_epoch));
         cluster.is_dynamic = voters.iter().any(|it| !it.replica_directory_id.is_nil());
-        // The leader's own time is the present on its clock.
+        // The leader's own timestamp is the current time on its clock.
         let since = |time: i64| match time {
             ..0 => i64::MAX,
             time => leader.last_caught_up_timestamp.saturating_sub(time),

@@ -213,7 +213,7 @@ fn check_running_node(cluster: &ClusterFacts, file: &NodeFile) -> Option<Migrati
     let node = node_of(cluster, file).filter(|it| it.runs_kafka())?;
     let differs = |(key, value): &(&String, &String)| {
         let written = file.value(key);
-        // Apache Kafka copies each of these two to the other.
+        // The two ids are not compared, because Apache Kafka copies each of them to the other.
         let is_id = ["broker.id", "node.id"].contains(&key.as_str());
         !is_id && !written.contains("${") && !words(written).eq(words(value))
     };

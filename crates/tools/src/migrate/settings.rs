@@ -196,7 +196,7 @@ fn revealed(
     let mut hidden = Vec::new();
     for (key, shown) in dynamic {
         let stored = stored.and_then(|it| it.get(key));
-        // Otherwise the broker's value is the newer one: the log of a waiting controller stands still.
+        // The stored value is used only for a secret or a reference. Others may be outdated: the log of a waiting controller stands still.
         let stored = stored.filter(|it| shown.is_none() || it.contains("${"));
         match stored.or(shown.as_ref()) {
             Some(value) => _ = values.insert(key.clone(), value.clone()),

@@ -29,7 +29,7 @@ const UNKNOWN: &str = "unknown";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum MigrationDirection {
-    /// From Apache Kafka to sordini.
+    /// The cluster moves from Apache Kafka to sordini.
     Forward,
     Back,
 }

@@ -40,7 +40,7 @@ const BATCH_SIZE: usize = 256 << 10;
 
 const FETCH_SIZE: i32 = 4 << 20;
 
-/// A broker needs a moment for records in remote storage.
+/// The time for which a Fetch waits, because a broker needs a moment to read records from remote storage.
 const FETCH_WAIT_MS: i32 = 500;
 
 /// The largest decompressed batch of metadata.
@@ -117,7 +117,7 @@ impl TieredCluster {
         drop(all);
         self.survey.deleted =
             match self.client.retry(async |client| client.deleted_topics().await).await {
-                // Apache Kafka keeps none.
+                // Apache Kafka has no undelete, and so keeps no deleted topics.
                 Err(Error::Refused(refusal)) if refusal.code == ErrorCode::UnsupportedVersion => {
                     HashMap::new()
                 }
@@ -126,7 +126,7 @@ impl TieredCluster {
         Ok(())
     }
 
-    /// The header of the log's batch that holds `offset` or follows it. A remote segment that cannot be read is an error at once.
+    /// Returns the header of the log's batch that holds `offset` or follows it. Fails at once if a remote segment cannot be read.
     pub(super) async fn batch_at(
         &mut self,
         topic: &str,
@@ -196,15 +196,15 @@ impl TieredCluster {
         }
     }
 
-    /// Commits the segments as finished, the newest of each partition first: the leader of an empty log begins behind the newest that it
-    /// sees.
+    /// Commits the segments as finished. The newest of each partition goes first, because the leader of an empty log continues after the
+    /// newest segment that it sees.
     pub(super) async fn record_finished(
         &mut self,
         mut segments: Vec<&RemoteSegment>,
         progress: &mut ProgressReporter<'_>,
     ) -> Result<(), ToolError> {
         segments.sort_by_key(|it| (it.partition, -it.end_offset));
-        // Brokers ignore the first record for a segment that they know.
+        // Each segment gets a record for the start of its copy and one for the end. A broker that knows the segment ignores the first.
         let values = |it: &RemoteSegment| metadata::found(it).into();
         let mut done = 0;
         let on_written = |count| {
@@ -261,7 +261,7 @@ impl TieredCluster {
         Ok(())
     }
 
-    /// Reads all that was committed before the call into the catalog.
+    /// Reads all metadata records that were committed before the call into the catalog.
     async fn read_metadata(
         &mut self,
         progress: &mut ProgressReporter<'_>,
@@ -321,7 +321,7 @@ impl TieredCluster {
         if *self.metadata_topic.get_or_insert(topic) == topic { Ok(topic) } else { Err(changed()) }
     }
 
-    /// Those of the topics that exist, according to one broker or to any.
+    /// Returns the named topics that exist, according to `broker`, or to any broker for `None`.
     ///
     /// They are requested by name. A request for all topics would omit those that the principal may not describe, as if they were deleted.
     async fn topics(
@@ -332,7 +332,7 @@ impl TieredCluster {
         Ok(self.client.retry(async |client| topics(client, broker, names).await).await?)
     }
 
-    /// The offsets of the partitions whose leaders respond.
+    /// Returns the offsets at `time` of the partitions whose leaders respond.
     async fn offsets(
         &mut self,
         topics: &BTreeMap<String, SurveyedTopic>,
@@ -413,7 +413,7 @@ async fn topics(
     Ok(topics)
 }
 
-/// At least one batch of a partition, from an offset below its high watermark.
+/// Fetches at least one batch of a partition, from an offset below its high watermark.
 async fn fetch(
     client: &mut Client,
     topic: &str,

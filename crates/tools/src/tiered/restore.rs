@@ -7,7 +7,7 @@
 //! The old objects are only read. The copies lie under the new topic's id, so a cluster that still uses the old ones is not affected.
 //!
 //! A repeated command finds its step in the cluster. Without metadata it plans again, keeps the copies that fit and deletes the others.
-//! Once any metadata exists, a leader may have begun behind it, and the new topic's own objects are the plan.
+//! Once any metadata exists, a leader may have started its log after those segments, and the new topic's own objects are the plan.
 
 mod plan;
 mod source;
@@ -61,7 +61,7 @@ const DELETE: i8 = 1;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The leaders get this time, plus [`BEGIN_ROUNDS`] intervals of their tiering task, to begin their logs behind the restored segments.
+/// The leaders get this time, plus [`BEGIN_ROUNDS`] intervals of their tiering task, to begin their logs after the restored segments.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(120);
 const BEGIN_ROUNDS: u32 = 4;
 
@@ -293,7 +293,7 @@ async fn copy_all(
     };
     let segments = progress.each("Copying", &wanted, copy_once).await?;
 
-    // Another command may have come further meanwhile, and its objects must then stay.
+    // Another run of the restore may have come further meanwhile, and its objects must then stay.
     if until_empty_and_closed(session, name).await? != topic
         || session.cluster.survey.segments().iter().any(|it| it.partition.topic_id == topic.id)
     {
@@ -374,7 +374,7 @@ async fn objects_of(
     Ok(listed)
 }
 
-/// Writes the metadata that is not there yet, and waits until each partition ends behind its segments.
+/// Writes the metadata that is not there yet, and waits until each partition's log continues after its segments.
 async fn record(
     session: &mut TieredSession<'_>,
     name: &str,

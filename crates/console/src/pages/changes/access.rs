@@ -256,7 +256,7 @@ fn acl_command(cx: &PageCx, acl: &Acl, action: &'static str) -> ToolCommand {
         ResourceType::USER => command.option("user-principal", &acl.name),
         other => command.option(&other.name().to_lowercase().replace('_', "-"), &acl.name),
     };
-    // The tool trims its arguments.
+    // `sordini acls` trims its arguments, so no command is shown for a text with white space around it.
     let texts = [&*acl.principal, &*acl.name, acl.host()];
     command
         .options("resource-pattern-type", is_prefixed.then_some("prefixed"))

@@ -41,7 +41,7 @@ impl ToolCommand {
 
     pub(super) fn option(mut self, name: &str, value: impl Display) -> Self {
         let value = value.to_string();
-        // As a word of its own, such a value would be an option.
+        // A value that begins with a hyphen would be read as an option if it were a word of its own.
         let separator = if value.starts_with('-') { '=' } else { ' ' };
         self.line += &format!(" --{name}{separator}{}", ShellWord(&value));
         self

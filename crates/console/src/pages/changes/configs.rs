@@ -163,7 +163,7 @@ fn command(cx: &PageCx, form: &Params, has_password: bool) -> ToolCommand {
         "" => command.words("--entity-default"),
         name => command.option("entity-name", name),
     };
-    // The tool splits at commas outside of brackets, and drops all brackets.
+    // `sordini configs` splits at commas outside of brackets, and drops all brackets.
     let command = command.only_if(!key.contains([',', '=', '[', ']']));
     match form.get("operation") {
         "delete" => command.option("delete-config", key),

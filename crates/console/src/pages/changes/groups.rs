@@ -107,7 +107,7 @@ async fn reset(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     );
     let pins = moves.iter().map(|(at, it)| offsets::pin(at, it.new) + &format!("{:?}\n", it.old));
     let basis: String = pins.collect();
-    // The tool for streams groups moves only offsets that exist.
+    // `sordini streams-groups` moves only offsets that exist, so no command is shown for a reset that adds some.
     let is_equal = sources.is_none() || moves.values().all(|it| it.old.is_some());
     let command = reset_command(&cx, &form, goal).only_if(is_equal);
     let back = if is_share {

@@ -1,6 +1,6 @@
 //! Writing a record: a new one, or one that is edited first.
 //!
-//! The form of an edit gives back the record's bytes unless the user changes it. Bytes that a text field would alter are in Base64. Only
+//! A field that the user leaves unchanged keeps the record's bytes. Bytes that a text field would alter are in Base64. Only
 //! a value that has a schema is encoded anew.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -133,7 +133,7 @@ pub(super) async fn edit(cx: PageCx) -> PageResult<Response> {
         if format == "schema" {
             own.0.push(("topic".to_owned(), cx.params.get("topic").to_owned()));
             let encoded = self::bytes(&cx, &own, part, &mut Vec::new()).await.ok().flatten();
-            // With other bytes, even other white space, it would be another key.
+            // A key that would be encoded to other bytes, even other white space, would be another key. It is shown in base64.
             match bytes.as_ref().filter(|_| part == RecordPart::Key && encoded != *bytes) {
                 Some(key) => own = fields("base64", BASE64.encode(key), String::new()),
                 None => record.headers.retain(|(name, _)| name != part.header().as_bytes()),
@@ -179,7 +179,7 @@ async fn write(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let is_tombstone = record.key.is_some() && record.value.is_none();
     let lacks_schema = !["schema", "base64", "null"].contains(&form.get("value_format"))
         && latest(&cx, topic, RecordPart::Value).await.is_ok_and(|it| it.is_some());
-    // The latest schema may change before the confirmation.
+    // The basis covers the encoded record, because the latest schema may change before the confirmation.
     let mut basis = DefaultHasher::new();
     (target.partition, &record.key, &record.value, &record.headers).hash(&mut basis);
 
@@ -327,7 +327,7 @@ fn plain_text(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes).ok().filter(|it| !it.contains(is_altered) && !it.starts_with('\n'))
 }
 
-/// Returns the equal command. The tool takes a line of text, with a tab after the key.
+/// Returns the equivalent command. `sordini produce` takes a line of text, with a tab after the key.
 fn command(cx: &PageCx, form: &Params, record: &OutgoingRecord) -> ToolCommand {
     let key = form.get("key");
     let value = form.get("value");

@@ -103,7 +103,7 @@ async fn create(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
         .with_configs(configs);
     let dry_run = CreateTopicsRequest::default().with_validate_only(true);
     let (count, factor) = send_create(cx.client(), dry_run, topic.clone()).await?;
-    // The broker hides the numbers from a user without DESCRIBE_CONFIGS.
+    // The broker hides the partition count and the replication factor from a user without DESCRIBE_CONFIGS.
     if 0 < count {
         topic.num_partitions = count;
         topic.replication_factor = factor;
@@ -167,7 +167,7 @@ async fn delete(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
         })
     };
     let losses = losses(&cx, name, &logs.unwrap_or_default(), true).await;
-    // The tool takes a regular expression.
+    // `sordini topics` takes a regular expression, so dots are escaped.
     let command =
         ToolCommand::new(&cx, "topics").words("--delete").option("topic", name.replace('.', r"\."));
     let back = BackLink::to("the topics", "/topics", &[]);

@@ -121,14 +121,14 @@ impl<'a> ClusterFacts<'a> {
         match kind {
             EventKind::RefusedBatch { topic, partition, reason, .. } => {
                 match (reason, reason.code()) {
-                    (RefusalReason::TooLarge { size, .. }, _) => self.of_size(topic, *size),
+                    (RefusalReason::TooLarge { size, .. }, _) => self.size_outlook(topic, *size),
                     (RefusalReason::NotEnoughReplicas { required, .. }, _) => {
-                        self.of_replicas(topic, *required)
+                        self.isr_outlook(topic, *required)
                     }
                     (_, Some(ErrorCode::UnknownTopicOrPartition)) => {
-                        self.of_missing(topic, *partition)
+                        self.missing_topic_outlook(topic, *partition)
                     }
-                    (_, Some(ErrorCode::LeaderNotAvailable)) => self.of_leaders(topic),
+                    (_, Some(ErrorCode::LeaderNotAvailable)) => self.leader_outlook(topic),
                     _ => open(Vec::new()),
                 }
             }
@@ -164,7 +164,7 @@ impl<'a> ClusterFacts<'a> {
         }
     }
 
-    fn of_missing(&self, topic: &str, partition: i32) -> RefusalOutlook {
+    fn missing_topic_outlook(&self, topic: &str, partition: i32) -> RefusalOutlook {
         let Some(known) = self.image.topic(topic) else {
             let remedy = Remedy {
                 label: "Create the topic".to_owned(),
@@ -184,7 +184,7 @@ impl<'a> ClusterFacts<'a> {
         }
     }
 
-    fn of_leaders(&self, topic: &str) -> RefusalOutlook {
+    fn leader_outlook(&self, topic: &str) -> RefusalOutlook {
         let partitions = self.image.topic(topic).into_iter().flat_map(|it| it.partitions.values());
         let offline = partitions.filter(|it| it.leader < 0);
         let replicas: BTreeSet<i32> = offline.flat_map(|it| it.replicas.iter().copied()).collect();
@@ -197,7 +197,7 @@ impl<'a> ClusterFacts<'a> {
         }
     }
 
-    fn of_size(&self, topic: &str, size: usize) -> RefusalOutlook {
+    fn size_outlook(&self, topic: &str, size: usize) -> RefusalOutlook {
         const KEY: &str = "max.message.bytes";
         // Only the topic's own value is known to hold at every broker.
         let configs = self.image.config(ResourceKind::Topic, topic);
@@ -219,7 +219,7 @@ impl<'a> ClusterFacts<'a> {
         RefusalOutlook::Open(Sentence::default(), vec![remedy])
     }
 
-    fn of_replicas(&self, topic: &str, required: usize) -> RefusalOutlook {
+    fn isr_outlook(&self, topic: &str, required: usize) -> RefusalOutlook {
         let Some(topic) = self.image.topic(topic) else {
             return RefusalOutlook::Open(Sentence::default(), Vec::new());
         };

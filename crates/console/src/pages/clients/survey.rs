@@ -201,7 +201,7 @@ impl SurveyedClient {
             return info("Not connected", sentence);
         };
         let has_written = self.connections.iter().any(|(_, it)| !it.topics.is_empty());
-        // No broker sees the connections that fail on their way.
+        // The client may be failing to reach the advertised addresses, and no broker sees such attempts.
         if !has_written && !self.own_view.is_served() {
             let endpoints = image.brokers.values().flat_map(|it| &it.endpoints);
             let addresses = endpoints

@@ -22,7 +22,7 @@ use crate::{
     ui::{self, ChartUnit, Descending, Level, Page, PageResult, Section, Table, fmt, link},
 };
 
-/// The seconds between two values of a line.
+/// The seconds between two values of a chart's line.
 const STEP_SECONDS: f32 = 10.0;
 
 pub(super) async fn page(cx: PageCx) -> PageResult<Response> {

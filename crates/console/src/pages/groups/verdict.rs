@@ -213,7 +213,7 @@ impl GroupFacts<'_> {
             let open_ms = since_ms.map_or(0, |ms| self.now.saturating_sub(ms));
             (it, transaction, open_ms.max(it.commit.standing_ms))
         });
-        // Transactions that end within seconds are how such a producer works.
+        // A short wait is ignored, because transactions that end within seconds are normal.
         let held: Vec<_> = held.filter(|(.., open_ms)| PAUSE_MS <= *open_ms).collect();
         let (partition, transaction, open_ms) = held.iter().max_by_key(|(.., open_ms)| *open_ms)?;
         let sentence = sentence! {
@@ -281,7 +281,7 @@ impl GroupFacts<'_> {
             let restart = it.restart.as_ref()?;
             let has_waited = matches!(it.log?.next, NextRecord::Record { timestamp, .. } if timestamp <= restart.since_ms);
             let has_lasted = self.members.is_empty() || self.pause_max_ms() <= self.now - restart.since_ms;
-            // Without a commit, a healthy consumer that begins at the end starts there each time.
+            // Without a commit only a recent restart counts, because a healthy consumer that begins at the end starts there each time.
             let is_telling = it.is_committed() || self.now - restart.since_ms < LOOP_MS;
             (has_waited && has_lasted && is_telling).then_some((it, restart))
         });

@@ -74,7 +74,7 @@ pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
             }
             filling = Some(html! { (ui::findings(findings)) (table) });
         }
-        // A silent node has a finding.
+        // A silent node is not listed as missing, because a finding reports it already.
         Some((Err(refusal), _)) if broker.is_some_and(|it| it.silence.is_none()) => {
             missing.push((id, refusal))
         }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::reports::records::{OffsetSpan, ScanCounts};
 
-/// A browser sends a token twice when it reconnects, and the head of a request has 64 KiB.
+/// The longest token of a search's progress. A browser that reconnects sends it twice, and the head of a request has at most 64 KiB.
 const TOKEN_SIZE_MAX: usize = 28 << 10;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Sending a record again: first its effect, then a Produce request as the user.
+//! Sending a record again. A preview shows the effect, and the confirmation sends a Produce request as the user.
 
 use axum::{http::StatusCode, response::Redirect};
 use bytes::Bytes;
@@ -83,7 +83,7 @@ pub(super) async fn sent(cx: PageCx) -> PageResult<Page> {
     Ok(page.body(ui::findings(vec![finding(Level::Good, sentence)])))
 }
 
-/// Chooses the copy's partition. Without the user's choice it is the same one, or in another topic where the Java client sends the key.
+/// Chooses the copy's partition. The default is the original's, or in another topic the one to which the Java client sends the key.
 fn target(cx: &PageCx, params: &Params, hit: &SearchHit) -> PageResult<TargetPartition> {
     let topic = target_topic(params);
     let key = hit.key.as_ref().map(record::bytes).transpose()?;

@@ -131,7 +131,7 @@ impl SearchStream {
             self.second_began_at = Instant::now();
             self.room = TAIL_HITS_PER_SECOND;
         }
-        // A tail outlasts elections and restarts.
+        // Failed partitions are tried again, so that a tail outlasts elections and restarts.
         self.search.failed.clear();
         self.search.extend_tail().await?;
         let mut hits = self.search.step(self.room).await?;

@@ -62,7 +62,7 @@ pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     let [bytes_in, bytes_out, records_in] =
         [BYTES_IN, BYTES_OUT, RECORDS_IN].map(|metric| coverage.sum(parts(metric)));
     let size = coverage.sum_of_sizes(parts(SIZE));
-    // The sum lacks the brokers on which the topic is not among the busiest.
+    // A broker samples only its busiest topics, so the size is charted only if all brokers that hold the topic have sampled it.
     let holders = logs.reports.iter().filter(|(_, it)| it.size_bytes.is_some_and(|size| 0 < size));
     let samplers = history.reports.iter().filter(|(_, it)| it.contains_key(SIZE));
     let has_size = !size.values.is_empty() && holders.count() <= samplers.count();

@@ -31,7 +31,7 @@ pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     let writers = ConnectionsQuery { topic: Some(name.to_owned()), client: None };
     let (writers, mut producers) =
         tokio::join!(cx.query_all(&writers), describe(&cx, &topic, first));
-    // A silent node is named once.
+    // A node that has failed both queries is listed as missing only once.
     let is_named = |id: &i32| {
         let mut named = writers.missing.iter();
         named.any(|(other, why)| other == id && matches!(why, QueryError::Failed(_)))

@@ -408,7 +408,7 @@ fn text_term(text: &str) -> FilterTerm {
         in_json.to_owned(),
         in_ascii(|unit| format!("\\u{unit:04x}")),
         in_ascii(|unit| format!("\\u{unit:04X}")),
-        // A page has one space after a member's name, and shows line breaks as escapes.
+        // The text may be copied from a page, which has one space after a member's name and shows line breaks as escapes.
         text.replace("\": ", "\":"),
         text.replace("\": ", "\" : "),
         text.replace("\\n", "\n").replace("\\r", "\r").replace("\\t", "\t"),

@@ -37,7 +37,7 @@ pub(crate) fn initial_state<'a>(others: impl IntoIterator<Item = &'a VoterStatus
     let mut end = None;
     for other in others {
         term = term.max(other.term);
-        // A voter that has lost its log too still knows how far that went.
+        // A voter that has lost its own log still knows where that log ended.
         end = end.max(other.last_log_id).max(other.lost_end);
     }
     InitialState { term, lost_end: end.filter(|last| 0 < last.index) }

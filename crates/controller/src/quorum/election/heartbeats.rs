@@ -128,7 +128,7 @@ impl HeartbeatTask {
         timeout(fetch_timeout, exchange).await?
     }
 
-    /// Announces this leader to node `id`, for as long as this node leads in `term` and that one runs Apache Kafka.
+    /// Announces this leader to node `id`, for as long as this node leads in `term` and node `id` runs Apache Kafka.
     async fn lead_kafka(&self, id: NodeId, term: u64) {
         let election = &*self.election;
         let member = &self.member;

@@ -242,7 +242,7 @@ impl IdentityStore {
                  dynamic quorum, then run `sordini metadata-quorum remove-controller` and `add-controller`",
                 encode_uuid(successor.directory)
             );
-            // This node's role has changed.
+            // This node has lost its vote, which changes its role.
             self.node.wake_leader_watchers();
             self.membership.wake_watchers();
         }

@@ -76,7 +76,7 @@ pub(crate) async fn run(
     let _polls: JoinSet<()> = voters.membership.others().into_iter().map(poll).collect();
     let mut gap = EPOCH_GAP;
     let mut next_warning = Instant::now() + WARNING_INTERVAL;
-    // These track this node's own vote state, and the time at which another candidate last changed it.
+    // `known` is this node's own vote state, and `followed_at` the time at which another candidate last changed it.
     let mut known = None;
     let mut followed_at = None::<Instant>;
     loop {
@@ -154,7 +154,7 @@ async fn poll(
         let described = voters.client.describe(id, true).await.ok();
         let described = described.filter(|it| directory.is_none_or(|known| known == it.directory));
         let state = described.map(|it| it.state);
-        // A member reads its Raft log to respond.
+        // Polling a member of the quorum is costly, because it reads its Raft log to respond.
         let is_costly = matches!(state, Some(ReportedState::Member { log: Some(_), .. }));
         states.send_if_modified(|states| {
             let before = match state {

@@ -215,7 +215,7 @@ impl QuorumClient {
         let ours = self.node.cluster_id();
         let theirs = &response.header.cluster_id;
         let vote = match &response.body {
-            // A refusal changes nothing.
+            // A refusal changes nothing on this node, so it needs no check.
             ResponseBody::Refused(_) => return Ok(()),
             ResponseBody::Vote(response) => Some(response.vote),
             ResponseBody::AppendEntries(AppendOutcome::HigherVote(vote))
@@ -236,7 +236,7 @@ impl QuorumClient {
         }
         let member = self.node.member();
         let voter_set = self.membership.voter_set();
-        // A node without a Raft log only gets back the vote that it has sent.
+        // A node without a Raft log has no term of its own, and only gets back the term of its request.
         let own_term = member.as_ref().map_or(request.term().unwrap_or(0), RaftMember::term);
         // At `kraft.version` 1 the others may have added a voter that this node does not know yet.
         let may_change = voter_set.is_dynamic

@@ -183,11 +183,11 @@ pub(crate) struct NodeDescription {
 pub(crate) enum ReportedState {
     /// The node is starting, stopping or superseded.
     Unavailable,
-    /// It has no Raft log, and can be added.
+    /// The node has no Raft log, and can be added.
     Observer,
-    /// It has Apache Kafka's log, and has voted in no term after `term`.
+    /// The node has Apache Kafka's log, and has voted in no term after `term`.
     Waiting { term: u64, position: MetadataPosition },
-    /// It has a Raft log.
+    /// The node has a Raft log.
     Member {
         /// The voters that the node knows, or `None` in a static quorum.
         voters: Option<Vec<NodeId>>,

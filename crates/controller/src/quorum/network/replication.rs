@@ -174,7 +174,7 @@ impl RpcTarget {
         member: &RaftMember,
         last: Option<LogId>,
     ) -> io::Result<()> {
-        // The voter set follows the Raft log a moment later.
+        // The Raft log's membership is checked, because the voter set follows it only a moment later.
         if member.log.membership().voter_ids().any(|id| id == self.id) {
             return Ok(());
         }

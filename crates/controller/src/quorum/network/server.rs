@@ -281,7 +281,7 @@ impl QuorumServer {
         self.accept_leader(member, sender, &vote)?;
         let is_heartbeat = request.entries.is_empty() && request.prev_log_id.is_none();
         if is_heartbeat && vote == member.vote() {
-            // Raft may be waiting for the disk.
+            // A heartbeat is acknowledged here, because Raft may be waiting for the disk.
             return Ok(ResponseBody::AppendEntries(AppendOutcome::Success));
         }
         // A leader of an earlier term may have other entries. Raft's response deposes it.

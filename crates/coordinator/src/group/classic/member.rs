@@ -67,7 +67,7 @@ impl ClassicMember {
             self.client_host = (&*metadata.client_host).into();
         }
         self.session_timeout_ms = metadata.session_timeout;
-        // Old records have only one timeout.
+        // Old records have no rebalance timeout, and the session timeout takes its place.
         self.rebalance_timeout_ms = match metadata.rebalance_timeout {
             -1 => metadata.session_timeout,
             timeout => timeout,

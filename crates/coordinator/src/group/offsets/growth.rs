@@ -19,7 +19,7 @@ use super::{
 };
 use crate::Env;
 
-/// A coordinator that has written so long after a growth had seen it. The margin covers late metadata, and clocks that differ.
+/// A coordinator that wrote this long after a topic grew had seen the new partitions. The margin covers late metadata and clock skew.
 const SEEN_AFTER_MS: i64 = 60_000;
 
 impl GroupCoordinator {
@@ -66,7 +66,7 @@ impl GroupCoordinator {
             if bytes_max < bytes {
                 break;
             }
-            // The later record wins, so this one would replace the transaction's offset.
+            // A pending transactional offset is left alone, because a later record would replace it.
             if offsets.is_pending(group_id, topic, first.partition) {
                 continue;
             }
@@ -135,7 +135,7 @@ impl GroupCoordinator {
             Group::Classic(group) if group.is_of_consumers() => {
                 has_any() || group.subscribed_topics().any(|name| name == &*topic.name)
             }
-            // Its consumers assign their own partitions.
+            // The consumers of such a group assign their own partitions.
             Group::Classic(_) => topic.partitions.keys().take(count).all(|index| {
                 known().filter_map(|partitions| table::find(partitions, *index)).any(is_own)
             }),

@@ -226,7 +226,7 @@ impl GroupCoordinator {
         env: &Env<'_>,
     ) -> Effects {
         let Some(Group::Share(group)) = self.groups.get(group_id) else {
-            // Only a share group has states.
+            // The group is missing or of another type, so it has no share states to delete.
             return Effects::respond(ticket, Ok(GroupResponse::ShareDeleting(PartitionSet::new())));
         };
         if !group.is_empty() {

@@ -93,7 +93,7 @@ pub(super) fn assign(
     for (task, replicas) in rest {
         for _ in 0..replicas {
             if !work.give_to_least_loaded(task, false) {
-                // There are fewer processes than copies.
+                // The task has more copies than there are processes, so its further copies stay unassigned.
                 break;
             }
         }

@@ -339,7 +339,7 @@ impl StreamsGroup {
             });
         }
         let layout = match &self.transient.layout {
-            Some(layout) if layout.is_of(env.image) => Arc::clone(layout),
+            Some(layout) if layout.is_computed_from(env.image) => Arc::clone(layout),
             _ => Arc::new(TopologyLayout::new(&topology, env.image)),
         };
         if layout.problem.is_none() {

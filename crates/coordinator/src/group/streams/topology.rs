@@ -148,7 +148,7 @@ impl TopologyLayout {
         }
     }
 
-    pub(super) fn is_of(&self, image: &ClusterImage) -> bool {
+    pub(super) fn is_computed_from(&self, image: &ClusterImage) -> bool {
         self.offset == image.offset
     }
 

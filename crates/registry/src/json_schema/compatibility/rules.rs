@@ -485,7 +485,7 @@ impl<'c, 'a> PairRules<'c, 'a> {
 
     fn push(&mut self, segments: &[&str], cause: FaultCause) -> CheckResult {
         let path: String = segments.iter().flat_map(|it| ["/", it]).collect();
-        // A fault stays in memory, which the steps bound too.
+        // A fault costs steps, so that the limit on steps also bounds the memory of faults.
         self.comparison.spend(4 + path.len() / 8)?;
         self.faults.push(PairFault { path, cause });
         Ok(())

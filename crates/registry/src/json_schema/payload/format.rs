@@ -16,7 +16,7 @@ type Check = fn(&str) -> bool;
 
 /// Each format with the first draft that checks it so. A later row replaces an earlier one.
 ///
-/// The library knows no `duration`, `uuid`, `iri`, `iri-reference`, `idn-email` and `idn-hostname`, and takes almost any
+/// everit knows no `duration`, `uuid`, `iri`, `iri-reference`, `idn-email` and `idn-hostname`, and takes almost any
 /// `uri-template`. `regex` is missing, because it would compile each such string of a payload.
 #[rustfmt::skip]
 const FORMATS: [(&str, Draft, Check); 12] = [
@@ -110,7 +110,7 @@ fn is_hostname(text: &str) -> bool {
     name.len() <= 253 && name.split('.').all(is_label)
 }
 
-/// The library takes a zone and a prefix length. A group may be blank, or any number that Java reads, with a sign or Unicode's digits.
+/// everit takes a zone and a prefix length. A group may be blank, or any number that Java reads, with a sign or Unicode's digits.
 fn is_ipv6(text: &str) -> bool {
     let address = text.split(['%', '/']).next().unwrap_or_default();
     let is_inside =
@@ -124,7 +124,7 @@ fn is_pointer(text: &str) -> bool {
     text.is_empty() || text.starts_with('/') && escapes.all(|it| it.starts_with(['0', '1']))
 }
 
-/// The library does not check the escapes of this kind of pointer.
+/// everit does not check the escapes of a relative pointer.
 fn is_relative_pointer(text: &str) -> bool {
     let rest = text.trim_start_matches(|it: char| it.is_ascii_digit());
     let levels = &text[..text.len() - rest.len()];

@@ -1,7 +1,7 @@
 //! The calls into the system's Kerberos library.
 //!
-//! `libgssapi` wraps all of them but one, which reads credentials from a given file. It reads only the file that the environment names, but
-//! listeners may have a file each.
+//! `libgssapi` wraps all of them but `gss_acquire_cred_from`, which reads credentials from a given keytab. Listeners may have a keytab
+//! each, and `libgssapi` reads only the one that the environment names.
 
 use std::{ffi::CString, ptr};
 

@@ -39,7 +39,7 @@ const REASON_MAX: usize = 300;
 /// A longer word in a reason is probably a token that we do not know.
 const WORD_MAX: usize = 60;
 
-/// The beginning of the library's message for an error response.
+/// The beginning of `object_store`'s message for an error response.
 const STATUS: &str = "Server returned non-2xx status code: ";
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -118,7 +118,7 @@ impl CloudStore {
             Err(err) if is_bare_404(&err) => err,
             Err(err) => return Err(self.explainer.failure(&err)),
         };
-        // The library leaves a blob of Azure out if its name is the whole prefix.
+        // The listing's prefix lacks the key's last character, because `object_store` omits an Azure blob whose name is the whole prefix.
         let (end, _) = key.char_indices().next_back().unwrap_or_default();
         let mut objects = self.list_all(&key[..end]);
         while let Some((listed, _)) = objects.try_next().await? {
@@ -155,7 +155,7 @@ fn build(
     let options = sender::SenderOptions {
         // Plain HTTP is used only where the operator has written it.
         allows_http: is_plain,
-        // The library fails on a machine without certificates, even if it will need none.
+        // `object_store` fails on a machine without certificates, even if it will need none.
         needs_no_certificates: is_plain && !identity_keys.any(has),
         allows_invalid_certificates: has("allow_invalid_certificates"),
         attempt_timeout: settings.attempt_timeout(),

@@ -370,7 +370,7 @@ fn create(root: &Path, path: &Path) -> io::Result<File> {
         }
         File::options().write(true).create(true).truncate(true).mode(FILE_MODE).open(path)
     };
-    // A deletion may remove an empty directory between the two steps.
+    // A deletion may remove an empty directory before the file is created in it, so there is a second attempt.
     attempt().or_else(|_| attempt())
 }
 

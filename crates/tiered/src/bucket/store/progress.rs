@@ -11,7 +11,7 @@ use crate::bucket::upload::PART_SIZE;
 const BUFFERED_BYTES_PER_TIMEOUT: u64 = 512 << 10;
 
 tokio::task_local! {
-    /// The library has no parameter by which a call's progress could reach its HTTP requests.
+    /// The running call's clock. `object_store` has no parameter by which it could reach the call's HTTP requests.
     static CURRENT: ProgressClock;
 }
 

@@ -39,7 +39,7 @@ enum PlanRemark {
     Salvaged(String),
     /// A segment is left out for this reason, and may have the only copy of its records.
     Skipped(String),
-    /// One of several histories, and whether it is left out although the operator has not chosen.
+    /// The partition has several histories, and `text` describes one. It is a problem if it is left out without the operator's choice.
     History { text: String, is_problem: bool },
 }
 

@@ -49,7 +49,7 @@ impl GroupFacts<'_> {
         let mut by_member = vec![0_i64; self.members.len()];
         let mut total = 0_i64;
         for partition in self.partitions.iter().filter(|it| it.owner.is_some()) {
-            // A partition whose leader has not reported may have any share.
+            // There is no verdict if a partition's leader has not reported, because that partition may have any share.
             partition.log?;
             let sum = by_member.get_mut(partition.owner?)?;
             *sum = sum.saturating_add(weight(partition));

@@ -1,4 +1,4 @@
-//! The library's HTTP client, with what the library lacks: a limit on the responses that it reads into memory whole, the progress of
+//! `object_store`'s HTTP client, with what it lacks: a limit on the responses that it reads into memory whole, the progress of
 //! transfers, and the checksums that a store reports.
 
 use std::{cell::Cell, sync::Arc};
@@ -31,7 +31,7 @@ const SUCCESS_BYTES_MAX: usize = 16 << 20;
 const ERROR_BYTES_MAX: usize = 16 << 10;
 
 tokio::task_local! {
-    /// The checksum of the last response. The library returns nothing of the response to a part.
+    /// The checksum of the last response. `object_store` returns nothing of the response to an uploaded part.
     static REPORTED: Cell<Option<Checksum>>;
 }
 

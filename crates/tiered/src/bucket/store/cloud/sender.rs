@@ -1,6 +1,6 @@
-//! Large requests, which time out only without progress.
+//! The sender of HTTP requests with large bodies, which time out only if the upload makes no progress.
 //!
-//! The library's client does not show how much of a body it has sent, so these requests have a client of their own.
+//! `object_store`'s client does not show how much of a body it has sent, so these requests have a client of their own.
 
 use std::{
     io,
@@ -23,7 +23,7 @@ use crate::bucket::{
 /// The unit in which progress is seen. A request with a smaller body is not large.
 pub(super) const PIECE_SIZE: usize = 128 << 10;
 
-/// The options that the library's client has too.
+/// The options that `object_store`'s client has too.
 #[derive(Debug)]
 pub(super) struct SenderOptions {
     pub(super) allows_http: bool,
@@ -37,7 +37,7 @@ pub(super) struct LargeBodySender {
     options: SenderOptions,
     /// The client is built for the first request, because it loads the system's certificates.
     client: OnceLock<reqwest::Client>,
-    /// The latest time at which a full-sized part began that has since arrived.
+    /// The latest start time among the full-sized parts that were uploaded successfully.
     last_arrived_start: Mutex<Instant>,
 }
 
@@ -141,8 +141,8 @@ impl LargeBodySender {
     }
 }
 
-/// Converts an error, without its URL, which may hold a secret. The library retries an interrupted request if it is idempotent, as every
-/// upload is.
+/// Converts an error, without its URL, which may hold a secret. `object_store` retries an interrupted request if it is idempotent, as
+/// every upload is.
 fn failed(err: reqwest::Error) -> HttpError {
     let kind = if err.is_builder() { HttpErrorKind::Unknown } else { HttpErrorKind::Interrupted };
     HttpError::new(kind, err.without_url())
