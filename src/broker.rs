@@ -20,7 +20,7 @@ mod refusals;
 mod rollout;
 mod subnet;
 
-use std::{net::IpAddr, ops::Deref, sync::Arc, time::Instant};
+use std::{net::IpAddr, sync::Arc, time::Instant};
 
 use cluster::ClusterImage;
 use controller::active::Controller;
@@ -59,7 +59,9 @@ use crate::services::Services;
 pub(crate) const STOPPING: &str = "the node is shutting down";
 
 /// The state that request handlers share. It dereferences to its [`Host`].
+#[derive(derive_more::Deref)]
 pub(crate) struct Broker {
+    #[deref(forward)]
     pub(crate) host: Arc<Host>,
     pub(crate) services: Arc<Services>,
     membership: Membership,
@@ -85,14 +87,6 @@ pub(crate) struct Broker {
     refusals: Mutex<RefusalLog>,
     /// A warning for each advertised address that does not lead to this broker.
     pub(crate) address_warnings: Mutex<Vec<String>>,
-}
-
-impl Deref for Broker {
-    type Target = Host;
-
-    fn deref(&self) -> &Host {
-        &self.host
-    }
 }
 
 impl Broker {

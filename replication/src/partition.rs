@@ -85,17 +85,12 @@ pub use self::{leader_purge::LeaderPurge, mirroring::MirrorPosition, tiered_end:
 use crate::{admission::AdmissionRules, refused_batches::RefusedBatches};
 
 /// The identity of a partition: its topic's name and id, and its index.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, derive_more::Display)]
+#[display("{topic}-{index}")]
 pub struct PartitionName {
     pub topic: Arc<str>,
     pub topic_id: Uuid,
     pub index: i32,
-}
-
-impl std::fmt::Display for PartitionName {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}-{}", self.topic, self.index)
-    }
 }
 
 /// A topic's configuration, as a partition uses it.

@@ -86,7 +86,7 @@ const IDLE_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(24 * 3600);
 const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason why a connection has ended, other than by an end of stream between requests.
-#[derive(Debug)]
+#[derive(Debug, derive_more::From)]
 enum CloseReason {
     /// The broker closes the connection for this reason, such as an invalid request.
     ByBroker(String),
@@ -96,13 +96,8 @@ enum CloseReason {
     Disconnected,
     /// The peer is a client, and its connection exceeds the connection limits.
     Refused,
+    #[from]
     Io(io::Error),
-}
-
-impl From<io::Error> for CloseReason {
-    fn from(err: io::Error) -> Self {
-        Self::Io(err)
-    }
 }
 
 /// The state of one accepted connection. Its task owns it, so nothing here needs a lock.

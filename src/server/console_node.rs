@@ -1,6 +1,6 @@
 //! The broker as the console sees it.
 
-use std::{fmt, io, pin::Pin, sync::Arc};
+use std::{io, pin::Pin, sync::Arc};
 
 use axum::http;
 use bytes::Bytes;
@@ -22,6 +22,8 @@ type LogIn = Box<
     dyn Fn(HttpVisitor, Option<HttpCredentials>) -> BoxFuture<'static, Option<Login>> + Send + Sync,
 >;
 
+#[derive(derive_more::Debug)]
+#[debug("broker {}", broker.node_id())]
 pub(crate) struct ConsoleNode {
     broker: Arc<Broker>,
     listener: HttpListener,
@@ -122,12 +124,6 @@ impl BrokerNode for ConsoleNode {
             };
             served.await.unwrap_or_else(|err| err.response())
         })
-    }
-}
-
-impl fmt::Debug for ConsoleNode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "broker {}", self.broker.node_id())
     }
 }
 

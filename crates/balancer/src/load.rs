@@ -3,7 +3,7 @@
 //! The active controller requests reports only while it needs them, in its responses to heartbeats. A report travels in a request of its
 //! own, because fencing depends on heartbeats.
 
-use std::{cmp::Reverse, collections::BTreeMap, fmt, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use bytes::{Buf, BufMut, Bytes};
 use cluster::PartitionKey;
@@ -41,7 +41,14 @@ pub struct LoadReport {
 }
 
 /// The folder of a log that belongs to no replica.
-#[derive(Debug, Clone, PartialEq, Eq)]
+///
+/// Its text is the end of a sentence that begins with "the broker keeps".
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display(
+    "a stray log of {}, which may have the only copy of its records. If you no longer need them, run on that node: rm -r '{}'",
+    format_size(self.size_bytes),
+    path.replace('\'', r"'\''")
+)]
 pub struct StrayLog {
     path: String,
     size_bytes: u64,
@@ -196,18 +203,6 @@ impl LoadReport {
 impl StrayLog {
     pub fn new(path: String, size_bytes: u64) -> Self {
         Self { path, size_bytes }
-    }
-}
-
-/// Writes the end of a sentence that begins with "the broker keeps".
-impl fmt::Display for StrayLog {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "a stray log of {}, which may have the only copy of its records. If you no longer need them, run on that node: rm -r '{}'",
-            format_size(self.size_bytes),
-            self.path.replace('\'', r"'\''")
-        )
     }
 }
 

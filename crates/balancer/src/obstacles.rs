@@ -8,17 +8,25 @@ use crate::status::BrokerState;
 const NAMED_MAX: usize = 5;
 
 /// An aim of the balancer that an obstacle can block.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub(crate) enum BalancerGoal {
+    #[display("The replication factor cannot become {_0}")]
     Factor(usize),
     /// The decommission of the broker with this id.
+    #[display("Broker {_0} cannot be emptied")]
     Decommission(i32),
+    #[display("The replicas of the dead broker {_0} cannot be replaced")]
     Replace(i32),
+    #[display("Replicas cannot be spread over more racks")]
     Racks,
+    #[display("The disks of broker {_0} stay above sordini.balancer.disk.max.percent")]
     DiskLimit(i32),
+    #[display("Leaders are not in the first of sordini.leader.racks")]
     LeaderRacks,
+    #[display("Balancing waits")]
     Even,
     /// The end of the moves in progress.
+    #[display("Moves that have begun cannot go on")]
     Moves,
 }
 
@@ -80,27 +88,6 @@ impl Obstacles {
     ) -> Vec<String> {
         let meant = self.0.iter().filter(|((goal, cause), _)| is_meant(*goal, *cause));
         meant.map(|((goal, cause), partitions)| format!("{goal}: {cause}{partitions}.")).collect()
-    }
-}
-
-impl fmt::Display for BalancerGoal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Factor(factor) => write!(f, "The replication factor cannot become {factor}"),
-            Self::Decommission(id) => write!(f, "Broker {id} cannot be emptied"),
-            Self::Replace(id) => {
-                write!(f, "The replicas of the dead broker {id} cannot be replaced")
-            }
-            Self::Racks => f.write_str("Replicas cannot be spread over more racks"),
-            Self::DiskLimit(id) => {
-                write!(f, "The disks of broker {id} stay above sordini.balancer.disk.max.percent")
-            }
-            Self::LeaderRacks => {
-                f.write_str("Leaders are not in the first of sordini.leader.racks")
-            }
-            Self::Even => f.write_str("Balancing waits"),
-            Self::Moves => f.write_str("Moves that have begun cannot go on"),
-        }
     }
 }
 

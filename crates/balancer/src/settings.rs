@@ -1,7 +1,5 @@
 //! The settings `sordini.balancer.*` and `sordini.leader.racks`.
 
-use std::fmt;
-
 use cluster::{ClusterImage, ResourceKind};
 use regex::{Regex, RegexBuilder};
 
@@ -9,7 +7,8 @@ use regex::{Regex, RegexBuilder};
 pub const LEADER_RACKS: &str = "sordini.leader.racks";
 
 /// The work that the balancer does without an operator's request. A mode includes those before it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub enum BalancerMode {
     Off,
     /// The balancer replaces dead brokers, spreads replicas over racks and relieves full disks.
@@ -89,16 +88,6 @@ impl BalancerSettings {
 
     pub(crate) fn is_internal(&self, topic: &str) -> bool {
         self.internal_topics.iter().any(|it| it == topic)
-    }
-}
-
-impl fmt::Display for BalancerMode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Off => "off",
-            Self::Heal => "heal",
-            Self::Continuous => "continuous",
-        })
     }
 }
 

@@ -2,29 +2,36 @@
 //!
 //! Clients of other releases read these types as JSON, so a new field needs a default.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 use crate::ReplicaMove;
 
 /// A client's call to the balancer. The response is the [`BalancerStatus`] after the call.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+///
+/// Its text is an infinitive, such as "balance the cluster", and includes no name that a client has chosen.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "snake_case")]
 pub enum BalancerCall {
     /// Changes nothing.
+    #[display("describe the cluster")]
     Describe,
     /// Changes nothing. The status is what it would be after [`BalancerCall::Execute`], with up to `moves_max` planned moves.
+    #[display("plan a balancing")]
     Plan { moves_max: usize },
     /// Starts one balancing, whatever the mode.
+    #[display("balance the cluster")]
     Execute,
     /// Ends a requested balancing and all changes of replication factors, and cancels their moves.
+    #[display("cancel its moves")]
     Cancel,
     /// Moves all replicas off a broker. Without `ignores_racks` it is refused if a partition would be left in fewer racks.
+    #[display("decommission broker {id}")]
     Decommission { id: i32, ignores_racks: bool },
     /// The broker takes replicas again, and the moves off it are cancelled.
+    #[display("keep broker {id}")]
     Recommission { id: i32 },
     /// Changes the replication factor of topics. The whole call is refused if one of them cannot have the factor.
+    #[display("give {} topic(s) the replication factor {factor}", topics.len())]
     SetFactor { topics: Vec<String>, factor: usize },
 }
 
@@ -66,8 +73,11 @@ pub struct BrokerStatus {
     pub after: BrokerLoad,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display,
+)]
 #[serde(rename_all = "kebab-case")]
+#[display(rename_all = "lowercase")]
 pub enum BrokerState {
     /// The broker runs and has reported its load. Only such a broker gets replicas.
     Active,
@@ -129,36 +139,6 @@ impl BrokerStatus {
     pub fn disk_share(&self, load: &BrokerLoad) -> Option<f64> {
         let used = self.other_bytes.saturating_add(load.size_bytes);
         (0 < self.total_bytes).then(|| used as f64 / self.total_bytes as f64)
-    }
-}
-
-/// Writes the call as an infinitive, such as "balance the cluster". It includes no name that a client has chosen.
-impl fmt::Display for BalancerCall {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Describe => f.write_str("describe the cluster"),
-            Self::Plan { .. } => f.write_str("plan a balancing"),
-            Self::Execute => f.write_str("balance the cluster"),
-            Self::Cancel => f.write_str("cancel its moves"),
-            Self::Decommission { id, .. } => write!(f, "decommission broker {id}"),
-            Self::Recommission { id } => write!(f, "keep broker {id}"),
-            Self::SetFactor { topics, factor } => {
-                write!(f, "give {} topic(s) the replication factor {factor}", topics.len())
-            }
-        }
-    }
-}
-
-impl fmt::Display for BrokerState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Active => "active",
-            Self::Cordoned => "cordoned",
-            Self::Unsupported => "unsupported",
-            Self::Unreported => "unreported",
-            Self::Offline => "offline",
-            Self::Dead => "dead",
-        })
     }
 }
 

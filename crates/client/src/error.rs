@@ -7,7 +7,7 @@ use protocol::error::{self, ErrorCode};
 
 use crate::registry;
 
-#[derive(Debug)]
+#[derive(Debug, derive_more::From)]
 pub enum Error {
     /// A bootstrap server is not `host:port`.
     Address(String),
@@ -18,14 +18,17 @@ pub enum Error {
     /// A broker that was reached earlier accepts no connection now.
     Unreachable { node: i32, source: peer::Error },
     /// An open connection has failed, or the broker does not serve the request.
+    #[from]
     Peer(peer::Error),
     /// The cluster has no broker with this id.
     NoBroker(i32),
     /// A response has an error code.
+    #[from]
     Refused(BrokerError),
     /// A setting (`--command-config`) is invalid, or names a file that cannot be read.
     Setting(String),
     /// A request to the schema registry has failed.
+    #[from]
     Registry(registry::Error),
 }
 
@@ -34,24 +37,6 @@ pub enum Error {
 pub struct BrokerError {
     pub code: ErrorCode,
     pub message: Option<String>,
-}
-
-impl From<peer::Error> for Error {
-    fn from(err: peer::Error) -> Self {
-        Self::Peer(err)
-    }
-}
-
-impl From<BrokerError> for Error {
-    fn from(refusal: BrokerError) -> Self {
-        Self::Refused(refusal)
-    }
-}
-
-impl From<registry::Error> for Error {
-    fn from(err: registry::Error) -> Self {
-        Self::Registry(err)
-    }
 }
 
 impl Error {

@@ -8,7 +8,7 @@
 mod entries;
 mod pattern;
 
-use std::{collections::BTreeMap, fmt, ops::Deref, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -34,7 +34,9 @@ pub struct Mirror {
 }
 
 /// The settings by which a mirror reaches its source. `Debug` shows only the keys.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Default, PartialEq, Eq, Serialize, Deserialize, derive_more::From, derive_more::Deref,
+)]
 pub struct MirrorConnection(pub BTreeMap<String, String>);
 
 /// A topic that is or was a copy.
@@ -135,20 +137,6 @@ impl Mirror {
 impl MirroredTopic {
     pub fn is_mirroring(&self) -> bool {
         self.state == MirrorState::Mirroring
-    }
-}
-
-impl Deref for MirrorConnection {
-    type Target = BTreeMap<String, String>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.0
-    }
-}
-
-impl From<BTreeMap<String, String>> for MirrorConnection {
-    fn from(settings: BTreeMap<String, String>) -> Self {
-        Self(settings)
     }
 }
 

@@ -1,11 +1,10 @@
 //! The resources that configs belong to.
 
-use std::fmt;
-
 use protocol::records::metadata::ConfigRecord;
 
 /// The owner of a set of configs. Resources are ordered by kind first.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{kind:?} {name:?}")]
 pub struct ConfigResource {
     pub kind: ResourceKind,
     /// The empty name of a broker resource stands for the cluster-wide default.
@@ -38,12 +37,6 @@ impl ConfigResource {
     pub fn record(&self, name: &str, value: Option<String>) -> ConfigRecord {
         let resource_name = self.name.clone();
         ConfigRecord { resource_type: self.kind.id(), resource_name, name: name.to_owned(), value }
-    }
-}
-
-impl fmt::Display for ConfigResource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} {:?}", self.kind, self.name)
     }
 }
 

@@ -1,14 +1,17 @@
 //! Configuration errors, worded for the operator.
 
-use std::{fmt, io, path::PathBuf};
+use std::{io, path::PathBuf};
 
 use crate::settings::Problem;
 
 /// Why there is no [`Config`](crate::Config).
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub enum Error {
+    #[display("cannot read {}: {source}", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
+    #[display("{}:{line}: {reason}", path.display())]
     Malformed { path: PathBuf, line: usize, reason: &'static str },
+    #[display("{}", Vec::from_iter(_0.iter().map(Problem::to_string)).join("\n"))]
     Invalid(Vec<Problem>),
 }
 
@@ -17,23 +20,6 @@ pub enum Error {
 pub enum ConfigRefusal {
     InvalidConfig(String),
     InvalidRequest(String),
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Error::Unreadable { path, source } => {
-                write!(f, "cannot read {}: {source}", path.display())
-            }
-            Error::Malformed { path, line, reason } => {
-                write!(f, "{}:{line}: {reason}", path.display())
-            }
-            Error::Invalid(problems) => {
-                let lines: Vec<String> = problems.iter().map(Problem::to_string).collect();
-                f.write_str(&lines.join("\n"))
-            }
-        }
-    }
 }
 
 impl std::error::Error for Error {}

@@ -57,9 +57,7 @@ impl ReplicaFetchConfig {
             quota_window: (Duration::from_secs(span), read.size("replication.quota.window.num")),
         }
     }
-}
 
-impl ReplicaFetchConfig {
     /// A throttle that measures a rate of replication.
     pub fn throttle(&self) -> ReplicationQuota {
         let (span, spans_max) = self.quota_window;

@@ -80,28 +80,43 @@ pub enum Update {
 }
 
 /// The valid values of a key, within its kind.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, derive_more::Display)]
 pub enum Valid {
+    #[display("anything")]
     Any,
+    #[display("at least {_0}")]
     AtLeast(i64),
+    #[display("{_0} to {_1}")]
     Between(i64, i64),
     /// gzip's levels are 1 to 9, and -1 for "the codec's own default".
+    #[display("{_0} to {_1}, or {_2}")]
     BetweenOr(i64, i64, i64),
+    #[display("any text that is not empty")]
     NonEmpty,
+    #[display("one of {}", _0.join(", "))]
     OneOf(&'static [&'static str]),
+    #[display("one of {} (case does not matter)", _0.join(", "))]
     OneOfAnyCase(&'static [&'static str]),
+    #[display("at least one item, separated by commas")]
     NonEmptyList,
+    #[display("any of {}, separated by commas", _0.join(", "))]
     ListOf(&'static [&'static str]),
+    #[display("one or more of {}, separated by commas", _0.join(", "))]
     NonEmptyListOf(&'static [&'static str]),
     /// `*` or `partition:broker,...`
+    #[display("* or partition:broker,partition:broker,...")]
     ThrottledReplicas,
     /// `id@host:port,...`
+    #[display("id@host:port,id@host:port,...")]
     Voters,
     /// `host:port,...`
+    #[display("host:port,host:port,...")]
     Servers,
     /// `latest`, `earliest` or `by_duration:` and an ISO 8601 duration.
+    #[display("[latest, earliest, by_duration:PnDTnHnMn.nS]")]
     OffsetReset,
     /// An address to listen on, or nothing.
+    #[display("an IP address and a port as in 0.0.0.0:PORT, or nothing")]
     Address,
 }
 
@@ -322,34 +337,6 @@ impl fmt::Display for Value {
                     }
                     _ => f.write_str(&text),
                 }
-            }
-        }
-    }
-}
-
-impl fmt::Display for Valid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Valid::Any => f.write_str("anything"),
-            Valid::AtLeast(min) => write!(f, "at least {min}"),
-            Valid::Between(min, max) => write!(f, "{min} to {max}"),
-            Valid::BetweenOr(min, max, other) => write!(f, "{min} to {max}, or {other}"),
-            Valid::NonEmpty => f.write_str("any text that is not empty"),
-            Valid::OneOf(names) => write!(f, "one of {}", names.join(", ")),
-            Valid::OneOfAnyCase(names) => {
-                write!(f, "one of {} (case does not matter)", names.join(", "))
-            }
-            Valid::NonEmptyList => f.write_str("at least one item, separated by commas"),
-            Valid::ListOf(names) => write!(f, "any of {}, separated by commas", names.join(", ")),
-            Valid::NonEmptyListOf(names) => {
-                write!(f, "one or more of {}, separated by commas", names.join(", "))
-            }
-            Valid::ThrottledReplicas => f.write_str("* or partition:broker,partition:broker,..."),
-            Valid::Voters => f.write_str("id@host:port,id@host:port,..."),
-            Valid::Servers => f.write_str("host:port,host:port,..."),
-            Valid::OffsetReset => f.write_str("[latest, earliest, by_duration:PnDTnHnMn.nS]"),
-            Valid::Address => {
-                f.write_str("an IP address and a port as in 0.0.0.0:PORT, or nothing")
             }
         }
     }

@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    fmt,
     net::{Ipv4Addr, SocketAddr},
     sync::LazyLock,
 };
@@ -18,7 +17,8 @@ use crate::{
 pub(super) const METRICS_LISTENER: &str = "sordini.metrics.listener";
 
 /// One entry of `listeners` or `advertised.listeners`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{name}://{}", protocol::address::host_and_port(host, self.port.into()))]
 pub struct Listener {
     /// In upper case, as Kafka compares and shows listener names.
     pub name: String,
@@ -29,7 +29,8 @@ pub struct Listener {
     pub port: u16,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum Protocol {
     Plaintext,
     Ssl,
@@ -65,24 +66,6 @@ impl Protocol {
             "SASL_SSL" => Some(Protocol::SaslSsl),
             _ => None,
         }
-    }
-}
-
-impl fmt::Display for Protocol {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Protocol::Plaintext => "PLAINTEXT",
-            Protocol::Ssl => "SSL",
-            Protocol::SaslPlaintext => "SASL_PLAINTEXT",
-            Protocol::SaslSsl => "SASL_SSL",
-        })
-    }
-}
-
-impl fmt::Display for Listener {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let address = protocol::address::host_and_port(&self.host, self.port.into());
-        write!(f, "{}://{address}", self.name)
     }
 }
 

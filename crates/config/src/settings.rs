@@ -18,31 +18,21 @@ use crate::{
 };
 
 /// Where a value came from.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum Origin {
     /// A default of sordini that is not Apache Kafka's.
+    #[display("built in")]
     BuiltIn,
-    File {
-        path: PathBuf,
-        line: usize,
-    },
+    #[display("{}:{line}", path.display())]
+    File { path: PathBuf, line: usize },
     /// The variable's name.
+    #[display("env {_0}")]
     Environment(String),
+    #[display("--override")]
     Override,
     /// Set while the cluster runs, for this broker or for all.
+    #[display("dynamic")]
     Dynamic,
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Origin::BuiltIn => f.write_str("built in"),
-            Origin::File { path, line } => write!(f, "{}:{line}", path.display()),
-            Origin::Environment(variable) => write!(f, "env {variable}"),
-            Origin::Override => f.write_str("--override"),
-            Origin::Dynamic => f.write_str("dynamic"),
-        }
-    }
 }
 
 #[derive(Debug, Clone)]
@@ -57,7 +47,9 @@ impl Setting {
     }
 }
 
-#[derive(Clone, Default)]
+/// `Debug` shows no value, because some are passwords.
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("Settings {{ .. }}")]
 pub(super) struct Settings {
     /// The static configuration, read at startup.
     pub(super) fixed: BTreeMap<String, Setting>,
@@ -106,13 +98,6 @@ pub(super) const FLUSH_SINGLE_REPLICA: &str = "sordini.log.flush.single.replica"
 
 /// The list for Java.
 pub(super) const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
-
-/// Passwords are among them.
-impl fmt::Debug for Settings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Settings").finish_non_exhaustive()
-    }
-}
 
 impl Settings {
     pub(super) fn new(fixed: BTreeMap<String, Setting>) -> Settings {

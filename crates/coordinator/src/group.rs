@@ -25,6 +25,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use kafka_protocol::messages::{self, GroupId};
 use protocol::{
     compression::Compression,
     error::{DecodeError, ErrorCode},
@@ -136,6 +137,24 @@ macro_rules! any_type {
             Group::Share($group) => $body,
             Group::Streams($group) => $body,
         }
+    };
+}
+
+/// Describes the requested groups of one kind, and refuses the others. The responses for consumer, share and streams groups have the same
+/// fields, in types of their own, which are in the module `$parts`.
+macro_rules! describe {
+    ($coordinator:ident, $ids:ident, $kind:ident, $parts:ident, $env:ident) => {
+        Vec::from_iter($ids.0.iter().map(|group_id| {
+            let refusal = match $coordinator.groups.get(group_id) {
+                Some(Group::$kind(group)) => return group.described(group_id, $env),
+                Some(_) => refusal::not_of_kind(GroupKind::$kind, group_id),
+                None => refusal::not_found("Group", group_id),
+            };
+            messages::$parts::DescribedGroup::default()
+                .with_group_id(GroupId(group_id.to_string().into()))
+                .with_error_code(refusal.code.code())
+                .with_error_message(Some(refusal.message.into()))
+        }))
     };
 }
 
@@ -323,16 +342,21 @@ impl StateMachine for GroupCoordinator {
                 self.consumer_heartbeat(ticket, heartbeat, env)
             }
             GroupRequest::Resolved(resolution) => self.resolved(ticket, resolution, env),
-            GroupRequest::ConsumerDescribe(group_ids) => {
-                self.consumer_describe(ticket, &group_ids, env)
+            GroupRequest::ConsumerDescribe(ids) => {
+                let groups = describe!(self, ids, Consumer, consumer_group_describe_response, env);
+                Effects::respond(ticket, Ok(GroupResponse::ConsumerDescribe(groups)))
             }
             GroupRequest::ShareHeartbeat(heartbeat) => self.share_heartbeat(ticket, heartbeat, env),
-            GroupRequest::ShareDescribe(group_ids) => self.share_describe(ticket, &group_ids, env),
+            GroupRequest::ShareDescribe(ids) => {
+                let groups = describe!(self, ids, Share, share_group_describe_response, env);
+                Effects::respond(ticket, Ok(GroupResponse::ShareDescribe(groups)))
+            }
             GroupRequest::StreamsHeartbeat(heartbeat) => {
                 self.streams_heartbeat(ticket, heartbeat, env)
             }
-            GroupRequest::StreamsDescribe(group_ids) => {
-                self.streams_describe(ticket, &group_ids, env)
+            GroupRequest::StreamsDescribe(ids) => {
+                let groups = describe!(self, ids, Streams, streams_group_describe_response, env);
+                Effects::respond(ticket, Ok(GroupResponse::StreamsDescribe(groups)))
             }
             GroupRequest::ShareInitialized(states) => self.share_initialized(ticket, &states, env),
             GroupRequest::ShareStates(group) => self.share_states(ticket, &group.0),

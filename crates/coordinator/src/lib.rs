@@ -99,6 +99,8 @@ pub struct Effects<M: StateMachine> {
 }
 
 /// A callback that runs after an append succeeds or fails, and updates state that is not in the log.
+#[derive(derive_more::Debug)]
+#[debug("AfterAppend")]
 pub struct AfterAppend<M: StateMachine>(Box<AfterAppendFn<M>>);
 
 type AfterAppendFn<M> =
@@ -124,12 +126,6 @@ impl<M: StateMachine> AfterAppend<M> {
         env: &mut Env<'_>,
     ) -> Vec<(Ticket, RequestResult<M>)> {
         (self.0)(machine, written, env)
-    }
-}
-
-impl<M: StateMachine> fmt::Debug for AfterAppend<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("AfterAppend")
     }
 }
 

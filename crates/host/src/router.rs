@@ -13,7 +13,6 @@ mod pool;
 mod requests;
 
 use std::{
-    fmt,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -55,15 +54,21 @@ pub struct Router {
 }
 
 /// The destination of a request.
-#[derive(Clone, Copy)]
+///
+/// Its text names the node at the start of a sentence.
+#[derive(Clone, Copy, derive_more::Display)]
 pub enum Route<'a> {
     /// A partition's leader. The route is lost when another broker leads the partition, or none does.
+    #[display("Broker {}", _0.id)]
     Leader(&'a LeaderClient<'a>),
     /// A broker. The route is lost when it is fenced or registers again.
+    #[display("Broker {_0}")]
     Broker(i32),
     /// The active controller. The route is lost when another controller is active, or none is.
+    #[display("The active controller")]
     Controller(&'a ControllerLocation),
     /// A controller at this `host:port`, active or not. The route is never lost.
+    #[display("The controller at {_0}")]
     Voter(&'a str),
 }
 
@@ -294,18 +299,6 @@ pub fn only<T>(
 ) -> Result<T, ErrorCode> {
     let result = results.next().ok_or(ErrorCode::UnknownServerError)?;
     check(code(&result)).map(|()| result)
-}
-
-/// Names the route's node at the start of a sentence.
-impl fmt::Display for Route<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Leader(leader) => write!(f, "Broker {}", leader.id),
-            Self::Broker(id) => write!(f, "Broker {id}"),
-            Self::Controller(_) => f.write_str("The active controller"),
-            Self::Voter(address) => write!(f, "The controller at {address}"),
-        }
-    }
 }
 
 impl Error {

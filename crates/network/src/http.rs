@@ -11,7 +11,8 @@ use security::tls;
 use crate::stream::{ConnectionSecurity, Stream};
 
 /// An `http:` or `https:` URL without credentials.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("{self}")]
 pub struct Url {
     uri: Uri,
     /// The server's address, as `host:port`.
@@ -131,11 +132,5 @@ impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = self.uri.scheme_str().unwrap_or_default();
         write!(f, "{scheme}://{}{}", self.authority(), self.uri.path())
-    }
-}
-
-impl fmt::Debug for Url {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }

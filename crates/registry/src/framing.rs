@@ -8,7 +8,7 @@
 //! These bytes are the value of the last header `__key_schema_id` or `__value_schema_id`. Without such a header they are a prefix
 //! of the payload.
 
-use std::{fmt, ops::Deref};
+use std::ops::Deref;
 
 use prost::encoding::{decode_varint, encode_varint};
 use uuid::Uuid;
@@ -22,14 +22,17 @@ const MAGIC_ID: u8 = 0;
 const MAGIC_GUID: u8 = 1;
 
 /// The part of a record that has a schema.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+///
+/// Its text is `key` or `value`, as at the end of a subject.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub enum RecordPart {
     Key,
     Value,
 }
 
 /// A record's reference to its schema.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, derive_more::Display)]
 pub enum SchemaId {
     /// An id, which is unique within a context.
     Id(i32),
@@ -174,25 +177,6 @@ impl Deref for MessageIndexes {
 
     fn deref(&self) -> &[u32] {
         &self.path[..self.count]
-    }
-}
-
-/// Writes `key` or `value`, as at the end of a subject.
-impl fmt::Display for RecordPart {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Key => "key",
-            Self::Value => "value",
-        })
-    }
-}
-
-impl fmt::Display for SchemaId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Id(id) => id.fmt(f),
-            Self::Guid(guid) => guid.fmt(f),
-        }
     }
 }
 

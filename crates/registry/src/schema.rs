@@ -2,7 +2,7 @@
 //!
 //! `indexes` is the path to a message of a Protobuf file. The other formats ignore it.
 
-use std::{fmt, str::FromStr};
+use std::str::FromStr;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use prost::Message;
@@ -17,7 +17,8 @@ use crate::{
 };
 
 /// The `schemaType` of the REST API.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, derive_more::Display)]
+#[display(rename_all = "UPPERCASE")]
 pub enum SchemaType {
     #[default]
     Avro,
@@ -29,16 +30,6 @@ impl SchemaType {
     /// Whether [`ParsedSchema::formatted`] knows this value of the parameter `format`.
     pub(crate) fn has_form(self, form: &str) -> bool {
         matches!((self, form), (Self::Avro, "resolved") | (Self::Protobuf, "serialized"))
-    }
-}
-
-impl fmt::Display for SchemaType {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Avro => "AVRO",
-            Self::Protobuf => "PROTOBUF",
-            Self::Json => "JSON",
-        })
     }
 }
 

@@ -7,10 +7,7 @@ mod map;
 pub(crate) mod references;
 mod replay;
 
-use std::{
-    fmt,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 use uuid::Uuid;
 
@@ -34,7 +31,8 @@ use crate::{
 const SKIPPED_ID_COUNT: i32 = 10_000;
 
 /// The subjects, schemas and settings of the registry. A clone takes constant time.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("State({counts:?})")]
 pub struct RegistryState {
     /// The subjects by qualified name, including those without versions, and the contexts that have a config or a mode.
     subjects: LargeMap<Arc<str>, Arc<Subject>>,
@@ -68,6 +66,8 @@ pub struct RegistryCounts {
 }
 
 /// The schema that an id stands for.
+#[derive(derive_more::Debug)]
+#[debug("Stored({id:?})")]
 pub struct StoredSchema {
     pub(crate) id: ContextualId,
     pub(crate) guid: Uuid,
@@ -399,17 +399,5 @@ impl StoredSchema {
             is_deleted: false,
             unknown: JsonFields::default(),
         }
-    }
-}
-
-impl fmt::Debug for RegistryState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("State").field(&self.counts).finish()
-    }
-}
-
-impl fmt::Debug for StoredSchema {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Stored").field(&self.id).finish()
     }
 }

@@ -121,7 +121,14 @@ codes! {
 }
 
 /// One ACL entry, which allows or denies a principal an operation on some resources.
-#[derive(Debug, Clone, PartialEq, Eq)]
+///
+/// Its text is that of Apache Kafka's log.
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display(
+    "StandardAcl(resourceType={resource_type}, resourceName={name}, patternType={pattern_type}, principal={principal}, host={}, \
+     operation={operation}, permissionType={permission})",
+    self.host()
+)]
 pub struct Acl {
     pub resource_type: ResourceType,
     pub pattern_type: PatternType,
@@ -167,23 +174,6 @@ impl Acl {
     /// Whether the entry names a range of addresses (KIP-1276).
     pub fn has_range(&self) -> bool {
         self.hosts.is_range()
-    }
-}
-
-/// Formats an entry as Apache Kafka's log shows it.
-impl fmt::Display for Acl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "StandardAcl(resourceType={}, resourceName={}, patternType={}, principal={}, host={}, operation={}, permissionType={})",
-            self.resource_type,
-            self.name,
-            self.pattern_type,
-            self.principal,
-            self.host(),
-            self.operation,
-            self.permission
-        )
     }
 }
 

@@ -1,15 +1,14 @@
 //! The principal, which is a client's identity in Kafka: `User:alice`.
 
-use std::{
-    fmt,
-    sync::{Arc, LazyLock},
-};
+use std::sync::{Arc, LazyLock};
 
 /// The principal of clients that have not authenticated.
 static ANONYMOUS: LazyLock<Principal> = LazyLock::new(|| Principal::user("ANONYMOUS"));
 
 /// A client's identity, as ACLs and quotas refer to it: a type and a name, both case-sensitive. It is cheap to clone.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Debug, derive_more::Display)]
+#[debug("{text}")]
+#[display("{text}")]
 pub struct Principal {
     text: Arc<str>,
     name_at: usize,
@@ -49,18 +48,6 @@ impl Principal {
     /// Returns the form that ACLs use, such as `User:alice`.
     pub fn as_str(&self) -> &str {
         &self.text
-    }
-}
-
-impl fmt::Display for Principal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl fmt::Debug for Principal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 

@@ -11,12 +11,11 @@ pub mod plain;
 pub mod scram;
 pub mod verifier;
 
-use std::fmt;
-
 use aws_lc_rs::{constant_time, digest};
 
 /// A SASL mechanism. As in Kafka, names are case-sensitive.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{}", self.name())]
 pub enum SaslMechanism {
     Plain,
     Scram(scram::ScramHash),
@@ -50,14 +49,9 @@ impl SaslMechanism {
     }
 }
 
-impl fmt::Display for SaslMechanism {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
 /// A password, a token or another secret. Neither logs nor errors show it.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("[hidden]")]
 pub struct Secret(String);
 
 impl Secret {
@@ -74,12 +68,6 @@ impl Secret {
     pub fn is(&self, text: &str) -> bool {
         let hash = |text: &str| digest::digest(&digest::SHA256, text.as_bytes());
         constant_time::verify_slices_are_equal(hash(&self.0).as_ref(), hash(text).as_ref()).is_ok()
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("[hidden]")
     }
 }
 

@@ -2,8 +2,6 @@
 //!
 //! A token's password is derived from its id and a secret that all nodes have (`delegation.token.secret.key`), so it is never stored.
 
-use std::fmt;
-
 use aws_lc_rs::{constant_time, hmac};
 use base64::{Engine, engine::general_purpose::STANDARD};
 
@@ -13,7 +11,8 @@ use crate::sasl::{
 };
 
 /// The key from which the passwords of tokens are derived.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("[hidden]")]
 pub struct DelegationTokenKey(hmac::Key);
 
 impl DelegationTokenKey {
@@ -48,12 +47,6 @@ pub fn to_text(hmac: &[u8]) -> String {
 
 pub fn from_text(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text).ok()
-}
-
-impl fmt::Debug for DelegationTokenKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("[hidden]")
-    }
 }
 
 #[cfg(test)]

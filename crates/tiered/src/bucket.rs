@@ -46,6 +46,8 @@ const LISTED_MAX: usize = 1000;
 type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// A bucket or a directory, with the cache of its downloads.
+#[derive(derive_more::Debug)]
+#[debug("Bucket({:?})", _0.settings)]
 pub struct Bucket(Arc<BucketInner>);
 
 /// The parts of a bucket that downloads keep using after their caller is gone.
@@ -95,7 +97,8 @@ pub struct AuxState {
 }
 
 /// One of a segment's objects. `Display` gives its name.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{name}")]
 pub struct BucketObject {
     pub segment_id: Uuid,
     name: ObjectName,
@@ -282,21 +285,9 @@ impl BucketInner {
     }
 }
 
-impl fmt::Debug for Bucket {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Bucket").field(&self.0.settings).finish()
-    }
-}
-
 impl Error {
     fn damaged(name: &ObjectName, why: impl fmt::Display) -> Error {
         Error::Damaged(format!("the object {name} is damaged: {why}"))
-    }
-}
-
-impl fmt::Display for BucketObject {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.name.fmt(f)
     }
 }
 

@@ -47,6 +47,8 @@ const SPARE_BYTES: u64 = 16 << 20;
 type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// The remote segments of all partitions that the applied records name.
+#[derive(derive_more::Debug)]
+#[debug("Index {{ dir: {dir:?}, .. }}")]
 pub struct RemoteIndex {
     dir: PathBuf,
     /// Only [`RemoteIndex::rebuild`] and [`RemoteIndex::close`] take the write lock.
@@ -336,12 +338,6 @@ impl RemoteIndex {
             }),
             _ => Err(closed()),
         }
-    }
-}
-
-impl fmt::Debug for RemoteIndex {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Index").field("dir", &self.dir).finish_non_exhaustive()
     }
 }
 

@@ -69,17 +69,13 @@ pub struct Relocation {
 }
 
 /// The reason why a replica stays in its directory.
+#[derive(derive_more::From)]
 enum RelocationError {
     Cancelled,
     /// The original was truncated, so the copy may have records that the original no longer has.
     Diverged,
+    #[from]
     Failed(Error),
-}
-
-impl From<Error> for RelocationError {
-    fn from(err: Error) -> Self {
-        Self::Failed(err)
-    }
 }
 
 impl Relocations {

@@ -13,7 +13,6 @@ mod loader;
 
 use std::{
     collections::HashMap,
-    fmt,
     panic::{self, AssertUnwindSafe},
     sync::{
         Arc,
@@ -54,6 +53,8 @@ const RECORD_SHOWN_MAX: usize = 200;
 /// The value of `wake_at` while no shard has a deadline.
 const NEVER: i64 = i64::MAX;
 
+#[derive(derive_more::Debug)]
+#[debug("CoordinatorRuntime({topic})")]
 pub struct CoordinatorRuntime<M: StateMachine> {
     topic: &'static str,
     host: Arc<Host>,
@@ -129,12 +130,6 @@ pub struct ShardCounts {
 struct ShardReply<M: StateMachine> {
     response: RequestResult<M>,
     after: Option<AppendedBatch>,
-}
-
-impl<M: StateMachine> fmt::Debug for CoordinatorRuntime<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "CoordinatorRuntime({})", self.topic)
-    }
 }
 
 impl<M: StateMachine> CoordinatorRuntime<M> {

@@ -24,7 +24,6 @@ mod writer;
 
 use std::{
     net::IpAddr,
-    ops::Deref,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -93,8 +92,9 @@ pub struct SchemaRegistry {
 }
 
 /// The state after a part of the committed log.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Deref)]
 pub struct RegistrySnapshot {
+    #[deref]
     state: RegistryState,
     /// The id of the registry's topic, or nil while it does not exist.
     topic_id: Uuid,
@@ -201,14 +201,6 @@ impl SchemaRegistry {
     /// Returns the time since this broker last had all committed records, or `None` before the first complete read.
     pub fn age(&self) -> Option<Duration> {
         self.reader.current_at().map(|at| at.elapsed())
-    }
-}
-
-impl Deref for RegistrySnapshot {
-    type Target = RegistryState;
-
-    fn deref(&self) -> &RegistryState {
-        &self.state
     }
 }
 

@@ -30,17 +30,13 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 type SnapshotDecision = (Arc<RegistrySnapshot>, RestDecision);
 
 /// The reason why an attempt to write has no response.
+#[derive(derive_more::From)]
 pub(super) enum RegistryWriteError {
     /// Nothing was appended.
+    #[from]
     NotAppended(ErrorCode),
     /// The records may be committed, now or later.
     Uncertain(rest::Error),
-}
-
-impl From<ErrorCode> for RegistryWriteError {
-    fn from(code: ErrorCode) -> Self {
-        Self::NotAppended(code)
-    }
 }
 
 impl SchemaRegistry {

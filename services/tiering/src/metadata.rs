@@ -45,15 +45,11 @@ struct IndexReplica<'a> {
 }
 
 /// Why one attempt to read or write the metadata topic has failed.
+#[derive(derive_more::From)]
 enum MetadataFailure {
+    #[from]
     Refused(ErrorCode),
     Index(Error),
-}
-
-impl From<ErrorCode> for MetadataFailure {
-    fn from(code: ErrorCode) -> Self {
-        Self::Refused(code)
-    }
 }
 
 impl Tiering {

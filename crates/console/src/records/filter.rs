@@ -14,7 +14,7 @@
 
 mod parser;
 
-use std::{fmt, ops::Range};
+use std::ops::Range;
 
 use memchr::memmem::Finder;
 use protocol::{partitioner, record::RecordView};
@@ -33,7 +33,8 @@ pub struct RecordFilter {
 }
 
 /// The reason why a text is not a valid filter.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{message}")]
 pub struct FilterError {
     /// The wrong bytes of the text, on boundaries of characters. The range is empty where something is missing.
     pub place: Range<usize>,
@@ -192,12 +193,6 @@ impl<'a> CandidateRecord<'a> {
             None => test.holds(None, &[], &self.budget),
             Some(_) => named.any(|value| test.holds(value.as_ref(), &[], &self.budget)),
         }
-    }
-}
-
-impl fmt::Display for FilterError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
     }
 }
 

@@ -23,6 +23,8 @@ const SIZE_MAX: usize = 1 << 20;
 /// The states of the NFA that all patterns may visit in one record.
 const STEPS_MAX: usize = 1 << 24;
 
+#[derive(derive_more::Debug)]
+#[debug("{regex:?}")]
 pub(super) struct BoundedRegex {
     regex: Regex,
     dfa: DFA,
@@ -93,12 +95,6 @@ impl BoundedRegex {
 
     fn state_count(&self) -> usize {
         self.dfa.get_nfa().states().len()
-    }
-}
-
-impl fmt::Debug for BoundedRegex {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.regex.fmt(f)
     }
 }
 

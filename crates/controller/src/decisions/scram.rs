@@ -33,17 +33,12 @@ pub struct CredentialChange {
     pub new: Option<NewCredential>,
 }
 
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("[hidden]")]
 pub struct NewCredential {
     pub iterations: i32,
     pub salt: Bytes,
     pub salted_password: Bytes,
-}
-
-impl std::fmt::Debug for NewCredential {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("[hidden]")
-    }
 }
 
 /// The result for each user.

@@ -14,7 +14,7 @@
 //! then none of Kafka's records is changed. Kafka ignores the journal, so it can open the directory again. If it writes to the log, the
 //! next start repeats the takeover. For several voters, see [`super::migration::takeover`].
 
-use std::{collections::BTreeMap, fmt, path::Path, sync::Arc};
+use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 use cluster::{ClusterImage, METADATA_VERSION};
 use network::clock::now;
@@ -55,31 +55,23 @@ pub(super) const REVERTING: &str = "raft.reverting";
 pub(super) const RECOVERING: &str = ".sordini_recovering";
 
 /// The state that a controller finds in its directory at startup. `Display` gives the log message for the operator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum FoundMetadata {
     /// The directory has no metadata, so a new cluster starts.
+    #[display("found no metadata: starting a new cluster")]
     New,
     /// `kafka-storage format` has prepared the directory: the cluster starts as formatted.
+    #[display("found a formatted directory: starting the cluster as formatted")]
     Formatted,
     /// The directory has metadata that sordini wrote, so the node resumes.
+    #[display("found the metadata of this node")]
     Ours,
     /// The directory has metadata that Apache Kafka wrote, so sordini takes it over.
+    #[display(
+        "found the metadata of an Apache Kafka node: taking it over. A journal (raft.journal) is added beside its log in one step, and \
+         the log continues where it ends. No file of Apache Kafka's is removed, and it can open the directory again"
+    )]
     Kafkas,
-}
-
-impl fmt::Display for FoundMetadata {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            FoundMetadata::New => "found no metadata: starting a new cluster",
-            FoundMetadata::Formatted => "found a formatted directory: starting the cluster as formatted",
-            FoundMetadata::Ours => "found the metadata of this node",
-            FoundMetadata::Kafkas => {
-                "found the metadata of an Apache Kafka node: taking it over. A journal (raft.journal) is \
-                 added beside its log in one step, and the log continues where it ends. No file of \
-                 Apache Kafka's is removed, and it can open the directory again"
-            }
-        })
-    }
 }
 
 /// Inspects `log_dir` without changing it.

@@ -4,7 +4,7 @@
 //!   which follow from the entry's position and term.
 //! - A term has at most one leader (openraft's `leader_id_std`), because the term is the leader epoch.
 
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use openraft::{BasicNode, impls::leader_id_std::LeaderId, type_config::alias};
@@ -39,7 +39,11 @@ pub(crate) const NO_VOTE: Vote =
     Vote { leader_id: LeaderId { term: 0, voted_for: -1 }, committed: false };
 
 /// Concatenated record batches, with offsets counted from 0.
-#[derive(Clone, PartialEq, Eq)]
+///
+/// Its text has only the size, because openraft can log entries, and their records hold passwords.
+#[derive(Clone, PartialEq, Eq, derive_more::Debug, derive_more::Display)]
+#[debug("EntryBatches({} bytes)", _0.len())]
+#[display("{self:?}")]
 pub(crate) struct EntryBatches(pub(crate) Bytes);
 
 /// The end of a metadata log, as Apache Kafka's voters compare it: the later epoch wins, and then the longer log.
@@ -68,19 +72,6 @@ impl EntryBatches {
             0 <= epoch && u64::try_from(epoch) != Ok(term)
         };
         Ok((!batches.iter().any(is_of_other_term)).then_some(batches))
-    }
-}
-
-/// Writes only the size, because openraft can log entries, and their records hold passwords.
-impl fmt::Debug for EntryBatches {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "EntryBatches({} bytes)", self.0.len())
-    }
-}
-
-impl fmt::Display for EntryBatches {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self, f)
     }
 }
 

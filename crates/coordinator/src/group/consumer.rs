@@ -39,7 +39,7 @@ use cluster::ClusterImage;
 use config::ConsumerGroupConfig;
 use protocol::{
     error::ErrorCode,
-    records::group::{ConsumerGroupMetadataValue, GroupRecord, TargetAssignmentMetadataValue},
+    records::group::{ConsumerGroupMetadataValue, GroupRecord},
 };
 use security::acl::access::RequestAccess;
 use uuid::Uuid;
@@ -392,10 +392,7 @@ fn target_record(group_id: &str, member_id: &str, target: &PartitionSet) -> Grou
 fn target_epoch_record(group_id: &str, epoch: i32, timestamp: i64) -> GroupRecord {
     GroupRecord::ConsumerGroupTargetAssignmentMetadata {
         key: group_key(group_id),
-        value: Some(TargetAssignmentMetadataValue {
-            assignment_epoch: epoch,
-            assignment_timestamp: timestamp,
-        }),
+        value: Some(members::target_epoch_value(epoch, timestamp)),
     }
 }
 

@@ -77,6 +77,10 @@ pub(super) fn target_of(target: &PartitionSet) -> TargetAssignmentMemberValue {
     TargetAssignmentMemberValue { topic_partitions: topics_of(target) }
 }
 
+pub(super) fn target_epoch_value(epoch: i32, timestamp: i64) -> TargetAssignmentMetadataValue {
+    TargetAssignmentMetadataValue { assignment_epoch: epoch, assignment_timestamp: timestamp }
+}
+
 /// Returns the epoch and the timestamp of a target assignment. For a tombstone, they are those of a new group.
 pub(super) fn target_epoch_of(value: Option<TargetAssignmentMetadataValue>) -> (i32, i64) {
     value.map_or((1, 0), |it| (it.assignment_epoch, it.assignment_timestamp))

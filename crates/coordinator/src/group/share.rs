@@ -21,8 +21,7 @@ use std::{
 use config::ShareGroupConfig;
 use protocol::records::group::{
     GroupRecord, MemberKey, ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataValue,
-    ShareGroupMetadataValue, ShareGroupStatePartitionMetadataValue, TargetAssignmentMetadataValue,
-    TopicPartitionsInfo,
+    ShareGroupMetadataValue, ShareGroupStatePartitionMetadataValue, TopicPartitionsInfo,
 };
 use uuid::Uuid;
 
@@ -313,10 +312,7 @@ fn epoch_record(group_id: &str, epoch: i32, metadata_hash: i64) -> GroupRecord {
 fn target_epoch_record(group_id: &str, epoch: i32, timestamp: i64) -> GroupRecord {
     GroupRecord::ShareGroupTargetAssignmentMetadata {
         key: group_key(group_id),
-        value: Some(TargetAssignmentMetadataValue {
-            assignment_epoch: epoch,
-            assignment_timestamp: timestamp,
-        }),
+        value: Some(members::target_epoch_value(epoch, timestamp)),
     }
 }
 

@@ -38,7 +38,6 @@ use protocol::{
     records::group::{
         GroupRecord, StreamsGroupMemberMetadataValue, StreamsGroupMetadataValue,
         StreamsGroupTargetAssignmentMemberValue, StreamsGroupTopologyValue,
-        TargetAssignmentMetadataValue,
     },
 };
 
@@ -372,10 +371,7 @@ fn metadata_record(group_id: &str, value: StreamsGroupMetadataValue) -> GroupRec
 fn target_epoch_record(group_id: &str, epoch: i32, timestamp: i64) -> GroupRecord {
     GroupRecord::StreamsGroupTargetAssignmentMetadata {
         key: group_key(group_id),
-        value: Some(TargetAssignmentMetadataValue {
-            assignment_epoch: epoch,
-            assignment_timestamp: timestamp,
-        }),
+        value: Some(members::target_epoch_value(epoch, timestamp)),
     }
 }
 

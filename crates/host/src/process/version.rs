@@ -1,10 +1,11 @@
 //! The version and the commit of this build. Only the program knows its commit, so that a commit makes no other crate compile again.
 
-use std::{fmt, sync::OnceLock};
+use std::sync::OnceLock;
 
 static BUILD: OnceLock<BuildInfo> = OnceLock::new();
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, derive_more::Display)]
+#[display("{version} (commit {commit})")]
 pub struct BuildInfo {
     /// The version, such as `0.5.0`, or `0.5.0+dev` for a build that comes after that release.
     pub version: &'static str,
@@ -24,12 +25,5 @@ impl BuildInfo {
 
     pub fn current() -> Self {
         BUILD.get().copied().unwrap_or(Self::UNKNOWN)
-    }
-}
-
-/// Writes a text such as `0.5.0 (commit 1a2b3c4d5e)`.
-impl fmt::Display for BuildInfo {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (commit {})", self.version, self.commit)
     }
 }

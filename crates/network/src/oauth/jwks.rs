@@ -7,7 +7,7 @@
 
 mod missing;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
@@ -45,6 +45,8 @@ pub struct RefreshSchedule {
 }
 
 /// An issuer of tokens, as a listener knows it.
+#[derive(derive_more::Debug)]
+#[debug("Issuer({source})")]
 pub struct Issuer {
     rules: SignedValidator,
     source: IssuerSource,
@@ -209,11 +211,5 @@ impl Issuer {
                 false
             }
         }
-    }
-}
-
-impl fmt::Debug for Issuer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Issuer({})", self.source)
     }
 }

@@ -17,9 +17,11 @@ const TIME_MAX: Duration = Duration::from_secs(10);
 /// The size, in bytes, of the largest response that is accepted. No issuer's is that large.
 const SIZE_MAX: usize = 1 << 20;
 
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Display)]
 pub enum IssuerSource {
+    #[display("{}", _0.display())]
     File(PathBuf),
+    #[display("{}", _0.url)]
     Web(Box<WebEndpoint>),
 }
 
@@ -108,15 +110,6 @@ impl WebEndpoint {
                 .body(Bytes::from(grant.form.clone())),
         };
         request.map_err(|err| err.to_string())
-    }
-}
-
-impl fmt::Display for IssuerSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(path) => write!(f, "{}", path.display()),
-            Self::Web(address) => write!(f, "{}", address.url),
-        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The routes of the REST API, and their bodies (pure).
 
-use std::{borrow::Cow, fmt};
+use std::borrow::Cow;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
@@ -67,8 +67,9 @@ pub(super) enum SchemaView {
 }
 
 /// The version in a path.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, derive_more::Display)]
 pub(super) enum VersionRef {
+    #[display("latest")]
     Latest,
     Number(i32),
 }
@@ -304,15 +305,6 @@ impl VersionRef {
                 "The specified version '{text:.100}' is not a valid version id. Allowed values are between [1, 2^31-1] and the \
                  string \"latest\""
             ))),
-        }
-    }
-}
-
-impl fmt::Display for VersionRef {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Latest => f.write_str("latest"),
-            Self::Number(number) => write!(f, "{number}"),
         }
     }
 }

@@ -7,7 +7,7 @@
 //! 5. If there is any entry for the resource, whichever principal it names, the operation is denied. Otherwise
 //!    `allow.everyone.if.no.acl.found` decides.
 
-use std::{collections::BTreeSet, fmt, net::IpAddr, sync::Arc};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use super::{
     Acl, Operation, PatternType, Permission, ResourceType, WILDCARD,
@@ -32,9 +32,10 @@ pub struct ClientIdentity<'a> {
 }
 
 /// The rule that has decided. It is shown in the words of Apache Kafka's log.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, derive_more::Display)]
 pub enum DecidingRule<'a> {
     SuperUser,
+    #[display("MatchingAcl(acl={_0})")]
     Matching(&'a Acl),
     DefaultAllow,
     DefaultDeny,
@@ -46,17 +47,6 @@ impl DecidingRule<'_> {
             DecidingRule::SuperUser | DecidingRule::DefaultAllow => true,
             DecidingRule::Matching(acl) => acl.permission == Permission::ALLOW,
             DecidingRule::DefaultDeny => false,
-        }
-    }
-}
-
-impl fmt::Display for DecidingRule<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            DecidingRule::SuperUser => f.write_str("SuperUser"),
-            DecidingRule::Matching(acl) => write!(f, "MatchingAcl(acl={acl})"),
-            DecidingRule::DefaultAllow => f.write_str("DefaultAllow"),
-            DecidingRule::DefaultDeny => f.write_str("DefaultDeny"),
         }
     }
 }

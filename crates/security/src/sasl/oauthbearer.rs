@@ -21,7 +21,8 @@ use serde_json::{Map, Value, json};
 use super::{AuthenticationRefusal, jaas, shown};
 
 /// A client's first message.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("[hidden]")]
 pub struct BearerMessage {
     authzid: String,
     pub token: String,
@@ -116,12 +117,6 @@ impl BearerMessage {
             )),
             reason: format!("user {} wants to act as {}", shown(user), shown(requested)),
         })
-    }
-}
-
-impl std::fmt::Debug for BearerMessage {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("[hidden]")
     }
 }
 

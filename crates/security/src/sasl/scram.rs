@@ -12,7 +12,7 @@
 //! - librdkafka before 2.6.1 sends its part of the nonce twice. Its last message may therefore end with the nonce that the
 //!   server has sent, instead of being equal to it.
 
-use std::{fmt, num::NonZeroU32};
+use std::num::NonZeroU32;
 
 use aws_lc_rs::{constant_time, digest, hmac, pbkdf2, rand};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -85,7 +85,8 @@ impl ScramHash {
 }
 
 /// The server's stored form of a password. It is enough to verify a client, and not enough to authenticate as one.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("[hidden, {iterations} iterations]")]
 pub struct ScramCredential {
     pub salt: Vec<u8>,
     pub stored_key: Vec<u8>,
@@ -136,12 +137,6 @@ impl ScramCredential {
             Some(password) => Self::new(hash, password, decoy.salt, decoy.iterations),
             None => decoy,
         }
-    }
-}
-
-impl fmt::Debug for ScramCredential {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "[hidden, {} iterations]", self.iterations)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The content of a certificate, read as leniently as Java reads it.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use rustls::{CertificateError, Error, OtherError, pki_types::ServerName};
 use x509_cert::der::{
@@ -17,9 +17,11 @@ pub(super) const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2
 pub(super) const ALTERNATIVE_NAMES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
 
 /// The side of a connection that presents a certificate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub(super) enum KeyPurpose {
+    #[display("TLS servers")]
     Server,
+    #[display("TLS clients")]
     Client,
 }
 
@@ -79,15 +81,6 @@ impl KeyPurpose {
             Self::Client => CLIENT,
         };
         ids.iter().any(|id| id.value() == own.as_bytes() || id.value() == ANY.as_bytes())
-    }
-}
-
-impl fmt::Display for KeyPurpose {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Server => "TLS servers",
-            Self::Client => "TLS clients",
-        })
     }
 }
 

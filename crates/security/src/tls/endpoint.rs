@@ -1,7 +1,7 @@
 //! The TLS configuration of one side of a connection, which is loaded from the stores and replaced when they change.
 
 use std::{
-    fmt, fs, io,
+    fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
@@ -96,6 +96,8 @@ pub trait TlsSide: Sized {
     fn build(settings: &TlsSettings, read: StoreContents) -> Result<Self, TlsError>;
 }
 
+#[derive(derive_more::Debug)]
+#[debug("Read({} keys)", keys.len())]
 pub struct StoreContents {
     keys: Vec<Arc<CertifiedKey>>,
     /// `None` means that `ssl.*` names no trust store.
@@ -568,10 +570,4 @@ fn file_stamps(settings: &TlsSettings) -> Vec<FileStamp> {
         (path, state)
     });
     seen.collect()
-}
-
-impl fmt::Debug for StoreContents {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Read({} keys)", self.keys.len())
-    }
 }

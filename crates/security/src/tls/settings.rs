@@ -204,11 +204,6 @@ impl TlsSettings {
     pub fn checks_revocation(&self) -> bool {
         !self.crl_files.is_empty()
     }
-
-    /// Whether a key store is configured.
-    pub fn has_key(&self) -> bool {
-        self.keystore != StoreSource::None
-    }
 }
 
 /// Refuses an unknown type of store. The value has no other effect, because a store's format is detected from its bytes.

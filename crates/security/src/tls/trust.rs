@@ -6,7 +6,7 @@
 //! This file searches for the path. `path`, `name_constraints` and `revocation` have the rules of RFC 5280.
 //! `crates/security/tests/security/tls/openssl.rs` compares the decisions with those of `openssl verify`, on generated chains.
 
-use std::{fmt, ptr, sync::Arc};
+use std::{ptr, sync::Arc};
 
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
@@ -31,6 +31,8 @@ const INTERMEDIATES_MAX: usize = 6;
 const SIGNATURES_MAX: usize = 32;
 
 /// The certificates of a trust store that count for one purpose.
+#[derive(derive_more::Debug)]
+#[debug("Trust({} certificates)", certificates.len())]
 pub(super) struct TrustStore {
     certificates: Vec<Certificate>,
     /// The result of the revocation check for each of `certificates`.
@@ -48,12 +50,6 @@ struct PathSearch<'a> {
     signatures_left: usize,
     /// Why the first path that reached the store is not valid.
     refusal: Option<Error>,
-}
-
-impl fmt::Debug for TrustStore {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Trust({} certificates)", self.certificates.len())
-    }
 }
 
 impl TrustStore {

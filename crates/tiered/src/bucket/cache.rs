@@ -9,7 +9,6 @@
 use std::{
     any::Any,
     collections::BTreeMap,
-    ops::Deref,
     pin::pin,
     sync::{Arc, Weak},
     time::Duration,
@@ -73,7 +72,9 @@ struct CacheEntry {
 }
 
 /// A value with its room in the cache.
+#[derive(derive_more::Deref)]
 pub(super) struct CachedValue<T> {
+    #[deref]
     value: T,
     _room: Option<OwnedSemaphorePermit>,
 }
@@ -316,13 +317,5 @@ impl Drop for EntryPromise {
         }
         drop(state);
         self.cache.settled.notify_waiters();
-    }
-}
-
-impl<T> Deref for CachedValue<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.value
     }
 }

@@ -32,7 +32,8 @@ pub(super) struct KeyLayout {
 }
 
 /// The name of an object or a directory, which cannot lead out of the bucket. `Display` and `Debug` obey `key.prefix.mask`.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("{:?}", self.to_string())]
 pub(super) struct ObjectName {
     key: String,
     masked_size: usize,
@@ -126,12 +127,6 @@ impl fmt::Display for ObjectName {
             0 => f.write_str(&self.key),
             size => write!(f, "<prefix>/{}", &self.key[size..]),
         }
-    }
-}
-
-impl fmt::Debug for ObjectName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", self.to_string())
     }
 }
 

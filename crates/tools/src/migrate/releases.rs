@@ -1,14 +1,13 @@
 //! The releases of Apache Kafka that a cluster can come from and go back to (pure).
 
-use std::fmt;
-
 use cluster::METADATA_VERSION;
 
 use super::facts::FeatureLevels;
 use crate::{features::level_text, joined};
 
 /// A release of Apache Kafka, which is identified by its highest `metadata.version`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{name}")]
 pub(super) struct KafkaRelease {
     pub(super) metadata_version: i16,
     name: &'static str,
@@ -65,12 +64,6 @@ impl KafkaRelease {
         };
         let lacking = levels.iter().filter(|(name, it)| !is_supported(name, **it));
         lacking.map(|(name, level)| format!("{name}={}", level_text(name, *level))).collect()
-    }
-}
-
-impl fmt::Display for KafkaRelease {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name)
     }
 }
 

@@ -32,8 +32,9 @@ struct LoadedMachine<M> {
 }
 
 /// Why a partition could not be loaded.
-#[derive(Debug)]
+#[derive(Debug, derive_more::From)]
 enum LoadError {
+    #[from]
     Storage(Error),
     Record(Box<dyn std::error::Error>),
 }
@@ -181,10 +182,4 @@ fn skip_damage<M: StateMachine>(
         "skipping damaged records of a coordinator; the groups or transactions in them may be in an older state"
     );
     Ok(next_offset)
-}
-
-impl From<Error> for LoadError {
-    fn from(err: Error) -> Self {
-        Self::Storage(err)
-    }
 }

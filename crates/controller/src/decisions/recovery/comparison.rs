@@ -1,6 +1,6 @@
 //! Compares the reported logs of a partition without a leader, to find its leader or what it waits for (pure).
 
-use std::{cmp::Reverse, fmt};
+use std::cmp::Reverse;
 
 use cluster::{ClusterImage, PartitionInfo, Topic, may_be_online};
 
@@ -21,17 +21,20 @@ pub(crate) struct ReplicaComparison<'a> {
 }
 
 /// The event that a partition without a leader waits for. It is displayed as the object of "waits for".
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub(super) enum RecoveryWait {
+    #[display("a broker of {_0:?}, because no other is known to have every committed record")]
     AnyOf(Vec<i32>),
+    #[display("the logs of the brokers {_0:?}, which may have records that the others lack")]
     AllOf(Vec<i32>),
+    #[display("broker {_0}, which has the best log")]
     Best(i32),
     /// The best log still has records that another member has deleted.
-    Deletion {
-        best: i32,
-        start_offset: i64,
-    },
+    #[display("broker {best}, which must first advance its log start offset to {start_offset}")]
+    Deletion { best: i32, start_offset: i64 },
+    #[display("its log, which is missing or unusable on the brokers {_0:?}")]
     LostLog(Vec<i32>),
+    #[display("an operator, because its logs diverge, and each may have acknowledged records")]
     Diverged,
 }
 
@@ -161,31 +164,5 @@ impl<'a> ReplicaComparison<'a> {
 
     fn replicas(&self, is_wanted: impl Fn(i32) -> bool) -> Vec<i32> {
         Vec::from_iter(self.partition.replicas.iter().copied().filter(|id| is_wanted(*id)))
-    }
-}
-
-impl fmt::Display for RecoveryWait {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::AnyOf(ids) => write!(
-                f,
-                "a broker of {ids:?}, because no other is known to have every committed record"
-            ),
-            Self::AllOf(ids) => write!(
-                f,
-                "the logs of the brokers {ids:?}, which may have records that the others lack"
-            ),
-            Self::Best(id) => write!(f, "broker {id}, which has the best log"),
-            Self::Deletion { best, start_offset } => write!(
-                f,
-                "broker {best}, which must first advance its log start offset to {start_offset}"
-            ),
-            Self::LostLog(ids) => {
-                write!(f, "its log, which is missing or unusable on the brokers {ids:?}")
-            }
-            Self::Diverged => f.write_str(
-                "an operator, because its logs diverge, and each may have acknowledged records",
-            ),
-        }
     }
 }

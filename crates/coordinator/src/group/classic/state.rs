@@ -9,9 +9,7 @@
 //!                                            +--- members change --- Stable
 //! ```
 
-use std::fmt;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, derive_more::Display)]
 pub(super) enum ClassicState {
     /// The group has no members. Its committed offsets are kept.
     #[default]
@@ -36,11 +34,5 @@ impl ClassicState {
             Self::CompletingRebalance => "CompletingRebalance",
             Self::Stable => "Stable",
         }
-    }
-}
-
-impl fmt::Display for ClassicState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
     }
 }

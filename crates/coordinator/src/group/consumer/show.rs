@@ -14,41 +14,13 @@ use uuid::Uuid;
 
 use super::{ConsumerGroup, MemberState};
 use crate::{
-    Env, Ticket,
-    group::{
-        Effects, Group, GroupCoordinator, GroupKind,
-        refusal::{not_found, not_of_kind},
-        request::{DescribeConsumerGroups, GroupResponse},
-        stats::{self, MemberView},
-    },
+    Env,
+    group::stats::{self, MemberView},
 };
 
 /// The member types in the response, which name a member's protocol.
 const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
-
-impl GroupCoordinator {
-    pub(crate) fn consumer_describe(
-        &mut self,
-        ticket: Ticket,
-        groups: &DescribeConsumerGroups,
-        env: &mut Env<'_>,
-    ) -> Effects {
-        let described = groups.0.iter().map(|group_id| {
-            let refusal = match self.groups.get(group_id) {
-                Some(Group::Consumer(group)) => return group.described(group_id, env),
-                Some(_) => not_of_kind(GroupKind::Consumer, group_id),
-                None => not_found("Group", group_id),
-            };
-            DescribedGroup::default()
-                .with_group_id(GroupId((**group_id).to_owned().into()))
-                .with_error_code(refusal.code.code())
-                .with_error_message(Some(refusal.message.into()))
-        });
-        let described = described.collect();
-        Effects::respond(ticket, Ok(GroupResponse::ConsumerDescribe(described)))
-    }
-}
 
 impl ConsumerGroup {
     pub(crate) fn member_views(&self, image: &ClusterImage) -> Vec<MemberView> {
@@ -70,7 +42,7 @@ impl ConsumerGroup {
         members.collect()
     }
 
-    fn described(&self, group_id: &str, env: &Env<'_>) -> DescribedGroup {
+    pub(crate) fn described(&self, group_id: &str, env: &Env<'_>) -> DescribedGroup {
         let text = |text: Option<&str>| text.map(|text| text.to_owned().into());
         let members = self.members.iter().map(|(id, member)| {
             let metadata = &member.metadata;

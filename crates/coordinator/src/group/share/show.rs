@@ -10,41 +10,15 @@ use kafka_protocol::messages::{
 
 use super::ShareGroup;
 use crate::{
-    Env, Ticket,
+    Env,
     group::{
-        Effects, Group, GroupCoordinator, GroupKind,
         assignor::PartitionSet,
-        refusal::{not_found, not_of_kind},
-        request::{DescribeShareGroups, GroupResponse},
         stats::{self, MemberView},
     },
 };
 
 /// The name of the only assignor.
 const ASSIGNOR: &str = "simple";
-
-impl GroupCoordinator {
-    pub(crate) fn share_describe(
-        &mut self,
-        ticket: Ticket,
-        groups: &DescribeShareGroups,
-        env: &mut Env<'_>,
-    ) -> Effects {
-        let described = groups.0.iter().map(|group_id| {
-            let refusal = match self.groups.get(group_id) {
-                Some(Group::Share(group)) => return group.described(group_id, env),
-                Some(_) => not_of_kind(GroupKind::Share, group_id),
-                None => not_found("Group", group_id),
-            };
-            DescribedGroup::default()
-                .with_group_id(GroupId((**group_id).to_owned().into()))
-                .with_error_code(refusal.code.code())
-                .with_error_message(Some(refusal.message.into()))
-        });
-        let described = described.collect();
-        Effects::respond(ticket, Ok(GroupResponse::ShareDescribe(described)))
-    }
-}
 
 impl ShareGroup {
     pub(crate) fn member_views(&self, image: &ClusterImage) -> Vec<MemberView> {
@@ -63,7 +37,7 @@ impl ShareGroup {
         members.collect()
     }
 
-    fn described(&self, group_id: &str, env: &Env<'_>) -> DescribedGroup {
+    pub(crate) fn described(&self, group_id: &str, env: &Env<'_>) -> DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
             let metadata = &member.metadata;
             let names = metadata.topic_names.iter();

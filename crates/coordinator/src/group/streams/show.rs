@@ -16,41 +16,10 @@ use super::{
     StreamsGroup,
     tasks::{TaskPositions, TaskSet, TasksByRole},
 };
-use crate::{
-    Env, Ticket,
-    group::{
-        Effects, Group, GroupCoordinator, GroupKind,
-        refusal::{not_found, not_of_kind},
-        request::{DescribeStreamsGroups, GroupResponse},
-        stats::MemberView,
-    },
-};
+use crate::{Env, group::stats::MemberView};
 
 /// The name of the only assignor.
 const ASSIGNOR: &str = "sticky";
-
-impl GroupCoordinator {
-    pub(crate) fn streams_describe(
-        &mut self,
-        ticket: Ticket,
-        groups: &DescribeStreamsGroups,
-        env: &Env<'_>,
-    ) -> Effects {
-        let described = groups.0.iter().map(|group_id| {
-            let refusal = match self.groups.get(group_id) {
-                Some(Group::Streams(group)) => return group.described(group_id, env.image),
-                Some(_) => not_of_kind(GroupKind::Streams, group_id),
-                None => not_found("Group", group_id),
-            };
-            DescribedGroup::default()
-                .with_group_id(GroupId(group_id.to_string().into()))
-                .with_error_code(refusal.code.code())
-                .with_error_message(Some(refusal.message.into()))
-        });
-        let described = described.collect();
-        Effects::respond(ticket, Ok(GroupResponse::StreamsDescribe(described)))
-    }
-}
 
 impl StreamsGroup {
     /// A member's partitions are the sources of its active tasks.
@@ -78,7 +47,7 @@ impl StreamsGroup {
         members.collect()
     }
 
-    fn described(&self, group_id: &str, image: &ClusterImage) -> DescribedGroup {
+    pub(crate) fn described(&self, group_id: &str, env: &Env<'_>) -> DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
             let metadata = &member.metadata;
             let current = &member.current;
@@ -100,7 +69,7 @@ impl StreamsGroup {
                 .with_target_assignment(self.targets.get(id).map(assignment).unwrap_or_default())
         });
         // While topics are missing, the topology is shown as the application has sent it.
-        let topics = self.is_ready().then_some(image);
+        let topics = self.is_ready().then_some(env.image);
         DescribedGroup::default()
             .with_group_id(GroupId(group_id.to_owned().into()))
             .with_group_state(self.state().into())

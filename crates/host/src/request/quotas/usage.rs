@@ -1,7 +1,6 @@
 //! The quota usage of one request: its bytes, and the time that it keeps a thread busy.
 
 use std::{
-    fmt,
     future::{Future, poll_fn},
     pin::pin,
     sync::{
@@ -15,6 +14,8 @@ use security::quotas::key::QuotaKey;
 
 use super::{ClientQuotas, QuotaClient};
 
+#[derive(derive_more::Debug)]
+#[debug("QuotaUsage {{ size: {size} }}")]
 pub struct QuotaUsage {
     quotas: Arc<ClientQuotas>,
     client: QuotaClient,
@@ -25,12 +26,6 @@ pub struct QuotaUsage {
     resumed_at_ns: AtomicU64,
     /// The thread time that has not been charged yet, in nanoseconds.
     spent_ns: AtomicU64,
-}
-
-impl fmt::Debug for QuotaUsage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("QuotaUsage").field("size", &self.size).finish()
-    }
 }
 
 /// The result of charging a request, which accompanies its response.

@@ -2,8 +2,6 @@
 //!
 //! Shared secrets are never used: any party that can read the set could make a token with one.
 
-use std::fmt;
-
 use aws_lc_rs::signature::{
     self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
 };
@@ -11,7 +9,8 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD_INDIFFERENT as BAS
 use serde_json::Value;
 
 /// The keys of an issuer that verify signatures. There may be none.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("{} keys", _0.len())]
 pub struct JwkSet(Vec<JsonWebKey>);
 
 /// Why a text is not a JWK set.
@@ -152,10 +151,4 @@ fn number(member: &Value) -> Option<Vec<u8>> {
 fn bytes(member: &Value) -> Option<Vec<u8>> {
     let text: String = member.as_str()?.split_whitespace().collect();
     BASE64.decode(text.replace('+', "-").replace('/', "_")).ok()
-}
-
-impl fmt::Debug for JwkSet {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} keys", self.0.len())
-    }
 }
