@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     delete_share_group_state_response::{DeleteStateResult, PartitionResult},
 };
 
-use super::common::share_state::ShareStates;
+use super::common::share_state::{ShareStates, state_results};
 use crate::broker::Broker;
 
 pub(crate) async fn handle(
@@ -16,19 +16,10 @@ pub(crate) async fn handle(
     req: DeleteShareGroupStateRequest,
 ) -> DeleteShareGroupStateResponse {
     let states = ShareStates::of(&req.group_id, broker, ctx);
-    let mut results = Vec::with_capacity(req.topics.len());
-    for topic in req.topics {
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for partition in topic.partitions {
-            let key = states.key(topic.topic_id, partition.partition);
-            let code = states.change(ShareRequest::Delete(key)).await;
-            let result = PartitionResult::default().with_partition(partition.partition);
-            partitions.push(result.with_error_code(code));
-        }
-        results.push(
-            DeleteStateResult::default().with_topic_id(topic.topic_id).with_partitions(partitions),
-        );
-    }
+    let results = state_results!(req, states, DeleteStateResult, |key, partition| {
+        let code = states.change(ShareRequest::Delete(key)).await;
+        PartitionResult::default().with_error_code(code)
+    });
     DeleteShareGroupStateResponse::default().with_results(results)
 }
 

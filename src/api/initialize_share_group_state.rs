@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     initialize_share_group_state_response::{InitializeStateResult, PartitionResult},
 };
 
-use super::common::share_state::ShareStates;
+use super::common::share_state::{ShareStates, state_results};
 use crate::broker::Broker;
 
 pub(crate) async fn handle(
@@ -16,25 +16,12 @@ pub(crate) async fn handle(
     req: InitializeShareGroupStateRequest,
 ) -> InitializeShareGroupStateResponse {
     let states = ShareStates::of(&req.group_id, broker, ctx);
-    let mut results = Vec::with_capacity(req.topics.len());
-    for topic in req.topics {
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for partition in topic.partitions {
-            let initial = ShareStart {
-                state_epoch: partition.state_epoch,
-                start_offset: partition.start_offset,
-            };
-            let key = states.key(topic.topic_id, partition.partition);
-            let code = states.change(ShareRequest::Initialize(key, initial)).await;
-            let result = PartitionResult::default().with_partition(partition.partition);
-            partitions.push(result.with_error_code(code));
-        }
-        results.push(
-            InitializeStateResult::default()
-                .with_topic_id(topic.topic_id)
-                .with_partitions(partitions),
-        );
-    }
+    let results = state_results!(req, states, InitializeStateResult, |key, partition| {
+        let initial =
+            ShareStart { state_epoch: partition.state_epoch, start_offset: partition.start_offset };
+        let code = states.change(ShareRequest::Initialize(key, initial)).await;
+        PartitionResult::default().with_error_code(code)
+    });
     InitializeShareGroupStateResponse::default().with_results(results)
 }
 

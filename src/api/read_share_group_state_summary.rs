@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 };
 use protocol::error::ErrorCode;
 
-use super::common::share_state::ShareStates;
+use super::common::share_state::{ShareStates, state_results};
 use crate::broker::Broker;
 
 pub(crate) async fn handle(
@@ -21,29 +21,19 @@ pub(crate) async fn handle(
     req: ReadShareGroupStateSummaryRequest,
 ) -> ReadShareGroupStateSummaryResponse {
     let states = ShareStates::of(&req.group_id, broker, ctx);
-    let mut results = Vec::with_capacity(req.topics.len());
-    for topic in req.topics {
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for partition in topic.partitions {
-            let key = states.key(topic.topic_id, partition.partition);
-            let outcome = states.call(ShareRequest::Summarize(key)).await;
-            let result = PartitionResult::default().with_partition(partition.partition);
-            partitions.push(match outcome {
-                Ok(ShareResponse::Summary(summary)) => result
-                    .with_state_epoch(summary.state_epoch)
-                    .with_leader_epoch(summary.leader_epoch)
-                    .with_start_offset(summary.start_offset)
-                    .with_delivery_complete_count(summary.delivery_complete_count),
-                Ok(_) => result.with_error_code(ErrorCode::UnknownServerError.code()),
-                Err(code) => result.with_error_code(code.code()),
-            });
+    let results = state_results!(req, states, ReadStateSummaryResult, |key, partition| {
+        let outcome = states.call(ShareRequest::Summarize(key)).await;
+        let result = PartitionResult::default();
+        match outcome {
+            Ok(ShareResponse::Summary(summary)) => result
+                .with_state_epoch(summary.state_epoch)
+                .with_leader_epoch(summary.leader_epoch)
+                .with_start_offset(summary.start_offset)
+                .with_delivery_complete_count(summary.delivery_complete_count),
+            Ok(_) => result.with_error_code(ErrorCode::UnknownServerError.code()),
+            Err(code) => result.with_error_code(code.code()),
         }
-        results.push(
-            ReadStateSummaryResult::default()
-                .with_topic_id(topic.topic_id)
-                .with_partitions(partitions),
-        );
-    }
+    });
     ReadShareGroupStateSummaryResponse::default().with_results(results)
 }
 

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use protocol::records::share::StateBatch;
 
-use super::common::share_state::ShareStates;
+use super::common::share_state::{ShareStates, state_results};
 use crate::broker::Broker;
 
 pub(crate) async fn handle(
@@ -19,32 +19,23 @@ pub(crate) async fn handle(
     req: WriteShareGroupStateRequest,
 ) -> WriteShareGroupStateResponse {
     let states = ShareStates::of(&req.group_id, broker, ctx);
-    let mut results = Vec::with_capacity(req.topics.len());
-    for topic in req.topics {
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for partition in topic.partitions {
-            let batches = partition.state_batches.iter().map(|batch| StateBatch {
-                first_offset: batch.first_offset,
-                last_offset: batch.last_offset,
-                delivery_state: batch.delivery_state,
-                delivery_count: batch.delivery_count,
-            });
-            let write = StateUpdate {
-                state_epoch: partition.state_epoch,
-                leader_epoch: partition.leader_epoch,
-                start_offset: partition.start_offset,
-                delivery_complete_count: partition.delivery_complete_count,
-                batches: batches.collect(),
-            };
-            let key = states.key(topic.topic_id, partition.partition);
-            let code = states.change(ShareRequest::Write(key, write)).await;
-            let result = PartitionResult::default().with_partition(partition.partition);
-            partitions.push(result.with_error_code(code));
-        }
-        results.push(
-            WriteStateResult::default().with_topic_id(topic.topic_id).with_partitions(partitions),
-        );
-    }
+    let results = state_results!(req, states, WriteStateResult, |key, partition| {
+        let batches = partition.state_batches.iter().map(|batch| StateBatch {
+            first_offset: batch.first_offset,
+            last_offset: batch.last_offset,
+            delivery_state: batch.delivery_state,
+            delivery_count: batch.delivery_count,
+        });
+        let write = StateUpdate {
+            state_epoch: partition.state_epoch,
+            leader_epoch: partition.leader_epoch,
+            start_offset: partition.start_offset,
+            delivery_complete_count: partition.delivery_complete_count,
+            batches: batches.collect(),
+        };
+        let code = states.change(ShareRequest::Write(key, write)).await;
+        PartitionResult::default().with_error_code(code)
+    });
     WriteShareGroupStateResponse::default().with_results(results)
 }
 

@@ -48,3 +48,24 @@ impl<'a> ShareStates<'a> {
         self.call(request).await.err().map_or(0, |code| code.code())
     }
 }
+
+/// Yields the results of a response: one `$topic_result` for each topic of the request, with `$result` for each of its partitions. The
+/// requests have the same fields for this, in types of their own.
+macro_rules! state_results {
+    ($req:ident, $states:ident, $topic_result:ident, |$key:ident, $partition:ident| $result:expr) => {{
+        let mut results = Vec::with_capacity($req.topics.len());
+        for topic in $req.topics {
+            let mut partitions = Vec::with_capacity(topic.partitions.len());
+            for $partition in topic.partitions {
+                let $key = $states.key(topic.topic_id, $partition.partition);
+                let result = $result;
+                partitions.push(result.with_partition($partition.partition));
+            }
+            let result = $topic_result::default().with_topic_id(topic.topic_id);
+            results.push(result.with_partitions(partitions));
+        }
+        results
+    }};
+}
+
+pub(crate) use state_results;
