@@ -109,7 +109,7 @@ pub(crate) fn check_plan(
             if !ignores_racks {
                 note_lost_racks(model, id, &mut obstacles);
             }
-            // This broker may be the target that another decommission needs.
+            // Other decommissions that lack brokers or room count too, because this broker may be the target that they need.
             obstacles.sentences(|goal, cause| match goal {
                 BalancerGoal::Decommission(other) => {
                     cause != BlockingCause::Reassigned

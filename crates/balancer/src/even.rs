@@ -191,8 +191,8 @@ impl BrokerPool {
         }
     }
 
-    /// Whether `broker` is below its share of the bytes, and another of its rack that holds the topic is above. A replica that `broker`
-    /// gave away would then be copied back to it from there.
+    /// Whether `broker` is below its share of the bytes, while another broker of its rack that holds the topic is above its share. If
+    /// `broker` gave a replica away, that other broker would then have to copy one back to it.
     fn is_spared(&self, model: &ClusterModel<'_>, topic: usize, broker: usize) -> bool {
         let bytes = &self.replica_measures[0];
         bytes.excess(model, broker) < 0.0
@@ -426,7 +426,7 @@ fn shift(
     }
 }
 
-/// Returns the indexes that are tried in a list of this length: all of the first [`SAMPLES`], and an evenly spaced choice of the rest.
+/// Returns the indexes that are tried in a list of this length: all of the first [`SAMPLES`], and an evenly spaced choice of later ones.
 fn samples(len: usize) -> impl Iterator<Item = usize> {
     let dense = len.min(SAMPLES);
     (0..dense).chain((dense..len).step_by(len / SAMPLES + 1))

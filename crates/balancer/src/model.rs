@@ -42,9 +42,9 @@ pub(crate) struct ModelBroker<'a> {
     pub(crate) space: BrokerSpace,
     /// The load after all moves. It counts preferred leaders as leaders.
     pub(crate) load: BrokerLoad,
-    /// The sum of its partitions' [peaks](ModelPartition::peak_bytes). They come from many reports, so 64 bits could overflow.
+    /// The sum of the [peaks](ModelPartition::peak_bytes) of the broker's partitions. It spans many reports, so 64 bits could overflow.
     pub(crate) peak_bytes: u128,
-    /// The most by which the size of one of its partitions has varied lately.
+    /// The most by which the size of one of the broker's partitions has varied lately.
     pub(crate) swing_bytes: u64,
     /// The load according to the image, in which a moving replica is on both brokers. It counts the actual leaders.
     pub(crate) present: BrokerLoad,
@@ -84,7 +84,7 @@ pub(crate) struct ModelPartition<'a> {
     pub(crate) replicas: Vec<usize>,
     /// The broker that leads. A change of the preferred leader is also an election.
     pub(crate) leader: Option<usize>,
-    /// The size of its largest replica. A smaller one may still grow.
+    /// The size of the partition's largest replica. A smaller replica may still grow to this size.
     pub(crate) size_bytes: u64,
     /// The partition's greatest [recent size](crate::sizes), by which bytes are evened out.
     pub(crate) peak_bytes: u64,

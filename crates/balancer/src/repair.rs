@@ -1,4 +1,4 @@
-//! The goals that a partition or a disk either meets or misses. Each plans what it can, and notes why it leaves the rest.
+//! The goals that a partition or a disk either meets or misses. Each plans the moves that it can, and notes what blocks the others.
 
 use std::cmp::Reverse;
 
@@ -309,7 +309,7 @@ fn best_target(
         .filter(|to| model.fits(at, *to, used_bytes_max) && is_allowed(*to));
     fitting.min_by_key(|&to| {
         let broker = &model.brokers[to];
-        // An empty partition would leave the share unchanged, and the next would go to the same broker.
+        // The disk share is ignored for an empty partition. It would not change, so all such partitions would go to one broker.
         let share = (size_bytes != 0).then(|| {
             (u128::from(broker.load.size_bytes) << 64) / u128::from(broker.space.total_bytes.max(1))
         });

@@ -112,7 +112,7 @@ impl Balancer {
         let mut tasks = BalancerTasks::of(image);
         tasks.decommissions.retain(|id, task| match image.brokers.get(id) {
             None => *task == Decommission::Draining,
-            // An empty broker may run for ever, as a controller.
+            // An emptied broker that still runs needs no round, because it may run for ever as a controller.
             Some(broker) => {
                 broker.fenced
                     || !task.holds_for(Some(broker))
@@ -139,7 +139,7 @@ impl Balancer {
         let (mut model, outcome) = self.plan(input, &tasks, &self.sizes);
         let is_balancing = outcome.balanced.is_some();
         self.note_load(input, &model, &outcome);
-        // The controller drops the election of a broker whose disk is full. A repetition would keep the balancing from ending.
+        // An election is started only once. The controller drops it if the broker's disk is full, and repeating it would never end.
         model.moves.retain(|it| {
             it.before != it.after || self.elections.get(&it.key()) != Some(&it.partition_epoch)
         });
@@ -199,7 +199,7 @@ impl Balancer {
         self.observe(input.image, input.settings, input.now);
         let mut tasks = BalancerTasks::of(input.image);
         let actions = checks::apply(input, call, &mut tasks)?;
-        // An operator who has just deleted records expects a balancing by the sizes that are left.
+        // The call ignores past sizes, because an operator who has just deleted records expects a balancing by the sizes that are left.
         let no_sizes = RecentSizes::default();
         let sizes = match call {
             BalancerCall::Plan { .. } | BalancerCall::Execute => &no_sizes,
@@ -252,7 +252,7 @@ impl Balancer {
         let balancing = match input.settings.mode {
             _ if tasks.is_balance_requested => BalanceTrigger::From(LoadKind::Bytes),
             BalancerMode::Continuous => {
-                // The previous controller may have begun a balancing.
+                // A move in progress that evens out the load shows that the previous controller has begun a balancing, which goes on.
                 let is_inherited =
                     copying(input.image, tasks).iter().any(|(_, own)| own.reason.evens_out());
                 let begun = self.begun.or(is_inherited.then_some(LoadKind::Bytes));

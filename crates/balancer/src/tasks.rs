@@ -42,7 +42,7 @@ pub enum Decommission {
     Done(Vec<Uuid>),
 }
 
-/// A reassignment that the balancer has started. It throttles and cancels no others.
+/// A reassignment that the balancer has started. The balancer throttles and cancels only these.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OwnMove {
     pub reason: MoveReason,

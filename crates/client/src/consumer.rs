@@ -197,7 +197,7 @@ impl Consumer {
                     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
                     found.insert(name.to_string(), count);
                 }
-                // The topic is being created, or will be.
+                // A topic that is being created, or will be, is skipped until a later refresh.
                 Err(refusal) if refusal.code.is_retriable() => (),
                 Err(refusal) => return Err(refusal.into()),
             }
@@ -208,10 +208,10 @@ impl Consumer {
         Ok(())
     }
 
-    /// Begins to read each subscribed partition that is not read yet. It is for a consumer without a group.
+    /// Makes a consumer without a group read each subscribed partition that it does not read yet.
     async fn assign_all(&mut self) -> Result<(), Error> {
         let known = self.fetcher.positions();
-        // All records in a partition that has appeared meanwhile are new.
+        // A partition that has appeared since the first assignment is read from its start, because all its records are new.
         let start = if known.is_empty() { self.config.start } else { EARLIEST };
         let is_wanted = |partition: &TopicPartition| match &self.subscription {
             Subscription::Partition(only) => partition == only,

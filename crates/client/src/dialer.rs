@@ -11,7 +11,7 @@ use network::{
 #[derive(Debug, Clone)]
 pub struct BrokerDialer {
     pub(crate) caller: Caller,
-    /// The relay takes the place of sockets.
+    /// The relay that carries the requests in place of sockets, if there is one.
     pub(crate) relay: Option<Arc<dyn Relay>>,
     pub(crate) connect_timeout: Duration,
     pub request_timeout: Duration,

@@ -48,7 +48,7 @@ impl Client {
         outcomes.collect()
     }
 
-    /// Returns the connection only if it can be used again.
+    /// Sends the requests to one broker. The result includes the connection only if it can be used again.
     async fn pipelined<R: Message>(
         &self,
         node: i32,

@@ -137,7 +137,7 @@ impl Client {
     }
 
     /// Sends a request to a group's coordinator, and to the next one if it moves. `code` extracts the error code from a response.
-    /// Only coordinator errors are retried. The caller handles the rest.
+    /// Only coordinator errors are retried. The caller handles all other errors.
     pub async fn in_group<R: Request>(
         &mut self,
         group: &str,
@@ -180,7 +180,7 @@ impl Client {
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
         match described_group!(self, id, 1, &request) {
             Ok(group) => return Ok(consumer_group(group, coordinator)),
-            // The group may use the classic protocol, or the broker may know no other.
+            // DescribeGroups is tried next, because the group may be a classic one, or the broker may know only classic groups.
             Err(Error::Refused(it)) if matches!(it.code, GroupIdNotFound | UnsupportedVersion) => {}
             Err(Error::Peer(peer::Error::Unserved { .. })) => (),
             Err(err) => return Err(err),
@@ -366,7 +366,7 @@ pub fn decode_assignment(bytes: Bytes) -> Assignment {
 /// Decodes a message of the consumer protocol after its version. Returns `None` if it is malformed.
 pub(crate) fn decode_embedded<M: Decodable>(mut bytes: Bytes) -> Option<M> {
     let version = bytes.try_get_i16().ok()?;
-    // A later version only adds fields at the end.
+    // A later version is read as version 3, because it only adds fields at the end.
     codec::decode(bytes, version.clamp(0, 3)).ok()
 }
 

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Kubernetes stores no object above 1.5 MiB, and JSON is more verbose.
+/// The largest response, in bytes. Kubernetes stores no object above 1.5 MiB, but an object's JSON is larger than that form.
 const SIZE_MAX: usize = 8 << 20;
 
 /// Returns the object at `path`, such as `/api/v1/nodes/NAME`, or `None` if it does not exist. `account` is the directory with `token` and

@@ -100,7 +100,7 @@ pub struct Client {
     servers: Vec<String>,
     /// The connection for requests to any broker. That broker's id is not known.
     any_broker: Option<Peer>,
-    /// The number of addresses that [`Self::leaders_in_turn`] has tried, and when it leaves the last one.
+    /// The number of addresses that [`Self::leaders_in_turn`] has tried. It leaves the current one at `turn_ends_at`.
     turn: usize,
     turn_ends_at: Instant,
     /// The `host:port` that each broker advertises.
@@ -258,7 +258,7 @@ impl Client {
         let version = peer.version::<R>(newest)?;
         let response = peer.call(version, request, timeout).await;
         if response.is_err() {
-            // The response may still arrive, and the next request must not take it for its own.
+            // The connection is closed, because the response may still arrive and the next request must not take it for its own.
             self.any_broker = None;
         }
         Ok(response?)

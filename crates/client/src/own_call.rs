@@ -133,7 +133,7 @@ pub fn check_served(
         return Ok(());
     }
     let (code, why) = match Program::of(versions) {
-        // Apache Kafka before 3.9 looks like a sordini without a version.
+        // Only a node with a version counts as sordini, because Apache Kafka before 3.9 looks like a sordini without one.
         Program::Sordini { version, .. } if !version.is_empty() => (
             ErrorCode::InvalidRequest,
             "it runs an older version of sordini. Try again when all nodes are upgraded",

@@ -166,7 +166,7 @@ async fn serve<R: ThrottledRequest>(
     let not_reached = |source| Error::Advertised { node, source };
     let peer = dialer.connect(address).await.map_err(not_reached)?;
     let mut pipeline = Pipeline::<R>::new(peer, options)?;
-    // A broker does not read a throttled connection. A request that was sent meanwhile could time out.
+    // Requests wait until the throttle ends, because a broker does not read a throttled connection and they could time out.
     let mut throttled_until: Option<Instant> = None;
     loop {
         let request = async {

@@ -127,7 +127,7 @@ impl<N: Default> Producer<N> {
         let adds_partitions = coordinator.as_ref().is_some_and(|it| it.adds_partitions());
         let version = PRODUCE - i16::from(adds_partitions);
         let identity = coordinator.as_ref().map(|it| it.identity);
-        // With a fixed seed, many short runs would all write to the same partition.
+        // The seed is random, because with a fixed one many short runs would all write to the same partition.
         let (seed, _) = Uuid::new_v4().as_u64_pair();
         Ok(Self {
             topic: topic_name(topic),
@@ -307,7 +307,7 @@ impl<N: Default> Producer<N> {
                 }
             }
             PipelineEvent::Failed { states, error, .. } => {
-                // With `acks=0` a closed connection is the only sign of a new leader.
+                // The leaders are looked up again, because with `acks=0` a closed connection is the only sign of a new leader.
                 self.lookups.wanted.notify_one();
                 if !states.is_empty() && error.is_unreachable() {
                     self.outage.note(&error);

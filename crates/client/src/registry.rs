@@ -29,7 +29,7 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b
 
 #[derive(Debug)]
 pub struct RegistryClient {
-    /// There is at least one server. The first is the one that responded last.
+    /// The servers, of which there is at least one. The first is the one that responded last.
     servers: Vec<RegistryServer>,
     request_timeout: Duration,
     api_timeout: Duration,
@@ -70,7 +70,7 @@ pub struct SchemaEntry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub struct RegisteredSchema {
     pub id: i32,
-    /// Confluent's registry leaves it out before release 8.
+    /// The schema's version. Confluent's registry leaves it out before release 8.
     pub version: Option<i32>,
 }
 

@@ -47,7 +47,7 @@ pub struct ScrubStatus {
 pub struct DamagedFile {
     pub topic: String,
     pub path: String,
-    /// The first few ranges that cannot be read. An index has none.
+    /// The first few offset ranges that cannot be read. The list is empty if the file is an index.
     pub offsets: Vec<Range<i64>>,
     /// The reason why the last repair has failed, if one was tried.
     pub reason: Option<String>,

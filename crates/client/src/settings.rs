@@ -141,7 +141,7 @@ impl ClientSettings {
         }
         let size = ClientProperty { key, value }.buffer_size();
         match key {
-            // Most tools have no use for these, so an invalid size only counts as unused.
+            // Most tools do not use the buffer sizes, so an invalid size is no error and only counts as unused.
             "send.buffer.bytes" if size.is_ok() => self.send_buffer_size = size?,
             "receive.buffer.bytes" if size.is_ok() => self.receive_buffer_size = size?,
             "client.id" => self.client_id = value.trim().to_owned(),
@@ -224,7 +224,7 @@ impl SaslSettings {
         }
     }
 
-    /// The tool's credentials, configured as for Java clients or as for librdkafka.
+    /// Returns the client's SASL credentials, which are configured as for Java clients or as for librdkafka.
     fn credentials(
         &self,
         is_isolated: bool,

@@ -31,7 +31,7 @@ impl DeletedTopics {
         }
         let removal = env.image.removal(topic_id);
         let timestamp = removal.map(|it| it.timestamp).filter(|timestamp| 0 <= *timestamp);
-        // The topic may have been undeleted and deleted again.
+        // A later deletion replaces the remembered one, because the topic has been undeleted and deleted again.
         if self.0.get(&topic_id).is_some_and(|known| Some(known.timestamp) < timestamp) {
             self.0.remove(&topic_id);
         }
@@ -61,7 +61,7 @@ impl DeletedTopics {
 }
 
 impl PendingDeletion {
-    /// A new `sordini.deleted.topic.retention.ms` applies to earlier deletions too.
+    /// Returns when the deletion becomes final. A new `sordini.deleted.topic.retention.ms` applies to earlier deletions too.
     fn final_at(self, env: &Env<'_>) -> i64 {
         let retention_ms = env.config.deleted_topic_retention_ms.unwrap_or(0);
         let kept_ms = retention_ms.max(self.file_delete_delay_ms);

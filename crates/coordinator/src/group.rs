@@ -164,7 +164,7 @@ impl Group {
         match self {
             Self::Classic(group) => group.check_commit(commit),
             Self::Consumer(group) => group.check_commit(commit),
-            // The share coordinator stores the position of a share group.
+            // A share group commits no offsets, because the share coordinator stores its position.
             Self::Share(_) => Err(ErrorCode::GroupIdNotFound),
             Self::Streams(group) => group.check_commit(commit),
         }
@@ -209,7 +209,7 @@ impl Group {
     fn retention_base(&self) -> Option<RetentionBase> {
         match self {
             Self::Classic(group) => group.retention_base(),
-            // The current epoch began when the last member left.
+            // The retention counts from the current epoch, which began when the last member left.
             Self::Consumer(group) if group.is_empty() => {
                 Some(RetentionBase::CommitOrEmpty(group.epoch_timestamp))
             }
@@ -257,8 +257,8 @@ pub(crate) struct OffsetCommitter<'a> {
     pub(crate) transactional: bool,
     /// The API version of the request.
     pub(crate) version: i16,
-    /// Calls its argument with each committed partition, by topic id. Used only if the epoch is an older one: a member
-    /// may still commit in that epoch for partitions that it has owned since (KIP-1251).
+    /// Calls its argument with each committed partition, by topic id. It is needed only for a commit in an older epoch, which is valid for
+    /// partitions that the member has owned since that epoch (KIP-1251).
     pub(crate) partitions: &'a dyn Fn(PartitionVisitor<'_>),
 }
 

@@ -16,7 +16,7 @@
 //! - A response is sent only after the high watermark has passed every record that the machine had replayed when it
 //!   produced the response. A client therefore never sees state that a leader change could undo.
 
-// The crate has no clock, but a test measures how long a request takes.
+// The crate must not read a clock. Tests may, because one of them measures how long a request takes.
 #![cfg_attr(test, allow(clippy::disallowed_types))]
 
 pub mod batches;

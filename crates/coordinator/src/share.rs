@@ -97,7 +97,7 @@ impl StateMachine for ShareCoordinator {
         let key = request.key();
         let known = self.states.get(key).map(|kept| &kept.state);
         let decided = match check(key, env.image) {
-            // The state of a deleted group must not return with an undeleted topic.
+            // A state is deleted even if its partition is missing, so that a deleted group's state does not return with an undeleted topic.
             Err(_) if known.is_some() && matches!(request, ShareRequest::Delete(_)) => {
                 Ok((vec![tombstone(key)], ShareResponse::Done))
             }

@@ -203,7 +203,7 @@ impl StateMachine for TransactionCoordinator {
             let Some((id, known)) = self.transactions.get_key_value(&*key.transactional_id) else {
                 continue;
             };
-            // The failed record may have been the abort after a timeout, whose timer has already fired.
+            // The abort timer is set again, because the failed record may have been the abort for which it has already fired.
             let timer = TxnTimer::Abort(Arc::clone(id));
             if known.state().status == TxnStatus::Ongoing && self.timers.get(&timer).is_none() {
                 self.timers.set(timer, env.steady_now + RETRY_MS);

@@ -130,7 +130,7 @@ impl<'a> ClusterModel<'a> {
         let topics: HashMap<_, _> = self.topics.iter().map(|it| (it.id, &it.partitions)).collect();
         let mut rates = vec![WriteRate::default(); self.partitions.len()];
         for replica in reports.values().flat_map(|it| it.replicas()) {
-            // A topic's partitions are numbered from 0, without gaps.
+            // The index is a position in the topic's range, because a topic's partitions are numbered from 0 without gaps.
             let (topic_id, index) = replica.key;
             let at = usize::try_from(index)
                 .ok()

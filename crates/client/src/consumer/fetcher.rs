@@ -51,10 +51,10 @@ pub(super) struct ConsumerFetcher {
 
 #[derive(Debug, Default)]
 struct ConsumerFetchSession {
-    /// The id is 0 if the broker keeps no session.
+    /// The session's id, or 0 if the broker keeps no session.
     id: i32,
     epoch: i32,
-    /// The set is empty while the session waits for the next lookup.
+    /// The session's partitions. The set is empty while the session waits for the next lookup.
     partitions: BTreeSet<TopicPartition>,
     /// The partitions whose position the broker does not know.
     moved: Vec<TopicPartition>,
@@ -158,7 +158,7 @@ impl ConsumerFetcher {
         ]
     }
 
-    /// Finds the offsets of those partitions that have a leader. The others must not hold them up.
+    /// Finds the starting offsets of the partitions that have a leader, without waiting for the leaderless ones.
     async fn resolve_starts(&mut self) -> Result<(), Error> {
         if self.unresolved.is_empty() {
             return Ok(());
@@ -192,7 +192,7 @@ impl ConsumerFetcher {
             return Ok(());
         }
         match self.resolve_starts().await {
-            // The topic was deleted while its partition had no leader.
+            // A topic that was deleted while its partition had no leader does not fail the lookup.
             Err(Error::Refused(it)) if it.code == ErrorCode::UnknownTopicOrPartition => (),
             resolved => _ = self.unless_unreachable(resolved)?,
         }
@@ -225,7 +225,7 @@ impl ConsumerFetcher {
         for (&node, session) in &mut self.sessions {
             let partitions = by_leader.remove(&node).unwrap_or_default();
             if partitions != session.partitions {
-                // The response in flight is for positions that may no longer hold.
+                // The response in flight is dropped with the connection, because it is for positions that may no longer hold.
                 if 0 < self.pipelines.in_flight(node) {
                     self.pipelines.disconnect(node);
                 }
@@ -254,7 +254,7 @@ impl ConsumerFetcher {
                 continue;
             }
             let Some(address) = self.client.addresses.get(&node) else {
-                // The broker has left the cluster.
+                // The broker has left the cluster, so its partitions wait for the next lookup.
                 session.partitions.clear();
                 self.look_up_at.get_or_insert_with(Instant::now);
                 continue;
@@ -295,7 +295,7 @@ impl ConsumerFetcher {
         let session_id = response.session_id;
         let fetched = match fetched_partitions(response) {
             Ok(fetched) => fetched,
-            // The broker has evicted the session, or has restarted.
+            // The broker has evicted the session, or has restarted. The next request opens a new session.
             Err(refusal) if refusal.code.is_retriable() && session.epoch != OPEN => {
                 session.id = 0;
                 session.epoch = OPEN;

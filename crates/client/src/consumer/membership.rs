@@ -211,7 +211,7 @@ impl GroupMembership {
         self.is_lost = true;
     }
 
-    /// Handles an error of a heartbeat or a commit. Returns it if rejoining cannot help.
+    /// Handles an error of a heartbeat or a commit. Returns the error if rejoining cannot help.
     fn handle_error(&mut self, refusal: BrokerError) -> Result<(), Error> {
         match refusal.code {
             ErrorCode::RebalanceInProgress => (),

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Everything that concerns the source counts from the start of `leader_epoch`, because a leader keeps it only in memory.
+/// The progress of one partition. The fields about the source count from the start of `leader_epoch`, as they are kept only in memory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionProgress {
     /// The id of the copy, which is not that of the source's topic.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// The round that is under way may have begun before a drain. The two after it have not.
+/// The rounds that a drain waits for: the one under way, which may have begun before the drain, and two that begin after it.
 const DRAIN_ROUND_COUNT: u64 = 3;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -429,14 +429,14 @@ impl<N: Default> RecordAccumulator<N> {
             _ => None,
         };
         let (is_retriable, counts) = match code {
-            // An earlier attempt wrote the batch, and its response was lost.
+            // The batch has succeeded: an earlier attempt wrote it, and that response was lost.
             Some(ErrorCode::DuplicateSequenceNumber) => return self.finish(pending, None),
             Some(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId)
                 if self.identity.is_some() =>
             {
                 let oldest = queue.waiting.front();
                 pending.follows_gap = oldest.is_none_or(|it| pending.number < it.number);
-                // Only the coordinator can give a transactional producer a new epoch.
+                // A gap is fatal to a transactional producer, because only the coordinator can give it a new epoch.
                 let is_fatal = pending.follows_gap && self.config.transactional_id.is_some();
                 (!is_fatal, pending.follows_gap)
             }

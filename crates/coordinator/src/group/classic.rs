@@ -112,7 +112,7 @@ impl ClassicGroup {
         } else if !commit.transactional && self.state != ClassicState::Empty {
             return Err(ErrorCode::UnknownMemberId);
         }
-        // The member knows this generation, but has no assignment yet. The group's state does not hold up transactions.
+        // A member cannot commit before it has its assignment of this generation. A transactional commit is accepted in any state.
         if !commit.transactional && self.state == ClassicState::CompletingRebalance {
             return Err(ErrorCode::RebalanceInProgress);
         }

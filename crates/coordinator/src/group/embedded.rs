@@ -42,7 +42,7 @@ impl EmbeddedSubscription {
 
 /// Adds the topics of a subscription to `topics`, and reads nothing after them. Returns `None` if the bytes are malformed.
 ///
-/// A classic group needs them for one reason: offsets of subscribed topics must neither expire nor be deleted.
+/// A classic group needs the topics for one reason: offsets of subscribed topics must neither expire nor be deleted.
 pub(super) fn add_topics(mut bytes: &[u8], topics: &mut BTreeSet<Box<str>>) -> Option<()> {
     version(&mut bytes)?;
     array(&mut bytes, |rest| Some(topics.insert(text(rest)??.into())))?;
@@ -82,7 +82,7 @@ pub(super) fn encode_assignment<'a>(
     out.put_i16(version.min(NEWEST));
     put_count(&mut out, partitions.len());
     for (topic, indexes) in partitions {
-        // A topic name has at most 249 characters.
+        // The length always fits, because a topic name has at most 249 characters.
         out.put_i16(i16::try_from(topic.len()).unwrap_or(i16::MAX));
         out.put_slice(topic.as_bytes());
         put_count(&mut out, indexes.len());

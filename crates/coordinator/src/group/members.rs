@@ -126,7 +126,7 @@ impl GroupCoordinator {
         let group_id = group_of(&record);
         let id = match self.groups.get_key_value(group_id) {
             Some((id, group)) if group.kind() == kind => Arc::clone(id),
-            // There is nothing left to delete.
+            // The tombstone is ignored, because no group of this kind has this id.
             _ if record.is_tombstone() => return,
             Some((id, _)) => Arc::clone(id),
             None => Arc::from(group_id),
@@ -158,7 +158,7 @@ impl GroupCoordinator {
             _ => (),
         }
         if self.groups.get(&id).is_none_or(|group| group.kind() != kind) {
-            // The previous group has been converted, or existed only for its offsets.
+            // The record creates the group. It replaces one of another kind, which has been converted or existed only for its offsets.
             let new = match kind {
                 GroupKind::Consumer => Group::Consumer(ConsumerGroup::default()),
                 GroupKind::Share => Group::Share(ShareGroup::default()),

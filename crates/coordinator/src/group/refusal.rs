@@ -103,7 +103,7 @@ pub(super) fn unknown_member(group_id: &str, member_id: &str) -> GroupRefusal {
     refusal(ErrorCode::UnknownMemberId, message)
 }
 
-/// Apache Kafka names the type of the group in `subject` only for a heartbeat that neither joins nor leaves.
+/// Builds the refusal for a missing group. Apache Kafka names the group's type in `subject` only if the heartbeat neither joins nor leaves.
 pub(super) fn not_found(subject: &str, group_id: &str) -> GroupRefusal {
     let message = format!("{subject} {group_id} not found.");
     refusal(ErrorCode::GroupIdNotFound, message)

@@ -155,7 +155,7 @@ impl ShareGroup {
     /// Applies a record of this group.
     pub(super) fn replay(&mut self, record: GroupRecord) {
         use GroupRecord as R;
-        // A member that moves to its target does not affect the others.
+        // Any record may make work for the members, except that of one member's move to its target.
         if !matches!(record, R::ShareGroupCurrentMemberAssignment { .. }) {
             self.settled_in = None;
         }

@@ -39,7 +39,7 @@ impl EventCounter {
     }
 }
 
-/// A snapshot of many groups. Requests wait while it is taken, so it copies only the data from which the rest can be computed.
+/// A snapshot of many groups. Requests wait while it is taken, so it copies only the data that cannot be computed afterwards.
 #[derive(Debug, Default)]
 pub struct CoordinatorView {
     /// The number of groups of each type and state.

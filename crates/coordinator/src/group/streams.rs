@@ -213,7 +213,7 @@ impl StreamsGroup {
 
     /// Returns the members' timers with their timeouts, for a group that has just been loaded.
     pub(super) fn deadlines(&mut self, group_id: &str, env: &Env<'_>) -> Vec<(MemberTimer, i32)> {
-        // A member may commit before the first heartbeat has computed the layout.
+        // The layout is computed now, because a member's commit needs it and may arrive before the first heartbeat.
         let topology = self.topology.as_ref();
         self.transient.layout = topology.map(|it| Arc::new(TopologyLayout::new(it, env.image)));
         let session_timeout_ms = config(group_id, env).session_timeout_ms;

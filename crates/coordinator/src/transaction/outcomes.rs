@@ -115,7 +115,7 @@ impl WantedTransaction {
         let start = state.start_timestamp;
         let is_earlier = start <= deleted_at.saturating_sub(CLOCK_SKEW_MS);
         if !is_named {
-            // Compaction has left only the last record, which names no partition.
+            // A `Complete` record names no partition. Its outcome counts if compaction has removed the records that did.
             let is_complete =
                 matches!(state.status, TxnStatus::CompleteCommit | TxnStatus::CompleteAbort);
             if is_complete && is_earlier && self.last.is_none() {

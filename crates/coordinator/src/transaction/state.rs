@@ -333,7 +333,7 @@ impl Transaction {
             (TxnStatus::PrepareCommit, true) | (TxnStatus::PrepareAbort, false) => {
                 Err(ErrorCode::ConcurrentTransactions)
             }
-            // The client retries, because it did not receive the response.
+            // The client has missed the response and retries, so the request succeeds again.
             (TxnStatus::CompleteCommit, true) | (TxnStatus::CompleteAbort, false) => {
                 Ok(TxnTransition::Unchanged)
             }

@@ -1,6 +1,6 @@
 //! The uniform assignor: balanced shares, with as little movement as the balance allows.
 //!
-//! - A member keeps its partitions of topics that it still subscribes to, up to its share. The rest goes to the members
+//! - A member keeps its partitions of topics that it still subscribes to, up to its share. Other partitions go to the members
 //!   that have the fewest.
 //! - If all subscriptions are equal, a share is the mean, rounded up for as many members as needed. Members that
 //!   already have that many are rounded up first, so that a balanced group does not change.

@@ -173,7 +173,7 @@ impl ClassicGroup {
         if let Some(id) = self.pending_join.get(&*join.body.member_id).cloned() {
             return match join.body.group_instance_id {
                 None => self.add(ctx, ticket, join, id),
-                // Static members never get an id in advance. Apache Kafka fails with this code if one has got one.
+                // A static member never gets an id in advance. If one uses a pending id, it gets the same error as in Apache Kafka.
                 Some(_) => {
                     let refused = refused("", ErrorCode::UnknownServerError);
                     ctx.respond(ticket, GroupResponse::Join(refused));
@@ -191,7 +191,7 @@ impl ClassicGroup {
         let needs_rebalance = match self.state {
             ClassicState::PreparingRebalance => true,
             ClassicState::CompletingRebalance => !member.matches(&join.body),
-            // The leader may have seen a change of the topics that needs a new assignment.
+            // The leader's rejoin always starts a rebalance, because it may have seen topic changes that need a new assignment.
             ClassicState::Stable => self.is_leader(&id) || !member.matches(&join.body),
             ClassicState::Empty => return ctx.refuse(ticket, ErrorCode::UnknownMemberId),
         };
@@ -200,7 +200,7 @@ impl ClassicGroup {
             let why = reason(RebalanceCause::Rejoin, join.body.reason.as_deref());
             self.rebalance_or_complete(ctx, self.trigger(&id), &why);
         } else {
-            // The response to the member's first request may have been lost.
+            // The member gets the current generation again, because the response to its first request may have been lost.
             let response = self.joined(&id);
             ctx.respond(ticket, GroupResponse::Join(response));
         }

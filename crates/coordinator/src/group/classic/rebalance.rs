@@ -275,7 +275,7 @@ impl ClassicGroup {
         let trigger = self.trigger(member_id);
         self.remove(ctx, member_id);
         match self.state {
-            // As in Apache Kafka, this also ends the initial delay.
+            // The generation begins if all remaining members have joined. As in Apache Kafka, that also ends the initial delay.
             ClassicState::PreparingRebalance if self.have_all_joined() => {
                 self.begin_generation(ctx)
             }

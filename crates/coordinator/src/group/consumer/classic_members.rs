@@ -96,8 +96,8 @@ impl GroupCoordinator {
         let step = group.step(group_id, &member_id, sender, metadata, Some(&owned), env)?;
         let mut records = step.records;
 
-        // The last member of the consumer protocol may just have returned as a classic one. No member has left, so
-        // every member keeps its partitions.
+        // The group may be downgraded, because its last member of the consumer protocol may just have returned as a classic one. No member
+        // has left, so every member keeps its partitions.
         let mut is_downgraded = false;
         if replaces_other_kind {
             let mut after = group.clone();
@@ -123,7 +123,7 @@ impl GroupCoordinator {
         let session_timeout_ms = join.session_timeout_ms;
         let rebalance_timeout_ms = join.rebalance_timeout_ms;
         if is_itself {
-            // The member is alive, even if its records cannot be written.
+            // The session is renewed before the append, because the member is alive even if its records cannot be written.
             self.set_timer(group_id, session.clone(), session_timeout_ms, env);
         }
         let group_id = Arc::clone(group_id);
@@ -134,7 +134,7 @@ impl GroupCoordinator {
                 return Vec::new();
             }
             machine.apply_update(&group_id, &update, env);
-            // The join and sync timeouts limit a classic member's steps.
+            // A classic member needs no revocation deadline, because the join and sync timeouts limit its steps.
             machine.cancel_timer(&group_id, rebalance_timer);
             machine.cancel_timer(&group_id, join_timer);
             machine.set_timer(&group_id, session, session_timeout_ms, env);
@@ -166,7 +166,7 @@ impl GroupCoordinator {
         {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        // A member that must first revoke partitions has already rejoined.
+        // A member in an older epoch must rejoin, unless it stays in that epoch to revoke partitions: it has then rejoined already.
         if member.current.epoch < target_epoch && member.current.state != MemberState::Unrevoked {
             self.request_rejoin(&group_id, &member_id, &member, env);
             return Err(ErrorCode::RebalanceInProgress);
@@ -258,7 +258,7 @@ impl GroupCoordinator {
                 .with_member_id(identity.member_id)
                 .with_group_instance_id(identity.group_instance_id);
             match named {
-                // A request may name a member twice.
+                // A member that the request names twice is removed only once.
                 Ok(member_id) => {
                     leaving.insert(Arc::clone(member_id));
                 }

@@ -149,7 +149,7 @@ impl GroupCoordinator {
 
         let session = MemberTimer::Session(Arc::clone(&member_id));
         if is_itself {
-            // The member is alive, even if its records cannot be written.
+            // The session is renewed before the append, because the member is alive even if its records cannot be written.
             self.set_timer(&group_id, session.clone(), config.session_timeout_ms, env);
         }
         let upgrades = conversion.upgrades;
@@ -285,8 +285,8 @@ impl ConsumerGroup {
         })
     }
 
-    /// Returns whether the assignment interval has passed since the last target assignment. The timestamp in the log may be ahead of a
-    /// clock that was set back.
+    /// Returns whether the assignment interval has passed since the last target assignment. It also counts as passed if the assignment's
+    /// timestamp is in the future, as after the clock was set back.
     pub(super) fn may_compute(&self, group_id: &str, env: &Env<'_>) -> bool {
         let interval_ms = i64::from(config(group_id, env).assignment_interval_ms);
         let since_ms = env.now - self.target_timestamp;

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! - The member revokes first, and stays in its epoch until it reports that it no longer owns those partitions.
-//! - It then moves to the target epoch and gets the free partitions of its target; the rest as others revoke them.
+//! - It then moves to the target epoch and gets the free partitions of its target. It gets the remaining ones as their owners revoke them.
 //! - So no member is given a partition that another member may still be reading.
 //!
 //! A test with random members checks after each step that no partition has two owners.

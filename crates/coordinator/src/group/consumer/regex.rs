@@ -104,7 +104,7 @@ fn build(pattern: &str) -> Result<Regex, String> {
     regex.map_err(|err| match err {
         regex::Error::CompiledTooBig(_) => too_large(),
         err => {
-            // The last line has the reason. The lines above it show the position.
+            // The error's last line has the reason. The lines above it only show the position, and are dropped.
             let text = err.to_string();
             let reason = text.lines().last().unwrap_or_default();
             reason.trim_start_matches("error: ").to_owned()
@@ -142,7 +142,7 @@ impl ResolvedRegex {
     }
 
     pub(super) fn of_record(value: ConsumerGroupRegularExpressionValue) -> Self {
-        // Apache Kafka writes the topics in any order.
+        // The topics are sorted here, because Apache Kafka writes them in any order.
         let topics: BTreeSet<Arc<str>> = value.topics.into_iter().map(Arc::from).collect();
         Self {
             topics: topics.into_iter().collect(),

@@ -135,7 +135,7 @@ impl GroupCoordinator {
         };
         for (pattern, resolved) in found {
             let before = regexes.get(&pattern);
-            // The expression's members may have left meanwhile, or another task may have been faster.
+            // A result is dropped if no member uses the expression any more, or if another task has resolved it on a newer image.
             let is_late = before.is_some_and(|before| resolved.version < before.version);
             if is_late || group.regex_subscribers(&pattern) == 0 {
                 continue;

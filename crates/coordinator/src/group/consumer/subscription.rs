@@ -133,7 +133,7 @@ impl ConsumerGroup {
         changed: &BTreeMap<&str, Option<&'a ConsumerMetadata>>,
         regexes: &'a Regexes,
     ) -> BTreeSet<&'a Arc<str>> {
-        // These count the current subscribers of each topic and expression that change or leave.
+        // For each topic and each expression, these maps count the current subscribers that change or leave.
         let mut gone: BTreeMap<&str, usize> = BTreeMap::new();
         let mut gone_patterns: BTreeMap<&str, usize> = BTreeMap::new();
         let known = changed.keys().filter_map(|id| self.members.get(*id));
@@ -168,7 +168,7 @@ impl ConsumerGroup {
     }
 
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
-        // An unresolved expression may match any topic.
+        // An unresolved expression counts as a match, because it may match any topic.
         let matches = |pattern| {
             let resolved = self.regexes.get(pattern);
             resolved.is_none_or(|it| it.has(topic))

@@ -184,7 +184,7 @@ impl GroupCoordinator {
         };
         match self.groups.get(group_id) {
             Some(group) => group.check_commit(committer).map_err(|code| match code {
-                // Old versions of TxnOffsetCommit know only generations, and not member epochs.
+                // Old versions of TxnOffsetCommit know no member epochs, so they get the error for a wrong generation.
                 ErrorCode::StaleMemberEpoch if is_old && committer.transactional => {
                     ErrorCode::IllegalGeneration
                 }

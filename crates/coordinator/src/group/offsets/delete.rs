@@ -1,8 +1,8 @@
 //! Deletion on request: OffsetDelete deletes offsets of a group, and DeleteGroups deletes groups with their offsets.
 //!
 //! - Pending offsets are deleted too, however their transaction ends.
-//! - A group whose tombstones do not fit in one batch is deleted in parts, and its own records go with the last. Apache Kafka cannot delete
-//!   such a group.
+//! - A group whose tombstones do not fit in one batch is deleted in parts, and its own records go with the last part. Apache Kafka cannot
+//!   delete such a group.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},

@@ -81,7 +81,7 @@ impl GroupCoordinator {
         let mut gone = TombstoneBatch::at_most(BATCH_BYTES, env);
         let mut deleted = mem::take(&mut self.offsets.deleted_topics);
         while let Some(group_id) = rest.last() {
-            // A partition may have both a committed and a pending offset.
+            // The keys are a set, because a partition with both a committed and a pending offset needs only one tombstone.
             let mut keys = BTreeSet::new();
             for (topic, partitions) in self.offsets.known_in(group_id).flatten() {
                 let found = env.image.topic(topic).map(|topic| topic.id);

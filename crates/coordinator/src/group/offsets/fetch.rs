@@ -36,7 +36,7 @@ impl GroupCoordinator {
         env: &mut Env<'_>,
     ) -> Effects {
         let FetchOffsets { group: requested, require_stable } = fetch;
-        // A request may see a new image before the coordinator is told of it.
+        // Added partitions are looked for here too, because a request may see a new image before the coordinator is told of it.
         self.note_growth(env);
         let known = match self.groups.get::<str>(&requested.group_id) {
             None => None,

@@ -135,7 +135,7 @@ impl GroupCoordinator {
             Group::Classic(group) if group.is_of_consumers() => {
                 has_any() || group.subscribed_topics().any(|name| name == &*topic.name)
             }
-            // The consumers of such a group assign their own partitions.
+            // Without the consumer protocol type no subscription is known, so the group must have an offset in every partition.
             Group::Classic(_) => topic.partitions.keys().take(count).all(|index| {
                 known().filter_map(|partitions| table::find(partitions, *index)).any(is_own)
             }),

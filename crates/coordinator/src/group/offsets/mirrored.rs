@@ -100,7 +100,7 @@ impl GroupCoordinator {
         let group = self.groups.get(new.group_id);
         let is_in_use = group.is_some_and(|it| !it.is_empty() || matches!(it, Group::Share(_)))
             || self.offsets.is_pending(new.group_id, &topic.name, new.partition);
-        // The source may allow longer metadata. The offset matters more.
+        // The source may allow longer metadata than this cluster. Such metadata is dropped, so that the offset is still committed.
         if env.config.groups.offset_metadata_max_bytes < new.metadata.encode_utf16().count() {
             new.metadata = "";
         }

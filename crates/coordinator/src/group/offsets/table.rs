@@ -125,7 +125,7 @@ impl OffsetTable {
         topic: &Arc<str>,
         committed: CommittedOffset,
     ) {
-        // Nearly every commit is of a group and a topic that are known already.
+        // The lookup comes first and saves a clone of the key, because nearly every commit is of a known group and topic.
         let topics = match self.groups.get_mut(group_id) {
             Some(topics) => topics,
             None => self.groups.entry(Arc::clone(group_id)).or_default(),

@@ -110,7 +110,7 @@ impl GroupCoordinator {
         }
         let session = MemberTimer::Session(Arc::clone(&member_id));
         if known.is_some() {
-            // The member is alive, even if its records cannot be written.
+            // The session is renewed before the append, because the member is alive even if its records cannot be written.
             self.set_timer(&group_id, session.clone(), config.session_timeout_ms, env);
         }
         let initializes = !step.tasks.is_empty();
@@ -177,7 +177,7 @@ impl ShareGroup {
             }
         }
 
-        // The timestamp in the log may be ahead of a clock that was set back.
+        // A timestamp in the future, as after the clock was set back, does not delay the assignment.
         let since_ms = env.now - self.target_timestamp;
         let rests = (0..i64::from(assignment_interval_ms)).contains(&since_ms);
         // The assignment interval does not delay a member's first partitions, because its next heartbeat may be seconds away. It does apply

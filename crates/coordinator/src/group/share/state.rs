@@ -154,7 +154,7 @@ impl GroupCoordinator {
             let Some(waiting) = states.initializing.get_mut(topic) else {
                 continue;
             };
-            // A topic's first partitions count as initialized only together. The rest would otherwise count as added later, and begin at 0.
+            // A topic's first partitions count as initialized only together. Otherwise the late ones would count as added, and begin at 0.
             if !states.initialized.contains_key(topic) && !waiting.is_subset(indexes) {
                 continue;
             }
@@ -236,7 +236,7 @@ impl GroupCoordinator {
         for (topic, indexes) in &group.states.initializing {
             all.entry(*topic).or_default().extend(indexes);
         }
-        // These topics are left from an attempt that failed. Its record does not name their partitions.
+        // A failed deletion has left these topics. Its record does not name their partitions, so all partitions are deleted.
         let left = group.states.deleting.iter();
         for topic in left.filter_map(|id| env.image.topic_by_id(*id)) {
             let indexes = topic.partitions.keys();

@@ -47,7 +47,7 @@ pub(super) fn assign(
 
     let mut active = all(|_| true);
     let mut share = TaskQuota::new(active.len(), members.len());
-    // Partitions of the same number often belong together.
+    // The tasks are ordered by partition number first, because partitions of the same number often belong together.
     active.sort_by_key(|(id, index)| (*index, *id));
     active.retain(|task| {
         let owner = before.owners.get(&(&**task.0, task.1)).copied();
@@ -126,7 +126,7 @@ impl<'a> PreviousHolders<'a> {
                 let place = (false, position(id, index), member);
                 ranked.entry((&**id, index)).or_default().push(place);
             }
-            // A restarted member has a new id and no tasks yet, but its state is still on its disk.
+            // Reported offsets count as copies too: a restarted member has a new id and no tasks, but its state is still on its disk.
             for (id, positions) in it.positions {
                 for (index, offset) in positions {
                     let is_known = |tasks| has(tasks, id, *index);
@@ -259,7 +259,7 @@ impl<'a> AssignmentBuilder<'a> {
         member.map(|member| self.give(member, task, is_active)).is_some()
     }
 
-    /// Returns the first of the least loaded members. Members whose process has the task `without` are skipped.
+    /// Returns the least loaded member, or the earliest one in a tie. Members whose process has the task `without` are skipped.
     fn least_loaded(
         &self,
         members: impl Iterator<Item = usize>,

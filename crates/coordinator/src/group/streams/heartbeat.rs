@@ -119,7 +119,7 @@ impl GroupCoordinator {
             {
                 group.shut_down(&id);
             }
-            // A member that leaves temporarily only has to return before its session expires.
+            // A member that leaves temporarily has no revocation deadline. It only has to return before its session expires.
             machine.cancel_timer(&group_id, MemberTimer::Rebalance(id));
             Vec::new()
         };
@@ -169,7 +169,7 @@ impl GroupCoordinator {
         let session = MemberTimer::Session(Arc::clone(&id));
         let session_timeout_ms = config.session_timeout_ms;
         if !is_new {
-            // The member is alive, even if its records cannot be written.
+            // The session is renewed before the append, because the member is alive even if its records cannot be written.
             self.set_timer(&group_id, session.clone(), session_timeout_ms, env);
         }
         let update = step.update;
@@ -501,7 +501,7 @@ impl StreamsGroup {
             return Some("initial rebalance delay");
         }
         let since_ms = ctx.env.now - self.target_timestamp;
-        // The timestamp in the log may be ahead of a clock that was set back.
+        // A timestamp in the future, as after the clock was set back, does not delay the assignment.
         let rests = 0 <= since_ms && since_ms < i64::from(ctx.config.assignment_interval_ms);
         rests.then_some("assignment interval")
     }

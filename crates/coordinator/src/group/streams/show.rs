@@ -22,7 +22,7 @@ use crate::{Env, group::stats::MemberView};
 const ASSIGNOR: &str = "sticky";
 
 impl StreamsGroup {
-    /// A member's partitions are the sources of its active tasks.
+    /// Returns a snapshot of each member. A member's partitions are the sources of its active tasks.
     pub(crate) fn member_views(&self) -> Vec<MemberView> {
         let members = self.members.iter().map(|(id, member)| {
             let metadata = &member.metadata;

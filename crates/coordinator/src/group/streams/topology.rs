@@ -133,7 +133,7 @@ impl TopologyLayout {
             Ok(subtopologies) => (subtopologies, None),
             Err(problem) => (BTreeMap::new(), Some(problem)),
         };
-        // Members may commit offsets of topics that they have read, even if other topics are missing now.
+        // The readers are listed even while topics are missing, because members may still commit offsets of the topics that exist.
         let readers = topology.subtopologies.iter().flat_map(|subtopology| {
             let id: Arc<str> = Arc::from(&*subtopology.subtopology_id);
             let topics = sources([subtopology]).filter_map(|name| image.topic(name));
