@@ -92,7 +92,7 @@ struct ControllerState {
     log: Arc<MetadataLog>,
     directory: Arc<Directory>,
     failed: watch::Receiver<Option<QuorumFailure>>,
-    /// Its one permit is held while the voter set changes.
+    /// A semaphore whose only permit is held while the voter set changes.
     changing: Arc<Semaphore>,
     /// The brokers' reports of their logs, for partitions without a leader.
     reports: Arc<Mutex<recovery::LogReports>>,
@@ -296,10 +296,10 @@ impl Controller {
             }
             _ => leader,
         };
-        // A leader that is not active yet may still have committed entries to apply.
+        // This node names itself as the leader only once it is active. Until then it may still have committed entries to apply.
         let is_ready = leader.id != Some(self.shared.node_id) || self.is_active();
         QuorumSummary {
-            // Apache Kafka exits if it hears of two leaders of one epoch.
+            // A leader from before the image's epoch is not named, because Apache Kafka exits if it hears of two leaders of one epoch.
             leader: leader.id.filter(|_| is_ready && image.epoch <= leader.epoch).unwrap_or(-1),
             epoch: leader.epoch.max(image.epoch),
             high_watermark: image.offset + 1,

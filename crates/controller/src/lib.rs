@@ -23,6 +23,6 @@ mod faulty;
 
 #[cfg(test)]
 mod common {
-    /// When the files of a faulty disk were changed.
+    /// The modification time of the files on a faulty disk.
     pub(crate) const NOW: i64 = 0;
 }

@@ -34,7 +34,7 @@ impl DelegationTokenKey {
         Secret::new(to_text(&self.hmac(id)))
     }
 
-    /// Derives the SCRAM credential of the token's password. It takes milliseconds.
+    /// Derives the SCRAM credential of the token's password, which takes milliseconds of CPU time.
     pub fn credential(&self, hash: ScramHash, id: &str) -> ScramCredential {
         ScramCredential::salted_by_name(hash, id, Some(&self.password(id)))
     }

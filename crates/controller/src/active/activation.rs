@@ -69,8 +69,8 @@ pub(super) fn is_registered(image: &ClusterImage, own: &RegisterControllerRecord
     known.is_some_and(|known| known.end_points == own.end_points && known.features == own.features)
 }
 
-/// The bootstrap records that `kafka-storage format` has written, or else the configured ones. Older versions of that tool put only the
-/// voters into the snapshot at offset 0, and the features into `bootstrap.checkpoint`.
+/// Returns the bootstrap records that `kafka-storage format` has written, or else the configured ones. Older versions of that command put
+/// only the voters into the snapshot at offset 0, and the features into `bootstrap.checkpoint`.
 fn bootstrap_records(
     config: &ControllerConfig,
     disk: &dyn Disk,

@@ -183,8 +183,8 @@ impl Controller {
         self.change(VoterChange::AddLearner(node.clone())).await?;
         loop {
             let has_caught_up = self.voters().peers.progress(id).caught_up_at.is_some();
-            // The node may have restarted on another disk meanwhile. The entries that promote it tell the other voters the identity of
-            // its Raft log.
+            // The directory is checked again, because the node may have restarted on another disk. Its Raft log is registered now, so that
+            // the entries that promote the node tell the other voters that log's identity.
             if has_caught_up
                 && self.has_raft_log_in(id, directory).await
                 && self.voters().identities.register_learner(id, directory).await?
@@ -260,7 +260,7 @@ impl Controller {
         self.change(VoterChange::Remove(id)).await?;
         info!("node {id} is removed from the voters");
         if responding.iter().any(|it| it.voter_id == id) {
-            // Let the node receive its removal. Otherwise it and its broker would wait for a silent leader before it starts to fetch.
+            // Wait until the node has received its removal. Otherwise it and its broker would wait for a silent leader before fetching.
             let _ =
                 tokio::time::timeout(self.voters().node.timeouts().fetch, self.replicated_to(id))
                     .await;

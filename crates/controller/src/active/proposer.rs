@@ -162,11 +162,11 @@ impl Proposer {
 
     /// Commits the first records of a term, and of the cluster if it is new. This node is then the active controller.
     pub(super) async fn activate(&mut self) -> Result<(), Error> {
-        // After this, the image has all committed entries.
+        // Once the leadership is confirmed, the image has all committed entries.
         self.confirm_leadership().await?;
         let epoch = self.leaders.borrow().epoch;
         if self.proposed_in == epoch {
-            // This node has led before in this epoch, and its earlier proposals may still be in flight.
+            // An empty entry waits out the proposals that may still be in flight from this node's earlier activity in this epoch.
             self.write(EntryBatches(Bytes::new())).await?;
         }
         self.proposed_in = epoch;
@@ -204,7 +204,7 @@ impl Proposer {
                     continue;
                 }
                 Ok(()) = self.leaders.changed(), if are_several => continue,
-                // The log also grows by the entries of another leader.
+                // An inactive controller needs snapshots too, because its log grows by the entries of another leader.
                 Ok(()) = images.changed(), if !is_active => {
                     self.note_growth().await;
                     continue;
@@ -228,7 +228,7 @@ impl Proposer {
         let stopping = self.stopping.take();
         self.close().await;
         if let Some(stopping) = stopping {
-            // The caller may have gone.
+            // A failed send is ignored, because the caller may have stopped waiting.
             let _ = stopping.send(());
         }
     }
@@ -256,7 +256,7 @@ impl Proposer {
             }
             Err(Error::NotController { .. }) => {
                 tokio::time::sleep(ACTIVATION_BACKOFF).await;
-                // This node may still be the leader. No change of leader would then trigger the retry.
+                // Trigger the retry here: if this node is still the leader, no change of leader will trigger it.
                 self.leaders.mark_changed();
             }
             Err(err) => {
@@ -324,7 +324,7 @@ impl Proposer {
     /// Returns when the draft is committed and in the image.
     async fn commit_draft(&mut self, draft: EntryDraft) -> Result<(), Error> {
         if draft.bytes.is_empty() {
-            // The image that the decisions have read is stale if the other voters have elected a new leader.
+            // Confirm the leadership even without records: the decisions have read a stale image if a new leader has been elected.
             return if self.config.voters.are_several() {
                 self.confirm_leadership().await
             } else {

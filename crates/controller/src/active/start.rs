@@ -82,7 +82,7 @@ impl Controller {
             let mut proposer = pending.into_proposer(handle);
             if !voters.are_several() {
                 proposer.activate().await.map_err(|err| handle::cause(&failure, err))?;
-                // If a power failure removed the new epoch from the log, Apache Kafka could use it again, for records that look like ours.
+                // Sync the new epoch. If a power failure removed it, Apache Kafka could use it again, for records that look like sordini's.
                 blocking(move || log.flush()).await?;
             }
             task::spawn(background_work);
@@ -162,7 +162,7 @@ impl PendingController {
         };
         self.config.voters.node.stop();
         let log = self.log.clone();
-        // The caller may reopen the directory as soon as it is notified of the stop.
+        // Release the directory first, because the caller may reopen it as soon as it is notified of the stop.
         drop(self);
         // A step that fails on the closed log is no worse than a crash.
         let _ = blocking(move || log.close()).await;
@@ -171,8 +171,8 @@ impl PendingController {
         }
     }
 
-    /// Joins Raft, and refuses proposals meanwhile. An error means that the controller must stop. It holds the channel of the caller that
-    /// waits for the stop, if there is one.
+    /// Joins Raft, and refuses proposals meanwhile. An error means that the controller must stop. The error holds the channel of the caller
+    /// that waits for the stop, if there is one.
     async fn join_raft(
         &mut self,
         mode: StartMode,
@@ -202,7 +202,7 @@ impl PendingController {
         let node = self.config.voters.node.clone();
         let mut failure = handle.failure;
         task::spawn(async move {
-            // Both watches end when the Raft log fails, and `failure` has the better message. A clean shutdown of Raft closes it.
+            // `failure` comes first: both watches end when the Raft log fails, and it has the better message. A clean shutdown closes it.
             let why = tokio::select! {
                 biased;
                 Ok(why) = failure.wait_for(Option::is_some) => why.clone().map(QuorumFailure::Storage),

@@ -25,7 +25,7 @@ impl Controller {
             voted_for,
             epoch: quorum.epoch,
             high_watermark: quorum.high_watermark,
-            // Only committed records are in the metadata log.
+            // The log ends at the high watermark, because only committed records are in the metadata log.
             log_end_offset: quorum.high_watermark,
             ..self.shared.voters.node.monitor.status()
         }

@@ -70,7 +70,7 @@ pub(crate) fn batch(
             k_raft_version: level,
         }));
     }
-    // Apache Kafka 3.9 exits at a record that adds more than one voter.
+    // Each added voter gets its own record, because Apache Kafka 3.9 exits at a record that adds more than one.
     let (mut listed, added): (Vec<_>, Vec<_>) = voters
         .into_iter()
         .partition(|it| recorded.is_empty() || image.voter(it.voter_id).is_some());

@@ -180,7 +180,7 @@ fn accept(
         log_dirs: registration.log_dirs.clone(),
         ..RegisterBrokerRecord::default()
     }));
-    // The next elections depend on the ISR and ELR changes in the records so far.
+    // The records so far are replayed into a copy of the image, because the next elections depend on their ISR and ELR changes.
     let mut image = ctx.image.clone();
     replay(&mut image, &records);
     let lost =

@@ -165,7 +165,7 @@ pub(crate) fn unify_min_isr(image: &ClusterImage, rules: &dyn ConfigRules) -> Ve
             records.push(resource.record(MIN_INSYNC_REPLICAS, None).into());
         }
     }
-    // Replicas may have joined the ELR under another value, or before the feature was last disabled.
+    // The ELR is cleared, because replicas may have joined it under another value, or before the feature was last disabled.
     if !records.is_empty() || !is_elr_enabled(image) {
         records.extend(clear_all_elr(image));
     }

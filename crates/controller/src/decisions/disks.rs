@@ -173,7 +173,7 @@ fn change(
     }
     let mut change = PartitionChange::of(ctx, topic, index, partition);
     let worst_successor = match (state_of(broker), partition.leader == broker) {
-        // A full disk still serves reads.
+        // Even a replica on a full disk may take over here, because a full disk still serves reads.
         (DiskState::Hung, _) | (DiskState::CannotLead, true) => DiskState::Full,
         (DiskState::Full, true) if change.min_isr() < partition.isr.len() => DiskState::Healthy,
         (DiskState::Full, false)

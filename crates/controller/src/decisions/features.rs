@@ -47,7 +47,7 @@ pub(crate) fn finalize(
     let eligible = updates.iter().rfind(|it| it.feature == ELIGIBLE_LEADER_REPLICAS);
     if let Some(update) = eligible.filter(|_| !decision.records.is_empty()) {
         let before = match update.level {
-            // With the feature disabled, an eligible replica could miss committed records unnoticed.
+            // Disabling the feature clears the ELR, because an eligible replica could then miss committed records unnoticed.
             0 => configs::clear_all_elr(ctx.image),
             _ => configs::unify_min_isr(ctx.image, ctx.rules),
         };

@@ -83,7 +83,7 @@ pub fn alter(
         let mut updated = PartitionInfo::clone(partition);
         if let Some(change) = change.unclean_if_configured().record() {
             if !handovers::allows(ctx, &change) {
-                // The leader proposes the new replica again at its next fetch.
+                // The refusal is only temporary, because the leader proposes the new replica again at that replica's next fetch.
                 return Err(ChangeRefusal::bare(RefusalCause::IneligibleReplica));
             }
             updated.change(&change);
@@ -117,7 +117,7 @@ fn check<'a>(
         .get(&proposal.index)
         .ok_or_else(|| ChangeRefusal::bare(RefusalCause::UnknownTopicOrPartition))?;
     let refused = |reason| Err(ChangeRefusal::bare(reason));
-    // The leader has seen metadata that this controller has not: another one is active.
+    // The leader has seen metadata that this controller has not, so another controller must be the active one.
     if partition.leader_epoch < proposal.leader_epoch
         || partition.partition_epoch < proposal.partition_epoch
     {

@@ -366,7 +366,7 @@ fn assigned(
     }
     let before = change.partition.directory_of(broker);
     if before.is_some_and(|it| !may_be_online(it, online)) && 1 < change.replicas.len() {
-        // The broker may have created an empty log. If that replica led, all others would truncate their records.
+        // The replica counts as lost, because the broker may have created an empty log. If it led, all others would truncate theirs.
         let is_kept = last_resort(change.partition) == Some(broker);
         change.lost = Some((broker, if is_kept { RecordLoss::Tail } else { RecordLoss::Log }));
     }

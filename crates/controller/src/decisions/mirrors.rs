@@ -249,7 +249,7 @@ fn start(
     }
     check_size(image, &mirror.name, added)?;
     records.extend(add_rule(mirror, MirrorRule::Start(pattern))?);
-    // The recovery point of an earlier failover promises nothing about the new copies.
+    // The recovery point of an earlier failover is cleared, because it promises nothing about the new copies.
     if mirror.recovery_point_ms.is_some() && copies(image, &mirror.name).next().is_none() {
         records.push(MirrorEntry::RecoveryPoint { mirror: &mirror.name, at_ms: None }.into());
     }
@@ -487,7 +487,7 @@ fn check_size(image: &ClusterImage, mirror: &str, added: usize) -> ChangeOutcome
 /// Refuses while a node does not know mirrors. A fenced broker counts too, because it can return without registering again.
 fn check_nodes(image: &ClusterImage) -> ChangeOutcome {
     let brokers = image.brokers.values().filter(|it| !it.features.contains_key(FEATURE));
-    // A controller's registration outlives its membership in a dynamic quorum.
+    // Only voters count, because a controller's registration outlives its membership in a dynamic quorum.
     let votes = |id| image.voter_nodes().is_empty() || image.voter(id).is_some();
     let controllers = image.controllers.values().filter(|it| votes(it.controller_id));
     let controllers = controllers.filter(|it| it.features.iter().all(|it| it.name != FEATURE));

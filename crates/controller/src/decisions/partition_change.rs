@@ -129,7 +129,7 @@ impl<'a> PartitionChange<'a> {
         if !self.may_lead(partition.leader) && self.unfencing.is_some_and(is_electable_member) {
             self.isr = self.isr.iter().copied().filter(|id| self.is_alive(*id)).collect();
         }
-        // An ISR that was empty when the ELR feature was disabled is refilled only from the ELR.
+        // The ELR is tracked even without the feature if the ISR is empty, because only the ELR can refill such an ISR.
         let is_enabled = configs::is_elr_enabled(self.ctx.image);
         let needs_recovery = self.compares_logs && self.lost.is_some() && self.isr.is_empty();
         let had_no_member = !partition.isr.iter().any(|id| self.replicas.contains(id));
@@ -160,8 +160,8 @@ impl<'a> PartitionChange<'a> {
         if self.recovered && partition.leader_recovering && leader == partition.leader {
             record.leader_recovery_state = RECOVERED;
         }
-        // With enough replicas in the ISR the high watermark advances, so the ELR would miss committed records. A chosen leader may have
-        // some that the ELR lacks.
+        // The ELR is cleared when it may lack committed records: the high watermark advances once the ISR is large enough, and a chosen
+        // leader may have records that the ELR lacks.
         let min_isr = if is_enabled { self.min_isr() } else { 1 };
         if unclean || self.chosen.is_some() || min_isr <= self.isr.len() {
             self.eligible.clear();
@@ -386,7 +386,7 @@ impl<'a> PartitionChange<'a> {
     fn last_known(&self, isr: &[i32], leader: i32) -> Vec<i32> {
         let mut known = last_synced_isr(self.partition);
         match self.lost {
-            // Replicas have left the list because of syncs that this disk may lack, and no other member may be left to vouch for them.
+            // List all replicas again: some have left the list because of syncs that this disk may lack, and no member vouches for them.
             Some((id, RecordLoss::Disk))
                 if known.first() == Some(&id) && isr.is_empty() && self.eligible.is_empty() =>
             {
@@ -410,10 +410,10 @@ impl<'a> PartitionChange<'a> {
             return Some(Vec::new());
         }
         let is_emptied = record.isr.as_ref().is_some_and(Vec::is_empty);
-        // A broker that cannot report its log registers, and the list so far may begin with a replica that is behind.
+        // A list that was kept for comparing logs is replaced when a broker without log reports registers: its first replica may lag.
         let has_compared =
             partition.isr.is_empty() && compares_logs(self.ctx.image, partition, None);
-        // An ISR of fenced brokers has no leader. Its members have every record that the last leader committed.
+        // An ISR of fenced brokers has no leader. Its first member stands in, because it has every record that the last leader committed.
         let last = partition.has_leader().then_some(partition.leader);
         (is_emptied || has_compared)
             .then(|| Vec::from_iter(last.or(last_synced_isr(partition).first().copied())))

@@ -177,7 +177,7 @@ impl StripedPlacer {
         }
         let mut rack = start;
         while replicas.len() < factor {
-            // The leader's rack has had its turn in the first round.
+            // The leader's rack is skipped in the first round, because the leader has taken that rack's turn.
             if leader_rack == Some(rack) {
                 leader_rack = None;
             } else if let Some(id) = self.racks[rack].next() {

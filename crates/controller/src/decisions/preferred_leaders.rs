@@ -61,7 +61,7 @@ fn elect(
     let is_full = changes.len() == ELECTIONS_MAX;
     let allowed = changes.into_iter().filter(|it| handovers::allows(ctx, it));
     let records = Vec::from_iter(allowed.map(MetadataRecord::PartitionChange));
-    // If failed handovers have prevented all these elections, the rest wait for the next interval.
+    // If failed handovers have prevented all these elections, any further due elections wait for the next interval.
     let response = is_full && !records.is_empty();
     Decision::new(records, response)
 }

@@ -107,7 +107,7 @@ fn cancel(change: PartitionChange<'_>) -> ChangeOutcome<PartitionChange<'_>> {
             "Invalid replica assignment: addingReplicas contains all replicas.",
         ));
     }
-    // Apache Kafka puts the first replica into the ISR. An election prefers an eligible one, and is counted if it is unclean.
+    // An empty ISR needs an election, which prefers an eligible replica and is counted if unclean. Apache Kafka takes the first replica.
     if isr.is_empty() && change.election != ElectionType::Unclean {
         return Err(topics::invalid_assignment(format!(
             "Unable to revert partition assignment for {}:{} because it would require an unclean leader election.",

@@ -56,7 +56,7 @@ pub(super) enum RecordLoss {
     None,
     /// The replica has lost nothing if this was a power cut, but it has lost the newest records if its disk is a snapshot.
     Unverified,
-    /// The replica may have lost the records that were not fsynced, or all records. The rest is a prefix of the earlier log.
+    /// The replica may have lost the records that were not fsynced, or all records. Its log is a prefix of the earlier log.
     Tail,
     /// The replica may have lost even fsynced records, because its disk may be an old copy.
     Disk,

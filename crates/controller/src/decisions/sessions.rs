@@ -154,7 +154,7 @@ impl BrokerSessions {
         let Some(process) = self.process(known.id, known.epoch, now) else {
             return IdSuccession::Refused;
         };
-        // A process writes its epoch into its directories as the last step of a clean shutdown.
+        // A matching previous epoch proves a clean shutdown, whose last step is to write the epoch into the log directories.
         if next.incarnation_id == known.incarnation_id || next.previous_epoch == known.epoch {
             return IdSuccession::Allowed;
         }

@@ -32,7 +32,7 @@ pub fn decide(
     Decision::all_or_nothing(|written| {
         check(image, deletion)?;
         *written = records(image, plan, now)?;
-        // The brokers hold their copies by now, so an operator has time to change a limit.
+        // The limits are checked only now that the brokers hold their copies, so that an operator has time to change a limit.
         TopicPolicy::new(image, static_limits).admit(&deletion.topic, written)
     })
 }

@@ -32,7 +32,7 @@ pub(crate) fn replay(
     image.timestamp = image.timestamp.max(header.max_timestamp);
     for record in records {
         let record = record.map_err(|err| corrupt(base_offset, &err))?;
-        // The base offset in the batch's header may not be assigned yet.
+        // The offset is computed from `base_offset`, because the one in the batch's header may not be assigned yet.
         let offset = base_offset + i64::from(record.offset_delta);
         let value = record.value.ok_or_else(|| corrupt(offset, &"it is empty"))?;
         if header.is_control() {
@@ -57,7 +57,7 @@ pub(crate) fn leader_change(leader: i32, voters: &[i32], now: i64) -> Batch {
     let voter = |id: &i32| Voter { voter_id: *id, ..Voter::default() };
     let message = LeaderChangeMessage {
         leader_id: leader,
-        // openraft does not report which other voters have granted their vote.
+        // Only the leader's own vote is listed, because openraft does not report which other voters have granted theirs.
         granting_voters: vec![voter(&leader)],
         voters: voters.iter().map(voter).collect(),
         ..LeaderChangeMessage::default()

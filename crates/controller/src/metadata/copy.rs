@@ -100,7 +100,7 @@ impl MetadataCopy {
             self.leader = reported;
         }
         if response.error_code != 0 {
-            // With FENCED_LEADER_EPOCH, the leader may be the controller that has responded.
+            // The leader may still be the controller that has responded, if the error is FENCED_LEADER_EPOCH.
             return Ok(FetchStep::FindLeader);
         }
         if 0 <= response.diverging_epoch.epoch {

@@ -105,7 +105,7 @@ pub async fn cluster_id(setup: &FollowerSetup, timeout: Duration) -> Result<Stri
             let mut pause = BACKOFF;
             for ControllerAddress { address, .. } in &setup.controllers {
                 let refusal = match describe(address, &setup.caller()).await {
-                    // The cluster has just been created.
+                    // The response lists no controllers if the cluster has just been created.
                     Ok(response) if response.error_code == 0 && response.brokers.is_empty() => {
                         format!("{address} does not know the controllers yet")
                     }
@@ -394,7 +394,7 @@ impl MetadataFetcher {
                     .with_partitions(vec![self.copy.fetch_partition()]),
             ]);
         let known = self.copy.leader();
-        // A controller that is frozen or partitioned away cannot report that it has been replaced.
+        // The other controllers are polled too, because one that is frozen or partitioned away cannot report that it has been replaced.
         let replaced = async {
             tokio::time::sleep(OVERDUE).await;
             let others = self.controllers.others(self.copy.image(), &address);
@@ -510,7 +510,7 @@ impl MetadataFetcher {
         }
         let bytes: Bytes = bytes.freeze();
         if let Some(why) = snapshot_damage(&bytes) {
-            // The controller checks its file when a transfer begins, and replaces a damaged one.
+            // A retry can succeed, because the controller checks its file when a transfer begins, and replaces a damaged one.
             let controller = peer.address();
             tracing::warn!(
                 controller,

@@ -114,7 +114,7 @@ impl MetadataLog {
 
     pub(crate) fn newest_snapshot(&self) -> Result<Option<SnapshotId>, Error> {
         let snapshots = SnapshotFile::list(self.disk(), &self.dir)?;
-        // The snapshot at offset 0 has only bootstrap records, and no state.
+        // The snapshot at offset 0 is ignored, because it has only bootstrap records and no state.
         let newest = snapshots.last().filter(|it| 0 < it.end_offset);
         Ok(newest.map(SnapshotFile::id))
     }
@@ -127,7 +127,7 @@ impl MetadataLog {
         }
         let snapshots = SnapshotFile::list(self.disk(), &self.dir)?;
         let first = snapshots.iter().find(|it| start <= it.end_offset);
-        // A log that begins with a snapshot's tail can have earlier epochs than that snapshot.
+        // The lower epoch counts, because a log that begins with a snapshot's tail can have earlier epochs than that snapshot.
         let first_in_log = self.log.epoch_at(start).unwrap_or(i32::MAX);
         Ok(first.map(|it| it.epoch.min(first_in_log)))
     }
@@ -216,7 +216,7 @@ impl MetadataLog {
 
     fn begin_at(&self, kept: Option<&SnapshotFile>) -> Result<(), Error> {
         for snapshot in SnapshotFile::list(self.disk(), &self.dir)? {
-            // The snapshot at offset 0 has the cluster's bootstrap records.
+            // The snapshot at offset 0 is kept, because it has the cluster's bootstrap records.
             if 0 < snapshot.end_offset && Some(&snapshot) != kept {
                 snapshot.remove(self.disk())?;
             }
@@ -278,7 +278,7 @@ impl MetadataLog {
                 self.log.start_offset()
             )));
         }
-        // A takeover loads the log several times. Counting it as often could trigger a snapshot, and with it the retention.
+        // Reset the growth first. A takeover loads the log several times, and counting it each time could trigger a snapshot and retention.
         self.begin_snapshot();
         self.replay_to(&mut image, end)?;
         self.note_epoch(image.epoch)?;

@@ -373,7 +373,7 @@ pub(crate) fn snapshot_damage(bytes: &Bytes) -> Option<String> {
     if !matches!(last, Some(ControlRecord::SnapshotFooter(_))) {
         return Some("its end is missing".to_owned());
     }
-    // The CRC covers neither a batch's base offset nor its epoch.
+    // The sequence of the batches is checked too, because the CRC covers neither a batch's base offset nor its epoch.
     let mut pairs = batches.array_windows().map(|[batch, next]| (batch.header(), next.header()));
     let are_in_sequence = pairs.all(|(one, next)| {
         let count = i64::from(one.last_offset_delta) + 1;
@@ -396,7 +396,7 @@ fn decode(bytes: &Bytes, cluster_id: &str) -> Option<ClusterImage> {
     let mut image = ClusterImage::empty(cluster_id);
     // All batches count as written at one time, or a topic that spans two of them would seem to have grown.
     image.timestamp = i64::MAX;
-    // Apache Kafka writes the voters into the header's batch.
+    // The header's batch is replayed too, because Apache Kafka writes the voters into it.
     for batch in &batches {
         replay(&mut image, batch, batch.header().base_offset, 0).ok()?;
     }

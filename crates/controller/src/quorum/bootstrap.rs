@@ -165,7 +165,7 @@ impl VoterBootstrap {
         initial_state(reports.iter().map(|it| &it.status)).lost_end?;
         let had_log = |id: &NodeId| {
             let tables = reports.iter().map(|it| &it.identities);
-            // A recovery registers former voters without a directory.
+            // An identity without a directory proves no log: a recovery registers former voters that way.
             tables.filter_map(|it| it.table.get(id)).any(|it| !it.directory.is_nil())
         };
         let without_log = reports.iter().filter(|it| it.status.has_no_log());

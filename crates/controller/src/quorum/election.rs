@@ -114,7 +114,7 @@ impl RaftElection {
         let is_granted = pre_vote
             .is_some_and(|it| self.may_vote(member) && last_log_id.max(lost_end) <= it.last_log_id);
         if self.is_elected(member) {
-            // The sender may have been away. It learns now that this node leads.
+            // Send a heartbeat now, so that a sender that has been away learns that this node leads.
             let _ = member.raft.trigger().heartbeat().await;
         }
         VoterStatus {
@@ -209,13 +209,13 @@ impl RaftElection {
         let term = member.term();
         let timeout = self.node.timeouts().election;
         self.state().step_down(next_term);
-        // Raft learns of the term from the response to its next request.
+        // Trigger a request, because Raft learns of the new term only from a response.
         let _ = member.raft.trigger().heartbeat().await;
         let stepped_down = member.wait_for_vote(|vote| next_term <= vote.leader_id.term);
         let _ = tokio::time::timeout(timeout, stepped_down).await;
         for id in self.membership.others() {
             let client = self.client.clone();
-            // A voter that misses the resignation starts an election after its timeout.
+            // The resignation may be lost without harm: a voter that misses it starts an election after its timeout.
             task::spawn(
                 async move { client.send(id, RequestBody::Resign { term }, timeout).await },
             );

@@ -111,7 +111,7 @@ fn check_addresses(
     let voter_set =
         VoterSet::new(&voters.node.settings, &journal.membership(), state.image().voter_nodes());
     let mut others = voter_set.addresses.iter().filter(|(id, _)| **id != setup.node_id);
-    // A node that is catching up may have the first membership, and no metadata yet.
+    // A node that is catching up may have only the first membership and no metadata. It learns the addresses from the bootstrap servers.
     let settings = &voters.node.settings;
     let can_learn = journal.lost_end().is_some() && !settings.bootstrap_servers.is_empty();
     if can_learn || others.all(|(_, address)| !address.is_empty()) {

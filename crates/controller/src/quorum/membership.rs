@@ -134,14 +134,14 @@ impl MembershipState {
         let mut metrics = member.raft.server_metrics();
         let mut images = member.images.watch();
         let mut known = None;
-        // Raft can announce a membership before the Raft log has it, but not its commit.
+        // The commit is watched too: Raft can announce a membership before the Raft log has it, but announces its commit only afterwards.
         let memberships = |it: &RaftServerMetrics<TypeConfig>| {
             (*it.membership_config.log_id(), *it.committed_membership_config.log_id())
         };
         loop {
             let announced = memberships(&metrics.borrow_watched());
             self.refresh();
-            // A snapshot brings a membership, and reaches the Raft log only after Raft has announced it.
+            // The images are watched too, because a snapshot's membership reaches the Raft log only after Raft has announced it.
             let has_changed = |image: &Arc<ClusterImage>| {
                 let current = Some((image.quorum.clone(), member.log.base().applied));
                 std::mem::replace(&mut known, current.clone()) != current

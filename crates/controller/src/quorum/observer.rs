@@ -101,7 +101,7 @@ impl QuorumObserver {
     }
 
     fn check_superseded_by(&self, kafka: &ObservedLeader) {
-        // The leader from before a takeover serves fetches for a few more seconds.
+        // Only a later epoch counts, because the leader from before a takeover serves fetches for a few more seconds.
         let last = self.node.member().and_then(|member| member.log.last());
         let is_later =
             last.is_some_and(|it| it.leader_id.term < u64::from(kafka.epoch.unsigned_abs()));

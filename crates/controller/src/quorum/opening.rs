@@ -151,7 +151,7 @@ pub(crate) async fn open(
     let found = opening(&*setup.disk, log_dir)?;
     if matches!(found, FoundMetadata::New | FoundMetadata::Formatted) {
         check_empty_start(setup, directories).await?;
-        // One of several voters cannot tell yet whether the cluster is new.
+        // One of several voters does not announce a new cluster, because it cannot tell yet whether the cluster is new.
         if voters.membership.voter_set().is_voter(setup.node_id)
             && (found == FoundMetadata::Formatted || !voters.are_several())
         {
@@ -212,7 +212,7 @@ pub(crate) async fn open(
     });
     let mode = mode.await?;
     if let StartMode::Journal((journal, _)) = &mode {
-        // Former voters may remember an earlier identity of this node.
+        // An inherited log gets a new identity, because former voters may remember an earlier identity of this node.
         match journal.vote().filter(|_| is_inherited) {
             Some(vote) => voters.identities.renew_after(vote.leader_id.term).await?,
             None => voters.identities.init_own(),
@@ -320,7 +320,7 @@ async fn init_membership(
     let membership = journal.membership();
     let known: Vec<NodeId> = membership.voter_ids().collect();
     let configured: Vec<NodeId> = voters.node.settings.voters.keys().copied().collect();
-    // A node that is catching up may have only early memberships, from a time when another disk had its id.
+    // A node that is catching up is not checked: it may have only early memberships, from a time when another disk had its id.
     let is_catching_up = journal.lost_end().is_some() && known.len() < 2;
     if known == configured || configured.is_empty() || is_dynamic(&membership) || is_catching_up {
         if known != configured && !configured.is_empty() && is_dynamic(&membership) {
@@ -439,7 +439,7 @@ fn compare(log: &MetadataLog, journal: &RaftLog) -> Result<LastWriter, Error> {
     if let Ok(epoch) = u64::try_from(log.latest_epoch())
         && term < epoch
     {
-        // The only voter begins an epoch at each start. Apache Kafka would have written it into `quorum-state`.
+        // The only voter begins an epoch at each start. It is sordini's if `quorum-state` lacks it, where Apache Kafka records its own.
         let is_own = journal.membership().voter_ids().count() == 1
             && QuorumState::read(log.disk(), log.dir())?.is_none_or(|it| it.epoch < epoch);
         return Ok(if is_own { LastWriter::LaterJournal } else { LastWriter::Kafka });
@@ -593,7 +593,7 @@ fn take_over_alone(
     let last_term = epoch(image.epoch.max(log.latest_epoch())).max(term.unwrap_or(0));
     let vote = Vote::new(last_term, setup.node_id);
     log.flush()?;
-    // If Raft wrote this snapshot later, the retention after it could delete records that the brokers have yet to fetch.
+    // Write the snapshot now. If Raft wrote it later, the retention after it could delete records that the brokers have yet to fetch.
     SnapshotFile::write(log.disk(), log.dir(), &image)?;
     RaftLog::seed(setup.disk.clone(), log.dir(), &setup.owner(), &base, &vote)
 }
@@ -605,7 +605,7 @@ fn check_metadata_version(
     image: &ClusterImage,
 ) -> Result<(), Error> {
     let level = image.feature(METADATA_VERSION);
-    // A cluster's first records set the level, and they may not have been written yet.
+    // An empty cluster is not checked, because its first records, which set the level, may not have been written yet.
     let has_begun = 0 < level || !image.brokers.is_empty() || 0 < image.topic_count();
     let (min, max) = setup.metadata_versions.unwrap_or_default();
     if !has_begun || (min..=max).contains(&level) {

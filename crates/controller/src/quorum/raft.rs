@@ -91,7 +91,7 @@ pub(crate) type Metrics = WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>;
 /// must tell the two apart.
 pub(crate) async fn stopped(mut metrics: Metrics) -> QuorumFailure {
     let end = metrics.wait_until(|it| it.running_state.is_err()).await;
-    // A panic of openraft's own task leaves the metrics as they were.
+    // Metrics that end without an error mean a panic, because a panic of openraft's own task leaves them as they were.
     let fatal = end.ok().and_then(|it| it.running_state.err()).unwrap_or(Fatal::Panicked);
     let why = format!("the controller has failed: {fatal}");
     match fatal {

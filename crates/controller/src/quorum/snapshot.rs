@@ -116,7 +116,7 @@ impl SnapshotTransfer {
                 return Ok(SnapshotProgress::Part(incoming));
             }
             incoming.file.sync().map_err(|err| incoming.failed(err))?;
-            // Raft cannot recover from an installation that fails.
+            // The file is checked first, because Raft cannot recover from an installation that fails.
             if !incoming.snapshot_file.is_intact(disk)? {
                 let _ = incoming.snapshot_file.remove(disk);
                 return Err(Error::Corrupt("it is damaged".to_owned()));

@@ -56,7 +56,7 @@ impl MetadataStateMachine {
             .into_iter()
             .find(|it| 0 < base.end_offset && it.end_offset == base.end_offset);
         if let Some(snapshot_file) = newest.as_ref().filter(|_| are_several) {
-            // The node may have crashed while it was installing this snapshot from the leader.
+            // Finish the installation, in case the node has crashed while it was installing this snapshot from the leader.
             log.continue_after(snapshot_file.id())?;
         }
         log.truncate_at_damage(base.end_offset)?;
@@ -163,7 +163,7 @@ impl RaftStateMachine<TypeConfig> for MetadataStateMachine {
             self.applied = Some(entry.log_id);
             responses.extend(responder.map(|responder| (responder, result)));
         }
-        // The proposer reads the image as soon as it has its response.
+        // The image is published first, because the proposer reads it as soon as it has its response.
         self.publish()?;
         responses.into_iter().for_each(|(responder, result)| responder.send(result));
         Ok(())

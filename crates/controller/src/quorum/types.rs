@@ -66,7 +66,7 @@ impl EntryBatches {
     /// The batches of an entry of `term`, or `None` if they were computed in another term. Every controller gets the same result.
     pub(crate) fn of_term(&self, term: u64) -> Result<Option<Vec<Batch>>, BatchError> {
         let batches = Batch::split(self.0.clone())?;
-        // Format version 1 wrote no epoch, and had no other voters.
+        // A batch without an epoch always counts: format version 1 wrote none, and had no other voters.
         let is_of_other_term = |batch: &Batch| {
             let epoch = batch.header().leader_epoch;
             0 <= epoch && u64::try_from(epoch) != Ok(term)

@@ -237,7 +237,7 @@ impl QuorumHandle {
                 () = HeartbeatTask::new(&voters.election, member.clone()).run() => (),
                 () = diagnosis::run(&voters.election, &voters.observer, &member) => (),
                 () = voters.membership.follow(&member) => (),
-                // The Raft log cannot be opened again until `member` is dropped.
+                // The task ends when this node leaves, because the Raft log cannot be opened again until `member` is dropped.
                 () = voters.left() => (),
             }
         });

@@ -149,7 +149,7 @@ impl KerberosService {
         }
         let keys = KeytabPrincipal::of(entry)?;
         let name = keys.principal.split('@').next().unwrap_or_default();
-        // Clients request a ticket to the host that they connect to.
+        // The principal must name a host, because clients request a ticket for the host that they connect to.
         if name.split('/').filter(|part| !part.is_empty()).count() != 2 {
             return Err(format!(
                 "has the principal {}, and that of a broker is service/host@REALM",

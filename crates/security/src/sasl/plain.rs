@@ -47,7 +47,7 @@ impl PlainAccounts {
             ));
         }
         let known = self.0.get(user);
-        // An unknown user takes as long as a known one.
+        // A password is compared even for an unknown user, so that the response time does not reveal which users exist.
         let is_right = known.unwrap_or(&Secret::new("")).is(password);
         if !is_right {
             return Err(AuthenticationRefusal {

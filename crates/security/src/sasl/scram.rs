@@ -70,7 +70,7 @@ impl ScramHash {
         hmac::sign(&key, data).as_ref().to_vec()
     }
 
-    /// Derives the salted password. It takes milliseconds.
+    /// Derives the salted password, which takes milliseconds of CPU time.
     pub fn salted_password(self, password: &Secret, salt: &[u8], iterations: u32) -> Vec<u8> {
         let (algorithm, size) = match self {
             Self::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, 32),

@@ -25,13 +25,13 @@ pub struct PasswordVerifier {
 }
 
 impl PasswordVerifier {
-    /// Whether [`Self::verify`] has accepted this pair. It takes microseconds.
+    /// Whether [`Self::verify`] has accepted this password for this credential before. The lookup takes only microseconds.
     pub fn remembers(&self, credential: &ScramCredential, password: &Secret) -> bool {
         let tag = self.tag(credential, password);
         self.verified.lock().contains(&tag)
     }
 
-    /// Whether the credential was derived from this password. It takes milliseconds.
+    /// Whether the credential was derived from this password. The check takes milliseconds of CPU time.
     pub fn verify(&self, hash: ScramHash, credential: &ScramCredential, password: &Secret) -> bool {
         let salt = credential.salt.clone();
         let derived = ScramCredential::new(hash, password, salt, credential.iterations);

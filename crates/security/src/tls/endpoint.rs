@@ -59,7 +59,7 @@ struct LoadedConfig<C> {
     config: Arc<C>,
     identity: Option<CertificateIdentity>,
     lists_expire_at: Option<u64>,
-    /// This is set only for a listener to which other nodes connect.
+    /// The certificate and the trust between nodes. Only a listener to which other nodes connect has them.
     to_nodes: Option<InterNodeTrust>,
 }
 
@@ -125,7 +125,7 @@ impl<C: TlsSide> TlsEndpoint<C> {
         Some(self.current.load().identity.as_ref()?.expires_at)
     }
 
-    /// Returns when the first of the revocation lists in use expires, in seconds since the epoch.
+    /// Returns the earliest time at which an issuer has no current revocation list, in seconds since the epoch.
     pub fn lists_expire_at(&self) -> Option<u64> {
         self.current.load().lists_expire_at
     }
@@ -240,7 +240,7 @@ fn check_trust<C>(old: &LoadedConfig<C>, new: &LoadedConfig<C>, now: u64) -> Res
     };
     let chain = |of: &LoadedConfig<C>| of.to_nodes.as_ref().map(|it| it.key.cert.clone());
     match (refusal(old), refusal(new)) {
-        // A list that revokes the certificate in use must take effect all the same.
+        // A revocation list is accepted even if it revokes the certificate in use, because the revocation must take effect.
         (_, Some(why)) if revocation::is_revocation(&why) && chain(old) == chain(new) => Ok(()),
         (None, Some(why)) => Err(at(
             &new.settings.keystore,
@@ -315,7 +315,7 @@ impl TlsSide for ServerConfig {
         let builder = match settings.client_auth {
             ClientAuth::None => builder.with_no_client_auth(),
             client_auth => {
-                // Java falls back to its default trust store, and then admits every client that has a certificate of a public authority.
+                // A trust store is required. Java falls back to its default one, and so admits any certificate of a public authority.
                 let trusted = read.trusted.ok_or_else(|| TlsError::of(
                     "ssl.truststore.location",
                     "it is not set, and certificates are requested from clients (ssl.client.auth): a store must say whose are accepted",
@@ -329,7 +329,7 @@ impl TlsSide for ServerConfig {
             }
         };
         let mut config = builder.with_cert_resolver(Arc::new(KeyResolver(read.keys)));
-        // Each session ticket costs the client a message, and it uses only one.
+        // One session ticket is enough: a client uses only one, and each further ticket costs it a message.
         config.send_tls13_tickets = 1;
         Ok(config)
     }

@@ -31,7 +31,7 @@ impl TlsSettings {
             }
         }
         if let Some(trusted) = trusted(&self.truststore, TRUSTSTORE)? {
-            // The export drops openssl's note that rejects a certificate, which would then be trusted.
+            // A rejected certificate is refused: the export would drop openssl's mark of rejection, and so make it trusted.
             if trusted.iter().any(|it| it.rejected.contains(&KeyPurpose::Server)) {
                 let why = "it has a certificate that is rejected for servers: remove that one";
                 return Err(TlsError::of("ssl.truststore.location", why));

@@ -19,7 +19,7 @@ pub(super) const NAME_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwr
 
 const EMAIL_ADDRESS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.1");
 
-/// Each name is compared with each constraint, and a peer chooses how many of both there are.
+/// The most comparisons in one check. Each name is compared with each constraint, and a peer chooses how many of both there are.
 const COMPARISONS_MAX: usize = 250_000;
 
 /// A name of a certificate, or the base of a constraint. Texts are in lower case.

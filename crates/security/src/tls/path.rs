@@ -60,7 +60,7 @@ pub(super) fn check(
     if !(trusted.is_version_1 && trusted.is_self_issued()) {
         check_ca(trusted)?;
     }
-    // Java accepts the client `CN=alice` of a trusted CA that is constrained to a domain.
+    // A client's one-word name is not a host, because Java accepts `CN=alice` from a trusted CA that is constrained to a domain.
     let hosts = match purpose {
         KeyPurpose::Client => HostRule::WithDot,
         KeyPurpose::Server => HostRule::Any,
@@ -93,7 +93,7 @@ pub(super) fn may_sign_lists(ca: &Certificate) -> bool {
 
 /// Checks that the certificate may issue others. Returns its path length, which limits the number of CAs below it.
 fn check_ca(ca: &Certificate) -> Result<Option<u64>, Error> {
-    // x509-cert's own type takes no length above 255, and Java's libraries write 2147483647.
+    // The fields are decoded here, because x509-cert's type takes no path length above 255, and Java's libraries write 2147483647.
     let fields: Vec<AnyRef<'_>> = ca.extension(BASIC_CONSTRAINTS)?.unwrap_or_default();
     if !is_ca(ca) {
         return Err(ca.refusal("has issued another one, and is not a CA"));
@@ -131,7 +131,7 @@ fn check_any(certificate: &Certificate, purpose: KeyPurpose, now: UnixTime) -> R
 }
 
 fn check_leaf(leaf: &Certificate, purpose: KeyPurpose) -> Result<(), Error> {
-    // With every cipher suite that is served, the key signs the handshake.
+    // The key must be allowed to sign, because it signs the handshake with every cipher suite that is served.
     if !allows(leaf, KEY_USAGE, DIGITAL_SIGNATURE)? {
         return Err(leaf.refusal("has a key usage without digitalSignature"));
     }

@@ -1,4 +1,4 @@
-//! The cipher suites that are offered, and the library that computes them.
+//! The cipher suites that are offered, and the choice between AWS-LC and ring to compute them.
 
 use rustls::crypto::{CryptoProvider, aws_lc_rs, ring};
 
@@ -40,7 +40,7 @@ fn fastest() -> CryptoProvider {
     provider
 }
 
-/// AWS-LC uses the vector instructions for AES only together with AVX-512. AMD's Zen 3 has them without it.
+/// Whether ring's AES is faster. AWS-LC uses the vector instructions for AES only with AVX-512, which AMD's Zen 3 lacks.
 #[cfg(target_arch = "x86_64")]
 fn is_ring_faster() -> bool {
     is_x86_feature_detected!("vaes") && !is_x86_feature_detected!("avx512f")

@@ -103,7 +103,7 @@ impl CrlSet {
         )))
     }
 
-    /// Fails if a certificate of the trust store is revoked, or one of its issuers in that store. These need no list.
+    /// Fails if a certificate of the trust store is revoked, or one of its issuers in that store. A missing list is no error here.
     pub(super) fn check_stored(
         &self,
         stored: &Certificate,
@@ -148,7 +148,7 @@ impl CrlSet {
         Ok(())
     }
 
-    /// Returns when the first issuer is left without a current list, in seconds since the epoch.
+    /// Returns the earliest time at which an issuer has no current list, in seconds since the epoch.
     pub(super) fn expire_at(&self) -> Option<u64> {
         let newest = self.lists.iter().filter_map(|list| {
             let all = self.lists.iter();

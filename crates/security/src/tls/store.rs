@@ -65,7 +65,7 @@ pub(super) enum StoreFormat {
 
 impl StoreFormat {
     pub(super) fn of(bytes: &[u8]) -> Self {
-        // As text, the tag of a sequence is `0`, with which a PEM file's title may begin. Only in PKCS12 a length and the version follow.
+        // PKCS12 is recognized by its version field. Its first byte, the tag of a sequence, is `0` as text, and may begin a PEM file too.
         const VERSION: [u8; 3] = [2, 1, 3];
         match bytes {
             bytes if bytes.starts_with(&jks::MAGIC) => Self::Jks,

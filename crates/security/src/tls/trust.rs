@@ -84,7 +84,7 @@ impl TrustStore {
         now: UnixTime,
     ) -> Result<(), Error> {
         let leaf = Certificate::read(leaf)?;
-        // The store's copy counts: the holder of the key can make up another serial number.
+        // Revocation is judged by the store's copy, because the holder of the key can make a certificate with another serial number.
         let mut refusal = None;
         for (_, standing) in self.stored().filter(|it| it.0.is_same_holder(&leaf)) {
             match standing {

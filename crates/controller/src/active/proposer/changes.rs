@@ -103,7 +103,7 @@ impl Proposer {
         let voters = &self.config.voters;
         let own = voter_records::own_node(&self.config);
         let voter_set = voters.membership.voter_set();
-        // The other voters have reached this node at its configured address, whatever it advertises.
+        // With several configured voters this node keeps its configured address, at which the others have reached it so far.
         let own = (voters.node.settings.voters.len() < 2).then_some(&own);
         let updated = own.into_iter().chain(node);
         let updated =

@@ -45,7 +45,7 @@ impl<'a> ReplicaComparison<'a> {
         self.check_reports(&members)?;
         let no_log = || RecoveryWait::LostLog(self.partition.replicas.clone());
         let (leader, best) = self.best(|_| true).ok_or_else(no_log)?;
-        // Without members, nothing says which of two logs a later leader has committed. The loss of the leader has bumped the epoch.
+        // Without members, only the last leader's log wins among diverging logs. The loss of that leader has raised the epoch by one.
         let is_last_leaders = best.last_epoch() == Some(self.partition.leader_epoch - 1);
         if members.is_empty()
             && !is_last_leaders
@@ -56,7 +56,7 @@ impl<'a> ReplicaComparison<'a> {
         if !self.image.is_active(leader) {
             return Err(RecoveryWait::Best(leader));
         }
-        // The start offset of a log that diverges may belong to other records.
+        // Only prefixes of the best log count, because the start offset of a diverging log may belong to other records.
         let prefixes =
             members.iter().filter_map(|id| self.log_of(*id)).filter(|log| log.is_prefix_of(best));
         match best.start_offset.zip(prefixes.filter_map(|log| log.start_offset).max()) {
@@ -138,8 +138,8 @@ impl<'a> ReplicaComparison<'a> {
         if !awaited.is_empty() {
             return Err(RecoveryWait::AllOf(awaited));
         }
-        // These members may have acknowledged records without the other members, and a missing log may be on a disk that is merely
-        // unmounted.
+        // One of the last members must have a log: they may have acknowledged records without the other members, and a missing log may be
+        // on a disk that is merely unmounted.
         let last = &members[..self.min_isr().min(members.len())];
         if last.is_empty() || last.iter().any(has_log) || self.has_complete_log() {
             Ok(())

@@ -107,9 +107,9 @@ impl CampaignTask {
             }
             self.attempts = 0;
             let voter_set = membership.voter_set();
-            // The leader may be a voter that this node does not know yet.
+            // The metadata is fetched if the leader is a voter that this node does not know yet.
             let is_unknown = leader.is_some_and(|id| !voter_set.addresses.contains_key(&id));
-            // A leader that has lost its majority to Apache Kafka never learns of its successor from Raft.
+            // It is also fetched while a voter runs Apache Kafka and no leader is known: Raft never names a leader of Apache Kafka.
             let is_outnumbered =
                 leader.is_none() && voter_set.ids().into_iter().any(|id| peers.is_kafka(id));
             self.observer.set_enabled(!is_voter || is_unknown || is_outnumbered);
@@ -117,7 +117,7 @@ impl CampaignTask {
             let timer = async {
                 match leader.filter(|id| *id != node.id) {
                     Some(leader) => self.follow(leader, term, is_voter).await,
-                    // The next turn checks whether this node still has a majority.
+                    // The next iteration of the loop checks whether this node still has a majority.
                     None => sleep(node.timeouts().fetch / 4).await,
                 }
             };
@@ -138,7 +138,7 @@ impl CampaignTask {
             () = self.leader_exit(leader) => "has exited or stepped down",
         };
         self.election.state().note_leader_lost(term);
-        // The leader sends nothing to a node that was removed.
+        // Only a voter warns, because silence is normal for a node that was removed.
         if let Some(address) = self.election.membership.address_of(leader).filter(|_| is_voter) {
             warn!(leader, epoch = term, "the active controller, at {address}, {why}");
         }
@@ -263,7 +263,7 @@ impl CampaignTask {
         for id in membership.others() {
             let client = self.election.client.clone();
             let mut timeout = node.timeouts().election;
-            // The others may refuse because they notice the silence a moment later. The next attempt must not wait for the silent node.
+            // The lost leader gets a short timeout: the others may refuse until they notice its silence, and the retry must come soon.
             if lost_leader == Some(id) {
                 timeout = backoff::delay(LOST_LEADER_TIMEOUT, timeout, self.attempts as usize);
             }

@@ -27,7 +27,7 @@ pub(crate) async fn run(election: &RaftElection, observer: &QuorumObserver, memb
     loop {
         match timeout(WARNING_INTERVAL, wait_until(true)).await {
             Ok(_) => _ = wait_until(false).await,
-            // The metadata comes from a leader that this node does not vote for.
+            // No warning is due if this node has no vote, or fetches the metadata from a leader that it does not vote for.
             Err(_) if observer.leader().is_some() || !election.identities.has_vote() => (),
             Err(_) => {
                 let others = statuses(election).await;

@@ -89,7 +89,7 @@ impl HeartbeatTask {
             if self.election.may_send_as_leader(&self.member, id) {
                 connection = self.send(connection.take(), id, vote).await.ok();
             }
-            // This comes before the pause, because the broker of an Apache Kafka node waits for a leader.
+            // The leader is announced before the pause, because the broker of an Apache Kafka node waits for one.
             self.lead_kafka(id, vote.leader_id.term).await;
             sleep(self.interval).await;
         }
@@ -119,7 +119,7 @@ impl HeartbeatTask {
                 None => peer.connect(fetch_timeout).await?,
             };
             let response = client.send_on(&mut connection, id, request).await?;
-            // Raft learns of a higher vote from the response to its own request.
+            // Any other response is ignored here, because Raft learns of a higher vote from the response to its own request.
             if response.body == ResponseBody::AppendEntries(AppendOutcome::Success) {
                 peer.note_acknowledgement(sent_at);
             }

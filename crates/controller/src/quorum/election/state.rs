@@ -98,7 +98,7 @@ impl ElectionState {
         (backoff.min(self.timeouts.backoff_max)).max(self.time_left(yielded_at, now))
     }
 
-    /// The rest of an election timeout that has begun at `since`.
+    /// Returns the remaining time of an election timeout that has begun at `since`.
     fn time_left(&self, since: Option<Duration>, now: Duration) -> Duration {
         since.map_or(Duration::ZERO, |at| {
             self.timeouts.election.saturating_sub(now.saturating_sub(at))

@@ -73,7 +73,7 @@ impl IdentityStore {
         self.current.lock().clone()
     }
 
-    /// Whether another Raft log has taken the place of this node's. This one then never votes again.
+    /// Whether another Raft log has taken the place of this node's. A replaced log never votes again.
     pub(crate) fn is_replaced(&self) -> bool {
         self.current().successor(self.node.id).is_some()
     }
@@ -210,12 +210,12 @@ impl IdentityStore {
         let store = self.clone();
         let written = blocking(move || {
             let folder = store.folder.lock();
-            // After the stop, the next process may already own the folder.
+            // A stopped node writes nothing, because the next process may already own the folder.
             if store.node.has_stopped() {
                 return Err(Error::Stopped);
             }
             if let (Some((disk, dir)), Some(known)) = (&*folder, updated(&store)) {
-                // A node without a Raft log has no vote, and learns the table again after a restart.
+                // A node without a Raft log needs no file: it has no vote, and learns the table again after a restart.
                 if known.own.is_some() {
                     known.write(&**disk, dir)?;
                 }

@@ -46,14 +46,14 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Vec<Vec<u8>>>, 
     }
     let pairs = database.pairs();
     if pairs.iter().all(|(key, _)| key != &[OWNER]) {
-        // The owner was written first, with the first entry, so the database is empty.
+        // A database without an owner is empty, because the owner was written first, together with the first entry.
         return Ok(None);
     }
     let purged = pairs.iter().find(|(key, _)| key == &[PURGE]).and_then(|&(_, mut value)| {
         value.try_get_u64().ok()?;
         value.try_get_u64().ok()
     });
-    // A table that was compacted may still exist, and hold entries that were purged since.
+    // Purged entries are dropped here, because a table that was compacted may still exist and hold some.
     let is_needed = |key: &[u8]| match key {
         [ENTRY, index @ ..] => {
             let index = index.try_into().map(u64::from_be_bytes);

@@ -97,7 +97,7 @@ fn revert_in(
         check_owner(&journal, &log, &owner(identity.node_id, &identity.cluster_id))?;
         let is_resumed = disk.size(&marker).is_ok();
         if is_resumed {
-            // The interrupted attempt may have appended a LeaderChange record, which is in no Raft entry.
+            // Truncate any LeaderChange record that the interrupted attempt has appended, because it is in no Raft entry.
             log.truncate(journal.position()?.end_offset.min(log.end_offset()))?;
         }
         if is_resumed || !is_foreign(&log, &journal)? {

@@ -95,14 +95,14 @@ pub(crate) async fn run(
         let required = if is_proven { MetadataPosition::default() } else { committed };
         let own = (voters.node.id, term, position);
         let next = next_step(own, required, &voters.membership.voter_set(), &others);
-        // A waiting node writes no file of sordini's into Apache Kafka's folder.
+        // The identity is written only when the wait ends, because a waiting node adds no file to Apache Kafka's folder.
         if next != TakeoverStep::Wait {
             let voters = voters.clone();
             blocking(move || voters.identities.prepare_renewal_after(term)).await?;
         }
         let journal = match next {
             TakeoverStep::Wait => None,
-            // This node now has the same log as the other candidate, which is about to finish.
+            // Do not campaign yet: another candidate has just changed this node's vote or log, and is about to finish.
             TakeoverStep::Campaign(_) if followed_at.is_some_and(|at| at.elapsed() < BACKOFF) => {
                 None
             }
@@ -138,7 +138,7 @@ pub(crate) async fn run(
             next_warning += WARNING_INTERVAL;
             warn_of_no_leader(voters, &others, position, committed);
         }
-        // This node's own log changes too, if it accepts an offer.
+        // The wait has a timeout, because this node's own log changes too if it accepts an offer.
         let _ = tokio::time::timeout(POLL_INTERVAL, states.changed()).await;
     }
 }

@@ -171,7 +171,7 @@ impl QuorumClient {
                 peer.set_identity(header.identities.own);
             }
         }
-        // A node also refuses Raft's own requests whenever it starts or stops.
+        // Only refusals of these requests are logged, because a node refuses Raft's own requests whenever it starts or stops.
         if let (
             ResponseBody::Refused(why),
             RequestBody::Status | RequestBody::PreVote(_) | RequestBody::Describe { .. },
@@ -238,7 +238,7 @@ impl QuorumClient {
         let voter_set = self.membership.voter_set();
         // A node without a Raft log has no term of its own, and only gets back the term of its request.
         let own_term = member.as_ref().map_or(request.term().unwrap_or(0), RaftMember::term);
-        // At `kraft.version` 1 the others may have added a voter that this node does not know yet.
+        // A vote for an unknown node is possible at `kraft.version` 1, where the others may have added a voter meanwhile.
         let may_change = voter_set.is_dynamic
             || member.is_some_and(|it| 0 < it.images.current().kraft_version());
         let is_voter = |id| may_change || voter_set.is_voter(id);

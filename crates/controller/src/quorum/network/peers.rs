@@ -161,7 +161,7 @@ impl QuorumPeers {
     pub(super) fn note_request(&self, sender: NodeId, cluster_id: &str) {
         let Ok(node) = self.get(sender) else { return };
         let mut state = node.state.lock();
-        // Apache Kafka sends none of these requests.
+        // The node no longer runs Apache Kafka, which sends none of the quorum's requests.
         if state.is_kafka() {
             state.program = None;
         }
@@ -270,7 +270,7 @@ impl RemoteNode {
         match connected {
             Err(peer::Error::Connect { source, .. }) => Err(source),
             Err(peer::Error::Silent { .. }) => Err(io::ErrorKind::TimedOut.into()),
-            // While sordini starts, it serves only the requests of other controllers.
+            // Any other outcome may be a starting sordini, which serves only the requests of other controllers.
             _ => Ok(()),
         }
     }

@@ -72,11 +72,11 @@ impl RaftNetworkV2<TypeConfig> for RpcTarget {
         let term = request.vote.leader_id.term;
         let leader_term_min = election.leader_term_min();
         if term < leader_term_min {
-            // openraft steps down only for a higher vote.
+            // This node has stepped down from the term. Report a higher vote, because openraft steps down for nothing else.
             return Ok(Err(AppendError::HigherVote(Vote::new(leader_term_min, self.id))));
         }
         let member = node.member();
-        // A new leader's first requests can have the commit index of its last leadership, and a new learner relies on a current one.
+        // Update the commit index: a new leader's first requests can have that of its last leadership, which would mislead a new learner.
         request.leader_commit =
             request.leader_commit.max(member.as_ref().and_then(RaftMember::last_applied));
         let prev = request.prev_log_id;
@@ -85,7 +85,7 @@ impl RaftNetworkV2<TypeConfig> for RpcTarget {
         if let Some(member) = member.as_ref().filter(|_| !request.entries.is_empty()) {
             self.wait_until_sendable(member, last).await.map_err(unreachable)?;
         }
-        // openraft's replication task outlives the leadership, and may have read entries of the next leader.
+        // Check the leadership again: openraft's replication task outlives it, and may have read entries of the next leader.
         if (member.as_ref())
             .is_some_and(|it| term < it.term() || !election.may_send_as_leader(it, self.id))
         {
@@ -110,7 +110,7 @@ impl RaftNetworkV2<TypeConfig> for RpcTarget {
         };
         peer.note_acknowledgement(sent_at);
         peer.update_progress(|progress| {
-            // The response to a heartbeat can follow that to a later append. After a conflict, the node may have lost entries.
+            // Keep the highest match, because responses can arrive out of order. A conflict resets it: the node may have lost entries.
             progress.matched = progress.matched.max(last).filter(|_| result.is_ok());
             if result.is_ok() && is_whole_log {
                 progress.caught_up_at = progress.caught_up_at.max(Some(sent_at));

@@ -186,7 +186,7 @@ impl QuorumServer {
                 dispatch_to_takeover(waiting, header.sender, body).await
             }
             (NodeState::Observer, AppendEntries(request)) => {
-                // If this id is a voter, it has voted and acknowledged entries on another disk.
+                // An observer with a voter's id becomes no learner, because that voter has voted and acknowledged entries on another disk.
                 let is_voter = header.voters.contains(&self.node.id);
                 if let Some(committed) = request.leader_commit.filter(|_| !is_voter) {
                     self.observer.note_added_as_learner(request.vote.leader_id.term, committed);
@@ -284,7 +284,7 @@ impl QuorumServer {
             // A heartbeat is acknowledged here, because Raft may be waiting for the disk.
             return Ok(ResponseBody::AppendEntries(AppendOutcome::Success));
         }
-        // A leader of an earlier term may have other entries. Raft's response deposes it.
+        // A conflict with a committed entry stops this node, unless the sender leads an earlier term. Raft's response then deposes it.
         let ids = request.entries.iter().map(|entry| entry.log_id);
         if member.term() <= vote.leader_id.term
             && let Some(index) =
@@ -295,7 +295,7 @@ impl QuorumServer {
         {
             return Err(fail_as_diverged(member, sender));
         }
-        // Raft's Log Matching property fails if voters that were restored from backups have elected a second leader in a term.
+        // Entries with known ids are compared too, because voters that were restored from backups can elect a second leader in a term.
         if (request.entries.first()).is_some_and(|it| Some(it.log_id) <= member.log.last()) {
             let log = member.log.clone();
             let entries = request.entries.clone();
@@ -311,7 +311,7 @@ impl QuorumServer {
                     return Ok(ResponseBody::AppendEntries(AppendOutcome::HigherVote(own)));
                 }
             };
-        // The time of a slow write does not count as the leader's silence.
+        // The contact is noted again, so that the time of a slow write does not count as the leader's silence.
         self.election.note_leader_contact(&vote);
         Ok(ResponseBody::AppendEntries(outcome))
     }

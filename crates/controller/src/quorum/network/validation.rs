@@ -10,7 +10,7 @@ use crate::quorum::types::{Entry, LogId, NodeId, TypeConfig, Vote, is_dynamic};
 /// jump to the highest one would end all elections.
 const TERMS_MISSED_MAX: u64 = 1 << 20;
 
-/// Whether the other nodes can have reached `term` since this node was in its `own`.
+/// Whether the other nodes can have reached `term` since this node was in the term `own`.
 pub(crate) fn is_plausible_term(own: u64, term: u64) -> bool {
     term <= own.saturating_add(TERMS_MISSED_MAX)
 }

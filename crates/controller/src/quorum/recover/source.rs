@@ -168,7 +168,7 @@ impl RecoverySource {
         if let Some((_, found)) = journal.owner().split_once(" of cluster ") {
             self.check_cluster(found)?;
         }
-        // Only committed entries are applied to the log, unless Apache Kafka has written to it since.
+        // The metadata log counts as committed, because only committed entries are applied to it, unless Apache Kafka has written since.
         let (raft_end, (epoch, end_offset)) = (journal.position()?, self.position());
         if u64::try_from(epoch).is_ok_and(|it| it <= raft_end.epoch)
             && end_offset <= raft_end.end_offset

@@ -47,7 +47,7 @@ impl DecisionLevel {
     }
 
     fn log(self, line: fmt::Arguments<'_>) {
-        // A program that embeds the broker has its own subscriber, which may escape nothing.
+        // The line is escaped here, because a program that embeds the broker has its own log subscriber, which may escape nothing.
         let line = Escaped(line);
         match self {
             DecisionLevel::Denied => info!(target: LOG, "{line}"),

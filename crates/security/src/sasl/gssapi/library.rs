@@ -22,7 +22,7 @@ use super::{GssError, KeytabPrincipal, TicketSource};
 
 pub(super) const IS_PRESENT: bool = true;
 
-/// The number of the first Kerberos error in this library.
+/// The number at which the Kerberos library's error codes begin.
 const KERBEROS_ERRORS: u32 = (-1_765_328_384_i32).cast_unsigned();
 
 /// The errors for an account or a ticket that is not valid yet, and for a replayed ticket. Apache Kafka treats these as temporary.
@@ -61,7 +61,7 @@ impl GssContext {
     ) -> Result<Self, GssError> {
         let credentials = match tickets {
             TicketSource::ByKeys(KeytabPrincipal { keytab, principal }) => {
-                // Tickets are kept in memory, and renewed by the keys.
+                // Tickets are cached in memory, and the Kerberos library renews them with the keytab.
                 let cache = format!("MEMORY:{principal}");
                 let keytab = keytab.as_deref().map(|path| ("client_keytab", path));
                 let store: Vec<_> = keytab.into_iter().chain([("ccache", &*cache)]).collect();
@@ -125,7 +125,7 @@ impl GssContext {
 
 /// Returns the default realm of `krb5.conf`, or an empty string if it has none.
 pub(super) fn default_realm() -> String {
-    // The library appends the default realm to a name that has none.
+    // The Kerberos library appends the default realm to a name that has none, so a dummy name reveals that realm.
     let name = Name::new(b"a", Some(GSS_NT_KRB5_PRINCIPAL))
         .and_then(|name| name.canonicalize(Some(GSS_MECH_KRB5)))
         .and_then(|name| name.display_name());
@@ -169,7 +169,7 @@ fn acquire(principal: Option<&str>, usage: u32, store: &[(&str, &str)]) -> Resul
     let name = principal.map(RawName::new).transpose()?;
     let mut minor = 0;
     let mut credentials = ptr::null_mut();
-    // SAFETY: everything that is pointed to lives until the call is over, and the library keeps none of it.
+    // SAFETY: everything that is pointed to lives until the call is over, and the Kerberos library keeps none of it.
     let major = unsafe {
         gss_acquire_cred_from(
             &raw mut minor,
@@ -200,7 +200,7 @@ impl RawName {
         let mut kind = describe(&GSS_NT_KRB5_PRINCIPAL);
         let mut minor = 0;
         let mut name = ptr::null_mut();
-        // SAFETY: the library copies the text, and does not write to it.
+        // SAFETY: the Kerberos library copies the text, and does not write to it.
         let major =
             unsafe { gss_import_name(&raw mut minor, &raw mut text, &raw mut kind, &raw mut name) };
         checked(major, minor)?;

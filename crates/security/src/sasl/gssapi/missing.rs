@@ -4,7 +4,7 @@ use super::{GssError, KeytabPrincipal, TicketSource};
 
 pub(super) const IS_PRESENT: bool = false;
 
-/// This type has no values, because no context can be created without the library.
+/// This type has no values, because no context can be created without the Kerberos library.
 #[derive(Debug)]
 pub(super) enum GssContext {}
 

@@ -88,13 +88,13 @@ impl IssuedToken {
     /// Reads an issuer's response to a [`TokenRequest`].
     pub fn from_response(response: &str, now_ms: i64) -> Result<Self, String> {
         let response: Value = serde_json::from_str(response).unwrap_or_default();
-        // Kafka also accepts an `id_token`.
+        // An `id_token` is accepted too, as in Kafka.
         let text =
             ["access_token", "id_token"].into_iter().find_map(|name| response.get(name)?.as_str());
         Self::parse(text.ok_or("the response has no access_token")?, now_ms)
     }
 
-    /// Reads only the token's expiry. The server checks the rest.
+    /// Reads only the token's expiry. The server checks its signature and its other claims.
     pub fn parse(text: &str, now_ms: i64) -> Result<Self, String> {
         let text = text.trim();
         let is_one_word = text.chars().all(|c| c.is_ascii_graphic());
@@ -151,7 +151,7 @@ pub fn refusal(response: &str) -> Option<&'static str> {
     REFUSALS.into_iter().find(|known| *known == error)
 }
 
-/// A value as `application/x-www-form-urlencoded` has it.
+/// Encodes a value for `application/x-www-form-urlencoded`.
 pub fn url_encoded(text: &str) -> String {
     form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }

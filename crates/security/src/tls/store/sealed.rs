@@ -28,12 +28,12 @@ pub(super) fn open(der: &[u8], password: &str) -> Result<PrivatePkcs8KeyDer<'sta
             ));
         }
     };
-    // One wrong password in 256 gives a padding that fits.
+    // The decrypted key must parse too, because one wrong password in 256 gives a valid padding.
     let key = key.filter(|key| PrivateKeyInfoRef::from_der(key).is_ok());
     key.map(Into::into).ok_or(StoreError::KeyPassword)
 }
 
-/// Guides for Apache Kafka recommend this cipher of RFC 7292: `openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES`.
+/// Decrypts the cipher of RFC 7292 that guides for Apache Kafka recommend: `openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES`.
 fn open_3des(sealed: EncryptedPrivateKeyInfo, password: &str) -> Option<Vec<u8>> {
     let parameters = sealed.encryption_algorithm.parameters?;
     let Pkcs12PbeParams { salt, iterations } = parameters.decode_as().ok()?;

@@ -227,7 +227,7 @@ pub(super) fn bytes(body: &mut Bytes) -> Result<Bytes, MalformedRpc> {
 }
 
 pub(super) fn put_count(out: &mut BytesMut, count: usize) {
-    // A frame has no more than 2 GiB.
+    // The count always fits, because a frame has no more than 2 GiB.
     out.put_u32(u32::try_from(count).unwrap_or(u32::MAX));
 }
 
