@@ -81,7 +81,7 @@ function morph(shown, fresh) {
     if (value === null) shown.removeAttribute(name);
     else shown.setAttribute(name, value);
   }
-  // The script owns the children of these.
+  // The children of charts and streams are left alone, because this script fills them.
   if (shown.matches("[data-chart], [data-stream], #stream-status")) return;
   const [before, after] = [[...shown.childNodes], [...fresh.childNodes]];
   after.forEach((child, at) => (before[at] ? morph(before[at], child) : shown.append(child)));
@@ -119,7 +119,7 @@ function follow(element) {
     source = new EventSource(url);
     for (const [name, handle] of Object.entries(handlers)) {
       source.addEventListener(name, (event) => {
-        // A new EventSource sends no Last-Event-ID.
+        // The URL keeps the last event's id, because a new EventSource sends no Last-Event-ID.
         if (event.lastEventId) url.searchParams.set("last", event.lastEventId);
         handle(parse(event.data));
       });
@@ -248,7 +248,7 @@ async function copy(button) {
     button.classList.add("copied");
     setTimeout(() => button.classList.remove("copied"), 1500);
   } catch {
-    // Browsers offer the clipboard only on localhost and over HTTPS.
+    // Browsers offer the clipboard only on localhost and over HTTPS, so the text is selected for the user to copy.
     getSelection()?.selectAllChildren(code);
   }
 }

@@ -42,7 +42,7 @@ fn respond(request: &HeaderMap, content_type: &str, content: &'static str) -> Re
         (header::CACHE_CONTROL, "no-cache"),
         (header::ETAG, etag.as_str()),
     ];
-    // A proxy that compresses puts `W/` before the tag.
+    // The tag is searched for within the header, because a proxy that compresses puts `W/` before it.
     let cached = request.get(header::IF_NONE_MATCH);
     if cached.is_some_and(|tags| tags.to_str().is_ok_and(|tags| tags.contains(&etag))) {
         (StatusCode::NOT_MODIFIED, headers).into_response()

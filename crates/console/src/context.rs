@@ -144,7 +144,7 @@ impl PageCx {
         Arc::new(UserRelay { node: Arc::clone(&self.console.node), user: self.user.clone() })
     }
 
-    /// Returns a Kafka client that acts as the user. It gives up after [`TIMEOUT`], and cannot fetch.
+    /// Returns a Kafka client that acts as the user. The client gives up after [`TIMEOUT`], and cannot fetch.
     pub(crate) fn client(&self) -> Client {
         self.client_within(TIMEOUT)
     }

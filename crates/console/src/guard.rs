@@ -23,7 +23,7 @@ use crate::{
 /// The largest form, in bytes. It has room for a large schema.
 const FORM_SIZE_MAX: usize = 2 << 20;
 
-/// The longest wait for a request's body, and again for its turn.
+/// The longest wait for a request's body, and the longest wait for a slot to serve the request.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 const HEADERS: [(HeaderName, &str); 5] = [

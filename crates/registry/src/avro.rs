@@ -44,7 +44,7 @@ impl AvroSchema {
     }
 
     fn new(model: AvroModel) -> Result<Self> {
-        // A type is printed at its first use, so the printed text can nest deeper than the given one. It must parse again.
+        // The printed text must parse again. It can nest deeper than the given one, because a type is printed at its first use.
         let text = printer::print(&model, PrintForm::Stored)?;
         Json::parse(&text).map_err(|_| bounds::too_deep())?;
         Ok(Self { model, text })

@@ -10,8 +10,8 @@
 //!
 //! - Stored schema text is never printed again, because GUIDs are hashes of it. Replay parses no schema, so a schema that no longer
 //!   parses is still served.
-//! - A stack overflow would end the broker. Nesting, references and steps are therefore bounded before a library sees a schema or a
-//!   payload.
+//! - A stack overflow would end the broker. Nesting, references and steps are therefore bounded before a dependency, such as
+//!   `prost-reflect`, sees a schema or a payload.
 
 pub mod avro;
 pub mod framing;

@@ -58,7 +58,7 @@ impl ProtobufSchema {
         if as_descriptor(text).is_none() {
             return Ok(schema);
         }
-        // A descriptor has custom options as bytes, which only the linked types can name.
+        // A descriptor is read a second time, because it has custom options as bytes, which only the linked types can name.
         Self::link(read(text, &schema.types)?, references)
     }
 
@@ -138,7 +138,7 @@ impl ProtobufSchema {
         format!("{:?}", self.types.indexed_messages())
     }
 
-    /// Returns the size in memory, in bytes. The pool counts as much again as the rest, even before it exists.
+    /// Returns the size in memory, in bytes. The size is doubled to allow for `pool`, even before that is built.
     pub(crate) fn memory(&self) -> usize {
         let files = self.files.iter().map(|it| ProtoFile::get_size(it));
         2 * (files.sum::<usize>() + self.types.get_size())

@@ -205,8 +205,8 @@ impl ParsedSchema {
         }
     }
 
-    /// Returns a value in readable JSON that shows the schema's fields, for a person to edit. That of a JSON Schema may not be valid.
-    /// Returns `None` if it would be endless or very large.
+    /// Returns a value in readable JSON that shows the schema's fields, for a person to edit. A JSON Schema's sample may not be valid.
+    /// Returns `None` if the value would be endless or very large.
     pub fn sample(&self, indexes: &[u32]) -> Option<String> {
         match self {
             Self::Avro(schema) => schema.sample(),

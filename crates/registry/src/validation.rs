@@ -145,7 +145,7 @@ impl<'a> PartValidator<'a> {
     }
 
     fn look_up(&self, id: SchemaId) -> Result<KnownSchema<'a>, RecordFault> {
-        // With the other strategies, only the schema tells the subject.
+        // Only `TopicNameStrategy` gives the subject now. With the other strategies, it depends on the schema.
         let subject = (self.check.strategy == Strategy::TopicName)
             .then(|| format!("{}-{}", self.topic, self.part));
         let name = subject.as_deref().unwrap_or_default();
@@ -184,7 +184,7 @@ impl<'a> PartValidator<'a> {
             CheckEffort::Quick => stored.cached().ok_or(RecordFault::Costly)?,
             CheckEffort::Unlimited => self.state.parsed(stored),
         };
-        // A newer state may have a reference that this one lacks.
+        // A schema that does not parse counts as unregistered, because a newer state may have a reference that this one lacks.
         parsed.map_err(|err| self.unregistered(format_args!("schema {id} cannot be parsed: {err}")))
     }
 

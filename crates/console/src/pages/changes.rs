@@ -150,7 +150,7 @@ impl ChangeKind {
             let failure = invalid(format!("Nothing was changed: {mistake}."));
             return Ok(self.preview(cx, values, plan, Some(failure)));
         }
-        // A change of several requests is finished, also if the browser has gone.
+        // The change runs in a task of its own, so that all of its requests are sent even if the browser has gone.
         let outcome = tokio::spawn((plan.run)(Secret::new(secret))).await;
         let outcome = outcome.map_err(|err| PageError::new(StatusCode::INTERNAL_SERVER_ERROR, err));
         let (status, result) = match outcome.and_then(|it| it) {
@@ -210,7 +210,7 @@ impl ChangeKind {
                 }
             }
         };
-        // In one list, the risks would come before the effect that they refer to.
+        // The effect and the risks get a list each. One list would sort the risks before the effect that they refer to.
         let mut effect = plan.findings;
         let risks = effect.split_off(effect.len().min(1));
         let body = html! {

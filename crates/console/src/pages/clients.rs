@@ -60,7 +60,7 @@ fn troubles(cx: &PageCx, clients: &[SurveyedClient]) -> Vec<Finding> {
 
 async fn list(cx: PageCx) -> PageResult<Page> {
     let ClientSurvey { mut clients, unlisted, missing } = ClientSurvey::take(&cx, None).await?;
-    // The bits of floats that are not negative have the order of their values.
+    // The rate is sorted by its bits, which for a float that is not negative have the order of the value.
     clients.sort_by_cached_key(|it| {
         let level = it.troubles().next().map(|it| it.level);
         let rates = it.rates();

@@ -64,7 +64,7 @@ pub(super) async fn gather(
     let image = cx.image();
     for mut state in states {
         let is_current = image.brokers.get(&state.node).is_some_and(|it| it.epoch == state.epoch);
-        // A fenced broker's own console has its events already.
+        // The last state's events are skipped if the same process has reported, as a fenced broker does to its own console.
         if !is_current || reports.iter().all(|(node, _)| *node != state.node) {
             state.events.retain(|it| query.selects(&it.kind));
             reports.push((state.node, state.events));

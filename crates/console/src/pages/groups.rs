@@ -105,7 +105,7 @@ pub(crate) async fn passed(cx: &PageCx, topic: &str, partition: i32, offset: i64
     readers.sort_unstable_by(|a, b| a.group.cmp(&b.group));
     let (beyond, mut before): (Vec<_>, Vec<_>) =
         readers.iter().partition(|it| offset < it.position.offset);
-    // A queue finishes records in any order, so it may have finished one beyond its start offset.
+    // No queue is said to be before the record, because a queue may have finished records beyond its start offset.
     before.retain(|it| !it.is_queue);
     let names = |readers: &[&PartitionReader]| {
         let (noun, verb) = if readers.len() == 1 { ("group", "has") } else { ("groups", "have") };

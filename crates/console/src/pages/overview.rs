@@ -144,8 +144,8 @@ fn unreported(missing: &[&MissingReports]) -> Option<Finding> {
     (!ids.is_empty()).then(|| finding(Level::Unknown, sentence))
 }
 
-/// Brokers leave hidden groups and transactions out of their reports. Only the names in ACLs can have other permissions than all the rest,
-/// so those names and the wildcard show whether any can be hidden.
+/// Returns the kinds of resources that the user may not fully describe. Brokers leave hidden groups and transactions out of their reports,
+/// so the names in ACLs and the wildcard are tested: any other name has the permissions of the wildcard.
 fn missing_permissions(cx: &PageCx, survey: &NodeSurvey, scope: HealthScope) -> Vec<&'static str> {
     let image = cx.image();
     let access = cx.access();

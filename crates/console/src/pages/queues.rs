@@ -160,7 +160,7 @@ pub(super) fn verdicts(
     outcomes: &QueueOutcomes,
 ) -> Vec<Verdict> {
     let given_up = outcomes.rejected + outcomes.exhausted;
-    // A member rejects a record on purpose, but expects a released one to come back.
+    // Only exhausted records count as dropped: a member rejects a record on purpose, but expects a released one to come back.
     let drops = 0 < outcomes.exhausted && config(cx, id).dead_letter_topic.is_none();
     let mut verdicts = Vec::new();
     let mut add =

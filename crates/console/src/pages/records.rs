@@ -1,6 +1,6 @@
 //! The records of a topic: browsing, searching and following them.
 //!
-//! The page searches for a moment, so that it is of use without script. A stream or a link goes on from there.
+//! The page searches for a moment, so that it is of use without script. A stream or a link then continues the search.
 
 mod export;
 pub(super) mod producing;

@@ -44,7 +44,7 @@ async fn list(cx: PageCx) -> PageResult<Page> {
         return Ok(page.body(turn_on()));
     }
     let names: Vec<String> = subjects::get(&cx, "/subjects".to_owned()).await?;
-    // The global level needs DESCRIBE on the cluster, and the list does not.
+    // A failure is ignored, because the global level needs DESCRIBE on the cluster, and the list of subjects does not.
     let level = compatibility(&cx, "").await.unwrap_or_default();
     let subtitle = html! {
         (ui::fmt::count(names.len().try_into().unwrap_or(i64::MAX))) " subject" @if names.len() != 1 { "s" } "."

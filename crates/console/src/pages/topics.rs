@@ -239,8 +239,8 @@ pub(super) fn is_internal(config: &Config, topic: &str) -> bool {
     config.internal_topic(topic).is_some()
 }
 
-/// Kafka's requests allow changes of internal topics that lose state. More partitions of `__consumer_offsets`, for one, move most groups
-/// to a partition that lacks their offsets.
+/// Fails for an internal topic, because Kafka's requests allow changes that lose its state. More partitions of `__consumer_offsets`, for
+/// example, move most groups to a partition that lacks their offsets.
 pub(super) fn refuse_internal(cx: &PageCx, topic: &str) -> PageResult<()> {
     let why = "The brokers keep their own state in this topic, and this change could lose it. The console does not make it.";
     if is_internal(&cx.config(), topic) { Err(invalid(why)) } else { Ok(()) }

@@ -27,13 +27,13 @@ use crate::{
     },
 };
 
-/// Coordinators and leaders report at different moments. A producer that has written more recently may just have ended its transaction.
+/// A transaction counts as hanging only this long after its last write, because coordinators and leaders report at different moments.
 const HANGING_AFTER_MS: i64 = 60_000;
 
 /// A transaction that is open for longer gets a finding if a group waits for it.
 const LONG_MS: i64 = 10_000;
 
-/// Markers are written within milliseconds, unless a partition takes no writes.
+/// Markers count as late after this time. They are written within milliseconds, unless a partition takes no writes.
 const MARKERS_LATE_MS: i64 = 10_000;
 
 /// The most findings of one kind.

@@ -29,7 +29,7 @@ const PAYLOAD_SIZE_MAX: usize = 1 << 20;
 /// A JSON document with more values is not parsed, because each parsed value takes about 100 bytes.
 const JSON_VALUES_MAX: usize = 250_000;
 
-/// Producers choose the ids, so the cache starts again at this number of schemas.
+/// The cache of schemas is emptied at this size, because producers choose the ids and could make it grow without bound.
 const CACHED_MAX: usize = 100;
 
 /// A schema, or the reason why the user gets none, as a clause.
@@ -124,7 +124,7 @@ impl<'a> RecordContent<'a> {
         let may_be_framed =
             decoder == Decoder::Automatic && (has_header || matches!(bytes, [0 | 1, ..]));
         let framed = may_be_framed.then(|| FramedPayload::parse(part, bytes, record.headers()));
-        // A 64-bit number begins like a schema's id. No schema has the id 0, and keys are often numbers.
+        // A 64-bit number begins like a schema's id. The bytes count as a number if the id is 0, or if a key of 8 bytes does not decode.
         let is_long = |framed: &FramedPayload<'_>| {
             let is_undecodable = || schemas.decode(part, framed, ParsedSchema::to_json).is_err();
             framed.id == SchemaId::Id(0)
@@ -151,7 +151,7 @@ impl<'a> RecordContent<'a> {
         }
     }
 
-    /// Returns the text that a schema or a decoder makes of it, or `None` if its bytes are shown as they are, or as hex.
+    /// Returns the text that a schema or a decoder makes of the content, or `None` if its bytes are shown as they are, or as hex.
     pub(super) fn decoded(&self) -> Option<(DataFormat, &str)> {
         let by_decoder = || decode(self.decoder, self.bytes);
         let (format, text) = match self.by_schema() {
@@ -212,10 +212,10 @@ impl<'a> RecordContent<'a> {
             HitDetail::Raw => None,
             HitDetail::Preview | HitDetail::Export => {
                 data.failure = self.failure();
-                // Escapes would make such a text six times as large.
+                // An export treats a text with control characters as binary, because escapes would make it up to six times as large.
                 let has_escapes =
                     |text: &&str| text.bytes().any(|it| it < b' ' && !it.is_ascii_whitespace());
-                // An export has no guessed number, which would not tell how many bytes it had.
+                // An export has the bytes of a guessed integer, because the number would not tell how many bytes it had.
                 let is_guessed = self.decoder == Decoder::Automatic
                     && standard.is_none()
                     && is_integer(self.bytes);
@@ -285,7 +285,7 @@ fn decode(decoder: Decoder, bytes: &[u8]) -> Option<(DataFormat, String)> {
         (Decoder::Float, 8) => format!("{:?}", f64::from_be_bytes(bytes.try_into().ok()?)),
         _ => return None,
     };
-    // JSON has no NaN and no infinity.
+    // NaN and infinity are shown as text, because JSON has neither.
     let is_finite = number.ends_with(|c: char| c.is_ascii_digit());
     Some((if is_finite { DataFormat::Json } else { DataFormat::Utf8 }, number))
 }

@@ -54,7 +54,7 @@ impl FieldTest {
         };
         match (content.decoded(), path) {
             (None, []) => match (self, <[u8; 8]>::try_from(content.bytes)) {
-                // A large `Long` begins like the id of a schema.
+                // Eight undecoded bytes that begin with 0 are compared as a `Long`, because a large one begins like the id of a schema.
                 (Self::Compare(..), Ok(long @ [0, ..])) => {
                     let number = i64::from_be_bytes(long).to_string();
                     self.holds_for_scalar(number.as_bytes(), DataFormat::Json, budget)

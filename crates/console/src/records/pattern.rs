@@ -1,7 +1,7 @@
 //! Regular expressions whose work within one record is bounded (pure).
 //!
-//! A match costs up to the pattern's size times the text's, and `Regex` cannot be interrupted. It is used where that product is small.
-//! Otherwise a lazy DFA is stepped here: a known transition is free, and computing a new one costs the pattern's size.
+//! A match costs up to the pattern's size times the text's. `Regex` cannot be interrupted, so it is used only where that product is small.
+//! For a larger product this module steps a lazy DFA: a known transition is free, and computing a new one costs the pattern's size.
 
 use std::{
     cell::Cell,

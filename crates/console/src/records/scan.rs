@@ -23,7 +23,7 @@ use crate::reports::records::{
 /// The bytes that are read from the log at a time, unless the first batch is larger.
 pub const READ_SIZE: usize = 1 << 20;
 
-/// A batch that decompresses to more is passed over.
+/// A batch that decompresses to more bytes than this is passed over.
 const DECOMPRESSED_MAX: usize = 32 << 20;
 
 /// Records can only be walked forward, so this many are walked at a time, and then searched in either order.

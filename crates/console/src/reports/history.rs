@@ -96,7 +96,7 @@ impl MetricLine {
         let lines: Vec<&MetricLine> = lines.collect();
         let ends = lines.iter().map(|line| line.end_ms);
         let newest = ends.clone().max().unwrap_or(0);
-        // A broker that is about to take its sample must not look like a drop in the sum.
+        // The result ends with the earliest current line, so that a broker that is about to take its sample does not look like a drop.
         let current = ends.filter(|end| newest.saturating_sub(*end) <= STEP_MS);
         let end_ms = current.min().unwrap_or(0);
         let times = (0..).map(|back| end_ms.saturating_sub(back * STEP_MS));
@@ -114,7 +114,7 @@ impl MetricLine {
 
     /// Returns the mean change over the last minutes, or `None` with fewer than two recent values.
     pub fn trend(&self) -> Option<Trend> {
-        // Retention frees space in steps, by default every five minutes.
+        // The trend spans 15 minutes, because retention frees space in steps, by default every five minutes.
         const STEPS_MAX: i64 = 15 * 60_000 / STEP_MS;
         let values = (0..=STEPS_MAX).zip(self.values.iter().rev());
         let mut known = values.filter_map(|(back, value)| Some((back, f64::from((*value)?))));

@@ -120,7 +120,7 @@ pub struct OffsetSpan {
     pub end: i64,
     /// The time of the record that was searched last. The leader goes on with the partition that has come least far.
     pub reached_ms: Option<i64>,
-    /// A log can only be read forward, so [`ScanOrder::NewestFirst`] reads this many offsets before `end` next.
+    /// The number of offsets before `end` that [`ScanOrder::NewestFirst`] reads next, because a log can only be read forward.
     pub window: i64,
 }
 

@@ -207,7 +207,7 @@ impl IntoResponse for Page {
 /// Renders the frame of a topic's pages, with their tabs.
 ///
 /// # Errors
-/// 403 without DESCRIBE on the topic, whether it exists or not. Otherwise 404 if it does not exist.
+/// Fails with 403 without DESCRIBE on the topic, whether it exists or not, and with 404 if the user may describe it but it is missing.
 pub(crate) fn topic_page(cx: &PageCx, name: &str) -> PageResult<Page> {
     if !cx.access().sees_topic(name) {
         return Err(PageError::forbidden(format!("DESCRIBE on the topic {name}")));

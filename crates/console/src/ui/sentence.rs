@@ -1,6 +1,6 @@
 //! The sentence of a finding, as data (pure). A page renders it as HTML, and `sordini cluster health` as plain text.
 //!
-//! Every value in a sentence is text, whatever it spells. A page escapes it, and the tool prints it as it is.
+//! Every value in a sentence is text, whatever it spells. A page escapes the value, and `sordini cluster health` prints it as it is.
 
 use std::fmt::Display;
 

@@ -20,7 +20,7 @@ pub(crate) fn fragment(markup: Html) -> String {
         let name = tag.split([' ', '>']).next().unwrap_or_default();
         match name {
             "<pre" => kept = "\n\t",
-            // Browsers send the lines of a textarea with carriage returns.
+            // Carriage returns are kept too, because browsers send the lines of a textarea with them.
             "<textarea" => kept = "\r\n\t",
             "</pre" | "</textarea" => kept = "",
             _ => {}

@@ -177,7 +177,7 @@ impl<'a, O: JsonSink> AvroDecoder<'a, O> {
             if count == 0 {
                 return self.sink.write(close);
             }
-            // A negative count is followed by the block's size. A reader that skips the block trusts it.
+            // A negative count is followed by the block's size. That size is checked, because a reader that skips the block trusts it.
             let size = if count < 0 { Some(self.size()?) } else { None };
             let size_before = self.rest.len();
             for _ in 0..count.unsigned_abs() {
@@ -216,7 +216,7 @@ impl<'a, O: JsonSink> AvroDecoder<'a, O> {
     }
 
     fn int(&mut self) -> Result<i32, AvroFault> {
-        // Java reads at most five bytes, even if the further ones add nothing.
+        // An int of more than five bytes is refused even if its value fits, because Java reads at most five.
         let size_before = self.rest.len();
         let value = i32::try_from(self.long()?).ok().filter(|_| size_before - self.rest.len() <= 5);
         value.ok_or_else(|| AvroFault::new("an int has more than 32 bits"))

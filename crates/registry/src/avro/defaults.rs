@@ -180,7 +180,7 @@ impl<'a> DefaultsChecker<'a> {
             return Ok(false);
         };
         for field in fields {
-            // The search for the member is linear.
+            // The cost grows with the number of members, because the search for one is linear.
             self.spend(1 + members.len() / 16)?;
             let fits = match value.get(&field.name) {
                 Some(value) => self.fits(value, &field.ty, depth)?,

@@ -28,7 +28,7 @@ impl AvroFault {
     /// Puts the fault inside a record's field or a map's entry.
     #[cold]
     pub(super) fn in_member(mut self, name: &str) -> Self {
-        // A map's key is any text of the producer's, and the reason goes into the log.
+        // The name is cut and escaped, because a map's key is any text of the producer's, and the reason goes into the log.
         let name: String = name.chars().take(100).collect();
         self.0.segments.push(format!(".{}", name.escape_debug()));
         self

@@ -163,7 +163,7 @@ impl AvroParser {
             body,
         };
 
-        // Java takes an enum or a fixed twice. A record of a reference comes twice because the printer inlines its inner types.
+        // Equal definitions may repeat: Java allows that for an enum or a fixed, and the printer inlines a reference's inner types.
         let may_repeat = index < self.first_own || matches!(keyword, "enum" | "fixed");
         if is_new {
             self.definitions[index] = definition;

@@ -176,7 +176,7 @@ fn logical_keys(properties: &Properties, keyword: &str) -> &'static [&'static st
 
 fn type_alias(alias: &FullName, namespace: &str) -> Json {
     if alias.namespace().is_empty() && !namespace.is_empty() {
-        // Java drops the dot, which moves the alias into the type's namespace when the text is parsed again.
+        // The leading dot is kept, although Java drops it. Without it, the alias would move into the type's namespace when parsed again.
         return Json::String(format!(".{}", alias.full()));
     }
     string(alias.within(namespace))

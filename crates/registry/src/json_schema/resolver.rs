@@ -120,7 +120,7 @@ impl<'a> RefResolver<'a> {
         let (name, fragment) = reference.split_once('#').unwrap_or((reference, ""));
         let fragment = percent_decode_str(fragment).decode_utf8_lossy();
         let target = match self.resource(from.resource, name) {
-            // Confluent's registry looks a bare fragment up in the document, whatever `$id` says.
+            // The whole document is searched next, because Confluent's registry finds a bare fragment there, whatever `$id` says.
             Some(resource) => self
                 .fragment(resource, &fragment)
                 .or_else(|| self.fragment(self.resources[resource].document, &fragment)),

@@ -80,7 +80,7 @@ const CONFLUENT: [(&str, &str); 4] = [
 
 const DESCRIPTOR: &str = "google/protobuf/descriptor.proto";
 
-/// The `descriptor.proto` of `prost-reflect` is older than the first edition, and has other numbers here.
+/// The options of the editions. The `descriptor.proto` of `prost-reflect` is older than the first edition, and numbers them differently.
 const EDITIONS: &str = "
     message FeatureSet {
       optional FieldPresence field_presence = 1; optional EnumType enum_type = 2;

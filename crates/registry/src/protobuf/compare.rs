@@ -121,7 +121,7 @@ impl ProtoComparison<'_> {
                 if new.role != old.role {
                     return Some(ProtoChange::Kind);
                 }
-                // An entry message is named after its field, which may be renamed.
+                // The names of map entries are not compared, because an entry message is named after its field, which may be renamed.
                 if new.role != ScopeRole::MapEntry
                     && self.reader.local_name(read) != self.writer.local_name(written)
                 {

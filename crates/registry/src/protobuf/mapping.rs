@@ -27,7 +27,7 @@ pub(super) fn pool(files: &[Arc<ProtoFile>], types: &TypeTree) -> Result<Descrip
         file.dependency = used.iter().filter(|it| **it != index).map(usize::to_string).collect();
         file.public_dependency.clear();
         file.weak_dependency.clear();
-        // `prost-reflect` makes an error of each pair of a field and a reserved range that holds its number.
+        // Reservations are dropped, because `prost-reflect` makes an error of each pair of a field and a range that holds its number.
         file.clear_reserved();
         prost::encoding::message::encode(1, &file, &mut set);
     }
@@ -52,7 +52,7 @@ pub(super) fn to_json(
 }
 
 pub(super) fn from_json(descriptor: MessageDescriptor, json: &str) -> Result<Vec<u8>> {
-    // `serde_json` bounds the nesting.
+    // The nesting needs no check here, because `serde_json` bounds it.
     let mut input = serde_json::Deserializer::from_str(json);
     let message = DynamicMessage::deserialize(descriptor, &mut input).map_err(InvalidInput::new)?;
     input.end().map_err(InvalidInput::new)?;

@@ -15,7 +15,7 @@ use super::types::{ScopeId, TypeTree};
 pub(super) fn file(file: &ProtoFile, types: &TypeTree) -> ProtoFile {
     let mut file = file.clone();
     let scope = ScopeNormalizer { types, id: types.package() };
-    // A descriptor does not tell whether the text named proto2.
+    // The normal form always names its syntax, because a descriptor does not tell whether the text named proto2.
     file.syntax.get_or_insert(ProtoSyntax::Proto2);
     file.imports.sort();
     file.imports.dedup();

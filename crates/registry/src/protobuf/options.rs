@@ -231,7 +231,7 @@ impl OptionEncoder<'_> {
     }
 }
 
-/// Classifies a word that has no number here. Spellings of the text format, and Java's of large unsigned numbers, are still right.
+/// Classifies a word that [`bits_of`] refuses. The text format's spellings, and Java's of large unsigned numbers, have the right type.
 fn misfit_of(scalar: Scalar, word: &str) -> Misfit {
     let is_right = match scalar {
         Scalar::Bool => ["t", "True", "1", "f", "False", "0"].contains(&word),

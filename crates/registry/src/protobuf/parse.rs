@@ -103,7 +103,7 @@ impl ProtoParser<'_> {
                 message.reserved.push(self.reserved(FIELD_NUMBER_MAX)?);
             } else if self.tokens.accept("extensions") {
                 message.extensions.push(self.separated(|it| it.range(FIELD_NUMBER_MAX))?);
-                // These options instruct protoc alone, and the descriptors of generated code lack them.
+                // These options are dropped, because they instruct protoc alone, and the descriptors of generated code lack them.
                 self.option_list()?;
             } else if self.tokens.accept("oneof") {
                 let name = self.tokens.identifier()?;

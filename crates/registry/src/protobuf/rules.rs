@@ -156,7 +156,7 @@ impl ScopeChecker<'_> {
     fn is_of(self, kind: FieldKind, value: &OptionValue) -> bool {
         match (kind, value) {
             (FieldKind::Scalar(Scalar::String | Scalar::Bytes), OptionValue::Text(_)) => true,
-            // Confluent's printer leaves out the quotes around a default of bytes.
+            // Any word passes, because Confluent's printer leaves out the quotes around a default of bytes.
             (FieldKind::Scalar(Scalar::Bytes), OptionValue::Word(_)) => true,
             (FieldKind::Scalar(scalar), OptionValue::Word(word)) => options::is_value(scalar, word),
             (FieldKind::Enum(id), OptionValue::Word(word)) => {
@@ -183,7 +183,7 @@ impl ScopeChecker<'_> {
             inside.exclude(&excluded, &constant.name, constant.number)?;
             self.options(OptionTarget::EnumValue, &constant.options)?;
         }
-        // protoc wants the zero first, but normalized text has negative numbers before it.
+        // The zero may be anywhere. protoc wants it first, but normalized text has negative numbers before it.
         match self.features.with(&item.options).is_closed {
             true if numbers.is_empty() => inside.refuse("has no constant"),
             false if !numbers.contains(&0) => inside.refuse("has no constant that is zero"),

@@ -14,7 +14,7 @@ fn message(
     descriptor: &MessageDescriptor,
     bounds: &mut SampleBounds<MessageDescriptor>,
 ) -> Option<DynamicMessage> {
-    // An empty `Any` has no JSON.
+    // An `Any` gets no sample, because an empty one has no JSON.
     if descriptor.full_name() == "google.protobuf.Any" {
         return None;
     }

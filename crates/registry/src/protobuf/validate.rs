@@ -43,7 +43,7 @@ fn message<'a>(
         let (number, datum) = wire::field(&mut input)?;
         let Some(field) = scope.field(number) else {
             if datum.wire_type == WireType::Group {
-                // A package has no fields, so every field of the group is unknown too.
+                // An unknown group is checked against the package, which has no fields, so every field of the group is unknown too.
                 message(types, &types[types.package()], datum.bytes, depth + 1)?;
             }
             continue;

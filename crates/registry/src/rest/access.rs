@@ -121,7 +121,7 @@ impl<'a> RestCall<'a> {
         self.search(preferred.chain(ids.iter().flat_map(|it| state.uses(&it.id))))
     }
 
-    /// Finds the first of the versions that is readable itself, or else one that a readable schema refers to.
+    /// Finds the first version that is readable itself, or else one that a readable schema refers to.
     fn search<'b>(
         &self,
         versions: impl Iterator<Item = (&'b str, &'b SubjectVersion)>,

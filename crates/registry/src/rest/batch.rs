@@ -99,7 +99,7 @@ impl ChangeBatch<'_> {
         Ok(RestReply { records: self.records, ..RestReply::of(body) })
     }
 
-    /// Writes tombstones for skipped records with the version's id. One would take the id over once compaction has removed the first.
+    /// Writes tombstones for skipped records with the version's id, which would take the id over once the version is compacted away.
     fn tombstone_rivals(&mut self, version: &SubjectVersion) {
         let state = self.state;
         let own = self.subject;

@@ -40,7 +40,7 @@ impl<'a> RestCall<'a> {
         if self.query.permanent {
             batch.remove(|_| true);
         } else {
-            // Compaction puts this record in the place of the subject's last one, so it must cover the versions of that one too.
+            // Compaction keeps only the subject's newest delete record, so this one must also cover the versions of earlier deletes.
             let value = JsonFields::default().with("subject", name);
             let value = value.with("version", highest.number);
             batch.push(RegistryRecord::new(&RegistryKey::DeleteSubject(name.into()), &value));

@@ -80,7 +80,7 @@ impl<'a> RestCall<'a> {
         } else {
             TextForm::Printed
         };
-        // An import keeps the references that the id's GUID is made of.
+        // An import does not sort the references, because the id's GUID depends on their order.
         if spelling == TextForm::Normalized && self.state.mode(subject) != SubjectMode::Import {
             content.references = sorted(&content.references);
         }

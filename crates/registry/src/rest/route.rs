@@ -156,7 +156,7 @@ fn route(
         [""] if method == "POST" => return Ok(RestRoute::Constant("{}")),
         [""] => RestRoute::Constant("{}"),
         ["schemas", "types"] => RestRoute::Constant(r#"["JSON","PROTOBUF","AVRO"]"#),
-        // Serializers request this first, and stop at any response but an empty list or 404.
+        // The list is always empty. Serializers request it first, and stop at any response but an empty list or 404.
         ["associations", "resources", _, _] => RestRoute::Constant("[]"),
         ["v1", "metadata", "id"] => RestRoute::ClusterId,
         ["v1", "metadata", "version"] => RestRoute::ServerVersion,

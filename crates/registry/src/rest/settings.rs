@@ -26,7 +26,7 @@ impl<'a> RestCall<'a> {
     ) -> Result<RestReply> {
         self.authorize_setting(scope, action)?;
         let own = self.state.subject(scope).and_then(|it| it.config.as_deref());
-        // Clients expect a level in every config.
+        // A missing level is filled in with the one that holds, because clients expect a level in every config.
         let shown = |mut config: SubjectConfig| {
             let level = self.state.config(scope).level;
             config.level = level.or(Some(self.server.compatibility));

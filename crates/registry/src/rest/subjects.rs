@@ -94,8 +94,8 @@ impl<'a> RestCall<'a> {
         subject.ok_or_else(|| Error::subject_not_found(name))
     }
 
-    /// Returns the result of `find` for the subject. If that has no context and no result, returns the first for a readable subject of that
-    /// name in another context.
+    /// Returns the result of `find` for the subject. If a subject without a context has no result, returns the first result among the
+    /// readable subjects of that name in other contexts.
     pub(super) fn in_any_context<T>(
         &self,
         name: &str,

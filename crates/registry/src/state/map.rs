@@ -6,7 +6,7 @@ use immutable_chunkmap::map::Map as Tree;
 
 /// A sorted map. A clone takes constant time, and a lookup or a change logarithmic time. A change copies up to `CHUNK` entries.
 ///
-/// It has no ranges, because the tree walks most of its nodes to find one. The state nests maps instead.
+/// The map offers no ranges, because the tree walks most of its nodes to find one. The state nests maps instead.
 #[derive(Clone)]
 pub(crate) enum SharedMap<K: Ord + Clone, V: Clone, const CHUNK: usize = 8> {
     /// Most nested maps never have a second entry, and a tree would allocate a whole chunk for the first.

@@ -42,7 +42,7 @@ impl RegistryState {
         key: Option<&[u8]>,
         value: Option<&[u8]>,
     ) -> ReplayOutcome {
-        // Karapace writes a tombstone as an empty value.
+        // An empty value counts as a tombstone, because Karapace writes tombstones so.
         let value = value.filter(|value| !matches!(*value, b"" | b"null" | b"\"\""));
         let key = key.ok_or_else(|| InvalidInput::new("the record has no key"));
         match key.and_then(|key| self.apply(offset, timestamp, key, value)) {
@@ -65,7 +65,7 @@ impl RegistryState {
         };
         let fields = JsonFields::parse(value);
         if let (RegistryKey::Item(name, SubjectItem::Version(_)), Ok(fields)) = (&key, &fields) {
-            // Even a record that is skipped may have given its id to a client.
+            // The id is noted even if the record is skipped, because a client may have been given that id.
             let id = fields.get("id").and_then(Json::as_i64);
             let id = id.and_then(|id| id.try_into().ok()).unwrap_or(0);
             self.reserve(&subject::context(name).into(), id);

@@ -205,7 +205,7 @@ fn acl(cx: &PageCx, form: &Params) -> PageResult<Acl> {
         (_, name) => name,
     };
     let host = Some(form.get("host")).filter(|it| !it.is_empty());
-    // The form's choices are all known. The broker would refuse the code 0.
+    // Every choice of the form parses. An unknown one would become the code 0, which the broker refuses.
     Ok(Acl::new(&AclFields {
         resource_type: ResourceType::parse(form.get("resource_type")).map_or(0, |it| it.0),
         pattern_type: PatternType::parse(form.get("pattern")).map_or(0, |it| it.0),

@@ -15,7 +15,7 @@ pub(super) struct ToolCommand {
     /// The command line, with its words already quoted.
     line: String,
     input: Option<String>,
-    /// Whether the tool's options can express the change.
+    /// Whether the options of the `sordini` command can express the change.
     exists: bool,
 }
 
@@ -109,7 +109,7 @@ impl Display for ShellWord<'_> {
         if !text.contains(|c| c != '\n' && is_special(c)) {
             return write!(f, "'{}'", text.replace('\'', r"'\''"));
         }
-        // A page cannot hold these characters, and a terminal would obey them.
+        // Special characters are escaped, because a page cannot hold them and a terminal would obey them.
         write!(f, "$'{}'", text.as_bytes().escape_ascii())
     }
 }

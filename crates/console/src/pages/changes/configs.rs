@@ -52,7 +52,7 @@ pub(super) struct ConfigOwner {
     name: StrBytes,
     /// The source of the values that are set for this very resource.
     own_source: i8,
-    /// A broker's own settings are served by that broker alone.
+    /// The broker that must get the requests, if the settings are one broker's own.
     broker: Option<i32>,
 }
 
@@ -163,7 +163,7 @@ fn command(cx: &PageCx, form: &Params, has_password: bool) -> ToolCommand {
         "" => command.words("--entity-default"),
         name => command.option("entity-name", name),
     };
-    // `sordini configs` splits at commas outside of brackets, and drops all brackets.
+    // No command is shown for such a key: `sordini configs` splits at commas outside of brackets, and drops all brackets.
     let command = command.only_if(!key.contains([',', '=', '[', ']']));
     match form.get("operation") {
         "delete" => command.option("delete-config", key),

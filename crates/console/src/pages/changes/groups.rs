@@ -196,7 +196,7 @@ fn reset_command(cx: &PageCx, form: &Params, goal: ResetTarget) -> ToolCommand {
         }
         ResetTarget::Shift(count) => command.option("shift-by", count),
     };
-    // The tool for share groups moves whole topics, and not by offsets.
+    // The command for share groups moves only whole topics, and not by offsets, so it is not shown for a finer reset.
     let is_coarse =
         partition.is_empty() && !matches!(goal, ResetTarget::Offset(_) | ResetTarget::Shift(_));
     command.words("--execute").only_if(kind != "share" || is_coarse)

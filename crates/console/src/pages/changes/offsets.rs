@@ -47,7 +47,7 @@ pub(super) fn partitions(topic: &Topic, form: &Params) -> PageResult<Vec<TopicPa
     }
 }
 
-/// Returns the offset for a timestamp in each partition. It is -1 where no record is as new.
+/// Returns the offset for a timestamp in each partition, or -1 where all records are older.
 pub(super) async fn at_time(
     cx: &PageCx,
     partitions: &[TopicPartition],
@@ -86,7 +86,7 @@ pub(super) fn pin((topic, index): &TopicPartition, offset: i64) -> String {
     format!("{topic} {index} {offset}\n")
 }
 
-/// Returns the offsets that the preview has shown. They hold, although the end of a log has moved since.
+/// Returns the offsets that the preview has shown. The change uses these even if the end of a log has moved since.
 pub(super) fn pinned(form: &Params) -> Offsets {
     let pins = form.get(BASIS).lines().filter_map(|line| {
         let mut words = line.split(' ');

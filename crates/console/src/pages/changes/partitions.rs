@@ -278,7 +278,7 @@ async fn abort(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let offset: i64 = form.number("start_offset")?.unwrap_or(-1);
     let producers = cx.client().describe_producers(std::slice::from_ref(&partition), None).await?;
     let mut producers = producers.into_values().flatten();
-    // A producer without an open transaction has start offset -1.
+    // A negative offset must match nothing, because a producer without an open transaction has the start offset -1.
     let producer = producers.find(|it| 0 <= offset && it.current_txn_start_offset == offset);
     let missing =
         || invalid(format!("No open transaction starts at offset {offset} of {topic}-{index}."));
@@ -286,7 +286,7 @@ async fn abort(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let marker = AbortMarker {
         producer_id: producer.producer_id.0,
         producer_epoch: producer.producer_epoch.try_into().map_err(invalid)?,
-        // A producer without a marker in the partition has -1. Epoch 0 fences no coordinator.
+        // The epoch is -1 if the producer has no marker in the partition. Then 0 is sent, which fences no coordinator.
         coordinator_epoch: producer.coordinator_epoch.max(0),
     };
     let effect = sentence! {

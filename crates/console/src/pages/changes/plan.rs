@@ -17,7 +17,7 @@ use crate::{
 /// The name of the form's value in which a confirmation sends [`ChangePlan::basis`] back.
 pub(super) const BASIS: &str = "basis";
 
-/// The most rows that a preview lists. It counts the rest.
+/// The most rows that a preview lists. Further rows are only counted.
 const ROWS_MAX: usize = 200;
 
 /// A sentence that says what was done. A failure with a 5xx status leaves open whether the change was made.

@@ -33,7 +33,7 @@ pub(super) const ANY_PARTITION: Field =
 
 const DEFAULT: &str = "Empty means the broker's default.";
 
-/// The most groups that a preview names. It counts the rest.
+/// The most groups that a preview names. Further groups are only counted.
 const GROUPS_MAX: usize = 20;
 
 pub(super) const CREATE: ChangeKind = ChangeKind {
@@ -157,7 +157,7 @@ async fn delete(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let name = form.get("topic");
     let id = topic.id;
     let partitions = offsets::partitions(&topic, &form)?;
-    // A topic whose leaders are gone can still be deleted.
+    // A failure to read the offsets is tolerated, because a topic whose leaders are gone can still be deleted.
     let logs = offsets::logs(&cx, &partitions).await;
     let effect = sentence! {
         "The topic " (link::topic(name)) " is deleted, with its " (counted(partitions.len(), "partition"))

@@ -148,7 +148,7 @@ impl<'a> ClusterFacts<'a> {
                 };
                 open(match (rule, &**operation, &**resource_type, &**request) {
                     (Some(rule), ..) => vec![Remedy::remove(rule)],
-                    // Producers and consumers both begin with Metadata. Either operation implies DESCRIBE.
+                    // Producers and consumers both begin with Metadata, so WRITE and READ are both offered. Either implies DESCRIBE.
                     (_, "DESCRIBE", "TOPIC", "Metadata") => vec![allow("WRITE"), allow("READ")],
                     (_, "DESCRIBE", "GROUP", "FindCoordinator") => vec![allow("READ")],
                     (_, "DESCRIBE", "TRANSACTIONAL_ID", "FindCoordinator") => vec![allow("WRITE")],
@@ -199,7 +199,7 @@ impl<'a> ClusterFacts<'a> {
 
     fn size_outlook(&self, topic: &str, size: usize) -> RefusalOutlook {
         const KEY: &str = "max.message.bytes";
-        // Only the topic's own value is known to hold at every broker.
+        // The size is compared only with the topic's own limit, because the brokers' defaults may differ.
         let configs = self.image.config(ResourceKind::Topic, topic);
         let max = configs.and_then(|configs| configs.get(KEY)?.trim().parse::<usize>().ok());
         if max.is_some_and(|max| size <= max) {

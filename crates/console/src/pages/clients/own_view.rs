@@ -18,11 +18,11 @@ const IDLE_RATIO_MIN: f64 = 0.1;
 /// A longer time between two polls shows a slow application. It is a tenth of the default `max.poll.interval.ms`.
 const BETWEEN_POLLS_MAX_MS: f64 = 30_000.0;
 
-/// The share of its time that `send` may wait for the buffer, and how long a record may wait in it.
+/// The share of its time that `send` may wait for the producer's buffer, and how long a record may wait in that buffer.
 const BUFFER_WAIT_RATIO_MAX: f64 = 0.05;
 const QUEUE_TIME_MAX_MS: f64 = 5000.0;
 
-/// A producer has up to five requests in flight, and the broker's time does not count how long one waits behind the others.
+/// The factor by which a producer's latency may exceed the broker's, which omits the wait among up to five requests in flight.
 const IN_FLIGHT: f64 = 5.0;
 
 /// A smaller difference between the client's and the broker's time is no finding.
@@ -112,7 +112,7 @@ impl OwnView {
 
     fn slow_network(&self, instance: &InstanceMetrics) -> Option<Diagnosis> {
         let is_producer = instance.values.keys().any(|it| it.starts_with("producer_"));
-        // A consumer's requests wait at the broker for records, and the two sides average over different periods.
+        // Consumers get a margin too: their requests wait at the broker for records, and the two sides average over different periods.
         let factor = if is_producer { IN_FLIGHT } else { 2.0 };
         let mut latencies = self.latencies(instance);
         let (node, own_ms, broker_ms) = latencies
@@ -167,7 +167,7 @@ fn full_buffer(instance: &InstanceMetrics) -> Option<Diagnosis> {
 fn slow_application(instance: &InstanceMetrics) -> Option<Diagnosis> {
     let idle = value(instance, "consumer_poll_idle_ratio_avg").filter(|it| *it < IDLE_RATIO_MIN);
     let Some(pause_ms) = value(instance, "consumer_time_between_poll_max") else {
-        // librdkafka returns one record from a poll, and its ratio is the mean of all polls. A burst of records makes it small.
+        // This is only a hint, because librdkafka polls one record at a time, so a burst of records also makes its mean ratio small.
         let sentence = sentence! {
             "The application may be slow: " (name(instance)) " seldom waits in " [Code: "poll"] ". "
             [Muted: "With librdkafka, one that keeps up with bursts of records looks the same. The lag of its group tells."]

@@ -89,7 +89,7 @@ impl ClientSurvey {
             pushed(cx, only.as_ref())
         );
         missing.extend(connections.missing);
-        // A broker that fails only the last two queries is incomplete, but is not reported as silent.
+        // A broker that fails only the queries for refusals and metrics counts as incomplete, but is not reported as silent.
         let silent = (missing.iter().chain(&refusals.missing)).chain(&pushed.missing);
         let mut incomplete: BTreeSet<i32> = silent.map(|(node, _)| *node).collect();
 
@@ -201,7 +201,7 @@ impl SurveyedClient {
             return info("Not connected", sentence);
         };
         let has_written = self.connections.iter().any(|(_, it)| !it.topics.is_empty());
-        // The client may be failing to reach the advertised addresses, and no broker sees such attempts.
+        // A client that has not been served may be failing to reach the advertised addresses, which no broker would see.
         if !has_written && !self.own_view.is_served() {
             let endpoints = image.brokers.values().flat_map(|it| &it.endpoints);
             let addresses = endpoints

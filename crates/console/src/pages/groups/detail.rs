@@ -92,7 +92,7 @@ fn charts(lines: &MetricLines) -> Html {
     let (Some(lag), Some(consumed)) = (lines.get(LAG), lines.get(CONSUMED)) else {
         return Html::default();
     };
-    // What arrives is either consumed or added to the lag. Both lines have the same times.
+    // The arriving records are the consumed ones plus the growth of the lag. `consumed` and `lag` have the same times.
     let growths = lag.values.array_windows().map(|&[before, after]| Some(after? - before?));
     let values = growths.zip(consumed.values.iter().skip(1));
     let values = values.map(|(growth, out)| Some((growth? / STEP_SECONDS + (*out)?).max(0.0)));

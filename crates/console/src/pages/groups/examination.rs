@@ -116,7 +116,7 @@ impl ExaminedGroup {
 
 /// Sets [`GroupPartition::newest_ms`] in the partitions that have a member and records, but no commit.
 async fn read_newest(cx: &PageCx, groups: &mut [ExaminedGroup], missing: &mut MissingReports) {
-    // The last offset may be a transaction's marker.
+    // The last two offsets are read, because the last one may be a transaction's marker.
     const FROM_END: [i64; 2] = [1, 2];
     let mut uncommitted = Vec::new();
     let mut positions = Vec::new();

@@ -106,7 +106,7 @@ impl GroupListing {
         });
         let mut rows: Vec<GroupRow> = rows.collect();
         rows.sort_unstable_by(|a, b| a.group.id.cmp(&b.group.id));
-        // For a moment, two brokers may take themselves for a group's coordinator.
+        // Duplicates are dropped, because for a moment two brokers may take themselves for a group's coordinator.
         rows.dedup_by(|a, b| a.group.id == b.group.id);
 
         let mut partitions = Vec::new();
@@ -262,7 +262,7 @@ impl GroupListing {
         html! { (ui::findings(findings)) (ui::card("", table.render())) (note) }
     }
 
-    /// Explains the marks that the rows have.
+    /// Renders the note that explains the ages in the list, and the marks `≈` and `≥` if any row has them.
     pub(in crate::pages) fn note(&self) -> Html {
         let has = |is_it: fn(&GroupRow) -> bool| self.rows.iter().any(is_it);
         html! {

@@ -286,7 +286,7 @@ impl GroupFacts<'_> {
             (has_waited && has_lasted && is_telling).then_some((it, restart))
         });
         let looping: Vec<_> = looping.collect();
-        // A consumer that dies in one partition may not get to its others. Where it has failed first, it has started most often.
+        // The partition with the most starts is named, because a consumer that dies there may not get to its other partitions.
         let (partition, restart) = looping
             .iter()
             .max_by_key(|(it, restart)| (restart.count, it.is_committed(), it.lag()))?;
@@ -318,8 +318,8 @@ impl GroupFacts<'_> {
         let is_dropout = |it: &&Rebalance| {
             let has_dropped_out = match it.departure {
                 Some(MemberExit::TimedOut) => true,
-                // Members also leave when they are done or redeployed, but they have committed before. librdkafka commits when it
-                // leaves for `max.poll.interval.ms`, and then the group falls behind.
+                // Members that are done or redeployed commit before they leave, so leaving counts if work waits and nothing was committed.
+                // Leaving also counts if the group trails, because librdkafka commits when it leaves for `max.poll.interval.ms`.
                 Some(MemberExit::Left) => {
                     has_work && last_commit_ms < Some(it.first_ms) || self.is_trailing()
                 }
@@ -419,7 +419,7 @@ impl GroupFacts<'_> {
         let speeds = sentence! { "it commits " (fmt::rate(consumed)) " while " (fmt::rate(produced)) " arrive" };
         let not_behind = "The group is not behind: each partition of its topics has a member, and ";
         let (label, level, sentence) = match self.catch_up_ms() {
-            // Such a member requests no metadata of a missing topic, so no refusal shows it. A classic group may be no consumer at all.
+            // No refusal shows a missing topic here, as members request no metadata of it. Classic groups are exempt: not all consume.
             _ if self.partitions.is_empty() && self.kind == "consumer" && !self.has_assignment => (
                 "no partitions",
                 Level::Warning,

@@ -185,7 +185,7 @@ fn listeners(cx: &PageCx, id: i32, status: Option<&NodeStatus>) -> Html {
     let endpoints: Vec<ListenerEndpoint> =
         cx.image().brokers.get(&id).map(|it| it.endpoints.clone()).unwrap_or_default();
     let certificates = status.map_or(&[][..], |it| &it.certificates[..]);
-    // A controller's listener may have a certificate, and is not advertised to clients.
+    // Listeners with a certificate are added, because a controller's listener is not among the advertised ones.
     let mut names: BTreeSet<&str> = endpoints.iter().map(|it| &*it.name).collect();
     names.extend(certificates.iter().map(|(name, _)| &**name));
     let endpoint = |name: &str| endpoints.iter().find(|it| it.name == name);

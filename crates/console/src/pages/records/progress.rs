@@ -1,6 +1,6 @@
 //! How far a search has come (pure).
 //!
-//! No node remembers a search. Its progress travels in the link that goes on, and in the ids of its events.
+//! No node remembers a search. Its progress travels in the link that continues it, and in the ids of its events.
 
 use std::collections::BTreeMap;
 

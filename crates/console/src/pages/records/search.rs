@@ -244,7 +244,7 @@ impl RecordSearch {
         ui::url(path, &own.chain(more.iter().copied()).collect::<Vec<_>>())
     }
 
-    /// Returns the URL of the rest of the search, or `None` if there are too many partitions for a URL.
+    /// Returns the URL that continues the search, or `None` if there are too many partitions for a URL.
     pub(super) fn url_of_rest(&self, path: &str, more: &[(&str, &str)]) -> Option<String> {
         let token = self.progress.token()?;
         Some(self.url(path, &[more, &[("rest", token.as_str())]].concat()))
@@ -391,7 +391,7 @@ impl SearchStart {
 /// Returns the number of the topic's partitions.
 ///
 /// # Errors
-/// If the login has ended, without READ on the topic, and otherwise if there is no such topic.
+/// Fails if the login has ended, if the user lacks READ on the topic, or if there is no such topic, in this order.
 pub(super) fn authorize(cx: &PageCx, topic: &str) -> PageResult<i32> {
     if cx.is_logged_out() {
         let why = "The login has ended. Log in again.";

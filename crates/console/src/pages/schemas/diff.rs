@@ -2,7 +2,7 @@
 
 use maud::{Html, html};
 
-/// The most pairs of lines that are compared. Beyond, all lines between the first and the last change count as changed.
+/// The most pairs of lines that are compared. With more, all lines between the first and the last change count as changed.
 const PAIRS_MAX: usize = 1 << 20;
 
 /// The number of unchanged lines that are shown before and after a change.
@@ -70,7 +70,7 @@ fn compare<'a>(old: &'a str, new: &'a str) -> Vec<(LineChange, &'a str)> {
     lines
 }
 
-/// `[i][j]` is the length of the longest common subsequence of `old[i..]` and `new[j..]`.
+/// Returns a table in which `[i][j]` is the length of the longest common subsequence of `old[i..]` and `new[j..]`.
 fn common_lengths(old: &[&str], new: &[&str]) -> Vec<Vec<u32>> {
     let mut lengths = vec![vec![0; new.len() + 1]; old.len() + 1];
     for i in (0..old.len()).rev() {

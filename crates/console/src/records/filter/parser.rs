@@ -22,7 +22,7 @@ use crate::records::{
 const SIZE_MAX: usize = 2000;
 const TERMS_MAX: usize = 16;
 
-/// The most parentheses and `not`s around a term. Parsing and matching recurse.
+/// The most parentheses and `not`s around a term. The depth is bounded because parsing and matching recurse.
 const DEPTH_MAX: usize = 16;
 
 /// The operators, and the orderings that each accepts. An operator comes before the shorter ones that it begins with.
@@ -155,7 +155,7 @@ impl<'a> FilterParser<'a> {
             if self.is_at_end_of_term() && open.is_empty() {
                 return Ok(&self.text[start..self.at]);
             }
-            // The next word may close the parenthesis.
+            // An open parenthesis is a mistake only if the term ends here, because the next word may still close it.
             let mut ahead = *self;
             if let Some(&at) = open.last()
                 && !ahead.skip_spaces().starts_with(')')
@@ -283,7 +283,7 @@ impl<'a> FilterParser<'a> {
         }
     }
 
-    /// Reads a text between delimiters. Returns `None` if the rest does not begin with the delimiter.
+    /// Reads a text between delimiters. Returns `None` if the next character is not the delimiter.
     fn quoted(&mut self, delimiter: char) -> Result<Option<String>, FilterError> {
         match self.delimited(delimiter) {
             None if self.rest().starts_with(delimiter) => Err(FilterError {

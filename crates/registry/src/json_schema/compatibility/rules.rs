@@ -123,7 +123,7 @@ impl<'c, 'a> PairRules<'c, 'a> {
             (TermShape::Keyword(w), TermShape::Keyword(r)) if w == r => return self.keyword(r),
             _ => false,
         };
-        // Connect's converter has written decimals both as numbers and as strings.
+        // Two types of Connect's `bytes` always fit, because its converter has written decimals both as numbers and as strings.
         if compatible || (self.writer.is_connect_bytes && self.reader.is_connect_bytes) {
             return Ok(());
         }
@@ -156,7 +156,7 @@ impl<'c, 'a> PairRules<'c, 'a> {
         };
         self.fault(&[], "COMBINED_TYPE_SUBSCHEMAS_CHANGED", CHANGED)?;
         if written.len() == read.len() {
-            // The branch at the same place is most likely the one that was edited.
+            // The faults are reported against the branch at the same place, which is most likely the one that was edited.
             let path = [reader.keyword(), &index.to_string()];
             self.nested(&path, written[index], read[index])?;
         }

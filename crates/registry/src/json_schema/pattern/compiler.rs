@@ -46,7 +46,7 @@ struct PatternCompiler<'a> {
 }
 
 pub(super) fn compile(parsed: ParsedPattern, steps: &mut Steps) -> Result<JavaPattern, BadPattern> {
-    // A pattern may refer to any of the first nine groups, also if it has fewer.
+    // At least nine groups are counted, because a pattern may refer to the groups 1 to 9 even if it has fewer.
     let group_count = parsed.group_count.max(9);
     let pattern = JavaPattern {
         program: Vec::new(),

@@ -165,7 +165,7 @@ impl PatternMatcher<'_> {
             self.steps.spend(1)?;
             at = next;
         }
-        // Without a limit, the rest of a run depends on its position alone.
+        // Only a run without a limit is remembered, because only then does its outcome depend on its position alone.
         let goal = if max == u32::MAX { goal } else { MatchGoal::Group };
         if !self.is_new(index, at, goal)? {
             return Ok(None);

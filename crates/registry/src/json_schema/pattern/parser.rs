@@ -1,7 +1,7 @@
-//! Java's syntax of regular expressions, by recursive descent.
+//! The parser of Java's syntax of regular expressions, by recursive descent.
 //!
-//! It also takes what only ECMA 262 has, where Java would refuse the pattern: `[^]`, `[[]`, `\u{1F600}`, `\0`, `[\b]` and a `{` that begins
-//! no repeat.
+//! Where Java would refuse the pattern, the parser also takes what only ECMA 262 has: `[^]`, `[[]`, `\u{1F600}`, `\0`, `[\b]` and a `{`
+//! that begins no repeat.
 
 use std::collections::HashMap;
 

@@ -110,7 +110,7 @@ fn is_hostname(text: &str) -> bool {
     name.len() <= 253 && name.split('.').all(is_label)
 }
 
-/// everit takes a zone and a prefix length. A group may be blank, or any number that Java reads, with a sign or Unicode's digits.
+/// Whether the text is an IPv6 address as everit takes it, with a zone or a prefix length. A group may be blank, or any Java number.
 fn is_ipv6(text: &str) -> bool {
     let address = text.split(['%', '/']).next().unwrap_or_default();
     let is_inside =
@@ -124,7 +124,7 @@ fn is_pointer(text: &str) -> bool {
     text.is_empty() || text.starts_with('/') && escapes.all(|it| it.starts_with(['0', '1']))
 }
 
-/// everit does not check the escapes of a relative pointer.
+/// Whether the text is a relative JSON pointer. Its escapes are not checked, because everit does not check them.
 fn is_relative_pointer(text: &str) -> bool {
     let rest = text.trim_start_matches(|it: char| it.is_ascii_digit());
     let levels = &text[..text.len() - rest.len()];

@@ -112,7 +112,7 @@ impl DescriptorDecoder<'_> {
             });
         }
         for field in proto.field {
-            // protoc puts each `optional` field of proto3 into a oneof of its own.
+            // The oneof of an `optional` field of proto3 is ignored, because protoc makes one up for each such field.
             let oneof = field.oneof_index.filter(|_| !field.proto3_optional);
             let field = self.field(field, &mut bodies)?;
             match oneof {
@@ -159,7 +159,7 @@ impl DescriptorDecoder<'_> {
         if let Some(default) = proto.default_value {
             options.push(OptionDecl::new("default", default_value(scalar, default)?));
         }
-        // Some compilers write every field's JSON name.
+        // A JSON name that equals the default is dropped, because some compilers write one for every field.
         let json_name = proto.json_name.filter(|it| it != camel_case(&name).as_bytes());
         options.extend(json_name.map(|it| OptionDecl::new("json_name", OptionValue::Text(it))));
         Ok(FieldDecl { label, ty, name, number: proto.number, options })

@@ -42,7 +42,7 @@ impl GroupFacts<'_> {
         let passed = self.partitions.iter().filter(|it| it.is_committed() && self.is_read(it));
         let passed: Vec<_> = passed.filter(|it| deleted(it).is_some()).collect();
         let count = passed.iter().filter_map(|it| deleted(it)).reduce(i64::saturating_add)?;
-        // A consumer that has read a whole transaction commits the offset of its marker.
+        // A single deleted offset may be no loss, because a consumer that has read a whole transaction commits the offset of its marker.
         let may_be_markers = passed.iter().all(|it| deleted(it) == Some(1));
         let sentence = sentence! {
             "The log of " (links(&passed)) " begins after the committed offset: up to " (records(count))
@@ -92,7 +92,7 @@ impl GroupFacts<'_> {
         let (produced, consumed) = self.rates.map_or((0.0, 0.0), |it| (it.produced, it.consumed));
         let is_standing =
             self.members.is_empty() || 0 < partition.commit.standing_ms || consumed == 0.0;
-        // The share of the arriving records that stays unread. The first unread record ages by as much of each second.
+        // This is the share of arriving records that stays unread. The first unread record ages by that share of each second.
         let unread = if is_standing { 1.0 } else { 1.0 - consumed / produced };
         let by_time = log.retention_ms.zip(partition.age_ms(self.now));
         let by_time = by_time
