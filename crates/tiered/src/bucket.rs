@@ -137,7 +137,7 @@ impl Bucket {
     /// and verified when this returns. An upload holds 15 MiB of the log in memory, outside of the cache's bound.
     ///
     /// # Errors
-    /// [`Error::Unavailable`], also if the local file is short or unreadable. [`Self::delete`] removes what is left.
+    /// [`Error::Unavailable`], also if the local file is short or unreadable. [`Self::delete`] removes the objects that a failure leaves.
     pub async fn upload(&self, segment: &RemoteSegment, files: SegmentUpload) -> Result<()> {
         upload::upload(&self.0, segment, files.indexes, UploadSource::File(files.log), None).await
     }
@@ -170,7 +170,7 @@ impl Bucket {
         upload::upload(&self.0, segment, files, source, Some(BatchChecker::new(segment))).await
     }
 
-    /// Whether the segment's manifest exists, bypassing the cache. It is `false` only if the store says for certain that it is missing.
+    /// Whether the segment's manifest exists, bypassing the cache. The result is `false` only if the store is certain that it is missing.
     pub async fn has_manifest(&self, segment: &RemoteSegment) -> Result<bool> {
         let names = self.0.layout.names(segment)?;
         Ok(self.0.store.size(&names.manifest).await?.is_some())
@@ -178,7 +178,7 @@ impl Bucket {
 
     /// Deletes the segment's objects. A missing object is no error, but a missing bucket is.
     pub async fn delete(&self, segment: &RemoteSegment) -> Result<()> {
-        // No object can have an invalid name.
+        // No object can have an invalid name, so a segment with such a name has nothing to delete.
         if let Ok(names) = self.0.layout.names(segment) {
             // The manifest goes first: while it exists, the segment is whole.
             for name in [&names.manifest, &names.log, &names.indexes] {

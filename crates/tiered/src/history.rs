@@ -1,8 +1,8 @@
 //! The histories that the remote segments of one partition belong to (pure).
 //!
-//! A partition has several after its log has lost records and given their offsets to others. Leader epochs usually tell them apart. They
-//! do not if a cluster was put back from a backup, and has used an epoch twice. So segments that overlap in one epoch are compared by a
-//! batch, and the times of their uploads say which later segments continue which of them.
+//! A partition has several histories after its log has lost records and given their offsets to others. Leader epochs usually tell them
+//! apart, but not if a cluster was put back from a backup, and has used an epoch twice. So segments that overlap in one epoch are compared
+//! by a batch, and the times of their uploads say which later segments continue which of them.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -19,7 +19,7 @@ use crate::{lineage::Lineage, segment::RemoteSegment};
 #[derive(Debug, Clone)]
 pub struct LogHistory {
     pub lineage: Lineage,
-    /// The segments with any of its records, by start offset. The end of one may belong to another history.
+    /// The segments with any of the history's records, by start offset. The end of a segment may belong to another history.
     pub segments: Vec<RemoteSegment>,
     pub last: RemoteSegment,
 }

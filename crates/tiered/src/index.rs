@@ -62,7 +62,7 @@ pub struct RemoteIndex {
 enum StoreSlot {
     #[cfg_attr(not(feature = "stores"), allow(dead_code, reason = "no store can be opened"))]
     Open(Box<dyn RowStore>),
-    /// A rebuild has removed the old files and then failed. It may be tried again.
+    /// A rebuild has removed the old files and then failed. The rebuild may be tried again.
     Removed,
     /// The index is closed, and its directory may belong to another [`RemoteIndex`] now.
     Closed,
@@ -227,7 +227,7 @@ impl RemoteIndex {
         self.scan_table(SegmentTable::Segments, partition, offset, &mut visit)
     }
 
-    /// Returns the first `max` of the wanted segments that [`RemoteIndex::scan`] visits.
+    /// Returns at most `max` wanted segments, the first that [`RemoteIndex::scan`] visits.
     pub fn segments(
         &self,
         partition: PartitionId,
@@ -328,7 +328,7 @@ impl RemoteIndex {
     }
 
     fn with<T>(&self, call: impl FnOnce(&dyn RowStore) -> Result<T>) -> Result<T> {
-        // Waiting is of no use, since a writer closes the store. It would also deadlock a visitor that calls the index.
+        // The call does not wait for the lock: its holder is closing the store, and a visitor that calls the index would deadlock.
         match self.slot.try_read().as_deref() {
             Some(StoreSlot::Open(store)) => call(&**store).inspect_err(|err| {
                 // A full memory does not count as damage, because a rebuild would fill it again.

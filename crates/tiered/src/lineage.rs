@@ -37,8 +37,8 @@ impl Lineage {
         !shared.is_empty() && shared.end == segment.next_offset()
     }
 
-    /// Returns the end of the copied offsets, which was `end`, after adding a segment that leaves no gap. Segments must come by ascending
-    /// end.
+    /// Returns the end of the copied offsets: `end`, or the segment's end if it is a copy that continues them without a gap. Segments must
+    /// come by ascending end.
     pub fn extend(&self, end: i64, segment: &RemoteSegment) -> i64 {
         if segment.start_offset <= end && self.has(segment) {
             end.max(segment.next_offset())
@@ -71,7 +71,7 @@ impl Lineage {
 
     /// Returns the epochs before the known ones, as far back as `segments` have them. Segments must come by ascending end.
     ///
-    /// If two histories lead up to the known one, the later leader's holds.
+    /// If two histories lead up to the known one, that of the later leader is chosen.
     pub fn earlier_epochs(&self, mut segments: Vec<RemoteSegment>) -> Vec<(i32, i64)> {
         let Some(&(mut epoch, mut offset)) = self.epochs.first() else {
             return Vec::new();

@@ -71,8 +71,8 @@ pub fn updated(segment: &RemoteSegment, state: SegmentState, broker_id: i32, now
     RemoteLogRecord::from(record).encode()
 }
 
-/// Returns the values of the records about a whole segment that was found in the bucket. They keep the time of its upload, which tells its
-/// [history](crate::history). In one batch, they show no unfinished copy. Panics as [`started`] does.
+/// Returns the values of the records about a whole segment that was found in the bucket. They keep its upload time, which tells its
+/// [history](crate::history). If both are written in one batch, no broker sees an unfinished copy. Panics as [`started`] does.
 pub fn found(segment: &RemoteSegment) -> [Bytes; 2] {
     let broker_id = segment.broker_id;
     let time = segment.event_timestamp_ms;
@@ -101,7 +101,7 @@ pub(crate) fn encode(segment: &RemoteSegment, state: SegmentState) -> Bytes {
 }
 
 impl SegmentChange {
-    /// Returns `None` for the types of records that change no segment. An error says why the record cannot be used.
+    /// Decodes a record, or returns `None` for a type of record that changes no segment. An error says why the record cannot be used.
     pub(crate) fn decode(value: Bytes) -> Result<Option<SegmentChange>, String> {
         match RemoteLogRecord::decode(value).map_err(|err| err.to_string())? {
             RemoteLogRecord::Segment(record) => Ok(Some(SegmentChange::Add(segment(record)?))),
@@ -131,7 +131,7 @@ impl SegmentChange {
         use SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
         let update = match self {
             SegmentChange::Add(segment) if segment.state == CopyStarted => {
-                // A repeated record must not take a finished segment back.
+                // A known segment stays as it is, so that a repeated record does not make a finished copy unfinished.
                 known.get_or_insert(segment);
                 return Ok(());
             }
@@ -177,7 +177,7 @@ fn segment(record: RemoteLogSegmentMetadataRecord) -> Result<RemoteSegment, Stri
         return Err("a segment's topic has an invalid name".to_owned());
     }
     let size = record.segment_size_in_bytes;
-    // Apache Kafka reads the epochs into a sorted map.
+    // The epochs are sorted, because Apache Kafka reads them into a sorted map.
     let epochs = record.segment_leader_epochs.iter();
     let epochs: BTreeMap<i32, i64> = epochs.map(|it| (it.leader_epoch, it.offset)).collect();
     Ok(RemoteSegment {

@@ -3,7 +3,7 @@
 //! - The new topic's leader epochs begin at 0, so all restored records get the epoch 0. Epochs then no longer tell two histories apart:
 //!   only one is copied.
 //! - The new cluster gives out the old producer ids again, so the restored log ends without producer state.
-//! - A transaction whose marker is not in the bucket is aborted. Otherwise `read_committed` would show its records.
+//! - A transaction whose marker is not in the bucket is aborted, because `read_committed` would otherwise show its records.
 //! - A gap belongs to the segment before it, as after compaction, so that consumers pass over it.
 
 mod indexer;
@@ -63,7 +63,7 @@ pub struct RestoreTarget<'a> {
 /// A segment of the new topic.
 #[derive(Debug, Clone)]
 pub struct RestoredSegment<'a> {
-    /// The segment's metadata. Its size is the source's, which is too large if the link is cut.
+    /// The segment's metadata. Its size is the source's, which is too large if only a part of the source is copied.
     pub segment: RemoteSegment,
     pub content: RestoredContent<'a>,
     log_start_offset: i64,

@@ -38,7 +38,7 @@ impl RemoteRetention<'_> {
         let is_old =
             0 <= retention_ms && retention_ms < self.now.saturating_sub(segment.max_timestamp_ms);
         if !self.lineage.has(segment) {
-            // The segment's history has lost an election, or this log has replaced a lost one. It may be the only copy of its records.
+            // The segment is of another history, and may be the only copy of its records, so only its age deletes it.
             return ControlFlow::Continue(delete && is_old);
         }
         let is_excess = u64::try_from(retention_bytes).is_ok_and(|keep| keep <= left);

@@ -50,7 +50,7 @@ pub(super) async fn run(options: AccountsOptions, console: &mut ToolConsole) -> 
             return refuse("Nothing was changed.");
         }
     };
-    // Docker mounts an empty directory in the place of one that is missing.
+    // An empty directory must not prune everything by accident: Docker mounts one in the place of a missing directory.
     if options.prune && wanted.passwords.is_empty() && !options.allow_empty {
         return refuse(
             "The directory has no account, so --prune would remove all that this tool owns. Add --allow-empty to do that.",

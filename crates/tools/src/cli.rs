@@ -30,8 +30,8 @@ pub enum Exit {
     Usage = 2,
     /// The configuration is wrong or cannot be read. Nothing was opened.
     Configuration = 3,
-    /// A data directory cannot be used: in use, of another cluster, of a newer format, not writable. Or a directory that the node cannot
-    /// do without has failed while it ran, such as the one with the controller's state.
+    /// A data directory is in use, of another cluster, of a newer format, or not writable. The code is also used if a directory that the
+    /// node cannot do without, such as the one with the controller's state, has failed while the node ran.
     Directory = 4,
     /// A listener's address cannot be bound.
     Address = 5,
@@ -254,7 +254,7 @@ impl NodeOptions {
 
 fn parse_override(text: &str) -> Result<(String, String), &'static str> {
     match text.split_once('=') {
-        // In `key:value==` the key would hold the value, and unknown keys are logged.
+        // A key with a colon or a blank is refused: in `key:value==` it would hold the value, and unknown keys are logged.
         Some((key, value)) if !key.trim().is_empty() && !key.trim().contains([':', ' ']) => {
             Ok((key.trim().to_owned(), value.to_owned()))
         }
@@ -271,7 +271,7 @@ fn completions(shell: Shell, version: &'static str) -> ExitCode {
     let mut command = CommandLine::command().version(version);
     let is_zsh = shell == Shell::Zsh;
     if is_zsh {
-        // The script for zsh would expect each command behind the node's file, and so complete nothing after it.
+        // The node's file is left out, because zsh's script would expect each command after it, and so complete nothing after a command.
         let options = command.get_arguments().filter(|it| !it.is_positional());
         command = clap::Command::new("sordini")
             .version(version)

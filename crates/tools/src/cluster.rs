@@ -115,7 +115,7 @@ pub(super) async fn run(options: ClusterOptions, console: &mut ToolConsole) -> T
 /// Prompts for confirmation before a running broker is removed. A script cannot reply, so it only gets the warning.
 async fn confirm_unregister(client: &mut Client, id: i32, console: &mut ToolConsole) -> ToolResult {
     let is_person = io::stdin().is_terminal() && io::stderr().is_terminal();
-    // A controller's listener does not list brokers.
+    // On a controller's listener, which lists no brokers, it stays unknown whether the broker runs.
     let unfenced = if client.uses_controllers() { None } else { brokers(false, client).await.ok() };
     let state = match unfenced.map(|all| all.iter().any(|it| it.broker_id.0 == id)) {
         Some(true) => "is running",

@@ -360,7 +360,7 @@ pub(super) async fn send_changes(
 ) -> ToolResult {
     let request = alter_request(kind, name, changes);
     let response = match broker_of(kind, name) {
-        // Only the active controller stores a change. Levels of loggers are not stored.
+        // A broker's config goes to the active controller, which alone stores it. Levels of loggers go to the node itself.
         Some(_) if client.uses_controllers() && kind == ConfigResourceType::Broker => {
             client.any(1, &request).await?
         }

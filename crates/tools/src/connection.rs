@@ -32,7 +32,7 @@ pub(crate) struct ConnectionOptions {
     #[arg(short, long, value_name = "file")]
     pub(crate) command_config: Option<PathBuf>,
     /// If no broker responds, try again for up to default.api.timeout.ms, as Kafka's tools do
-    // May be given twice: the image's scripts give it, and so may their caller.
+    // The option may be given twice: the image's scripts give it, and so may their caller.
     #[arg(long, overrides_with = "wait")]
     pub(crate) wait: bool,
     #[arg(skip)]
@@ -59,7 +59,7 @@ impl ConnectionOptions {
         self.guessing_if(true)
     }
 
-    /// Like [`Self::guessing`], for a tool of which only some actions change nothing.
+    /// Works like [`Self::guessing`] if `only_reads` is true, for a tool of which only some actions change nothing.
     pub(crate) fn guessing_if(&self, only_reads: bool) -> Self {
         Self { only_reads, ..self.clone() }
     }
@@ -78,7 +78,7 @@ impl ConnectionOptions {
         self.open_within(None, client_id, console).await
     }
 
-    /// Like [`Self::open`]. `timeout_ms` replaces `default.api.timeout.ms`.
+    /// Works like [`Self::open`]. `timeout_ms` replaces `default.api.timeout.ms`.
     pub(crate) async fn open_within(
         &self,
         timeout_ms: Option<u64>,
@@ -92,7 +92,7 @@ impl ConnectionOptions {
         self.connect(settings, console).await
     }
 
-    /// Like [`Self::open`], with settings that the tool has changed.
+    /// Works like [`Self::open`], with settings that the caller has changed.
     pub(crate) async fn connect(
         &self,
         settings: ClientSettings,
@@ -191,7 +191,7 @@ impl ConnectionOptions {
 }
 
 impl BrokerOrControllerOptions {
-    /// See [`ConnectionOptions::guessing`].
+    /// Works like [`ConnectionOptions::guessing`].
     pub(crate) fn guessing(&self) -> Self {
         self.guessing_if(true)
     }
@@ -234,8 +234,8 @@ pub(crate) fn registry_properties() -> ToolResult<Properties> {
 /// Returns the URLs for [`RegistryClient::new`]. They are empty if the properties name the registry, or if the default address is to be
 /// tried.
 ///
-/// A change fails if [`SERVERS_VARIABLE`] names a cluster and nothing names its registry. The default address may belong to another
-/// cluster.
+/// A command that changes schemas fails if [`SERVERS_VARIABLE`] names a cluster and nothing names its registry, because the default address
+/// may belong to another cluster.
 pub(crate) fn registry_urls(
     option: Option<&str>,
     properties: &[(String, String)],

@@ -59,7 +59,7 @@ impl ToolConsole {
 
     /// With `--json`, sets the whole result. `document` displays as JSON.
     ///
-    /// It is printed whatever the exit code is, since that code may be a verdict on the result.
+    /// The result is printed whatever the exit code is, since that code may be a verdict on the result.
     pub(super) fn document(&mut self, document: &impl ToString) {
         if let Some(json) = &mut self.json {
             json.document = Some(document.to_string());
@@ -126,7 +126,7 @@ impl ToolConsole {
         table::lines(columns, &rows).iter().try_for_each(|line| self.line(line))
     }
 
-    /// Like [`Self::table`], in the layout of [`table::tabbed`].
+    /// Works like [`Self::table`], in the layout of [`table::tabbed`].
     pub(super) fn tabbed_table<const N: usize>(
         &mut self,
         headings: [&'static str; N],

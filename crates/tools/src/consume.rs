@@ -38,7 +38,7 @@ const TUNING: [&str; 7] = [
     "metadata.max.age.ms",
 ];
 
-/// The properties that always keep their defaults. The tool sends no heartbeat while its output blocks, so it needs a long session.
+/// The properties that always keep their defaults. The consumer sends no heartbeat while its output blocks, so it needs a long session.
 const GROUP_TIMES: [&str; 3] =
     ["heartbeat.interval.ms", "max.poll.interval.ms", "session.timeout.ms"];
 
@@ -163,7 +163,7 @@ pub(super) async fn run(options: ConsumeOptions, console: &mut ToolConsole) -> T
     outcome.and(closed).and(told)
 }
 
-/// Whether the tool may guess its cluster. It may not with a group, which a member changes, or with properties, which can name a group or
+/// Whether the cluster may be guessed. It may not be with a group, which a member changes, or with properties, which can name a group or
 /// hold credentials.
 fn may_guess(options: &ConsumeOptions) -> bool {
     options.group.is_none()
@@ -289,7 +289,7 @@ fn config(
         config.start = EARLIEST;
     }
     config.start = start_offset(options)?.unwrap_or(config.start);
-    // The tool times out only after a response without records.
+    // A fetch waits no longer than the timeout, which is noticed only after a response without records.
     if let Some(timeout) = timeout(options) {
         config.fetch_max_wait = config.fetch_max_wait.min(timeout);
     }

@@ -155,7 +155,7 @@ impl ConsumerPerfTest<'_> {
         }
         self.read_clock();
         if self.options.show_detailed_stats {
-            // Kafka's tool leaves out the last interval, and so prints no row for a short run.
+            // The last interval is reported too. Kafka's tool leaves it out, and so prints no row for a short run.
             return self.report(console);
         }
         let row = self.totals.row_since(&ConsumedTotals::default());

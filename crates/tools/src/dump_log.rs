@@ -162,8 +162,8 @@ pub(super) fn run(options: &DumpLogOptions, console: &mut ToolConsole) -> ToolRe
     Ok(())
 }
 
-/// Warns if a journal may have records that the segments lack. The warning precedes the dump, because the torn end of a segment ends that
-/// with an error.
+/// Warns if a journal may have records that the segments lack. The warning comes first, because a segment's torn end stops the dump with an
+/// error.
 fn warn_of_journals(files: &[PathBuf], console: &mut ToolConsole) {
     let log_dirs =
         files.iter().filter_map(|it| Some(it.canonicalize().ok()?.ancestors().nth(2)?.to_owned()));

@@ -20,7 +20,7 @@ impl JsonFlag {
         }
     }
 
-    /// Like [`Self::apply`], for a tool that also has actions without JSON. `actions` names those with it, and `is_chosen` says
+    /// Works like [`Self::apply`], for a tool that also has actions without JSON. `actions` names those with it, and `is_chosen` says
     /// whether the command line has one of them.
     pub(super) fn apply_to(
         self,

@@ -208,7 +208,7 @@ impl ToolCommand {
             }
         };
         let result = runtime.block_on(dispatch(self, &mut console));
-        // A thread that waits for standard input or for a name server must not hold up the end.
+        // The runtime is not awaited, because a thread that waits for standard input or for a name server would hold up the exit.
         runtime.shutdown_background();
         let printed = console.finish(result.is_ok());
         conclude(result.and(printed), &style, name, &mut console)
@@ -312,7 +312,7 @@ fn conclude(
             return failure;
         }
         Err(ToolError::Client(client::Error::Refused(refusal))) => {
-            // No script expects Kafka's exit code with `--json`, and one that reads JSON must learn that there is none.
+            // With `--json` a refusal always fails: no script expects Kafka's exit code then, and it must learn that there is no JSON.
             let is_success = style.refusal_is_success && !console.is_json();
             (refusal.to_string(), if is_success { ExitCode::SUCCESS } else { failure })
         }

@@ -58,7 +58,7 @@ pub(super) fn run(options: MetadataOptions, console: &mut ToolConsole) -> ToolRe
     let config = crate::storage::load(Some(options.config.clone()))?;
     let (identity, directory_id) = identify(&config)?;
     let sources = read_sources(&options, &config, &identity.cluster_id, console)?;
-    // The first of several equal sources is taken.
+    // If several sources are equally new, the one that is listed first is taken.
     let Some(newest) = sources.iter().rev().max_by_key(|it| it.position()) else {
         return refuse(
             "This node has no metadata. Name copies of other nodes' metadata folders, or backups, with --from.",
@@ -347,7 +347,7 @@ fn voters(
         if let Some(listed) =
             config.controller_quorum_voters.iter().find(|it| is_static && it.id == id)
         {
-            // The first leader records the directory ids, of which some may be new.
+            // A static voter needs only its address. The first leader records the directory ids, of which some may be new.
             voter.endpoints = vec![endpoint(listener, &listed.host, listed.port)];
         } else if voter.endpoints.is_empty() {
             let endpoints = recorded.iter().flat_map(|it| &it.endpoints);

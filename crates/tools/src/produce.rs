@@ -39,15 +39,15 @@ const LINES_WAITING: usize = 1024;
 /// The largest size of the waiting lines together. A longer line waits alone.
 const BYTES_WAITING: u32 = 8 << 20;
 
-/// The largest size of a line unless `max.request.size` is set. It is the default of Kafka's `buffer.memory`. Below it, the topic's limit
-/// decides.
+/// The largest size of a line unless `max.request.size` is set. It is the default of Kafka's `buffer.memory`. For a shorter line, the
+/// topic's limit decides.
 const LINE_SIZE_MAX: usize = 32 << 20;
 
-/// The longest time that the tool waits for an event of the producer. A line of input ends the wait too.
+/// The longest wait for an event of the producer. A line of input ends the wait too.
 const WAIT: Duration = Duration::from_secs(60);
 
-/// The tool waits for all responses after so many batches of input. `delivery.timeout.ms` includes a batch's time in the buffer,
-/// so a full buffer would expire behind a slow or throttling broker.
+/// The batches of input after which all responses are awaited. `delivery.timeout.ms` includes a batch's time in the buffer, so a full
+/// buffer would expire if the broker is slow or throttles.
 const BATCHES_AHEAD: usize = 64;
 
 /// The smallest number of bytes that a record has besides its key, value and headers.
@@ -217,7 +217,7 @@ pub(super) async fn run(options: ProduceOptions, console: &mut ToolConsole) -> T
     writer.flush(console).await?;
     match writer.has_lost {
         false => Ok(()),
-        // Kafka's tool exits with 0 after it has lost records, which hides the loss from a script.
+        // Lost records give exit code 1. Kafka's tool exits with 0, which hides the loss from a script.
         true => Err(ToolError::Reported(1)),
     }
 }
@@ -276,7 +276,7 @@ impl<'a> RecordWriter<'a> {
         self.report(console)
     }
 
-    /// Prints an error for each record of a failed batch. The tool goes on after a broker has refused a batch, and ends after any other
+    /// Prints an error for each record of a failed batch. The command goes on after a broker has refused a batch, and ends after any other
     /// failure.
     fn report(&mut self, console: &mut ToolConsole) -> ToolResult {
         crate::warn_of_retries(self.producer.warning(), console);
@@ -391,11 +391,11 @@ fn properties(options: &ProduceOptions) -> ToolResult<Properties> {
 
 /// Makes the properties acceptable to the producer wherever the lines can still be written as intended. Returns warnings.
 fn adapt(properties: &mut Properties) -> Vec<String> {
-    // With several requests in flight a retry can land behind a later batch, and the lines would lose their order.
+    // Only one request is in flight, because a retry could otherwise land after a later batch, and the lines would lose their order.
     properties.push(("max.in.flight.requests.per.connection".into(), "1".into()));
     tuning::keep_last(properties);
     let mut warnings = tuning::drop_invalid(properties, &TUNING, |property| {
-        // A compression level is checked only together with its codec.
+        // A compression level is checked only together with its codec, so the codec that its key names is passed too.
         let codec = property.0.strip_prefix("compression.");
         let codec = codec.and_then(|it| it.strip_suffix(".level"));
         let codec = ("compression.type".into(), codec.unwrap_or("none").into());

@@ -176,7 +176,7 @@ pub(super) async fn run(options: ProducerPerfTestOptions, console: &mut ToolCons
         perf_test::print_metrics("producer-metrics", &client_id, &metrics, console)?;
     }
     result?;
-    // Kafka's tool exits with 0 all the same, and a script would take the result for valid.
+    // Unacknowledged records are a failure. Kafka's tool exits with 0 all the same, and a script would take the result for valid.
     match test.plan.count - test.statistics.count() {
         0 => Ok(()),
         missing => {

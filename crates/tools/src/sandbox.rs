@@ -133,7 +133,7 @@ async fn serve_command(
     let config = cluster.write_command_config()?;
     match &config {
         Some(file) => command.env(CONFIG_VARIABLE, file.path()),
-        // An inherited file has the credentials of another cluster.
+        // An inherited variable is removed, because its file has the credentials of another cluster.
         None => command.env_remove(CONFIG_VARIABLE),
     };
     let urls = cluster.schema_registry_urls();
@@ -141,7 +141,7 @@ async fn serve_command(
         Some(url) => {
             command.env("SCHEMA_REGISTRY_URL", url).env("SCHEMA_REGISTRY_URLS", urls.join(","))
         }
-        // A test must not register its schemas with another cluster's registry.
+        // Inherited URLs are removed, so that a test does not register its schemas with another cluster's registry.
         None => command.env_remove("SCHEMA_REGISTRY_URL").env_remove("SCHEMA_REGISTRY_URLS"),
     };
     let program = command.get_program().to_owned();
@@ -171,9 +171,9 @@ async fn run_command(mut command: Command, signals: &mut TerminationSignals) -> 
             return Ok(code.and_then(|it| it.try_into().ok()).unwrap_or(1));
         }
         tokio::select! {
-            // A signal that has ended the command must be noted before that exit.
+            // Signals are polled first, so that one that has ended the command is noted before the command's exit.
             biased;
-            // The terminal sends Ctrl-C to the command too, and a second one would interrupt its cleanup.
+            // Ctrl-C is not passed on: the terminal sends it to the command too, and a second one would interrupt its cleanup.
             signal = signals.next() => if !matches!(signal, Signal::SIGINT | Signal::SIGQUIT) || !is_in_foreground() {
                 kill(Pid::from_raw(child.id().cast_signed()), signal)?;
             },

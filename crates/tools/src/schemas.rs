@@ -1,6 +1,6 @@
 //! `sordini schemas`: lists, shows, registers, checks and deletes the schemas of a registry, and audits its topic.
 //!
-//! Kafka has no such tool. Its exit code tells a CI job whether the schema is at fault (1) or anything else (2).
+//! Kafka has no such tool. The exit code tells a CI job whether the schema is at fault (1) or anything else (2).
 
 mod audit;
 mod file;
@@ -299,7 +299,7 @@ async fn check(
         let first = format!("The schema is not compatible with subject {subject}.");
         let reasons = verdict.messages.iter().map(|it| format!("  {it}"));
         let mut lines = std::iter::once(first).chain(reasons);
-        // A closed output must not turn the verdict into success.
+        // A failure to print is ignored, so that a closed output does not turn the verdict into success.
         let _ = lines.try_for_each(|line| console.line(&line));
         return Err(ToolError::Reported(BAD_SCHEMA));
     }

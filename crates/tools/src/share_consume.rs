@@ -231,7 +231,7 @@ impl ShareGroupMember {
         leaders.dedup();
         let unused = self.sessions.keys().filter(|it| !leaders.contains(it));
         for leader in unused.copied().collect::<Vec<_>>() {
-            // The broker may be gone. Its records are then delivered again.
+            // A failure is ignored, because the broker may be gone. Its records are then delivered again.
             let _ = self.end_session(leader).await;
         }
         if leaders.is_empty() {
@@ -285,7 +285,7 @@ impl ShareGroupMember {
             let response = self.client.at(leader, 1, &request).await?;
             match refused(response.error_code, response.error_message.as_ref()) {
                 Ok(()) => (),
-                // The session is gone, and another one begins.
+                // The session is gone, and the next fetch begins a new one.
                 Err(refusal) if refusal.code.is_retriable() => continue,
                 Err(refusal) => return Err(refusal.into()),
             }

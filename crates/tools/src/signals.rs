@@ -23,7 +23,7 @@ static STOPS_BY_ITSELF: AtomicBool = AtomicBool::new(false);
 pub(crate) fn stop_on_signal() -> Arc<AtomicBool> {
     let stopping = Arc::new(AtomicBool::new(false));
     for kind in KINDS {
-        // A signal whose handler cannot be installed kills the process by default.
+        // If no handler can be installed, the signal keeps its default action, which kills the process.
         let Ok(mut signal) = signal(kind) else {
             continue;
         };
@@ -47,7 +47,7 @@ pub(crate) fn leave_to_tool() {
 
 /// Lets the signals end process 1 of a container, to which the kernel delivers only those that have a handler.
 ///
-/// It takes a thread, because a tool may block its own.
+/// The handlers run on a thread of their own, because a tool may block its thread.
 pub(crate) fn exit_on_signal_as_process_1() -> io::Result<()> {
     if process::id() != 1 {
         return Ok(());

@@ -1,5 +1,5 @@
-//! The properties of `produce` and `consume` (pure). A file of properties is often shared with other clients, so an invalid
-//! value that would only tune the tool is a warning.
+//! The properties of `produce` and `consume` (pure). A file of properties is often shared with other clients, so an invalid value that
+//! would only tune these commands is a warning.
 
 /// Client properties as keys and values. A later value of a key overrides an earlier one.
 pub(super) type Properties = Vec<(String, String)>;

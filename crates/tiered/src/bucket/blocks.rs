@@ -25,7 +25,7 @@ pub(super) const BLOCK_SIZE: u64 = 256 << 10;
 /// The usual chunk size of Aiven's plug-in. If an object's chunks are smaller, one request downloads this much.
 const CHUNK_SIZE: u64 = 4 << 20;
 
-/// The plug-in compresses at zstd's default level, whose window is 2 MiB. A damaged frame may demand any size.
+/// The limit on a decoder's window, because a damaged frame may demand any size. Aiven's plug-in compresses with a window of 2 MiB.
 const WINDOW_LOG_MAX: u32 = 23;
 
 /// The `.log` object of one segment.
@@ -77,10 +77,10 @@ impl LogObject {
     /// Starts the downloads of the blocks after `number`, up to the position `horizon`. `run` is empty, or holds the block `number`.
     fn download_after(self: &Arc<Self>, number: u64, mut horizon: u64, mut run: BlockRun) {
         let cache = &self.shared.cache;
-        // A range that crosses the parts of an upload costs the server more.
+        // A run ends where a part of the upload ends, because a range that crosses parts costs the server more.
         let mut run_blocks = PART_SIZE / BLOCK_SIZE;
         if let Some(chunks) = &self.manifest.chunks {
-            // A chunk can only be decompressed from its beginning.
+            // A run covers whole chunks, because a chunk can only be decompressed from its beginning.
             run_blocks = CHUNK_SIZE.max(chunks.original_size) / BLOCK_SIZE;
             horizon = horizon.next_multiple_of(run_blocks * BLOCK_SIZE);
         }
@@ -95,7 +95,7 @@ impl LogObject {
                 while next < limit && cache.contains(self.key(next)) {
                     next += 1;
                 }
-                // A short run at the far end can wait until it has grown.
+                // A short run at the end of the read-ahead range is postponed until it has grown.
                 let is_cut = limit < (next + 1).next_multiple_of(run_blocks).min(block_count);
                 if is_cut && limit - next < (limit - number) / 2 {
                     return;

@@ -181,8 +181,8 @@ impl DownloadCache {
         }
     }
 
-    /// Returns the permits for `size` bytes. A value that is too large for the cache exceeds the bound, rather than being unreadable. It
-    /// cannot wait for all the room, because its reader holds a manifest.
+    /// Returns the permits for `size` bytes, at most three quarters of all permits, because the value's reader also holds a manifest. A
+    /// larger value then exceeds the cache's bound, rather than being unreadable.
     fn units_of(&self, size: usize) -> u32 {
         let units = u32::try_from(size.div_ceil(UNIT) + 1).unwrap_or(u32::MAX);
         units.min(self.units / 4 * 3)

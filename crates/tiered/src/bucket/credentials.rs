@@ -54,7 +54,7 @@ impl StoreAccess {
             StoreKind::Gcs => access.gcs(settings, env)?,
             StoreKind::Azure => access.azure(settings, env)?,
         }
-        // `object_store` panics at a value that cannot be in an HTTP header.
+        // Secrets must be printable ASCII, because `object_store` panics at a value that cannot be in an HTTP header.
         let is_printable = |secret: &String| secret.bytes().all(|it| (b' '..=b'~').contains(&it));
         if access.secrets.iter().all(is_printable) {
             Ok(access)
@@ -78,7 +78,7 @@ impl StoreAccess {
         }
         let url = either(key::S3_ENDPOINT, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
         let mut url = endpoint(url, "the variable AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL")?;
-        // A certificate does not cover a bucket with dots as a host, and an IP address has no subdomains.
+        // Path style is the default for a bucket with dots, which no certificate covers as a host, and for an endpoint, which may be an IP.
         let is_path_style = settings.flag(key::S3_PATH_STYLE);
         let mut is_path_style = is_path_style.unwrap_or(url.is_some() || bucket.contains('.'));
         if let Some(plain) = url.as_ref().filter(|_| !is_path_style) {
@@ -170,7 +170,7 @@ impl StoreAccess {
         } else if let Some(path) = settings.text(key::GCS_PATH) {
             (full_key(key::GCS_PATH), path.to_owned())
         } else if settings.flag(key::GCS_DEFAULT) == Some(false) {
-            // The plug-in reaches an emulator this way. The empty token keeps `object_store` from looking for credentials.
+            // Aiven's plug-in reaches an emulator with this setting. The empty token keeps `object_store` from looking for credentials.
             self.source = full_key(key::GCS_DEFAULT);
             self.set("skip_signature", Some("true"));
             self.set("bearer_token", Some(""));
@@ -255,7 +255,7 @@ impl StoreAccess {
         let url = endpoint(url, &format!("the endpoint in {}", self.source))?;
         let account = account
             .or_else(|| any(&["AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME"]))
-            // Only the default endpoint and a key's signature need the name.
+            // The account's name may be missing here, because only the default endpoint and a key's signature need it.
             .or_else(|| (url.is_some() && access_key.is_none()).then(|| "unnamed".into()))
             .filter(|account| is_name(account))
             .ok_or_else(|| format!("Azure has no account: set {}", full_key(key::AZURE_ACCOUNT)))?;
@@ -271,7 +271,7 @@ impl StoreAccess {
         } else if let Some(sas) = sas {
             let signatures = sas.split(['?', '&']).filter_map(|it| it.strip_prefix("sig="));
             for signature in signatures {
-                // A server may repeat the signature with or without its escapes.
+                // The signature is hidden with and without its escapes, because a server may repeat it in either form.
                 let escapes = [("%2B", "+"), ("%2F", "/"), ("%3D", "=")].iter();
                 let plain = escapes.fold(signature.to_owned(), |text, (escape, plain)| {
                     let text = text.replace(escape, plain);
@@ -308,7 +308,7 @@ impl StoreAccess {
         Ok(())
     }
 
-    /// Selects the machine's identity if the settings allow it. No variable can, and this is the only way to do without credentials.
+    /// Selects the machine's identity if the settings allow it. No variable can allow it, and it is the only way to do without credentials.
     fn use_machine_identity(
         &mut self,
         settings: &BucketSettings,

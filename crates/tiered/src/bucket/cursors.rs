@@ -23,7 +23,7 @@ pub(super) struct ReadCursor {
     pub(super) segment_id: Uuid,
     /// The range from the last read's requested offset to the one that follows its result.
     pub(super) offsets: RangeInclusive<i64>,
-    /// The two ends of that result. A caller may use only a part of it, and come back for the rest.
+    /// The two ends of the last read's result. A caller may use only a part of the result, and then read again from within it.
     pub(super) from: BatchStart,
     pub(super) to: BatchStart,
     /// The bytes that the reader has read without a jump.

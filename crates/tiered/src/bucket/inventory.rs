@@ -1,6 +1,6 @@
 //! The segments in the bucket, found without their metadata.
 //!
-//! An object's name gives its topic, partition, start offset and segment id. The manifest gives the rest of the metadata.
+//! An object's name gives its topic, partition, start offset and segment id. The manifest gives the other metadata.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -144,8 +144,8 @@ impl Bucket {
         }
     }
 
-    /// Downloads and checks the index files. A damaged transaction index would show aborted records, and the plug-in's manifest has no
-    /// checksum for it.
+    /// Downloads and checks the index files. A damaged transaction index would show aborted records, and a manifest of Aiven's plug-in has
+    /// no checksum for it.
     pub(super) async fn check_index_files(&self, segment: &RemoteSegment) -> Result<IndexFiles> {
         let files = self.index_files(segment).await?;
         let name = self.0.layout.names(segment)?.indexes;
@@ -213,12 +213,12 @@ impl Bucket {
         listed: Option<&ListedSegment>,
     ) -> Result<()> {
         let names = self.0.layout.names(segment)?;
-        // Custom metadata may name other objects than those that were listed.
+        // The listing is used only if it has the segment's own objects, because custom metadata may name other ones.
         let listed = listed.filter(|it| it.names.log == names.log);
         let compressed_size = manifest.chunks.as_ref().and_then(|it| it.positions.last().copied());
         let expected = [compressed_size.unwrap_or(segment.size_bytes), manifest.indexes_size];
         for (at, (name, expected)) in names.all().into_iter().zip(expected).enumerate() {
-            // The object may be newer than the listing.
+            // An object that the listing lacks is looked up in the store, because it may be newer than the listing.
             let size = match listed.and_then(|it| it.sizes[at]) {
                 Some(size) => Some(size),
                 None => self.0.store.size(name).await?,

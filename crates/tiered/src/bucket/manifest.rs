@@ -1,4 +1,4 @@
-//! The manifest of a segment: the plug-in's JSON, version 1 (pure).
+//! The manifest of a segment: the JSON of Aiven's plug-in, version 1 (pure).
 //!
 //! The plug-in refuses fields that it does not know, but skips all of `remoteLogSegmentMetadata`. Our checksums of the index
 //! files are therefore in there, as `indexCrc32c`.
@@ -22,7 +22,7 @@ const CHUNK_COUNT_MAX: usize = 1 << 18;
 /// The largest index file that is read. A producer snapshot of this size has over 5 million producers.
 const INDEX_SIZE_MAX: u64 = 256 << 20;
 
-/// No log reaches this offset. It leaves room for the offsets after a described segment.
+/// An offset that no log reaches. It leaves room for the offsets after a described segment.
 pub(super) const OFFSET_MAX: i64 = 1 << 62;
 
 /// The files in the `.indexes` object, in their order.
@@ -40,7 +40,7 @@ const FIELDS: [&str; 5] = ["offset", "timestamp", "producerSnapshot", "leaderEpo
 
 #[derive(Debug)]
 pub(super) struct Manifest {
-    /// `None` if the log is not compressed.
+    /// The chunks of a compressed log, or `None` if the log is not compressed.
     pub(super) chunks: Option<ChunkTable>,
     pub(super) indexes_size: u64,
     files: [IndexExtent; 5],
@@ -203,7 +203,7 @@ pub(super) fn encode(
 }
 
 impl Manifest {
-    /// Decodes the manifest of this segment. An error says why the bytes are not that, and quotes none of them.
+    /// Decodes the manifest of this segment. An error says why the bytes are no such manifest, and quotes none of them.
     pub(super) fn decode(bytes: &[u8], segment: &RemoteSegment) -> Result<Manifest, String> {
         let stored: StoredManifest = serde_json::from_slice(bytes)
             .map_err(|err| format!("it is no manifest, at column {}", err.column()))?;

@@ -22,7 +22,7 @@ const ID_SIZE: usize = 22;
 
 const SUFFIXES: [&str; 3] = ["log", "indexes", "rsm-manifest"];
 
-/// The tags in the plug-in's custom metadata.
+/// The tags in the custom metadata of Aiven's plug-in.
 const PREFIX_TAG: usize = 1;
 const KEY_TAG: usize = 2;
 
@@ -54,8 +54,8 @@ impl KeyLayout {
         }
     }
 
-    /// Returns the names of a segment's objects. The plug-in's custom metadata overrides the prefix and the rest. Custom metadata of
-    /// another form is ignored.
+    /// Returns the names of a segment's objects. Custom metadata of Aiven's plug-in overrides the prefix, and the name between prefix and
+    /// suffix. Custom metadata of another form is ignored.
     pub(super) fn names(&self, segment: &RemoteSegment) -> Result<ObjectNames> {
         let custom = segment.custom_metadata.as_deref().unwrap_or_default();
         let prefix = custom_field(custom, PREFIX_TAG).unwrap_or(&self.prefix);
@@ -153,7 +153,7 @@ pub(super) fn parse_directory(key: &str) -> Option<(&str, PartitionId, &str)> {
     Some((topic, partition, file))
 }
 
-/// Returns custom metadata, in the plug-in's format, that overrides only the prefix.
+/// Returns custom metadata, in the format of Aiven's plug-in, that overrides only the prefix.
 pub(super) fn custom_prefix(prefix: &str) -> Bytes {
     let mut field = Vec::new();
     put_varint(&mut field, prefix.len() + 1);

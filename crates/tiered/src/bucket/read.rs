@@ -27,7 +27,7 @@ const HEADER: u64 = HEADER_SIZE as u64;
 /// Where the bytes under a batch's CRC begin.
 const CRC_START: u64 = 21;
 
-/// A larger batch is verified before memory is allocated for it, because its length may be damaged.
+/// A batch above this size is verified before memory is allocated for it, because its length may be damaged.
 const TRUSTED_SIZE: usize = 4 << 20;
 
 /// The initial streak of a reader at a segment's start, which has probably read the previous segment.
@@ -127,7 +127,7 @@ pub(super) async fn find_timestamp(
             }
             let offsets = offsets.clone();
             let is_wanted = move |offset, time| offsets.contains(&offset) && time >= timestamp;
-            // Decompression may take long.
+            // The search runs on a blocking thread, because decompression may take long.
             let find = move || Batch::parse_checked(batch)?.find_record(is_wanted);
             let found = tokio::task::spawn_blocking(find).await;
             let found = found.map_err(|err| Error::Unavailable(err.to_string()))?;

@@ -18,7 +18,7 @@ const PIECE_SIZE: u64 = 4 << 20;
 struct SalvageReader<'a> {
     bucket: &'a Bucket,
     listed: &'a ListedSegment,
-    /// `None` if the log is not compressed.
+    /// The chunks of a compressed log, or `None` if the log is not compressed.
     chunks: Option<ChunkTable>,
     object_size: u64,
     piece_count: usize,
@@ -137,7 +137,7 @@ impl<'a> SalvageReader<'a> {
         Ok(Some(batch))
     }
 
-    /// Downloads until `rest` has `size` bytes. Returns `false` if the log ends before.
+    /// Downloads until `rest` has `size` bytes. Returns `false` if the log ends first.
     async fn fill(&mut self, size: usize) -> Result<bool> {
         while self.rest.len() < size {
             let Some(piece) = self.next_piece().await? else {

@@ -84,7 +84,7 @@ const KEYS: [(&str, ValueSyntax); 35] = [
     (AZURE_KEY, ValueSyntax::Secret),
     (AZURE_SAS, ValueSyntax::Secret),
     (AZURE_CONNECTION, ValueSyntax::Secret),
-    // The class decides whether `CACHE_SIZE` means memory.
+    // The cache's class decides whether `CACHE_SIZE` is a size in memory or on disk.
     (CACHE_CLASS, ValueSyntax::Text),
 ];
 
@@ -143,8 +143,8 @@ enum ValueSyntax {
 }
 
 impl BucketSettings {
-    /// `class` is `remote.log.storage.manager.class.name`. Without it and without `storage.backend.class`, the key that
-    /// names a bucket or a directory selects the store. An empty value counts as not set.
+    /// Validates the settings. `class` is `remote.log.storage.manager.class.name`. Without it and without `storage.backend.class`, the key
+    /// that names a bucket or a directory selects the store. An empty value counts as not set.
     ///
     /// # Errors
     /// It returns every setting that is refused. An unknown class is reported alone, because the keys then belong to that class.
@@ -265,7 +265,7 @@ impl BucketSettings {
         self.text(key).map(|it| it.eq_ignore_ascii_case("true"))
     }
 
-    /// Returns `None` if the key is not set, or is -1.
+    /// Returns the key's number, or `None` if the key is not set or is -1.
     fn number(&self, key: &str) -> Option<u64> {
         self.text(key)?.parse().ok()
     }
@@ -285,7 +285,7 @@ impl BucketSettings {
         })
     }
 
-    /// Returns the first of the selected store's settings that conflicts with the others, if any.
+    /// Returns a setting of the selected store that conflicts with its other settings, if any.
     fn conflict(&self) -> Option<InvalidBucketSetting> {
         let has = |key| self.text(key).is_some();
         let needs = |key, other| {
@@ -344,7 +344,7 @@ impl fmt::Debug for BucketSettings {
 }
 
 impl ValueSyntax {
-    /// Checks a value. The error does not repeat it, because a URL, for one, may hold a password.
+    /// Checks a value. The error does not repeat it, because a value such as a URL may hold a password.
     fn check(&self, value: &str) -> Result<(), String> {
         let (is_valid, expected) = match self {
             ValueSyntax::Text | ValueSyntax::Secret => return Ok(()),

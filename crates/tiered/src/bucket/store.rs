@@ -26,7 +26,7 @@ use super::{
 /// The memory of a download outside of the cache: the buffers of its connection, and of an idle one.
 const TRANSFER_BYTES: u64 = 2 << 20;
 
-/// The most concurrent downloads. More would only take sockets.
+/// The most concurrent downloads. More of them would only use up sockets.
 const TRANSFERS_MAX: u64 = 256;
 
 pub(super) struct StoreClient {
@@ -99,7 +99,7 @@ enum StoreFault {
 }
 
 impl StoreClient {
-    /// Downloads together take at most `transfer_bytes` outside of the cache.
+    /// Opens the store. Its downloads together take at most `transfer_bytes` outside of the cache.
     pub(super) fn open(settings: &BucketSettings, transfer_bytes: u64) -> Result<StoreClient> {
         let backend: Box<dyn StoreBackend> = match settings.kind {
             StoreKind::Directory if crate::IS_BUILT => Box::new(DirectoryStore::new(
@@ -332,7 +332,7 @@ impl Drop for MultipartObject {
     fn drop(&mut self) {
         if let (Some(mut parts), Ok(runtime)) = (self.parts.take(), Handle::try_current()) {
             let deadline = self.deadline;
-            // If this fails too, only a lifecycle rule of the bucket removes the parts.
+            // If the abort fails, only a lifecycle rule of the bucket removes the parts.
             runtime.spawn(async move { deadline.limit(parts.abort()).await.is_ok() });
         }
     }

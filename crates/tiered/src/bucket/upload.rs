@@ -1,8 +1,8 @@
 //! The upload of a segment.
 //!
-//! The local segment is deleted after this, so an upload succeeds only if all three objects are known to be whole. A store may ignore
-//! a checksum that it is sent, or repeat it unchecked. Each object is therefore read back, except for a log in parts whose checksum
-//! the store has computed itself: for each part (GCS, Azure), or for the whole object (S3).
+//! The local segment is deleted after its upload, so an upload succeeds only if all three objects are known to be whole. A store may ignore
+//! a checksum that it is sent, or repeat it unchecked. Each object is therefore read back, except for a log in parts whose checksum the
+//! store has computed itself: for each part (GCS, Azure), or for the whole object (S3).
 
 use std::{mem, sync::Arc, time::Duration};
 
@@ -69,7 +69,7 @@ pub(super) async fn upload(
     source: UploadSource<'_>,
     checker: Option<BatchChecker>,
 ) -> Result<()> {
-    // In a checked upload, damage means that the source is damaged.
+    // A checked upload reports an invalid name as `Unavailable`, because `Damaged` would mean that the source is damaged.
     let names = shared.layout.names(segment).map_err(|err| match checker {
         Some(_) => Error::Unavailable(err.to_string()),
         None => err,
@@ -78,7 +78,7 @@ pub(super) async fn upload(
         return Err(failed(&names.log, why));
     }
     let size = segment.size_bytes;
-    // Kafka's metadata and the manifest have 31 bits for the size.
+    // A larger segment is refused, because Kafka's metadata and the manifest have 31 bits for the size.
     if i32::try_from(size).is_err() {
         return Err(failed(&names.log, "the segment has 2 GiB or more"));
     }
@@ -114,7 +114,7 @@ pub(super) async fn upload(
     store.put(&names.manifest, vec![manifest]).await?;
     let confirmed = confirm(shared, &names, &of_manifest, size, of_indexes.size()).await;
     if confirmed.is_err() {
-        // A manifest says that its segment is whole. The first error is the one to report.
+        // The manifest is deleted, because it says that its segment is whole. If that fails, the earlier error is still reported.
         let _ = store.delete(&names.manifest).await;
     }
     confirmed

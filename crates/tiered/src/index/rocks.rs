@@ -2,8 +2,8 @@
 //!
 //! Only options that RocksDB 7.8 has are used, so that the library of Debian 12 can be linked.
 //!
-//! That library has assertions, and aborts the process when it appends to its own `LOG` file after a failed write. So it logs only the
-//! lines with which a store opens, and a store is opened only after a trial write has succeeded.
+//! That build of RocksDB has assertions, and aborts the process when it appends to its own `LOG` file after a failed write. So it logs only
+//! the lines with which a store opens, and a store is opened only after a trial write has succeeded.
 
 use std::{
     fs,
@@ -73,7 +73,7 @@ pub(super) fn open(dir: &Path) -> Result<Box<dyn RowStore>, Error> {
 pub(super) fn in_memory() -> Result<Box<dyn RowStore>, Error> {
     let mut options = options();
     options.set_env(&Env::mem_env().map_err(to_error)?);
-    // The crate creates this directory on the real disk, so it must exist already. Nothing is written there.
+    // The `rocksdb` crate would create this directory on the real disk, so an existing one is named. Nothing is written there.
     let db = DB::open(&options, "/dev").map_err(to_error)?;
     Ok(Box::new(RocksStore { db, is_in_memory: true }))
 }
@@ -97,7 +97,7 @@ fn check_space(dir: &Path, size_bytes: u64) -> Result<(), Error> {
     let needed = FREE_BYTES_MIN + size_bytes;
     let has_room = |space| preallocation::has_room(&*disk, dir.parent(), space, needed);
     match disk.space(dir) {
-        // Some network file systems report no size.
+        // A total of 0 passes the check, because some network file systems report no size.
         Ok(space) if 0 < space.total && !has_room(space) => Err(Error(format!(
             "the disk with {} has only {} free bytes",
             dir.display(),
@@ -135,7 +135,7 @@ fn options() -> Options {
     // The filter speeds up the look-up of each new segment, which detects a repeated record.
     table.set_bloom_filter(10.0, false);
     table.set_partition_filters(true);
-    // Builds link different releases of RocksDB, and each must read the files of the others.
+    // The format is fixed, because builds link different releases of RocksDB, and each must read the files of the others.
     table.set_format_version(5);
 
     let mut options = Options::default();
@@ -180,7 +180,7 @@ impl RowStore for RocksStore {
         } else if scaled(MEMORY_BYTES_MAX) as u64 <= self.size_bytes() {
             return Err(super::memory_is_full());
         }
-        // The write buffer is a skip list, which searches from the place of the last insertion.
+        // Sorted keys are faster to insert: the write buffer is a skip list, which searches from the place of the last insertion.
         writes.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         let mut batch = WriteBatch::default();
         for (key, value) in writes {
@@ -219,7 +219,7 @@ impl RowSnapshot for rocksdb::Snapshot<'_> {
             }
             rows.next();
         }
-        // A failed read also ends the loop.
+        // The status is checked, because a failed read also ends the loop.
         rows.status().map_err(to_error)
     }
 }

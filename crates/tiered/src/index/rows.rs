@@ -78,7 +78,7 @@ pub(super) struct PendingRows<'a> {
 }
 
 impl<'a> PendingRows<'a> {
-    /// No other change may be written between `rows` and [`PendingRows::into_writes`].
+    /// Begins a change. No other change may be written between the snapshot `rows` and [`PendingRows::into_writes`].
     pub(super) fn new(
         rows: Box<dyn RowSnapshot + 'a>,
         source: PartitionId,
@@ -200,7 +200,7 @@ pub(super) fn scan(
     offset: i64,
     visit: &mut dyn FnMut(RemoteSegment) -> ControlFlow<()>,
 ) -> Result<()> {
-    // No end offset is negative, and a negative one would sort last.
+    // A negative offset is raised to 0, because its key would sort last. No end offset is negative.
     let from = segment_key(table, partition, offset.max(0), Uuid::nil());
     rows.scan(&prefix(table as u8, partition), &from, &mut |key, value| {
         decode_segment(table, key, Bytes::copy_from_slice(value)).map(&mut *visit)

@@ -18,7 +18,7 @@ const INTERVAL_BYTES: usize = 64 << 10;
 #[derive(Debug, Default)]
 pub struct SegmentIndexer {
     start_offset: i64,
-    /// An earlier segment has the markers below this offset.
+    /// The end of the previous segment. Batches below it do not change the open transactions, because that segment has them too.
     known_end: i64,
     position: usize,
     indexed_position: usize,
@@ -34,7 +34,7 @@ pub struct SegmentIndexer {
 }
 
 impl SegmentIndexer {
-    /// `open` are the transactions that are open at `known_end`, where the previous segment ends.
+    /// Creates an indexer. `open` are the transactions that are open at `known_end`, where the previous segment ends.
     pub fn new(start_offset: i64, known_end: i64, open: &[OpenTransaction]) -> Self {
         Self {
             start_offset,

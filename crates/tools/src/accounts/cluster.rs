@@ -82,7 +82,7 @@ pub(super) async fn apply(client: &mut Client, step: &AccountsStep<'_>) -> Resul
 
 async fn remove_password(client: &mut Client, user: &str, hash: ScramHash) -> Result<(), Error> {
     match client.delete_password(user, hash).await {
-        // The last request of a killed run may take effect after this run has read the cluster.
+        // The password may be gone already, because a killed run's last request can take effect after this run has read the cluster.
         Err(Error::Refused(refusal)) if refusal.code == ErrorCode::ResourceNotFound => Ok(()),
         result => result,
     }

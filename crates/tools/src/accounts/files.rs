@@ -156,7 +156,7 @@ fn only_line(file: &Path) -> Result<String, String> {
 /// Reads a file, and converts all kinds of line ends to `\n`.
 fn text(file: &Path) -> Result<String, String> {
     let read = || {
-        // Opening a named pipe would block.
+        // Only regular files are read, because opening a named pipe would block.
         if !fs::metadata(file)?.is_file() {
             return Err(io::Error::other("a regular file is expected"));
         }

@@ -1,4 +1,4 @@
-//! The cluster's record of the accounts and ACLs that this tool owns (pure). Later releases must read these formats.
+//! The cluster's record of the accounts and ACLs that `sordini accounts` owns (pure). Later releases must read these formats.
 //!
 //! An account's marker is another SCRAM user, because a cluster without an authorizer stores no ACLs.
 //!

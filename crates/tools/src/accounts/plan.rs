@@ -1,6 +1,6 @@
 //! The steps that lead from a cluster's accounts and ACLs to those of the files (pure).
 //!
-//! The tool may be killed after any step, so their order matters:
+//! `sordini accounts` may be killed after any step, so the order of the steps matters:
 //!
 //! - A marker is written before its subject and deleted after it. The next run then still knows what the tool owns.
 //! - A DENY is added before any ALLOW, and removed after it.
@@ -45,7 +45,7 @@ pub(super) enum PasswordMatch {
 pub(super) struct OwnershipPolicy {
     pub(super) prunes: bool,
     pub(super) adopts: bool,
-    /// The tool's own SASL user.
+    /// The SASL user as which `sordini accounts` is connected.
     pub(super) caller: Option<String>,
 }
 

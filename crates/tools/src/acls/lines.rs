@@ -170,7 +170,7 @@ fn check_effect(options: &AclsOptions) -> Result<(), &'static str> {
     }
 }
 
-/// Options multiply, so their ACLs are counted before they are made. `--producer` and `--consumer` count as one operation.
+/// Refuses a line that would make too many ACLs, before they are made. `--producer` and `--consumer` count as one operation.
 fn check_count(options: &AclsOptions) -> Result<(), String> {
     let pairs = |principals: &[String], hosts: &[String]| {
         principals.len().saturating_mul(hosts.len().max(1))

@@ -1,4 +1,4 @@
-//! A plan for a cluster whose active controller has no balancer. The tool runs the balancer itself, on what Kafka's requests tell.
+//! A plan for a cluster whose active controller has no balancer. `sordini balance` runs the balancer itself, on what Kafka's requests tell.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -31,7 +31,7 @@ pub(super) async fn plan(client: &mut Client, call: &BalancerCall) -> ToolResult
     }
     let defaults = Config::load(&Sources::default()).map_err(ToolError::refused)?;
     let mut settings = defaults.balancer.clone();
-    // Metadata leaves out the brokers that are offline, which the balancer would take for dead.
+    // Failed brokers are not replaced, because Metadata leaves out the offline ones, which the balancer would take for dead.
     settings.broker_failure_ms = None;
     let input = BalancerInput {
         image: &image,

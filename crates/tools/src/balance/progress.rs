@@ -1,4 +1,4 @@
-//! The progress of the balancer, which a command shows until the work is done. The work goes on if the tool is interrupted.
+//! The progress of the balancer, which a command shows until the work is done. The work goes on if the command is interrupted.
 
 use std::time::{Duration, Instant};
 

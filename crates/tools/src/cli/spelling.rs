@@ -26,7 +26,7 @@ pub(super) fn respell(program: &Command, words: Vec<OsString>) -> RespelledLine 
     let Some(tool) = words.get(1).and_then(|name| program.find_subcommand(name)) else {
         return RespelledLine { words, ignored: Vec::new() };
     };
-    // Kafka's tools with subcommands have a stricter parser.
+    // Stray words stay errors in a tool with subcommands, because Kafka's tools of that kind have a stricter parser.
     let ignores_words = super::kafka_name(tool).is_some()
         && !tool.has_subcommands()
         && tool.get_positionals().next().is_none();
@@ -38,7 +38,7 @@ pub(super) fn respell(program: &Command, words: Vec<OsString>) -> RespelledLine 
     let mut may_be_value = false;
     while let Some((position, word)) = words.next() {
         let text = word.to_str().unwrap_or_default();
-        // The rest is another program's command line.
+        // The words after `--` are another program's command line, and stay as they are.
         if text == "--" && tool.get_positionals().any(Arg::is_last_set) {
             all.words.push(word);
             all.words.extend(words.map(|it| it.1));

@@ -80,7 +80,7 @@ pub(super) async fn run(options: HealthOptions, console: &mut ToolConsole) -> To
     }
 }
 
-/// Fails only for a mistake in the options. A cluster that is starting may lack its address, its listener or the caller's account.
+/// Fetches the report. Only a mistake in the options is an error, because a starting cluster may lack its address, listener or accounts.
 async fn check(
     servers: &str,
     settings: &ClientSettings,

@@ -14,7 +14,7 @@ const STORE_PREFIXES: [&str; 3] = ["ssl.keystore.", "ssl.truststore.", "ssl.key.
 /// Returns the settings of the connection to the source, in the form that a broker accepts.
 pub(super) fn read(file: &Path) -> ToolResult<BTreeMap<String, String>> {
     let mut connection = BTreeMap::from_iter(client::resolved_properties(file)?);
-    // A list or a trailing space would match no group, and nothing would show that before a failover.
+    // The patterns of groups are normalized: a list or a trailing space would match no group, which only a failover would show.
     for key in [GROUPS_INCLUDE, GROUPS_EXCLUDE] {
         if let Some(pattern) = connection.get_mut(key) {
             *pattern = alternatives(pattern);

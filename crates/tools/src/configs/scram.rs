@@ -85,7 +85,7 @@ fn parse(mechanism: &str, value: &str) -> Result<(u32, Secret), String> {
             "Invalid credential property {mechanism}: [iterations=...,password=...] is expected"
         )
     })?;
-    // The tool refuses an empty password, because a broker gets only the salted password and cannot.
+    // An empty password is refused here, because a broker gets only the salted password and cannot check it.
     if password.is_empty() {
         return Err("Password must not be empty".to_owned());
     }

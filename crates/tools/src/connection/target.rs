@@ -11,7 +11,7 @@ use super::ConnectionOptions;
 
 pub(crate) const SERVERS_VARIABLE: &str = "KAFKA_BOOTSTRAP_SERVERS";
 
-/// The name does not begin with `KAFKA_`, because a node would take such a variable for a setting.
+/// The variable that names a file of client properties. A node would take a name that begins with `KAFKA_` for a setting.
 pub(crate) const CONFIG_VARIABLE: &str = "SORDINI_COMMAND_CONFIG";
 
 pub(super) const REDIRECT_PREFIX: &str = "sordini.redirect.";

@@ -90,7 +90,7 @@ pub(super) fn dump_times(
     }
     let log = path.with_extension("log");
     let mut positions: Vec<OffsetEntry> = self::entries(&read(&path.with_extension("index"))?);
-    // An index that is still written to ends in zeros.
+    // The zeros at the end of an index that is still written to are no entries, and are cut off.
     let used = positions.iter().rposition(|it| !it.is_zero());
     positions.truncate(used.map_or(0, |last| last + 1));
     let mut before = -1;

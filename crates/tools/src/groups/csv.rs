@@ -3,9 +3,9 @@
 //!
 //! A group's id may hold anything, so a field may stand between quotes, in which a quote is written twice.
 //!
-//! A spreadsheet would run some names as formulas, and a terminal would obey the control characters in others. Such a name is written
-//! behind an apostrophe, which marks text in spreadsheets, and with escape sequences. Reading undoes both. All other names are written as
-//! Kafka's tool writes them.
+//! A spreadsheet would run some names as formulas, and a terminal would obey the control characters in others. Such a name is written after
+//! an apostrophe, which marks text in spreadsheets, and with escape sequences. Reading undoes both. All other names are written as Kafka's
+//! tool writes them.
 
 use csv::ReaderBuilder;
 use security::escape;
@@ -13,7 +13,7 @@ use security::escape;
 /// A spreadsheet takes a cell for a formula if it begins with one of these characters.
 const FORMULA_STARTS: [char; 4] = ['=', '+', '-', '@'];
 
-/// Kafka's tool puts a longer field between quotes without looking at it (UTF-16 units).
+/// Kafka's tool quotes every field that has more UTF-16 units than this.
 const UNQUOTED_MAX: usize = 24;
 
 /// Formats a row of names followed by numbers, without a line end.
@@ -73,7 +73,7 @@ pub(super) fn rows(text: &str) -> Vec<CsvRow> {
     let (mut line, mut counted) = (1, 0);
     // Valid text in memory causes no errors.
     for record in reader.records().flatten() {
-        // The `csv` crate's position lies before empty lines, and its line numbers do not count a lone CR.
+        // Lines are counted here, because the `csv` crate's position lies before empty lines, and its count ignores a lone CR.
         let position = record.position().and_then(|it| usize::try_from(it.byte()).ok());
         let rest = text[position.unwrap_or(counted)..].trim_start_matches(is_line_end);
         let start = text.len() - rest.len();
@@ -84,7 +84,7 @@ pub(super) fn rows(text: &str) -> Vec<CsvRow> {
             unguarded(if is_exact { field } else { field.trim().trim_matches('"') }.to_owned())
         };
         let mut fields: Vec<String> = record.iter().enumerate().map(field).collect();
-        // A spreadsheet also writes its empty columns.
+        // Empty fields at the end are dropped, because a spreadsheet also writes its empty columns.
         while fields.pop_if(|it| it.is_empty()).is_some() {}
         if !fields.is_empty() {
             rows.push(CsvRow { line, fields });

@@ -80,7 +80,7 @@ fn parse(text: &str, groups: &[String]) -> Result<Vec<OffsetRow>, (usize, String
             }
             _ => return Err(malformed("group,topic,partition,offset")),
         };
-        // With a thousands separator in its offset, a row of three columns would pass for the row of another group.
+        // All rows need the same columns: with a thousands separator in its offset, a row of three would pass for another group's row.
         if *columns.get_or_insert(fields.len()) != fields.len() {
             return Err(malformed("the number of columns of the first row"));
         }

@@ -67,7 +67,7 @@ enum ResetScenario {
     File(PathBuf),
 }
 
-/// An offset for each partition. The argument of a lookup has timestamps in their place.
+/// An offset for each partition. As the argument of [`list_offsets`], it has timestamps in place of offsets.
 pub(crate) type OffsetsByPartition = BTreeMap<TopicPartition, i64>;
 
 impl ResetPlan {

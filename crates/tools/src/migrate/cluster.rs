@@ -97,7 +97,7 @@ impl ClusterSurvey {
             cluster.are_voters_unknown = true;
             cluster.is_dynamic = cluster.features.get("kraft.version").is_some_and(|it| 0 < *it);
         }
-        // Only a dynamic quorum has controllers that are no voters.
+        // The brokers' roles are read if no leader has listed the voters, or if the quorum is dynamic, where controllers may be no voters.
         let servers = if is_leaderless || cluster.is_dynamic {
             survey.read_roles().await
         } else {
@@ -113,7 +113,7 @@ impl ClusterSurvey {
         let addresses = unknown.filter_map(|(id, it)| Some((*id, it.controller_address.clone()?)));
         let addresses: Vec<(i32, String)> = addresses.collect();
         for (id, _) in &addresses {
-            // A broker that does not respond is down for clients, whatever its controller does.
+            // A broker that does not respond counts as fenced, because it is down for clients even if its controller responds.
             let node = survey.cluster.node(*id);
             node.is_fenced |= node.is_broker;
         }
@@ -202,8 +202,8 @@ impl ClusterSurvey {
         cluster.under_replicated.sort();
     }
 
-    /// Adds the fenced brokers. Apache Kafka 3.9 does not list them, so they also include each broker that has replicas and that the
-    /// metadata lacks.
+    /// Adds the fenced brokers. Apache Kafka 3.9 does not list them, so each broker that has replicas and is missing from the metadata
+    /// counts as fenced too.
     async fn read_fenced_brokers(&mut self, metadata: &MetadataResponse) -> Result<(), Error> {
         let partitions = metadata.topics.iter().flat_map(|it| &it.partitions);
         let mut ids: BTreeSet<i32> =
@@ -320,7 +320,7 @@ impl ClusterSurvey {
             let voters = words(value(&entries, "controller.quorum.voters"));
             for (id, address) in voters.filter_map(|it| it.split_once('@')) {
                 servers.insert(address.to_owned());
-                // A dynamic quorum ignores this list, which may be out of date.
+                // The list counts only for a static quorum. A dynamic one ignores it, so it may be out of date.
                 if let (Ok(id), None, false) =
                     (id.parse(), self.cluster.leader, self.cluster.is_dynamic)
                 {
@@ -383,7 +383,7 @@ impl ClusterSurvey {
                 unlisted.push((id, address));
             }
         }
-        // A registration outlives its controller. It counts if its address responds and is not another node's.
+        // A registration outlives its controller, so it counts only if its address responds and is not another node's.
         for (id, connected) in connect(unlisted, security).await {
             let Ok(peer) = connected else { continue };
             let address = Some(peer.address().to_owned());
@@ -437,7 +437,7 @@ impl ClusterSurvey {
         let listeners = first(["advertised.listeners", "listeners"]).unwrap_or_default();
         let mut listeners = words(listeners).filter_map(|it| it.split_once("://"));
         let found = listeners.find(|it| name.is_some_and(|name| name.eq_ignore_ascii_case(it.0)));
-        // Without a host or a port, the broker has chosen one that only its registration tells.
+        // An address without a host or a port is left out, because only the broker's registration tells what it has chosen.
         let found = found.filter(|(_, it)| !it.starts_with(':') && !it.ends_with(":0"));
         self.cluster.node(id).inter_broker_address = found.map(|it| it.1.to_owned());
         Ok(())

@@ -81,7 +81,7 @@ fn load(path: &Path, environment: &[(String, String)]) -> (Option<Config>, Vec<S
         Err(Error::Invalid(problems)) => problems,
         Err(err) => return (None, vec![err.to_string()]),
     };
-    // A reference to a config provider that fails ends the load early. Without providers it finds the other problems.
+    // A failed reference to a config provider ends the load early, so a second load without providers finds the other problems.
     sources.overrides.push(("config.providers".to_owned(), String::new()));
     if let Err(Error::Invalid(mut more)) = Config::load(&sources) {
         more.retain(|it| {
@@ -159,7 +159,7 @@ pub(super) fn names(dir: &Path) -> io::Result<Vec<String>> {
 
 /// On the node's machine, opens its stores and connects to the other nodes, as sordini would with this file.
 ///
-/// The credentials go only to addresses that the cluster has named. A controller that responds has a known program afterwards.
+/// The credentials go only to addresses that the cluster has named. The program of each controller that responds is noted in `cluster`.
 pub(super) async fn try_credentials(file: &mut NodeFile, cluster: &mut ClusterFacts) {
     let Some(config) = file.config.as_ref().filter(|_| file.is_local()) else {
         return;

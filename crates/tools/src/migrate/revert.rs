@@ -60,7 +60,7 @@ pub(super) fn run(file: &Path, release: KafkaRelease, console: &mut ToolConsole)
             ));
         }
     }
-    // A broker's own copy of the log is out of date, if it has one.
+    // Only a controller's feature levels are checked, because a broker's copy of the metadata log is out of date, if it has one.
     if config.is_controller {
         // `revert::revert` judges a log that cannot be read here, because it reads the journal too.
         let metadata = metadata_log::read(&config.metadata_log_dir).ok().flatten();
@@ -144,7 +144,7 @@ fn check_directory(dir: &Path, config: &Config) -> Result<Vec<String>, String> {
             format!("{} is not the folder of a partition. Move it away.", dir.join(it).display())
         })
         .collect();
-    // sordini goes on with metadata that it finds in any of `log.dirs`. Apache Kafka would begin an empty log.
+    // Metadata outside of `metadata.log.dir` is an obstacle: sordini finds it in any of `log.dirs`, but Kafka would begin an empty log.
     let home = &config.metadata_log_dir;
     if config.is_controller
         && dir != home

@@ -16,7 +16,7 @@ use crate::{joined, words};
 
 const FINISH_ZOOKEEPER: &str = "Finish the migration to KRaft with Apache Kafka 3.9, and remove zookeeper.metadata.migration.enable from every file.";
 
-/// A file that differs from the running node in one of these would start a node that the others cannot use, or an unprotected one.
+/// The keys in which a file must agree with its running node. A difference would start a node that is unprotected, or unusable for others.
 const ESSENTIAL: [&str; 10] = [
     "advertised.listeners",
     "authorizer.class.name",
@@ -84,7 +84,7 @@ fn check_versions(cluster: &ClusterFacts) -> Vec<MigrationFinding> {
     found
 }
 
-/// Reports a size of the quorum that has a step without an active controller. Each program needs a majority of its own.
+/// Reports a number of voters with which no controller is active at some step of the move. Each program needs a majority of its own.
 fn check_voter_count(cluster: &ClusterFacts) -> Option<MigrationFinding> {
     if cluster.active_controller()?.runs_sordini() {
         return None;
@@ -134,7 +134,7 @@ fn check_file_coverage(cluster: &ClusterFacts, files: &[NodeFile]) -> Vec<Migrat
         let path = file.path.display();
         match file.id {
             Some(id) if cluster.nodes.contains_key(&id) => (),
-            // Without the quorum, the list of nodes lacks the controllers.
+            // An unknown id is no finding while the quorum has no leader, because the list of nodes may then lack the controllers.
             Some(_) if cluster.leader.is_none() => (),
             Some(id) => found.push(Unchecked.of(
                 Some(id),
@@ -208,7 +208,7 @@ fn check_quorum(cluster: &ClusterFacts, file: &NodeFile) -> Option<MigrationFind
     })
 }
 
-/// Finds a copy that is out of date, and settings that Apache Kafka has from `--override`.
+/// Finds a file that differs from its running node: an outdated copy, or one without the settings that Apache Kafka has from `--override`.
 fn check_running_node(cluster: &ClusterFacts, file: &NodeFile) -> Option<MigrationFinding> {
     let node = node_of(cluster, file).filter(|it| it.runs_kafka())?;
     let differs = |(key, value): &(&String, &String)| {

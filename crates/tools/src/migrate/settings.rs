@@ -138,7 +138,7 @@ fn check_broker(
     hidden.extend(hidden_own);
 
     let mut found = Vec::new();
-    // Most values are valid or not whatever the file says, so a single node stands in for a file that is missing or refused.
+    // The defaults of a single node stand in for a missing or refused file, because the validity of most values does not depend on it.
     let config = file.and_then(|it| it.config.as_ref());
     let single = Config::single_node(&[]).ok();
     let ignored = config.or(single.as_ref()).map(|it| it.following(&all, &own).1);

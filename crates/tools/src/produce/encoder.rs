@@ -1,4 +1,4 @@
-//! Converts keys and values from JSON to the format of a schema, behind its id. The schemas are fetched once, before the first line.
+//! Converts keys and values from JSON to the format of a schema, preceded by its id. The schemas are fetched once, before the first line.
 
 use bytes::Bytes;
 use clap::Args;
@@ -150,7 +150,7 @@ impl SchemaSerializer {
     }
 
     fn encode(&self, json: &[u8]) -> Result<Bytes, String> {
-        // UTF-16 has a zero beside every ASCII character.
+        // A zero byte is refused, because it reveals UTF-16, which has one beside every ASCII character.
         let json = str::from_utf8(json).ok().filter(|it| !it.contains('\0'));
         let json = json.ok_or("it is not UTF-8: save the input as UTF-8")?;
         let payload = self.schema.from_json(&self.indexes, json);

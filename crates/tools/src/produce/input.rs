@@ -5,7 +5,7 @@ use std::io::{self, BufRead, ErrorKind};
 /// The reason why the next line cannot be read.
 #[derive(Debug)]
 pub(super) enum InputError {
-    /// The line is longer than allowed. Its rest has not been read, since it may have no end.
+    /// The line is longer than allowed. It has not been read to its end, since it may have none.
     TooLong,
     Io(io::Error),
 }

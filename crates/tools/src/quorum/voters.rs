@@ -57,7 +57,7 @@ pub(super) async fn add(
         });
         let request = AddRaftVoterRequest::default()
             .with_cluster_id(Some(cluster_id.into()))
-            // The active controller must give up first, so that its reason arrives.
+            // The controller's timeout is shorter than the client's, so that its reason for giving up still arrives.
             .with_timeout_ms(client.timeout_ms() / 10 * 9)
             .with_voter_id(config.node_id)
             .with_voter_directory_id(directory)

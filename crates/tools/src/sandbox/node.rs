@@ -34,7 +34,7 @@ const WARNINGS: [&str; 2] = [" WARN sordini: ", " WARN sordini::node::start: "];
 /// The number of bytes at the end of the log that an error quotes.
 const LOG_TAIL_BYTES: u64 = 4096;
 
-/// Variables that begin like this belong to the application or its service, and would configure a node.
+/// The prefixes of the variables that a node does not inherit. They belong to the application or its service, but would configure the node.
 const FOREIGN_VARIABLES: [&str; 8] = [
     "KAFKA_",
     "CLUSTER_ID",
@@ -61,7 +61,7 @@ pub(super) struct SandboxNode {
     log_start: u64,
     /// The path of this program. It is read once, because the system reports no usable path after the file has been replaced.
     program: PathBuf,
-    /// The id of the node's process. That has not been reaped, so no other process has the id.
+    /// The id of the node's process. The process has not been reaped, so no other process has the id.
     process: Option<Pid>,
     state: NodeProcessState,
     is_exit_expected: bool,
@@ -76,7 +76,7 @@ pub(super) enum NodeProcessState {
 
 /// A loopback port that stays reserved while its node is down.
 ///
-/// Linux lets the node share the port with this socket, which never listens. It does not give it to a program that requests a free port.
+/// Linux lets the node share the port with this socket, which never listens, but gives it to no program that requests a free port.
 pub(super) struct SandboxPort {
     pub(super) address: SocketAddr,
     _socket: TcpSocket,
@@ -182,7 +182,7 @@ impl SandboxNode {
 
     fn spawn(&self) -> io::Result<Pid> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
-        // Other users could read the passwords in arguments.
+        // The settings go into a private file, because other users could read the passwords in arguments.
         let mut settings = File::options();
         settings.create(true).write(true).truncate(true).mode(0o600);
         settings.open(self.dir.join(SETTINGS_FILE))?.write_all(self.settings.as_bytes())?;
@@ -199,7 +199,7 @@ impl SandboxNode {
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
-            // Ctrl-C must not stop the node before the command has closed its clients.
+            // The node gets its own process group, so that Ctrl-C does not stop it before the command has closed its clients.
             .process_group(0);
         let child = platform::process::kill_with_parent(&mut command).spawn()?;
         Ok(Pid::from_raw(child.id().cast_signed()))

@@ -61,7 +61,7 @@ pub(super) fn node_properties(
     let mut all = defaults(count);
     all.extend(overrides.0.clone());
     if node.id != 1 {
-        // Only one node can have a fixed port.
+        // Only one node can have a fixed port, so the others take free ones.
         for key in ["sordini.console.listener", "sordini.metrics.listener"] {
             if let Some((host, _)) = all[key].rsplit_once(':') {
                 all.insert(key.to_owned(), format!("{host}:0"));

@@ -37,7 +37,7 @@ impl ControlSocket {
             let dir = private_dir_in(parent)?;
             io::Result::Ok((UnixListener::bind(dir.path().join(FILE))?, dir))
         };
-        // The path of a socket has at most 107 bytes, which `TMPDIR` may exceed.
+        // `/tmp` is the fallback, because the path of a socket has at most 107 bytes, which `TMPDIR` may exceed.
         let bound = bind_in(&env::temp_dir()).or_else(|_| bind_in(Path::new("/tmp")));
         let (listener, dir) =
             bound.or_else(|err| refuse(format!("cannot create the control socket: {err}")))?;

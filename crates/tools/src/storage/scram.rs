@@ -68,7 +68,7 @@ pub(super) fn user(text: &str) -> Result<UserScramCredentialRecord, String> {
             );
         }
     };
-    // An unknown field is not named, because it may be the rest of a password.
+    // An unknown field is not named, because it may be a part of a password.
     if !values.is_empty() {
         return Err(
             "--add-scram has only the fields name, password, saltedpassword, salt and iterations"

@@ -1,4 +1,4 @@
-//! The internal topics of a streams application. They outlive its group, and go only if the tool deletes them.
+//! The internal topics of a streams application. They outlive its group, and go only if `sordini streams-groups` deletes them.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ pub(super) async fn topics_of(
 ) -> ToolResult<Vec<String>> {
     let group = match client.describe_streams_group(id).await {
         Ok(group) => group,
-        // The deletion of the group reports this error.
+        // The error is ignored here, because the deletion of the group reports it.
         Err(Error::Refused(_)) => return Ok(Vec::new()),
         Err(err) => return Err(err.into()),
     };
@@ -80,7 +80,7 @@ fn topology_topics(group: &DescribedGroup) -> BTreeSet<String> {
         repartition.chain(&subtopology.state_changelog_topics)
     });
     let mut topics: BTreeSet<String> = topics.map(|topic| topic.name.to_string()).collect();
-    // A table may be restored from the topic that it is read from.
+    // Source topics are removed from the list, because a table may use its source topic as its changelog.
     for source in sources(group) {
         topics.remove(&source);
     }

@@ -1,8 +1,8 @@
 //! `sordini tiered clean`: the deletion of objects that no log uses.
 //!
-//! Without a name, it deletes only failed uploads without records, and second copies: the log has the same batch at their end, and each of
-//! their offsets is on the leader's disk or in a finished segment that this command has checked. With names, it deletes only what they
-//! name. It decides again on a new survey before each round, and never deletes what it has not printed.
+//! Unless options name objects, it deletes only failed uploads without records, and second copies: the log has the same batch at their end,
+//! and each of their offsets is on the leader's disk or in a finished segment that this command has checked. With such options, it deletes
+//! only what they name. It decides again on a new survey before each round, and never deletes what it has not printed.
 
 mod verdict;
 
@@ -16,7 +16,7 @@ use tiered::{
 };
 use uuid::Uuid;
 
-use self::verdict::{DeletionCandidate, DeletionRules, DeletionVerdict};
+use self::verdict::{CleanupVerdict, DeletionCandidate, DeletionRules};
 use super::{
     CommonOptions, TieredSession, conclude, counted,
     histories::{BucketHistories, LogComparison, compare_with_log},
@@ -84,12 +84,12 @@ pub(super) async fn run(options: CleanOptions, console: &mut ToolConsole) -> Too
     let mut kept = BTreeSet::new();
     for candidate in &candidates {
         match judge.verdict(candidate) {
-            DeletionVerdict::Delete(why) => {
+            CleanupVerdict::Delete(why) => {
                 session.progress.line(&format!("DELETE {candidate}: {why}"))?;
                 doomed.push(candidate);
             }
-            DeletionVerdict::Keep(line) => drop(kept.insert(line)),
-            DeletionVerdict::Ignore => {}
+            CleanupVerdict::Keep(line) => drop(kept.insert(line)),
+            CleanupVerdict::Ignore => {}
         }
     }
     kept.iter().try_for_each(|it| session.progress.line(&format!("KEEP {it}")))?;
@@ -126,7 +126,7 @@ pub(super) async fn run(options: CleanOptions, console: &mut ToolConsole) -> Too
         session.cluster.confirm(&names).await?;
         let judge = DeletionRules::new(&session.cluster.survey, &evidence, named);
         let mut round = round.to_vec();
-        round.retain(|it| matches!(judge.verdict(it), DeletionVerdict::Delete(_)));
+        round.retain(|it| matches!(judge.verdict(it), CleanupVerdict::Delete(_)));
         let action = if doomed.len() <= ROUND_SIZE {
             "Deleting".to_owned()
         } else {
@@ -167,7 +167,7 @@ async fn candidates<'a>(
     };
     let unrecorded: Vec<&ListedSegment> = listed.iter().filter(is_meant).collect();
     let describe = async |it: &&'a ListedSegment| {
-        // The deletion may have finished after the listing.
+        // A segment whose deletion has finished since the listing is left out.
         if survey.catalog.is_deleted(it.id()) && !bucket.still_has(it).await? {
             return Ok(None);
         }

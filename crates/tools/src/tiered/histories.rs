@@ -1,6 +1,6 @@
 //! Which of the segments in the bucket hold the records of the cluster's logs, and which hold other [histories](tiered::history).
 //!
-//! A log is compared with a segment by the batch at the segment's last offset. Two logs that have it have the same records up to there.
+//! A log is compared with a segment by the batch at the segment's last offset. Two logs with that batch have the same records up to there.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -166,7 +166,7 @@ pub(super) async fn compare_with_log(
 ) -> ToolResult<LogComparison> {
     let survey = &session.cluster.survey;
     let offset = segment.end_offset;
-    // An empty log goes on after any history that gets metadata.
+    // An empty log is not compared, because it continues after whichever history gets metadata.
     let Some(bounds) =
         survey.bounds.get(&segment.partition).filter(|it| 0 < it.end && it.start <= offset)
     else {
@@ -180,7 +180,7 @@ pub(super) async fn compare_with_log(
     let own = match session.cluster.batch_at(&segment.topic, segment.partition.index, offset).await
     {
         Ok(own) => own,
-        // Without the log's batch, the objects of another history would pass for its own.
+        // The command fails, because without the log's batch the objects of another history would pass for the log's own.
         Err(err) if is_local && !is_recorded => {
             let name = &segment.topic;
             let index = segment.partition.index;

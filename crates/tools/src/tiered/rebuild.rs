@@ -1,6 +1,6 @@
 //! `sordini tiered rebuild`: lost metadata, written again from the manifests.
 //!
-//! Segments of another history get none. They may have the log's leader epochs, and brokers would then take them for its copies.
+//! Segments of another history get no metadata. They may have the log's leader epochs, and brokers would then take them for its copies.
 
 use std::collections::HashSet;
 
@@ -147,7 +147,7 @@ fn needed_unfinished<'a>(
     let complete: HashSet<_> =
         listed.iter().filter(|it| it.is_complete()).map(ListedSegment::id).collect();
     let finished = survey.segments_in_use().into_iter();
-    // Custom metadata may name objects outside of the listing.
+    // A segment with custom metadata counts as complete, because its objects may lie outside of the listing.
     let copies = SegmentsByOffset::new(
         finished.filter(|it| complete.contains(&it.id) || it.custom_metadata.is_some()),
     );

@@ -278,7 +278,7 @@ async fn copy_all(
     let target = RestoreTarget { topic: name, topic_id: topic.id };
     let mut wanted: Vec<RestoredSegment<'_>> =
         plan.chains.values().flat_map(|it| restoring::restored(it, target)).collect();
-    // The retention of a cluster that still runs deletes the oldest segments first.
+    // The oldest segments are copied first, because the retention of a cluster that still runs deletes them first.
     wanted.sort_by_key(|it| it.segment.max_timestamp_ms);
     let earlier = objects_of(session, name, topic).await?;
     let by_id: HashMap<_, _> = earlier.iter().map(|it| (it.id(), it)).collect();

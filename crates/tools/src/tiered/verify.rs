@@ -42,7 +42,7 @@ struct VerifyFinding<'a> {
     kind: &'static str,
     topic: &'a str,
     partition: Option<i32>,
-    /// The rest of the finding's line.
+    /// The text after `kind` in the finding's line.
     message: String,
 }
 
@@ -85,7 +85,7 @@ pub(super) async fn run(options: VerifyOptions, console: &mut ToolConsole) -> To
         .filter(|it| is_unknown(survey, it) && histories.foreign_history_of(it.id()).is_none());
     let (deleted, mut unknown): (Vec<_>, Vec<_>) =
         unknown.partition(|it| survey.catalog.is_deleted(it.id()));
-    // The deletion of these segments may have finished after the listing.
+    // These segments are looked up again, because their deletion may have finished after the listing.
     let remaining = async |it: &&ListedSegment| bucket.still_has(it).await;
     let remains = progress.each("Looking for deleted objects", &deleted, remaining).await?;
     unknown.extend(deleted.iter().zip(remains).filter_map(|(it, remains)| remains.then_some(*it)));
@@ -95,7 +95,7 @@ pub(super) async fn run(options: VerifyOptions, console: &mut ToolConsole) -> To
         VerifyFinding { kind: "UNKNOWN", topic, partition: Some(index), message }
     }));
     problems.extend(partition_problems(survey, &histories));
-    // Retention may have deleted the segments of a history meanwhile.
+    // A history is not reported if retention has deleted all its segments meanwhile.
     let mut others = Vec::from_iter(&histories.others);
     others.retain(|other| !other.segments.iter().all(|it| survey.catalog.is_deleted(it.id)));
     problems.extend(others.iter().map(|it| {

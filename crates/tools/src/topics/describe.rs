@@ -28,8 +28,8 @@ use crate::{
 /// The source of a configuration value that has not been set.
 const DEFAULT_CONFIG: i8 = 5;
 
-/// How long a broker looks for a controller before it lists moves from its own metadata. Topics are described most urgently
-/// when there is none.
+/// How long a broker looks for a controller before it lists moves from its own metadata. The wait is short, because operators most need a
+/// description when there is no controller.
 const CONTROLLER_WAIT_MS: i32 = 5000;
 
 /// A topic's configurations that have been set, on the topic or on the brokers.

@@ -135,7 +135,7 @@ async fn known_to_coordinators(
 ) -> ToolResult<BTreeSet<(ProducerId, TopicPartition)>> {
     let mut known = BTreeSet::new();
     if producers.is_empty() {
-        // An empty filter would list all transactions.
+        // No request is sent, because an empty filter would list all transactions.
         return Ok(known);
     }
     let what = format!("list transactions for {} producers", producers.len());

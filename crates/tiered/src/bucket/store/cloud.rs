@@ -1,6 +1,6 @@
 //! S3, GCS and Azure as stores, through `object_store`.
 //!
-//! The library's errors hold URLs and whole response bodies, and either may hold a secret. Only their innermost cause is shown,
+//! The errors of `object_store` hold URLs and whole response bodies, and either may hold a secret. Only their innermost cause is shown,
 //! shortened and without the secrets that we know.
 
 mod http;
@@ -36,7 +36,7 @@ use crate::bucket::{
 /// The most characters of a server's reason that are shown.
 const REASON_MAX: usize = 300;
 
-/// A longer word in a reason is probably a token that we do not know.
+/// The longest word of a reason that is shown. A longer one is probably a token that we do not know.
 const WORD_MAX: usize = 60;
 
 /// The beginning of `object_store`'s message for an error response.
@@ -45,7 +45,7 @@ const STATUS: &str = "Server returned non-2xx status code: ";
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 const IDLE_CONNECTIONS_MAX: usize = 16;
 
-/// The range of one request of a verification. The library resumes a broken download only within the call's timeout.
+/// The range of one request of a verification. `object_store` resumes a broken download only within the call's timeout.
 const READ_BACK_SIZE: u64 = 8 * PART_SIZE;
 
 pub(super) struct CloudStore {
@@ -63,7 +63,7 @@ struct CloudParts {
     explainer: Arc<ErrorExplainer>,
 }
 
-/// A translator of the library's errors into failures that name a setting.
+/// A translator of `object_store`'s errors into failures that name a setting.
 struct ErrorExplainer {
     kind: StoreKind,
     bucket_setting: &'static str,
@@ -169,7 +169,7 @@ fn build(
         .with_pool_idle_timeout(IDLE_TIMEOUT)
         .with_pool_max_idle_per_host(IDLE_CONNECTIONS_MAX);
     let connector = http::LimitedConnector(Arc::new(LargeBodySender::new(options)));
-    // Callers try again themselves, so a bucket that is away is reported within seconds.
+    // Callers try again themselves, so there are few retries here, and an unreachable bucket is reported within seconds.
     let retry = RetryConfig {
         backoff: BackoffConfig::default(),
         max_retries: 3,
@@ -185,7 +185,7 @@ fn build(
             Box::new(builder.build()?)
         }};
     }
-    // Not every look-alike of S3 or GCS has the request that deletes many objects.
+    // Objects are deleted one by one, because not every look-alike of S3 or GCS has the request that deletes many.
     Ok(match settings.kind {
         StoreKind::Gcs => {
             configured!(GoogleCloudStorageBuilder::new().with_disable_bulk_delete(true))
@@ -214,7 +214,7 @@ impl StoreBackend for CloudStore {
             let mut digest = ObjectDigest::new();
             for index in 0..size.div_ceil(READ_BACK_SIZE).max(1) {
                 let range = index * READ_BACK_SIZE..size.min((index + 1) * READ_BACK_SIZE);
-                // An empty object has no range, and the response to a request without one is cut at 16 MiB.
+                // Only a large object is read by ranges: an empty one has no range, and a response without a range is cut at 16 MiB.
                 let options = uncached().with_range((size > PART_SIZE).then_some(range));
                 let mut download = self.download(key, options).await?;
                 check_size(download.object_size, size)?;
@@ -346,7 +346,7 @@ impl ErrorExplainer {
         let is_not_found = matches!(err, object_store::Error::NotFound { .. });
         let has_no_bucket = ["NoSuchBucket", "ContainerNotFound"].contains(&code)
             || cause.contains("container does not exist");
-        // Any web server has a page for 404, and that says nothing about the object.
+        // Only these codes prove that the object is missing, because any web server can send a page for 404.
         let has_no_object = ["NoSuchKey", "BlobNotFound"].contains(&code);
         if is_not_found && has_no_object && !has_no_bucket {
             return StoreFault::Missing;
@@ -373,7 +373,7 @@ impl ErrorExplainer {
         StoreFault::Other(format!("{} (check {hint})", shortened(&self.cause(err))))
     }
 
-    /// Returns the failure for a key that is not a valid path. The library refuses its whole page of a listing, so it cannot be skipped.
+    /// Returns the failure for a key that is not a valid path. It cannot be skipped, because `object_store` refuses its whole listing page.
     fn foreign_key(&self, err: &PathError) -> StoreFault {
         let key = match err {
             PathError::EmptySegment { path } | PathError::BadSegment { path, .. } => path.clone(),
@@ -386,7 +386,7 @@ impl ErrorExplainer {
         ))
     }
 
-    /// Returns the innermost cause. Of an XML body it keeps only the code and the message, because the rest may repeat the request's
+    /// Returns the innermost cause. Of an XML body it keeps only the code and the message, because other elements may repeat the request's
     /// headers.
     fn cause(&self, err: &object_store::Error) -> String {
         let cause = innermost(err);

@@ -36,7 +36,7 @@ use crate::bucket::{
     to_usize,
 };
 
-/// The most blocking threads. A network file system that hangs keeps its threads, and the broker needs the rest for its logs.
+/// The most blocking threads. A network file system that hangs keeps its threads, and the broker needs other threads for its logs.
 const THREADS_MAX: usize = 64;
 
 /// The number of names that a thread lists at a time.
@@ -45,7 +45,7 @@ const PAGE: usize = 1000;
 /// The most bytes in a file name, on the usual file systems.
 const NAME_MAX: usize = 255;
 
-/// A longer name is cut after this many bytes, or after the character that they end in.
+/// A name above [`NAME_MAX`] is cut after this many bytes, or after the character that they end in.
 const NAME_CUT: usize = 200;
 
 /// The suffix of a directory that holds the rest of a name that was cut.
@@ -114,7 +114,7 @@ impl DirectoryStore {
         })
     }
 
-    /// Works like [`Self::run`], for writing `size` bytes. The kernel does not show how far an fsync has come.
+    /// Works like [`Self::run`], with extra time for writing `size` bytes, because the kernel does not show the progress of an fsync.
     fn write<T: Send + 'static>(
         &self,
         size: usize,
@@ -134,7 +134,7 @@ impl StoreBackend for DirectoryStore {
         ROOT
     }
 
-    /// The body's pieces are blocks, which the cache keeps as they are.
+    /// Begins a download whose pieces are whole blocks, which the cache keeps as they are.
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, ObjectBody> {
         let path = path_of(&self.root, key);
         let open = self.run(move |_| {
@@ -161,7 +161,7 @@ impl StoreBackend for DirectoryStore {
 
     fn size<'a>(&'a self, key: &'a str) -> StoreFuture<'a, u64> {
         let path = path_of(&self.root, key);
-        // NFS contacts its server when a file is opened, and may serve a bare stat from its cache.
+        // The file is opened, because NFS then contacts its server. It may serve a bare stat from its cache.
         self.run(move |_| Ok(File::open(path)?.metadata()?.len()))
     }
 
@@ -255,7 +255,7 @@ impl PartWriter for OpenFile {
         self.size += part.len() as u64;
         self.directory.write(part.len(), move |_| {
             file.write_all_at(&part, position)?;
-            // One fsync of a whole segment could outlast the timeout, and would stall the logs on the same disk.
+            // Each part is synced: one fsync of a whole segment could outlast the timeout, and would stall the logs on the same disk.
             file.sync_data().map(|()| None)
         })
     }
@@ -274,7 +274,7 @@ impl PartWriter for OpenFile {
 
 impl ReadBack {
     fn open(path: PathBuf) -> io::Result<ReadBack> {
-        // Not every file system has direct I/O.
+        // The file is opened in the usual way on a file system that has no direct I/O.
         let file = platform::file::open_direct(&path).or_else(|_| File::open(&path))?;
         Ok(ReadBack {
             path,
@@ -290,7 +290,7 @@ impl ReadBack {
         let buffer =
             &mut self.buffer[address.next_multiple_of(ALIGNMENT) - address..][..READ_BACK_SIZE];
         let read = match self.file.read_at(buffer, self.digest.size()) {
-            // Direct I/O has refused the alignment, as it may at the file's end.
+            // Direct I/O has refused the alignment, as it may at the file's end, so the read goes on without direct I/O.
             Err(err) if err.kind() == ErrorKind::InvalidInput => {
                 self.file = File::open(&self.path)?;
                 self.file.read_at(buffer, self.digest.size())?
@@ -314,7 +314,7 @@ impl DirectoryWalk {
                 };
                 match fs::read_dir(path) {
                     Err(err) if is_deleted(&err) => {}
-                    // A mount point has such a directory, and only root may read it.
+                    // This directory of a mount point is skipped, because only root may read it.
                     Err(_) if directory == "lost+found/" => {}
                     entries => self.open = Some((directory, entries?)),
                 }

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::bucket::upload::PART_SIZE;
 
-/// Written bytes may wait unseen in the buffers of the kernel or of a proxy. For each this many bytes, one more timeout is allowed.
+/// Written bytes may wait unseen in the buffers of the kernel or of a proxy, so one more timeout is allowed for every so many bytes.
 const BUFFERED_BYTES_PER_TIMEOUT: u64 = 512 << 10;
 
 tokio::task_local! {

@@ -25,7 +25,7 @@ pub(super) enum DeletionCandidate<'a> {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum DeletionVerdict {
+pub(super) enum CleanupVerdict {
     Delete(&'static str),
     /// The objects stay, for this reason. The segments of one topic or history have the same text.
     Keep(String),
@@ -56,15 +56,15 @@ impl<'a> DeletionRules<'a> {
         }
     }
 
-    pub(super) fn verdict(&self, candidate: &DeletionCandidate<'_>) -> DeletionVerdict {
+    pub(super) fn verdict(&self, candidate: &DeletionCandidate<'_>) -> CleanupVerdict {
         let is_recorded = self.survey.catalog.segment(candidate.id()).is_some();
         if is_recorded != matches!(candidate, DeletionCandidate::Recorded(_)) {
-            return DeletionVerdict::Ignore;
+            return CleanupVerdict::Ignore;
         }
         if self.named.is_empty() { self.without_names(candidate) } else { self.by_names(candidate) }
     }
 
-    fn by_names(&self, candidate: &DeletionCandidate<'_>) -> DeletionVerdict {
+    fn by_names(&self, candidate: &DeletionCandidate<'_>) -> CleanupVerdict {
         let named = self.named;
         let partition = candidate.partition();
         let topic = self.survey.topic(candidate.topic(), partition);
@@ -72,11 +72,11 @@ impl<'a> DeletionRules<'a> {
         if topic.is_some_and(|it| it.is_being_restored)
             || self.survey.deleted.contains_key(&partition.topic_id)
         {
-            DeletionVerdict::Ignore
+            CleanupVerdict::Ignore
         } else if named.topic_id.contains(&partition.topic_id)
             && topic.is_none_or(|it| !it.is_tiered)
         {
-            DeletionVerdict::Delete("its topic id is named")
+            CleanupVerdict::Delete("its topic id is named")
         } else if other.is_some_and(|it| {
             named.history.iter().any(|id| {
                 self.evidence
@@ -85,26 +85,26 @@ impl<'a> DeletionRules<'a> {
                     .is_some_and(|named| std::ptr::eq(named, it))
             })
         }) {
-            DeletionVerdict::Delete("its history is named")
+            CleanupVerdict::Delete("its history is named")
         } else if named.segment.contains(&candidate.id()) {
-            DeletionVerdict::Delete("it is named")
+            CleanupVerdict::Delete("it is named")
         } else {
-            DeletionVerdict::Ignore
+            CleanupVerdict::Ignore
         }
     }
 
-    fn without_names(&self, candidate: &DeletionCandidate<'_>) -> DeletionVerdict {
+    fn without_names(&self, candidate: &DeletionCandidate<'_>) -> CleanupVerdict {
         let survey = self.survey;
         let name = candidate.topic();
         let partition = candidate.partition();
         let topic_id = encode_uuid(partition.topic_id);
         let keep_topic =
-            |why: &str| DeletionVerdict::Keep(format!("{name} with the id {topic_id}: {why}"));
+            |why: &str| CleanupVerdict::Keep(format!("{name} with the id {topic_id}: {why}"));
         let by_topic_id = "Its segments may be the only copy. `restore` copies them, and `clean --topic-id` deletes them";
         match (candidate, survey.topic(name, partition)) {
-            // The brokers delete these by themselves, so they are no problem.
+            // The brokers delete the segments of a deleted topic by themselves, so these are no problem.
             _ if survey.deleted.contains_key(&partition.topic_id) => {
-                return DeletionVerdict::Ignore;
+                return CleanupVerdict::Ignore;
             }
             (_, None) => {
                 return keep_topic(&format!("the cluster has no such topic. {by_topic_id}"));
@@ -113,10 +113,10 @@ impl<'a> DeletionRules<'a> {
                 return keep_topic("the topic is being restored");
             }
             (DeletionCandidate::Objects(..), _) if survey.catalog.is_deleted(candidate.id()) => {
-                return DeletionVerdict::Delete("its deletion is recorded");
+                return CleanupVerdict::Delete("its deletion is recorded");
             }
             (DeletionCandidate::Objects(it, _), _) if it.log_size_bytes().is_none() => {
-                return DeletionVerdict::Delete("it has no metadata and no records");
+                return CleanupVerdict::Delete("it has no metadata and no records");
             }
             (_, Some(topic)) if !topic.is_tiered => {
                 return keep_topic(&format!("the topic is not tiered. {by_topic_id}"));
@@ -124,14 +124,14 @@ impl<'a> DeletionRules<'a> {
             _ => (),
         }
         if let Some(other) = self.evidence.histories.foreign_history_of(candidate.id()) {
-            return DeletionVerdict::Keep(format!(
+            return CleanupVerdict::Keep(format!(
                 "{other}. `restore --as --history` copies them, and `clean --history` deletes them"
             ));
         }
         let DeletionCandidate::Objects(listed, _) = candidate else {
-            return DeletionVerdict::Ignore;
+            return CleanupVerdict::Ignore;
         };
-        let keep = |why: &str| DeletionVerdict::Keep(format!("{listed}: {why}"));
+        let keep = |why: &str| CleanupVerdict::Keep(format!("{listed}: {why}"));
         let Some(bounds) = survey.bounds.get(&partition) else {
             return keep("the partition does not exist, or has no leader");
         };
@@ -145,7 +145,7 @@ impl<'a> DeletionRules<'a> {
         let not_local = segment.start_offset..segment.next_offset().min(bounds.local_start);
         match self.copies.gaps(partition, &not_local).first() {
             None if self.evidence.same.contains(&segment.id) && segment.end_offset < bounds.end => {
-                DeletionVerdict::Delete("it has no metadata, and is a second copy")
+                CleanupVerdict::Delete("it has no metadata, and is a second copy")
             }
             None => keep("it cannot be compared with the log. Run `sordini tiered rebuild`"),
             Some(gap) => keep(&format!(

@@ -39,7 +39,7 @@ enum PlanRemark {
     Salvaged(String),
     /// A segment is left out for this reason, and may have the only copy of its records.
     Skipped(String),
-    /// The partition has several histories, and `text` describes one. It is a problem if it is left out without the operator's choice.
+    /// The partition has several histories, and `text` describes one. Leaving it out is a problem unless the operator has chosen that.
     History { text: String, is_problem: bool },
 }
 
@@ -291,7 +291,7 @@ fn is_replaced(damaged: &ListedSegment, chain: &[ChainLink]) -> bool {
     let start = damaged.start_offset();
     let begun = chain.partition_point(|it| it.source.start_offset <= start);
     let Some(link) = chain[..begun].last().filter(|it| start < it.next_offset) else {
-        // A deletion removes the indexes last.
+        // A segment with only its indexes left was being deleted, because a deletion removes the indexes last.
         return damaged.log_size_bytes().is_none() && !damaged.has_manifest();
     };
     begun < chain.len()

@@ -92,7 +92,7 @@ impl HttpService for LimitedClient {
             let is_success = response.status().is_success();
             report(computed_checksum(response.headers()));
             let mut room = match response.status().as_u16() {
-                // A range is streamed, and its reader knows its size.
+                // A range needs no limit, because it is streamed and its reader knows its size.
                 206 if is_range => usize::MAX,
                 200..300 => SUCCESS_BYTES_MAX,
                 _ => ERROR_BYTES_MAX,
@@ -100,7 +100,7 @@ impl HttpService for LimitedClient {
             let progress = ProgressClock::current();
             let (head, body) = response.into_parts();
             let mut body = HttpResponseBody::new(body.map_frame(move |frame| {
-                // Neither errors nor a response without an end keep a call alive.
+                // The bytes of an error, and those beyond the limit, count as no progress, so that they do not keep a call alive.
                 if is_success && room > 0 {
                     progress.note();
                 }
@@ -131,9 +131,9 @@ fn computed_checksum(headers: &HeaderMap) -> Option<Checksum> {
     Some(Checksum::Crc32c(u32::from_be_bytes(decoded(crc)?)))
 }
 
-/// Reports the checksum in the response that completes an upload, and returns the body for the library.
+/// Reports the checksum in the response that completes an upload, and returns the body for `object_store`.
 ///
-/// S3 may send an error with the status 200. The library finds it by two words, which the object's key in a success may hold too.
+/// S3 may send an error with the status 200. `object_store` finds it by two words, so these are escaped in the key of a success.
 fn completion(body: &str) -> String {
     let crc = element(body, "ChecksumCRC64NVME").and_then(decoded);
     report(crc.map(|crc| Checksum::Crc64(u64::from_be_bytes(crc))));
@@ -152,6 +152,6 @@ fn decoded<const N: usize>(base64: &str) -> Option<[u8; N]> {
 fn cut(mut data: Bytes, room: &mut usize) -> Bytes {
     data.truncate(*room);
     *room -= data.len();
-    // An empty slice would still pin its buffer.
+    // An empty result is made anew, because an empty slice would still pin its buffer.
     if data.is_empty() { Bytes::new() } else { data }
 }
