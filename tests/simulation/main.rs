@@ -36,26 +36,16 @@ mod world;
 
 use std::{
     env,
-    ops::Range,
     time::{Duration, Instant},
 };
 
 use self::seeds::Kind;
 
 /// Any change to the product can give a seed another course. A fault that a seed has found therefore gets a test of its own.
+/// The seeds 8 and 13 draw clusters without settings.
 #[test]
 fn fixed_seeds_keep_all_promises() {
-    check_cluster_seeds(4..9);
-}
-
-/// One test with all seeds would come close to the time limit on a busy machine. The seeds 8 and 13 draw clusters without settings.
-#[test]
-fn fixed_seeds_keep_all_promises_in_further_clusters() {
-    check_cluster_seeds(9..14);
-}
-
-fn check_cluster_seeds(seeds: Range<u64>) {
-    let counts = seeds::run_all(Kind::Cluster, seeds, "");
+    let counts = seeds::run_all(Kind::Cluster, 4..14, "");
     assert!(500 < counts["acknowledged records"] && 50 < counts["commits"]);
 }
 
