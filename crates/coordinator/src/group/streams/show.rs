@@ -69,7 +69,7 @@ impl StreamsGroup {
                 .with_target_assignment(self.targets.get(id).map(assignment).unwrap_or_default())
         });
         // While topics are missing, the topology is shown as the application has sent it.
-        let topics = self.is_ready().then_some(env.image);
+        let topics = self.is_ready().then_some(&**env.image);
         DescribedGroup::default()
             .with_group_id(GroupId(group_id.to_owned().into()))
             .with_group_state(self.state().into())
