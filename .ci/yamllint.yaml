@@ -1,6 +1,6 @@
 ---
 extends: default
-# The templates are YAML only after Helm has rendered them, which compat-tests/chart checks.
+# The templates are YAML only after Helm has rendered them, which compat-tests/kubernetes/test_chart.py checks.
 ignore: /kubernetes/chart/templates/
 # The ignored files are older than the linter, or are copies of such a file. A new file gets no line here.
 rules:
@@ -8,19 +8,19 @@ rules:
     max: 140
   braces:
     ignore: &log4j
-      - /compat-tests/kafka/log4j2.yaml
+      - /compat-tests/harness/kafka/log4j2.yaml
       - /crates/bench/kafka/log4j2.yaml
   brackets:
     ignore: *log4j
   document-start:
     ignore: |
-      /compat-tests/compose/apache-cluster.yml
-      /compat-tests/compose/apache.yml
-      /compat-tests/compose/bitnami-plain.yml
-      /compat-tests/compose/bitnami.yml
-      /compat-tests/compose/confluent.yml
-      /compat-tests/compose/wurstmeister.yml
-      /compat-tests/kafka/log4j2.yaml
+      /compat-tests/image/compose-files/apache-cluster.yml
+      /compat-tests/image/compose-files/apache.yml
+      /compat-tests/image/compose-files/bitnami-plain.yml
+      /compat-tests/image/compose-files/bitnami.yml
+      /compat-tests/image/compose-files/confluent.yml
+      /compat-tests/image/compose-files/wurstmeister.yml
+      /compat-tests/harness/kafka/log4j2.yaml
       /crates/bench/kafka/log4j2.yaml
       /docker-compose.cluster.yml
       /docker-compose.yml

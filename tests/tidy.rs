@@ -540,7 +540,15 @@ fn the_dashboard_and_the_alerts_ask_for_metrics_that_there_are() {
 /// The pages for readers, from the repository's root.
 fn pages() -> Vec<PathBuf> {
     let mut pages = Vec::new();
-    for dir in [".", "docs", "docs/internals", "examples", "compat-tests", "compat-tests/talk"] {
+    for dir in [
+        ".",
+        "docs",
+        "docs/internals",
+        "examples",
+        "compat-tests",
+        "compat-tests/clients",
+        "compat-tests/harness/talk",
+    ] {
         for entry in fs::read_dir(root().join(dir)).expect("a directory of the repository") {
             let path = entry.expect("an entry").path();
             if path.extension().is_some_and(|extension| extension == "md") {

@@ -1,35 +1,21 @@
-#!/usr/bin/env python3
 """sordini brokers in a cluster of Apache Kafka.
-
-    kafka-cluster [--keep]
 
 Three controllers, whose quorum can change (KIP-853), and a broker are Apache Kafka's. Two sordini brokers join them. Topics and
 groups move to these and back by Apache Kafka's own tool, and logs must stay the same, byte for byte. In between the Java client
 runs scenarios while brokers are killed, and the active controller is killed.
-
---keep     leave the directories, with their logs, also if nothing has failed
 """
 
-import base64
-import concurrent.futures
-import importlib.machinery
-import importlib.util
 import json
-import os
-import pathlib
 import re
-import shutil
 import signal
 import subprocess
-import sys
-import tempfile
-import uuid
 
-HERE = pathlib.Path(__file__).resolve().parent
-loader = importlib.machinery.SourceFileLoader("run", str(HERE / "run"))
-run = importlib.util.module_from_spec(importlib.util.spec_from_loader("run", loader))
-loader.exec_module(run)
-check, until = run.check, run.until
+from clients.brokers import SETTINGS
+from clients.client import Client
+from harness import SORDINI
+from harness.checks import check, say
+from harness.commands import kafka_tool, prepare
+from harness.nodes import CLUSTER_ID, create, start, stop, until
 
 CONTROLLERS = (1, 2, 3)
 KAFKA, FIRST, SECOND = 10, 11, 12
@@ -43,60 +29,43 @@ AUTHORIZER = {
 
 
 class Cluster:
-    def __init__(self, directory):
-        os.environ["CLUSTER_ID"] = run.CLUSTER_ID
+    def __init__(self, processes, directory):
         self.directory = directory
-        first = run.free_port()
-        self.ports = {node: first + 2 * at for at, node in enumerate((*CONTROLLERS, KAFKA, FIRST, SECOND))}
-        self.nodes = {}
+        roles = dict.fromkeys(CONTROLLERS, "controller") | dict.fromkeys((KAFKA, FIRST, SECOND), "broker")
+        self.nodes = {node.id: node for node in create(processes, directory, roles)}
 
-    def start(self, kind, node, **settings):
-        directory = self.directory / str(node)
-        directory.mkdir()
-        port = self.ports[node]
+    def start(self, program, *ids, **variables):
+        nodes = [self.nodes[it] for it in ids]
         # An Apache Kafka broker asks no other controllers than these. A sordini broker finds the others by itself.
-        known = CONTROLLERS if kind == "kafka" else CONTROLLERS[:1]
-        self.nodes[node] = run.Broker(kind, directory, port, str(node), **{
-            "process.roles": "broker",
-            "listeners": f"PLAINTEXT://127.0.0.1:{port}",
-            "controller.quorum.voters": "",
-            "controller.quorum.bootstrap.servers": ",".join(f"127.0.0.1:{self.ports[node]}" for node in known),
-            # Made when all three brokers are there.
-            "transaction.state.log.replication.factor": "3",
-        } | AUTHORIZER | settings)
+        known = CONTROLLERS if program == "kafka" else CONTROLLERS[:1]
+        for node in nodes:
+            node.configure(SETTINGS | AUTHORIZER | {
+                "controller.quorum.bootstrap.servers": ",".join(self.nodes[it].controller_address for it in known),
+                # The topic is made when all three brokers are there.
+                "transaction.state.log.replication.factor": "3",
+                # Brokers that join later begin with a snapshot.
+                "metadata.log.max.record.bytes.between.snapshots": "5000" if node.is_controller else None,
+            })
+        start(nodes, program, **variables, **({"KAFKA_HEAP": "256M"} if program == "kafka" else {"CLUSTER_ID": CLUSTER_ID}))
 
     def start_controllers(self):
-        """All at once: none is of use alone."""
-        def directory_id():
-            return base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
+        initial = ",".join(f"{it}@{self.nodes[it].controller_address}:{self.nodes[it].directory_id}" for it in CONTROLLERS)
+        self.start("kafka", *CONTROLLERS, KAFKA_FORMAT=f"--initial-controllers {initial}")
 
-        def start(node):
-            listener = f"CONTROLLER://127.0.0.1:{self.ports[node]}"
-            self.start("kafka", node, **{
-                "process.roles": "controller",
-                "listeners": listener,
-                "advertised.listeners": listener,
-                # Brokers that join later begin with a snapshot.
-                "metadata.log.max.record.bytes.between.snapshots": "5000",
-            })
-
-        voters = ",".join(f"{node}@127.0.0.1:{self.ports[node]}:{directory_id()}" for node in CONTROLLERS)
-        os.environ["KAFKA_FORMAT"] = f"--initial-controllers {voters}"
-        os.environ["KAFKA_HEAP"] = "256M"
-        with concurrent.futures.ThreadPoolExecutor() as pool:
-            list(pool.map(start, CONTROLLERS))
-        del os.environ["KAFKA_FORMAT"]
+    def until(self, what, holds):
+        until(list(self.nodes.values()), what, holds)
+        say(what)
 
     def tool(self, *arguments, at=FIRST, text=None):
-        server = ["--bootstrap-server", f"127.0.0.1:{self.ports[at]}"]
+        server = ["--bootstrap-server", self.nodes[at].broker_address]
         # As Apache Kafka's, this one wants it before its command.
         place = 1 if arguments[0] == "metadata-quorum" else len(arguments)
-        command = [run.BINARY, *arguments[:place], *server, *arguments[place:]]
+        command = [SORDINI, *arguments[:place], *server, *arguments[place:]]
         done = subprocess.run(command, input=text, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         return done.stdout
 
     def kafka_tool(self, name, *arguments, at=KAFKA):
-        return run.kafka_tool(name, "--bootstrap-server", f"127.0.0.1:{self.ports[at]}", *arguments)
+        return kafka_tool(name, "--bootstrap-server", self.nodes[at].broker_address, *arguments)
 
     def state(self, topic, at=FIRST):
         """For each partition its leader and its in-sync replicas."""
@@ -127,7 +96,7 @@ class Cluster:
         plan.write_text(json.dumps({"version": 1, "partitions": partitions}))
         tool = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"
         self.kafka_tool(tool, "--reassignment-json-file", str(plan), "--execute")
-        until(f"{', '.join(topics)} moved to {replicas}", lambda: all(
+        self.until(f"{', '.join(topics)} moved to {replicas}", lambda: all(
             isr == set(replicas) for topic in topics for _, isr in self.state(topic)))
         verified = self.kafka_tool(tool, "--reassignment-json-file", str(plan), "--verify")
         check("the tool says so too", "still in progress" not in verified and "is completed" in verified)
@@ -135,12 +104,6 @@ class Cluster:
     def active(self):
         status = self.tool("metadata-quorum", "describe", "--status")
         return int(re.search(r"LeaderId: +(-?\d+)", status)[1])
-
-    def stop(self):
-        for node in self.nodes.values():
-            if node.process.poll() is None:
-                node.process.kill()
-                node.process.wait()
 
 
 def fill(cluster):
@@ -155,14 +118,16 @@ def fill(cluster):
     check("and a group's offsets", [at for _, at in cluster.offsets(at=KAFKA)] == ["42"] * 4)
 
 
-def play(cluster):
+def test_brokers_join_and_leave(processes, directory):
+    prepare("harness/kafka/broker", "clients/kafka-tools/client", "clients/java/client")
+    cluster = Cluster(processes, directory)
     cluster.start_controllers()
     cluster.start("kafka", KAFKA)
     fill(cluster)
 
     cluster.start("sordini", FIRST)
     cluster.start("sordini", SECOND)
-    until("three brokers are in the cluster", lambda: cluster.tool("cluster", "list-endpoints").count("127.0.0.1") == 3)
+    cluster.until("three brokers are in the cluster", lambda: cluster.tool("cluster", "list-endpoints").count("127.0.0.1") == 3)
 
     (before, offsets) = (cluster.logs(KAFKA), cluster.offsets(at=KAFKA))
     cluster.move(["t", "__consumer_offsets"], [FIRST, SECOND])
@@ -170,17 +135,14 @@ def play(cluster):
     check("the group's offsets are the same", offsets == cluster.offsets())
 
     # With one replica a kill leaves a partition without a leader, and Apache Kafka's coordinator then skips its marker (KAFKA-20734).
-    cluster.nodes[FIRST].replicas = 3
-    client = run.Client("java", cluster.nodes[FIRST], cluster.directory)
-    try:
-        for scenario in SCENARIOS:
-            outcome, detail = client.run(scenario)
-            check(f"{scenario}: {outcome} {detail}", outcome == "PASS")
-    finally:
-        client.end()
+    client = Client(processes, directory, "java", [cluster.nodes[FIRST]], REPLICAS="3")
+    for scenario in SCENARIOS:
+        outcome, detail = client.run(scenario)
+        check(f"{scenario}: {outcome} {detail}", outcome == "PASS")
+    client.end()
 
     active = cluster.active()
-    cluster.nodes[active].end(signal.SIGKILL)
+    cluster.nodes[active].stop(signal.SIGKILL)
     cluster.tool("topics", "--create", "--topic", "after", "--partitions", "3", "--replication-factor", "3")
     check("after a kill of the active controller a topic is created", len(cluster.state("after")) == 3)
     check("another controller is active", cluster.active() != active)
@@ -192,32 +154,6 @@ def play(cluster):
     check("the group's offsets are the same", offsets == cluster.offsets(at=KAFKA))
 
     for node in (FIRST, SECOND):
-        cluster.nodes[node].end(signal.SIGTERM)
+        stop([cluster.nodes[node]], signal.SIGTERM)
     check("topics are served when the sordini brokers have stopped", all(
         leader == KAFKA for topic in ("t", "after") for leader, _ in cluster.state(topic, at=KAFKA)))
-
-
-def main():
-    for script in ("sordini/broker", "kafka/broker", "kafka-tools/client", "java/client"):
-        why = run.prepare(HERE / script)
-        if why:
-            raise run.Failure(why)
-    directory = pathlib.Path(tempfile.mkdtemp(prefix="compat-kafka-cluster-"))
-    cluster = Cluster(directory)
-    has_passed = False
-    try:
-        play(cluster)
-        has_passed = True
-    finally:
-        cluster.stop()
-        if "--keep" in sys.argv or not has_passed:
-            print(f"# {directory}")
-        else:
-            shutil.rmtree(directory, ignore_errors=True)
-
-
-if __name__ == "__main__":
-    try:
-        main()
-    except run.Failure as failure:
-        sys.exit(f"kafka-cluster: {failure}")

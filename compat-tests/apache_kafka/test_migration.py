@@ -1,36 +1,29 @@
-#!/usr/bin/env python3
-"""Moves a cluster of Apache Kafka to sordini and back, node by node, while clients use it.
+"""Moves a cluster of Apache Kafka to sordini and back, node by node, while clients use it. workload/ has the clients and their checks."""
 
-    migration                  runs every case of the default list
-    migration OPTION...        runs one case
-    migration --restart        restarts each node as Apache Kafka, for the gap between writes without a move
-    migration --voters TOOLS   adds and removes controllers of a sordini cluster, with Apache Kafka's tools or sordini's
-
-The clients and their checks are in workload/. A case that fails leaves its directory, with the logs of all processes.
-"""
-
-import argparse
-import dataclasses
+import contextlib
 import os
 import pathlib
 import re
 import shutil
 import signal
 import subprocess
-import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterable
 
-from nodes import HERE, JVM, Node, require_clean_logs, run, say, sordini, write_properties
+import pytest
+
+from harness import CACHE, PATIENCE_S, START_TIMEOUT_S, TESTS
+from harness.checks import Failure, check, say
+from harness.commands import kafka_tool, prepare, sordini
+from harness.nodes import CLUSTER_ID, JVM, Node, create, require_clean_logs, require_running, until, voters, write_properties
 
 CASES = (
-    "--kafka 4.4.0 --quorum static --roles combined",
-    "--kafka 4.4.0 --quorum static --roles combined --fault backup --fault unreverted",
-    "--kafka 3.9.1 --quorum dynamic --roles combined --secured --fault kill-kafka --fault halfway",
-    "--kafka 4.4.0 --quorum dynamic --roles separate --secured --fault kill-sordini --fault frozen-kafka",
-    "--kafka 3.9.1 --quorum static --roles separate --fault late-kafka --fault unreverted",
-    "--voters kafka",
+    "4.4.0,static,combined",
+    "4.4.0,static,combined,backup,unreverted",
+    "3.9.1,dynamic,combined,secured,kill-kafka,halfway",
+    "4.4.0,dynamic,separate,secured,kill-sordini,frozen-kafka",
+    "3.9.1,static,separate,late-kafka,unreverted",
+    "voters-kafka",
 )
 FAULTS = {
     "kill-kafka": "the second controller gets SIGKILL, and the third is active and appends records that it cannot commit",
@@ -45,17 +38,18 @@ FAULTS = {
 TAKE_OVER_STEPS = ("has the newest log: taking over", "is elected, and sends", "has the metadata of node", "has taken over the quorum")
 # The line before a controller that comes later gives up Apache Kafka's log.
 LATE_STEP = "a copy of the metadata that Apache Kafka has left"
+WORKLOAD = TESTS / "apache_kafka/workload/program"
 CONTROLLERS = (1, 2, 3)
 # Longer than a broker's session of 9 s. A broker that has lost the controller is fenced within this time.
 STEADY_S = 12
 
 ADMIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin-secret"'
-TRUST = {"ssl.truststore.type": "PEM", "ssl.truststore.location": f"{run.CACHE}/certificates/ca.pem"}
+TRUST = {"ssl.truststore.type": "PEM", "ssl.truststore.location": f"{CACHE}/certificates/ca.pem"}
 SECURED_TOOL = TRUST | {"security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN", "sasl.jaas.config": f"{ADMIN};"}
 SECURED_NODE = TRUST | {
     "listener.security.protocol.map": "BROKER:SASL_SSL,CONTROLLER:SASL_SSL",
     "ssl.keystore.type": "PEM",
-    "ssl.keystore.location": f"{run.CACHE}/certificates/broker.pem",
+    "ssl.keystore.location": f"{CACHE}/certificates/broker.pem",
     "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256",
     "sasl.mechanism.inter.broker.protocol": "PLAIN",
     "sasl.mechanism.controller.protocol": "PLAIN",
@@ -68,30 +62,57 @@ SECURED_NODE = TRUST | {
 }
 
 
-@dataclasses.dataclass
 class Case:
-    """The options of the command line."""
+    """A case is a list of words with commas. README.md explains them."""
 
-    kafka: str
-    quorum: str
-    roles: str
-    secured: bool
-    fault: list[str]
-    voters: str | None
-    restart: bool
-    keep: bool
+    def __init__(self, text: str) -> None:
+        words = set(text.split(","))
+
+        def choice(*values: str) -> str:
+            """The first value is the default."""
+            value = next((it for it in values if it in words), values[0])
+            words.discard(value)
+            return value
+
+        self.kafka, self.quorum, self.roles = choice("4.4.0", "3.9.1"), choice("static", "dynamic"), choice("combined", "separate")
+        self.secured, self.restart = bool(choice("", "secured")), bool(choice("", "restart"))
+        self.voters = choice("", "voters-kafka", "voters-sordini").removeprefix("voters-")
+        self.fault = words
+        for is_wrong, reason in (
+            (words - set(FAULTS), f"{words - set(FAULTS)} is unknown, or contradicts another word"),
+            (self.voters and "," in text, "a change of voters has a cluster of its own, and goes with no other word"),
+            ({"late-kafka", "frozen-kafka"} <= words, "the third controller is either late or frozen"),
+            (self.restart and words, "restart goes with no fault"),
+            ("backup" in words and words - {"backup", "unreverted"}, "backup has a take-over of its own, and goes only with unreverted"),
+        ):
+            if is_wrong:
+                raise pytest.UsageError(f"--case {text}: {reason}")
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    metafunc.parametrize("case", [pytest.param(Case(text), id=text) for text in metafunc.config.option.case or CASES])
+
+
+def test_migration(processes: contextlib.ExitStack, directory: pathlib.Path, case: Case) -> None:
+    needed = {"": ["harness/kafka/broker"], "kafka": ["clients/kafka-tools/client"], "sordini": []}[case.voters]
+    prepare(str(WORKLOAD), "harness/talk/certificates", *needed, KAFKA_RELEASE=case.kafka)
+    cluster = Cluster(processes, directory, case)
+    figures = change_voters(cluster, case.voters) if case.voters else Move(cluster).play()
+    say(f"each once and in order: {cluster.request('finish')}")
+    require_clean_logs(cluster.nodes)
+    for what, seconds in figures.items():
+        print(f"{what}: {seconds * 1000:.0f} ms")
 
 
 class Cluster:
     """Three controllers, which are also the brokers or have two brokers beside them, and the clients."""
 
-    def __init__(self, case: Case, directory: pathlib.Path) -> None:
-        self.case, self.directory = case, directory
+    def __init__(self, processes: contextlib.ExitStack, directory: pathlib.Path, case: Case) -> None:
+        self.processes, self.case, self.directory = processes, case, directory
         roles = dict.fromkeys(CONTROLLERS, "broker,controller")
         if case.roles == "separate":
             roles = dict.fromkeys(CONTROLLERS, "controller") | {4: "broker", 5: "broker"}
-        ports = run.free_ports(len(roles))
-        self.nodes = [Node(directory, node_id, roles[node_id], port) for node_id, port in zip(roles, ports, strict=True)]
+        self.nodes = create(processes, directory, roles)
         self.brokers = [node for node in self.nodes if node.is_broker]
         self.controllers = [node for node in self.nodes if node.is_controller]
         self.bootstrap = ",".join(node.broker_address for node in self.brokers)
@@ -103,14 +124,11 @@ class Cluster:
 
     def settings(self, quorum: str) -> dict[str, str]:
         replicas = len(self.brokers)
-        voters = {
-            "static": {"controller.quorum.voters": ",".join(f"{node.id}@{node.controller_address}" for node in self.controllers)},
+        quorums = {
+            "static": voters(self.controllers),
             "dynamic": {"controller.quorum.bootstrap.servers": ",".join(node.controller_address for node in self.controllers)},
         }
-        return voters[quorum] | {
-            "controller.listener.names": "CONTROLLER",
-            "inter.broker.listener.name": "BROKER",
-            "listener.security.protocol.map": "BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT",
+        return quorums[quorum] | {
             "min.insync.replicas": str(replicas - 1),
             "offsets.topic.num.partitions": "3",
             "offsets.topic.replication.factor": str(replicas),
@@ -127,22 +145,24 @@ class Cluster:
         """Only the first start of Apache Kafka formats the directory."""
         environment = {"KAFKA_RELEASE": self.case.kafka, "KAFKA_HEAP": "256M", "KAFKA_JVM": JVM}
         if self.case.quorum == "dynamic":
-            voters = ",".join(f"{it.id}@{it.controller_address}:{it.directory_id}" for it in self.controllers)
-            environment["KAFKA_FORMAT"] = f"--initial-controllers {voters}" if node.is_controller else "--no-initial-controllers"
+            initial = ",".join(f"{it.id}@{it.controller_address}:{it.directory_id}" for it in self.controllers)
+            environment["KAFKA_FORMAT"] = f"--initial-controllers {initial}" if node.is_controller else "--no-initial-controllers"
         say(f"node {node.id} starts as {program}")
-        node.start(program, environment if program == "kafka" else {})
+        node.launch(program, **(environment if program == "kafka" else {}))
 
     def await_listeners(self) -> None:
         """The start of a JVM on a busy machine does not count against the timeouts of the checks."""
-        self.until("the nodes listen", lambda: all(node.listens() for node in self.nodes if node.process), 0.2, run.START_TIMEOUT)
+        self.until("the nodes listen", lambda: all(node.listens() for node in self.nodes if node.process), 0.2, START_TIMEOUT_S)
 
     def start_workload(self, *options: str) -> None:
         self.await_listeners()
-        environment = {"BOOTSTRAP": self.bootstrap, "REPLICAS": str(len(self.brokers)), "CERTIFICATES": str(run.CACHE / "certificates")}
-        command = [str(HERE / "workload/program"), f"-first-broker={self.brokers[0].id}", f"-secured={self.case.secured}", *options]
+        environment = {"BOOTSTRAP": self.bootstrap, "REPLICAS": str(len(self.brokers)), "CERTIFICATES": str(CACHE / "certificates")}
+        command = [str(WORKLOAD), f"-first-broker={self.brokers[0].id}", f"-secured={self.case.secured}", *options]
         with (self.directory / "workload.log").open("wb") as log:
             self.workload = subprocess.Popen(
                 command, env=os.environ | environment, text=True, bufsize=1, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
+        self.processes.callback(self.workload.wait)
+        self.processes.callback(self.workload.kill)
         self.check()
 
     def request(self, *words: object) -> str:
@@ -151,10 +171,10 @@ class Cluster:
         if self.workload.poll() is None:
             print(*words, file=self.workload.stdin)
         response: str = self.workload.stdout.readline()
-        self.require_running()
+        require_running(self.nodes)
         if not response:
             panics = re.findall(r"^panic: (.*)", (self.directory / "workload.log").read_text(), re.MULTILINE)
-            raise run.Failure(f"the clients: {panics[0] if panics else 'see workload.log'}")
+            raise Failure(f"the clients: {panics[0] if panics else 'see workload.log'}")
         return response.strip()
 
     def check(self, absent: Node | None = None) -> None:
@@ -174,29 +194,12 @@ class Cluster:
         node_id = int(self.request("active"))
         return next(node for node in self.nodes if node.id == node_id)
 
-    def until(self, what: str, holds: Callable[[], bool], interval_s: float = 0.02, timeout_s: float = run.WAIT_TIMEOUT) -> None:
-        deadline = time.monotonic() + timeout_s
-        while not holds():
-            self.require_running()
-            if deadline < time.monotonic():
-                raise run.Failure(f"not within {timeout_s} s: {what}")
-            time.sleep(interval_s)
+    def until(self, what: str, holds: Callable[[], bool], interval_s: float = 0.02, timeout_s: float = PATIENCE_S) -> None:
+        until(self.nodes, what, holds, timeout_s, interval_s)
         say(what)
-
-    def require_running(self) -> None:
-        for node in self.nodes:
-            if node.process and node.process.poll() is not None:
-                raise run.Failure(f"node {node.id} has exited with {node.process.returncode}: see {node.logs[-1]}")
 
     def migrate(self, command: str, *arguments: object) -> str:
         return sordini("migrate", command, "--bootstrap-server", self.bootstrap, "--command-config", self.tool_properties, *arguments)
-
-    def close(self) -> None:
-        if self.workload:
-            self.workload.kill()
-            self.workload.wait()
-        for node in self.nodes:
-            node.stop(signal.SIGKILL)
 
 
 class Move:
@@ -290,7 +293,7 @@ class Move:
             else:
                 cluster.start(third, "kafka")
         self.check()
-        run.check("no node of Apache Kafka has loaded a snapshot", all(first_segment(node) == it for node, it in first_segments))
+        check("no node of Apache Kafka has loaded a snapshot", all(first_segment(node) == it for node, it in first_segments))
 
     def take_over_after_restore(self) -> None:
         """The first controller has seen more committed than its own log and the second one's backup have."""
@@ -310,8 +313,8 @@ class Move:
         """Apache Kafka exits on a controller's directory that has not been reverted."""
         self.cluster.start(node, "kafka")
         assert node.process
-        node.process.wait(run.START_TIMEOUT)
-        run.check(f"Apache Kafka has refused the directory of node {node.id}", node.has_logged("data_version (-1)"))
+        node.process.wait(START_TIMEOUT_S)
+        check(f"Apache Kafka has refused the directory of node {node.id}", node.has_logged("data_version (-1)"))
         node.process = None
         # Its error is expected.
         node.logs.pop().rename(node.directory / "refusal.log")
@@ -370,19 +373,19 @@ class Move:
         """The clients' checks pass, and `migrate status` allows the next step and names the program of each node."""
         cluster = self.cluster
         cluster.check()
-        deadline = time.monotonic() + run.WAIT_TIMEOUT
+        deadline = time.monotonic() + PATIENCE_S
         while True:
             try:
                 status = cluster.migrate("status", *direction)
                 break
-            except run.Failure:
+            except Failure:
                 if deadline < time.monotonic():
                     raise
                 time.sleep(0.5)
         print(status)
         listed = re.findall(r"^(\d+) +\S+ +(\w+)", status.lower().replace("apache ", ""), re.MULTILINE)
         if listed != [(str(node.id), node.program) for node in cluster.nodes]:
-            raise run.Failure(f"migrate status lists {listed}")
+            raise Failure(f"migrate status lists {listed}")
 
 
 def change_voters(cluster: Cluster, tools: str) -> dict[str, float]:
@@ -390,7 +393,7 @@ def change_voters(cluster: Cluster, tools: str) -> dict[str, float]:
     def tool(name: str, *arguments: object) -> str:
         words = ["--bootstrap-server", cluster.bootstrap, *map(str, arguments)]
         classes = {"features": "FeatureCommand", "metadata-quorum": "MetadataQuorumCommand"}
-        return str(run.kafka_tool(f"org.apache.kafka.tools.{classes[name]}", *words)) if tools == "kafka" else sordini(name, *words)
+        return kafka_tool(f"org.apache.kafka.tools.{classes[name]}", *words) if tools == "kafka" else sordini(name, *words)
 
     def replication() -> dict[int, tuple[str, str]]:
         """The directory id and the status of each replica of the metadata log."""
@@ -404,7 +407,7 @@ def change_voters(cluster: Cluster, tools: str) -> dict[str, float]:
         cluster.request("steady", 2)
         gap = float(cluster.request("admin-gap", began))
         status = replication()[node.id][1]
-        run.check(f"node {node.id} is listed as {status}", (status != "Observer") == becomes_voter)
+        check(f"node {node.id} is listed as {status}", (status != "Observer") == becomes_voter)
         cluster.check()
         return gap
 
@@ -415,22 +418,22 @@ def change_voters(cluster: Cluster, tools: str) -> dict[str, float]:
         return timed(node, False, "remove-controller", "--controller-id", node.id, "--controller-directory-id", replication()[node.id][0])
 
     for node in cluster.nodes:
-        node.start("sordini", {"CLUSTER_ID": run.CLUSTER_ID})
+        node.launch("sordini", CLUSTER_ID=CLUSTER_ID)
     cluster.start_workload("-probe-interval=10ms")
     print(tool("features", "upgrade", "--feature", "kraft.version=1").strip())
     cluster.request("raised", "kraft.version", 1)
     cluster.check()
 
-    fourth = Node(cluster.directory, 4, "controller", run.free_port())
+    fourth = Node(cluster.processes, cluster.directory, 4, "controller")
     fourth.configure(cluster.settings("dynamic"))
     cluster.nodes.append(fourth)
-    sordini("storage", "format", "--cluster-id", run.CLUSTER_ID, "--config", fourth.properties, "--no-initial-controllers")
+    sordini("storage", "format", "--cluster-id", CLUSTER_ID, "--config", fourth.properties, "--no-initial-controllers")
     cluster.start(fourth, "sordini")
     cluster.until("node 4 is an observer", lambda: fourth.id in replication(), 1)
     figures = {"longest gap for admin requests, adding a voter": add(fourth)}
     active = cluster.active()
     figures["longest gap for admin requests, removing the active controller"] = remove(active)
-    run.check("another controller is active", cluster.active() is not active)
+    check("another controller is active", cluster.active() is not active)
     add(active)
     active = cluster.active()
     figures["longest gap for admin requests, removing another voter"] = remove(next(node for node in cluster.nodes if node is not active))
@@ -444,72 +447,3 @@ def first_segment(node: Node) -> pathlib.Path:
 
 def metadata_size(node: Node) -> int:
     return sum(segment.stat().st_size for segment in node.metadata.glob("*.log"))
-
-
-def prepare(case: Case) -> None:
-    os.environ["KAFKA_RELEASE"] = case.kafka
-    scripts = ["sordini/broker", "workload/program", "talk/certificates"]
-    scripts += {None: ["kafka/broker"], "kafka": ["kafka-tools/client"], "sordini": []}[case.voters]
-    reasons = [why for script in scripts if (why := run.prepare(HERE / script))]
-    # sordini would take the variable for a setting.
-    del os.environ["KAFKA_RELEASE"]
-    if reasons:
-        raise run.Failure(reasons[0])
-
-
-def passes(arguments: list[str]) -> bool:
-    case = parse(arguments)
-    name = " ".join(arguments)
-    print(f"# {name}", flush=True)
-    began = time.monotonic()
-    directory = pathlib.Path(tempfile.mkdtemp(prefix="compat-migration-"))
-    cluster = Cluster(case, directory)
-    try:
-        prepare(case)
-        figures = change_voters(cluster, case.voters) if case.voters else Move(cluster).play()
-        say(f"each once and in order: {cluster.request('finish')}")
-        require_clean_logs(cluster.nodes)
-    except (run.Failure, subprocess.TimeoutExpired) as failure:
-        print(f"FAIL {name}: {failure}\n# {directory}", flush=True)
-        return False
-    finally:
-        cluster.close()
-    for what, seconds in figures.items():
-        print(f"{what}: {seconds * 1000:.0f} ms")
-    print(f"PASS {name}: {time.monotonic() - began:.0f} s", flush=True)
-    if case.keep:
-        print(f"# {directory}")
-    else:
-        shutil.rmtree(directory)
-    return True
-
-
-def parse(arguments: list[str]) -> Case:
-    faults = "faults:\n" + "\n".join(f"  {name:14}{what}" for name, what in FAULTS.items())
-    parser = argparse.ArgumentParser(description=__doc__, epilog=faults, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--kafka", choices=["4.4.0", "3.9.1"], default="4.4.0")
-    parser.add_argument("--quorum", choices=["static", "dynamic"], default="static")
-    parser.add_argument("--roles", choices=["combined", "separate"], default="combined")
-    parser.add_argument("--secured", action="store_true", help="TLS and SASL on every listener, and an authorizer")
-    parser.add_argument("--fault", choices=FAULTS, action="append", default=[], metavar="FAULT", help="may be repeated")
-    parser.add_argument("--voters", choices=["kafka", "sordini"], help="whose tools change the voters")
-    parser.add_argument("--restart", action="store_true", help="restart each node as Apache Kafka, in place of a move")
-    parser.add_argument("--keep", action="store_true", help="leave the directory of a case that passes too")
-    case = Case(**vars(parser.parse_args(arguments)))
-    if case.voters and dataclasses.replace(case, voters=None, keep=False) != parse([]):
-        parser.error("--voters has a cluster of its own, and goes only with --keep")
-    if {"late-kafka", "frozen-kafka"} <= set(case.fault):
-        parser.error("the third controller is either late or frozen")
-    if case.restart and case.fault:
-        parser.error("--restart goes with no fault")
-    if "backup" in case.fault and set(case.fault) - {"backup", "unreverted"}:
-        parser.error("backup has a take-over of its own, and goes only with unreverted")
-    return case
-
-
-if __name__ == "__main__":
-    # The nodes are stopped on SIGTERM too.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    cases = [sys.argv[1:]] if sys.argv[1:] else [case.split() for case in CASES]
-    failed = [case for case in cases if not passes(case)]
-    sys.exit(1 if failed else 0)

@@ -1,31 +1,18 @@
-#!/usr/bin/env python3
 """One cluster of a sordini node and an Apache Kafka broker. Each leads a partition that the other follows.
-
-    mixed-cluster [--keep]
 
 The sordini node is the controller too. The Apache Kafka broker is killed, stopped for a while and started again under writes.
 Afterwards both have the same logs, byte for byte.
-
---keep     leave the directories, with their logs, also after a success
 """
 
-import contextlib
-import importlib.machinery
-import importlib.util
-import os
-import pathlib
 import re
-import shutil
 import signal
 import subprocess
-import sys
-import tempfile
 
-HERE = pathlib.Path(__file__).resolve().parent
-loader = importlib.machinery.SourceFileLoader("run", str(HERE / "run"))
-run = importlib.util.module_from_spec(importlib.util.spec_from_loader("run", loader))
-loader.exec_module(run)
-check, until = run.check, run.until
+from clients.brokers import SETTINGS
+from harness import SORDINI
+from harness.checks import check, say
+from harness.commands import prepare
+from harness.nodes import CLUSTER_ID, create, start, until, voters
 
 # Partition 0 is led by sordini, partition 1 by Apache Kafka.
 REPLICAS = "1:2,2:1"
@@ -33,23 +20,23 @@ REPLICAS = "1:2,2:1"
 
 class Cluster:
     def __init__(self, processes, directory):
-        os.environ["CLUSTER_ID"] = run.CLUSTER_ID
-        for name in ("sordini", "kafka"):
-            (directory / name).mkdir()
-        # Short, so that the leader itself finds that a follower lags, before the end of the follower's session.
-        self.sordini = run.Broker("sordini", directory / "sordini", **{"replica.lag.time.max.ms": "2000"})
-        processes.callback(self.sordini.end, signal.SIGTERM)
-        port = self.sordini.port + 2
-        self.kafka = run.Broker("kafka", directory / "kafka", port, "2", **{
-            "process.roles": "broker",
-            # The log of a static quorum names no voters, so with bootstrap servers alone Apache Kafka would find no controller.
-            "controller.quorum.voters": f"1@127.0.0.1:{self.sordini.port + 1}",
-            "listeners": f"PLAINTEXT://127.0.0.1:{port}",
-        })
-        processes.callback(self.kafka.end, signal.SIGKILL)
+        self.nodes = self.sordini, self.kafka = create(processes, directory, {1: "broker,controller", 2: "broker"})
+        # The log of a static quorum names no voters, so with bootstrap servers alone Apache Kafka would find no controller.
+        settings = SETTINGS | voters(self.nodes)
+        # The time is short, so that the leader itself finds that a follower lags, before the end of the follower's session.
+        self.sordini.configure(settings | {"replica.lag.time.max.ms": "2000"})
+        self.kafka.configure(settings)
+        start([self.sordini], "sordini", CLUSTER_ID=CLUSTER_ID)
+        processes.callback(self.sordini.stop)
+        start([self.kafka], "kafka")
+        processes.callback(self.kafka.stop, signal.SIGKILL)
+
+    def until(self, what, holds):
+        until(self.nodes, what, holds)
+        say(what)
 
     def tool(self, *arguments, text=None):
-        command = [run.BINARY, *arguments, "--bootstrap-server", f"127.0.0.1:{self.sordini.port}"]
+        command = [SORDINI, *arguments, "--bootstrap-server", f"127.0.0.1:{self.sordini.port}"]
         done = subprocess.run(command, input=text, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         return done.stdout
 
@@ -77,50 +64,31 @@ class Cluster:
         return self.logs(self.sordini) == self.logs(self.kafka)
 
 
-def play(cluster):
+def test_each_program_follows_the_other(processes, directory):
+    prepare("harness/kafka/broker")
+    cluster = Cluster(processes, directory)
     both = {"1", "2"}
     print(cluster.tool("topics", "--create", "--topic", "t", "--replica-assignment", REPLICAS,
                        "--config", "min.insync.replicas=2", "--config", "segment.bytes=1048576").strip())
-    until("both brokers lead, and both are in sync", lambda: cluster.state() == [(1, both), (2, both)])
+    cluster.until("both brokers lead, and both are in sync", lambda: cluster.state() == [(1, both), (2, both)])
     check("acks=all is acknowledged", not cluster.produce(50_000))
-    until("the logs are the same", cluster.are_equal)
+    cluster.until("the logs are the same", cluster.are_equal)
 
-    cluster.kafka.end(signal.SIGKILL)
-    until("after a kill of Apache Kafka's broker sordini leads alone", lambda: cluster.state() == [(1, {"1"})] * 2)
+    cluster.kafka.stop(signal.SIGKILL)
+    cluster.until("after a kill of Apache Kafka's broker sordini leads alone", lambda: cluster.state() == [(1, {"1"})] * 2)
     end = cluster.end()
     check("acks=all is refused", "NotEnoughReplicasException" in cluster.produce(10))
     check("acks=1 is acknowledged", not cluster.produce(1000, "1"))
     check("consumers do not see it yet", cluster.end() == end)
-    cluster.kafka.start()
-    until("Apache Kafka's broker is in sync again", lambda: cluster.state() == [(1, both)] * 2)
+    start([cluster.kafka], "kafka")
+    cluster.until("Apache Kafka's broker is in sync again", lambda: cluster.state() == [(1, both)] * 2)
     check("consumers see it", end < cluster.end())
 
-    cluster.kafka.process.send_signal(signal.SIGSTOP)
+    cluster.kafka.send(signal.SIGSTOP)
     check("acks=1 is acknowledged while the follower stands still", not cluster.produce(1000, "1"))
-    until("the follower leaves the in-sync set", lambda: cluster.state() == [(1, {"1"})] * 2)
-    cluster.kafka.process.send_signal(signal.SIGCONT)
-    until("the follower is in sync again", lambda: cluster.state() == [(1, both)] * 2)
+    cluster.until("the follower leaves the in-sync set", lambda: cluster.state() == [(1, {"1"})] * 2)
+    cluster.kafka.send(signal.SIGCONT)
+    cluster.until("the follower is in sync again", lambda: cluster.state() == [(1, both)] * 2)
 
     check("acks=all is acknowledged", not cluster.produce(50_000))
-    until("the logs are the same", cluster.are_equal)
-
-
-def main():
-    for kind in ("sordini", "kafka"):
-        why = run.prepare(HERE / kind / "broker")
-        if why:
-            raise run.Failure(why)
-    directory = pathlib.Path(tempfile.mkdtemp(prefix="compat-mixed-"))
-    with contextlib.ExitStack() as processes:
-        play(Cluster(processes, directory))
-    if "--keep" in sys.argv:
-        print(f"# {directory}")
-    else:
-        shutil.rmtree(directory)
-
-
-if __name__ == "__main__":
-    try:
-        main()
-    except run.Failure as failure:
-        sys.exit(f"mixed-cluster: {failure}")
+    cluster.until("the logs are the same", cluster.are_equal)

@@ -1,1 +1,1 @@
-"""The parts of compat-tests/console."""
+"""The web console in a browser."""

@@ -2,23 +2,22 @@
 
 import base64
 import contextlib
-import functools
 import http.client
 import json
 import pathlib
-import signal
 import urllib.parse
 
-from browsing.waiting import require, until
-from browsing.wire import Client
-from nodes import Node, run, sordini, write_properties
+from console.waiting import require, until
+from console.wire import Client
+from harness import PATIENCE_S
+from harness.commands import sordini
+from harness.nodes import Node, create, start, voters, write_properties
+from harness.ports import free_ports
 
 PLAIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin-secret"'
 ACCOUNTS = f'{PLAIN} user_admin="admin-secret" user_alice="alice-secret";'
 TOOL = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.jaas.config": f"{PLAIN};"}
 SETTINGS = {
-    "controller.listener.names": "CONTROLLER",
-    "inter.broker.listener.name": "BROKER",
     "listener.security.protocol.map": "BROKER:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
     "sasl.enabled.mechanisms": "PLAIN,OAUTHBEARER",
     "sasl.mechanism.inter.broker.protocol": "PLAIN",
@@ -26,7 +25,8 @@ SETTINGS = {
     "listener.name.controller.sasl.enabled.mechanisms": "PLAIN",
     "listener.name.controller.plain.sasl.jaas.config": ACCOUNTS,
     "listener.name.broker.plain.sasl.jaas.config": ACCOUNTS,
-    "listener.name.broker.oauthbearer.sasl.jaas.config": "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredValidatorPrincipalClaimName=sub;",
+    "listener.name.broker.oauthbearer.sasl.jaas.config":
+        "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredValidatorPrincipalClaimName=sub;",
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:admin",
     "auto.create.topics.enable": "false",
@@ -39,19 +39,16 @@ SETTINGS = {
 class Cluster:
     def __init__(self, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
         self.processes = processes
-        *ports, console_port = run.free_ports(4)
+        *ports, console_port = free_ports(4)
         self.registry_port, self.console = console_port + 1, f"http://localhost:{console_port}"
-        self.nodes = [Node(directory, node_id, "broker,controller", port) for node_id, port in enumerate(ports, 1)]
+        self.nodes = create(processes, directory, 3, ports)
         self.properties = directory / "admin.properties"
         write_properties(self.properties, TOOL)
-        voters = {"controller.quorum.voters": ",".join(f"{node.id}@{node.controller_address}" for node in self.nodes)}
         first = {"sordini.console.listener": f"127.0.0.1:{console_port}", "sordini.registry.listener": f"127.0.0.1:{self.registry_port}"}
         for node in self.nodes:
-            node.configure(SETTINGS | voters | (first if node.id == 1 else dict.fromkeys(first, "127.0.0.1:0")))
-            node.start("sordini", {})
-            processes.callback(node.stop, signal.SIGKILL)
-        for node in self.nodes:
-            node.until(f"node {node.id} serves", functools.partial(node.has_logged, "Kafka Server started"))
+            listeners = first if node.id == 1 else dict.fromkeys(first, "127.0.0.1:0")
+            node.configure(SETTINGS | voters(self.nodes) | listeners)
+        start(self.nodes, "sordini", Node.has_started)
         until(lambda: require(self.tool("cluster", "list-endpoints").count("127.0.0.1") == 3, "a broker is fenced"))
         self.admin = self.client("setup", "admin")
 
@@ -65,7 +62,7 @@ class Cluster:
     def register(self, subject: str, schema_type: str, schema: str) -> bytes:
         """Returns the prefix of the records that have this schema."""
         def post() -> int:
-            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.registry_port, timeout=run.WAIT_TIMEOUT)) as connection:
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.registry_port, timeout=PATIENCE_S)) as connection:
                 headers = {"Authorization": "Basic " + base64.b64encode(b"admin:admin-secret").decode(), "Content-Type": "application/json"}
                 body = json.dumps({"schemaType": schema_type, "schema": schema})
                 connection.request("POST", f"/subjects/{urllib.parse.quote(subject, safe='')}/versions", body, headers)

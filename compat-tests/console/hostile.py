@@ -4,10 +4,10 @@ import json
 import urllib.parse
 from typing import Any
 
-from browsing.cluster import Cluster
-from browsing.webdriver import Browser
-from browsing.wire import TOPIC_AUTHORIZATION_FAILED, batch, varint
-from nodes import run, say
+from console.cluster import Cluster
+from console.webdriver import Browser
+from console.wire import TOPIC_AUTHORIZATION_FAILED, batch, varint
+from harness.checks import Failure, say
 
 # It leaves an attribute in either kind of quotes, and the elements whose content is raw text.
 MARKUP = """"'></title></textarea></pre><x-evil><img src=evil onerror=evil()>&amp;"""
@@ -39,7 +39,7 @@ def text_stays_text(cluster: Cluster, browser: Browser) -> None:
     # JSON has its quotes escaped.
     text = crawl(browser).replace('\\"', '"')
     if missing := [kind for kind in KINDS if name(kind, "") not in text]:
-        raise run.Failure(f"no page has the hostile {', '.join(missing)}")
+        raise Failure(f"no page has the hostile {', '.join(missing)}")
     # The script parses the events of a stream.
     browser.open(f"/topic/records?name={TOPIC}&from=tail")
     cluster.admin.produce(TOPIC, batch([name("streamed").encode()]))
@@ -91,7 +91,7 @@ def crawl(browser: Browser) -> str:
 def inspect(browser: Browser) -> dict[str, Any]:
     page: dict[str, Any] = browser.evaluate(INSPECT)
     if faults := page["faults"] + browser.errors():
-        raise run.Failure(f"{browser.command('/url')}: {faults}")
+        raise Failure(f"{browser.command('/url')}: {faults}")
     return page
 
 

@@ -6,9 +6,9 @@ import signal
 import struct
 import threading
 
-from browsing.cluster import Cluster
-from browsing.webdriver import FINDING, Browser
-from browsing.wire import MESSAGE_TOO_LARGE, READ_COMMITTED, TOPIC_AUTHORIZATION_FAILED, batch, varint
+from console.cluster import Cluster
+from console.webdriver import FINDING, Browser
+from console.wire import MESSAGE_TOO_LARGE, READ_COMMITTED, TOPIC_AUTHORIZATION_FAILED, batch, varint
 
 ORDER = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}, {"name": "item", "type": "string"}]}
 

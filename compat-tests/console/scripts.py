@@ -2,10 +2,10 @@
 
 import functools
 
-from browsing.cluster import Cluster
-from browsing.waiting import require
-from browsing.webdriver import FINDING, Browser
-from browsing.wire import batch
+from console.cluster import Cluster
+from console.waiting import require
+from console.webdriver import FINDING, Browser
+from console.wire import batch
 
 IS_DRAWN = """return [...document.querySelectorAll("[data-chart] canvas")].some(canvas =>
     canvas.width && canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height).data.some(Boolean))"""

@@ -1,21 +1,18 @@
-#!/usr/bin/env python3
 """The web console in a browser.
 
 Causes trouble on three nodes, and finds its causes with headless Chromium.
 A failure leaves a directory with the logs of all processes, and a screenshot.
 """
 
-import argparse
 import contextlib
 import pathlib
 import shutil
-import signal
-import sys
 
-from browsing import hostile, questions, scripts
-from browsing.cluster import Cluster
-from browsing.webdriver import Browser
-from nodes import HERE, passes, require_clean_logs, run, say
+from console import hostile, questions, scripts
+from console.cluster import Cluster
+from console.webdriver import Browser
+from harness.checks import Failure, say
+from harness.nodes import require_clean_logs
 
 STEPS = (
     scripts.errors_are_noticed,
@@ -33,7 +30,8 @@ STEPS = (
 )
 
 
-def browse(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+def test_the_console_explains_trouble(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+    assert shutil.which("chromium") and shutil.which("chromedriver"), "apt-get install chromium chromium-driver"
     cluster = Cluster(processes, directory)
     # Some findings need half a minute of history, which passes during the first steps.
     questions.begin_slow_troubles(cluster)
@@ -43,23 +41,6 @@ def browse(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
         browser.open("/")
         step(cluster, browser)
         if errors := browser.errors():
-            raise run.Failure(f"{step.__name__}: {errors}")
+            raise Failure(f"{step.__name__}: {errors}")
         say(step.__name__.replace("_", " "))
     require_clean_logs(cluster.nodes)
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--keep", action="store_true", help="leave the directory after a success too")
-    options = parser.parse_args()
-    if missing := [name for name in ("chromium", "chromedriver") if not shutil.which(name)]:
-        sys.exit(f"missing: {' '.join(missing)}. See compat-tests/README.md")
-    if why := run.prepare(HERE / "sordini/broker"):
-        sys.exit(why)
-    return 0 if passes("console", browse, options.keep) else 1
-
-
-if __name__ == "__main__":
-    # The nodes and the browser are stopped on SIGTERM too.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    sys.exit(main())

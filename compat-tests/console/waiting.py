@@ -3,7 +3,8 @@
 import time
 from collections.abc import Callable
 
-from nodes import run
+from harness import PATIENCE_S
+from harness.checks import Failure
 
 
 class NotYet(Exception):
@@ -11,13 +12,13 @@ class NotYet(Exception):
 
 
 def until[T](step: Callable[[], T]) -> T:
-    deadline = time.monotonic() + run.WAIT_TIMEOUT
+    deadline = time.monotonic() + PATIENCE_S
     while True:
         try:
             return step()
         except NotYet as why:
             if deadline < time.monotonic():
-                raise run.Failure(f"after {run.WAIT_TIMEOUT} s: {why}") from None
+                raise Failure(f"after {PATIENCE_S} s: {why}") from None
         time.sleep(0.1)
 
 

@@ -16,8 +16,10 @@ import subprocess
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from browsing.waiting import NotYet, require, until
-from nodes import run
+from console.waiting import NotYet, require, until
+from harness import PATIENCE_S
+from harness.checks import Failure
+from harness.ports import free_port, listens
 
 ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 FINDING = "li.finding"
@@ -32,7 +34,7 @@ class Browser:
 
     def __init__(self, processes: contextlib.ExitStack, directory: pathlib.Path, origin: str) -> None:
         self.origin, self.directory = origin, directory
-        port = run.free_port()
+        port = free_port()
         with (directory / "chromedriver.log").open("wb") as log:
             # Chromium stays in the driver's process group. Its own files go into the test's directory.
             environment = os.environ | {"HOME": str(directory), "TMPDIR": str(directory)}
@@ -40,8 +42,8 @@ class Browser:
                                       stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         processes.callback(driver.wait)
         processes.callback(os.killpg, driver.pid, signal.SIGKILL)
-        until(lambda: require(run.listens(driver.pid, port), "chromedriver does not listen"))
-        self.connection = http.client.HTTPConnection("127.0.0.1", port, timeout=run.WAIT_TIMEOUT)
+        until(lambda: require(listens(driver.pid, port), "chromedriver does not listen"))
+        self.connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)
         processes.callback(self.connection.close)
         flags = [*FLAGS, f"--user-data-dir={directory / 'profile'}", *["--no-sandbox"] * (os.geteuid() == 0)]
         capabilities = {"goog:chromeOptions": {"binary": shutil.which("chromium"), "args": flags}, "goog:loggingPrefs": {"browser": "ALL"}}
@@ -49,7 +51,7 @@ class Browser:
         try:
             self.session += "/" + self.command("", {"capabilities": {"alwaysMatch": capabilities}})["sessionId"]
         except NotYet as why:
-            raise run.Failure(f"Chromium does not start: {why}") from None
+            raise Failure(f"Chromium does not start: {why}") from None
         processes.callback(self.quit)
 
     def open(self, path: str) -> None:
@@ -121,9 +123,9 @@ class Browser:
         """A failure has the page's address and text, and leaves a screenshot."""
         try:
             until(step)
-        except run.Failure as failure:
+        except Failure as failure:
             (self.directory / "failure.png").write_bytes(base64.b64decode(self.command("/screenshot")))
-            raise run.Failure(f"{failure}\n# {self.command('/url')}\n{self.text()[:4000]}") from None
+            raise Failure(f"{failure}\n# {self.command('/url')}\n{self.text()[:4000]}") from None
 
     def element(self, selector: str) -> str:
         return str(self.command("/element", {"using": "css selector", "value": selector})[ELEMENT])

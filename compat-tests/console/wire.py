@@ -13,8 +13,9 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from browsing.waiting import require, until
-from nodes import run
+from console.waiting import require, until
+from harness import PATIENCE_S
+from harness.checks import Failure
 
 PRODUCE, FETCH, METADATA, OFFSET_COMMIT, FIND_COORDINATOR, JOIN_GROUP, HEARTBEAT, SYNC_GROUP = 0, 1, 3, 8, 10, 11, 12, 14
 SASL_HANDSHAKE, CREATE_TOPICS, INIT_PRODUCER_ID, ADD_PARTITIONS_TO_TXN, SASL_AUTHENTICATE = 17, 19, 22, 24, 36
@@ -69,7 +70,7 @@ class Client:
         for _ in range(response.take("4xi")):
             name, code, message = response.string(), response.take("h"), response.string()
             if code:
-                raise run.Failure(f"{name} is not created: {message}")
+                raise Failure(f"{name} is not created: {message}")
 
     def produce(self, topic: str, records: bytes, *, transactional_id: str | None = None, error: int = 0,
                 metadata_from: Client | None = None) -> None:
@@ -163,7 +164,7 @@ class Client:
         return Response(connection.read(size - 4))
 
     def connect(self, address: Address) -> None:
-        connection = self.processes.enter_context(socket.create_connection(address, run.WAIT_TIMEOUT))
+        connection = self.processes.enter_context(socket.create_connection(address, PATIENCE_S))
         self.connections[address] = self.processes.enter_context(connection.makefile("rwb"))
         if self.user is not None:
             parts = {"alg": "none"}, {"sub": self.user, "iat": int(time.time()), "exp": int(time.time()) + 3600}

@@ -1,1 +1,1 @@
-"""The parts of `exactly-once`."""
+"""The campaign, which checks that each record is stored once while the cluster is disturbed."""

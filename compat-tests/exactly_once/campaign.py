@@ -5,12 +5,12 @@ import dataclasses
 import pathlib
 import random
 import subprocess
-import sys
 import time
 
 from exactly_once import events
 from exactly_once.cluster import Cluster, Setup
-from nodes import passes, run, say
+from harness.checks import Failure, say
+from harness.commands import workspace
 
 # A round ends at the first of these limits.
 ROUND_EVENTS = 50
@@ -38,8 +38,8 @@ class Campaign:
         self.deadline = time.monotonic() + self.duration_s
         self.played = 0
         while not self.is_over():
-            if not passes(f"exactly-once-{self.setup.name}", self.play_round, self.keep):
-                sys.exit(1)
+            with workspace(f"exactly-once-{self.setup.name}", lambda: self.keep) as directory, contextlib.ExitStack() as processes:
+                self.play_round(processes, directory)
         say(f"{self.setup.name}: {self.played} events of seed {self.seed} have passed")
 
     def is_over(self) -> bool:
@@ -60,10 +60,11 @@ class Campaign:
                     break
             stage = f"the last check, after {stage}"
             say(f"{self.setup.name}: {cluster.judge.request('finish')}")
-        except (run.Failure, subprocess.SubprocessError) as failure:
-            raise run.Failure(f"seed {self.seed}, {stage}: {failure}\n# {self.command()}") from failure
+        except (Failure, subprocess.SubprocessError) as failure:
+            raise Failure(f"seed {self.seed}, {stage}: {failure}\n# {self.command()}") from failure
 
     def command(self) -> str:
         """The command that repeats the events so far."""
-        return (f"{sys.argv[0]} --broker {self.broker} --setup {self.setup.name} --seed {self.seed} --events {max(self.played, 1)}"
-                f" --client {' '.join(self.clients)} --workload {' '.join(self.workloads)} --kind {' '.join(self.kinds)}")
+        return (f"compat-tests/run exactly_once --broker {self.broker} --setup {self.setup.name} --seed {self.seed}"
+                f" --events {max(self.played, 1)} --client {' '.join(self.clients)} --workload {' '.join(self.workloads)}"
+                f" --kind {' '.join(self.kinds)}")

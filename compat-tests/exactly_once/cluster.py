@@ -7,7 +7,9 @@ import signal
 import subprocess
 import time
 
-from nodes import HERE, JVM, Node, Program, run
+from harness import PATIENCE_S, START_TIMEOUT_S, TESTS
+from harness.nodes import JVM, KAFKA_ALONE, Node, create, start
+from harness.program import Program
 
 PROGRAM = "exactly_once/program"
 CLIENTS = ("java", "librdkafka", "franz-go", "sarama", "kafka-go", "kafka-python", "aiokafka", "kafkajs")
@@ -27,10 +29,6 @@ class Setup:
 SETUPS = {setup.name: setup for setup in (
     Setup("one", 1, 0), Setup("one-delayed", 1, 20), Setup("three", 3, 0), Setup("three-delayed", 3, 20))}
 
-# Without these settings, a single node of Apache Kafka cannot create its internal topics.
-KAFKA_ALONE = dict.fromkeys((
-    "offsets.topic.replication.factor", "transaction.state.log.replication.factor", "transaction.state.log.min.isr",
-    "share.coordinator.state.topic.replication.factor", "share.coordinator.state.topic.min.isr"), "1")
 # These are sordini's defaults, on which the campaign runs. With an ISR of one, a crash may lose acknowledged records.
 KAFKA_REPLICATED = {"default.replication.factor": "3", "min.insync.replicas": "2"}
 # With the default of 15 s, the first reading of the compacted topic would have to wait for the cleaner.
@@ -40,12 +38,11 @@ EAGER_CLEANER = {"log.cleaner.backoff.ms": "1000"}
 class Cluster:
     def __init__(self, processes: contextlib.ExitStack, directory: pathlib.Path, setup: Setup, ports: list[int], broker: str) -> None:
         self.processes, self.directory, self.setup, self.broker = processes, directory, setup, broker
-        free = iter(ports)
-        self.nodes = [Node(directory, at + 1, "broker,controller", next(free)) for at in range(setup.node_count)]
+        self.nodes = create(processes, directory, setup.node_count, ports[:setup.node_count])
+        free = iter(ports[setup.node_count:])
         self.advertised_ports = {node: self.start_relay(node, next(free)) if setup.round_trip_ms else node.port for node in self.nodes}
         for node in self.nodes:
             node.configure(self.settings(node) | EAGER_CLEANER)
-            processes.callback(node.stop, signal.SIGKILL)
         self.start(self.nodes)
 
     def start_clients(self, clients: list[str], workloads: list[str], timeout_s: int, *, trace: bool) -> None:
@@ -56,10 +53,7 @@ class Cluster:
         self.await_recovery(is_outage=False, may_lose_acks_1=False)
 
     def start(self, nodes: list[Node]) -> None:
-        for node in nodes:
-            node.start(self.broker, {"KAFKA_JVM": JVM} if self.broker == "kafka" else {})
-        for node in nodes:
-            node.until(f"node {node.id} listens", node.listens, run.START_TIMEOUT)
+        start(nodes, self.broker, Node.listens, **({"KAFKA_JVM": JVM} if self.broker == "kafka" else {}))
 
     def restart(self, nodes: list[Node], how: signal.Signals, last_delay_s: float = 0) -> None:
         for node in nodes:
@@ -68,7 +62,7 @@ class Cluster:
         for node in nodes:
             # `Node.stop` would send a second signal. Without a quorum, Apache Kafka takes five minutes to stop.
             assert node.process
-            node.process.wait(run.START_TIMEOUT if self.broker == "kafka" else run.WAIT_TIMEOUT)
+            node.process.wait(START_TIMEOUT_S if self.broker == "kafka" else PATIENCE_S)
         self.start(nodes)
 
     def await_recovery(self, *, is_outage: bool, may_lose_acks_1: bool) -> None:
@@ -83,7 +77,7 @@ class Cluster:
 
     def start_relay(self, node: Node, port: int) -> int:
         routes = [f"127.0.0.1:{port}={node.broker_address}", f"127.0.0.1:{port + 1}={node.controller_address}"]
-        relay = self.processes.enter_context(subprocess.Popen([HERE / PROGRAM, "relay", f"{self.setup.round_trip_ms / 2}ms", *routes]))
+        relay = self.processes.enter_context(subprocess.Popen([TESTS / PROGRAM, "relay", f"{self.setup.round_trip_ms / 2}ms", *routes]))
         self.processes.callback(relay.kill)
         return port
 
@@ -92,9 +86,6 @@ class Cluster:
         listeners = {
             "controller.quorum.voters": ",".join(f"{voter.id}@127.0.0.1:{ports[voter] + 1}" for voter in self.nodes),
             "advertised.listeners": f"BROKER://127.0.0.1:{ports[node]},CONTROLLER://127.0.0.1:{ports[node] + 1}",
-            "controller.listener.names": "CONTROLLER",
-            "inter.broker.listener.name": "BROKER",
-            "listener.security.protocol.map": "BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT",
         }
         if self.broker != "kafka":
             return listeners

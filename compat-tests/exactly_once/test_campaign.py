@@ -1,70 +1,75 @@
-#!/usr/bin/env python3
 """Checks that each acknowledged record is stored once and that every client makes progress, while the cluster is disturbed.
 
 Brokers and clients keep their default settings where they can. The setups run side by side. A seed repeats the events, but not their
 timing. A round that fails leaves its directory, with the data and the logs of all processes.
 """
 
-import argparse
 import math
 import multiprocessing
-import random
 import signal
 import sys
+from collections.abc import Iterator
+from multiprocessing.process import BaseProcess
+
+import pytest
 
 from exactly_once.campaign import Campaign
 from exactly_once.cluster import CLIENTS, PORT_PAIRS, PROGRAM, SETUPS, WORKLOADS
 from exactly_once.events import EVENTS, possible
-from nodes import HERE, run
+from harness.checks import Failure
+from harness.commands import prepare
+from harness.options import chosen
+from harness.ports import free_ports
 
 
-def campaigns() -> list[Campaign]:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--setup", nargs="+", choices=SETUPS, default=list(SETUPS), help="only these setups")
-    parser.add_argument("--kind", nargs="+", choices=EVENTS, default=list(EVENTS), help="only these kinds of events")
-    parser.add_argument("--client", nargs="+", choices=CLIENTS, default=list(CLIENTS), help="only these clients")
-    parser.add_argument("--workload", nargs="+", choices=WORKLOADS, default=list(WORKLOADS), help="only these workloads")
-    parser.add_argument("--events", type=int, default=100, help="the number of events, which the setups share (default: %(default)s)")
-    parser.add_argument("--seconds", type=float, default=math.inf, help="begin no further event after this time")
-    # A group can wait 45 s for the session of a lost member, and a transaction 60 s for its timeout.
-    parser.add_argument("--timeout", type=int, default=150, help="fail after so many seconds without progress (default: %(default)s)")
-    parser.add_argument("--seed", type=int, default=random.randrange(1_000_000))
-    parser.add_argument("--broker", choices=run.BROKERS, default="sordini")
-    parser.add_argument("--trace", action="store_true", help="turn on the clients' debug logs")
-    parser.add_argument("--keep", action="store_true", help="leave the directory of a round that passes too")
-    options = parser.parse_args()
-    setups = [setup for name, setup in SETUPS.items() if name in options.setup and possible(options.kind, setup)]
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    config = metafunc.config
+    setups = [name for name in chosen(config, "--setup", SETUPS) if possible(chosen(config, "--kind", EVENTS), SETUPS[name])]
     if not setups:
-        parser.error("these kinds of events need three nodes")
-    ports = run.free_ports(PORT_PAIRS * len(setups))
-    return [
-        Campaign(setup, ports[at::len(setups)], options.broker, options.client, options.workload, possible(options.kind, setup),
-                 options.seed, math.ceil(options.events / len(setups)), options.seconds, options.timeout, options.trace, options.keep)
-        for at, setup in enumerate(setups)
-    ]
+        raise pytest.UsageError("these kinds of events need three nodes")
+    metafunc.parametrize("setup", setups)
 
 
-def main() -> int:
-    chosen = campaigns()
-    for script in (f"{chosen[0].broker}/broker", PROGRAM):
-        if why := run.prepare(HERE / script):
-            sys.exit(why)
-    # When this process exits, it sends SIGTERM to its daemons and waits for them.
-    processes = [multiprocessing.get_context("fork").Process(target=campaign.run, daemon=True) for campaign in chosen]
-    for process in processes:
-        process.start()
-    for process in processes:
-        process.join()
-    return 1 if any(process.exitcode for process in processes) else 0
+def test_each_record_is_stored_once(campaigns: dict[str, BaseProcess], setup: str) -> None:
+    campaigns[setup].join()
+    if campaigns[setup].exitcode:
+        pytest.fail(f"The campaign on {setup} has failed. Its output has the reason, and the command that repeats it.", pytrace=False)
 
 
-def exit_once(number: int, _frame: object) -> None:
-    """A second signal must not interrupt the code that ends the nodes."""
-    signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGTERM))
-    sys.exit(128 + number)
+@pytest.fixture(scope="module")
+def campaigns(request: pytest.FixtureRequest) -> Iterator[dict[str, BaseProcess]]:
+    """Starts a process for each of the selected setups, so that they run side by side."""
+    config, option = request.config, request.config.option
+    assert option.broker != "both", "the campaign runs on one program"
+    names = [str(item.callspec.params["setup"]) for item in request.session.items
+             if isinstance(item, pytest.Function) and item.function is test_each_record_is_stored_once]
+    prepare(f"harness/{option.broker}/broker", PROGRAM)
+    ports = free_ports(PORT_PAIRS * len(names))
+    processes: dict[str, BaseProcess] = {}
+    try:
+        for at, name in enumerate(names):
+            campaign = Campaign(
+                SETUPS[name], ports[at::len(names)], option.broker, chosen(config, "--client", CLIENTS),
+                chosen(config, "--workload", WORKLOADS), possible(chosen(config, "--kind", EVENTS), SETUPS[name]), option.seed,
+                math.ceil(option.events / len(names)), option.seconds, option.timeout, option.client_logs, option.keep)
+            processes[name] = multiprocessing.get_context("fork").Process(target=play, args=[campaign])
+            processes[name].start()
+        yield processes
+    finally:
+        for process in processes.values():
+            process.terminate()
+            process.join()
 
 
-if __name__ == "__main__":
+def play(campaign: Campaign) -> None:
+    def exit_once(number: int, _frame: object) -> None:
+        """A second signal must not interrupt the code that ends the nodes."""
+        signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGTERM))
+        sys.exit(128 + number)
+
     signal.signal(signal.SIGINT, exit_once)
     signal.signal(signal.SIGTERM, exit_once)
-    sys.exit(main())
+    try:
+        campaign.run()
+    except Failure as failure:
+        sys.exit(f"{campaign.setup.name}: {failure}")

@@ -1,1 +1,1 @@
-"""The tests of compat-tests/image, which run the container image under a real Docker engine."""
+"""The container image under a real Docker engine."""

@@ -10,21 +10,37 @@ import pathlib
 import re
 import subprocess
 import tempfile
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
-from hosts import PATIENCE_S, ROOT, SORDINI, Failure, attempt, holds, run
+import pytest
 
-CACHE = pathlib.Path(os.environ.get("COMPAT_CACHE", "~/.cache/sordini/compat")).expanduser() / "containers"
+import harness
+from harness import PATIENCE_S, ROOT, SORDINI, SYSTEM_PATH, TESTS
+from harness.checks import Ended, holds, wait_for
+from harness.commands import attempt, run
+
+CACHE = harness.CACHE / "containers"
 IMAGE = "sordini"
 RUST_IMAGE = "rust:1-bookworm"
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-BASE_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 CONTROL_GROUP = "sordini-compat"
 
 
-def why_no_engine() -> str:
-    return "Docker's daemon needs root" if os.geteuid() else attempt(*UNSHARE, "true").stderr.strip()
+def skip_without_engine() -> None:
+    if why := "Docker's daemon needs root" if os.geteuid() else attempt(*UNSHARE, "true").stderr.strip():
+        pytest.skip(f"this machine cannot run a Docker engine: {why}")
+
+
+@contextlib.contextmanager
+def namespaces(config: pytest.Config, items: list[pytest.Item]) -> Iterator[list[str]]:
+    skip_without_engine()
+    parts = ["rust"] * config.option.make + ["kafka"] * any(item.name == "test_of_apache_kafka" for item in items)
+    subprocess.run([TESTS / "image/prepare", *parts], check=True)
+    yield UNSHARE
+
+
+# The tests of the image have these marks. The fixture is in conftest.py.
+IN_ENGINE = [pytest.mark.inside.with_args(namespaces), pytest.mark.usefixtures("empty_engine")]
 
 
 @contextlib.contextmanager
@@ -80,7 +96,7 @@ def build_by_make() -> None:
 
 
 def import_base(name: str, image: str, *options: str) -> None:
-    subprocess.run(["docker", "import", "-c", f"ENV PATH={BASE_PATH}", *options, CACHE / f"{name}.tar", image],
+    subprocess.run(["docker", "import", "-c", f"ENV PATH={SYSTEM_PATH}", *options, CACHE / f"{name}.tar", image],
                    check=True, stdout=subprocess.DEVNULL)
     docker("image", "prune", "-f")
 
@@ -120,21 +136,6 @@ class Container:
 
     def peak_mib(self) -> int:
         return int(re.findall(r"VmHWM:\s*(\d+)", self.exec("cat /proc/1/status"))[0]) // 1024
-
-
-class Ended(Failure):
-    """Waiting longer does not help."""
-
-
-def wait_for[T](step: Callable[[], T], timeout_s: float = PATIENCE_S) -> T:
-    deadline = time.monotonic() + timeout_s
-    while True:
-        try:
-            return step()
-        except Failure as failure:
-            if isinstance(failure, Ended) or deadline < time.monotonic():
-                raise
-            time.sleep(0.1)
 
 
 def docker(*arguments: str, input: str = "") -> str:

@@ -5,19 +5,21 @@ import pathlib
 import subprocess
 from functools import partial
 
-from hosts import ROOT, Failure, holds, output, run, same
+import pytest
 
-from .compose import addresses, compose
-from .engine import IMAGE, clean, docker, kcat, wait_for
+from harness.checks import Failure, holds, same, wait_for
+from harness.commands import clone, output
+from image.compose import addresses, compose
+from image.engine import IMAGE, IN_ENGINE, clean, docker, kcat, stub_compiler
+
+pytestmark = IN_ENGINE
 
 
-def clone(directory: str) -> pathlib.Path:
-    run("git", "clone", "--quiet", "--shared", "-c", "core.autocrlf=true", "-c", "core.symlinks=false", str(ROOT), directory)
-    return pathlib.Path(directory)
-
-
-def compose_up() -> None:
+@pytest.mark.short
+def test_compose_up(pytestconfig: pytest.Config) -> None:
     """Each compose file builds the missing image, and starts its brokers. The other services would need a registry."""
+    if not pytestconfig.option.make:
+        stub_compiler()
     kept = f"{IMAGE}:kept"
     docker("tag", IMAGE, kept)
     try:

@@ -4,23 +4,56 @@ import json
 import os
 import pathlib
 import random
-import shutil
 from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from hosts import ROOT, Failure, attempt, holds, run, same
+import pytest
 
-from .engine import IMAGE, Container, docker, kcat, wait_for
+from harness import ROOT
+from harness.checks import Failure, holds, same, wait_for
+from harness.commands import attempt, run
+from image.compose import FILES, addresses, compose, load, make_secrets, stores, up
+from image.engine import IN_ENGINE, Container, docker, kcat
 
-FILES = ROOT / "compat-tests/compose"
+pytestmark = IN_ENGINE
+
+VOLUME = "/var/lib/kafka/data"
 # The address of Docker's default bridge, in the engine's own namespace.
 DOCKER_HOST = "172.17.0.1"
-REPLACED = (IMAGE, "apache/kafka", "confluentinc/cp-kafka", "confluentinc/confluent-local", "bitnami/kafka", "debezium/kafka",
-            "strimzi/kafka", "wurstmeister/kafka")
 
 
-def cluster(file: pathlib.Path, directory: str = "/var/lib/kafka/data", port: int = 19092) -> str:
+def case(file: pathlib.Path, *arguments: object, is_short: bool = False) -> Any:
+    return pytest.param(file, *arguments, id=file.stem, marks=[pytest.mark.short] * is_short)
+
+
+@pytest.mark.parametrize(("file", "data"), [
+    case(ROOT / "docker-compose.yml", VOLUME, is_short=True),
+    case(FILES / "debezium.yml", "/kafka/data/7", is_short=True),
+    case(FILES / "bitnami-plain.yml", "/bitnami/kafka/data"),
+    case(FILES / "strimzi.yml", "/tmp/kafka-logs"),
+    case(FILES / "confluent-local.yml", "/tmp/kraft-combined-logs"),
+])
+def test_single(file: pathlib.Path, data: str) -> None:
+    single(file, data)
+
+
+@pytest.mark.parametrize(("file", "data", "protocol", "mechanism"), [
+    case(FILES / "apache.yml", VOLUME, "SASL_SSL", "PLAIN"),
+    case(FILES / "confluent.yml", VOLUME, "SASL_SSL", "PLAIN"),
+    case(FILES / "bitnami.yml", "/bitnami/kafka/data", "SASL_SSL", "SCRAM-SHA-512"),
+    case(FILES / "wurstmeister.yml", "/kafka/kafka-logs", "SASL_PLAINTEXT", "PLAIN"),
+])
+def test_secured(file: pathlib.Path, data: str, protocol: str, mechanism: str) -> None:
+    secured(file, data, protocol, mechanism)
+
+
+@pytest.mark.parametrize("file", [case(ROOT / "docker-compose.cluster.yml"), case(FILES / "apache-cluster.yml")])
+def test_cluster(file: pathlib.Path) -> None:
+    cluster(file)
+
+
+def cluster(file: pathlib.Path, directory: str = VOLUME, port: int = 19092) -> str:
     """A topic gets three replicas by default, and is read and written after its leader is killed. Returns the brokers' addresses."""
     services = up(file)
     names, servers = list(services), addresses(services)
@@ -39,9 +72,14 @@ def cluster(file: pathlib.Path, directory: str = "/var/lib/kafka/data", port: in
     return servers
 
 
-def recreated_cluster(file: pathlib.Path, directory: str, port: int) -> None:
+@pytest.mark.parametrize(("file", "data", "port"), [
+    case(FILES / "zookeeper-cluster.yml", VOLUME, 19092, is_short=True),
+    case(FILES / "debezium-cluster.yml", "/kafka/data/*", 9092),
+    case(FILES / "debezium-zookeeper.yml", "/kafka/data/*", 9092),
+])
+def test_recreated_cluster(file: pathlib.Path, data: str, port: int) -> None:
     """As `cluster`. New containers then form the same cluster from the brokers' volumes. A ZooKeeper has lost its data by then."""
-    servers = cluster(file, directory, port)
+    servers = cluster(file, data, port)
     compose("down", "--timeout", "2")
     compose("up", "--wait")
     client = partial(kcat, "-t", "orders", servers=servers)
@@ -49,7 +87,7 @@ def recreated_cluster(file: pathlib.Path, directory: str, port: int) -> None:
     client("-P", input="again\n")
     same(client("-C", "-c", "3"), "before\nafter\nagain\n")
     for name in load(file):
-        wait_for(partial(stores, name, directory, "again"))
+        wait_for(partial(stores, name, data, "again"))
 
 
 def single(file: pathlib.Path, directory: str, *settings: str) -> str:
@@ -77,7 +115,7 @@ def secured(file: pathlib.Path, directory: str, protocol: str, mechanism: str) -
     holds(attempt("kcat", "-b", servers, *options, "-t", "orders", "-P", input="refused\n").stderr, "Authentication failed")
 
 
-def mounted_config() -> None:
+def test_mounted_config() -> None:
     """A key store that is mounted in /bitnami/kafka/config is found in /opt/bitnami/kafka/config."""
     make_secrets()
     broker = Container("-v", f"{os.getcwd()}/secrets:/bitnami/kafka/config/certs:ro", "-p", "9092:9092", "-eKAFKA_CFG_LISTENERS=SSL://:9092",
@@ -89,7 +127,8 @@ def mounted_config() -> None:
     same(broker.stop(), 0)
 
 
-def any_order(count: int, first_id: int = 1) -> None:
+@pytest.mark.parametrize(("count", "first_id"), [(50, 1), (5, 0)], ids=["from-1", "from-0"])
+def test_any_order(count: int, first_id: int) -> None:
     """Three brokers and their ZooKeeper start in random orders, without `depends_on`. Each start gives one cluster."""
     def change(number: int, service: dict[str, Any]) -> None:
         service["environment"] |= {"KAFKA_BROKER_ID": str(first_id + number), "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR": "1"}
@@ -106,7 +145,7 @@ def any_order(count: int, first_id: int = 1) -> None:
         compose("down", "--volumes", "--timeout", "0")
 
 
-def hostname_of_docker_host() -> None:
+def test_hostname_of_docker_host() -> None:
     """Brokers on ZooKeeper form a cluster although each has the Docker host's address as its name, and advertises it."""
     def change(number: int, service: dict[str, Any]) -> None:
         port = 9092 + number
@@ -134,77 +173,17 @@ def are_one_cluster(servers: str) -> None:
         holds(kcat("-L", "-m", "1", servers=server), "3 brokers")
 
 
-def missing_jaas_file() -> None:
+@pytest.mark.short
+def test_missing_jaas_file() -> None:
     """Bitnami's variables give the accounts, although KAFKA_OPTS names a file that only that image generates."""
     secured(FILES / "bitnami-jaas.yml", "/bitnami/kafka/data", "SASL_PLAINTEXT", "PLAIN")
     holds(compose("logs"), "kafka_jaas.conf does not exist")
 
 
-def console(file: pathlib.Path) -> None:
+@pytest.mark.parametrize("file", [case(ROOT / "docker-compose.yml"), case(ROOT / "docker-compose.cluster.yml")])
+def test_console(file: pathlib.Path) -> None:
     """Each broker's console is published, and only for this machine."""
     for service in up(file).values():
         (port,) = (port for port in service["ports"] if port["target"] == 9480)
         same(port.get("host_ip"), "127.0.0.1")
         holds(wait_for(partial(run, "curl", "-4sSf", f"http://localhost:{port['published']}/topics")), "Topics")
-
-
-def up(file: pathlib.Path) -> dict[str, Any]:
-    services = load(file)
-    compose("up", "--wait")
-    return services
-
-
-def load(file: pathlib.Path) -> dict[str, Any]:
-    """Writes ./compose.yaml with those services of the file that have a broker's image, and with ours in its place. Returns them.
-
-    The service `zookeeper` stays too, because a new broker waits for it. Strimzi runs it from the broker's image.
-    """
-    project = json.loads(compose("-f", str(file), "--project-directory", ".", "config", "--format", "json"))
-    services = {name: service for name, service in project["services"].items()
-                if name != "zookeeper" and service["image"].split(":")[0] in REPLACED}
-    if not services:
-        raise Failure(f"{file} has no broker")
-    kept = services | ({"zookeeper": zookeeper()} if "zookeeper" in project["services"] else {})
-    for service in services.values():
-        service["image"] = IMAGE
-        service.pop("build", None)
-        service["depends_on"] = {name: how for name, how in service.get("depends_on", {}).items() if name in kept}
-    pathlib.Path("compose.yaml").write_text(json.dumps(project | {"services": kept}))
-    return services
-
-
-def zookeeper() -> dict[str, Any]:
-    """A service that runs ZooKeeper's jars. It has this machine's /usr for Java and its libraries, and no volume."""
-    classpath = run(f"{ROOT}/scripts/zookeeper", "classpath").strip()
-    java = pathlib.Path(shutil.which("java") or "java").resolve()
-    bound = ["/usr", java.parents[1], *pathlib.Path("/etc").glob("java*"), os.path.dirname(classpath)]
-    return {"image": "debian:bookworm-slim", "volumes": [f"{path}:{path}:ro" for path in bound],
-            "command": [str(java), "-XX:TieredStopAtLevel=1", "-Xmx128m", "-Dzookeeper.admin.enableServer=false", "-cp", classpath,
-                        "org.apache.zookeeper.server.ZooKeeperServerMain", "2181", "/tmp/zookeeper"]}
-
-
-def compose(*arguments: str) -> str:
-    return run("docker-compose", "--ansi", "never", "-p", "test", *arguments)
-
-
-def addresses(services: dict[str, Any]) -> str:
-    return ",".join(f"localhost:{service['ports'][0]['published']}" for service in services.values())
-
-
-def stores(service: str, directory: str, value: str) -> None:
-    compose("exec", "-T", service, "sh", "-c", f"grep -q {value} {directory}/orders-*/*.log")
-
-
-def make_secrets() -> None:
-    """The directory that the compose files mount. Its stores are PKCS12 named .jks, as keytool writes them since Java 9."""
-    os.mkdir("secrets")
-    shutil.copy(FILES / "kafka_server_jaas.conf", "secrets")
-    run("sh", "-ec", """
-        cd secrets
-        echo store-secret >credentials
-        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=kafka -addext subjectAltName=DNS:localhost,DNS:kafka \\
-            -keyout kafka.key -out ca.pem
-        openssl pkcs12 -export -in ca.pem -inkey kafka.key -passout file:credentials -out kafka.keystore.jks
-        openssl pkcs12 -export -in ca.pem -nokeys -passout file:credentials -out kafka.truststore.jks
-        chmod -R a+rX .
-    """)

@@ -3,17 +3,20 @@
 import re
 from functools import partial
 
-from hosts import ROOT, holds, run, same
-from transcripts import transcript
+from harness import ROOT
+from harness.checks import holds, same, wait_for
+from harness.commands import run
+from harness.transcripts import transcript
+from image.engine import IN_ENGINE
 
-from .engine import wait_for
+pytestmark = IN_ENGINE
 
 # Compose is a program of its own here, and not a plug-in of the client.
 PRELUDE = f'cd "{ROOT}"; exec 2>&1; docker() {{ shift; docker-compose --ansi never "$@"; }}'
 TIME = re.compile(r"\d{4}-\S+Z \(\d+ s ago\)")
 
 
-def follow_page() -> None:
+def test_the_commands_print_what_the_page_shows() -> None:
     text = (ROOT / "docs/mirroring.md").read_text().split("\n## ")[1]
     prelude = PRELUDE
     steps = transcript(text)

@@ -2,21 +2,26 @@
 
 import pathlib
 
-from hosts import attempt, holds, run, same
+import pytest
 
-from .engine import IMAGE, Container, kcat, read
+from harness.checks import holds, same
+from harness.commands import attempt, run
+from image.engine import IMAGE, IN_ENGINE, Container, kcat, read
+
+pytestmark = IN_ENGINE
 
 LIMIT = ("--memory", "128m", "--memory-swap", "128m", "-p", "9092:9092", "-e", "KAFKA_LOG_CLEANER_BACKOFF_MS=100")
 TOOL = "--bootstrap-server localhost:9092"
 COMPACTION_TIMEOUT_S = 900
 
 
-def defaults() -> None:
+@pytest.mark.short
+def test_defaults() -> None:
     """The defaults follow the limit of the container's control group."""
     holds(Container(*LIMIT).serving().exec("sordini config"), "log.cleaner.dedupe.buffer.size=16777216  (built in)")
 
 
-def many_keys() -> None:
+def test_many_keys() -> None:
     """Six million keys are compacted in several passes, and each stays."""
     count = 6_000_000
     broker = Container(*LIMIT).serving()
@@ -26,7 +31,7 @@ def many_keys() -> None:
     same(run("sh", "-c", "kcat -b localhost:9092 -Xbroker.address.family=v4 -t keys -C -e -q | wc -l"), f"{count + 1}\n")
 
 
-def large_record() -> None:
+def test_large_record() -> None:
     """A record of 950 MB in a small zstd batch is compacted away. With a window that does not fit, such a batch is refused."""
     broker = Container(*LIMIT).serving()
     broker.exec(f"sordini topics {TOOL} --create --topic zeros")
@@ -47,7 +52,7 @@ def large_record() -> None:
     print(f"peak: {broker.peak_mib()} MiB")
 
 
-def full_journals() -> None:
+def test_full_journals() -> None:
     """A start after a power cut replays journals that a node with more memory has filled."""
     broker = Container("-p", "9092:9092", "-v", "data:/var/lib/kafka/data").serving()
     broker.exec(f"sordini topics {TOOL} --create --topic synced --config flush.messages=1")

@@ -3,15 +3,21 @@
 import os
 import pathlib
 
-from hosts import holds, run, same
+import pytest
 
-from .engine import CACHE, IMAGE, Container, docker, kcat, read, write
+from harness.checks import holds, same
+from harness.commands import run
+from image.engine import CACHE, IMAGE, IN_ENGINE, Container, docker, kcat, read, write
+
+pytestmark = IN_ENGINE
 
 HERE = pathlib.Path(__file__).resolve().parent
 PUBLISHED = ("-p", "9092:9092")
 SAMPLE = "/opt/kafka/config/server.properties"
 FORMAT = "kafka-storage format -t $(kafka-storage random-uuid)"
 BITNAMI = "/opt/bitnami/scripts/kafka"
+JAVA = ("java", "-cp", f"{CACHE}/java:{CACHE}/java/*", "PassRecord")
+PYTHON = (f"{CACHE}/python/bin/python", f"{HERE}/clients/pass_record.py")
 
 # Each command starts a broker whose topics get three partitions.
 COMMANDS = {
@@ -48,7 +54,8 @@ DEFAULTS = {
 }
 
 
-def without_variables() -> None:
+@pytest.mark.short
+def test_without_variables() -> None:
     """The host and other containers both write and read, on Docker's default network and on one with names."""
     docker("network", "create", "named")
     for network in ("bridge", "named"):
@@ -65,7 +72,8 @@ def without_variables() -> None:
         same(broker.stop(), 0)
 
 
-def commands() -> None:
+@pytest.mark.short
+def test_commands() -> None:
     """Command lines use the files of the other images, and write into their directories."""
     for name, command in COMMANDS.items():
         broker = Container(*PUBLISHED, "--name", name, command=("bash", "-c", command)).serving()
@@ -74,7 +82,7 @@ def commands() -> None:
         docker("rm", "-fv", broker.id)
 
 
-def defaults() -> None:
+def test_defaults() -> None:
     """The defaults of Debezium's image and of confluent-local fill gaps, and leave other nodes alone."""
     for variables, wanted in DEFAULTS.items():
         broker = Container(*PUBLISHED, *(f"-e{variable}" for variable in variables.split())).serving()
@@ -82,7 +90,7 @@ def defaults() -> None:
         docker("rm", "-fv", broker.id)
 
 
-def removed_zookeeper() -> None:
+def test_removed_zookeeper() -> None:
     """A new broker waits for a ZooKeeper whose service is gone, and says how to start alone. Then its volume serves."""
     options = (*PUBLISHED, "-v", "data:/var/lib/kafka/data")
     for variable in ("ZOOKEEPER_CONNECT", "KAFKA_ZOOKEEPER_CONNECT"):
@@ -94,7 +102,7 @@ def removed_zookeeper() -> None:
     holds(kcat("-L"), "broker 1 at localhost:9092")
 
 
-def debezium_roles() -> None:
+def test_debezium_roles() -> None:
     """A controller and one broker serve the commands of Debezium's image."""
     docker("network", "create", "named")
     for number, role in enumerate(("controller", "broker")):
@@ -108,7 +116,8 @@ def debezium_roles() -> None:
     Container(*client, command=("watch-topic", "-a", "-k", "orders")).wait_for_log("key\tvalue")
 
 
-def init_scripts() -> None:
+@pytest.mark.short
+def test_init_scripts() -> None:
     """Bitnami's scripts for the first start run once."""
     os.mkdir("scripts")
     pathlib.Path("scripts/count.sh").write_text("echo ran >>/bitnami/count\n")
@@ -118,7 +127,8 @@ def init_scripts() -> None:
         broker.stop()
 
 
-def init_container() -> None:
+@pytest.mark.short
+def test_init_container() -> None:
     """An init container waits with `cub` and creates a topic. The health check passes although the advertised address is the host's."""
     docker("network", "create", "named")
     command = "cub kafka-ready -b PLAINTEXT://kafka:9092 1 60 && kafka-topics -bootstrap-server kafka:9092 -create -topic orders"
@@ -132,7 +142,8 @@ def init_container() -> None:
     holds(broker.exec("cub kafka-ready -b :9092 2 1 2>&1; echo $?"), "not ready after 1 seconds\n1\n")
 
 
-def signals() -> None:
+@pytest.mark.short
+def test_signals() -> None:
     """A tool that is process 1 ends on SIGINT and SIGTERM. A consumer still leaves its group first."""
     for signal, code in (("INT", 130), ("TERM", 143)):
         tool = Container(command=("kafka-topics.sh", "--bootstrap-server", "localhost:1", "--list"))
@@ -147,13 +158,16 @@ def signals() -> None:
     holds(consumer.log(), "Processed a total of 1 messages")
 
 
-def telemetry() -> None:
+def test_telemetry() -> None:
     """librdkafka logs nothing without a subscription, and a later subscription reaches it."""
     broker = Container(*PUBLISHED, "-p", "9404:9404").serving()
     same(run(f"{CACHE}/python/bin/python", f"{HERE}/clients/quiet_producer.py", broker.id), "")
 
 
-def testcontainers(*command: str) -> None:
+@pytest.mark.short
+@pytest.mark.parametrize("command", [(*JAVA, "apache"), (*JAVA, "confluent"), PYTHON, (*PYTHON, "kraft"), ("testcontainers-go",)],
+                         ids=["java-apache", "java-confluent", "python", "python-kraft", "go"])
+def test_testcontainers(command: tuple[str, ...]) -> None:
     """A program starts the image by Testcontainers, writes a record and prints what it reads."""
     # Python's module wants a tag like those of Confluent's image for its KRaft mode.
     docker("tag", IMAGE, f"{IMAGE}:7.0.0")

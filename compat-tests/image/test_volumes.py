@@ -1,32 +1,35 @@
 """Volumes that other images have written, or that are not of a Linux file system."""
 
+import contextlib
 import os
 import pathlib
-import subprocess
+import signal
 
-from hosts import ROOT, attempt, holds, run, same
+import pytest
 
-from .engine import IMAGE, Container, docker, kcat, read, wait_for, write
+from harness import ROOT
+from harness.checks import holds, same, wait_for
+from harness.commands import attempt, run
+from harness.nodes import Node, start, stop
+from image.engine import IMAGE, IN_ENGINE, Container, docker, kcat, read, write
+
+pytestmark = IN_ENGINE
 
 PUBLISHED = ("-p", "9092:9092")
 TOPICS = "kafka-topics.sh --bootstrap-server localhost:9092"
 OUTSIDE = "is outside of the mounted volumes"
 
 
-def of_apache_kafka() -> None:
+def test_of_apache_kafka(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
     """A volume that Apache Kafka has written opens for user 1000 without any variable, and `migrate revert` reads it."""
     volume = pathlib.Path("volume").resolve()
     sample = (ROOT / "packaging/docker/server.properties").read_text()
-    pathlib.Path("kafka.properties").write_text(sample.replace("/tmp/kraft-combined-logs", str(volume)))
-    with open("kafka.log", "w") as log:
-        kafka = subprocess.Popen([ROOT / "compat-tests/kafka/broker", "kafka.properties"], stdout=log, stderr=log,
-                                 env=os.environ | {"KAFKA_FORMAT": "--standalone"})
-    try:
-        wait_for(lambda: kcat("-L"))
-        write("orders", "old")
-    finally:
-        kafka.terminate()
-        kafka.wait()
+    kafka = Node(processes, directory, port=9092)
+    kafka.properties.write_text(sample.replace("/tmp/kraft-combined-logs", str(volume)))
+    start([kafka], "kafka", KAFKA_FORMAT="--standalone")
+    wait_for(lambda: kcat("-L"))
+    write("orders", "old")
+    stop([kafka], signal.SIGTERM)
     same({oct(file.stat().st_mode & 0o777) for file in volume.glob("__cluster_metadata-0/*.checkpoint")}, {"0o400"})
     run("chown", "-R", "1000:1000", str(volume))
 
@@ -38,7 +41,7 @@ def of_apache_kafka() -> None:
     docker("run", *mount, IMAGE, "sordini", "migrate", "revert", "/opt/kafka/config/server.properties")
 
 
-def of_zookeeper() -> None:
+def test_of_zookeeper() -> None:
     """A container inherits the anonymous volume of a broker with ZooKeeper, as by `up -d`. It names the ways out, and erases nothing."""
     meta = "/var/lib/kafka/data/meta.properties"
     old = Container(command=("sh", "-c", f"printf 'version=0\\nbroker.id=1\\ncluster.id=5L6g3nShT-eMCtK--X86sw\\n' >{meta}"))
@@ -50,7 +53,8 @@ def of_zookeeper() -> None:
     holds(docker("run", "--volumes-from", old.id, IMAGE, "cat", meta), "version=0")
 
 
-def at_default() -> None:
+@pytest.mark.short
+def test_at_default() -> None:
     """A volume at another image's default directory outlives the container, with and without other variables."""
     for path, variables in (("/tmp/kafka-logs", ("-e", "KAFKA_NODE_ID=1")), ("/tmp/kraft-combined-logs", ()), ("/kafka/data", ())):
         for values in (["first"], ["first", "second"]):
@@ -60,7 +64,8 @@ def at_default() -> None:
             docker("rm", "-fv", broker.id)
 
 
-def with_data_goes_first() -> None:
+@pytest.mark.short
+def test_with_data_goes_first() -> None:
     """Further, empty volumes do not hide the records."""
     broker = Container(*PUBLISHED, "-v", "data:/var/lib/kafka/data").serving()
     write("orders", "first")
@@ -70,7 +75,8 @@ def with_data_goes_first() -> None:
     holds(broker.log(), "/var/lib/kafka/data is used, and not /kafka/kafka-logs /tmp/kafka-logs")
 
 
-def above_anonymous() -> None:
+@pytest.mark.short
+def test_above_anonymous() -> None:
     """A volume at /var/lib/kafka gets the records, although the image's anonymous volume covers its directory `data`."""
     for values in (["first"], ["first", "second"]):
         broker = Container(*PUBLISHED, "-v", "above:/var/lib/kafka").serving()
@@ -90,7 +96,8 @@ def above_anonymous() -> None:
     same(chosen("--volumes-from", old.id), "/var/lib/kafka/data")
 
 
-def missed() -> None:
+@pytest.mark.short
+def test_missed() -> None:
     """The node warns if its logs are in none of the user's volumes, and the warning's advice keeps the records."""
     settings = Container("-v", f"{os.getcwd()}:/etc/kafka/secrets", "-v", f"{ROOT}/LICENSE:/file").serving()
     same(OUTSIDE in settings.log(), False)
@@ -106,7 +113,7 @@ def missed() -> None:
     same((read("orders"), OUTSIDE in broker.log()), (["first"], False))
 
 
-def with_another_id() -> None:
+def test_with_another_id() -> None:
     """A node with data keeps its id and its directory, in spite of Debezium's variables and volume. It can gain a controller's listener."""
     options = (*PUBLISHED, "-v", "data:/var/lib/kafka/data")
     broker = Container(*options).serving()
@@ -118,7 +125,7 @@ def with_another_id() -> None:
         same(read("orders"), ["first"])
 
 
-def folder_of_root() -> None:
+def test_folder_of_root() -> None:
     """Docker creates a missing folder for root. The manual's command gives it to the node."""
     mount = ("-v", f"{os.getcwd()}/data:/kafka/data")
     broker = Container(*mount)
@@ -129,7 +136,8 @@ def folder_of_root() -> None:
     Container(*mount).serving()
 
 
-def of_another_user() -> None:
+@pytest.mark.short
+def test_of_another_user() -> None:
     """wurstmeister/kafka has left two directories that belong to root. The log says which one is used, and what to do."""
     for container in ("1a", "2b"):
         os.makedirs(f"volume/kafka-logs-{container}")
@@ -141,7 +149,7 @@ def of_another_user() -> None:
     Container(*mount, "--user", "0").serving()
 
 
-def ignoring_case() -> None:
+def test_ignoring_case() -> None:
     """On exFAT, a topic whose name differs from another one's only in case is refused."""
     run("sh", "-ec", "truncate -s 1G exfat; mkfs.exfat exfat; mkdir volume; mount -t exfat-fuse -o loop,uid=1000 exfat volume")
     try:

@@ -10,13 +10,20 @@ import os
 import pathlib
 import secrets
 import subprocess
+import sys
+import tempfile
 from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
-from containers import engine
-from containers.engine import CACHE, wait_for
-from hosts import run
+import pytest
+
+from harness import TESTS
+from harness.checks import wait_for
+from harness.commands import run
+from image import engine
+from image.engine import CACHE
+from kubernetes.helm import CHART, VERSION, image_tag, install_helm
 
 Object = dict[str, Any]
 
@@ -37,8 +44,26 @@ SHARED_SETTINGS = ("vm/overcommit_memory", "vm/panic_on_oom", "kernel/panic", "k
 START_TIMEOUT_S = 180
 
 
-def why_no_cluster() -> str:
-    return engine.why_no_engine() or ("" if (CGROUPS / "memory").is_dir() else "the set-up needs control groups of version 1")
+@contextlib.contextmanager
+def namespaces(config: pytest.Config, _items: list[pytest.Item]) -> Iterator[list[str]]:
+    """The tests get new namespaces, and new control groups that they see as the roots. KUBERNETES_HOME has images.tar."""
+    engine.skip_without_engine()
+    if not (CGROUPS / "memory").is_dir():
+        pytest.skip("Kubernetes needs control groups of version 1 here")
+    install_helm()
+    subprocess.run([TESTS / "image/prepare", "kubernetes", "kafka"], check=True)
+    with tempfile.TemporaryDirectory(prefix="compat-") as home:
+        # Between two releases, a packaged chart names another tag than the plain manifest.
+        tags = {VERSION, image_tag(config.option.chart or CHART)}
+        # Docker's daemon leaves firewall rules in its network namespace, so Kubernetes gets another.
+        save = f"from kubernetes.cluster import save_images; save_images({tags!r})"
+        subprocess.run([*engine.UNSHARE, sys.executable, "-c", save], cwd=home, env=os.environ | {"PYTHONPATH": str(TESTS)}, check=True)
+        with control_groups() as groups:
+            join = 'for group in $0; do echo $$ >"$group/cgroup.procs"; done; exec "$@"'
+            yield ["sh", "-ec", join, " ".join(map(str, groups)), *UNSHARE, "env", f"KUBERNETES_HOME={home}"]
+
+
+IN_KUBERNETES = pytest.mark.inside.with_args(namespaces)
 
 
 def save_images(tags: set[str]) -> None:
@@ -51,13 +76,6 @@ def save_images(tags: set[str]) -> None:
         engine.docker("build", "-q", "-t", PAUSE, "-", input='FROM debian:bookworm-slim\nUSER 65535\nENTRYPOINT ["sleep", "infinity"]\n')
         engine.docker("save", "-o", "images.tar", *names, PAUSE)
         engine.docker("rmi", *names, PAUSE)
-
-
-def call_in_namespaces(command: list[str]) -> int:
-    """Runs the command in new namespaces, and in new control groups that it sees as the roots."""
-    with control_groups() as groups:
-        join = 'for group in $0; do echo $$ >"$group/cgroup.procs"; done; exec "$@"'
-        return subprocess.call(["sh", "-ec", join, " ".join(map(str, groups)), *UNSHARE, *command])
 
 
 @contextlib.contextmanager
@@ -84,7 +102,7 @@ def remove(group: pathlib.Path) -> None:
 
 
 def start() -> None:
-    """Starts Kubernetes in the current directory, which has images.tar. The caller is in the namespaces of `call_in_namespaces`."""
+    """Starts Kubernetes in the current directory, which has images.tar. The caller is in the enclosure `namespaces`."""
     home = pathlib.Path.cwd()
     os.environ |= {"PATH": f"{CACHE}/kubernetes/bin:{os.environ['PATH']}:/usr/sbin", "KUBECONFIG": f"{home}/kubeconfig",
                    "KUBECACHEDIR": f"{home}/cache", "HELM_CACHE_HOME": f"{home}/cache", "HELM_CONFIG_HOME": f"{home}/cache"}
@@ -185,8 +203,8 @@ def configure(home: pathlib.Path) -> None:
     (home / "kubeconfig").chmod(0o600)
 
 
-def daemon(*command: str, name: str = "") -> subprocess.Popen[bytes]:
-    with open(f"{name or os.path.basename(command[0])}.log", "w") as log:
+def daemon(*command: str) -> subprocess.Popen[bytes]:
+    with open(f"{os.path.basename(command[0])}.log", "w") as log:
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
 

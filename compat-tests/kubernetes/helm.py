@@ -7,8 +7,9 @@ from collections.abc import Mapping
 
 import yaml
 
-from containers.engine import CACHE
-from hosts import ROOT, output
+from harness import ROOT
+from harness.commands import output
+from image.engine import CACHE
 
 CHART = ROOT / "kubernetes/chart"
 MANIFEST = ROOT / "kubernetes/sordini.yaml"

@@ -8,15 +8,17 @@ import re
 import subprocess
 from collections.abc import Callable, Iterator
 
-from containers.cluster import REPOSITORY, Object, apply
-from containers.engine import CACHE, wait_for
-from containers.helm import HELM, TIMEOUT_S, helm, run_long
-from hosts import ROOT, Failure, holds, run, same
+from harness import TESTS
+from harness.checks import Failure, holds, same, wait_for
+from harness.commands import run
+from image.engine import CACHE
+from kubernetes.cluster import REPOSITORY, Object, apply
+from kubernetes.helm import HELM, TIMEOUT_S, helm, run_long
 
 # All pods share one machine with two cores.
 SMALL = {"cpu": "10m", "memory": "64Mi"}
 ONE_MACHINE: Object = {"image": {"repository": REPOSITORY}, "onePodPerNode": False, "resources": {"requests": SMALL}}
-LEDGER = (f"{CACHE}/python/bin/python", f"{ROOT}/compat-tests/containers/clients/ledger.py")
+LEDGER = (f"{CACHE}/python/bin/python", f"{TESTS}/kubernetes/ledger.py")
 
 
 class Release:

@@ -5,15 +5,18 @@ import pathlib
 import re
 from functools import partial
 
-from containers.engine import wait_for
-from containers.helm import TIMEOUT_S
-from containers.operations import PRODUCER_WAIT_MAX_S
-from containers.release import SMALL, Release, is_ready, refusal, run_printed_steps, run_script
-from containers.secured import issue_certificate, log_in
-from hosts import ROOT, Failure, holds, same
+from harness import ROOT
+from harness.checks import Failure, holds, same, wait_for
+from kubernetes.cluster import IN_KUBERNETES
+from kubernetes.helm import TIMEOUT_S
+from kubernetes.release import SMALL, Release, is_ready, refusal, run_printed_steps, run_script
+from kubernetes.test_operations import PRODUCER_WAIT_MAX_S
+from kubernetes.test_secured import issue_certificate, log_in
+
+pytestmark = IN_KUBERNETES
 
 
-def secured_later(release: Release) -> None:
+def test_secured_later(release: Release) -> None:
     """Accounts are turned on by the printed steps, and off again by a rollback."""
     install_with_records(release)
     release.secret("admin-account", {"username": "admin", "password": "secret"})
@@ -31,7 +34,7 @@ def secured_later(release: Release) -> None:
     release.check_records()
 
 
-def first_sync(release: Release) -> None:
+def test_first_sync(release: Release) -> None:
     """Argo CD runs the hook of upgrades also before the first sync, when neither the release's Secrets nor its ConfigMap exist."""
     release.values |= {"voters": 1, "auth": {"enabled": True}, "tls": {"secretName": "sordini-tls"}}
     release.kubectl("apply", "-f", "-", input=release.template("--show-only=templates/scale-down.yaml"))
@@ -42,7 +45,7 @@ def first_sync(release: Release) -> None:
     release.create_topic()
 
 
-def second_upgrade(release: Release) -> None:
+def test_second_upgrade(release: Release) -> None:
     """An upgrade in the middle of a rollout waits, so no second pod stops."""
     install_with_records(release)
     with release.writing():
@@ -56,7 +59,7 @@ def second_upgrade(release: Release) -> None:
     same(ready - {"sordini-2"}, {"sordini-0", "sordini-1"})
 
 
-def pod_down(release: Release) -> None:
+def test_pod_down(release: Release) -> None:
     """A rollout that is stuck at the last pod can be undone. While another pod is down, only an upgrade that stops none passes."""
     install_with_records(release)
     release.upgrade(resources={"requests": {"cpu": "1000"}})
@@ -74,7 +77,7 @@ def pod_down(release: Release) -> None:
     release.check_records()
 
 
-def rendered(release: Release) -> None:
+def test_rendered(release: Release) -> None:
     """The manual's script for `helm template` installs, and empties a broker before it removes it."""
     def apply(extra_brokers: int) -> None:
         scripts = re.findall(r"```bash\n(.*?)```", (ROOT / "docs/kubernetes.md").read_text(), re.DOTALL)
@@ -95,7 +98,7 @@ def rendered(release: Release) -> None:
     release.check_records()
 
 
-def larger_volumes(release: Release) -> None:
+def test_larger_volumes(release: Release) -> None:
     """The printed steps ask for larger volumes, and no pod restarts. Changes that would leave the volumes behind have no steps."""
     # The last step removes a broker, which a topic with two replicas would prevent.
     install_with_records(release, voters=1, extraBrokers=1, persistence={"size": "1.5Gi"}, config={"default.replication.factor": 1})
@@ -120,7 +123,7 @@ def larger_volumes(release: Release) -> None:
     release.check_records()
 
 
-def refused_rollback(release: Release) -> None:
+def test_refused_rollback(release: Release) -> None:
     """Helm leaves a refused rollback pending, which blocks upgrades until the printed step is taken."""
     release.upgrade(voters=1)
     release.upgrade(extraBrokers=1)
@@ -131,7 +134,7 @@ def refused_rollback(release: Release) -> None:
     release.upgrade()
 
 
-def no_volumes(release: Release) -> None:
+def test_no_volumes(release: Release) -> None:
     """A release without claims, under another name and the user's service account, takes new labels. No message advises to stop it."""
     release.name = "sordini-bus"
     release.kubectl("create", "serviceaccount", "mine")

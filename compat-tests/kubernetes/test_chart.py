@@ -1,4 +1,3 @@
-#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/python-with-yaml" "$0" "$@"'
 """Checks what the Helm chart renders, and what the compose files publish.
 
 It needs neither Kubernetes nor Docker, and takes the binary $SORDINI to read the settings.
@@ -10,16 +9,17 @@ import re
 import shutil
 import sys
 import tempfile
-import time
 from functools import partial
 
+import pytest
 import yaml
 
-from containers.clone import clone
-from containers.cluster import Object
-from containers.helm import CHART, MANIFEST, VERSION, helm, install_helm
-from containers.release import refusal
-from hosts import ROOT, SORDINI, Failure, attempt, holds, run, same
+from harness import ROOT, SORDINI
+from harness.checks import Failure, holds, same
+from harness.commands import attempt, clone, run
+from kubernetes.cluster import Object
+from kubernetes.helm import CHART, MANIFEST, VERSION, helm, install_helm
+from kubernetes.release import refusal
 
 # The oldest version that the chart allows, and the newest that has schemas.
 KUBERNETES_VERSIONS = ("1.28", "1.37")
@@ -48,13 +48,18 @@ VARIANTS: list[Object] = [{}, yaml.safe_load((CHART / "development.yaml").read_t
                            "external": {"type": "NodePort", "allowAnonymous": True}}]
 
 
-def lint() -> None:
+@pytest.fixture(scope="module", autouse=True)
+def installed_helm() -> None:
+    install_helm()
+
+
+def test_lint() -> None:
     for values in VARIANTS:
         helm("lint", "--strict", str(CHART), values=IMAGE | values)
     same(run(str(SORDINI), "--version").split()[1].removesuffix("+dev"), VERSION)
 
 
-def schemas() -> None:
+def test_schemas() -> None:
     """The rendered objects and the manifest fit Kubernetes' schemas. A misspelled field or kind does not."""
 
     def validate(text: str, version: str) -> str:
@@ -72,7 +77,7 @@ def schemas() -> None:
     holds(errors, "PodDisruptionBudgit")
 
 
-def refusals() -> None:
+def test_refusals() -> None:
     cases: list[tuple[Object, str]] = [
         ({"image": {"repository": ""}}, "Set image.repository"),
         ({"voters": 2}, "must be one of 1, 3, 5, 7"),
@@ -99,7 +104,7 @@ def refusals() -> None:
         holds(refusal(partial(render, values)), reason)
 
 
-def settings() -> None:
+def test_settings() -> None:
     """The node reads each value as it was written in the values."""
     config = {"log.retention.bytes": 10_000_000_000, "log.cleaner.min.cleanable.ratio": 0.25, "auto.create.topics.enable": False,
               "log.cleanup.policy": ["compact", "delete"], "sordini.balancer.exclude.topics": r"logs\..*", "min.insync.replicas": 3}
@@ -112,7 +117,7 @@ def settings() -> None:
         holds(shown, line)
 
 
-def numbers() -> None:
+def test_numbers() -> None:
     """Helm reads numbers as floats. Each is written exactly, or refused."""
     for number in (2**63 - 1, 2**53 - 1, -1, 0, str(2**53 + 1)):
         found = properties({"config": {"a": number, "b": [number]}, "tieredStorage": {"enabled": True, "config": {"c": number}}})
@@ -121,7 +126,7 @@ def numbers() -> None:
         holds(refusal(partial(properties, {"config": {"a": number}})), "Put it in quotes")
 
 
-def lists() -> None:
+def test_lists() -> None:
     """A list in `config` keeps the entries that the chart needs."""
     for key, value, wanted in [
         ("super.users", "User:a", "User:a;User:sordini-node;User:admin"),
@@ -136,14 +141,14 @@ def lists() -> None:
         same(properties({"auth": {"enabled": True, "superUsers": ["admin"]}, "config": {key: value}})[key], wanted)
 
 
-def open_by_name() -> None:
+def test_open_by_name() -> None:
     """Prometheus may scrape a node with accounts. The empty authorizer, which lets a node ignore a cluster's ACLs, reaches the node."""
     same(properties({"auth": {"enabled": True}})["sordini.metrics.listener"], "0.0.0.0:9404")
     same("authorizer.class.name" in properties({}), False)
     same(properties({"config": {"authorizer.class.name": ""}})["authorizer.class.name"], "")
 
 
-def pruning() -> None:
+def test_pruning() -> None:
     """The Job may remove all accounts only if the values name none."""
     def variables(auth: Object) -> set[str]:
         objects = render({"extraBrokers": 1, "auth": {"enabled": True} | auth})
@@ -155,7 +160,7 @@ def pruning() -> None:
     same(variables({"prune": False}), set())
 
 
-def dependency() -> None:
+def test_dependency() -> None:
     """A parent chart turns this one on and off, and can have it twice."""
     with tempfile.TemporaryDirectory() as directory:
         parent = pathlib.Path(directory)
@@ -169,7 +174,7 @@ def dependency() -> None:
         same(len({(it["kind"], it["metadata"]["name"]) for it in both}), 2 * len(render({})))
 
 
-def customary_values() -> None:
+def test_customary_values() -> None:
     """The values that most charts have reach every object that they concern."""
     objects = render(EVERYTHING | CUSTOMARY)
     nodes = one("StatefulSet", objects)["spec"]
@@ -185,7 +190,7 @@ def customary_values() -> None:
     same([it["loadBalancerSourceRanges"] for it in balancers], [["203.0.113.0/24"]] * 5)
 
 
-def installed_releases() -> None:
+def test_installed_releases() -> None:
     """The fields that Kubernetes cannot change stay, whatever the labels. `--reuse-values` lacks the defaults that came after 0.3.0."""
     spec = one("StatefulSet", render({"commonLabels": {"cost": "7"}}))["spec"]
     same(spec["selector"], {"matchLabels": {"app.kubernetes.io/name": "sordini", "app.kubernetes.io/instance": "sordini"}})
@@ -198,7 +203,7 @@ def installed_releases() -> None:
     same(render(absent), render({"auth": auth}))
 
 
-def manifest() -> None:
+def test_manifest() -> None:
     """The plain manifest has the chart's names, ports, probes, limits and volumes."""
     def essentials(objects: list[Object]) -> Object:
         spec = one("StatefulSet", objects)["spec"]
@@ -214,7 +219,7 @@ def manifest() -> None:
     same(essentials(list(yaml.safe_load_all(MANIFEST.read_text()))), essentials(render({})))
 
 
-def network_policy() -> None:
+def test_network_policy() -> None:
     """Only nodes reach the controllers, and an empty list admits nobody."""
     def admitted(values: Object) -> dict[int, list[Object]]:
         ports: dict[int, list[Object]] = {}
@@ -231,7 +236,7 @@ def network_policy() -> None:
          {9092: [nodes, jobs, shop], 9093: [nodes], 8081: [shop], 9480: [shop], 9404: [prometheus]})
 
 
-def monitoring() -> None:
+def test_monitoring() -> None:
     """All alert rules are there, valid, and limited to the Service that the ServiceMonitor scrapes."""
     objects = render(EVERYTHING)
     monitor = one("ServiceMonitor", objects)["spec"]
@@ -251,14 +256,14 @@ def monitoring() -> None:
          {path.name: path.read_text().strip() for path in ROOT.glob("grafana/dashboards/*.json")})
 
 
-def copies() -> None:
+def test_copies() -> None:
     """Helm reads no file outside of a chart, so the chart has copies of the rules and the dashboards."""
     for pattern, directory in (("prometheus/*-alerts.yml", CHART / "prometheus"), ("grafana/dashboards/*.json", CHART / "dashboards")):
         if {it.name: it.read_bytes() for it in ROOT.glob(pattern)} != {it.name: it.read_bytes() for it in directory.iterdir()}:
             raise Failure(f"{directory.relative_to(ROOT)} must have copies of {pattern}, and nothing else")
 
 
-def compose_ports() -> None:
+def test_compose_ports() -> None:
     """The project's own compose files publish every port only on loopback."""
     for pattern in ("docker-compose*.yml", "examples/*/*compose*.yml"):
         ports = [(file, port) for file in ROOT.glob(pattern) for service in yaml.safe_load(file.read_text())["services"].values()
@@ -270,7 +275,7 @@ def compose_ports() -> None:
                 raise Failure(f"{file.relative_to(ROOT)} publishes {port}, which must begin with 127.0.0.1")
 
 
-def fresh_clone() -> None:
+def test_fresh_clone() -> None:
     """A clone for Windows has each file as it was committed, and its chart is complete when it is copied elsewhere."""
     with tempfile.TemporaryDirectory() as directory:
         checkout = clone(f"{directory}/clone")
@@ -296,22 +301,3 @@ def properties(values: Object) -> dict[str, str]:
 
 def one(kind: str, objects: list[Object]) -> Object:
     return next(it for it in objects if it["kind"] == kind)
-
-
-def main() -> int:
-    install_helm()
-    failed = False
-    for check in (lint, schemas, refusals, settings, numbers, lists, open_by_name, pruning, dependency, customary_values,
-                  installed_releases, manifest, network_policy, monitoring, copies, compose_ports, fresh_clone):
-        began, outcome = time.monotonic(), "PASS"
-        try:
-            check()
-        except Failure as failure:
-            failed, outcome = True, "FAIL"
-            print(failure)
-        print(f"chart {check.__name__} sordini {outcome} {time.monotonic() - began:.1f}s", flush=True)
-    return 1 if failed else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,23 +1,28 @@
 """The steps of docs/kubernetes-move.md: the chart takes over the volumes of another installation."""
 
+import contextlib
 import copy
-import os
 import pathlib
+import signal
 import subprocess
 
 import yaml
 
-from containers import cluster
-from containers.cluster import Object
-from containers.engine import wait_for
-from containers.helm import MANIFEST, TIMEOUT_S
-from containers.release import SMALL, Release
-from hosts import ROOT, SORDINI, holds, run, same
+from harness import SORDINI
+from harness.checks import holds, same, wait_for
+from harness.commands import run
+from harness.nodes import CLUSTER_ID, JVM, Node, stop
+from kubernetes import cluster
+from kubernetes.cluster import IN_KUBERNETES, Object
+from kubernetes.helm import MANIFEST, TIMEOUT_S
+from kubernetes.release import SMALL, Release
+
+pytestmark = IN_KUBERNETES
 
 USER_1001 = {"runAsUser": 1001, "runAsGroup": 1001, "fsGroup": 1001}
 
 
-def from_manifest(release: Release) -> None:
+def test_from_manifest(release: Release) -> None:
     """The plain manifest runs, with a further broker. The chart replaces its pods one by one, and that broker is removed."""
     objects: list[Object] = list(yaml.safe_load_all(MANIFEST.read_text()))
     pod = objects[-1]["spec"]["template"]["spec"]
@@ -55,14 +60,14 @@ def further_broker(voters: Object) -> Object:
     return brokers
 
 
-def from_bitnami(release: Release) -> None:
+def test_from_bitnami(release: Release) -> None:
     """Apache Kafka writes the volumes with the names, paths and user of Bitnami's chart, and with a dynamic quorum."""
     release.name = "kafka-controller"
     write_with_kafka(release, "kafka-controller-headless", "data", "data", "CONTROLLER", 9093, is_dynamic=True)
     take_over(release, headlessServiceName="kafka-controller-headless", config={"log.dirs": "/var/lib/kafka/data/data"})
 
 
-def from_strimzi(release: Release) -> None:
+def test_from_strimzi(release: Release) -> None:
     """Apache Kafka writes the volumes with the names, paths and user of Strimzi, and with a static quorum."""
     release.name = "my-cluster-pool"
     write_with_kafka(release, "my-cluster-kafka-brokers", "data-0", "kafka-log{index}", "CONTROLPLANE-9090", 9090, is_dynamic=False)
@@ -72,7 +77,7 @@ def from_strimzi(release: Release) -> None:
 def take_over(release: Release, **values: object) -> None:
     release.upgrade(fullnameOverride=release.name, podSecurityContext=USER_1001, **values)
     release.wait_for_pods()
-    same(release.tool("cluster cluster-id").split()[-1], "sordini-compat-testsAA")
+    same(release.tool("cluster cluster-id").split()[-1], CLUSTER_ID)
     with release.writing():
         holds(release.tool("migrate status"), "Every node runs sordini.")
     release.check_records()
@@ -87,19 +92,18 @@ def write_with_kafka(release: Release, service: str, claim: str, log_dir: str, l
     voters = [f"{index}@{host}:{port}" for index, host in enumerate(hosts)]
     initial = ",".join(f"{voter}:{run(str(SORDINI), 'storage', 'random-uuid').strip()}" for voter in voters)
     quorum = f"bootstrap.servers={hosts[0]}:{port},{hosts[1]}:{port}" if is_dynamic else f"voters={','.join(voters)}"
-    os.environ |= {"KAFKA_HEAP": "256m", "KAFKA_JVM": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
-                   "KAFKA_FORMAT": f"--initial-controllers {initial}" if is_dynamic else ""}
+    variables = {"KAFKA_HEAP": "256m", "KAFKA_JVM": JVM, "KAFKA_FORMAT": f"--initial-controllers {initial}" if is_dynamic else ""}
     disks = [cluster.new_disk() for _ in hosts]
-    nodes: list[subprocess.Popen[bytes]] = []
+    processes = contextlib.ExitStack()
+    nodes = [Node(processes, pathlib.Path(release.namespace), index, port=9094, controller_port=port) for index in range(3)]
     try:
         for index, (host, disk) in enumerate(zip(hosts, disks, strict=True)):
-            file = pathlib.Path(f"{release.namespace}-{index}.properties")
-            file.write_text("\n".join([
+            nodes[index].properties.write_text("\n".join([
                 f"node.id={index}", "process.roles=broker,controller", f"controller.quorum.{quorum}",
                 f"listeners=INTERNAL://{host}:9094,{listener}://{host}:{port}", "inter.broker.listener.name=INTERNAL",
                 f"controller.listener.names={listener}", f"listener.security.protocol.map=INTERNAL:PLAINTEXT,{listener}:PLAINTEXT",
                 f"log.dirs={disk}/{log_dir.format(index=index)}", ""]))
-            nodes.append(cluster.daemon(str(ROOT / "compat-tests/kafka/broker"), str(file), name=file.stem))
+            nodes[index].launch("kafka", **variables)
         release.client["bootstrap.servers"] = server = f"{hosts[0]}:9094"
         create = ("topics", "-b", server, "--create", "--if-not-exists", "--topic=orders", "--partitions=6", "--replication-factor=3")
         wait_for(lambda: run(str(SORDINI), *create), TIMEOUT_S)
@@ -107,13 +111,8 @@ def write_with_kafka(release: Release, service: str, claim: str, log_dir: str, l
             release.kcat("-t", "orders", "-C", "-c100")
     finally:
         # Kubernetes stops all pods at once, and kills them after their grace period.
-        for node in nodes:
-            node.terminate()
-        for node in nodes:
-            try:
-                node.wait(30)
-            except subprocess.TimeoutExpired:
-                node.kill()
+        with processes, contextlib.suppress(subprocess.TimeoutExpired):
+            stop(nodes, signal.SIGTERM, 30)
         names.write_text(before)
         release.client = {}
     for index, disk in enumerate(disks):

@@ -5,18 +5,21 @@ import pathlib
 
 import yaml
 
-from containers import cluster
-from containers.cluster import ADDRESS, EXTERNAL_NETWORK
-from containers.engine import wait_for
-from containers.helm import CHART, TIMEOUT_S
-from containers.release import Release, refusal, run_printed_steps
-from hosts import ROOT, Failure, holds, run, same
+from harness import ROOT
+from harness.checks import Failure, holds, same, wait_for
+from harness.commands import run
+from kubernetes import cluster
+from kubernetes.cluster import ADDRESS, EXTERNAL_NETWORK, IN_KUBERNETES
+from kubernetes.helm import CHART, TIMEOUT_S
+from kubernetes.release import Release, refusal, run_printed_steps
+
+pytestmark = IN_KUBERNETES
 
 PRODUCER_WAIT_MAX_S = 2
 S3_PORT = 8333
 
 
-def development(release: Release) -> None:
+def test_development(release: Release) -> None:
     """One node keeps its records through an uninstallation, and becomes three."""
     release.upgrade(**yaml.safe_load((CHART / "development.yaml").read_text()))
     release.wait_for_pods()
@@ -42,7 +45,7 @@ def development(release: Release) -> None:
     holds(refusal(lambda: release.upgrade(voters=1)), "that number is fixed")
 
 
-def rolling_restart(release: Release) -> None:
+def test_rolling_restart(release: Release) -> None:
     """Each pod gets a new address, which DNS gives only after 30 seconds. The producer hardly notices."""
     release.upgrade()
     release.wait_for_pods()
@@ -58,7 +61,7 @@ def rolling_restart(release: Release) -> None:
         raise Failure(f"the producer has waited for {waited} s")
 
 
-def lost_volume(release: Release) -> None:
+def test_lost_volume(release: Release) -> None:
     """A pod with an empty volume is not ready until it has copied the records. No other pod can be evicted meanwhile."""
     release.upgrade()
     release.wait_for_pods()
@@ -88,7 +91,7 @@ def lost_volume(release: Release) -> None:
     release.check_records()
 
 
-def scaling(release: Release) -> None:
+def test_scaling(release: Release) -> None:
     """New brokers get replicas, and lose them before their pods go. If they cannot, nothing changes."""
     def has_share(*ids: int) -> None:
         counts = release.replica_counts()
@@ -131,7 +134,7 @@ def scaling(release: Release) -> None:
     same(release.check_records() < 10, True)
 
 
-def repair(release: Release) -> None:
+def test_repair(release: Release) -> None:
     """An upgrade works while no broker runs."""
     release.upgrade(voters=1, config={"num.partitions": "many"})
     wait_for(lambda: holds(json.dumps(release.get("pod", "sordini-0")["status"]), "Invalid value many"), TIMEOUT_S)
@@ -140,7 +143,7 @@ def repair(release: Release) -> None:
     release.wait_for_pods()
 
 
-def load_balancers(release: Release) -> None:
+def test_load_balancers(release: Release) -> None:
     """Each pod waits for the address of its load balancer, and advertises it with its zone. The test assigns the addresses."""
     run("kubectl", "label", "--overwrite", "node/node", "topology.kubernetes.io/zone=east-1")
     release.upgrade(external={"type": "LoadBalancer", "allowAnonymous": True}, rack={"enabled": True})
@@ -159,7 +162,7 @@ def load_balancers(release: Release) -> None:
     release.check_records()
 
 
-def tiered_storage(release: Release) -> None:
+def test_tiered_storage(release: Release) -> None:
     """Records go to an S3 server with the keys of a Secret, leave the disk, and are read back."""
     log = pathlib.Path("seaweedfs.log")
     server = cluster.daemon(str(ROOT / "scripts/seaweedfs"), "run", "s3", str(S3_PORT))

@@ -5,11 +5,13 @@ import json
 import pathlib
 from functools import partial
 
-from containers.cluster import ADDRESS
-from containers.engine import wait_for
-from containers.helm import TIMEOUT_S
-from containers.release import Release, refusal
-from hosts import holds, run, same
+from harness.checks import holds, same, wait_for
+from harness.commands import run
+from kubernetes.cluster import ADDRESS, IN_KUBERNETES
+from kubernetes.helm import TIMEOUT_S
+from kubernetes.release import Release, refusal
+
+pytestmark = IN_KUBERNETES
 
 # With the characters that mean something to a shell, a properties file or a list of configs.
 PASSWORD = "a$(b) \\c\",[d]='é'"
@@ -17,7 +19,7 @@ ACLS = "# The shop\r\n--producer --topic orders \r\n\r\n--consumer --topic order
 SHOP = {"username": "shop", "password": "secret", "acls": ACLS}
 
 
-def accounts(release: Release) -> None:
+def test_accounts(release: Release) -> None:
     """TLS, accounts and ACLs hold for a client outside, the schema registry and the console. An upgrade changes no password."""
     authority = issue_certificate(release, "first")
     release.secret("shop-account", {"username": "shop", "password": PASSWORD, "acls": ACLS})
@@ -61,7 +63,7 @@ def accounts(release: Release) -> None:
     holds(refusal(lambda: release.upgrade(tls={})), "delete statefulset sordini")
 
 
-def removed_account(release: Release) -> None:
+def test_removed_account(release: Release) -> None:
     """An account or an ACL that leaves the values is removed, also the last one. An account that a tool has made stays."""
     install_with_account(release, {"acls": f"{ACLS}--producer --topic wages\n"})
     release.tool("configs --alter --entity-type users --entity-name guest --add-config SCRAM-SHA-512=[password=secret]")
@@ -80,7 +82,7 @@ def removed_account(release: Release) -> None:
     holds(refusal(lambda: release.kcat("-t", "wages", "-P", input="a\n")), "authorization failed")
 
 
-def account_secrets(release: Release) -> None:
+def test_account_secrets(release: Release) -> None:
     """A name may end with CRLF. An empty password fails the upgrade, and the old one stays."""
     install_with_account(release, {"username": "shop\r\n"})
     release.secret("shop-account", SHOP | {"password": ""})
@@ -88,7 +90,7 @@ def account_secrets(release: Release) -> None:
     release.kcat("-t", "orders", "-P", input="a\n")
 
 
-def acl_lines(release: Release) -> None:
+def test_acl_lines(release: Release) -> None:
     """A comment grants nothing, and no word of a line is dropped. A wrong line fails the upgrade before anything is changed."""
     install_with_account(release, {"acls": "--producer --topic orders  # --topic wages\n"})
     holds(refusal(lambda: release.kcat("-t", "wages", "-P", input="a\n")), "authorization failed")
@@ -114,7 +116,7 @@ def log_in(release: Release, user: str, password: str) -> None:
                       "sasl.password": password}
 
 
-def expired_authority(release: Release) -> None:
+def test_expired_authority(release: Release) -> None:
     """A node restarts with an expired certificate, and joins when the Secret is renewed by another authority."""
     authority = issue_certificate(release, "first")
     release.upgrade(tls={"secretName": "sordini-tls"})

@@ -1,73 +1,44 @@
-"""Hosts for the test `pages`, made of Linux namespaces.
+"""Hosts for the tests of pages, made of Linux namespaces.
 
 Each test runs in a network of its own, which has no way out. It can therefore use fixed ports and names. A host sees the machine's
 programs read-only and writes only to temporary directories. All processes of a test end with the test.
 """
 
+import contextlib
 import json
 import os
 import pathlib
 import shutil
 import subprocess
-import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator
 
-ROOT = pathlib.Path(__file__).resolve().parent.parent
-TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-SORDINI = pathlib.Path(os.environ.get("SORDINI", TARGET / "release/sordini")).resolve()
-PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-PATIENCE_S = 60
+import pytest
+
+from harness import PATIENCE_S, SORDINI, SYSTEM_PATH
+from harness.checks import Failure
+from harness.commands import attempt, output, run
 
 UNSHARE = ["unshare", "--map-root-user", "--net", "--mount", "--pid", "--kill-child", "--mount-proc"]
 BWRAP = ["bwrap", "--unshare-user", "--uid", "1000", "--gid", "1000", "--cap-drop", "ALL", "--unshare-uts", "--unshare-pid", "--as-pid-1"]
 
 
-class Failure(Exception):
-    """What a person has to look at."""
+def own_network(*programs: str, with_hosts: bool = True) -> list[pytest.MarkDecorator]:
+    """The marks of tests that each get their own namespaces. Tests that make no `Host` need neither bubblewrap nor a bridge."""
+    @contextlib.contextmanager
+    def enclosure(_config: pytest.Config, _items: list[pytest.Item]) -> Iterator[list[str]]:
+        needed = (str(SORDINI), "ip", *["bwrap"] * with_hosts, *programs)
+        if missing := [name for name in needed if not shutil.which(name, path=SYSTEM_PATH)]:
+            pytest.fail(f"missing: {' '.join(missing)}. See compat-tests/README.md", pytrace=False)
+        words = ["env", "-i", f"PATH={SYSTEM_PATH}", f"SORDINI={SORDINI}", *UNSHARE]
+        script = 'ip link add name switch type bridge && ip link add name port type veth && "$@" --ro-bind / / --proc /proc --dev /dev true'
+        tried = attempt(*words, "sh", "-c", script if with_hosts else "ip link set lo up", "sh", *BWRAP)
+        if tried.returncode:
+            pytest.skip(f"this machine does not allow the namespaces: {tried.stderr.strip()}")
+        yield words
 
-
-def main(tests: Mapping[str, Callable[[], object]], programs: Iterable[str], with_hosts: bool = True) -> None:
-    """Runs the tests that the command line names, or all. Each starts in an empty directory, whose logs are shown if it fails.
-
-    Tests that make no `Host` need neither bubblewrap nor a bridge.
-    """
-    if sys.argv[1:2] == ["--inside"]:
-        try:
-            tests[sys.argv[2]]()
-        except (Failure, subprocess.TimeoutExpired) as failure:
-            sys.exit(str(failure))
-        return
-    names = sys.argv[1:] or list(tests)
-    if not set(names) <= set(tests):
-        sys.exit(f"the tests are: {' '.join(tests)}")
-    os.environ["PATH"] = PATH
-    if missing := [name for name in (str(SORDINI), "ip", *(["bwrap"] if with_hosts else []), *programs) if not shutil.which(name)]:
-        sys.exit(f"missing: {' '.join(missing)}. See compat-tests/README.md")
-    if why := why_no_namespaces(with_hosts):
-        print(f"SKIPPED, because this machine does not allow the namespaces: {why}")
-        return
-    failed = [name for name in names if not passes(name)]
-    sys.exit(1 if failed else 0)
-
-
-def why_no_namespaces(with_hosts: bool = True) -> str:
-    script = 'ip link add name switch type bridge && ip link add name port type veth && "$@" --ro-bind / / --proc /proc --dev /dev true'
-    tried = attempt(*UNSHARE, "sh", "-c", script if with_hosts else "ip link set lo up", "sh", *BWRAP)
-    return (tried.stderr.strip() or "no reason is given") if tried.returncode else ""
-
-
-def passes(name: str) -> bool:
-    began = time.monotonic()
-    with tempfile.TemporaryDirectory(prefix="compat-") as directory:
-        command = [*UNSHARE, sys.executable, os.path.abspath(sys.argv[0]), "--inside", name]
-        failed = subprocess.call(command, cwd=directory, env={"PATH": PATH, "SORDINI": str(SORDINI)})
-        if failed:
-            for log in sorted(pathlib.Path(directory).glob("*.log")):
-                print(f"# {log.name}", *log.read_text().splitlines()[-20:], sep="\n")
-    print(f"{name} {'FAIL' if failed else 'PASS'} {time.monotonic() - began:.1f}s", flush=True)
-    return not failed
+    return [pytest.mark.inside.with_args(enclosure, alone=True), pytest.mark.usefixtures("shown_logs")]
 
 
 def network(names: Iterable[str]) -> list[Host]:
@@ -89,7 +60,7 @@ class Host:
 
     def __init__(self, name: str, number: int) -> None:
         self.name, self.address = name, f"192.0.2.{number}"
-        self.environment = {"PATH": PATH, "HOSTNAME": name}
+        self.environment = {"PATH": SYSTEM_PATH, "HOSTNAME": name}
         self.log = pathlib.Path(f"{name}.log")
         self.mounts: dict[str, list[str]] = {}
         self.enter = ["nsenter", f"--net=/run/netns/{name}"]
@@ -146,28 +117,3 @@ class Host:
         """Sends the main program a signal, and returns its exit code."""
         os.kill(self.pid, how)
         return self.process.wait(PATIENCE_S)
-
-
-def run(*command: str, input: str = "") -> str:
-    """The output of a command that must succeed."""
-    return output(command, attempt(*command, input=input))
-
-
-def attempt(*command: str, input: str = "") -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command, input=input, text=True, capture_output=True, timeout=PATIENCE_S, check=False)
-
-
-def output(command: Iterable[str], done: subprocess.CompletedProcess[str]) -> str:
-    if done.returncode:
-        raise Failure(f"{' '.join(map(str, command))}\nended with {done.returncode}:\n{done.stdout}{done.stderr}")
-    return done.stdout
-
-
-def same[T](got: T, wanted: T) -> None:
-    if got != wanted:
-        raise Failure(f"got {got!r}, wanted {wanted!r}")
-
-
-def holds[Text: (bytes, str)](text: Text, part: Text) -> None:
-    if part not in text:
-        raise Failure(f"no {part!r} in {text!r}")

@@ -1,23 +1,22 @@
-#!/usr/bin/env python3
-"""Runs every program of examples/ by its command, in a copy without installed clients, and checks its output. It needs a new cluster:
+"""Runs every program of examples/ by its command, in a copy without installed clients, and checks its output."""
 
-    sordini sandbox --nodes 3 --topic orders:3 --topic invoices:3 -- compat-tests/examples
-
-SORDINI names the binary whose tools write and read the topics. By default it is the one on the PATH.
-"""
-
+import contextlib
 import os
 import pathlib
 import re
 import shutil
 import signal
 import subprocess
-import sys
-import tempfile
 from collections import Counter
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-EXAMPLES = pathlib.Path(__file__).resolve().parent.parent / "examples"
+import pytest
+
+from harness import ROOT, SORDINI
+from harness.checks import Failure, say
+
+EXAMPLES = ROOT / "examples"
 LANGUAGES = ("java", "python", "go", "node")
 ORDERS = [f"customer-{number}: order {number} from {language}" for language in LANGUAGES for number in range(10)]
 # So many that the pipeline is still at work when it is killed.
@@ -27,17 +26,20 @@ MAKE = ("make", "--silent", "--no-print-directory")
 TIMEOUT_S = 300
 
 
-def main() -> None:
-    if "KAFKA_BOOTSTRAP_SERVERS" not in os.environ:
-        sys.exit(__doc__)
-    with tempfile.TemporaryDirectory() as copy:
-        shutil.copytree(EXAMPLES, copy, dirs_exist_ok=True, ignore=shutil.ignore_patterns("target", ".venv", "node_modules"))
-        os.chdir(copy)
-        producers()
-        consumers("prints the orders of all producers", ORDERS)
-        consumers("has committed its offsets", [])
-        pipeline()
-        check("java-failover writes after it has killed the leader", run(*MAKE, "java-failover"), ["wrote the offsets 0 and 1"])
+@contextlib.contextmanager
+def sandbox(_config: pytest.Config, _items: list[pytest.Item]) -> Iterator[list[str]]:
+    yield [str(SORDINI), "sandbox", "--nodes", "3", "--topic", "orders:3", "--topic", "invoices:3", "--"]
+
+
+@pytest.mark.inside.with_args(sandbox)
+def test_examples(directory: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    shutil.copytree(EXAMPLES, directory, dirs_exist_ok=True, ignore=shutil.ignore_patterns("target", ".venv", "node_modules"))
+    monkeypatch.chdir(directory)
+    producers()
+    consumers("prints the orders of all producers", ORDERS)
+    consumers("has committed its offsets", [])
+    pipeline()
+    check("java-failover writes after it has killed the leader", run(*MAKE, "java-failover"), ["wrote the offsets 0 and 1"])
 
 
 def producers() -> None:
@@ -73,8 +75,8 @@ def read(topic: str, *options: str) -> list[str]:
 
 
 def tool(*arguments: str, text: str = "") -> list[str]:
-    binary, servers = os.environ.get("SORDINI", "sordini"), os.environ["KAFKA_BOOTSTRAP_SERVERS"]
-    return run(binary, *arguments, "--bootstrap-server", servers, "--property", "key.separator=: ", text=text)
+    servers = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
+    return run(str(SORDINI), *arguments, "--bootstrap-server", servers, "--property", "key.separator=: ", text=text)
 
 
 def run(*command: str, text: str = "") -> list[str]:
@@ -85,9 +87,5 @@ def check(claim: str, lines: list[str], expected: list[str]) -> None:
     """Ignores the order of the lines, because partitions are read in any order."""
     missing, surplus = Counter(expected) - Counter(lines), Counter(lines) - Counter(expected)
     if missing or surplus:
-        sys.exit(f"FAIL {claim}\n{missing.total()} missing: {list(missing)[:5]}\n{surplus.total()} too many: {list(surplus)[:5]}")
-    print(f"PASS {claim}", flush=True)
-
-
-if __name__ == "__main__":
-    main()
+        raise Failure(f"{claim}\n{missing.total()} missing: {list(missing)[:5]}\n{surplus.total()} too many: {list(surplus)[:5]}")
+    say(claim)

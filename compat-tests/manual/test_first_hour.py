@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Types the commands of docs/first-hour.md into one shell, and compares what they print with the page.
 
 The shell has a network and process ids of its own, so the default ports are free, and all its processes end with the test.
@@ -11,9 +10,12 @@ import subprocess
 import urllib.request
 from functools import partial
 
-from containers.engine import wait_for
-from hosts import PATH, ROOT, SORDINI, Failure, holds, ip, main, same
-from transcripts import transcript
+from harness import ROOT, SORDINI, SYSTEM_PATH
+from harness.checks import Failure, holds, same, wait_for
+from harness.transcripts import transcript
+from manual.hosts import ip, own_network
+
+pytestmark = own_network(with_hosts=False)
 
 GROUPS_PAGE = "http://localhost:9480/groups"
 # These commands change nothing, and show a state that takes a moment to come about. A reader would repeat them too.
@@ -25,7 +27,7 @@ RETRY = re.compile(r"^Trying again: .*\n", re.MULTILINE)
 ISR = re.compile(r"(?<=Isr: )\S+")
 
 
-def follow_page() -> None:
+def test_the_commands_print_what_the_page_shows() -> None:
     ip("link set lo up")
     shell = Shell()
     sections = re.findall(r"^## \d\. .*?(?=^## )", (ROOT / "docs/first-hour.md").read_text(), re.MULTILINE | re.DOTALL)
@@ -57,7 +59,7 @@ class Shell:
         self.log = pathlib.Path("shell.log")
         with self.log.open("a") as log:
             self.process = subprocess.Popen(["bash"], stdin=subprocess.PIPE, stdout=log, stderr=log, text=True,
-                                            env={"PATH": f"{programs}:{PATH}", "TMPDIR": str(pathlib.Path.cwd())})
+                                            env={"PATH": f"{programs}:{SYSTEM_PATH}", "TMPDIR": str(pathlib.Path.cwd())})
         self.position = 0
 
     def run(self, command: str) -> str:
@@ -94,7 +96,3 @@ def masked(text: str) -> str:
     """The text without what differs between runs, which includes the widths of columns and the order within the ISR."""
     lines = "\n".join(" ".join(line.split()) for line in text.strip().splitlines())
     return VARIES.sub("*", ISR.sub(lambda isr: ",".join(sorted(isr[0].split(","))), lines))
-
-
-if __name__ == "__main__":
-    main({"first-hour": follow_page}, [], with_hosts=False)

@@ -1,17 +1,17 @@
-#!/usr/bin/env python3
-"""Follows pages of docs/ as a reader does. The commands and files are taken from the pages themselves.
-
-    pages [security] [cluster] [queues] [tiered] [registry]
-"""
+"""Follows pages of docs/ as a reader does. The commands and files are taken from the pages themselves."""
 
 import re
 import signal
 import subprocess
 
-from hosts import PATIENCE_S, ROOT, SORDINI, holds, main, network, same
+from harness import PATIENCE_S, ROOT, SORDINI
+from harness.checks import holds, same
+from manual.hosts import network, own_network
+
+pytestmark = own_network("openssl")
 
 
-def security():
+def test_security():
     """The ten commands, in one shell and without a pause, end with alice reading her record."""
     text = page("security")
     (host,) = machines("broker")
@@ -25,7 +25,7 @@ def security():
     same((directory / "read").read_text(), "hello\n")
 
 
-def cluster():
+def test_cluster():
     """Three copies of the file make a cluster, whose topics have three replicas and survive a node."""
     text = page("cluster")
     first_lines, rest = re.search(r"```properties\n(.*?\n.*?\n)(.*?)```", section(text, "Start"), re.DOTALL).groups()
@@ -47,7 +47,7 @@ def cluster():
     same(tool(first, "consume --topic orders --from-beginning --max-messages 1"), "hello\n")
 
 
-def queues():
+def test_queues():
     """Every command of the page succeeds, and the consumer gets a record."""
     (host,) = machines("broker")
     host.start("sh", "-c", "cd /tmp && exec sordini")
@@ -68,7 +68,7 @@ def queues():
     holds(" ".join(printed.split()), "GROUP TOPIC PARTITION START-OFFSET LAG workers jobs 0")
 
 
-def tiered():
+def test_tiered():
     """The records of the quick start leave the disk, and are read from the directory. The binary needs the feature `tiered`."""
     text = section(page("tiered-storage"), "Quick start")
     (host,) = machines("broker")
@@ -89,7 +89,7 @@ def tiered():
     same(run(consume), "1\n2\n3\n")
 
 
-def registry():
+def test_registry():
     """The quick start writes and reads an Avro record, and a record without a schema is refused."""
     text = section(page("schema-registry"), "Quick start")
     (host,) = machines("broker")
@@ -126,7 +126,3 @@ def machines(*names):
 
 def tool(host, arguments, input=""):
     return host.run("sordini", *arguments.split(), "--bootstrap-server", "localhost:9092", input=input)
-
-
-if __name__ == "__main__":
-    main({"security": security, "cluster": cluster, "queues": queues, "tiered": tiered, "registry": registry}, ["openssl"])

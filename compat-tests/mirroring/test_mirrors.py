@@ -1,14 +1,8 @@
-#!/usr/bin/env python3
-"""Mirrors with real clients, and with Apache Kafka as the source.
+"""Mirrors with real clients, and with Apache Kafka as the source. A cluster is one node, unless a test adds brokers."""
 
-A cluster is one node, unless a part adds brokers. A part that fails leaves its directory, with the logs of all processes.
-"""
-
-import argparse
 import collections
 import concurrent.futures
 import contextlib
-import functools
 import itertools
 import json
 import os
@@ -16,29 +10,31 @@ import pathlib
 import shutil
 import signal
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from exactly_once.cluster import CLIENTS, KAFKA_ALONE, PROGRAM
-from nodes import HERE, JVM, Node, Part, passes, require_clean_logs, run, say, sordini, write_properties
+import pytest
+
+from exactly_once.cluster import CLIENTS, PROGRAM
+from harness import CACHE, ROOT, TESTS
+from harness.checks import Failure, check, say
+from harness.commands import prepare, sordini
+from harness.nodes import JVM, KAFKA_ALONE, Node, require_clean_logs, start, voters, write_properties
+from harness.ports import free_ports
 
 PARTITION_COUNT = 4
 SETTINGS = KAFKA_ALONE | {
-    "inter.broker.listener.name": "BROKER",
-    "listener.security.protocol.map": "BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT",
     "num.partitions": str(PARTITION_COUNT),
     "offsets.topic.num.partitions": "3",
     "transaction.state.log.num.partitions": "3",
     "group.initial.rebalance.delay.ms": "0",
 }
-ZOOKEEPER = HERE.parent / "scripts/zookeeper"
-# Apache Kafka logs the first with ZooKeeper, and the second without.
-STARTED = ("] started (kafka.server.", "Kafka Server started")
+WITHOUT_KRAFT = dict.fromkeys(("node.id", "process.roles", "controller.listener.names", "advertised.listeners"))
+ZOOKEEPER = ROOT / "scripts/zookeeper"
 # A JVM can need this long for its start on a busy machine.
-PATIENCE_S = 180
+TIMEOUT_S = 180
 
 
 class Site:
@@ -47,44 +43,42 @@ class Site:
     def __init__(self, processes: contextlib.ExitStack, directory: pathlib.Path, name: str, release: str | None = None) -> None:
         """`release` is that of Apache Kafka, which runs with ZooKeeper before 4.0. Without one the node is sordini."""
         self.processes, self.release = processes, release
-        (directory / name).mkdir()
-        port, zookeeper_port = run.free_ports(2)
-        self.node = Node(directory / name, 1, "broker,controller", port)
+        prepare("clients/kcat/client")
+        if release:
+            prepare("harness/kafka/broker", KAFKA_RELEASE=release)
+        port, zookeeper_port = free_ports(2)
+        self.node = Node(processes, directory / name, port=port)
         self.address = self.node.broker_address
         if release and release < "4":
+            subprocess.run([ZOOKEEPER, "install"], check=True)
             self.spawn("zookeeper", [ZOOKEEPER, "run", self.node.directory / "zookeeper", str(zookeeper_port)])
-            write_properties(self.node.properties, SETTINGS | {
-                "broker.id": "1", "listeners": f"BROKER://{self.address}", "log.dirs": str(self.node.metadata.parent),
-                "zookeeper.connect": f"127.0.0.1:{zookeeper_port}", "zookeeper.connection.timeout.ms": str(PATIENCE_S * 1000)})
+            self.node.configure(SETTINGS | WITHOUT_KRAFT | {
+                "broker.id": "1", "listeners": f"BROKER://{self.address}",
+                "zookeeper.connect": f"127.0.0.1:{zookeeper_port}", "zookeeper.connection.timeout.ms": str(TIMEOUT_S * 1000)})
         else:
             self.configure(self.node)
-        processes.callback(self.kill)
         self.start(self.node)
 
     def configure(self, node: Node) -> None:
-        node.configure(SETTINGS | {
-            "controller.quorum.voters": f"1@{self.node.controller_address}", "controller.listener.names": "CONTROLLER"})
+        node.configure(SETTINGS | voters([self.node]))
 
     def add_broker(self, node_id: int) -> Node:
-        node = Node(self.node.directory.parent, node_id, "broker", run.free_ports(1)[0])
+        node = Node(self.processes, self.node.directory.parent, node_id, "broker")
         self.configure(node)
-        self.processes.callback(node.stop, signal.SIGKILL)
         self.start(node)
         return node
 
     def start(self, node: Node) -> None:
         if self.release:
-            node.start("kafka", {"KAFKA_RELEASE": self.release, "KAFKA_HEAP": "512M", "KAFKA_JVM": JVM})
-            node.until("Apache Kafka has started", lambda: any(map(node.has_logged, STARTED)), PATIENCE_S)
+            start([node], "kafka", Node.has_started, KAFKA_RELEASE=self.release, KAFKA_HEAP="512M", KAFKA_JVM=JVM)
         else:
-            node.start("sordini", {})
-            node.until("sordini listens", node.listens, PATIENCE_S)
+            start([node], "sordini")
 
     def kill(self) -> None:
         self.node.stop(signal.SIGKILL)
 
     def spawn(self, name: str, command: list[Any], **options: Any) -> subprocess.Popen[str]:
-        """Starts a process that ends with the part. Its errors go to a log, and so does its output unless `options` redirect that."""
+        """Starts a process that ends with the test. Its errors go to a log, and so does its output unless `options` redirect that."""
         with (self.node.directory / f"{name}.log").open("a") as log:
             defaults: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log, "cwd": self.node.directory}
             process = self.processes.enter_context(subprocess.Popen(command, text=True, **(defaults | options)))
@@ -95,7 +89,7 @@ class Site:
         return self.spawn("producer", ["kcat", "-b", self.address, "-P", "-t", topic, "-X", setting], stdin=subprocess.PIPE)
 
     def until(self, what: str, holds: Callable[[], bool]) -> None:
-        self.node.until(what, holds, PATIENCE_S)
+        self.node.until(what, holds, TIMEOUT_S)
 
     def tool(self, name: str, *arguments: object) -> str:
         return sordini(name, "--bootstrap-server", self.address, "--wait", *arguments)
@@ -110,9 +104,9 @@ class Site:
 
     def kcat(self, *arguments: str, lines: str = "") -> list[str]:
         command = ["kcat", "-b", self.address, "-q", *arguments]
-        done = subprocess.run(command, input=lines, text=True, capture_output=True, check=False, timeout=PATIENCE_S)
+        done = subprocess.run(command, input=lines, text=True, capture_output=True, check=False, timeout=TIMEOUT_S)
         if done.returncode:
-            raise run.Failure(f"{' '.join(command)}: {done.stderr}")
+            raise Failure(f"{' '.join(command)}: {done.stderr}")
         return done.stdout.splitlines()
 
     def write(self, topic: str, values: Iterable[object], *options: str) -> None:
@@ -137,10 +131,10 @@ class Site:
 
     def await_recovery_point(self) -> None:
         """Returns when the copy has everything that the source has now."""
-        now_ms, deadline = time.time() * 1000, time.monotonic() + PATIENCE_S
+        now_ms, deadline = time.time() * 1000, time.monotonic() + TIMEOUT_S
         while ((mirror := self.describe())["recovery_point_ms"] or 0) < now_ms:
             if deadline < time.monotonic():
-                raise run.Failure(f"the recovery point stands still: {mirror['held_back_by']}")
+                raise Failure(f"the recovery point stands still: {mirror['held_back_by']}")
             time.sleep(0.2)
 
     def await_end_offset(self, topic: str, offset: int) -> None:
@@ -158,8 +152,8 @@ class Client:
         self.reports: list[list[str]] = []
         workload = "acks-all" if name == "kafka-go" else "offsets"
         self.process = site.spawn(
-            name, [HERE / PROGRAM, name, f"{workload} {name}-writer 200"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=1,
-            env=os.environ | {"BOOTSTRAP": site.address, "REPLICAS": "1", "TRACE": "", "COMPAT_CACHE": str(run.CACHE)})
+            name, [TESTS / PROGRAM, name, f"{workload} {name}-writer 200"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=1,
+            env=os.environ | {"BOOTSTRAP": site.address, "REPLICAS": "1", "TRACE": "", "COMPAT_CACHE": str(CACHE)})
         self.listener = threading.Thread(target=self.listen, daemon=True)
         self.listener.start()
 
@@ -178,7 +172,7 @@ class Client:
     def until(self, what: str, holds: Callable[[], bool]) -> None:
         self.site.until(f"{self.name} {what}", lambda: holds() or not self.listener.is_alive())
         if not holds():
-            raise run.Failure(f"{self.name} has exited: {self.reported('fatal')}")
+            raise Failure(f"{self.name} has exited: {self.reported('fatal')}")
 
     def await_record(self, value: str) -> None:
         self.until(f"reads {value}", lambda: any(words[1:] == [value] for words in self.reported("read")))
@@ -199,10 +193,11 @@ class Client:
         require_equal(f"{self.name} has a group that gets nothing else", self.consumed() - stored, set())
 
     def consumed(self) -> set[str]:
-        return {f"{index} {offset}" for _, index, start, end in self.reported("consumed") for offset in range(int(start), int(end))}
+        return {f"{index} {offset}" for _, index, first, end in self.reported("consumed") for offset in range(int(first), int(end))}
 
 
-def eight_clients(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+def test_eight_clients(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+    prepare(PROGRAM)
     source, copy = Site(processes, directory, "source"), Site(processes, directory, "copy")
     # The clients' command `read` has this topic's name built in. The source's producers take the ids that the clients get later.
     topic = "compacted"
@@ -241,7 +236,8 @@ def eight_clients(processes: contextlib.ExitStack, directory: pathlib.Path) -> N
     require_clean_logs([copy.node])
 
 
-def drain(release: str, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+@pytest.mark.parametrize("release", ["4.4.0", "3.9.1", "2.8.2"])
+def test_drain(release: str, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
     """Records of all kinds and a group move from Apache Kafka. A source without ZooKeeper is also killed on the way."""
     source, copy = Site(processes, directory, "source", release), Site(processes, directory, "copy")
     source.write("orders", range(1000), "-z", "zstd")
@@ -266,12 +262,12 @@ def drain(release: str, processes: contextlib.ExitStack, directory: pathlib.Path
     require_clean_logs([copy.node])
 
 
-def restored_backup(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+def test_restored_backup(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
     """The restored source uses its leader epochs again, so only the comparison of the last batch can show the loss."""
     source, copy = Site(processes, directory, "source", "4.4.0"), Site(processes, directory, "copy")
     source.create_topic("orders", 1)
     source.write("orders", range(10))
-    data, backup = source.node.metadata.parent, source.node.directory / "backup"
+    data, backup = source.node.data, source.node.directory / "backup"
     source.node.stop()
     shutil.copytree(data, backup)
     source.start(source.node)
@@ -286,7 +282,7 @@ def restored_backup(processes: contextlib.ExitStack, directory: pathlib.Path) ->
     check_divergence(source, copy)
 
 
-def unclean_election(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+def test_unclean_election(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
     source, copy = Site(processes, directory, "source", "4.4.0"), Site(processes, directory, "copy")
     leader, follower = source.add_broker(2), source.add_broker(3)
     source.tool("topics", "--create", "--topic", "orders", "--replica-assignment", "2:3")
@@ -313,13 +309,13 @@ def check_divergence(source: Site, copy: Site) -> None:
 
 
 class WordCount:
-    """The job of java/streams/Words.java, which counts the words of a topic with `exactly_once_v2`."""
+    """The job of clients/java/streams/Words.java, which counts the words of a topic with `exactly_once_v2`."""
 
     INPUT, OUTPUT = "words", "words-out"
 
     def __init__(self, site: Site) -> None:
         self.site = site
-        classes = f"{run.CACHE}/java-streams/*:{run.CACHE}/java-words"
+        classes = f"{CACHE}/java-streams/*:{CACHE}/java-words"
         self.process = site.spawn("streams", ["java", *JVM.split(), "-cp", classes, "Words", site.address, self.INPUT, "classic"])
 
     def counts(self) -> dict[str, list[int]]:
@@ -332,15 +328,17 @@ class WordCount:
     def await_input(self) -> collections.Counter[str]:
         """Returns how often each word is in the input, once the job has counted it at least that often."""
         words = collections.Counter(self.site.read(self.INPUT, "%s"))
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while missing := words - collections.Counter({word: max(counts) for word, counts in self.counts().items()}):
             if deadline < time.monotonic():
-                raise run.Failure(f"{missing.total()} inputs lack their output, such as {next(iter(missing))}")
+                raise Failure(f"{missing.total()} inputs lack their output, such as {next(iter(missing))}")
             time.sleep(1)
         return words
 
 
-def streams(is_drained: bool, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+@pytest.mark.parametrize("is_drained", [False, True], ids=["disaster", "drain"])
+def test_streams(is_drained: bool, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+    prepare("clients/java/client")
     source, copy = Site(processes, directory, "source", "4.4.0"), Site(processes, directory, "copy")
     for topic in (WordCount.INPUT, WordCount.OUTPUT):
         source.create_topic(topic)
@@ -360,9 +358,9 @@ def streams(is_drained: bool, processes: contextlib.ExitStack, directory: pathli
         producer = feeding.result()
     job.process.kill()
     if is_drained:
-        producer.communicate(timeout=PATIENCE_S)
+        producer.communicate(timeout=TIMEOUT_S)
     copy.stop_mirror(*["--drain"] * is_drained)
-    run.check("the job's offsets were copied", "-repartition" in copy.tool("groups", "--describe", "--group", WordCount.INPUT))
+    check("the job's offsets were copied", "-repartition" in copy.tool("groups", "--describe", "--group", WordCount.INPUT))
 
     copy.write(WordCount.INPUT, ["common-0"] * 100)
     job = WordCount(copy)
@@ -389,47 +387,5 @@ def feed(site: Site, stopping: threading.Event) -> subprocess.Popen[str]:
 
 def require_equal(what: str, actual: object, expected: object) -> None:
     if actual != expected:
-        raise run.Failure(f"not so: {what}\n  actual:   {str(actual)[:500]}\n  expected: {str(expected)[:500]}")
+        raise Failure(f"not so: {what}\n  actual:   {str(actual)[:500]}\n  expected: {str(expected)[:500]}")
     say(what)
-
-
-# Each part has the release of Apache Kafka and the further programs that it needs.
-PARTS: dict[str, tuple[Part, str | None, list[str]]] = {
-    "clients": (eight_clients, None, [PROGRAM]),
-    **{f"kafka-{release}": (functools.partial(drain, release), release, []) for release in ("4.4.0", "3.9.1", "2.8.2")},
-    "kafka-backup": (restored_backup, "4.4.0", []),
-    "kafka-unclean": (unclean_election, "4.4.0", []),
-    "streams-disaster": (functools.partial(streams, False), "4.4.0", ["java/client"]),
-    "streams-drain": (functools.partial(streams, True), "4.4.0", ["java/client"]),
-}
-
-
-def prepare(release: str | None, programs: list[str]) -> None:
-    if release:
-        subprocess.run([HERE / "kafka/broker", "prepare"], env=os.environ | {"KAFKA_RELEASE": release}, check=True)
-    if release and release < "4":
-        subprocess.run([ZOOKEEPER, "install"], check=True)
-    for script in ("sordini/broker", "kcat/client", *programs):
-        if why := run.prepare(HERE / script):
-            sys.exit(why)
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("part", nargs="*", help=f"only these: {', '.join(PARTS)}")
-    parser.add_argument("--keep", action="store_true", help="leave the directory of a part that passes too")
-    options = parser.parse_args()
-    if not set(options.part) <= set(PARTS):
-        parser.error(f"the parts are: {', '.join(PARTS)}")
-    outcomes = []
-    for name in options.part or PARTS:
-        part, release, programs = PARTS[name]
-        prepare(release, programs)
-        outcomes.append(passes(f"mirroring-{name}", part, options.keep))
-    return 0 if all(outcomes) else 1
-
-
-if __name__ == "__main__":
-    # The brokers are stopped on SIGTERM too.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    sys.exit(main())

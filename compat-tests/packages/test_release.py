@@ -1,51 +1,53 @@
-#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/python-with-yaml" "$0" "$@"'
 """Runs `make release` with a Docker engine of the tests' own, and installs what it has built. It needs root and an x86-64 machine.
 
-    compat-tests/release DIRECTORY
-
+The release goes into the directory of --packages.
 The engine has no network, so `make package wheel` must have downloaded and compiled for both architectures before.
 """
 
+import contextlib
 import json
 import os
 import pathlib
 import shutil
 import subprocess
-import sys
 import tempfile
+from collections.abc import Iterator
 
-from containers import engine, starts
-from containers.engine import IMAGE, Container, docker, read, write
-from containers.helm import HELM, helm, install_helm
-from hosts import ROOT, Failure, holds, run, same
+import pytest
 
-EMULATING = starts.HERE / "emulating"
+from harness import ROOT, SYSTEM_PATH, TESTS
+from harness.checks import holds, same
+from harness.commands import run
+from harness.options import required_path
+from image import engine
+from image.engine import IMAGE, Container, docker, read, write
+from kubernetes.helm import HELM, helm, install_helm
+
+EMULATING = str(TESTS / "packages/emulating")
 ARCHITECTURES = {"aarch64": "arm64", "x86_64": "amd64"}
 BASE = "debian:bookworm-slim"
 VERSION, COMMIT = run(str(ROOT / "scripts/with-version"), "printenv", "SORDINI_VERSION", "SORDINI_COMMIT").split()
 TAGGED = f"{IMAGE}:{VERSION.replace('+', '-')}"
 
 
-def main(directory: str, *inside: str) -> int:
-    if not inside:
-        if why := engine.why_no_engine():
-            print(f"SKIPPED, because this machine cannot run a Docker engine: {why}")
-            return 0
-        install_helm()
-        prepared = subprocess.call([EMULATING, "unshare", "--pid", "--fork", "--mount-proc", starts.HERE / "prepare", "arm64"])
-        return prepared or subprocess.call([EMULATING, *engine.UNSHARE, *sys.argv, "--inside"])
-    out = pathlib.Path(directory).resolve()
+@contextlib.contextmanager
+def emulating(config: pytest.Config, _items: list[pytest.Item]) -> Iterator[list[str]]:
+    required_path(config, "--packages")
+    engine.skip_without_engine()
+    install_helm()
+    subprocess.run([EMULATING, "unshare", "--pid", "--fork", "--mount-proc", TESTS / "image/prepare", "arm64"], check=True)
+    yield [EMULATING, *engine.UNSHARE]
+
+
+pytestmark = pytest.mark.inside.with_args(emulating)
+
+
+@pytest.fixture(scope="module")
+def files(pytestconfig: pytest.Config) -> Iterator[pathlib.Path]:
+    out = required_path(pytestconfig, "--packages")
     with engine.engine("release"):
         make_release(out)
-        files = out / VERSION
-        checksums(files)
-        chart(files)
-        for arch, platform in ARCHITECTURES.items():
-            bill_of_materials(files / f"sordini-{VERSION}-linux-{arch}.cdx.json")
-            image(files / f"sordini-{VERSION}-linux-{arch}.image.tar.gz", platform)
-            package(files / f"sordini_{VERSION}_{platform}.deb", platform)
-            print(f"{arch} PASS", flush=True)
-    return 0
+        yield out / VERSION
 
 
 def make_release(out: pathlib.Path) -> None:
@@ -55,7 +57,7 @@ def make_release(out: pathlib.Path) -> None:
         with tempfile.TemporaryDirectory(dir=engine.CACHE) as context:
             # A user namespace cannot make devices.
             run("tar", "--delete", "--wildcards", "./dev/?*", "--file", shutil.copy(engine.CACHE / name, context))
-            pathlib.Path(context, "Dockerfile").write_text(f"FROM scratch\nADD {name} /\nENV PATH={engine.BASE_PATH}\n")
+            pathlib.Path(context, "Dockerfile").write_text(f"FROM scratch\nADD {name} /\nENV PATH={SYSTEM_PATH}\n")
             subprocess.run(["docker", "build", "--quiet", "--platform", f"linux/{platform}", "-t", f"base:{platform}", context], check=True)
     wrappers = pathlib.Path("/run/wrappers")
     wrappers.mkdir()
@@ -70,31 +72,36 @@ exec $docker "$@"
     subprocess.run(["make", "-C", ROOT, "release", f"PACKAGES={out}"], env=os.environ | variables, check=True)
 
 
-def checksums(files: pathlib.Path) -> None:
+def test_checksums(files: pathlib.Path) -> None:
     checked = run("env", "-C", str(files), "sha256sum", "--check", "SHA256SUMS").splitlines()
     same(sorted(checked), sorted(f"{path.name}: OK" for path in files.iterdir() if path.name != "SHA256SUMS"))
 
 
-def chart(files: pathlib.Path) -> None:
-    """compat-tests/kubernetes installs the chart."""
+def test_chart(files: pathlib.Path) -> None:
+    """The tests in kubernetes/ install the chart."""
     holds(helm("template", str(files / f"sordini-{VERSION}.tgz"), values={"image": {"repository": IMAGE}}), TAGGED)
 
 
-def bill_of_materials(path: pathlib.Path) -> None:
-    bill = json.loads(path.read_text())
+@pytest.mark.parametrize("arch", ARCHITECTURES)
+def test_bill_of_materials(files: pathlib.Path, arch: str) -> None:
+    bill = json.loads((files / f"sordini-{VERSION}-linux-{arch}.cdx.json").read_text())
     same(bill["metadata"]["component"]["version"], VERSION)
     same({"tokio", "rocksdb", "libgssapi", "tikv-jemalloc-sys"} - {it["name"] for it in bill["components"]}, set())
 
 
-def image(archive: pathlib.Path, platform: str) -> None:
+@pytest.mark.parametrize("arch", ARCHITECTURES)
+def test_image(files: pathlib.Path, arch: str) -> None:
+    archive, platform = files / f"sordini-{VERSION}-linux-{arch}.image.tar.gz", ARCHITECTURES[arch]
     docker("rmi", "--force", TAGGED)
     docker("load", "--input", str(archive))
     same(docker("inspect", "--format", "{{.Architecture}}", TAGGED).strip(), platform)
     serves_kcat(TAGGED, "-p", "9092:9092")
 
 
-def package(deb: pathlib.Path, platform: str) -> None:
+@pytest.mark.parametrize("platform", ARCHITECTURES.values())
+def test_package(files: pathlib.Path, platform: str) -> None:
     """dpkg installs it on Debian, and the unit's command runs as the unit's user. There is no systemd."""
+    deb = files / f"sordini_{VERSION}_{platform}.deb"
     command = '$(sed -n "s/^ExecStart=//p" /usr/lib/systemd/system/sordini.service)'
     start = f"exec setpriv --reuid sordini --regid sordini --clear-groups {command}"
     # The package listens on loopback, which a published port does not reach. The engine's network is the test's own.
@@ -103,6 +110,8 @@ def package(deb: pathlib.Path, platform: str) -> None:
 
 
 def serves_kcat(name: str, *options: str, command: tuple[str, ...] = ()) -> None:
+    # A test that has failed leaves its container, with the port.
+    engine.clean()
     docker("tag", name, IMAGE)
     container = Container(*options, command=command).serving()
     holds(container.log(), f"sordini {VERSION} (commit {COMMIT})")
@@ -110,12 +119,3 @@ def serves_kcat(name: str, *options: str, command: tuple[str, ...] = ()) -> None
     same(read("greetings"), ["hello"])
     same(container.stop(), 0)
     engine.clean()
-
-
-if __name__ == "__main__":
-    if len(sys.argv) < 2:
-        sys.exit(__doc__)
-    try:
-        sys.exit(main(*sys.argv[1:]))
-    except Failure as failure:
-        sys.exit(str(failure))

@@ -1,7 +1,4 @@
-#!/usr/bin/env python3
-"""Tests the Debian package that `make package` has written into a directory, under the systemd of Debian 13. It needs root.
-
-    compat-tests/systemd DIRECTORY [TEST...]
+"""The Debian package that `make package` has written into the directory of --packages, under the systemd of Debian 13. It needs root.
 
 Each test boots a fresh system, in namespaces and a control group of its own. That system has no network but its loopback, none of this
 machine's disks, and read-only kernel settings.
@@ -15,13 +12,15 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
-import time
 from collections.abc import Callable, Iterator
 
-from containers.engine import wait_for
-from hosts import PATH, PATIENCE_S, ROOT, Failure, attempt, holds, output, run, same
+import pytest
+
+from harness import PATIENCE_S, ROOT, SYSTEM_PATH
+from harness.checks import Failure, holds, same, wait_for
+from harness.commands import attempt, output, run
+from harness.options import required_path
 
 PACKAGES = ("systemd", "kcat", "iproute2", "libgssapi-krb5-2", "libstdc++6", "ca-certificates", "passwd")
 # None of those for the clock, modules, devices or the kernel's log.
@@ -45,7 +44,7 @@ class System:
 
     def attempt(self, script: str, input: str = "") -> subprocess.CompletedProcess[str]:
         enter = ("nsenter", f"--target={self.pid}", "--mount", "--pid", "--net", "--uts", "--ipc", "--cgroup", "--root", "--wd")
-        return attempt(*enter, "env", "-i", f"PATH={PATH}", "sh", "-ec", script, input=input)
+        return attempt(*enter, "env", "-i", f"PATH={SYSTEM_PATH}", "sh", "-ec", script, input=input)
 
     def run(self, script: str, input: str = "") -> str:
         return output([script], self.attempt(script, input)).strip()
@@ -91,7 +90,7 @@ class System:
         same(sorted(map(int, self.run("kcat -b 127.0.0.1 -C -t numbers -e -q").split())), list(range(1, 101)))
 
 
-def records_outlast_a_restart_an_upgrade_and_a_boot(system: System) -> None:
+def test_records_outlast_a_restart_an_upgrade_and_a_boot(system: System) -> None:
     system.run("systemctl enable --now sordini && bash -c ': </dev/tcp/127.0.0.1/9092'")
     system.write_records()
     for step in ("systemctl restart sordini", INSTALL):
@@ -105,21 +104,21 @@ def records_outlast_a_restart_an_upgrade_and_a_boot(system: System) -> None:
     system.run("dpkg --purge sordini && test -f /var/lib/sordini/.kafka_cleanshutdown")
 
 
-def without_log_dirs_the_data_is_in_the_state_directory(system: System) -> None:
+def test_without_log_dirs_the_data_is_in_the_state_directory(system: System) -> None:
     system.run(f"sed -i /^log.dirs/d {FILE} && systemctl start sordini")
     system.write_records()
     system.run("systemctl restart sordini && test -f /var/lib/sordini/data/meta.properties")
     system.has_the_records()
 
 
-def only_this_machine_reaches_the_node(system: System) -> None:
+def test_only_this_machine_reaches_the_node(system: System) -> None:
     system.run("systemctl start sordini")
     addresses = {line.split()[3] for line in system.run("ss --no-header --listening --tcp --numeric").splitlines()}
     same({"127.0.0.1:9092", "127.0.0.1:9404"} - addresses, set())
     same([it for it in addresses if not it.startswith(("127.0.0.1:", "[::1]:"))], [])
 
 
-def data_in_the_private_tmp_is_refused(system: System) -> None:
+def test_data_in_the_private_tmp_is_refused(system: System) -> None:
     system.run("ln -s /tmp/logs /srv/link")
     system.configure("log.dirs=/tmp/kafka-logs")
     system.refuses(4, "would delete /tmp/kafka-logs")
@@ -133,7 +132,7 @@ def data_in_the_private_tmp_is_refused(system: System) -> None:
     same(system.show("ExecMainStatus"), "4")
 
 
-def data_in_the_shared_tmp_stays_with_a_warning(system: System) -> None:
+def test_data_in_the_shared_tmp_stays_with_a_warning(system: System) -> None:
     system.configure("log.dirs=/tmp/logs")
     system.drop_in("PrivateTmp=false")
     system.run("systemctl start sordini")
@@ -144,7 +143,7 @@ def data_in_the_shared_tmp_stays_with_a_warning(system: System) -> None:
     system.has_the_records()
 
 
-def an_upgrade_spares_data_in_the_private_tmp(system: System) -> None:
+def test_an_upgrade_spares_data_in_the_private_tmp(system: System) -> None:
     system.configure("log.dirs=/tmp/logs")
     # Without the variables the node accepts the directory, as older versions do.
     system.drop_in("ExecStart=", f"ExecStart=env -u SORDINI_SERVICE -u SYSTEMD_EXEC_PID sordini {FILE}")
@@ -158,7 +157,7 @@ def an_upgrade_spares_data_in_the_private_tmp(system: System) -> None:
     system.has_the_records()
 
 
-def a_boot_before_an_address_or_a_name_is_retried(system: System) -> None:
+def test_a_boot_before_an_address_or_a_name_is_retried(system: System) -> None:
     system.run("systemctl enable sordini")
     for setting, remedy in (
         ("listeners=PLAINTEXT://192.0.2.7:9092", "ip address add 192.0.2.7/32 dev lo"),
@@ -173,13 +172,13 @@ def a_boot_before_an_address_or_a_name_is_retried(system: System) -> None:
         system.reaches("ActiveState", "active")
 
 
-def a_wrong_configuration_fails_the_restart(system: System) -> None:
+def test_a_wrong_configuration_fails_the_restart(system: System) -> None:
     system.run("systemctl start sordini")
     system.configure("num.partitions=0")
     system.refuses(3, "Invalid value 0 for configuration num.partitions")
 
 
-def the_unit_allows_the_time_that_the_broker_takes(system: System) -> None:
+def test_the_unit_allows_the_time_that_the_broker_takes(system: System) -> None:
     source = (ROOT / "src/broker/membership/shutdown.rs").read_text()
     (handover_s,) = re.findall(r"const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs\((\d+)\)", source)
     closing_s = 180
@@ -188,7 +187,7 @@ def the_unit_allows_the_time_that_the_broker_takes(system: System) -> None:
     same(system.run("systemd-analyze verify sordini.service 2>&1"), "")
 
 
-def three_nodes_start_one_after_the_other(system: System) -> None:
+def test_three_nodes_start_one_after_the_other(system: System) -> None:
     system.run(f"sed 's|{FILE}|/etc/sordini/%i|' /usr/lib/systemd/system/sordini.service >/etc/systemd/system/sordini@.service")
     nodes = (1, 2, 3)
     for node in nodes:
@@ -211,7 +210,7 @@ def three_nodes_start_one_after_the_other(system: System) -> None:
             system.run(f"systemctl stop sordini@{node}")
 
 
-def the_sandbox_is_named_as_the_cause(system: System) -> None:
+def test_the_sandbox_is_named_as_the_cause(system: System) -> None:
     system.run("install -d -o sordini /home/kafka/logs /usr/local/logs && ln -s /home/kafka/logs /srv/link")
     for setting, remedy in (("log.dirs=/home/kafka/logs", "ProtectHome=false"), ("log.dirs=/srv/link", "ProtectHome=false"),
                             ("metadata.log.dir=/usr/local/logs", "ReadWritePaths=/usr/local/logs")):
@@ -226,7 +225,7 @@ def the_sandbox_is_named_as_the_cause(system: System) -> None:
     system.refuses(3, "systemd hides /home/kafka/key.pem")
 
 
-def only_the_log_directory_is_given_away(system: System) -> None:
+def test_only_the_log_directory_is_given_away(system: System) -> None:
     system.run("install -d -m 700 /srv/closed && install -d -o sordini /srv/closed/logs && install -d -o sordini -m 500 /srv/mode"
                " && mount --mkdir -t tmpfs -o ro tmpfs /srv/disk")
     for directory, cause in (("/var/lib", "a directory of its own"), ("/srv/closed/logs", "pass through"), ("/srv/mode", "chmod"),
@@ -242,35 +241,19 @@ def only_the_log_directory_is_given_away(system: System) -> None:
         system.run(f"{advice} && systemctl start sordini && systemctl stop sordini")
 
 
-def the_rules_and_dashboards_are_installed(system: System) -> None:
+def test_the_rules_and_dashboards_are_installed(system: System) -> None:
     for path in (*ROOT.glob("prometheus/*-alerts.yml"), *ROOT.glob("grafana/dashboards/*")):
         for place in ("/usr/share/sordini", "/usr/share/doc/sordini"):
             system.run(f"setpriv --reuid nobody cmp - {place}/{path.relative_to(ROOT)}", path.read_text())
 
 
-TESTS = {test.__name__: test for test in (
-    records_outlast_a_restart_an_upgrade_and_a_boot,
-    without_log_dirs_the_data_is_in_the_state_directory,
-    only_this_machine_reaches_the_node,
-    data_in_the_private_tmp_is_refused,
-    data_in_the_shared_tmp_stays_with_a_warning,
-    an_upgrade_spares_data_in_the_private_tmp,
-    a_boot_before_an_address_or_a_name_is_retried,
-    a_wrong_configuration_fails_the_restart,
-    the_unit_allows_the_time_that_the_broker_takes,
-    three_nodes_start_one_after_the_other,
-    the_sandbox_is_named_as_the_cause,
-    only_the_log_directory_is_given_away,
-    the_rules_and_dashboards_are_installed,
-)}
-
-
-def main(directory: str, *names: str) -> int:
-    if not set(names) <= set(TESTS):
-        raise Failure(f"the tests are: {' '.join(TESTS)}")
+@pytest.fixture(scope="module")
+def base(pytestconfig: pytest.Config) -> Iterator[pathlib.Path]:
+    """The file system that each test gets a copy of."""
+    directory = required_path(pytestconfig, "--packages")
     if os.geteuid() != 0 or not shutil.which("bwrap"):
         raise Failure("this test needs root and bwrap. See compat-tests/README.md")
-    debs = list(pathlib.Path(directory).glob(f"sordini_*_{run('dpkg', '--print-architecture').strip()}.deb"))
+    debs = list(directory.glob(f"sordini_*_{run('dpkg', '--print-architecture').strip()}.deb"))
     if len(debs) != 1:
         raise Failure(f"{directory} must have one package for this machine, and has {len(debs)}")
     with tempfile.TemporaryDirectory(prefix="compat-") as scratch:
@@ -279,25 +262,23 @@ def main(directory: str, *names: str) -> int:
         shutil.copy(debs[0], base / "sordini.deb")
         (base / "etc/hosts").write_text("127.0.0.1 localhost\n")
         (base / "etc/resolv.conf").write_text("")
-        failed = [name for name in names or TESTS if not passes(TESTS[name], base)]
-    return 1 if failed else 0
+        yield base
 
 
-def passes(test: Callable[[System], None], base: pathlib.Path) -> bool:
-    began, outcome = time.monotonic(), "PASS"
+@pytest.fixture
+def system(base: pathlib.Path, has_failed: Callable[[], bool]) -> Iterator[System]:
+    """A booted system with the package installed."""
     system = System(base.with_name("root"))
     run("cp", "-a", str(base), str(system.root))
-    with system.power:
-        system.boot()
-        try:
+    try:
+        with system.power:
+            system.boot()
             system.run(INSTALL)
-            test(system)
-        except (Failure, subprocess.TimeoutExpired) as failure:
-            outcome = "FAIL"
-            print(system.attempt("journalctl --output cat --lines 20 --unit 'sordini*'").stdout, failure, sep="")
-    shutil.rmtree(system.root)
-    print(f"{test.__name__} {outcome} {time.monotonic() - began:.1f}s", flush=True)
-    return outcome == "PASS"
+            yield system
+            if has_failed():
+                print(system.attempt("journalctl --output cat --lines 20 --unit 'sordini*'").stdout)
+    finally:
+        shutil.rmtree(system.root)
 
 
 @contextlib.contextmanager
@@ -339,13 +320,3 @@ def control_group() -> Iterator[str]:
         yield group
     finally:
         wait_for(lambda: run("find", group, "-depth", "-type", "d", "-delete"))
-
-
-if __name__ == "__main__":
-    if len(sys.argv) < 2:
-        sys.exit(__doc__)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    try:
-        sys.exit(main(*sys.argv[1:]))
-    except Failure as failure:
-        sys.exit(str(failure))

@@ -1,20 +1,18 @@
-#!/usr/bin/env python3
-"""Tests the tarballs that `make package` has written into a directory. A binary for another architecture runs under QEMU.
-
-    compat-tests/package DIRECTORY
-"""
+"""The tarballs that `make package` has written into the directory of --packages. A binary for another architecture runs under QEMU."""
 
 import contextlib
 import os
 import pathlib
 import re
 import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator
 
-from containers.engine import Ended, wait_for
-from hosts import PATIENCE_S, ROOT, Failure, holds, run, same
+import pytest
+
+from harness import PATIENCE_S, ROOT
+from harness.checks import Ended, Failure, holds, same, wait_for
+from harness.commands import run
 
 ADDRESS = f"127.0.0.1:{os.environ.get('COMPAT_PORT', '21300')}"
 CONTROLLER = f"127.0.0.1:{int(ADDRESS.split(':')[1]) + 1}"
@@ -29,52 +27,7 @@ GCC_MAX = (11,)
 CPUS = {"aarch64": "cortex-a72", "x86_64": "Nehalem"}
 
 
-def main(directory: str) -> None:
-    tarballs = [path for arch in ("x86_64", "aarch64") for path in pathlib.Path(directory).resolve().glob(f"*-{arch}.tar.gz")]
-    if not tarballs:
-        raise Failure(f"{directory} has no tarball")
-    for tarball in tarballs:
-        with scratch() as unpacked:
-            run("tar", "-C", str(unpacked), "--strip-components=1", "-xzf", str(tarball))
-            arch = tarball.name.removesuffix(".tar.gz").rpartition("-")[2]
-            needs_only_what_rhel_9_has(unpacked / "sordini")
-            credits_what_is_linked((unpacked / "NOTICES").read_text())
-            has_the_rules_and_dashboards(unpacked)
-            is_emulated = arch != os.uname().machine
-            for page_size in (4 << 10, 16 << 10, 64 << 10) if is_emulated and arch == "aarch64" else (os.sysconf("SC_PAGE_SIZE"),):
-                os.environ |= {"QEMU_PAGESIZE": str(page_size), "QEMU_CPU": CPUS[arch]}
-                program = [str(ROOT / "scripts/emulate"), arch] * is_emulated + [str(unpacked / "sordini")]
-                node = Node(program, unpacked / "server.properties", is_emulated)
-                for test in (serves_kcat, opens_released_data, tiers_released_data):
-                    test(node)
-                    print(f"{test.__name__} {arch} pages of {page_size >> 10} KiB PASS", flush=True)
-
-
-def needs_only_what_rhel_9_has(binary: pathlib.Path) -> None:
-    needs = run("readelf", "--wide", "--dynamic", "--version-info", str(binary))
-    same([name for name in re.findall(r"Shared library: \[(.*)]", needs) if not LIBRARIES.fullmatch(name)], [])
-    versions = re.findall(r"Name: (GLIBC|GCC)_(\S+)", needs)
-    same({library for library, _ in versions}, {"GLIBC", "GCC"})
-    for library, version in versions:
-        if tuple(map(int, version.split("."))) > (GLIBC_MAX if library == "GLIBC" else GCC_MAX):
-            raise Failure(f"the binary needs {library}_{version}")
-    # A kernel cannot map segments that are aligned to less than its pages.
-    if "AArch64" in run("readelf", "--file-header", str(binary)):
-        same(set(re.findall(r"LOAD.* (0x\w+)\n", run("readelf", "--wide", "--segments", str(binary)))), {"0x10000"})
-
-
-def credits_what_is_linked(notices: str) -> None:
-    for part in ("\ntokio 1.", "\nrocksdb 7.8", "\nlibstdc++ 12", "\nuplot 1.", "Jason Evans", "Leon Sorokin"):
-        if part not in notices:
-            raise Failure(f"NOTICES lacks {part!r}")
-
-
-def has_the_rules_and_dashboards(unpacked: pathlib.Path) -> None:
-    for path in (*ROOT.glob("prometheus/*-alerts.yml"), *ROOT.glob("grafana/dashboards/*")):
-        run("cmp", str(path), str(unpacked / path.relative_to(ROOT)))
-
-
-class Node:
+class UnpackedNode:
     """The binary with the tarball's configuration. Root runs it as another user, but the emulator needs root's build directory."""
 
     def __init__(self, program: list[str], configuration: pathlib.Path, is_emulated: bool) -> None:
@@ -112,7 +65,66 @@ class Node:
         return run(*self.program, name, "--bootstrap-server", ADDRESS, *arguments)
 
 
-def serves_kcat(node: Node) -> None:
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    """Without --packages there are no parameters, so the tests are skipped."""
+    directory = metafunc.config.option.packages
+    tarballs = [(path, arch) for arch in CPUS for path in directory.glob(f"*-{arch}.tar.gz")] if directory else []
+    if directory and not tarballs:
+        raise pytest.UsageError(f"{directory} has no tarball")
+    if "node" in metafunc.fixturenames:
+        metafunc.parametrize(("tarball", "arch", "page_size"), [
+            pytest.param(path, arch, size, id=f"{arch}-pages-of-{size >> 10}-KiB") for path, arch in tarballs for size in page_sizes(arch)])
+    else:
+        metafunc.parametrize("tarball", [pytest.param(path, id=arch) for path, arch in tarballs])
+
+
+def page_sizes(arch: str) -> tuple[int, ...]:
+    return (4 << 10, 16 << 10, 64 << 10) if arch == "aarch64" != os.uname().machine else (os.sysconf("SC_PAGE_SIZE"),)
+
+
+@pytest.fixture
+def unpacked(tarball: pathlib.Path) -> Iterator[pathlib.Path]:
+    with scratch() as directory:
+        run("tar", "-C", str(directory), "--strip-components=1", "-xzf", str(tarball))
+        yield directory
+
+
+@pytest.fixture
+def node(unpacked: pathlib.Path, arch: str, page_size: int, monkeypatch: pytest.MonkeyPatch) -> UnpackedNode:
+    monkeypatch.setenv("QEMU_PAGESIZE", str(page_size))
+    monkeypatch.setenv("QEMU_CPU", CPUS[arch])
+    is_emulated = arch != os.uname().machine
+    program = [str(ROOT / "scripts/emulate"), arch] * is_emulated + [str(unpacked / "sordini")]
+    return UnpackedNode(program, unpacked / "server.properties", is_emulated)
+
+
+def test_needs_only_what_rhel_9_has(unpacked: pathlib.Path) -> None:
+    binary = unpacked / "sordini"
+    needs = run("readelf", "--wide", "--dynamic", "--version-info", str(binary))
+    same([name for name in re.findall(r"Shared library: \[(.*)]", needs) if not LIBRARIES.fullmatch(name)], [])
+    versions = re.findall(r"Name: (GLIBC|GCC)_(\S+)", needs)
+    same({library for library, _ in versions}, {"GLIBC", "GCC"})
+    for library, version in versions:
+        if tuple(map(int, version.split("."))) > (GLIBC_MAX if library == "GLIBC" else GCC_MAX):
+            raise Failure(f"the binary needs {library}_{version}")
+    # A kernel cannot map segments that are aligned to less than its pages.
+    if "AArch64" in run("readelf", "--file-header", str(binary)):
+        same(set(re.findall(r"LOAD.* (0x\w+)\n", run("readelf", "--wide", "--segments", str(binary)))), {"0x10000"})
+
+
+def test_credits_what_is_linked(unpacked: pathlib.Path) -> None:
+    notices = (unpacked / "NOTICES").read_text()
+    for part in ("\ntokio 1.", "\nrocksdb 7.8", "\nlibstdc++ 12", "\nuplot 1.", "Jason Evans", "Leon Sorokin"):
+        if part not in notices:
+            raise Failure(f"NOTICES lacks {part!r}")
+
+
+def test_has_the_rules_and_dashboards(unpacked: pathlib.Path) -> None:
+    for path in (*ROOT.glob("prometheus/*-alerts.yml"), *ROOT.glob("grafana/dashboards/*")):
+        run("cmp", str(path), str(unpacked / path.relative_to(ROOT)))
+
+
+def test_serves_kcat(node: UnpackedNode) -> None:
     codecs = ["none", "gzip", "snappy", "lz4", "zstd"]
     with scratch() as home:
         with node.running(home):
@@ -123,7 +135,7 @@ def serves_kcat(node: Node) -> None:
             same(read("greetings"), [codec * 100 for codec in codecs])
 
 
-def opens_released_data(node: Node) -> None:
+def test_opens_released_data(node: UnpackedNode) -> None:
     """tests/released/fill.py has written these records."""
     orders = [f"{codec} order {i} é漢" for codec in ("none", "gzip", "snappy", "lz4", "zstd") for i in range(300)]
     committed = [f"committed {transaction}.{i}" for transaction in (0, 2, 4) for i in range(12)]
@@ -133,7 +145,7 @@ def opens_released_data(node: Node) -> None:
             same(sorted(read("tx")), sorted(committed))
 
 
-def tiers_released_data(node: Node) -> None:
+def test_tiers_released_data(node: UnpackedNode) -> None:
     """The first 3,000 records are only in the bucket. The next 1,000 go there too."""
     values = [str(number) for number in range(1, 4001)]
     for archive in released("services.tar.gz"):
@@ -170,12 +182,3 @@ def write(topic: str, values: list[str], *options: str) -> None:
 
 def read(topic: str) -> list[str]:
     return run("kcat", "-b", ADDRESS, "-t", topic, "-C", "-e", "-q", "-Xisolation.level=read_committed").splitlines()
-
-
-if __name__ == "__main__":
-    if len(sys.argv) != 2:
-        sys.exit(__doc__)
-    try:
-        main(sys.argv[1])
-    except Failure as failure:
-        sys.exit(str(failure))

@@ -1,1 +1,1 @@
-"""The parts of compat-tests/registry."""
+"""The schema registry with real clients."""

@@ -10,20 +10,21 @@ import contextlib
 import http.client
 import json
 import pathlib
-import signal
 from typing import Any
 
-from nodes import HERE, Node, Program, run, sordini
+from harness import PATIENCE_S, TESTS
+from harness.checks import Failure
+from harness.commands import prepare, sordini
+from harness.nodes import Node, start, voters
+from harness.ports import free_ports, listens
+from harness.program import Program
 
-ORDERS = HERE / "schemas/orders"
+ORDERS = TESTS / "registry/orders"
 FORMATS = ("AVRO", "PROTOBUF", "JSON")
 SUBJECT_NOT_FOUND, SCHEMA_NOT_FOUND = 40401, 40403
 CHECK_ID = "confluent.value.schema.validation=true"
 CHECK_PAYLOAD = "sordini.value.payload.validation=true"
 SETTINGS = {
-    "controller.listener.names": "CONTROLLER",
-    "inter.broker.listener.name": "BROKER",
-    "listener.security.protocol.map": "BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT",
     "offsets.topic.num.partitions": "1",
     "offsets.topic.replication.factor": "1",
     "group.initial.rebalance.delay.ms": "0",
@@ -35,28 +36,26 @@ class Broker:
 
     def __init__(self, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
         self.processes = processes
-        directory.mkdir(exist_ok=True)
-        port, self.registry_port = run.free_ports(2)
-        self.node = Node(directory, 1, "broker,controller", port)
+        port, self.registry_port = free_ports(2)
+        self.node = Node(processes, directory, port=port)
         self.url = f"http://127.0.0.1:{self.registry_port}"
-        self.connection = http.client.HTTPConnection("127.0.0.1", self.registry_port, timeout=run.WAIT_TIMEOUT)
-        processes.callback(self.node.stop, signal.SIGKILL)
+        self.connection = http.client.HTTPConnection("127.0.0.1", self.registry_port, timeout=PATIENCE_S)
         processes.callback(self.connection.close)
 
     def start(self, *, registry: bool = True) -> None:
         listener = {"sordini.registry.listener": f"127.0.0.1:{self.registry_port}"} if registry else {}
-        self.node.configure(SETTINGS | listener | {"controller.quorum.voters": f"1@{self.node.controller_address}"})
-        self.node.start("sordini", {})
-        self.node.until("sordini responds", lambda: run.api_keys(self.node.port))
+        self.node.configure(SETTINGS | listener | voters([self.node]))
+        start([self.node], "sordini")
         port = self.registry_port if registry else self.node.port
-        self.node.until(f"sordini listens on port {port}", lambda: run.listens(self.node.pid, port))
+        self.node.until(f"sordini listens on port {port}", lambda: listens(self.node.pid, port))
 
     def stop(self) -> None:
         self.connection.close()
         self.node.stop()
 
     def client(self, language: str) -> Program:
-        return Program(self.processes, self.node, f"schemas/{language}/program", REGISTRY=self.url, ORDERS=str(ORDERS))
+        prepare(f"registry/{language}/program")
+        return Program(self.processes, self.node, f"registry/{language}/program", REGISTRY=self.url, ORDERS=str(ORDERS))
 
     def create(self, topic: str, *settings: str) -> None:
         configs = [f"--config={setting}" for setting in settings]
@@ -79,10 +78,10 @@ class Broker:
     def require(self, method: str, path: str, body: object = None) -> Any:
         response = self.request(method, path, body)
         if isinstance(response, dict) and "error_code" in response:
-            raise run.Failure(f"{method} {path}: {response}")
+            raise Failure(f"{method} {path}: {response}")
         return response
 
 
 def same(what: str, got: object, wanted: object) -> None:
     if got != wanted:
-        raise run.Failure(f"{what}: got {got}, wanted {wanted}")
+        raise Failure(f"{what}: got {got}, wanted {wanted}")

@@ -5,14 +5,15 @@ import json
 import pathlib
 from typing import Any
 
-from nodes import HERE, require_clean_logs
-from schemas.broker import SCHEMA_NOT_FOUND, Broker, same
+from harness import TESTS
+from harness.nodes import require_clean_logs
+from registry.broker import SCHEMA_NOT_FOUND, Broker, same
 
 # Karapace goes on serving these after their hard delete. Confluent's registry does not.
 ERASED_IDS = (9, 14, 16)
 
 
-def take_over(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+def test_take_over(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
     broker = Broker(processes, directory)
     broker.inherit("".join(lines("karapace-records.txt")))
     broker.start()
@@ -52,5 +53,5 @@ def require_response(broker: Broker, path: str, theirs: Any) -> None:
 
 
 def lines(name: str) -> list[str]:
-    with (HERE / "schemas" / name).open(encoding="utf-8") as file:
+    with (TESTS / "registry" / name).open(encoding="utf-8") as file:
         return [line for line in file if not line.startswith("#")]

@@ -6,15 +6,21 @@ import os
 import pathlib
 import subprocess
 
-from nodes import HERE, require_clean_logs, say, sordini
-from schemas.broker import CHECK_ID, CHECK_PAYLOAD, FORMATS, ORDERS, SCHEMA_NOT_FOUND, SUBJECT_NOT_FOUND, Broker, same
+import pytest
+
+from harness import TESTS
+from harness.checks import say
+from harness.commands import prepare, sordini
+from harness.nodes import require_clean_logs
+from harness.options import required_path
+from registry.broker import CHECK_ID, CHECK_PAYLOAD, FORMATS, ORDERS, SCHEMA_NOT_FOUND, SUBJECT_NOT_FOUND, Broker, same
 
 LANGUAGES = ("python", "go", "node")
 EXAMPLE = json.loads((ORDERS / "example.json").read_bytes())
 PREFIX_DIGITS = 10
 
 
-def exchange(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+def test_exchange(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
     """Each client reads what each has written, to topics that check payloads."""
     broker = Broker(processes, directory)
     broker.start()
@@ -43,7 +49,7 @@ def exchange(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
     require_clean_logs([broker.node])
 
 
-def settings(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+def test_settings(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
     """Serializers that may not register a schema."""
     broker = Broker(processes, directory)
     broker.start()
@@ -74,7 +80,7 @@ def settings(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
     require_clean_logs([broker.node])
 
 
-def validation(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+def test_validation(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
     """The producer learns which records of a batch are refused."""
     broker = Broker(processes, directory)
     broker.start()
@@ -102,9 +108,12 @@ def validation(processes: contextlib.ExitStack, directory: pathlib.Path) -> None
     require_clean_logs([broker.node])
 
 
-def python_suite(checkout: pathlib.Path, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+def test_python_suite(pytestconfig: pytest.Config, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+    checkout = required_path(pytestconfig, "--python-tests")
+    assert (checkout / "tests/integration/schema_registry").is_dir(), f"{checkout} has no tests/integration/schema_registry"
+    prepare("registry/python/suite")
     broker = Broker(processes, directory)
     broker.start()
     addresses = {"BROKERS": broker.node.broker_address, "SR_URL": broker.url}
-    subprocess.run([HERE / "schemas/python/suite", checkout], env=os.environ | addresses, check=True)
+    subprocess.run([TESTS / "registry/python/suite", checkout], env=os.environ | addresses, check=True)
     require_clean_logs([broker.node])

@@ -1,1 +1,1 @@
-"""The parts of compat-tests/tiered."""
+"""Tiered storage on sordini and on Apache Kafka."""

@@ -2,10 +2,11 @@
 
 import contextlib
 import pathlib
-import signal
 from typing import Any
 
-from nodes import JVM, Node, Program, run
+from harness.commands import prepare
+from harness.nodes import JVM, Node, start, voters
+from harness.program import Program
 
 # The special times of ListOffsets.
 LATEST, EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL, LATEST_TIERED, EARLIEST_PENDING_UPLOAD = range(-1, -7, -1)
@@ -17,9 +18,6 @@ TIERED = ("remote.storage.enable=true", "segment.bytes=1048576")
 
 SMALL_JVM = {"KAFKA_HEAP": "384M", "KAFKA_JVM": JVM}
 SETTINGS = {
-    "controller.listener.names": "CONTROLLER",
-    "inter.broker.listener.name": "BROKER",
-    "listener.security.protocol.map": "BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT",
     "auto.create.topics.enable": "false",
     "offsets.topic.replication.factor": "1",
     "transaction.state.log.num.partitions": "1",
@@ -42,7 +40,7 @@ class Clients(Program):
     """A process of clients/main.go, which lists its commands."""
 
     def __init__(self, processes: contextlib.ExitStack, node: Node) -> None:
-        super().__init__(processes, node, "tiering/clients/program")
+        super().__init__(processes, node, "tiered/clients/program")
 
     def list_offset(self, topic: str, timestamp: int, level: int = UNCOMMITTED, version: int = LIST_OFFSETS_VERSION) -> dict[str, Any]:
         return dict(self.request("list-offset", topic, timestamp, level, version))
@@ -57,15 +55,13 @@ class Broker:
 
     def __init__(self, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
         self.processes = processes
-        directory.mkdir(exist_ok=True)
-        self.node = Node(directory, 1, "broker,controller", run.free_port())
-        self.data = self.node.metadata.parent
-        processes.callback(self.node.stop, signal.SIGKILL)
+        prepare("harness/kafka/broker", "tiered/jars", "tiered/clients/program")
+        self.node = Node(processes, directory)
+        self.data = self.node.data
 
     def start(self, program: str, store: dict[str, str]) -> None:
-        self.node.configure(SETTINGS | store | {"controller.quorum.voters": f"1@{self.node.controller_address}"})
+        self.node.configure(SETTINGS | store | voters([self.node]))
         # The plug-in has its keys in the settings, and must never look for others at a cloud's metadata address.
-        self.node.start(program, SMALL_JVM | {"AWS_EC2_METADATA_DISABLED": "true"} if program == "kafka" else {})
-        self.node.until(f"{program} listens", self.node.listens, run.START_TIMEOUT)
+        start([self.node], program, Node.listens, **(SMALL_JVM | {"AWS_EC2_METADATA_DISABLED": "true"} if program == "kafka" else {}))
         self.clients = Clients(self.processes, self.node)
         self.node.until(f"{program} leads {METADATA_TOPIC}", lambda: self.clients.offset(METADATA_TOPIC, LATEST) >= 0)

@@ -4,7 +4,7 @@ import base64
 import io
 from typing import Any
 
-from nodes import run
+from harness.checks import Failure
 
 STATES = ("copy started", "copy finished", "deletion started", "deletion finished")
 
@@ -43,7 +43,7 @@ def decode(value: bytes) -> tuple[str | None, bytes, dict[str, Any]]:
     reader = Reader(value)
     header = [reader.varint() for _ in range(3)]
     if header not in ([1, 0, 0], [1, 1, 0]):
-        raise run.Failure(f"a metadata record of frame version, type and version {header}")
+        raise Failure(f"a metadata record of frame version, type and version {header}")
     topic, _, partition, _ = reader.compact(), reader.read(16), reader.number(4), reader.tags()
     segment_id, _ = reader.read(16), reader.tags()
     fields: dict[str, Any] = {"partition": partition}

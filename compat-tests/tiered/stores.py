@@ -6,7 +6,9 @@ import pathlib
 import re
 import subprocess
 
-from nodes import HERE, run
+from harness import CACHE, ROOT
+from harness.checks import Failure
+from harness.ports import free_ports
 
 AIVEN = "io.aiven.kafka.tieredstorage"
 # The parts of an object `.indexes` in their order, by their names in the manifest, with the suffixes of LocalTieredStorage.
@@ -26,7 +28,7 @@ def local_tiered_storage(directory: pathlib.Path) -> dict[str, str]:
     directory.mkdir(exist_ok=True)
     return {
         "remote.log.storage.manager.class.name": "org.apache.kafka.server.log.remote.storage.LocalTieredStorage",
-        "remote.log.storage.manager.class.path": f"{run.CACHE}/local-tiered-storage/*",
+        "remote.log.storage.manager.class.path": f"{CACHE}/local-tiered-storage/*",
         "rsm.config.dir": str(directory),
     }
 
@@ -100,15 +102,15 @@ class SeaweedFs:
     """An S3 server on the loopback interface, with the bucket and the keys of scripts/seaweedfs."""
 
     def __init__(self, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
-        pairs = run.free_ports(40)
+        pairs = free_ports(40)
         port = next(first for first in pairs if {first + 2, first + 4, first + 6} <= set(pairs))
         self.endpoint = f"http://127.0.0.1:{port}"
-        command = [f"{HERE.parent}/scripts/seaweedfs", "run", str(directory), str(port)]
+        command = [f"{ROOT}/scripts/seaweedfs", "run", str(directory), str(port)]
         server = processes.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
         processes.callback(server.kill)
         assert server.stdout
         if not any(line.startswith("ready") for line in server.stdout):
-            raise run.Failure(f"SeaweedFS has not started: see {directory}/log")
+            raise Failure(f"SeaweedFS has not started: see {directory}/log")
 
     def settings(self, jars: pathlib.Path) -> dict[str, str]:
         return plug_in(jars, "s3.S3Storage") | {

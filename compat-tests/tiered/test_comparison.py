@@ -10,9 +10,10 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from nodes import require_clean_logs, run, say
-from tiering import metadata, stores
-from tiering.broker import (
+from harness.checks import Failure, check, say
+from harness.nodes import require_clean_logs
+from tiered import metadata, stores
+from tiered.broker import (
     COMMITTED,
     EARLIEST,
     EARLIEST_LOCAL,
@@ -158,13 +159,13 @@ class Pair:
         self.differences |= found
 
 
-def compare(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+def test_both_programs_look_the_same(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
     pair = Pair(processes, directory)
     for scenario in (settings, retention, transactions, disabling):
         scenario(pair)
     require_clean_logs([pair.sordini.node])
     if unexpected := [where for where in pair.differences | KNOWN if pair.differences.get(where) != KNOWN.get(where)]:
-        raise run.Failure(f"{len(unexpected)} differences are new or gone, the first at: {unexpected[0]}")
+        raise Failure(f"{len(unexpected)} differences are new or gone, the first at: {unexpected[0]}")
 
 
 def settings(pair: Pair) -> None:
@@ -244,7 +245,7 @@ def disabling(pair: Pair) -> None:
     broker.clients.require("alter", topic, "remote.storage.enable=true local.retention.bytes=1")
     broker.node.until("tiering is turned on again", lambda: broker.clients.offset(topic, EARLIEST_LOCAL) > 600)
     after = broker.clients.request("read", topic, 401, UNCOMMITTED)
-    run.check("sordini has copied the segments again", "records" in before and after == before)
+    check("sordini has copied the segments again", "records" in before and after == before)
 
 
 def differences(where: str, kafka: Any, sordini: Any) -> Iterator[tuple[str, tuple[Any, Any]]]:

@@ -9,9 +9,14 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from nodes import require_clean_logs, run, say, sordini
-from tiering import stores
-from tiering.broker import COMMITTED, EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, TIERED, UNCOMMITTED, Broker
+import pytest
+
+from harness.checks import Failure, check, say
+from harness.commands import sordini
+from harness.nodes import require_clean_logs
+from harness.options import required_path
+from tiered import stores
+from tiered.broker import COMMITTED, EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, TIERED, UNCOMMITTED, Broker
 
 # The markers of transactions have the broker's time, so look-ups by time need a topic without them.
 TOPICS = ("times", "transactions")
@@ -20,7 +25,7 @@ ORIGIN_MS = int(time.time() * 1000) - 10 * 3_600_000
 EARLY_RETENTION = r"'kafka-log-retention'.*\n.*cannot be resumed since it is not paused"
 
 
-def with_conversion(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+def test_with_conversion(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
     """LocalTieredStorage has the same files in another layout, so they are rearranged while the broker is stopped."""
     local, objects = directory / "local", directory / "objects"
 
@@ -37,7 +42,7 @@ def with_conversion(processes: contextlib.ExitStack, directory: pathlib.Path) ->
     play(Broker(processes, directory), prepare, starts, is_checked=False)
 
 
-def in_s3(jars: pathlib.Path, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+def test_plug_in_with_s3(jars: pathlib.Path, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
     server = stores.SeaweedFs(processes, directory / "s3")
 
     def starts(topic: str) -> list[int]:
@@ -46,7 +51,7 @@ def in_s3(jars: pathlib.Path, processes: contextlib.ExitStack, directory: pathli
     play(Broker(processes, directory), lambda _: server.settings(jars), starts, is_checked=True)
 
 
-def compressed(jars: pathlib.Path, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+def test_plug_in_with_compression(jars: pathlib.Path, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
     """Also has a prefix, custom metadata, and chunks that end within batches."""
     objects = directory / "objects"
     settings = stores.plug_in(jars, "filesystem.FileSystemStorage") | stores.built_in(objects) | {
@@ -60,6 +65,13 @@ def compressed(jars: pathlib.Path, processes: contextlib.ExitStack, directory: p
         return [int(start) for start in stores.segment_sizes(objects / "prefix", topic)]
 
     play(Broker(processes, directory), lambda _: settings, starts, is_checked=True)
+
+
+@pytest.fixture
+def jars(pytestconfig: pytest.Config) -> pathlib.Path:
+    directory = required_path(pytestconfig, "--plug-in")
+    assert any(directory.glob("*.jar")), f"{directory} has no jars"
+    return directory
 
 
 def play(broker: Broker, prepare: Callable[[str], dict[str, str]], starts: Callable[[str], list[int]], is_checked: bool) -> None:
@@ -77,7 +89,7 @@ def play(broker: Broker, prepare: Callable[[str], dict[str, str]], starts: Calla
         before = view(broker)
         broker.node.stop()
         if program == "kafka":
-            run.check("sordini's index stays in the log directory", any(broker.data.glob("remote-log-index-cache/*.sordini/*")))
+            check("sordini's index stays in the log directory", any(broker.data.glob("remote-log-index-cache/*.sordini/*")))
             print(sordini("migrate", "revert", broker.node.properties, "--release-version", "4.4"))
         broker.start(program, prepare(program))
         require_view(broker, before)
@@ -105,8 +117,8 @@ def write(broker: Broker) -> None:
 def delete_records(broker: Broker, topic: str, offset: int, starts: Callable[[str], list[int]]) -> None:
     before = starts(topic)
     first = max(start for start in before if start <= offset)
-    run.check(f"{topic}: DeleteRecords passes whole segments", min(before) < first)
-    run.check(f"{topic}: the log starts at {offset}", broker.clients.request("delete-records", topic, offset) == offset)
+    check(f"{topic}: DeleteRecords passes whole segments", min(before) < first)
+    check(f"{topic}: the log starts at {offset}", broker.clients.request("delete-records", topic, offset) == offset)
     broker.node.until("the objects below the log's start are deleted, and no others", lambda: set(starts(topic)) == {
         start for start in before if start >= first})
 
@@ -119,7 +131,7 @@ def view(broker: Broker) -> dict[str, Any]:
         everything, committed = (clients.request("read", topic, offsets[EARLIEST], level) for level in (UNCOMMITTED, COMMITTED))
         kept = {producer: count for producer, count in everything.get("records", {}).items() if "aborted" not in producer}
         if not kept or committed.get("records") != kept:
-            raise run.Failure(f"{broker.node.program} has {everything} in {topic}, and with read_committed {committed}")
+            raise Failure(f"{broker.node.program} has {everything} in {topic}, and with read_committed {committed}")
         seen[topic] = offsets, everything, committed
     offsets = seen["times"][0]
     seen["by time"] = [clients.list_offset("times", ORIGIN_MS + 1000 * it) for it in range(offsets[EARLIEST], offsets[LATEST], 37)]
@@ -132,4 +144,4 @@ def require_view(broker: Broker, before: dict[str, Any]) -> None:
         broker.clients.offset(topic, LATEST_TIERED) == before[topic][0][LATEST_TIERED] for topic in TOPICS))
     for what, seen in view(broker).items():
         if seen != before[what]:
-            raise run.Failure(f"{what}: {broker.node.program} has {seen}, and before the move it was {before[what]}")
+            raise Failure(f"{what}: {broker.node.program} has {seen}, and before the move it was {before[what]}")

@@ -2,7 +2,7 @@
 
 A missing input would let an old outcome count, so the inputs are generous. A step that tests the product depends on all that is shipped.
 A step that tests how it is built, or one part of it, depends on `BUILD` and on that part. `.ci/run` covers the rest of the code.
-A new file in compat-tests is an input of every step with real clients.
+A new file in compat-tests is an input of every step with real clients, unless `PRIVATE` covers it.
 """
 
 from .plan import Files, Input, Load, Output, Step
@@ -28,22 +28,22 @@ CLONED_BUILD = (*BUILD, uncommitted(BUILD_FILES))
 HELPERS = ("scripts/debian-root", "scripts/seaweedfs", "scripts/unprivileged", "scripts/zookeeper")
 # The tests also read documents. A change to one of those does not repeat a step, because `.ci/run` has these tests too.
 TESTS = files(":(glob)**/tests/**", ":(glob)**/tests.rs", ".config", "scripts/nextest", "scripts/summarize", *HELPERS,
-              "compat-tests/kafka", "compat-tests/talk", "compat-tests/zookeeper")
+              "compat-tests/harness/kafka", "compat-tests/harness/talk", "compat-tests/harness/zookeeper")
 # Only the steps that name one of these parts of compat-tests use it.
-PRIVATE = ("cgroup-v2", "chart", "compose", "console", "containers", "exactly-once", "examples", "first-hour", "fresh-system", "image",
-           "kafka-cluster", "kubernetes", "migration", "mirroring", "mixed-cluster", "package", "pages", "registry", "release", "systemd",
-           "tiered", "wheel", "with-prometheus-3")
+PRIVATE = ("*/test_*.py", "image", "kubernetes", "packages", "harness/with-prometheus-3")
 HARNESS = files("compat-tests", *HELPERS, *(f":!compat-tests/{name}" for name in (*PRIVATE, "results.md", "*README.md")))
-CONTAINERS = ("compat-tests/containers", "compat-tests/compose")
-IMAGE = ("compat-tests/image", *CONTAINERS, "docs/docker.md", "docs/mirroring.md", "examples/mirroring")
+IMAGE = ("compat-tests/image", "docs/docker.md", "docs/mirroring.md", "examples/mirroring")
 IMAGE_BUILD = files("Dockerfile", ".dockerignore", "docker-compose.yml", "packaging", "scripts/portable", *IMAGE)
-FRESH = files("compat-tests/fresh-system", "scripts/debian-root")
+FRESH = files("compat-tests/packages/*fresh*", "compat-tests/run", "compat-tests/conftest.py", "compat-tests/pytest.toml",
+              "compat-tests/harness/*.py", "scripts/debian-root")
+FRESH_STEP = "compat-tests/run 'packages/test_fresh_system.py::test_step[{}]'"
 ADVICE = files("Makefile", "Cargo.toml", "scripts/prerequisites", "scripts/require", "scripts/with-*")
 
 # The broker's tests that need the ballast, XFS, the boot id, hints for the page cache, /proc, a signal at the death of a parent, or an
 # abstract socket.
 LINUX_TESTS = ("full_disks", "space_that_xfs", "killed_brokers_lead_without_waiting", "out_of_the_page_cache", "queries_of_dashboards",
                "ends_with_its_sandbox", "a_new_broker_with_a_new_zookeeper", "the_first_broker_returns_empty", "at_an_abstract_socket")
+SCENARIOS = "clients/test_scenarios.py"
 CAMPAIGN_SETUPS = ("three-delayed", "three", "one-delayed", "one")
 
 
@@ -59,24 +59,27 @@ def clients(command: str, minutes: int, *own: str, load: Load = Load.WAITING, ne
     return Step(command, inputs, load, minutes, needs, locks, ("compat", *installs))
 
 
-def script(name: str, minutes: int, *own: str) -> Step:
-    return clients(f"compat-tests/{name}", minutes, f"compat-tests/{name}", *own)
+def pytest(path: str, minutes: int, *own: str, options: str = "", prefix: str = "", load: Load = Load.WAITING,
+           needs: tuple[str, ...] = ("dist",), locks: tuple[str, ...] = (), installs: tuple[str, ...] = ()) -> Step:
+    """Runs a directory or a file of compat-tests, which is an input too."""
+    command = f"{prefix} compat-tests/run {path} {options}".strip()
+    return clients(command, minutes, f"compat-tests/{path}", *own, load=load, needs=needs, locks=locks, installs=installs)
 
 
-def unprivileged(name: str, minutes: int, load: Load = Load.WAITING) -> Step:
-    """For a script that opens another program's files, or the package's."""
-    return clients(f"scripts/unprivileged compat-tests/{name}", minutes, f"compat-tests/{name}", load=load)
+def unprivileged(path: str, minutes: int, load: Load = Load.WAITING, options: str = "") -> Step:
+    """For tests that open another program's files, or the package's."""
+    return pytest(path, minutes, options=options, prefix="scripts/unprivileged", load=load)
 
 
-def docker(command: str, minutes: int, *own: str, needs: tuple[str, ...] = ("dist",)) -> Step:
+def docker(path: str, minutes: int, *own: str, options: str = "", needs: tuple[str, ...] = ("dist",)) -> Step:
     """The tests' Docker engines share a directory and a control group."""
-    return clients(command, minutes, *CONTAINERS, *own, needs=needs, locks=("docker",), installs=("kubernetes",))
+    return pytest(path, minutes, "compat-tests/image", *own, options=options, needs=needs, locks=("docker",), installs=("kubernetes",))
 
 
 def suite(name: str, minutes: int, *options: str) -> Step:
     # The tests of kafka-go have fixed ports.
     locks = (name,) if name == "kafka-go" else ()
-    return clients(" ".join(("compat-tests/run --write --suite", name, *options)), minutes, locks=locks)
+    return pytest("clients/test_suites.py", minutes, options=" ".join(("--write --suite", name, *options)), locks=locks)
 
 
 def tests(command: str, minutes: int, *inputs: Input, of: tuple[Input, ...] = PRODUCT, load: Load = Load.BUSY,
@@ -92,39 +95,42 @@ VERIFY = {
     ),
     "wheel": build('make wheel PACKAGES="$OUT"', 30, "release", "wheel"),
     "wheel-arm64": build('make wheel ARCH=aarch64 PACKAGES="$OUT"', 39, "release", "wheel", "cross"),
-    "wheel-tests": clients(
-        'compat-tests/wheel "$VERIFY"/wheel/*_x86_64.whl', 2, "compat-tests/wheel", "packaging/python", needs=("wheel",)
+    "wheel-tests": pytest(
+        "packages/test_wheel.py", 2, "compat-tests/packages/wheel", "packaging/python", options='--packages "$VERIFY/wheel"',
+        needs=("wheel",),
     ),
     "package": clients(
-        'compat-tests/package "$VERIFY/dist" && compat-tests/package "$VERIFY/dist-arm64"', 3,
-        "compat-tests/package", *CONTAINERS, "tests/released", needs=("dist", "dist-arm64"),
+        " && ".join(f'compat-tests/run packages/test_tarballs.py --packages "$VERIFY/{name}"' for name in ("dist", "dist-arm64")), 3,
+        "compat-tests/packages/test_tarballs.py", "tests/released", needs=("dist", "dist-arm64"),
     ),
-    "systemd": clients('compat-tests/systemd "$VERIFY/dist"', 6, "compat-tests/systemd", *CONTAINERS, installs=("debian-root",)),
-    "release": docker('compat-tests/release "$OUT"', 4, "compat-tests/release", needs=("dist", "dist-arm64", "wheel", "wheel-arm64")),
+    "systemd": pytest("packages/test_systemd.py", 6, options='--packages "$VERIFY/dist"', installs=("debian-root",)),
+    "release": docker(
+        "packages/test_release.py", 4, "compat-tests/packages/emulating", "compat-tests/kubernetes/helm.py", options='--packages "$OUT"',
+        needs=("dist", "dist-arm64", "wheel", "wheel-arm64"),
+    ),
     "arm64": clients(
-        'export EMULATED="$VERIFY/dist-arm64/unpacked/usr/bin/sordini" SORDINI="$PWD/compat-tests/sordini/arm64"'
-        " && compat-tests/run --ci --client={kcat,franz-go,java} && compat-tests/run --ci --logins --client={kcat,java}",
-        11, needs=("dist-arm64",),
+        'export EMULATED="$VERIFY/dist-arm64/unpacked/usr/bin/sordini" SORDINI="$PWD/compat-tests/harness/sordini/arm64"'
+        f" && compat-tests/run {SCENARIOS} --ci --client kcat franz-go java"
+        f" && compat-tests/run {SCENARIOS} --ci --logins --client kcat java",
+        11, f"compat-tests/{SCENARIOS}", needs=("dist-arm64",),
     ),
+    # `.ci/run` has the tests of what the chart renders.
     "kubernetes": docker(
-        'compat-tests/kubernetes --chart "$VERIFY"/release/*/*.tgz', 46, "compat-tests/kubernetes", "docs/kubernetes.md",
-        needs=("dist", "release"),
+        "kubernetes", 46, "docs/kubernetes.md", options='-m inside --chart "$VERIFY"/release/*/*.tgz', needs=("dist", "release")
     ),
-    "image": docker("compat-tests/image", 7, *IMAGE),
-    "cgroup-v2": docker("compat-tests/cgroup-v2", 9, "compat-tests/cgroup-v2", ".ci/entrypoint", *IMAGE),
-    "pages": script("pages", 1, "docs"),
-    "first-hour": script("first-hour", 1, "docs/first-hour.md", *CONTAINERS),
-    "registry": script("registry", 1),
-    "console": script("console", 1),
-    "examples": clients(
-        '"$SORDINI" sandbox --nodes 3 --topic orders:3 --topic invoices:3 -- compat-tests/examples', 2,
-        "compat-tests/examples", "examples", installs=("go",),
-    ),
-    "scenarios": clients("compat-tests/run --ci --write", 24),
-    "scenarios-cluster": clients("compat-tests/run --ci --write --nodes 3", 14),
-    "logins": clients("compat-tests/run --ci --write --logins", 4),
+    "image": docker("image", 7, *IMAGE, options="-m inside"),
+    "cgroup-v2": docker("image/test_cgroup_v2.py", 9, ".ci/entrypoint", *IMAGE),
+    "pages": pytest("manual/test_pages.py", 1, "docs"),
+    "first-hour": pytest("manual/test_first_hour.py", 1, "docs/first-hour.md"),
+    "registry": pytest("registry", 1, options="-k 'not python_suite'"),
+    "console": pytest("console", 1),
+    "examples": pytest("manual/test_examples.py", 2, "examples", installs=("go",)),
+    "scenarios": pytest(SCENARIOS, 24, options="--ci --write"),
+    "scenarios-cluster": pytest(SCENARIOS, 14, options="--ci --write --nodes 3"),
+    "logins": pytest(SCENARIOS, 4, options="--ci --write --logins"),
     "confluent-rust-lint": Step(
-        "compat-tests/confluent-rust/client lint", (files("compat-tests/confluent-rust", "compat-tests/talk"), RUST), Load.BUSY, 1
+        "compat-tests/clients/confluent-rust/client lint",
+        (files("compat-tests/clients/confluent-rust", "compat-tests/harness/talk"), RUST), Load.BUSY, 1,
     ),
     **{name: suite(name, 2) for name in ("franz-go", "franz-go:tls", "kafka-go", "kafka-python")},
     **{f"{name}-cluster": suite(name, 2, "--nodes 3") for name in ("franz-go", "kafka-go", "kafka-python")},
@@ -134,28 +140,26 @@ VERIFY = {
     "librdkafka:security": suite("librdkafka:security", 13),
     # The setups take turns. One that has a single core stalls the clients in Python for longer than a stopping broker redirects them.
     **{
-        f"exactly-once:{name}": clients(
-            f"compat-tests/exactly-once --seed 1 --events 50 --setup {name}", 7, "compat-tests/exactly-once", load=Load.ALONE
-        )
+        f"exactly-once:{name}": pytest("exactly_once", 7, options=f"--seed 1 --events 50 --setup {name}", load=Load.ALONE)
         for name in CAMPAIGN_SETUPS
     },
-    "tiered": unprivileged("tiered", 2),
-    "mixed-cluster": unprivileged("mixed-cluster", 1),
-    "kafka-cluster": unprivileged("kafka-cluster", 4),
+    "tiered": unprivileged("tiered", 2, options="-k 'not plug_in'"),
+    "mixed-cluster": unprivileged("apache_kafka/test_mixed_cluster.py", 1),
+    "kafka-cluster": unprivileged("apache_kafka/test_kafka_cluster.py", 4),
     "mirroring": unprivileged("mirroring", 4),
     # Without the CPU, Apache Kafka's controllers log errors, and its brokers time out while they register.
-    "migration": unprivileged("migration", 20, Load.ALONE),
+    "migration": unprivileged("apache_kafka/test_migration.py", 20, Load.ALONE),
     # The next three compile everything, and would come close to the timeout beside another step.
     "make-image": Step(
-        "compat-tests/image --make --short", (*CLONED_BUILD, HARNESS, IMAGE_BUILD, uncommitted(IMAGE_BUILD)), Load.ALONE, 40
+        "compat-tests/run image -m short --make", (*CLONED_BUILD, HARNESS, IMAGE_BUILD, uncommitted(IMAGE_BUILD)), Load.ALONE, 40
     ),
-    "fresh-run": Step("compat-tests/fresh-system run", (*CLONED_BUILD, FRESH), Load.ALONE, 12, installs=("debian-root",)),
+    "fresh-run": Step(FRESH_STEP.format("run"), (*CLONED_BUILD, FRESH), Load.ALONE, 12, installs=("debian-root",)),
     "fresh-test": Step(
-        "compat-tests/fresh-system test", (*CLONED_BUILD, FRESH, TESTS, uncommitted(TESTS)), Load.ALONE, 30, installs=("debian-root",)
+        FRESH_STEP.format("test"), (*CLONED_BUILD, FRESH, TESTS, uncommitted(TESTS)), Load.ALONE, 30, installs=("debian-root",)
     ),
     # This step compiles nothing and starts no broker.
     "fresh-prerequisites": Step(
-        "compat-tests/fresh-system prerequisites", (FRESH, ADVICE, uncommitted(ADVICE)), Load.WAITING, 3, installs=("debian-root",),
+        FRESH_STEP.format("prerequisites"), (FRESH, ADVICE, uncommitted(ADVICE)), Load.WAITING, 3, installs=("debian-root",),
     ),
     # Only the dependencies have code in C and C++.
     "gcc": Step(
@@ -175,9 +179,10 @@ VERIFY = {
         'export FILE_SYSTEM=xfs && make test ARGS="--test broker --test crashes disk power" && make test ARGS="--test outages"', 6
     ),
     "prometheus-3": tests(
-        "compat-tests/with-prometheus-3 promtool test rules prometheus/tests/*.yml"
-        ' && compat-tests/with-prometheus-3 make test ARGS="--test broker metrics::dashboards"',
-        2, files("compat-tests/with-prometheus-3"), of=(*BUILD, files("prometheus", "grafana", "*metrics*.rs", "src/node/collectors*")),
+        "compat-tests/harness/with-prometheus-3 promtool test rules prometheus/tests/*.yml"
+        ' && compat-tests/harness/with-prometheus-3 make test ARGS="--test broker metrics::dashboards"',
+        2, files("compat-tests/harness/with-prometheus-3"),
+        of=(*BUILD, files("prometheus", "grafana", "*metrics*.rs", "src/node/collectors*")),
     ),
     "kerberos": tests(
         "make kerberos", 8, installs=("kerberos",),
@@ -191,7 +196,7 @@ VERIFY = {
     ),
     # It starts six nodes of Apache Kafka at once, and gives each a minute to open its port.
     "outages-kafka": tests(
-        'compat-tests/kafka/broker prepare && make test ARGS="--test outages --run-ignored only --no-capture apache_kafka"',
+        'compat-tests/harness/kafka/broker prepare && make test ARGS="--test outages --run-ignored only --no-capture apache_kafka"',
         8, load=Load.ALONE, installs=("compat",),
     ),
 }
@@ -210,8 +215,8 @@ SEARCH = {
     # The search runs during development, so it takes the binary that compiles soonest with optimization.
     **{
         f"soak-exactly-once:{name}": Step(
-            f'make binary && SORDINI="$CARGO_TARGET_DIR/release/sordini" compat-tests/exactly-once --events 125 --setup {name}',
-            (*PRODUCT, HARNESS, files("compat-tests/exactly-once")), Load.ALONE, 16, installs=("compat",),
+            f'make binary && SORDINI="$CARGO_TARGET_DIR/release/sordini" compat-tests/run exactly_once --events 125 --setup {name}',
+            (*PRODUCT, HARNESS, files("compat-tests/exactly_once")), Load.ALONE, 16, installs=("compat",),
         )
         for name in CAMPAIGN_SETUPS
     },

@@ -309,7 +309,7 @@ fn a_start_can_be_interrupted() {
     assert_eq!(broker.wait().unwrap().code(), Some(0));
 }
 
-/// `compat-tests/systemd` has the cases that need a real systemd.
+/// `compat-tests/packages/test_systemd.py` has the cases that need a real systemd.
 #[test]
 fn systemd_learns_when_the_node_is_ready_and_when_it_stops() {
     let dir = tempfile::tempdir().unwrap();

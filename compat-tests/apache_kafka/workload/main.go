@@ -1,4 +1,4 @@
-// Clients that use a cluster while compat-tests/migration replaces its nodes.
+// Clients that use a cluster while compat-tests/apache_kafka/test_migration.py replaces its nodes.
 //
 // The program reads a command from each line of its input, and prints one line for it. It panics when a client gets a fatal error or a
 // check fails. Times are seconds since 1970, and brokers are named by their ids.
@@ -27,7 +27,7 @@ import (
 	"sync"
 	"time"
 
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"

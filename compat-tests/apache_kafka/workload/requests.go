@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"

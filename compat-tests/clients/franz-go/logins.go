@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	krbclient "github.com/jcmturner/gokrb5/v8/client"
 	krbconfig "github.com/jcmturner/gokrb5/v8/config"

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"

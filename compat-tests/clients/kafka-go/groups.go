@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/segmentio/kafka-go"
 )

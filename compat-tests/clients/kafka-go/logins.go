@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/segmentio/kafka-go"
 	"github.com/segmentio/kafka-go/sasl"

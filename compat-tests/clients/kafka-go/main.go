@@ -11,7 +11,7 @@ import (
 	"os"
 	"time"
 
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/segmentio/kafka-go"
 )

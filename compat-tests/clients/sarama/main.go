@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/IBM/sarama"
 	"github.com/xdg-go/scram"

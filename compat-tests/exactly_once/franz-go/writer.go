@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"compat/exactly_once/harness"
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"

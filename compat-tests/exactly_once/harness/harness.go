@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"compat/exactly_once/ledger"
-	"compat/talk"
+	"compat/harness/talk"
 )
 
 const (

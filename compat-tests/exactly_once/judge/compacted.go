@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"compat/exactly_once/ledger"
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )

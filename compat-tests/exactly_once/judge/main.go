@@ -26,7 +26,7 @@ import (
 	"sync"
 	"time"
 
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"compat/exactly_once/ledger"
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"

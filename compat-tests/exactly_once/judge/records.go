@@ -9,7 +9,7 @@ import (
 	"log"
 
 	"compat/exactly_once/ledger"
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"

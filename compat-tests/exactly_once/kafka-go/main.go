@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"compat/exactly_once/harness"
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/segmentio/kafka-go"
 	"github.com/segmentio/kafka-go/protocol"

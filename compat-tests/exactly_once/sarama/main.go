@@ -6,7 +6,7 @@ import (
 	"log"
 
 	"compat/exactly_once/harness"
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/IBM/sarama"
 )

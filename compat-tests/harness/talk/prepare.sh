@@ -2,7 +2,7 @@
 # A failure's last line says what is missing.
 
 : "${COMPAT_CACHE:=$HOME/.cache/sordini/compat}"
-require=$(cd "$(dirname "${BASH_SOURCE[0]}")/../../scripts" && pwd)/require
+require=$(cd "$(dirname "${BASH_SOURCE[0]}")/../../../scripts" && pwd)/require
 
 need() { # need COMMAND PACKAGE...: install the packages if there is no such command
   local command=$1

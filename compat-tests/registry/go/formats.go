@@ -6,7 +6,7 @@ import (
 	"context"
 	"encoding/json"
 
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/bufbuild/protocompile"
 	"github.com/hamba/avro/v2"

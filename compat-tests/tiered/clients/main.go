@@ -25,7 +25,7 @@ import (
 	"strings"
 	"time"
 
-	. "compat/talk"
+	. "compat/harness/talk"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )

@@ -1,3 +1,3 @@
-"""`compat-tests/wheel` runs these tests against an installed wheel."""
+"""`compat-tests/packages/wheel` runs these tests against an installed wheel."""
 
 pytest_plugins = ["pytester"]

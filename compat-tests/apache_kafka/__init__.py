@@ -1,0 +1,1 @@
+"""Clusters that have nodes of both Apache Kafka and sordini."""

@@ -1,0 +1,1 @@
+"""The commands and the programs that the documentation shows."""

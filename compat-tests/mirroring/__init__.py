@@ -1,0 +1,1 @@
+"""Mirrors with real clients, and with Apache Kafka as the source."""
