@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 import pytest
 
 from harness import CACHE, PATIENCE_S, START_TIMEOUT_S, TESTS
-from harness.checks import Failure, check, say
+from harness.checks import Failure, check, say, wait_for
 from harness.commands import kafka_tool, prepare, sordini
 from harness.nodes import CLUSTER_ID, JVM, Node, create, require_clean_logs, require_running, until, voters, write_properties
 
@@ -25,15 +25,8 @@ CASES = (
     "3.9.1,static,separate,late-kafka,unreverted",
     "voters-kafka",
 )
-FAULTS = {
-    "kill-kafka": "the second controller gets SIGKILL, and the third is active and appends records that it cannot commit",
-    "kill-sordini": "a sordini controller gets SIGKILL at each step of the take-over",
-    "late-kafka": "the third controller is killed before the take-over, and starts as Apache Kafka after it",
-    "frozen-kafka": "the third controller is active, gets SIGSTOP before the take-over, and SIGCONT after it",
-    "halfway": "the cluster goes back after the first controller, and again after the second, before it moves for good",
-    "backup": "the second controller gets an old copy of its metadata, and sordini must wait for the third",
-    "unreverted": "Apache Kafka is started on each controller before `migrate revert`, and must exit",
-}
+# README.md describes each fault.
+FAULTS = {"kill-kafka", "kill-sordini", "late-kafka", "frozen-kafka", "halfway", "backup", "unreverted"}
 # The lines that sordini logs during a take-over, in their order.
 TAKE_OVER_STEPS = ("has the newest log: taking over", "is elected, and sends", "has the metadata of node", "has taken over the quorum")
 # The line before a controller that comes later gives up Apache Kafka's log.
@@ -79,7 +72,7 @@ class Case:
         self.voters = choice("", "voters-kafka", "voters-sordini").removeprefix("voters-")
         self.fault = words
         for is_wrong, reason in (
-            (words - set(FAULTS), f"{words - set(FAULTS)} is unknown, or contradicts another word"),
+            (words - FAULTS, f"{words - FAULTS} is unknown, or contradicts another word"),
             (self.voters and "," in text, "a change of voters has a cluster of its own, and goes with no other word"),
             ({"late-kafka", "frozen-kafka"} <= words, "the third controller is either late or frozen"),
             (self.restart and words, "restart goes with no fault"),
@@ -373,15 +366,7 @@ class Move:
         """The clients' checks pass, and `migrate status` allows the next step and names the program of each node."""
         cluster = self.cluster
         cluster.check()
-        deadline = time.monotonic() + PATIENCE_S
-        while True:
-            try:
-                status = cluster.migrate("status", *direction)
-                break
-            except Failure:
-                if deadline < time.monotonic():
-                    raise
-                time.sleep(0.5)
+        status = wait_for(lambda: cluster.migrate("status", *direction), interval_s=0.5)
         print(status)
         listed = re.findall(r"^(\d+) +\S+ +(\w+)", status.lower().replace("apache ", ""), re.MULTILINE)
         if listed != [(str(node.id), node.program) for node in cluster.nodes]:

@@ -7,9 +7,9 @@ import json
 import pathlib
 import urllib.parse
 
-from console.waiting import require, until
 from console.wire import Client
 from harness import PATIENCE_S
+from harness.checks import require, wait_for
 from harness.commands import sordini
 from harness.nodes import Node, create, start, voters, write_properties
 from harness.ports import free_ports
@@ -49,7 +49,7 @@ class Cluster:
             listeners = first if node.id == 1 else dict.fromkeys(first, "127.0.0.1:0")
             node.configure(SETTINGS | voters(self.nodes) | listeners)
         start(self.nodes, "sordini", Node.has_started)
-        until(lambda: require(self.tool("cluster", "list-endpoints").count("127.0.0.1") == 3, "a broker is fenced"))
+        wait_for(lambda: require(self.tool("cluster", "list-endpoints").count("127.0.0.1") == 3, "a broker is fenced"))
         self.admin = self.client("setup", "admin")
 
     def client(self, client_id: str, user: str) -> Client:
@@ -70,4 +70,4 @@ class Cluster:
             require("id" in response, f"{subject} is not registered: {response}")
             return int(response["id"])
 
-        return b"\0" + until(post).to_bytes(4)
+        return b"\0" + wait_for(post).to_bytes(4)

@@ -3,9 +3,9 @@
 import functools
 
 from console.cluster import Cluster
-from console.waiting import require
 from console.webdriver import FINDING, Browser
 from console.wire import batch
+from harness.checks import require
 
 IS_DRAWN = """return [...document.querySelectorAll("[data-chart] canvas")].some(canvas =>
     canvas.width && canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height).data.some(Boolean))"""

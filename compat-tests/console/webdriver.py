@@ -16,9 +16,8 @@ import subprocess
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from console.waiting import NotYet, require, until
 from harness import PATIENCE_S
-from harness.checks import Failure
+from harness.checks import Failure, require, wait_for
 from harness.ports import free_port, listens
 
 ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
@@ -42,20 +41,17 @@ class Browser:
                                       stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         processes.callback(driver.wait)
         processes.callback(os.killpg, driver.pid, signal.SIGKILL)
-        until(lambda: require(listens(driver.pid, port), "chromedriver does not listen"))
+        wait_for(lambda: require(listens(driver.pid, port), "chromedriver does not listen"))
         self.connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)
         processes.callback(self.connection.close)
         flags = [*FLAGS, f"--user-data-dir={directory / 'profile'}", *["--no-sandbox"] * (os.geteuid() == 0)]
         capabilities = {"goog:chromeOptions": {"binary": shutil.which("chromium"), "args": flags}, "goog:loggingPrefs": {"browser": "ALL"}}
         self.session = "/session"
-        try:
-            self.session += "/" + self.command("", {"capabilities": {"alwaysMatch": capabilities}})["sessionId"]
-        except NotYet as why:
-            raise Failure(f"Chromium does not start: {why}") from None
+        self.session += "/" + self.command("", {"capabilities": {"alwaysMatch": capabilities}})["sessionId"]
         processes.callback(self.quit)
 
     def open(self, path: str) -> None:
-        until(lambda: self.command("/url", {"url": self.origin + path}))
+        wait_for(lambda: self.command("/url", {"url": self.origin + path}))
 
     def log_in(self, user: str, password: str) -> None:
         self.open("/")
@@ -97,12 +93,12 @@ class Browser:
             if not any(re.search(pattern, " ".join(text.split())) for text in texts):
                 if reload:
                     self.command("/refresh", {})
-                raise NotYet(f"no {selector!r} matches {pattern!r}")
+                raise Failure(f"no {selector!r} matches {pattern!r}")
 
         self.until(look)
 
     def text(self) -> str:
-        return str(until(lambda: self.evaluate("return document.body.innerText")))
+        return str(wait_for(lambda: self.evaluate("return document.body.innerText")))
 
     @contextlib.contextmanager
     def without_script(self) -> Iterator[None]:
@@ -122,7 +118,7 @@ class Browser:
     def until(self, step: Callable[[], object]) -> None:
         """A failure has the page's address and text, and leaves a screenshot."""
         try:
-            until(step)
+            wait_for(step)
         except Failure as failure:
             (self.directory / "failure.png").write_bytes(base64.b64decode(self.command("/screenshot")))
             raise Failure(f"{failure}\n# {self.command('/url')}\n{self.text()[:4000]}") from None
@@ -138,7 +134,7 @@ class Browser:
         response = self.connection.getresponse()
         value = json.load(response)["value"]
         if response.status != http.HTTPStatus.OK:
-            raise NotYet(f"{path}: {value['message']}")
+            raise Failure(f"{path}: {value['message']}")
         return value
 
     def quit(self) -> None:

@@ -13,9 +13,8 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from console.waiting import require, until
 from harness import PATIENCE_S
-from harness.checks import Failure
+from harness.checks import Failure, require, wait_for
 
 PRODUCE, FETCH, METADATA, OFFSET_COMMIT, FIND_COORDINATOR, JOIN_GROUP, HEARTBEAT, SYNC_GROUP = 0, 1, 3, 8, 10, 11, 12, 14
 SASL_HANDSHAKE, CREATE_TOPICS, INIT_PRODUCER_ID, ADD_PARTITIONS_TO_TXN, SASL_AUTHENTICATE = 17, 19, 22, 24, 36
@@ -84,7 +83,7 @@ class Client:
             codes = response.partition_errors("qq")
             require(codes == {error}, f"Produce to {topic} has the error codes {codes}")
 
-        until(send)
+        wait_for(send)
 
     def leave_transaction_open(self, transactional_id: str, topic: str, value: bytes) -> None:
         def call(key: int, body: bytes) -> Response:
@@ -100,11 +99,11 @@ class Client:
             require(added.partition_errors() == {0}, "AddPartitionsToTxn fails")
             return producer_id, epoch
 
-        self.produce(topic, batch([value], producer=until(begin)), transactional_id=transactional_id)
+        self.produce(topic, batch([value], producer=wait_for(begin)), transactional_id=transactional_id)
 
     def fetch(self, topic: str, offset: int, isolation: int = READ_UNCOMMITTED) -> None:
         partitions = array([string(topic) + array([pack("iqi", 0, offset, 1 << 20)])])
-        self.call(until(lambda: self.leader(topic)), FETCH, 4, pack("iiiib", -1, 0, 0, 1 << 20, isolation) + partitions)
+        self.call(wait_for(lambda: self.leader(topic)), FETCH, 4, pack("iiiib", -1, 0, 0, 1 << 20, isolation) + partitions)
 
     def join(self, group: str, topic: str) -> tuple[int, str]:
         """Becomes the only member, with partition 0. Returns the generation and the member id."""
@@ -120,10 +119,10 @@ class Client:
             self.call(coordinator, SYNC_GROUP, 0, request).require_no_error("SyncGroup")
             return generation, member
 
-        return until(join_and_sync)
+        return wait_for(join_and_sync)
 
     def heartbeat(self, group: str, member: tuple[int, str]) -> None:
-        coordinator = until(lambda: self.coordinator(group, GROUP))
+        coordinator = wait_for(lambda: self.coordinator(group, GROUP))
         self.call(coordinator, HEARTBEAT, 0, string(group) + pack("i", member[0]) + string(member[1]))
 
     def commit(self, group: str, topic: str, offset: int, member: tuple[int, str] = (-1, ""), *, metadata: str = "") -> None:
@@ -134,7 +133,7 @@ class Client:
             codes = self.call(self.coordinator(group, GROUP), OFFSET_COMMIT, 2, request).partition_errors()
             require(codes == {0}, f"OffsetCommit has the error codes {codes}")
 
-        until(send)
+        wait_for(send)
 
     def leader(self, topic: str) -> Address:
         """The leader of partition 0."""

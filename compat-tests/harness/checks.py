@@ -14,6 +14,11 @@ class Ended(Failure):
     """Waiting longer does not help."""
 
 
+def require(condition: object, otherwise: str) -> None:
+    if not condition:
+        raise Failure(otherwise)
+
+
 def same[T](got: T, wanted: T) -> None:
     if got != wanted:
         raise Failure(f"got {got!r}, wanted {wanted!r}")
@@ -25,12 +30,16 @@ def holds[Text: (bytes, str)](text: Text, part: Text) -> None:
 
 
 def check(what: str, is_so: object) -> None:
-    if not is_so:
-        raise Failure(f"not so: {what}")
+    require(is_so, f"not so: {what}")
     say(what)
 
 
-def wait_for[T](step: Callable[[], T], timeout_s: float = PATIENCE_S) -> T:
+def check_equal(what: str, got: object, wanted: object) -> None:
+    require(got == wanted, f"not so: {what}\n  got:    {str(got)[:2000]}\n  wanted: {str(wanted)[:2000]}")
+    say(what)
+
+
+def wait_for[T](step: Callable[[], T], timeout_s: float = PATIENCE_S, interval_s: float = 0.1) -> T:
     deadline = time.monotonic() + timeout_s
     while True:
         try:
@@ -38,7 +47,7 @@ def wait_for[T](step: Callable[[], T], timeout_s: float = PATIENCE_S) -> T:
         except Failure as failure:
             if isinstance(failure, Ended) or deadline < time.monotonic():
                 raise
-            time.sleep(0.1)
+            time.sleep(interval_s)
 
 
 def say(text: str) -> None:

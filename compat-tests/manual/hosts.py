@@ -11,13 +11,12 @@ import pathlib
 import shutil
 import subprocess
 import tempfile
-import time
 from collections.abc import Callable, Iterable, Iterator
 
 import pytest
 
 from harness import PATIENCE_S, SORDINI, SYSTEM_PATH
-from harness.checks import Failure
+from harness.checks import Ended, wait_for
 from harness.commands import attempt, output, run
 
 UNSHARE = ["unshare", "--map-root-user", "--net", "--mount", "--pid", "--kill-child", "--mount-proc"]
@@ -103,15 +102,12 @@ class Host:
 
     def wait_for[T](self, step: Callable[[], T]) -> T:
         """Repeats the step until it succeeds, as long as the main program runs."""
-        deadline = time.monotonic() + PATIENCE_S
-        while self.process.poll() is None:
-            try:
-                return step()
-            except Failure:
-                if deadline < time.monotonic():
-                    raise
-                time.sleep(0.1)
-        raise Failure(f"the program of {self.name} has ended with {self.process.returncode}")
+        def step_if_running() -> T:
+            if self.process.poll() is not None:
+                raise Ended(f"the program of {self.name} has ended with {self.process.returncode}")
+            return step()
+
+        return wait_for(step_if_running)
 
     def end(self, how: int) -> int:
         """Sends the main program a signal, and returns its exit code."""

@@ -19,7 +19,7 @@ import pytest
 
 from exactly_once.cluster import CLIENTS, PROGRAM
 from harness import CACHE, ROOT, TESTS
-from harness.checks import Failure, check, say
+from harness.checks import Failure, check, check_equal, say
 from harness.commands import prepare, sordini
 from harness.nodes import JVM, KAFKA_ALONE, Node, require_clean_logs, start, voters, write_properties
 from harness.ports import free_ports
@@ -179,7 +179,7 @@ class Client:
 
     def check_reading(self, expected: list[str]) -> None:
         self.until("reads to the end", lambda: bool(self.reported("done")))
-        require_equal(f"{self.name} reads across the gaps and the seal", [" ".join(it) for it in self.reported("read")], expected)
+        check_equal(f"{self.name} reads across the gaps and the seal", [" ".join(it) for it in self.reported("read")], expected)
 
     def check_writing(self, copied_count: int) -> None:
         """The client's topic has the copied records and the acknowledged ones, and its group gets exactly those."""
@@ -188,9 +188,9 @@ class Client:
         self.process.stdin.close()
         self.until("stops writing", lambda: bool(self.reported("stopped")))
         stored = set(self.site.read(f"{self.name}.0", "%p %o"))
-        require_equal(f"{self.name} writes", len(stored), copied_count + sum(int(count) for _, count in self.reported("ended")))
+        check_equal(f"{self.name} writes", len(stored), copied_count + sum(int(count) for _, count in self.reported("ended")))
         self.until("has a group that reads all records", lambda: stored <= self.consumed())
-        require_equal(f"{self.name} has a group that gets nothing else", self.consumed() - stored, set())
+        check_equal(f"{self.name} has a group that gets nothing else", self.consumed() - stored, set())
 
     def consumed(self) -> set[str]:
         return {f"{index} {offset}" for _, index, first, end in self.reported("consumed") for offset in range(int(first), int(end))}
@@ -254,11 +254,11 @@ def test_drain(release: str, processes: contextlib.ExitStack, directory: pathlib
     copy.stop_mirror("--drain")
 
     original, copied = (sorted(site.read("orders", "%p %o %T %k %s")) for site in (source, copy))
-    require_equal("the copy has the source's records at their offsets", (len(copied), copied), (3000, original))
+    check_equal("the copy has the source's records at their offsets", (len(copied), copied), (3000, original))
     source.kill()
     copy.write("orders", range(3000, 3100))
     processed += copy.kcat(*group)
-    require_equal("the group gets each record once", sorted(map(int, processed)), list(range(3100)))
+    check_equal("the group gets each record once", sorted(map(int, processed)), list(range(3100)))
     require_clean_logs([copy.node])
 
 
@@ -305,7 +305,7 @@ def check_divergence(source: Site, copy: Site) -> None:
     source.write("orders", range(100, 130))
     copy.until("the copy is marked as failed", lambda: copy.describe()["partitions"][0]["mark"] == "FAILED")
     copy.stop_mirror()
-    require_equal("the copy keeps the first history", copy.read("orders", "%o %s"), [f"{it} {it}" for it in range(20)])
+    check_equal("the copy keeps the first history", copy.read("orders", "%o %s"), [f"{it} {it}" for it in range(20)])
 
 
 class WordCount:
@@ -367,8 +367,8 @@ def test_streams(is_drained: bool, processes: contextlib.ExitStack, directory: p
     words = job.await_input()
     say(f"all {words.total()} inputs have their output")
     if is_drained:
-        require_equal("the copy has the whole input", words.total(), len(source.read(WordCount.INPUT, "%s")) + 100)
-        require_equal("each count is exact", dict(job.counts()), {word: list(range(1, count + 1)) for word, count in words.items()})
+        check_equal("the copy has the whole input", words.total(), len(source.read(WordCount.INPUT, "%s")) + 100)
+        check_equal("each count is exact", dict(job.counts()), {word: list(range(1, count + 1)) for word, count in words.items()})
     require_clean_logs([copy.node])
 
 
@@ -383,9 +383,3 @@ def feed(site: Site, stopping: threading.Event) -> subprocess.Popen[str]:
             lines = "".join(f"single-{it}\ncommon-{it % 20}\n" for it in itertools.islice(numbers, 50))
             os.write(producer.stdin.fileno(), lines.encode())
     return producer
-
-
-def require_equal(what: str, actual: object, expected: object) -> None:
-    if actual != expected:
-        raise Failure(f"not so: {what}\n  actual:   {str(actual)[:500]}\n  expected: {str(expected)[:500]}")
-    say(what)

@@ -80,8 +80,3 @@ class Broker:
         if isinstance(response, dict) and "error_code" in response:
             raise Failure(f"{method} {path}: {response}")
         return response
-
-
-def same(what: str, got: object, wanted: object) -> None:
-    if got != wanted:
-        raise Failure(f"{what}: got {got}, wanted {wanted}")

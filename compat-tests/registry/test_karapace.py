@@ -6,8 +6,9 @@ import pathlib
 from typing import Any
 
 from harness import TESTS
+from harness.checks import check_equal
 from harness.nodes import require_clean_logs
-from registry.broker import SCHEMA_NOT_FOUND, Broker, same
+from registry.broker import SCHEMA_NOT_FOUND, Broker
 
 # Karapace goes on serving these after their hard delete. Confluent's registry does not.
 ERASED_IDS = (9, 14, 16)
@@ -25,16 +26,16 @@ def test_take_over(processes: contextlib.ExitStack, directory: pathlib.Path) -> 
             require_response(broker, f"/schemas/ids/{theirs['id']}", schema)
             # Karapace sorts the keys of a schema, and sordini's printer does not.
             found = broker.require("POST", f"/subjects/{theirs['subject']}?deleted=true", schema)
-            same(f"the id that a lookup of {path} finds", found["id"], theirs["id"])
+            check_equal(f"the id that a lookup of {path} finds", found["id"], theirs["id"])
             if not found.get("deleted"):
                 again = broker.require("POST", f"/subjects/{theirs['subject']}/versions", schema)
-                same(f"{path}, registered again", (again["id"], again["version"]), (found["id"], found["version"]))
+                check_equal(f"{path}, registered again", (again["id"], again["version"]), (found["id"], found["version"]))
     for erased in ERASED_IDS:
         require_response(broker, f"/schemas/ids/{erased}", {"error_code": SCHEMA_NOT_FOUND})
 
-    same("a known schema's id", broker.require("POST", "/subjects/new-key/versions", {"schema": '"long"'})["id"], 15)
+    check_equal("a known schema's id", broker.require("POST", "/subjects/new-key/versions", {"schema": '"long"'})["id"], 15)
     # Karapace has this schema as id 5, spelled `{"type":"string"}`. Another spelling is found only in the subjects that have it.
-    same("a new schema's id", broker.require("POST", "/subjects/new-value/versions", {"schema": '"string"'})["id"], max(ERASED_IDS) + 1)
+    check_equal("a new id", broker.require("POST", "/subjects/new-value/versions", {"schema": '"string"'})["id"], max(ERASED_IDS) + 1)
     broker.require("DELETE", "/subjects/retired-value?permanent=true")
     broker.stop()
     broker.start()
@@ -47,9 +48,9 @@ def require_response(broker: Broker, path: str, theirs: Any) -> None:
     """Karapace does not sort lists, and its objects have fewer fields."""
     ours = broker.request("GET", path)
     if isinstance(theirs, list):
-        same(path, ours, sorted(theirs, key=json.dumps))
+        check_equal(path, ours, sorted(theirs, key=json.dumps))
     else:
-        same(path, {field: ours[field] for field in theirs if field in ours}, theirs)
+        check_equal(path, {field: ours[field] for field in theirs if field in ours}, theirs)
 
 
 def lines(name: str) -> list[str]:

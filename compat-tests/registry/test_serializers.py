@@ -9,11 +9,11 @@ import subprocess
 import pytest
 
 from harness import TESTS
-from harness.checks import say
+from harness.checks import check_equal, say
 from harness.commands import prepare, sordini
 from harness.nodes import require_clean_logs
 from harness.options import required_path
-from registry.broker import CHECK_ID, CHECK_PAYLOAD, FORMATS, ORDERS, SCHEMA_NOT_FOUND, SUBJECT_NOT_FOUND, Broker, same
+from registry.broker import CHECK_ID, CHECK_PAYLOAD, FORMATS, ORDERS, SCHEMA_NOT_FOUND, SUBJECT_NOT_FOUND, Broker
 
 LANGUAGES = ("python", "go", "node")
 EXAMPLE = json.loads((ORDERS / "example.json").read_bytes())
@@ -32,12 +32,12 @@ def test_exchange(processes: contextlib.ExitStack, directory: pathlib.Path) -> N
         clients["python"].require("write", form, form, "schema.id.serializer=header")
     # A file of Protobuf may have several versions: Node's descriptor has the JSON name of each field, and Python's has none.
     for form in ("AVRO", "JSON"):
-        same(f"the versions of {form}", broker.require("GET", f"/subjects/{form}-value/versions"), [1])
+        check_equal(f"the versions of {form}", broker.require("GET", f"/subjects/{form}-value/versions"), [1])
 
     def read_all(when: str) -> None:
         for form in FORMATS:
             for language, client in clients.items():
-                same(f"{language} reads {form} {when}", client.request("read", form, form, 4), [EXAMPLE] * 4)
+                check_equal(f"{language} reads {form} {when}", client.request("read", form, form, 4), [EXAMPLE] * 4)
         say(f"each client reads all records {when}")
 
     read_all("at once")
@@ -59,15 +59,15 @@ def test_settings(processes: contextlib.ExitStack, directory: pathlib.Path) -> N
     for form in FORMATS:
         broker.create(form)
         for options in (look_up, latest):
-            same(f"{form} with {options} and no subject", python.request("write", form, form, *options), SUBJECT_NOT_FOUND)
+            check_equal(f"{form} with {options} and no subject", python.request("write", form, form, *options), SUBJECT_NOT_FOUND)
         python.require("write", form, form)
         for options in (look_up, (*look_up, "normalize.schemas=true"), latest):
             python.require("write", form, form, *options)
-        same(f"the versions of {form}", broker.require("GET", f"/subjects/{form}-value/versions"), [1])
-        same(f"the records of {form}", python.request("read", form, form, 4), [EXAMPLE] * 4)
+        check_equal(f"the versions of {form}", broker.require("GET", f"/subjects/{form}-value/versions"), [1])
+        check_equal(f"the records of {form}", python.request("read", form, form, 4), [EXAMPLE] * 4)
 
         broker.require("POST", f"/subjects/other-{form}-value/versions", {"schema": '"string"'})
-        same(f"{form} with another schema", python.request("write", f"other-{form}", form, *look_up), SCHEMA_NOT_FOUND)
+        check_equal(f"{form} with another schema", python.request("write", f"other-{form}", form, *look_up), SCHEMA_NOT_FOUND)
 
     # A pipeline has registered the next version, and the application still has the first.
     first = broker.require("GET", "/subjects/AVRO-value/versions/1")
@@ -76,7 +76,7 @@ def test_settings(processes: contextlib.ExitStack, directory: pathlib.Path) -> N
     broker.require("POST", "/subjects/AVRO-value/versions", {"schema": json.dumps(schema), "references": first["references"]})
     python.require("write", "AVRO", "AVRO", *latest)
     python.require("write", "AVRO", "AVRO", *look_up)
-    same("records of two versions", python.request("read", "AVRO", "AVRO", 6)[4:], [EXAMPLE | {"channel": "web"}, EXAMPLE])
+    check_equal("records of two versions", python.request("read", "AVRO", "AVRO", 6)[4:], [EXAMPLE | {"channel": "web"}, EXAMPLE])
     require_clean_logs([broker.node])
 
 
@@ -89,7 +89,8 @@ def test_validation(processes: contextlib.ExitStack, directory: pathlib.Path) ->
 
     def refuses(topic: str, good: str, what: str, bad: str) -> None:
         # With only one bad record, Python's producer reports the batch's error for every record.
-        same(f"{topic}, {what}", python.request("send", topic, *[good, bad] * 2), ["_INVALID_DIFFERENT_RECORD", "INVALID_RECORD"] * 2)
+        errors = python.request("send", topic, *[good, bad] * 2)
+        check_equal(f"{topic}, {what}", errors, ["_INVALID_DIFFERENT_RECORD", "INVALID_RECORD"] * 2)
 
     for form in FORMATS:
         for topic, check in ((f"id-{form}", CHECK_ID), (f"payload-{form}", CHECK_PAYLOAD)):
@@ -102,9 +103,9 @@ def test_validation(processes: contextlib.ExitStack, directory: pathlib.Path) ->
                 refuses(topic, good, "a payload that is cut short", good[:-4])
             python.require("write", topic, form)
             if check == CHECK_ID:
-                same(f"{topic}, a payload that is cut short", python.request("send", topic, good[:-4]), ["ok"])
+                check_equal(f"{topic}, a payload that is cut short", python.request("send", topic, good[:-4]), ["ok"])
             offsets = sordini("get-offsets", "--bootstrap-server", broker.node.broker_address, "--topic", topic)
-            same(f"the end of {topic}", offsets, f"{topic}:0:{2 if check == CHECK_ID else 1}")
+            check_equal(f"the end of {topic}", offsets, f"{topic}:0:{2 if check == CHECK_ID else 1}")
     require_clean_logs([broker.node])
 
 
