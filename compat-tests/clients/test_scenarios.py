@@ -67,6 +67,7 @@ def test_scenario(pytestconfig: pytest.Config, client: Client, turn: tuple[Serie
         outcome, detail = "FAIL", f"{series.program} has exited with {exited[0].exit_code()}; {detail}"
         start(exited, series.program, **exited[0].variables)
     series.has_failed = had_failed or outcome == "FAIL"
+    print(detail, end=" ")
 
     option = pytestconfig.option
     if option.write and outcome != "SKIP":
@@ -77,7 +78,6 @@ def test_scenario(pytestconfig: pytest.Config, client: Client, turn: tuple[Serie
     # A skip would mean that this machine lacks something. Here the client lacks the function, or Apache Kafka has failed.
     if outcome != "PASS":
         pytest.xfail(f"{outcome} {detail}")
-    print(detail, end=" ")
 
 
 @pytest.fixture(scope="module")
