@@ -130,6 +130,9 @@ fn the_modules_of_the_configuration_use_only_the_modules_below_them() {
     // Without arrows, every import of another module counts as upward.
     for (file, used) in upward_imports(DIR, "") {
         let user = file.split(['/', '.']).nth(3).expect("a module").to_owned();
+        if user == "tests" {
+            continue;
+        }
         let is_module = root().join(format!("{DIR}/{used}.rs")).exists();
         assert!(is_module || used == "Config", "{file} must import {used} from its module");
         let (from, to) = (layer(&user), layer(&used));

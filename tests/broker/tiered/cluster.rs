@@ -288,7 +288,12 @@ impl Cluster {
         self.reassign(replicas);
         let topic = TopicPartitions::default().with_topic(topic_name("t")).with_partitions(vec![0]);
         let request = ElectLeadersRequest::default().with_topic_partitions(Some(vec![topic]));
-        self.client().call(2, &request);
+        // On a busy machine the controller may give an election up.
+        until(|| {
+            self.client().call(2, &request);
+            let partition = self.describe(replicas[0], "t").partitions.pop();
+            partition.is_some_and(|it| it.leader_id.0 == replicas[0])
+        });
         self.until_leader(replicas[0]);
     }
 

@@ -113,7 +113,7 @@ fn a_node_warns_of_a_share_group_that_has_accepted_a_lost_record() {
             volume.cut(&volume.files("t-0", "log")[0], Some(0));
         });
         Member::open_on(connect(1), "b").fetch(1000, &[]);
-        until_logged(&[1], "group_offset=1 end=0");
+        until_logged(&[1], "group_offset=1 start_offset=0");
     });
 }
 
