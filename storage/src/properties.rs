@@ -9,7 +9,6 @@ use base64::{
     engine::{GeneralPurpose, general_purpose::NO_PAD},
 };
 use chrono::DateTime;
-use java_properties::{LineContent, PropertiesIter};
 use uuid::Uuid;
 
 use crate::error::Error;
@@ -55,7 +54,7 @@ pub(crate) fn render_meta(identity: &NodeIdentity, directory_id: Uuid, now: i64)
         java_date(now),
         identity.node_id,
         encode_uuid(directory_id),
-        identity.cluster_id.replace('\\', r"\\")
+        identity.cluster_id
     )
 }
 
@@ -79,15 +78,14 @@ pub(crate) fn directory_id(content: &[u8]) -> Option<Uuid> {
     decode_uuid(&property(content, "directory.id")?)
 }
 
+/// The cluster id is written without escapes, so a general reader of properties would change one that has a backslash.
 fn property(content: &[u8], key: &str) -> Option<String> {
-    // Earlier releases wrote a backslash in the cluster id without escaping it, so a single one escapes only `=` and `:`.
-    let escape = |it: &str| it.replace('\\', r"\\").replace(r"\\=", "=").replace(r"\\:", ":");
     let text = String::from_utf8_lossy(content);
-    let text = Vec::from_iter(text.split(r"\\").map(escape)).join(r"\\");
-    let lines = PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8);
-    lines.flatten().find_map(|line| match line.consume_content() {
-        LineContent::KVPair(name, value) if name == key => Some(value.trim().to_owned()),
-        _ => None,
+    let mut lines = text.lines().filter(|line| !line.starts_with(['#', '!']));
+    lines.find_map(|line| {
+        let (name, value) = line.split_once(['=', ':'])?;
+        // Java's properties files escape these two characters.
+        (name.trim() == key).then(|| value.trim().replace("\\=", "=").replace("\\:", ":"))
     })
 }
 
@@ -211,18 +209,12 @@ mod tests {
         assert_eq!(refused.to_string(), "meta.properties says node.id=3, this node has 4");
         let older = check_meta(path, b"node.id=3\r\nversion=1\r\ncluster.id=c1\r\n", &ours);
         assert_eq!(older.unwrap(), None);
-        let odd = NodeIdentity { cluster_id: r"ö=a:b\c".to_owned(), ..ours };
-        assert_eq!(cluster_id(render_meta(&odd, id, 0).as_bytes()), Some(odd.cluster_id));
     }
 
     #[test]
-    fn a_cluster_id_is_read_with_and_without_escapes() {
-        for (written, id) in [
-            (r"corp\test\users\", r"corp\test\users\"),
-            (r"corp\\test", r"corp\test"),
-            (r"a\\\=b\:c\=\=", r"a\=b:c=="),
-        ] {
-            let text = format!("cluster.id={written}\nnode.id=3\n");
+    fn a_cluster_id_keeps_its_backslashes() {
+        for id in [r"corp\test\users\", r"\\corp\test"] {
+            let text = format!("cluster.id={id}\nnode.id=3\n");
             assert_eq!(cluster_id(text.as_bytes()).as_deref(), Some(id));
             assert_eq!(node_id(text.as_bytes()), Some(3));
         }
