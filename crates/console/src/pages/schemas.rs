@@ -228,8 +228,8 @@ async fn of_topic(cx: PageCx) -> PageResult<Page> {
     }))
 }
 
-/// Returns what the broker demands of a topic's values and of its keys, each with a title and the name of the part, or `None` where it
-/// checks nothing. It reveals the topic's settings.
+/// Returns a title, a name and the broker's schema check for a topic's values, and the same for its keys. A check is `None` if the broker
+/// makes none. The checks reveal the topic's settings, so the user must be allowed to see those.
 pub(super) fn demands(cx: &PageCx, topic: &str) -> [(&'static str, &'static str, Option<Html>); 2] {
     let config = cx.config();
     let image = cx.image();

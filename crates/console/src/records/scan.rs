@@ -203,7 +203,7 @@ fn split(mut bytes: Bytes) -> Vec<(BatchHeader, Bytes)> {
     batches
 }
 
-/// Returns the beginning of each block in which a record may match. It checks all records.
+/// Returns the beginning of each block in which a record may match. Fails if any record of the batch is malformed.
 fn blocks<'a>(
     mut records: RecordViews<'a>,
     may_match: impl Fn(&RecordView<'a>) -> bool,

@@ -66,7 +66,7 @@ trait StoreBackend: Send + Sync {
     /// Begins to download `range`, which must not be empty, or with `None` the whole object.
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, ObjectBody>;
     fn size<'a>(&'a self, key: &'a str) -> StoreFuture<'a, u64>;
-    /// Reads an object that should have `size` bytes, past every cache that can be bypassed. Notes its progress.
+    /// Computes the digest of an object that should have `size` bytes. It reads past every cache that can be bypassed.
     fn digest<'a>(&'a self, key: &'a str, size: u64) -> StoreFuture<'a, ObjectDigest>;
     fn put<'a>(&'a self, key: &'a str, pieces: Vec<Bytes>) -> StoreFuture<'a, ()>;
     fn multipart<'a>(&'a self, key: &'a str) -> StoreFuture<'a, Box<dyn PartWriter>>;
@@ -301,7 +301,7 @@ impl StoreClient {
         mut visit: impl FnMut(&str, u64) -> bool,
     ) -> Result<()> {
         let mut objects = self.backend.list_all(prefix);
-        // An error does not name the prefix, which may be masked.
+        // An error names the bucket and not the prefix, because the prefix is a setting whose value the node may have to hide.
         while let Some((key, size)) =
             self.deadline.other("list", "the bucket", objects.try_next()).await?
             && visit(&key, size)

@@ -45,7 +45,8 @@ impl<'a> ReplicaComparison<'a> {
         self.check_reports(&members)?;
         let no_log = || RecoveryWait::LostLog(self.partition.replicas.clone());
         let (leader, best) = self.best(|_| true).ok_or_else(no_log)?;
-        // Without members, only the last leader's log wins among diverging logs. The loss of that leader has raised the epoch by one.
+        // If no member of the last ISR is known, only the last leader's log wins among diverging logs. The loss of that leader has raised
+        // the epoch by one.
         let is_last_leaders = best.last_epoch() == Some(self.partition.leader_epoch - 1);
         if members.is_empty()
             && !is_last_leaders
