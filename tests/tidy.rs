@@ -99,13 +99,14 @@ fn sources(dir: &str) -> Vec<PathBuf> {
 }
 
 /// The crates below `src/`.
-const CRATES: [&str; 24] = [
+const CRATES: [&str; 25] = [
     "platform",
     "protocol",
     "security",
     "storage",
     "tiered",
     "registry",
+    "contents",
     "network",
     "cluster",
     "balancer",

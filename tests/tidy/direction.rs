@@ -11,11 +11,11 @@ const CRATE_ARROWS: [&str; 11] = [
     "src -> schemas -> host -> console, coordinator, replication",
     "src -> console, tools -> client -> config -> network -> security -> protocol",
     "coordinator -> config",
-    "console, tools -> controller, registry",
+    "console, tools -> contents, controller",
     "replication -> controller -> balancer, network, storage",
     "config -> balancer -> cluster -> security",
     "config -> tiered -> storage -> protocol",
-    "registry -> protocol",
+    "contents -> registry -> protocol",
     "network, storage -> platform",
 ];
 
@@ -63,8 +63,17 @@ const NAMING_INTERNAL_TOPICS: [&str; 6] = [
 ];
 
 /// These crates work without a runtime.
-const WITHOUT_TOKIO: [&str; 8] =
-    ["protocol", "security", "cluster", "balancer", "storage", "config", "coordinator", "registry"];
+const WITHOUT_TOKIO: [&str; 9] = [
+    "protocol",
+    "security",
+    "cluster",
+    "balancer",
+    "storage",
+    "config",
+    "coordinator",
+    "registry",
+    "contents",
+];
 
 #[test]
 fn crates_use_only_the_crates_below_them() {

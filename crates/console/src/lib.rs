@@ -11,7 +11,7 @@
 //! context   a page's requests to the cluster, all in its user's name
 //! slots     the shares of users in pages, streams and scans
 //! reports   the queries for what only a broker knows, and their reports
-//! records   the filter, the decoding and the scan of a search                 pure
+//! scan      the search of one read of a log                                   pure
 //! ```
 //!
 //! - The console uses the tools' client, with a relay in place of its connections. Each request reaches the broker's dispatch table
@@ -32,8 +32,8 @@ mod ui;
 
 pub mod health;
 pub mod node;
-pub mod records;
 pub mod reports;
+pub mod scan;
 pub mod slots;
 
 mod assets;
@@ -48,6 +48,7 @@ use std::sync::Arc;
 use axum::{Router, middleware::from_fn_with_state};
 use parking_lot::Mutex;
 
+pub use self::{context::CLIENT_ID, pages::audit::search_audit};
 use self::{node::BrokerNode, sessions::Sessions, slots::FairSlots};
 
 /// The most pages that are rendered at a time. Further requests wait, so that browsers cannot take the CPUs from producers.

@@ -12,19 +12,20 @@ use std::{
 
 use bytes::Bytes;
 use console::{
-    records::{
-        decoding::ScanSchemas,
-        filter::RecordFilter,
-        scan::{self, READ_SIZE, RecordScanner, ScanResult},
-    },
     reports::{
         QueryError, QueryResult,
         records::{
-            BoundsQuery, BoundsReport, Decoders, DecodingScanQuery, HitOutcome, OffsetSpan,
-            ScanQuery, ScanReport, SearchHit, SurplusHits,
+            BoundsQuery, BoundsReport, DecodingScanQuery, OffsetSpan, ScanQuery, ScanReport,
+            SurplusHits,
         },
     },
+    scan::{self, READ_SIZE, RecordScanner, ScanResult},
     slots::Slot,
+};
+use contents::{
+    decoding::ScanSchemas,
+    filter::RecordFilter,
+    hit::{Decoders, HitOutcome, SearchHit},
 };
 use host::{process::workers::block_in_place, request::Error};
 use network::{clock, task};

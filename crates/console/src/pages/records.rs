@@ -21,6 +21,10 @@ use axum::{
     routing::get,
 };
 use chrono::DateTime;
+use contents::{
+    filter::FilterError,
+    hit::{HitDetail, SearchHit},
+};
 use maud::{Html, html};
 
 use self::{
@@ -29,8 +33,7 @@ use self::{
 };
 use crate::{
     context::PageCx,
-    records::filter::FilterError,
-    reports::records::{HITS_SIZE_MAX, HitDetail, SearchHit},
+    reports::records::HITS_SIZE_MAX,
     ui::{self, PageResult},
 };
 

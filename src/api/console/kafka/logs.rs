@@ -8,14 +8,15 @@ use client::{
     listed_offsets,
 };
 use console::{
-    records::scan::READ_SIZE,
     reports::{
         QueryResult,
         groups::{self, INSPECTED_MAX, InspectQuery, NextRecord},
-        records::{BoundsQuery, BoundsReport, HitOutcome, OffsetSpan, SearchHit},
+        records::{BoundsQuery, BoundsReport, OffsetSpan},
         topics::{self, TopicLogs, TopicLogsQuery},
     },
+    scan::READ_SIZE,
 };
+use contents::hit::{HitOutcome, SearchHit};
 use host::leader::{EARLIEST, LATEST};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use protocol::{batch::BatchHeader, error::ErrorCode};

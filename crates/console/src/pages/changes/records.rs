@@ -7,6 +7,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use axum::response::Response;
 use base64::{Engine, prelude::BASE64_STANDARD as BASE64};
+use contents::{
+    decoding::PREVIEW_SIZE_MAX,
+    hit::{DataFormat, HitDetail, ShownData},
+};
 use maud::html;
 use registry::{
     framing::{FramedPayload, RecordPart},
@@ -35,10 +39,9 @@ use crate::{
             subjects::{SchemaVersion, found},
         },
     },
-    records::decoding::PREVIEW_SIZE_MAX,
     reports::{
         QueryError,
-        records::{DataFormat, EncodeQuery, HitDetail, SampleQuery, ShownData},
+        records::{EncodeQuery, SampleQuery},
     },
     ui::{self, PageResult, Section, fmt, invalid, link},
 };

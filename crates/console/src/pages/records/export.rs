@@ -3,6 +3,7 @@
 //! An export that lacks records ends with a line `{"incomplete": ...}`, because the status of the response is long gone by then.
 
 use axum::{body::Body, response::Response};
+use contents::hit::{HitDetail, HitOutcome, SearchHit, ShownData};
 use futures_util::stream;
 use registry::json::Quoted;
 use serde_json::json;
@@ -10,7 +11,6 @@ use serde_json::json;
 use super::{record, search::RecordSearch};
 use crate::{
     context::PageCx,
-    reports::records::{HitDetail, HitOutcome, SearchHit, ShownData},
     ui::{PageResult, invalid},
 };
 

@@ -2,6 +2,7 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use contents::hit::SearchHit;
 use kafka_protocol::messages::{
     ProduceRequest,
     produce_request::{PartitionProduceData, TopicProduceData},
@@ -14,7 +15,6 @@ use super::{record, search};
 use crate::{
     context::{PageCx, TIMEOUT},
     pages::topics::refuse_internal,
-    reports::records::SearchHit,
     ui::{PageError, PageResult, invalid},
 };
 

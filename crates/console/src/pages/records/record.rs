@@ -7,13 +7,13 @@ use axum::{
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use chrono::DateTime;
+use contents::hit::{HitDetail, HitOutcome, SearchHit, ShownData};
 use maud::html;
 
 use super::{PATH, search::RecordSearch, view};
 use crate::{
     context::{PageCx, Params},
     pages::{groups, topics::is_internal, words::finding},
-    reports::records::{HitDetail, HitOutcome, SearchHit, ShownData},
     ui::{self, Finding, Level, Page, PageError, PageResult, Section, invalid, not_found},
 };
 

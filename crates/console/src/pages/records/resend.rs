@@ -2,6 +2,7 @@
 
 use axum::{http::StatusCode, response::Redirect};
 use bytes::Bytes;
+use contents::hit::{HitDetail, SearchHit};
 use maud::html;
 
 use super::{
@@ -11,7 +12,6 @@ use super::{
 use crate::{
     context::{PageCx, Params},
     pages::words::{counted, finding},
-    reports::records::{HitDetail, SearchHit},
     ui::{self, Finding, Level, Page, PageError, PageResult, Section},
 };
 

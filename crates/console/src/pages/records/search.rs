@@ -7,18 +7,21 @@ use std::{
 
 use axum::http::StatusCode;
 use chrono::NaiveDateTime;
+use contents::{
+    filter::{FilterError, RecordFilter},
+    hit::{Decoder, Decoders, HitDetail, SearchHit},
+};
 use futures_util::future::join_all;
 use security::acl::Operation;
 
 use super::progress::{HitPosition, SearchProgress};
 use crate::{
     context::{PageCx, Params},
-    records::filter::{FilterError, RecordFilter},
     reports::{
         BrokerQuery, QueryError,
         records::{
-            BoundsQuery, Decoder, Decoders, DecodingScanQuery, HitDetail, NestedScanQuery,
-            OffsetSpan, ScanOrder, ScanQuery, ScanReport, SearchHit, SurplusHits,
+            BoundsQuery, DecodingScanQuery, NestedScanQuery, OffsetSpan, ScanOrder, ScanQuery,
+            ScanReport, SurplusHits,
         },
     },
     ui::{self, PageError, PageResult, Sentence, invalid, not_found},

@@ -8,6 +8,7 @@ use axum::{
     http::HeaderMap,
     response::{IntoResponse, Response, Sse, sse::Event},
 };
+use contents::hit::{HitDetail, SearchHit};
 use futures_util::{StreamExt, stream};
 use maud::{Html, html};
 
@@ -19,7 +20,6 @@ use super::{
 };
 use crate::{
     context::PageCx,
-    reports::records::{HitDetail, SearchHit},
     slots::Slot,
     ui::{self, PageResult},
 };

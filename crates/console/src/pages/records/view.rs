@@ -1,13 +1,15 @@
 //! A record as HTML.
 
+use contents::{
+    decoding::{PREVIEW_SIZE_MAX, cut},
+    hit::{DataFormat, HitOutcome, SearchHit, ShownData},
+};
 use maud::{Html, html};
 use registry::json::Json;
 
 use super::search::RecordSearch;
 use crate::{
     pages::words::counted,
-    records::decoding::{PREVIEW_SIZE_MAX, cut},
-    reports::records::{DataFormat, HitOutcome, SearchHit, ShownData},
     ui::{self, Level},
 };
 

@@ -18,10 +18,10 @@ use registry::{
 };
 use serde::de::IgnoredAny;
 
-use crate::reports::records::{DataFormat, Decoder, Decoders, HitDetail, ShownData};
+use crate::hit::{DataFormat, Decoder, Decoders, HitDetail, ShownData};
 
 /// The most bytes of text in a [`HitDetail::Preview`].
-pub(crate) const PREVIEW_SIZE_MAX: usize = 16 << 10;
+pub const PREVIEW_SIZE_MAX: usize = 16 << 10;
 
 /// No schema decodes a larger payload, because the result takes many times its bytes.
 const PAYLOAD_SIZE_MAX: usize = 1 << 20;
@@ -47,7 +47,7 @@ pub struct ScanSchemas<'a> {
 type ToJson = fn(&ParsedSchema, &[u32], &[u8]) -> Result<String, InvalidInput>;
 
 /// A key, a value or a header's value. It is decoded when that is first needed.
-pub(super) struct RecordContent<'a> {
+pub struct RecordContent<'a> {
     pub(super) bytes: &'a [u8],
     decoder: Decoder,
     /// The schema's id and the payload, or `None` if the bytes name no schema or the user has chosen a decoder.
@@ -70,7 +70,7 @@ impl<'a> ScanSchemas<'a> {
 
     /// Whether a page may show other text than the record's bytes have. It allocates nothing, so it can run on every record.
     #[inline]
-    pub(super) fn may_decode(&self, record: &RecordView<'_>) -> bool {
+    pub fn may_decode(&self, record: &RecordView<'_>) -> bool {
         let may_be_decoded = |data: Option<&[u8]>| {
             data.is_some_and(|it| matches!(it, [0 | 1, ..]) || is_integer(it))
         };
@@ -139,7 +139,7 @@ impl<'a> RecordContent<'a> {
     }
 
     /// Wraps bytes that have no schema, whatever they begin with.
-    pub(super) fn plain(bytes: &'a [u8], schemas: &'a ScanSchemas<'a>) -> Self {
+    pub fn plain(bytes: &'a [u8], schemas: &'a ScanSchemas<'a>) -> Self {
         Self {
             bytes,
             decoder: Decoder::Automatic,
@@ -193,7 +193,7 @@ impl<'a> RecordContent<'a> {
         matches!(self.by_schema.get(), Some(Err(_))) || matches!(self.json.get(), Some(Err(())))
     }
 
-    pub(super) fn show(&self, detail: HitDetail) -> ShownData {
+    pub fn show(&self, detail: HitDetail) -> ShownData {
         let mut data = ShownData {
             format: DataFormat::Base64,
             text: String::new(),
@@ -297,7 +297,7 @@ fn is_integer(bytes: &[u8]) -> bool {
 }
 
 /// Returns the longest beginning of `text` with at most `size_max` bytes.
-pub(crate) fn cut(text: &str, size_max: usize) -> &str {
+pub fn cut(text: &str, size_max: usize) -> &str {
     let mut sizes = (0..=size_max.min(text.len())).rev();
     sizes.find_map(|size| text.get(..size)).unwrap_or_default()
 }

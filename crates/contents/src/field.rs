@@ -14,7 +14,7 @@ use super::{
     number::ExactNumber,
     pattern::{BoundedRegex, RegexBudget},
 };
-use crate::reports::records::DataFormat;
+use crate::hit::DataFormat;
 
 #[derive(Debug)]
 pub(super) enum PathStep {

@@ -8,7 +8,7 @@ use registry::{
 };
 
 use super::*;
-use crate::reports::records::{HitDetail, ShownData};
+use crate::hit::{HitDetail, ShownData};
 
 const AVRO: &str = r#"{"type": "record", "name": "Event", "fields": [{"name": "note", "type": ["null", "string"]},
     {"name": "order", "type": ["null", {"type": "record", "name": "Order", "fields": [{"name": "id", "type": ["null", "long"]}]}]}]}"#;

@@ -60,11 +60,11 @@ enum FilterTerm {
 }
 
 /// A record under examination.
-pub(super) struct CandidateRecord<'a> {
-    pub(super) record: RecordView<'a>,
-    pub(super) key: Option<RecordContent<'a>>,
-    pub(super) value: Option<RecordContent<'a>>,
-    pub(super) schemas: &'a ScanSchemas<'a>,
+pub struct CandidateRecord<'a> {
+    pub record: RecordView<'a>,
+    pub key: Option<RecordContent<'a>>,
+    pub value: Option<RecordContent<'a>>,
+    pub schemas: &'a ScanSchemas<'a>,
     budget: RegexBudget,
 }
 
@@ -73,23 +73,23 @@ impl RecordFilter {
         parser::parse(text)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         matches!(&self.condition, Condition::All(all) if all.is_empty())
     }
 
     /// Returns the partitions among `count` to which the Java client and librdkafka send the key that the filter requires.
-    pub(crate) fn likely_partitions(&self, count: i32) -> Vec<i32> {
+    pub fn likely_partitions(&self, count: i32) -> Vec<i32> {
         let keys = self.condition.keys().into_iter();
         let by_crc = |key| (crc32(key) % count.max(1).cast_unsigned()).cast_signed();
         keys.flat_map(|key| [partitioner::of_key(key, count), by_crc(key)]).collect()
     }
 
     /// Returns false if none of these encoded records can match before it is decoded.
-    pub(super) fn may_match_within(&self, records: &[u8]) -> bool {
+    pub fn may_match_within(&self, records: &[u8]) -> bool {
         self.condition.may_hold_within(records)
     }
 
-    pub(super) fn matches(&self, candidate: &CandidateRecord<'_>) -> bool {
+    pub fn matches(&self, candidate: &CandidateRecord<'_>) -> bool {
         self.condition.holds(candidate)
     }
 }
@@ -151,7 +151,7 @@ impl FilterTerm {
 }
 
 impl<'a> CandidateRecord<'a> {
-    pub(super) fn new(record: RecordView<'a>, schemas: &'a ScanSchemas<'a>) -> Self {
+    pub fn new(record: RecordView<'a>, schemas: &'a ScanSchemas<'a>) -> Self {
         Self {
             key: RecordContent::of(RecordPart::Key, &record, schemas),
             value: RecordContent::of(RecordPart::Value, &record, schemas),
@@ -162,7 +162,7 @@ impl<'a> CandidateRecord<'a> {
     }
 
     /// Whether the filter has not seen all of the record, because decoding has failed or a regex was given up.
-    pub(super) fn is_undecided(&self) -> bool {
+    pub fn is_undecided(&self) -> bool {
         self.budget.has_failed() || self.contents().any(RecordContent::has_failed)
     }
 

@@ -1,23 +1,23 @@
-//! The search of one read of a log (pure).
+//! The search of one read of a log (pure). A partition's leader runs it, and only the hits travel to the console.
 //!
 //! A scan can stop after any record. Its span then holds exactly the offsets that it has not searched.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use bytes::Bytes;
+use contents::{
+    decoding::{RecordContent, ScanSchemas},
+    filter::{CandidateRecord, RecordFilter},
+    hit::{HitDetail, HitOutcome, SearchHit},
+};
 use protocol::{
     batch::{Batch, BatchError, BatchHeader},
     compression::Compression,
     record::{RecordView, RecordViews},
 };
 
-use super::{
-    decoding::{RecordContent, ScanSchemas},
-    filter::{CandidateRecord, RecordFilter},
-};
 use crate::reports::records::{
-    HITS_SIZE_MAX, HitDetail, HitOutcome, OffsetSpan, ScanCounts, ScanOrder, ScanQuery, SearchHit,
-    SurplusHits,
+    HITS_SIZE_MAX, OffsetSpan, ScanCounts, ScanOrder, ScanQuery, SurplusHits,
 };
 
 /// The bytes that are read from the log at a time, unless the first batch is larger.

@@ -12,7 +12,7 @@ use memchr::memmem::Finder;
 use registry::{framing::RecordPart, json::Quoted};
 
 use super::{Condition, FilterError, FilterTerm, RecordFilter};
-use crate::records::{
+use crate::{
     decoding::cut,
     field::{EQUAL, FieldTest, FilterLiteral, PathStep, UNEQUAL},
     number::ExactNumber,
