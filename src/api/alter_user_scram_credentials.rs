@@ -25,7 +25,7 @@ pub(crate) async fn handle(
     let upsertions = req.upsertions.into_iter().map(|new| CredentialChange {
         user: new.name.to_string(),
         mechanism: new.mechanism,
-        new: Some(NewCredential {
+        new: Some(NewCredential::Salted {
             iterations: new.iterations,
             salt: new.salt,
             salted_password: new.salted_password,

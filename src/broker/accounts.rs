@@ -145,6 +145,13 @@ impl<'a> Accounts<'a> {
     }
 }
 
+/// Whether this node authenticates as `user` at other nodes.
+pub(crate) fn is_account_of_node(broker: &Broker, user: &str) -> bool {
+    let config = broker.config();
+    let own = [&config.inter_broker_credentials, &config.controller_credentials];
+    own.into_iter().flatten().any(|it| it.user() == user)
+}
+
 /// Closes the connections of removed accounts. Never returns while the node has metadata.
 pub(crate) async fn close_connections_of_removed(broker: Arc<Broker>) {
     let mut images = broker.router().watch_image();

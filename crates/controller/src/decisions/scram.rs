@@ -34,11 +34,13 @@ pub struct CredentialChange {
 }
 
 #[derive(Clone, PartialEq, Eq, derive_more::Debug)]
-#[debug("[hidden]")]
-pub struct NewCredential {
-    pub iterations: i32,
-    pub salt: Bytes,
-    pub salted_password: Bytes,
+pub enum NewCredential {
+    /// The credential of an AlterUserScramCredentials request.
+    #[debug("[hidden]")]
+    Salted { iterations: i32, salt: Bytes, salted_password: Bytes },
+    /// A credential that another cluster has stored, in the text of [`ScramCredential::reveal`].
+    #[debug("[hidden]")]
+    Exported(String),
 }
 
 /// The result for each user.
@@ -127,16 +129,22 @@ fn record(image: &ClusterImage, change: &CredentialChange) -> ChangeOutcome<Meta
             mechanism: change.mechanism,
         }));
     };
-    let iterations = u32::try_from(new.iterations).unwrap_or_default();
-    if iterations < *ITERATIONS.start() {
-        return unacceptable("Too few iterations");
-    }
-    if *ITERATIONS.end() < iterations {
-        return unacceptable("Too many iterations");
-    }
-    let salt = new.salt.to_vec();
-    let credential =
-        ScramCredential::of_salted_password(hash, &new.salted_password, salt, iterations);
+    let credential = match new {
+        NewCredential::Salted { iterations, salt, salted_password } => {
+            let iterations = u32::try_from(*iterations).unwrap_or_default();
+            if iterations < *ITERATIONS.start() {
+                return unacceptable("Too few iterations");
+            }
+            if *ITERATIONS.end() < iterations {
+                return unacceptable("Too many iterations");
+            }
+            ScramCredential::of_salted_password(hash, salted_password, salt.to_vec(), iterations)
+        }
+        NewCredential::Exported(text) => match ScramCredential::parse(hash, text) {
+            Some(credential) => credential,
+            None => return unacceptable("The credential is not one of this mechanism"),
+        },
+    };
     Ok(MetadataRecord::UserScramCredential(credential_record(&change.user, hash, credential)))
 }
 
@@ -177,7 +185,7 @@ mod tests {
         CredentialChange {
             user: user.to_owned(),
             mechanism,
-            new: Some(NewCredential {
+            new: Some(NewCredential::Salted {
                 iterations,
                 salt: Bytes::from_static(b"salt"),
                 salted_password: salted.into(),

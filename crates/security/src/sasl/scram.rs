@@ -115,6 +115,39 @@ impl ScramCredential {
         }
     }
 
+    /// Returns the text form, which is the one that Apache Kafka kept in ZooKeeper.
+    pub fn reveal(&self) -> String {
+        let [salt, stored_key, server_key] =
+            [&self.salt, &self.stored_key, &self.server_key].map(|it| STANDARD.encode(it));
+        let iterations = self.iterations;
+        format!(
+            "salt={salt},stored_key={stored_key},server_key={server_key},iterations={iterations}"
+        )
+    }
+
+    /// Parses the text of [`Self::reveal`]. Returns `None` unless the keys are those of `hash`, and the iterations are allowed.
+    pub fn parse(hash: ScramHash, text: &str) -> Option<Self> {
+        let mut fields = text.split(',');
+        let mut next = |name: &str| fields.next()?.strip_prefix(name)?.strip_prefix('=');
+        let credential = Self {
+            salt: STANDARD.decode(next("salt")?).ok()?,
+            stored_key: STANDARD.decode(next("stored_key")?).ok()?,
+            server_key: STANDARD.decode(next("server_key")?).ok()?,
+            iterations: next("iterations")?.parse().ok()?,
+        };
+        let size = hash.hash(&[]).len();
+        let is_valid = fields.next().is_none()
+            && credential.stored_key.len() == size
+            && credential.server_key.len() == size
+            && ITERATIONS.contains(&credential.iterations);
+        is_valid.then_some(credential)
+    }
+
+    /// Compares the stored key in constant time.
+    pub fn has_stored_key(&self, key: &[u8]) -> bool {
+        constant_time::verify_slices_are_equal(&self.stored_key, key).is_ok()
+    }
+
     /// Returns a credential for a missing user, which looks like a real one and fits no password. It is the same each time,
     /// on every broker that has the same `secret`.
     ///
