@@ -38,6 +38,27 @@ fn a_dry_run_prints_the_changes_of_the_real_one_and_a_second_run_has_none() {
     assert_eq!((site.logins("shop", "geheim"), site.logins("shop", "new")), (0, 2));
 }
 
+/// The manual's secure cluster offers only SCRAM-SHA-512, so no authentication can test the other password.
+#[test]
+fn a_mechanism_that_no_listener_offers_is_no_difference() {
+    let site = Site::start(&[("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-512")]);
+    site.account("shop", "");
+    site.apply("").unwrap();
+    assert_eq!(site.logins("shop", "geheim"), 1);
+    assert_eq!(site.apply("").unwrap(), UNCHANGED);
+    site.admin("configs @ --alter --user shop --add-config 'SCRAM-SHA-256=[password=other]'")
+        .unwrap();
+    assert_eq!(site.apply("").unwrap(), "set SCRAM-SHA-256 password: shop\nChanges: 1.\n");
+}
+
+#[test]
+fn a_file_that_is_ignored_is_named() {
+    let site = Site::start(&[]);
+    site.account("shop", "");
+    site.write("shop/quota", "producer_byte_rate=1");
+    assert!(site.apply("").unwrap().contains("warning: accounts/shop/quota is ignored."));
+}
+
 #[test]
 fn a_mounted_secret_that_was_written_on_windows_works() {
     let site = Site::start(&[AUTHORIZER]);
@@ -400,7 +421,7 @@ impl Site {
 }
 
 /// An address that passes `count` requests of one connection on to the broker, and then closes.
-fn relay(broker: SocketAddr, count: usize) -> SocketAddr {
+pub(crate) fn relay(broker: SocketAddr, count: usize) -> SocketAddr {
     let pass = |mut from: &TcpStream, mut to: &TcpStream| {
         let mut size = [0; 4];
         from.read_exact(&mut size)?;

@@ -1,21 +1,18 @@
 //! `sordini accounts`: makes SCRAM accounts and ACLs agree with a directory.
 //!
-//! The tool reads all [`files`], then the [`cluster`], makes a [`plan`], and applies it. It removes only what has a [`marker`].
+//! The tool reads its [`files`] into a [definition](crate::definition), and applies that as `sordini apply` does, with markers of its own.
 
-mod cluster;
 mod files;
-mod marker;
-mod plan;
 
 use std::path::PathBuf;
 
 use clap::Args;
-use security::sasl::{client::SaslCredentials, scram::ScramHash};
-use serde_json::{Value, json};
 
-use self::plan::{AccountsPlan, AccountsStep, OwnershipPolicy};
 use crate::{
-    ConnectionOptions, JsonFlag, ToolConsole, ToolResult, acls::AclBinding, refuse, required,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolResult,
+    apply::{ApplyRun, fail_with},
+    definition::{ClusterClients, marker::MarkerOwner},
+    refuse, required,
 };
 
 #[derive(Debug, Args)]
@@ -43,79 +40,30 @@ pub struct AccountsOptions {
 
 pub(super) async fn run(options: AccountsOptions, console: &mut ToolConsole) -> ToolResult {
     options.json.apply_to("--dry-run", options.dry_run, console)?;
-    let wanted = match files::read(required(options.directory.as_deref(), "directory")?) {
-        Ok(wanted) => wanted,
-        Err(errors) => {
-            errors.iter().for_each(|error| console.error(error));
-            return refuse("Nothing was changed.");
-        }
-    };
+    let directory = files::read(required(options.directory.as_deref(), "directory")?);
+    for file in &directory.ignored {
+        console.error(&format!(
+            "warning: {} is ignored. An account has only the files username, password and acls.",
+            file.display()
+        ));
+    }
+    if !directory.errors.is_empty() {
+        return fail_with(&directory.errors, console);
+    }
     // An empty directory must not prune everything by accident: Docker mounts one in the place of a missing directory.
-    if options.prune && wanted.passwords.is_empty() && !options.allow_empty {
+    if options.prune && directory.wanted.is_empty() && !options.allow_empty {
         return refuse(
             "The directory has no account, so --prune would remove all that this tool owns. Add --allow-empty to do that.",
         );
     }
-    let mut client = options.connection.open("sordini-accounts", console).await?;
-    if options.prune
-        && matches!(client.sasl_credentials(), Some(SaslCredentials::Scram { by_token: true, .. }))
-    {
-        return refuse(
-            "--prune could remove the owner of this delegation token. Authenticate with a password.",
-        );
-    }
-    let policy = OwnershipPolicy {
+    let brokers = options.connection.open("sordini-accounts", console).await?;
+    let run = ApplyRun {
+        owner: MarkerOwner::of_accounts(),
         prunes: options.prune,
         adopts: options.adopt,
-        caller: client.sasl_credentials().map(|credentials| credentials.user().to_owned()),
+        is_dry: options.dry_run,
+        consent: None,
     };
-    let found = cluster::read(&mut client, &wanted).await?;
-    let AccountsPlan { steps, warnings } = plan::make(&wanted, &found, &policy);
-    for warning in warnings {
-        console.error(&format!("warning: {warning}"));
-    }
-    let mut count = 0;
-    for step in steps {
-        if !options.dry_run {
-            cluster::apply(&mut client, &step).await?;
-        }
-        for (line, change) in changes(&step) {
-            count += 1;
-            console.item(change);
-            // A closed pipe would end the tool with exit code 0 and half of the steps undone, so the error is ignored.
-            let _ = console.line(&line).and_then(|()| console.flush());
-        }
-    }
-    console.line(&match (count, options.dry_run) {
-        (0, _) => "Nothing to change.".to_owned(),
-        (_, true) => format!("Changes: {count}. This was a dry run, so none was made."),
-        (_, false) => format!("Changes: {count}."),
-    })
-}
-
-/// Returns the changes of a step, as text and as JSON. Writing a marker counts as a change only if it adopts an account or an ACL.
-fn changes(step: &AccountsStep<'_>) -> Vec<(String, Value)> {
-    let account = |verb: &str, user: &str, hash: Option<ScramHash>| {
-        let mechanism = hash.map(ScramHash::mechanism);
-        let subject = mechanism.map_or("account".to_owned(), |it| format!("{it} password"));
-        let change = json!({"action": verb, "user": user, "mechanism": mechanism, "acl": null});
-        vec![(format!("{verb} {subject}: {user}"), change)]
-    };
-    let each = |verb: &str, acls: &[&AclBinding]| {
-        let change = |acl: &AclBinding| json!({"action": verb, "user": null, "mechanism": null, "acl": acl.json()});
-        acls.iter().map(|acl| (format!("{verb} ACL: {acl}"), change(acl))).collect()
-    };
-    match step {
-        AccountsStep::AdoptUser(user) => account("adopt", user, None),
-        AccountsStep::AddPassword(user, hash, _) => account("add", user, Some(*hash)),
-        AccountsStep::SetPassword(user, hash, _) => account("set", user, Some(*hash)),
-        AccountsStep::RemovePassword(user, hash) => account("remove", user, Some(*hash)),
-        AccountsStep::AdoptAcls(acls) => each("adopt", acls),
-        AccountsStep::AddAcls(acls) => each("add", acls),
-        AccountsStep::RemoveAcls(acls) => each("remove", acls),
-        AccountsStep::MarkUser(_)
-        | AccountsStep::UnmarkUser(_)
-        | AccountsStep::MarkAcls(_)
-        | AccountsStep::UnmarkAcls(_) => Vec::new(),
-    }
+    let mut clients = ClusterClients { brokers, registry: None };
+    run.reconcile(&mut clients, &directory.wanted, console).await.map(drop)
 }

@@ -6,37 +6,42 @@
 use std::{
     fmt::Display,
     fs,
-    io::{self, Read},
     path::{Path, PathBuf},
 };
 
-use network::text_file;
-use security::{acl::WILDCARD, escape::is_special, sasl::Secret};
+use security::{acl::WILDCARD, names::is_invisible};
 
-use super::{marker, plan::DesiredAccounts};
-use crate::acls::lines;
+use crate::{
+    acls::lines,
+    definition::{
+        AccountDefinition, AccountSecret, AclDefinition, ClusterDefinition, FileLine, marker,
+        password::{self, only_line, text},
+    },
+};
 
-/// The largest size of a file, which is the limit of a Kubernetes Secret.
-const FILE_SIZE_MAX: u64 = 1 << 20;
+const FILE_NAMES: [&str; 3] = ["username", "password", "acls"];
 const ACLS_MAX: usize = 100_000;
 const ERRORS_MAX: usize = 100;
 
-/// Reads all accounts. Fails with a list of errors, each of which begins with the path of its file.
-pub(super) fn read(directory: &Path) -> Result<DesiredAccounts, Vec<String>> {
-    let mut reader = DirectoryReader::default();
-    for account in reader.note(entries(directory)).unwrap_or_default() {
-        reader.account(&account);
-    }
-    if reader.errors.is_empty() { Ok(reader.wanted) } else { Err(reader.errors) }
-}
-
+/// The content of a directory of accounts.
 #[derive(Default)]
-struct DirectoryReader {
-    wanted: DesiredAccounts,
-    errors: Vec<String>,
+pub(super) struct AccountsDirectory {
+    pub(super) wanted: ClusterDefinition,
+    /// Each error begins with the path of its file.
+    pub(super) errors: Vec<String>,
+    /// The files of accounts that have no meaning.
+    pub(super) ignored: Vec<PathBuf>,
 }
 
-impl DirectoryReader {
+pub(super) fn read(directory: &Path) -> AccountsDirectory {
+    let mut read = AccountsDirectory::default();
+    for account in read.note(entries(directory)).unwrap_or_default() {
+        read.account(&account);
+    }
+    read
+}
+
+impl AccountsDirectory {
     fn account(&mut self, directory: &Path) {
         if directory.is_file() {
             return self.fail(path_error(
@@ -49,9 +54,20 @@ impl DirectoryReader {
         };
         let user = self.note(username(&directory.join("username")));
         let password_file = directory.join("password");
-        if let Some((user, password)) = user.clone().zip(self.note(password(&password_file))) {
-            let earlier = self.wanted.passwords.insert(user, password.clone());
-            if earlier.is_some_and(|earlier| earlier != password) {
+        if let Some((user, password)) =
+            user.clone().zip(self.note(password::from_file(&password_file)))
+        {
+            let secret = Some(AccountSecret::Password(password));
+            let account = AccountDefinition {
+                secret: secret.clone(),
+                line: line_of(&directory.join("username"), 1),
+            };
+            if self
+                .wanted
+                .accounts
+                .insert(user, account)
+                .is_some_and(|earlier| earlier.secret != secret)
+            {
                 self.fail(path_error(
                     &password_file,
                     "another directory has the same username with a different password",
@@ -65,6 +81,8 @@ impl DirectoryReader {
         } else if let Some(file) = files.iter().find(|file| resembles_acls(file)) {
             self.fail(path_error(file, "the file of ACLs must be named acls"));
         }
+        let is_known = |file: &PathBuf| FILE_NAMES.iter().any(|name| file.ends_with(name));
+        self.ignored.extend(files.into_iter().filter(|file| !is_known(file)));
     }
 
     fn acls(&mut self, file: &Path, user: &str) {
@@ -74,14 +92,18 @@ impl DirectoryReader {
                 return;
             }
             match lines::parse(&line, user) {
-                Ok(acls) if acls.iter().any(|acl| marker::marked_acl(acl).is_some()) => {
+                Ok(acls) if acls.iter().any(|acl| marker::read_acl(acl).is_some()) => {
                     self.fail(line_error(
                         file,
                         number,
                         "this ACL is reserved for the tool's markers",
                     ));
                 }
-                Ok(acls) => self.wanted.acls.extend(acls),
+                Ok(acls) => {
+                    let definition =
+                        AclDefinition { is_unchecked: false, line: line_of(file, number) };
+                    self.wanted.acls.extend(acls.into_iter().map(|acl| (acl, definition.clone())));
+                }
                 Err(why) => self.fail(line_error(file, number, why)),
             }
             if ACLS_MAX < self.wanted.acls.len() {
@@ -126,49 +148,11 @@ fn username(file: &Path) -> Result<String, String> {
     let why = match line.trim_start() {
         WILDCARD => "in an ACL, this name stands for all users",
         name if lines::NAME_SIZE_MAX < name.len() => "the name is too long",
-        name if name.contains(lines::is_invisible) => "the name has an invisible character",
-        name if marker::marked_user(name).is_some() => {
-            "this name is reserved for the tool's markers"
-        }
+        name if name.contains(is_invisible) => "the name has an invisible character",
+        name if marker::is_reserved_user(name) => "this name is reserved for the tool's markers",
         name => return Ok(name.to_owned()),
     };
     Err(line_error(file, 1, why))
-}
-
-fn password(file: &Path) -> Result<Secret, String> {
-    let line = only_line(file)?;
-    if line.contains(|c| c != '\t' && is_special(c)) {
-        Err(line_error(file, 1, "the password has a control character"))
-    } else {
-        Ok(Secret::new(line))
-    }
-}
-
-/// Returns the single line of a file, without the white space at its end.
-fn only_line(file: &Path) -> Result<String, String> {
-    match text(file)?.trim_end() {
-        "" => Err(line_error(file, 1, "the value is empty")),
-        text if text.contains('\n') => Err(line_error(file, 2, "only one line is expected")),
-        line => Ok(line.to_owned()),
-    }
-}
-
-/// Reads a file, and converts all kinds of line ends to `\n`.
-fn text(file: &Path) -> Result<String, String> {
-    let read = || {
-        // Only regular files are read, because opening a named pipe would block.
-        if !fs::metadata(file)?.is_file() {
-            return Err(io::Error::other("a regular file is expected"));
-        }
-        let mut bytes = Vec::new();
-        fs::File::open(file)?.take(FILE_SIZE_MAX + 1).read_to_end(&mut bytes)?;
-        if FILE_SIZE_MAX < bytes.len() as u64 {
-            return Err(io::Error::other("the file is larger than 1 MiB"));
-        }
-        text_file::read_from(&bytes[..])
-    };
-    let text = read().map_err(|err| path_error(file, err))?;
-    Ok(text_file::with_line_feeds(&text))
 }
 
 fn path_error(path: &Path, why: impl Display) -> String {
@@ -176,5 +160,9 @@ fn path_error(path: &Path, why: impl Display) -> String {
 }
 
 fn line_error(file: &Path, number: usize, why: impl Display) -> String {
-    format!("{}:{number}: {why}", file.display())
+    line_of(file, number).error(why)
+}
+
+fn line_of(file: &Path, number: usize) -> FileLine {
+    FileLine { file: file.to_string_lossy().into(), number }
 }
